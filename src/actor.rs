@@ -11,11 +11,11 @@ use futures_util::FutureExt;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 
 /// Keeps a child that fails immediately from restarting in a tight loop.
-const RESTART_PAUSE: Duration = Duration::from_millis(100);
+const RESTART_DELAY: Duration = Duration::from_millis(100);
 
 /// Supervises one child, which it creates with a factory function.
 struct RestartSupervisor<F> {
-    make: F,
+    factory: F,
 }
 
 #[derive(Debug)]
@@ -37,13 +37,13 @@ impl Supervised {
 }
 
 /// Spawns an actor from a factory, under a supervisor that restarts it when it fails.
-pub async fn keep<A, F>(make: F) -> Result<Supervised, ractor::SpawnErr>
+pub async fn spawn_supervised<A, F>(factory: F) -> Result<Supervised, ractor::SpawnErr>
 where
     A: Actor<Arguments = ()>,
     F: Fn() -> A + Send + Sync + 'static,
 {
-    let (keeper, _) = Actor::spawn(None, RestartSupervisor { make }, ()).await?;
-    Ok(Supervised(keeper))
+    let (supervisor, _) = Actor::spawn(None, RestartSupervisor { factory }, ()).await?;
+    Ok(Supervised(supervisor))
 }
 
 impl<A, F> Actor for RestartSupervisor<F>
@@ -70,7 +70,7 @@ where
         _: RestartMessage,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        Actor::spawn_linked(None, (self.make)(), (), me.get_cell()).await?;
+        Actor::spawn_linked(None, (self.factory)(), (), me.get_cell()).await?;
         Ok(())
     }
 
@@ -80,9 +80,9 @@ where
         event: SupervisionEvent,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        if let SupervisionEvent::ActorFailed(who, error) = event {
-            tracing::error!(actor = ?who.get_id(), %error, "an actor failed; restarting it");
-            me.send_after(RESTART_PAUSE, || RestartMessage::Start);
+        if let SupervisionEvent::ActorFailed(child, error) = event {
+            tracing::error!(actor = ?child.get_id(), %error, "an actor failed; restarting it");
+            me.send_after(RESTART_DELAY, || RestartMessage::Start);
         }
         Ok(())
     }
@@ -142,14 +142,14 @@ mod tests {
     #[tokio::test]
     async fn a_failed_actor_is_started_again_until_it_is_stopped() {
         let (starts, started) = (Arc::new(AtomicUsize::new(0)), Arc::new(Notify::new()));
-        let (count, tell) = (starts.clone(), started.clone());
-        let make = move || FragileActor { starts: count.clone(), started: tell.clone() };
-        let kept = keep(make).await.expect("it starts");
+        let (count, notify) = (starts.clone(), started.clone());
+        let factory = move || FragileActor { starts: count.clone(), started: notify.clone() };
+        let supervised = spawn_supervised(factory).await.expect("it starts");
         for _ in 0..2 {
             let again = tokio::time::timeout(Duration::from_secs(10), started.notified());
             again.await.expect("it starts, and again after it failed");
         }
-        kept.stop();
+        supervised.stop();
         assert_eq!(starts.load(Ordering::SeqCst), 2);
     }
 }

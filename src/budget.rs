@@ -9,17 +9,17 @@ pub struct ByteBudget {
     limit: u64,
     used: AtomicU64,
     /// Every reservation is also charged to this budget.
-    above: Option<Arc<Self>>,
+    parent: Option<Arc<Self>>,
 }
 
 impl ByteBudget {
     pub fn new(limit: u64) -> Arc<Self> {
-        Arc::new(Self { limit, used: AtomicU64::new(0), above: None })
+        Arc::new(Self { limit, used: AtomicU64::new(0), parent: None })
     }
 
     /// Creates a child budget with its own limit.
-    pub fn within(above: &Arc<Self>, limit: u64) -> Arc<Self> {
-        Arc::new(Self { limit, used: AtomicU64::new(0), above: Some(above.clone()) })
+    pub fn within(parent: &Arc<Self>, limit: u64) -> Arc<Self> {
+        Arc::new(Self { limit, used: AtomicU64::new(0), parent: Some(parent.clone()) })
     }
 
     pub fn limit(&self) -> u64 {
@@ -31,18 +31,18 @@ impl ByteBudget {
     }
 
     /// Reserves bytes. Returns `false` if that would exceed this budget or an ancestor.
-    pub fn take(&self, bytes: u64) -> bool {
-        self.take_within(bytes, self.limit)
+    pub fn try_acquire(&self, bytes: u64) -> bool {
+        self.try_acquire_within(bytes, self.limit)
     }
 
-    fn take_within(&self, bytes: u64, limit: u64) -> bool {
+    fn try_acquire_within(&self, bytes: u64, limit: u64) -> bool {
         let taken = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             used.checked_add(bytes).filter(|sum| *sum <= limit)
         });
         if taken.is_err() {
             return false;
         }
-        if self.above.as_ref().is_none_or(|above| above.take(bytes)) {
+        if self.parent.as_ref().is_none_or(|parent| parent.try_acquire(bytes)) {
             return true;
         }
         self.used.fetch_sub(bytes, Ordering::Relaxed);
@@ -56,14 +56,14 @@ impl ByteBudget {
 
     /// Like [`Self::share`], but checks against `limit` instead of this budget's own limit.
     pub fn share_within(self: &Arc<Self>, bytes: u64, limit: u64) -> Option<ByteShare> {
-        self.take_within(bytes, limit).then(|| ByteShare { budget: self.clone(), bytes })
+        self.try_acquire_within(bytes, limit).then(|| ByteShare { budget: self.clone(), bytes })
     }
 
     /// Releases reserved bytes.
-    pub fn give(&self, bytes: u64) {
+    pub fn release(&self, bytes: u64) {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
-        if let Some(above) = &self.above {
-            above.give(bytes);
+        if let Some(parent) = &self.parent {
+            parent.release(bytes);
         }
     }
 }
@@ -77,7 +77,7 @@ pub struct ByteShare {
 
 impl Drop for ByteShare {
     fn drop(&mut self) {
-        self.budget.give(self.bytes);
+        self.budget.release(self.bytes);
     }
 }
 
@@ -97,17 +97,17 @@ mod tests {
     }
 
     #[test]
-    fn a_part_takes_of_the_whole_too() {
+    fn a_child_budget_also_charges_its_parent() {
         let whole = ByteBudget::new(10);
         let part = ByteBudget::within(&whole, 7);
-        assert!(!part.take(8) && part.take(6) && whole.take(3));
-        assert!(!part.take(2));
+        assert!(!part.try_acquire(8) && part.try_acquire(6) && whole.try_acquire(3));
+        assert!(!part.try_acquire(2));
         assert_eq!(
             (part.used(), whole.used()),
             (6, 9),
             "a rejected reservation should not be charged"
         );
-        part.give(6);
+        part.release(6);
         assert_eq!((part.used(), whole.used()), (0, 3));
     }
 }

@@ -9,24 +9,24 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 pub fn now() -> Instant {
     let now = tokio::time::Instant::now().into_std();
     #[cfg(test)]
-    let now = skew::by_node(now);
+    let now = skew::to_node_time(now);
     now
 }
 
 /// The time remaining until `deadline`, or zero if it has passed.
-pub fn left(deadline: Instant) -> Duration {
+pub fn remaining(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(now())
 }
 
 /// Converts an instant of this clock for use with tokio's timers.
-pub fn at(moment: Instant) -> tokio::time::Instant {
+pub fn at(instant: Instant) -> tokio::time::Instant {
     #[cfg(test)]
-    let moment = skew::in_truth(moment);
-    moment.into()
+    let instant = skew::to_real_time(instant);
+    instant.into()
 }
 
 /// Wall-clock time since the Unix epoch, or zero if the clock is set earlier.
-pub fn since_1970() -> Duration {
+pub fn unix_time() -> Duration {
     #[cfg(test)]
     if let Some(micros) = skew::micros() {
         return Duration::from_micros(micros);
@@ -36,17 +36,17 @@ pub fn since_1970() -> Duration {
 
 /// Milliseconds since 1970.
 pub fn now_ms() -> u64 {
-    u64::try_from(since_1970().as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(unix_time().as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Microseconds since 1970.
 pub fn now_us() -> u64 {
-    u64::try_from(since_1970().as_micros()).unwrap_or(u64::MAX)
+    u64::try_from(unix_time().as_micros()).unwrap_or(u64::MAX)
 }
 
 /// Nanoseconds since 1970.
 pub fn now_ns() -> u64 {
-    u64::try_from(since_1970().as_nanos()).unwrap_or(u64::MAX)
+    u64::try_from(unix_time().as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Clock drift for simulated nodes.
@@ -79,7 +79,7 @@ pub mod skew {
     }
 
     /// Converts real time to the current node's time.
-    pub fn by_node(now: Instant) -> Instant {
+    pub fn to_node_time(now: Instant) -> Instant {
         CURRENT.get().map_or(now, |ClockSkew(zero, rate)| zero + scale(now - zero, rate, 100))
     }
 
@@ -90,8 +90,10 @@ pub mod skew {
     }
 
     /// Converts the current node's time to real time.
-    pub fn in_truth(shown: Instant) -> Instant {
-        CURRENT.get().map_or(shown, |ClockSkew(zero, rate)| zero + scale(shown - zero, 100, rate))
+    pub fn to_real_time(node_time: Instant) -> Instant {
+        CURRENT
+            .get()
+            .map_or(node_time, |ClockSkew(zero, rate)| zero + scale(node_time - zero, 100, rate))
     }
 
     fn scale(length: Duration, by: u32, of: u32) -> Duration {

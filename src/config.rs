@@ -434,23 +434,23 @@ pub struct GatewayOptions {
 
 impl GatewayOptions {
     /// The effective value of `requests_per_user`.
-    pub fn user_requests(&self) -> usize {
-        or(self.requests_per_user, self.requests / 5)
+    pub fn max_requests_per_user(&self) -> usize {
+        limit_or_default(self.requests_per_user, self.requests / 5)
     }
 
     /// The effective value of `connections_per_user`.
-    pub fn user_connections(&self) -> usize {
-        or(self.connections_per_user, self.connections / 2)
+    pub fn max_connections_per_user(&self) -> usize {
+        limit_or_default(self.connections_per_user, self.connections / 2)
     }
 
     /// The effective value of `connections_per_address`.
-    pub fn address_connections(&self) -> usize {
-        or(self.connections_per_address, self.connections - self.connections / 4)
+    pub fn max_connections_per_address(&self) -> usize {
+        limit_or_default(self.connections_per_address, self.connections - self.connections / 4)
     }
 }
 
 /// Returns `limit`, or `default` if `limit` is 0; never less than 1.
-fn or(limit: usize, default: usize) -> usize {
+fn limit_or_default(limit: usize, default: usize) -> usize {
     if limit == 0 { default.max(1) } else { limit }
 }
 

@@ -136,17 +136,20 @@ pub struct Attempt(pub u32);
 impl Attempt {
     /// The low bits count retries; the high bits hold the fencing token of a durable call's
     /// coordinator.
-    const TRIES: u32 = 8;
+    const RETRY_BITS: u32 = 8;
 
     /// The first attempt under a coordinator with this fencing token, given the number of earlier
     /// attempts.
-    pub fn first_of(term: u32, tries: u32) -> Self {
-        Self((term.saturating_sub(1) << Self::TRIES) | (tries & ((1 << Self::TRIES) - 1)))
+    pub fn first_of(fencing_token: u32, tries: u32) -> Self {
+        Self(
+            (fencing_token.saturating_sub(1) << Self::RETRY_BITS)
+                | (tries & ((1 << Self::RETRY_BITS) - 1)),
+        )
     }
 
     /// The number of earlier attempts.
     pub fn tries(self) -> u32 {
-        self.0 & ((1 << Self::TRIES) - 1)
+        self.0 & ((1 << Self::RETRY_BITS) - 1)
     }
 }
 
@@ -204,7 +207,7 @@ impl Name {
     }
 
     /// Validates the user in `USER/…`, with a specific error if the text looks like a local path.
-    pub fn of_owner(s: &str) -> Result<Self, IdError> {
+    pub fn parse_user_prefix(s: &str) -> Result<Self, IdError> {
         match s.split_once('/') {
             Some(("" | "." | "..", _)) => {
                 Err(IdError::Path(s.chars().take(MAX_NAME_LEN).collect()))
@@ -257,7 +260,7 @@ impl FromStr for FunctionKey {
     fn from_str(s: &str) -> Result<Self, IdError> {
         let s = s.trim();
         let (_, name) = s.split_once('/').ok_or_else(|| IdError::Function(s.to_owned()))?;
-        Ok(Self { user: Name::of_owner(s)?, name: Name::new(name)? })
+        Ok(Self { user: Name::parse_user_prefix(s)?, name: Name::new(name)? })
     }
 }
 
@@ -305,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_could_escape_a_path_are_refused() {
+    fn names_that_could_escape_a_path_are_rejected() {
         for bad in ["", "..", ".x", "a/b", "a b", "ä", &"x".repeat(65)] {
             assert!(Name::new(bad).is_err(), "{bad:?} was taken");
         }

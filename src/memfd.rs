@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_huge_one_is_sparse_and_gives_memory_back() {
+    fn a_huge_file_is_sparse_and_frees_cleared_memory() {
         let file = Memfd::new(1 << 40).unwrap();
         file.write_at((1 << 40) - 3, b"end").unwrap();
         assert!(file.write_at(1 << 40, b"end").is_err(), "written past the end");

@@ -9,63 +9,63 @@ use parking_lot::Mutex;
 /// another permit only while holding fewer than are free, which leaves some for the next user: the
 /// first can get half of them, and the second half of the rest.
 pub struct MappingQuota {
-    taken: Mutex<QuotaUse>,
+    usage: Mutex<QuotaUse>,
 }
 
 #[derive(Default)]
 struct QuotaUse {
-    most: usize,
-    all: usize,
+    limit: usize,
+    total: usize,
     users: HashMap<Box<str>, usize>,
 }
 
 /// One unit of a [`MappingQuota`], released on drop.
 pub struct MappingPermit {
-    places: Arc<MappingQuota>,
+    quota: Arc<MappingQuota>,
     user: Box<str>,
 }
 
 impl MappingQuota {
-    pub fn new(most: usize) -> Arc<Self> {
-        Arc::new(Self { taken: Mutex::new(QuotaUse { most, ..QuotaUse::default() }) })
+    pub fn new(limit: usize) -> Arc<Self> {
+        Arc::new(Self { usage: Mutex::new(QuotaUse { limit, ..QuotaUse::default() }) })
     }
 
     /// Lowers the total limit. Returns `false` and changes nothing if more permits are in use.
-    pub fn shrink(&self, most: usize) -> bool {
-        let mut taken = self.taken.lock();
-        if taken.all <= most {
-            taken.most = taken.most.min(most);
+    pub fn shrink(&self, limit: usize) -> bool {
+        let mut usage = self.usage.lock();
+        if usage.total <= limit {
+            usage.limit = usage.limit.min(limit);
         }
-        taken.all <= most
+        usage.total <= limit
     }
 
     /// Whether the user holds as many permits as any single user can get.
-    pub fn has_most(&self, user: &str) -> bool {
-        let taken = self.taken.lock();
-        taken.users.get(user).is_some_and(|own| *own >= taken.most / 2)
+    pub fn is_at_user_limit(&self, user: &str) -> bool {
+        let usage = self.usage.lock();
+        usage.users.get(user).is_some_and(|held| *held >= usage.limit / 2)
     }
 
     /// Returns `None` if the user already holds a fair share.
-    pub fn take(self: &Arc<Self>, user: &str) -> Option<MappingPermit> {
-        let mut taken = self.taken.lock();
-        let own = taken.users.get(user).copied().unwrap_or_default();
-        if own >= taken.most - taken.all {
+    pub fn try_acquire(self: &Arc<Self>, user: &str) -> Option<MappingPermit> {
+        let mut usage = self.usage.lock();
+        let held = usage.users.get(user).copied().unwrap_or_default();
+        if held >= usage.limit - usage.total {
             return None;
         }
-        taken.all += 1;
-        taken.users.insert(user.into(), own + 1);
-        Some(MappingPermit { places: self.clone(), user: user.into() })
+        usage.total += 1;
+        usage.users.insert(user.into(), held + 1);
+        Some(MappingPermit { quota: self.clone(), user: user.into() })
     }
 }
 
 impl Drop for MappingPermit {
     fn drop(&mut self) {
-        let mut taken = self.places.taken.lock();
-        taken.all -= 1;
-        if let Some(own) = taken.users.get_mut(&self.user) {
-            *own -= 1;
-            if *own == 0 {
-                taken.users.remove(&self.user);
+        let mut usage = self.quota.usage.lock();
+        usage.total -= 1;
+        if let Some(held) = usage.users.get_mut(&self.user) {
+            *held -= 1;
+            if *held == 0 {
+                usage.users.remove(&self.user);
             }
         }
     }
@@ -75,41 +75,41 @@ impl Drop for MappingPermit {
 mod tests {
     use super::*;
 
-    fn fill(places: &Arc<MappingQuota>, user: &str) -> Vec<MappingPermit> {
-        std::iter::from_fn(|| places.take(user)).collect()
+    fn fill(quota: &Arc<MappingQuota>, user: &str) -> Vec<MappingPermit> {
+        std::iter::from_fn(|| quota.try_acquire(user)).collect()
     }
 
     #[test]
-    fn no_user_can_take_what_all_have() {
-        let places = MappingQuota::new(1_000);
-        let alice = fill(&places, "alice");
-        let bob = fill(&places, "bob");
-        let carol = fill(&places, "carol");
+    fn each_user_gets_half_of_the_free_permits() {
+        let quota = MappingQuota::new(1_000);
+        let alice = fill(&quota, "alice");
+        let bob = fill(&quota, "bob");
+        let carol = fill(&quota, "carol");
         assert_eq!((alice.len(), bob.len(), carol.len()), (500, 250, 125));
-        assert_eq!(fill(&places, "alice").len(), 0);
+        assert_eq!(fill(&quota, "alice").len(), 0);
     }
 
     #[test]
-    fn what_was_given_back_is_there_for_others() {
-        let places = MappingQuota::new(1_000);
-        drop(fill(&places, "alice"));
-        assert_eq!(fill(&places, "bob").len(), 500);
-        assert!(places.taken.lock().users.is_empty());
+    fn released_permits_are_available_to_others() {
+        let quota = MappingQuota::new(1_000);
+        drop(fill(&quota, "alice"));
+        assert_eq!(fill(&quota, "bob").len(), 500);
+        assert!(quota.usage.lock().users.is_empty());
     }
 
     #[test]
-    fn fewer_are_left_when_others_need_what_they_take() {
-        let places = MappingQuota::new(1_000);
-        let taken = fill(&places, "alice");
-        assert!(!places.shrink(499), "they are taken");
-        assert!(places.shrink(600));
-        assert_eq!(fill(&places, "bob").len(), 50);
+    fn shrinking_lowers_the_limit() {
+        let quota = MappingQuota::new(1_000);
+        let taken = fill(&quota, "alice");
+        assert!(!quota.shrink(499), "they are taken");
+        assert!(quota.shrink(600));
+        assert_eq!(fill(&quota, "bob").len(), 50);
         drop(taken);
-        assert_eq!(fill(&places, "bob").len(), 300);
+        assert_eq!(fill(&quota, "bob").len(), 300);
     }
 
     #[test]
-    fn where_the_kernel_allows_none_there_is_none() {
+    fn a_zero_limit_grants_nothing() {
         assert_eq!(fill(&MappingQuota::new(0), "alice").len(), 0);
     }
 }

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_set_of_its_bytes() {
+    fn random_operations_match_a_bitmap() {
         const LEN: u64 = 60;
         for seed in 0..200 {
             let mut random = StdRng::seed_from_u64(seed);

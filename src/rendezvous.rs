@@ -8,13 +8,13 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::id::{CallId, NodeId};
 
-const MAX_KEY: usize = 32;
+const MAX_KEY_BYTES: usize = 32;
 
 /// The weight of a node for a key. Changing this function would relocate the data of existing
 /// clusters.
 pub fn weight<const LEN: usize>(key: &[u8; LEN], node: NodeId) -> u64 {
-    const { assert!(LEN <= MAX_KEY) };
-    let mut text = [0; MAX_KEY + 8];
+    const { assert!(LEN <= MAX_KEY_BYTES) };
+    let mut text = [0; MAX_KEY_BYTES + 8];
     text[..LEN].copy_from_slice(key);
     text[LEN..LEN + 8].copy_from_slice(&node.0.to_le_bytes());
     xxh3_64(&text[..LEN + 8])

@@ -44,7 +44,7 @@ fn no_pin_outlives_the_wait_for_them() {
             })
             .collect();
         slot.pins.close();
-        while !slot.pins.idle() {
+        while !slot.pins.is_drained() {
             thread::yield_now();
         }
         // SAFETY: as in `copy`.

@@ -229,7 +229,7 @@ fn library_bytes() {
 fn damaged_logs() {
     use rand::Rng;
     let whole = tempfile::tempdir().expect("a folder");
-    consensus::make_log(whole.path(), 30).expect("a log");
+    consensus::create_log(whole.path(), 30).expect("a log");
     let log = |dir: &std::path::Path| {
         let files = std::fs::read_dir(dir.join("log")).expect("its folder").flatten();
         let mut files: Vec<_> = files.map(|file| file.path()).filter(|p| p.is_file()).collect();
@@ -273,22 +273,22 @@ fn raft_messages() {
         let mut mutator = Mutator::new(u64::from(leads), corpus::log_entries(), 4096);
         let make = || match leads {
             false => consensus::FuzzedMember::new(),
-            true => consensus::FuzzedMember::leading(),
+            true => consensus::FuzzedMember::elected(),
         };
         let mut member = make().expect("a member");
-        assert_eq!(member.leads(), leads);
+        assert_eq!(member.is_leader(), leads);
         let (mut tally, mut trail) = (Tally::default(), Vec::new());
         for number in 0..times(20_000) {
             use rand::Rng;
-            let message = raft::next(&mut mutator, member.term(), member.last());
-            let bytes = consensus::raft_bytes(&message);
+            let message = raft::next(&mut mutator, member.term(), member.last_index());
+            let bytes = consensus::encode_raft_message(&message);
             let tick = mutator.rng().random_range(0..8) == 0;
             let mut shown = message.clone();
             shown.clear_snapshot();
             shown.entries.iter_mut().for_each(|entry| entry.data.clear());
             trail.push(format!("{shown:?} {:?}", message.get_snapshot().get_metadata()));
             let step = || {
-                member.raft(&bytes)?;
+                member.receive_raft(&bytes)?;
                 if tick { member.tick() } else { Ok(()) }
             };
             let verdict = catch_unwind(AssertUnwindSafe(step)).unwrap_or_else(|_| {

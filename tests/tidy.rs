@@ -171,7 +171,7 @@ const UNSAFE: &[&str] = &[
     "src/instance/deserialize.rs",
     "src/instance/memory/mapping.rs",
     "src/instance/memory/touched.rs",
-    "src/instance/memory/cleaning.rs",
+    "src/instance/memory/reset.rs",
     "src/instance/memory/copying.rs",
     "src/instance/memory/handle.rs",
     "src/instance/memory/regions.rs",
@@ -190,7 +190,7 @@ const SLEEPERS: &[&str] = &[
     "src/instance/count.rs",
     "src/state/driver.rs",
     "src/cli/stdin.rs",
-    "src/cli/late.rs",
+    "src/cli/lazy_upload.rs",
     "src/cli/node/listen.rs",
 ];
 

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use faasm::id::{BlobHash, Incarnation, NodeId};
 use faasm::net::Peer;
-use faasm::scheduler::{CallNeeds, Scheduler, SchedulerParts, module_tag};
-use faasm::wire::calls::RoomReport;
+use faasm::scheduler::{PlacementConstraints, Scheduler, SchedulerParts, module_tag};
+use faasm::wire::calls::CapacityReport;
 use faasm::wire::function::PlacementPolicy;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -31,7 +31,7 @@ const SAMPLE: usize = 50;
 
 struct Node {
     scheduler: Scheduler,
-    room: RoomReport,
+    room: CapacityReport,
     busy: bool,
 }
 
@@ -48,13 +48,18 @@ impl Cluster {
             let modules = (0..20).map(|m| module_tag(&module(at + m))).collect::<Vec<_>>();
             let scheduler = Scheduler::new(SchedulerParts {
                 me: NodeId(at as u64 + 1),
-                slots: SLOTS,
+                run_permits: SLOTS,
                 capacity: CAPACITY,
                 queue_per_user: 10_000,
                 modules: Arc::new(move || modules.clone()),
                 accepting: Arc::new(|| true),
             });
-            let room = RoomReport { free_slots: 8, free_places: 10_000, running: 8, live: 8 };
+            let room = CapacityReport {
+                free_run_permits: 8,
+                free_instance_permits: 10_000,
+                running: 8,
+                live: 8,
+            };
             Node { scheduler, room, busy }
         };
         let nodes = (0..count).map(node).collect();
@@ -65,7 +70,7 @@ impl Cluster {
         for step in 0..periods * STEPS_PER_PERIOD {
             tokio::time::advance(STEP).await;
             for (to, from, bytes) in std::mem::take(&mut self.flying) {
-                self.nodes[to].scheduler.heard(from, &bytes).expect("an honest report");
+                self.nodes[to].scheduler.handle_report(from, &bytes).expect("an honest report");
             }
             let count = self.nodes.len();
             let turn = |at: &usize| *at as u64 % STEPS_PER_PERIOD == step % STEPS_PER_PERIOD;
@@ -78,16 +83,16 @@ impl Cluster {
     fn tick(&mut self, at: usize) {
         let count = self.nodes.len() as u64;
         let node = &mut self.nodes[at];
-        node.room.free_slots = self.rng.random_range(0..SLOTS as u32);
-        node.room.running = SLOTS as u32 - node.room.free_slots;
+        node.room.free_run_permits = self.rng.random_range(0..SLOTS as u32);
+        node.room.running = SLOTS as u32 - node.room.free_run_permits;
         let mut load = node.scheduler.load();
         if node.busy {
-            (load.room, load.live) = (node.room, node.room.running + 1);
+            (load.capacity, load.live) = (node.room, node.room.running + 1);
         }
         let me = NodeId(at as u64 + 1);
         let others = (1..=count).map(NodeId).filter(|node| *node != me);
         let up = others.map(|node| (node, Incarnation(1))).collect();
-        for (to, bytes) in node.scheduler.round(load, up) {
+        for (to, bytes) in node.scheduler.tick(load, up) {
             self.sent += bytes.len() + OVERHEAD;
             if self.rng.random_range(0..100) > 0 {
                 let from = Peer { node: me, incarnation: Incarnation(1), link: 1 };
@@ -107,7 +112,7 @@ impl Cluster {
         for decision in 0..DECISIONS {
             let policies =
                 [PlacementPolicy::BinPack, PlacementPolicy::Spread, PlacementPolicy::Locality];
-            let needs = CallNeeds {
+            let needs = PlacementConstraints {
                 policy: policies[decision % policies.len()],
                 pin: Vec::new(),
                 wasm: module(self.rng.random_range(0..self.nodes.len() + 20)),
@@ -158,7 +163,7 @@ async fn measure(count: usize) {
     let rate = cluster.rate();
     let times = cluster.decisions();
     let (ages, known) = cluster.ages();
-    let fresh = ages.iter().filter(|age| **age < faasm::scheduler::views::STALE).count();
+    let fresh = ages.iter().filter(|age| **age < faasm::scheduler::views::MAX_REPORT_AGE).count();
     println!(
         "{count:>5} nodes: decision p50 {:>6.1} us, p99 {:>6.1} us; sent {:>5.1} KB/s a node \
          ({:.1} idle); belief age p50 {} ms, p99 {} ms; fit to act on {:.1} %",

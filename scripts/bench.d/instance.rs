@@ -11,8 +11,8 @@ use faasm::config::FunctionOptions;
 use faasm::errno::{CallError, Errno};
 use faasm::id::{BlobHash, CallId, FunctionKey};
 use faasm::instance::{
-    CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, FunctionSetup,
-    Functions, JobOutcome, ModuleSource,
+    CallControl, CallDescription, CallHost, CallTask, ChainTarget, FunctionSetup, Functions,
+    ModuleSource, TaskOutcome, TerminationReason,
 };
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits};
@@ -70,13 +70,13 @@ const BLOCK: &str = r#"(module
 struct NoSource;
 
 impl ModuleSource for NoSource {
-    fn blob(&self, _: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, _: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
         async { Err("not here".to_owned()) }.boxed()
     }
-    fn recorded(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {
+    fn recorded_artifact(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {
         None
     }
-    fn record(self: Arc<Self>, _: BlobHash, _: u64, _: Bytes) {}
+    fn record_artifact(self: Arc<Self>, _: BlobHash, _: u64, _: Bytes) {}
 }
 
 /// Chains the one function it knows, on this node; a wait for child 0 of a call that chained
@@ -85,7 +85,7 @@ impl ModuleSource for NoSource {
 struct Host {
     functions: Option<Functions>,
     child: Option<Arc<FunctionEntry>>,
-    under_way: Mutex<Option<oneshot::Receiver<JobOutcome>>>,
+    under_way: Mutex<Option<oneshot::Receiver<TaskOutcome>>>,
     waits: AtomicUsize,
 }
 
@@ -125,16 +125,16 @@ impl CallHost for Host {
     fn error_text(&self, _: u32) -> Result<String, Errno> {
         Ok(String::new())
     }
-    fn waiting(&self) {}
-    fn resumed(&self) {}
-    fn long_running(&self) {}
-    fn started(&self) {}
+    fn on_blocked(&self) {}
+    fn on_resumed(&self) {}
+    fn on_long_running(&self) {}
+    fn on_started(&self) {}
 }
 
-type Done = Box<dyn FnOnce(JobOutcome) + Send>;
+type Done = Box<dyn FnOnce(TaskOutcome) + Send>;
 
-fn job(entry: &Arc<FunctionEntry>, input: Bytes, host: Arc<Host>, done: Done) -> FunctionJob {
-    FunctionJob {
+fn job(entry: &Arc<FunctionEntry>, input: Bytes, host: Arc<Host>, done: Done) -> CallTask {
+    CallTask {
         call: Arc::new(CallDescription {
             call: CallId(1),
             key: FunctionKey::new("bench", "f").expect("a valid name"),
@@ -171,7 +171,7 @@ impl Relay {
         }
         let begun = Instant::now();
         let this = self.clone();
-        let done = Box::new(move |outcome: JobOutcome| {
+        let done = Box::new(move |outcome: TaskOutcome| {
             assert_eq!(outcome.result, Ok(0));
             this.times.lock().push(begun.elapsed().as_nanos() as u64);
             this.next();
@@ -257,7 +257,7 @@ fn chained(functions: &Functions, chain: &Arc<FunctionEntry>, child: &Arc<Functi
     let done = Box::new(move |outcome| drop(send.send(outcome)));
     let begun = Instant::now();
     functions.run(job(chain, Bytes::copy_from_slice(&calls.to_le_bytes()), host, done));
-    let outcome: JobOutcome = receive.recv().expect("an outcome");
+    let outcome: TaskOutcome = receive.recv().expect("an outcome");
     assert_eq!(outcome.result, Ok(0));
     let mean = begun.elapsed().as_secs_f64() * 1e6 / f64::from(calls);
     println!("{:<34} mean {mean:>6.1} us  {:>23.0}/s", "chain + await", 1e6 / mean);
@@ -293,9 +293,9 @@ fn waiting(functions: &Functions, entry: &Arc<FunctionEntry>, most: usize) {
         (after.1 - before.1) as f64 / most as f64,
         took.as_secs_f64() * 1e3
     );
-    controls.iter().for_each(|control| control.end(EndReason::Cancelled));
+    controls.iter().for_each(|control| control.terminate(TerminationReason::Cancelled));
     for _ in 0..most {
-        let outcome: JobOutcome = receive.recv().expect("an outcome");
+        let outcome: TaskOutcome = receive.recv().expect("an outcome");
         assert_eq!(outcome.result.map_err(|error| error.code), Err(Errno::Cancelled));
     }
     let idle = memory();

@@ -111,7 +111,7 @@ impl From<&CallRecord> for CallView {
             function: format!("{}/{}", record.user, record.name),
             phase: phase_name(record.phase).to_owned(),
             node: record.node.map(|node| node.to_string()),
-            home: record.home.to_string(),
+            home: record.coordinator.to_string(),
             parent: record.parent.map(|call| call.to_string()),
             result,
             error,
@@ -136,7 +136,7 @@ impl From<&CallRecord> for CallView {
             // The launcher of a job retries it within one attempt of the call.
             attempt: record
                 .attempt
-                .max(Attempt(record.job.as_ref().map_or(0, |job| job.epoch)))
+                .max(Attempt(record.job.as_ref().map_or(0, |job| job.attempt)))
                 .tries(),
             trace: format!("{:032x}", record.trace),
             job: record.job.as_ref().map(JobView::from),
@@ -193,22 +193,22 @@ impl From<&CallRow> for SummaryView {
         let phase = match row.phase {
             RowPhase::Preparing | RowPhase::Waiting => CallPhase::Queued,
             RowPhase::Running => CallPhase::Running,
-            RowPhase::Ended | RowPhase::Failed => CallPhase::Done,
+            RowPhase::Succeeded | RowPhase::Failed => CallPhase::Done,
         };
-        let error = Errno::ALL.iter().find(|error| row.is_over() && error.code() == row.code);
+        let error = Errno::ALL.iter().find(|error| row.is_completed() && error.code() == row.code);
         Self {
             call: row.call.to_string(),
             root: row.call.to_string(),
             function: format!("{}/{}", row.user, row.name),
-            node: if row.is_over() { row.node } else { row.home }.to_string(),
+            node: if row.is_completed() { row.node } else { row.coordinator }.to_string(),
             depth: 0,
             phase: phase_name(phase).to_owned(),
             since_us: row.requested_us,
             note: String::new(),
             rank: None,
-            result: row.is_over().then_some(row.code),
+            result: row.is_completed().then_some(row.code),
             error: error.map(Errno::to_string),
-            ended_ms: row.is_over().then_some(row.ended_ms),
+            ended_ms: row.is_completed().then_some(row.ended_ms),
             due_ms: (row.phase == RowPhase::Waiting && row.due_ms > 0).then_some(row.due_ms),
         }
     }
@@ -298,11 +298,11 @@ pub struct FunctionView {
     /// The only nodes that may run it; empty for all.
     pub pin: Vec<String>,
     /// Its other settings. The values of secrets are omitted.
-    #[serde(default, skip_serializing_if = "is_plain")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub settings: FunctionSettings,
 }
 
-fn is_plain(settings: &FunctionSettings) -> bool {
+fn is_default(settings: &FunctionSettings) -> bool {
     *settings == FunctionSettings::default()
 }
 

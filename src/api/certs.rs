@@ -3,11 +3,11 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::net::ShownStamp;
+use crate::net::PresentedCert;
 use crate::wire::members::{ClusterMember, KeyHash};
 
 /// The number of leading bytes of a key's hash that are displayed.
-const NAME: usize = 8;
+const FINGERPRINT_BYTES: usize = 8;
 
 /// The certificates of a cluster, as one node sees them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -40,14 +40,14 @@ pub struct CertView {
 
 impl CertView {
     /// Describes a member and, if it is connected, the certificate that it presents.
-    pub fn new(member: &ClusterMember, live: bool, shown: Option<&ShownStamp>) -> Self {
+    pub fn new(member: &ClusterMember, live: bool, presented: Option<&PresentedCert>) -> Self {
         Self {
             node: member.node.to_string(),
             live,
-            generation: shown.map(|shown| shown.stamp.generation),
-            issued_ms: shown.map(|shown| shown.stamp.issued_ms),
-            key: shown.map(|shown| name(&shown.key)),
-            registered: member.keys.iter().map(name).collect(),
+            generation: presented.map(|presented| presented.stamp.generation),
+            issued_ms: presented.map(|presented| presented.stamp.issued_ms),
+            key: presented.map(|presented| fingerprint(&presented.key)),
+            registered: member.keys.iter().map(fingerprint).collect(),
         }
     }
 }
@@ -59,6 +59,6 @@ pub struct RotatedView {
     pub generation: u64,
 }
 
-fn name(key: &KeyHash) -> String {
-    key.0.iter().take(NAME).map(|byte| format!("{byte:02x}")).collect()
+fn fingerprint(key: &KeyHash) -> String {
+    key.0.iter().take(FINGERPRINT_BYTES).map(|byte| format!("{byte:02x}")).collect()
 }

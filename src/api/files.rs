@@ -25,7 +25,7 @@ pub struct FileView {
 }
 
 impl FileView {
-    pub fn is_folder(&self) -> bool {
+    pub fn is_directory(&self) -> bool {
         self.kind == "folder"
     }
 }

@@ -71,7 +71,7 @@ impl From<&JobRecord> for JobView {
         };
         Self {
             ranks: job.ranks,
-            epoch: crate::id::Attempt(job.epoch).tries(),
+            epoch: crate::id::Attempt(job.attempt).tries(),
             note: job.note.clone(),
             nodes: job.nodes.iter().map(ranks).collect(),
             traffic: job.traffic.iter().map(traffic).collect(),

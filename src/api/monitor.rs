@@ -132,7 +132,7 @@ impl From<SpanRow> for SpanView {
             call: row.call.to_string(),
             parent: row.parent.map(|call| call.to_string()),
             depth: row.depth,
-            attempt: row.tries,
+            attempt: row.prior_attempts,
             function: row.function,
             node: row.node.to_string(),
             phase: phase.to_owned(),
@@ -141,7 +141,7 @@ impl From<SpanRow> for SpanView {
             error,
             ranks: row.ranks,
             rank: row.rank,
-            waits_in: row.waits_in,
+            waits_in: row.blocked_in,
         }
     }
 }
@@ -154,7 +154,7 @@ impl From<TrafficMatrix> for MatrixView {
             messages: cell.messages,
             bytes: cell.bytes,
         });
-        let group = TrafficMatrix::group(matrix.ranks);
+        let group = TrafficMatrix::group_size(matrix.ranks);
         Self { ranks: matrix.ranks, group, cells: cells.collect() }
     }
 }

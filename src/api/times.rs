@@ -8,26 +8,26 @@ const MONTHS: [&str; 12] =
 const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
 
 /// Formats nanoseconds since 1970 in UTC, such as `2026-12-22T05:01:06.123456789Z`.
-pub fn moment(ns: u64) -> String {
+pub fn format_timestamp(ns: u64) -> String {
     let (seconds, rest) = (ns / SECOND, ns % SECOND);
-    let (year, month, day) = date(seconds / DAY);
-    let (hour, minute, second) = time(seconds);
+    let (year, month, day) = civil_from_days(seconds / DAY);
+    let (hour, minute, second) = time_of_day(seconds);
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{rest:09}Z")
 }
 
 /// Formats nanoseconds since 1970 as an HTTP date, for `Last-Modified`.
 pub fn http_date(ns: u64) -> String {
     let seconds = ns / SECOND;
-    let (year, month, day) = date(seconds / DAY);
-    let (hour, minute, second) = time(seconds);
+    let (year, month, day) = civil_from_days(seconds / DAY);
+    let (hour, minute, second) = time_of_day(seconds);
     let weekday = WEEKDAYS[(seconds / DAY % 7) as usize];
     let month = MONTHS[(month - 1) as usize];
     format!("{weekday}, {day:02} {month} {year:04} {hour:02}:{minute:02}:{second:02} GMT")
 }
 
-/// Parses the output of [`moment`] into nanoseconds since 1970. The fraction is optional and may
+/// Parses the output of [`format_timestamp`] into nanoseconds since 1970. The fraction is optional and may
 /// have any length.
-pub fn parse_moment(text: &str) -> Option<u64> {
+pub fn parse_timestamp(text: &str) -> Option<u64> {
     let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
     let numbers = |text: &str, by: char| -> Option<[u64; 3]> {
         let parts: Option<Vec<u64>> = text.split(by).map(|part| part.parse().ok()).collect();
@@ -41,17 +41,17 @@ pub fn parse_moment(text: &str) -> Option<u64> {
         return None;
     }
     let digits: String = rest.chars().chain("000000000".chars()).take(9).collect();
-    let seconds = days(year, month, day) * DAY + hour * 3600 + minute * 60 + second;
+    let seconds = days_from_civil(year, month, day) * DAY + hour * 3600 + minute * 60 + second;
     Some(seconds * SECOND + digits.parse::<u64>().ok()?)
 }
 
-fn time(seconds: u64) -> (u64, u64, u64) {
+fn time_of_day(seconds: u64) -> (u64, u64, u64) {
     (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60)
 }
 
 /// Converts days since 1970 to a year, month and day. The calculation starts years in March, so
 /// that a leap day comes last.
-fn date(days: u64) -> (u64, u64, u64) {
+fn civil_from_days(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468;
     let (era, day) = (days / 146_097, days % 146_097);
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
@@ -63,7 +63,7 @@ fn date(days: u64) -> (u64, u64, u64) {
 }
 
 /// The inverse of `civil_from_days`.
-fn days(year: u64, month: u64, day: u64) -> u64 {
+fn days_from_civil(year: u64, month: u64, day: u64) -> u64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     let (era, year) = (year / 400, year % 400);
     let day = (153 * month + 2) / 5 + day - 1 + year * 365 + year / 4 - year / 100;
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_written_and_read() {
+    fn timestamps_round_trip() {
         for (seconds, rest, text, http) in [
             (0, 0, "1970-01-01T00:00:00.000000000Z", "Thu, 01 Jan 1970 00:00:00 GMT"),
             (784_111_777, 5, "1994-11-06T08:49:37.000000005Z", "Sun, 06 Nov 1994 08:49:37 GMT"),
@@ -83,21 +83,21 @@ mod tests {
             (4_107_542_399, 0, "2100-02-28T23:59:59.000000000Z", "Sun, 28 Feb 2100 23:59:59 GMT"),
         ] {
             let ns = seconds * SECOND + rest;
-            assert_eq!((moment(ns), http_date(ns)), (text.to_owned(), http.to_owned()));
-            assert_eq!(parse_moment(text), Some(ns));
+            assert_eq!((format_timestamp(ns), http_date(ns)), (text.to_owned(), http.to_owned()));
+            assert_eq!(parse_timestamp(text), Some(ns));
         }
-        assert_eq!(parse_moment("1970-01-01T00:00:01Z"), Some(SECOND));
-        assert_eq!(parse_moment("1970-01-01T00:00:01.5Z"), Some(SECOND * 3 / 2));
+        assert_eq!(parse_timestamp("1970-01-01T00:00:01Z"), Some(SECOND));
+        assert_eq!(parse_timestamp("1970-01-01T00:00:01.5Z"), Some(SECOND * 3 / 2));
         for wrong in ["", "1970-01-01", "1970-13-01T00:00:01Z", "1960-01-01T00:00:01Z", "aTbZ"] {
-            assert_eq!(parse_moment(wrong), None, "{wrong}");
+            assert_eq!(parse_timestamp(wrong), None, "{wrong}");
         }
     }
 
     #[test]
     fn every_day_has_its_date() {
         for day in (0..200_000).step_by(17) {
-            let (year, month, of_month) = date(day);
-            assert_eq!(days(year, month, of_month), day);
+            let (year, month, of_month) = civil_from_days(day);
+            assert_eq!(days_from_civil(year, month, of_month), day);
         }
     }
 }

@@ -61,7 +61,7 @@ pub struct TokenView {
 impl From<&UserToken> for TokenView {
     fn from(token: &UserToken) -> Self {
         Self {
-            id: token.hash.name(),
+            id: token.hash.short_id(),
             label: token.label.clone(),
             created_ms: token.created_ms,
             expires_ms: token.expires_ms,

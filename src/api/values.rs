@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::consensus::locks::table;
 use crate::id::NodeId;
-use crate::state::overview::NodeCopy;
+use crate::state::overview::CachedValueInfo;
 use crate::wire::locks::LockMode;
 use crate::wire::shards::{ShardEntry, ShardId, StateKey};
 use crate::wire::state::{ListedValue, ValueStat, ValueVersion, WriteOutcome};
@@ -90,8 +90,8 @@ impl InfoView {
         key: &StateKey,
         stat: &ValueStat,
         shard: Option<ShardView>,
-        copies: &[NodeCopy],
-        lock: Option<&table::LockSnapshot>,
+        copies: &[CachedValueInfo],
+        lock: Option<&table::LockStatus>,
     ) -> Self {
         Self {
             user: key.user.clone(),
@@ -119,8 +119,8 @@ pub struct CopyView {
     pub mapped: bool,
 }
 
-impl From<&NodeCopy> for CopyView {
-    fn from(copy: &NodeCopy) -> Self {
+impl From<&CachedValueInfo> for CopyView {
+    fn from(copy: &CachedValueInfo) -> Self {
         Self { node: copy.node.to_string(), bytes: copy.bytes, mapped: copy.mapped }
     }
 }
@@ -197,8 +197,8 @@ pub struct WaiterView {
     pub mode: String,
 }
 
-impl From<&table::LockSnapshot> for LockView {
-    fn from(lock: &table::LockSnapshot) -> Self {
+impl From<&table::LockStatus> for LockView {
+    fn from(lock: &table::LockStatus) -> Self {
         let holders = lock.holders.iter().map(|(holder, token)| HolderView {
             call: holder.call.to_string(),
             node: holder.session.node.to_string(),

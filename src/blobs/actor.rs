@@ -20,19 +20,19 @@ use tokio::task::AbortHandle;
 
 use super::BlobError;
 use super::rendezvous;
-use super::repair::{PERIOD, RepairEffect, RepairEvent, RepairJob, RepairPlan};
+use super::repair::{ROUND_INTERVAL, RepairEffect, RepairEvent, RepairPlan, RepairTask};
 use super::round::RepairRounds;
 use crate::actor::Supervised;
 use crate::id::NodeId;
 use crate::net::PeerTable;
 
 /// How often the actor polls the membership, for which there are no change notifications.
-const LOOK: Duration = Duration::from_millis(250);
+const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub enum RepairMessage {
     Event(RepairEvent),
     /// Check the membership and the surplus blobs now.
-    Look,
+    Poll,
     /// Simulates a bug.
     #[cfg(test)]
     Fail,
@@ -41,7 +41,7 @@ pub enum RepairMessage {
 /// The handle of the repair actor. Cheap to clone.
 #[derive(Clone)]
 pub struct RepairHandle {
-    kept: Supervised,
+    supervisor: Supervised,
     current: CurrentRepairActor,
 }
 
@@ -51,25 +51,25 @@ type CurrentRepairActor = Arc<Mutex<Option<ActorRef<RepairMessage>>>>;
 impl RepairHandle {
     pub async fn start(rounds: RepairRounds) -> Result<Self, BlobError> {
         let current = CurrentRepairActor::default();
-        let of_actor = current.clone();
-        let make = move || RepairActor { rounds: rounds.clone(), current: of_actor.clone() };
-        match crate::actor::keep(make).await {
-            Ok(kept) => Ok(Self { kept, current }),
+        let slot = current.clone();
+        let factory = move || RepairActor { rounds: rounds.clone(), current: slot.clone() };
+        match crate::actor::spawn_supervised(factory).await {
+            Ok(supervisor) => Ok(Self { supervisor, current }),
             Err(e) => Err(BlobError::Io(format!("failed to start the repair actor: {e}"))),
         }
     }
 
     /// Reports that a put failed to store a replica on this peer.
-    pub fn missed(&self, peer: NodeId) {
-        self.tell(RepairMessage::Event(RepairEvent::Missed(peer)));
+    pub fn report_missed_replica(&self, peer: NodeId) {
+        self.send(RepairMessage::Event(RepairEvent::Missed(peer)));
     }
 
     /// Checks the membership without waiting for the next poll.
-    pub fn look(&self) {
-        self.tell(RepairMessage::Look);
+    pub fn poll_now(&self) {
+        self.send(RepairMessage::Poll);
     }
 
-    fn tell(&self, message: RepairMessage) {
+    fn send(&self, message: RepairMessage) {
         if let Some(actor) = &*self.current.lock() {
             // This fails only if the actor has failed or the node is stopping. A restarted actor
             // checks everything anyway.
@@ -79,7 +79,7 @@ impl RepairHandle {
 
     /// Stops the actor and aborts its task, waiting at most `grace`.
     pub async fn stop(&self, grace: Duration) {
-        self.kept.stop();
+        self.supervisor.stop();
         let actor = self.current.lock().take();
         if let Some(actor) = actor
             && actor.stop_and_wait(None, Some(grace)).await.is_err()
@@ -91,7 +91,7 @@ impl RepairHandle {
     /// Makes the actor fail, to simulate a bug.
     #[cfg(test)]
     pub fn fail(&self) {
-        self.tell(RepairMessage::Fail);
+        self.send(RepairMessage::Fail);
     }
 }
 
@@ -101,14 +101,14 @@ struct RepairActor {
 }
 
 struct RepairState {
-    core: RepairPlan,
+    plan: RepairPlan,
     rounds: RepairRounds,
     /// `None` until the first poll, which therefore reports a change.
     members: Option<Vec<NodeId>>,
     /// When the blobs were last reclassified.
-    sorted: Instant,
+    reclassified_at: Instant,
     watch: AbortHandle,
-    job: Option<AbortHandle>,
+    task: Option<AbortHandle>,
     timer: Option<AbortHandle>,
 }
 
@@ -123,14 +123,22 @@ impl Actor for RepairActor {
         (): (),
     ) -> Result<RepairState, ActorProcessingErr> {
         let rounds = self.rounds.clone();
-        let watch = forward(rounds.remote.peers(), myself.clone());
+        let watch = forward_peer_changes(rounds.remote.peers(), myself.clone());
         let watch = rounds.local.runtime().spawn(watch).abort_handle();
-        myself.send_message(RepairMessage::Look)?;
-        myself.send_interval(LOOK, || RepairMessage::Look);
+        myself.send_message(RepairMessage::Poll)?;
+        myself.send_interval(MEMBERSHIP_POLL_INTERVAL, || RepairMessage::Poll);
         *self.current.lock() = Some(myself);
-        let core = RepairPlan::default();
-        let sorted = Instant::now();
-        Ok(RepairState { core, rounds, members: None, sorted, watch, job: None, timer: None })
+        let plan = RepairPlan::default();
+        let reclassified_at = Instant::now();
+        Ok(RepairState {
+            plan,
+            rounds,
+            members: None,
+            reclassified_at,
+            watch,
+            task: None,
+            timer: None,
+        })
     }
 
     async fn handle(
@@ -143,14 +151,17 @@ impl Actor for RepairActor {
             RepairMessage::Event(event) => event,
             #[cfg(test)]
             RepairMessage::Fail => return Err("failure injected by a test".into()),
-            RepairMessage::Look => {
-                let changed = state.look_at_members().await;
-                RepairEvent::Looked { changed, surplus: state.rounds.local.surplus() > 0 }
+            RepairMessage::Poll => {
+                let changed = state.poll_membership().await;
+                RepairEvent::Polled {
+                    membership_changed: changed,
+                    has_surplus: state.rounds.local.surplus_count() > 0,
+                }
             }
         };
-        for effect in state.core.on(Instant::now(), event) {
+        for effect in state.plan.handle(Instant::now(), event) {
             match effect {
-                RepairEffect::Begin(job) => state.begin(job, myself.clone()),
+                RepairEffect::Start(task) => state.start_task(task, myself.clone()),
                 RepairEffect::Wake(at) => state.wake_at(at, myself.clone()),
             }
         }
@@ -161,27 +172,27 @@ impl Actor for RepairActor {
 impl Drop for RepairState {
     fn drop(&mut self) {
         self.watch.abort();
-        for child in self.job.iter().chain(&self.timer) {
+        for child in self.task.iter().chain(&self.timer) {
             child.abort();
         }
     }
 }
 
 impl RepairState {
-    fn begin(&mut self, task: RepairJob, myself: ActorRef<RepairMessage>) {
+    fn start_task(&mut self, task: RepairTask, myself: ActorRef<RepairMessage>) {
         let rounds = self.rounds.clone();
         let work = self.rounds.local.runtime().spawn(async move {
             match task {
-                RepairJob::Round(peer) => rounds.round(peer).await,
-                RepairJob::Settle => rounds.settle().await,
+                RepairTask::Round(peer) => rounds.repair_peer(peer).await,
+                RepairTask::Settle => rounds.settle().await,
             }
         });
-        self.job = Some(work.abort_handle());
+        self.task = Some(work.abort_handle());
         self.rounds.local.runtime().spawn(async move {
             let complete = match work.await {
                 Ok(Ok(())) => true,
-                Ok(Err(why)) => {
-                    tracing::info!(job = ?task, why = why.join("; "), "blob repair is incomplete");
+                Ok(Err(reason)) => {
+                    tracing::info!(job = ?task, reason = reason.join("; "), "blob repair is incomplete");
                     false
                 }
                 Err(error) => {
@@ -189,7 +200,7 @@ impl RepairState {
                     false
                 }
             };
-            let event = RepairEvent::Ended { job: task, complete };
+            let event = RepairEvent::Finished { task, complete };
             let _ = myself.send_message(RepairMessage::Event(event));
         });
     }
@@ -208,26 +219,30 @@ impl RepairState {
     /// Returns whether the membership changed, and reclassifies the local blobs if so. They are
     /// also reclassified every minute, because a change that is reverted between two polls goes
     /// unnoticed.
-    async fn look_at_members(&mut self) -> bool {
+    async fn poll_membership(&mut self) -> bool {
         let nodes = self.rounds.members.all();
         let changed = self.members.as_ref() != Some(&nodes);
-        if !changed && self.sorted.elapsed() < PERIOD {
+        if !changed && self.reclassified_at.elapsed() < ROUND_INTERVAL {
             return false;
         }
-        self.sorted = Instant::now();
+        self.reclassified_at = Instant::now();
         let RepairRounds { members, local, .. } = &self.rounds;
         if changed {
             tracing::info!(members = ?nodes, "the set of nodes that store blobs changed");
         }
-        let is_target =
-            |hash: &_| rendezvous::targets(hash, &nodes, members.copies).contains(&members.me);
-        local.members_changed(is_target).await;
+        let is_target = |hash: &_| {
+            rendezvous::targets(hash, &nodes, members.replication_factor).contains(&members.me)
+        };
+        local.reclassify(is_target).await;
         self.members = Some(nodes);
         changed
     }
 }
 
-async fn forward(mut peers: watch::Receiver<Arc<PeerTable>>, to: ActorRef<RepairMessage>) {
+async fn forward_peer_changes(
+    mut peers: watch::Receiver<Arc<PeerTable>>,
+    to: ActorRef<RepairMessage>,
+) {
     loop {
         let links: BTreeMap<NodeId, u64> = {
             let table = peers.borrow_and_update();

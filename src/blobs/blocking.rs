@@ -11,7 +11,7 @@ where
     F: FnOnce() -> Result<T, BlobError> + Send + 'static,
 {
     match runtime.spawn_blocking(work).await {
-        Ok(done) => done,
+        Ok(result) => result,
         Err(e) => Err(BlobError::Io(format!("a blocking task failed: {e}"))),
     }
 }

@@ -18,13 +18,13 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::BlobError;
 use super::blocking::blocking;
-use super::format::{self, BlobFormatError, PieceCheck};
+use super::format::{self, BlobFormatError, BlobVerifier};
 use super::space::DiskSpace;
 use crate::id::BlobHash;
 
 /// Enough to keep a disk busy, while using few of the runtime's 512 blocking threads. Further
 /// operations wait.
-const OPERATIONS: usize = 16;
+const MAX_CONCURRENT_OPERATIONS: usize = 16;
 
 /// A directory of blobs.
 pub struct BlobDisk {
@@ -46,16 +46,16 @@ pub struct FoundBlob {
     pub hash: BlobHash,
     /// Derived from the size of the file.
     pub len: u64,
-    pub written: SystemTime,
+    pub modified: SystemTime,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub enum ReadBlob {
+pub enum BlobReadResult {
     /// The verified blob.
-    Good(Bytes),
+    Valid(Bytes),
     Missing,
     /// The file exists, but fails verification.
-    Bad(BlobFormatError),
+    Invalid(BlobFormatError),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +82,7 @@ impl BlobDisk {
             Ok((store()?.with_fsync(true), store()?))
         })
         .await?;
-        let operations = Semaphore::new(OPERATIONS);
+        let operations = Semaphore::new(MAX_CONCURRENT_OPERATIONS);
         let space = DiskSpace::new(path.clone(), reserve, runtime.clone());
         let disk = Self { durable, relaxed, operations, dir: path, space, runtime };
         let mut found: Vec<FoundBlob> = disk
@@ -90,13 +90,13 @@ impl BlobDisk {
             .list(None)
             .try_filter_map(|meta| async move {
                 let blob = hash_of(&meta.location).zip(format::blob_len(meta.size));
-                let written = meta.last_modified.into();
-                Ok(blob.map(|(hash, len)| FoundBlob { hash, len, written }))
+                let modified = meta.last_modified.into();
+                Ok(blob.map(|(hash, len)| FoundBlob { hash, len, modified }))
             })
             .try_collect()
             .await
             .map_err(io_error)?;
-        found.sort_by_key(|found| (found.written, found.hash));
+        found.sort_by_key(|found| (found.modified, found.hash));
         Ok((disk, found))
     }
 
@@ -108,7 +108,7 @@ impl BlobDisk {
         bytes: Bytes,
         durability: WriteDurability,
     ) -> Result<(), BlobError> {
-        let _turn = self.turn().await?;
+        let _permit = self.acquire_permit().await?;
         let header = Bytes::copy_from_slice(&format::header(bytes.len() as u64));
         let file = PutPayload::from_iter([header, bytes]);
         let store = match durability {
@@ -120,23 +120,23 @@ impl BlobDisk {
     }
 
     /// Reads and verifies a blob. Only I/O failures are errors.
-    pub async fn read(&self, hash: &BlobHash) -> Result<ReadBlob, BlobError> {
-        let _turn = self.turn().await?;
+    pub async fn read(&self, hash: &BlobHash) -> Result<BlobReadResult, BlobError> {
+        let _permit = self.acquire_permit().await?;
         let file = match self.relaxed.get(&path_of(hash)).await {
             Ok(file) => file,
-            Err(object_store::Error::NotFound { .. }) => return Ok(ReadBlob::Missing),
+            Err(object_store::Error::NotFound { .. }) => return Ok(BlobReadResult::Missing),
             Err(e) => return Err(io_error(e)),
         };
         if format::blob_len(file.meta.size).is_none() {
-            let why = format!("invalid file size {}", file.meta.size);
-            return Ok(ReadBlob::Bad(BlobFormatError::Corrupt(why)));
+            let reason = format!("invalid file size {}", file.meta.size);
+            return Ok(BlobReadResult::Invalid(BlobFormatError::Corrupt(reason)));
         }
         let file = file.bytes().await.map_err(io_error)?;
         let hash = *hash;
         blocking(&self.runtime, move || {
-            Ok(match format::open(&hash, &file) {
-                Ok(bytes) => ReadBlob::Good(bytes),
-                Err(why) => ReadBlob::Bad(why),
+            Ok(match format::decode(&hash, &file) {
+                Ok(bytes) => BlobReadResult::Valid(bytes),
+                Err(reason) => BlobReadResult::Invalid(reason),
             })
         })
         .await
@@ -144,38 +144,42 @@ impl BlobDisk {
 
     /// Verifies a blob by reading it in chunks, at no more than `rate` bytes per second. Bypasses
     /// the page cache, and leaves nothing in memory.
-    pub async fn check(&self, hash: &BlobHash, rate: u64) -> Result<CheckedFile, BlobError> {
+    pub async fn verify(&self, hash: &BlobHash, rate: u64) -> Result<VerifiedFile, BlobError> {
         let mut file = {
-            let _turn = self.turn().await?;
+            let _permit = self.acquire_permit().await?;
             let path = self.dir.join(path_of(hash).to_string());
-            match blocking(&self.runtime, move || Ok(CheckedPieces::open(&path, piece_size(rate))))
-                .await?
+            match blocking(&self.runtime, move || {
+                Ok(VerifyingReader::open(&path, chunk_size(rate)))
+            })
+            .await?
             {
                 Ok(file) => file,
-                Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(CheckedFile::bad(0)),
+                Err(e) if e.kind() == io::ErrorKind::NotFound => {
+                    return Ok(VerifiedFile::invalid(0));
+                }
                 Err(e) => return Err(read_error(&e)),
             }
         };
         loop {
-            let begun = tokio::time::Instant::now();
-            let turn = self.turn().await?;
-            let read = blocking(&self.runtime, move || Ok(file.next())).await?;
-            drop(turn);
+            let started = tokio::time::Instant::now();
+            let permit = self.acquire_permit().await?;
+            let read = blocking(&self.runtime, move || Ok(file.read_chunk())).await?;
+            drop(permit);
             let (len, next) = read.map_err(|e| read_error(&e))?;
             file = next;
             if len == 0 {
                 let bytes = file.len;
-                let whole = file.check.end(hash).is_ok();
-                return Ok(CheckedFile { whole, bytes });
+                let is_valid = file.verifier.finish(hash).is_ok();
+                return Ok(VerifiedFile { is_valid, bytes });
             }
             let time = Duration::from_secs_f64(len as f64 / rate.max(1) as f64);
-            tokio::time::sleep_until(begun + time).await;
+            tokio::time::sleep_until(started + time).await;
         }
     }
 
     /// Flushes an existing blob file and its directory to stable storage.
     pub async fn sync(&self, hash: &BlobHash) -> Result<(), BlobError> {
-        let _turn = self.turn().await?;
+        let _permit = self.acquire_permit().await?;
         let path = self.dir.join(path_of(hash).to_string());
         let sync = move || {
             fs::File::open(&path)?.sync_all()?;
@@ -186,53 +190,53 @@ impl BlobDisk {
 
     /// Removes a blob's file, if it exists.
     pub async fn remove(&self, hash: &BlobHash) -> Result<(), BlobError> {
-        let _turn = self.turn().await?;
+        let _permit = self.acquire_permit().await?;
         match self.relaxed.delete(&path_of(hash)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(e) => Err(io_error(e)),
         }
     }
 
-    async fn turn(&self) -> Result<SemaphorePermit<'_>, BlobError> {
+    async fn acquire_permit(&self) -> Result<SemaphorePermit<'_>, BlobError> {
         self.operations.acquire().await.map_err(|e| BlobError::Io(e.to_string()))
     }
 }
 
 /// The result of [`BlobDisk::verify`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CheckedFile {
-    pub whole: bool,
+pub struct VerifiedFile {
+    pub is_valid: bool,
     /// The number of bytes that were read.
     pub bytes: u64,
 }
 
-impl CheckedFile {
-    fn bad(bytes: u64) -> Self {
-        Self { whole: false, bytes }
+impl VerifiedFile {
+    fn invalid(bytes: u64) -> Self {
+        Self { is_valid: false, bytes }
     }
 }
 
 /// A file that is being verified in chunks.
-struct CheckedPieces {
+struct VerifyingReader {
     file: fs::File,
-    check: PieceCheck,
+    verifier: BlobVerifier,
     buffer: Vec<u8>,
     len: u64,
 }
 
-impl CheckedPieces {
+impl VerifyingReader {
     fn open(path: &FsPath, size: usize) -> io::Result<Self> {
         let file = fs::File::open(path)?;
         // Drop the cached pages, so that the disk itself is checked. If the advice is not
         // supported, corruption is detected only after the file has left the page cache.
         let _ = fadvise(&file, 0, None, Advice::DontNeed);
-        Ok(Self { file, check: PieceCheck::new(), buffer: vec![0; size], len: 0 })
+        Ok(Self { file, verifier: BlobVerifier::new(), buffer: vec![0; size], len: 0 })
     }
 
     /// Reads the next chunk and returns its length, which is 0 at the end of the file.
-    fn next(mut self) -> io::Result<(usize, Self)> {
+    fn read_chunk(mut self) -> io::Result<(usize, Self)> {
         let len = self.file.read(&mut self.buffer)?;
-        self.check.take(&self.buffer[..len]);
+        self.verifier.update(&self.buffer[..len]);
         self.len += len as u64;
         if len == 0 {
             let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
@@ -242,7 +246,7 @@ impl CheckedPieces {
 }
 
 /// The number of bytes that are read in an eighth of a second at this rate, within bounds.
-fn piece_size(rate: u64) -> usize {
+fn chunk_size(rate: u64) -> usize {
     (rate / 8).clamp(4 << 10, 1 << 20) as usize
 }
 

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::MAX_BLOB;
 use crate::id::BlobHash;
 
-pub const HEADER: usize = 16;
+pub const HEADER_LEN: usize = 16;
 /// The format version that this build writes, and the newest that it can read.
 pub const VERSION: u16 = 1;
 
@@ -30,8 +30,8 @@ pub enum BlobFormatError {
 }
 
 /// The header of a blob of `len` bytes.
-pub fn header(len: u64) -> [u8; HEADER] {
-    let mut out = [0; HEADER];
+pub fn header(len: u64) -> [u8; HEADER_LEN] {
+    let mut out = [0; HEADER_LEN];
     out[..4].copy_from_slice(&MAGIC);
     out[4..6].copy_from_slice(&VERSION.to_le_bytes());
     out[8..].copy_from_slice(&len.to_le_bytes());
@@ -40,43 +40,43 @@ pub fn header(len: u64) -> [u8; HEADER] {
 
 /// The length of the blob in a file of `file_len` bytes, or `None` if that size is invalid.
 pub fn blob_len(file_len: u64) -> Option<u64> {
-    file_len.checked_sub(HEADER as u64).filter(|len| *len <= MAX_BLOB)
+    file_len.checked_sub(HEADER_LEN as u64).filter(|len| *len <= MAX_BLOB)
 }
 
 /// Verifies the header, length and hash of a file, and returns the blob in it. Hashing takes about
 /// 1 ms per megabyte.
-pub fn open(hash: &BlobHash, file: &Bytes) -> Result<Bytes, BlobFormatError> {
-    let mut check = PieceCheck::new();
-    check.take(file);
-    check.end(hash)?;
-    Ok(file.slice(HEADER..))
+pub fn decode(hash: &BlobHash, file: &Bytes) -> Result<Bytes, BlobFormatError> {
+    let mut verifier = BlobVerifier::new();
+    verifier.update(file);
+    verifier.finish(hash)?;
+    Ok(file.slice(HEADER_LEN..))
 }
 
 /// Verifies a file incrementally.
 #[derive(Default)]
-pub struct PieceCheck {
-    head: Vec<u8>,
-    body: u64,
+pub struct BlobVerifier {
+    header: Vec<u8>,
+    body_len: u64,
     hasher: blake3::Hasher,
 }
 
-impl PieceCheck {
+impl BlobVerifier {
     pub fn new() -> Self {
         Self::default()
     }
 
-    pub fn take(&mut self, piece: &[u8]) {
-        let (head, body) = piece.split_at(piece.len().min(HEADER - self.head.len()));
-        self.head.extend_from_slice(head);
+    pub fn update(&mut self, chunk: &[u8]) {
+        let (head, body) = chunk.split_at(chunk.len().min(HEADER_LEN - self.header.len()));
+        self.header.extend_from_slice(head);
         self.hasher.update(body);
-        self.body += body.len() as u64;
+        self.body_len += body.len() as u64;
     }
 
     /// Completes the verification at the end of the file.
-    pub fn end(self, hash: &BlobHash) -> Result<(), BlobFormatError> {
-        let corrupt = |why: String| Err(BlobFormatError::Corrupt(why));
-        let Some(head) = self.head.first_chunk::<HEADER>() else {
-            return corrupt(format!("the header is truncated at offset {}", self.head.len()));
+    pub fn finish(self, hash: &BlobHash) -> Result<(), BlobFormatError> {
+        let corrupt = |reason: String| Err(BlobFormatError::Corrupt(reason));
+        let Some(head) = self.header.first_chunk::<HEADER_LEN>() else {
+            return corrupt(format!("the header is truncated at offset {}", self.header.len()));
         };
         if head[..4] != MAGIC {
             return corrupt("invalid magic number".to_owned());
@@ -85,10 +85,10 @@ impl PieceCheck {
         if version > VERSION {
             return Err(BlobFormatError::Newer(version));
         }
-        if *head != header(self.body) {
+        if *head != header(self.body_len) {
             return corrupt(format!(
                 "the header does not match the content length of {}",
-                self.body
+                self.body_len
             ));
         }
         if *self.hasher.finalize().as_bytes() != hash.0 {
@@ -111,7 +111,7 @@ mod tests {
     #[test]
     fn what_is_written_is_read_back() {
         for blob in [&b""[..], b"x", &[7; 5000]] {
-            let read = open(&BlobHash::of(blob), &file(blob).into());
+            let read = decode(&BlobHash::of(blob), &file(blob).into());
             assert_eq!(read.as_deref(), Ok(blob));
         }
     }
@@ -124,37 +124,40 @@ mod tests {
         for at in 0..whole.len() * 8 {
             let mut flipped = whole.clone();
             flipped[at / 8] ^= 1 << (at % 8);
-            assert!(open(&hash, &flipped.into()).is_err(), "bit {at} went unnoticed");
+            assert!(decode(&hash, &flipped.into()).is_err(), "bit {at} went unnoticed");
         }
         for len in 0..whole.len() {
             let cut = Bytes::copy_from_slice(&whole[..len]);
-            assert!(matches!(open(&hash, &cut), Err(BlobFormatError::Corrupt(_))), "cut to {len}");
+            assert!(
+                matches!(decode(&hash, &cut), Err(BlobFormatError::Corrupt(_))),
+                "cut to {len}"
+            );
         }
         let mut longer = whole;
         longer.push(0);
-        assert!(open(&hash, &longer.into()).is_err());
+        assert!(decode(&hash, &longer.into()).is_err());
     }
 
     #[test]
-    fn a_file_read_in_pieces_of_any_size_is_the_same() {
+    fn verification_is_independent_of_the_chunk_size() {
         let blob = [7; 100];
         let file = file(&blob);
         for size in 1..=file.len() {
-            let mut check = PieceCheck::new();
-            file.chunks(size).for_each(|piece| check.take(piece));
-            assert_eq!(check.end(&BlobHash::of(&blob)), Ok(()), "pieces of {size}");
+            let mut verifier = BlobVerifier::new();
+            file.chunks(size).for_each(|chunk| verifier.update(chunk));
+            assert_eq!(verifier.finish(&BlobHash::of(&blob)), Ok(()), "pieces of {size}");
         }
     }
 
     #[test]
-    fn a_newer_format_is_told_from_damage() {
+    fn a_newer_format_is_distinguished_from_corruption() {
         let mut newer = file(b"x");
         newer[4] = 2;
-        assert_eq!(open(&BlobHash::of(b"x"), &newer.into()), Err(BlobFormatError::Newer(2)));
+        assert_eq!(decode(&BlobHash::of(b"x"), &newer.into()), Err(BlobFormatError::Newer(2)));
     }
 
     #[test]
-    fn only_lengths_that_a_blob_may_have_are_taken() {
+    fn invalid_file_sizes_are_rejected() {
         assert_eq!(blob_len(15), None);
         assert_eq!(blob_len(16), Some(0));
         assert_eq!(blob_len(16 + MAX_BLOB), Some(MAX_BLOB));

@@ -25,7 +25,7 @@ pub struct BlobIndex {
     /// The surplus blobs that are not yet known to be on all their targets.
     surplus: BTreeSet<BlobHash>,
     clock: u64,
-    kept_bytes: u64,
+    retained_bytes: u64,
     cached_bytes: u64,
     cache_limit: u64,
 }
@@ -34,7 +34,7 @@ pub struct BlobIndex {
 struct BlobEntry {
     len: u64,
     role: BlobRole,
-    used: u64,
+    last_used: u64,
     /// The file is on stable storage.
     synced: bool,
     /// Another node has sent or queried this replica and relies on it. That node may have a newer
@@ -52,7 +52,7 @@ impl BlobIndex {
             lru: BTreeMap::new(),
             surplus: BTreeSet::new(),
             clock: 0,
-            kept_bytes: 0,
+            retained_bytes: 0,
             cached_bytes: 0,
             cache_limit,
         }
@@ -65,9 +65,9 @@ impl BlobIndex {
         let claimed = self.remove(&hash).is_some_and(|old| old.claimed);
         self.clock += 1;
         let synced = role != BlobRole::Cached;
-        let entry = BlobEntry { len, role, used: self.clock, synced, claimed, settled: false };
-        self.put(hash, entry);
-        self.shed(self.cached_bytes.saturating_sub(self.cache_limit))
+        let entry = BlobEntry { len, role, last_used: self.clock, synced, claimed, settled: false };
+        self.add_entry(hash, entry);
+        self.evict(self.cached_bytes.saturating_sub(self.cache_limit))
     }
 
     /// Returns whether a blob is durable here. If so, it is pinned until the membership changes,
@@ -82,7 +82,7 @@ impl BlobIndex {
         if entry.role == BlobRole::Cached {
             (entry.role, entry.settled) = (BlobRole::Surplus, true);
         }
-        self.put(*hash, entry);
+        self.add_entry(*hash, entry);
         true
     }
 
@@ -97,24 +97,24 @@ impl BlobIndex {
             if !entry.claimed {
                 entry.role = BlobRole::Cached;
             }
-            self.put(*hash, entry);
+            self.add_entry(*hash, entry);
         }
-        self.shed(self.cached_bytes.saturating_sub(self.cache_limit))
+        self.evict(self.cached_bytes.saturating_sub(self.cache_limit))
     }
 
-    pub fn synced(&mut self, hash: &BlobHash) {
+    pub fn mark_synced(&mut self, hash: &BlobHash) {
         if let Some(entry) = self.entries.get_mut(hash) {
             entry.synced = true;
         }
     }
 
     /// Whether a blob is present and cannot be evicted.
-    pub fn keeps(&self, hash: &BlobHash) -> bool {
+    pub fn is_retained(&self, hash: &BlobHash) -> bool {
         self.entries.get(hash).is_some_and(|entry| entry.role != BlobRole::Cached)
     }
 
     /// Whether a blob of `len` bytes fits in the cache.
-    pub fn may_cache(&self, len: u64) -> bool {
+    pub fn can_cache(&self, len: u64) -> bool {
         len <= self.cache_limit
     }
 
@@ -123,27 +123,27 @@ impl BlobIndex {
         let Some(entry) = self.entries.get_mut(hash) else { return };
         self.clock += 1;
         if entry.role == BlobRole::Cached {
-            self.lru.remove(&entry.used);
+            self.lru.remove(&entry.last_used);
             self.lru.insert(self.clock, *hash);
         }
-        entry.used = self.clock;
+        entry.last_used = self.clock;
     }
 
     fn remove(&mut self, hash: &BlobHash) -> Option<BlobEntry> {
         let entry = self.entries.remove(hash)?;
         self.surplus.remove(hash);
         match entry.role {
-            BlobRole::Target | BlobRole::Surplus => self.kept_bytes -= entry.len,
+            BlobRole::Target | BlobRole::Surplus => self.retained_bytes -= entry.len,
             BlobRole::Cached => {
                 self.cached_bytes -= entry.len;
-                self.lru.remove(&entry.used);
+                self.lru.remove(&entry.last_used);
             }
         }
         Some(entry)
     }
 
     /// Removes a lost blob, and returns whether it had to be retained.
-    pub fn lose(&mut self, hash: &BlobHash) -> bool {
+    pub fn remove_lost(&mut self, hash: &BlobHash) -> bool {
         self.remove(hash).is_some_and(|entry| entry.role != BlobRole::Cached)
     }
 
@@ -156,13 +156,13 @@ impl BlobIndex {
     }
 
     /// Returns up to `max` hashes that follow `hash`, in order.
-    pub fn after(&self, hash: Option<&BlobHash>, most: usize) -> Vec<BlobHash> {
-        self.entries.range(beyond(hash)).take(most).map(|(hash, _)| *hash).collect()
+    pub fn list_after(&self, hash: Option<&BlobHash>, max: usize) -> Vec<BlobHash> {
+        self.entries.range(range_after(hash)).take(max).map(|(hash, _)| *hash).collect()
     }
 
     /// Like [`list_after`](Self::list_after), but only for unsettled surplus blobs.
-    pub fn surplus_after(&self, hash: Option<&BlobHash>, most: usize) -> Vec<BlobHash> {
-        self.surplus.range(beyond(hash)).take(most).copied().collect()
+    pub fn list_surplus_after(&self, hash: Option<&BlobHash>, max: usize) -> Vec<BlobHash> {
+        self.surplus.range(range_after(hash)).take(max).copied().collect()
     }
 
     /// The number of unsettled surplus blobs.
@@ -174,28 +174,28 @@ impl BlobIndex {
     /// its targets already had it. Returns the blobs that have become targets and must be synced.
     #[must_use]
     pub fn reclassify(&mut self, is_target: impl Fn(&BlobHash) -> bool) -> Vec<BlobHash> {
-        (self.kept_bytes, self.cached_bytes) = (0, 0);
+        (self.retained_bytes, self.cached_bytes) = (0, 0);
         self.lru.clear();
         self.surplus.clear();
-        let mut relaxed = Vec::new();
+        let mut unsynced = Vec::new();
         for (hash, mut entry) in std::mem::take(&mut self.entries) {
             (entry.claimed, entry.settled) = (false, false);
             if is_target(&hash) {
                 entry.role = BlobRole::Target;
                 if !entry.synced {
-                    relaxed.push(hash);
+                    unsynced.push(hash);
                 }
             } else if entry.role == BlobRole::Target {
                 entry.role = BlobRole::Surplus;
             }
-            self.put(hash, entry);
+            self.add_entry(hash, entry);
         }
-        relaxed
+        unsynced
     }
 
     /// The total size of the target and surplus blobs.
-    pub fn kept_bytes(&self) -> u64 {
-        self.kept_bytes
+    pub fn retained_bytes(&self) -> u64 {
+        self.retained_bytes
     }
 
     pub fn cached_bytes(&self) -> u64 {
@@ -205,39 +205,39 @@ impl BlobIndex {
     /// Evicts the least recently used blobs until `bytes` are freed or the cache is empty, and
     /// returns them.
     #[must_use]
-    pub fn shed(&mut self, bytes: u64) -> Vec<BlobHash> {
-        let until = self.cached_bytes.saturating_sub(bytes);
-        let mut gone = Vec::new();
-        while self.cached_bytes > until {
+    pub fn evict(&mut self, bytes: u64) -> Vec<BlobHash> {
+        let goal = self.cached_bytes.saturating_sub(bytes);
+        let mut evicted = Vec::new();
+        while self.cached_bytes > goal {
             debug_assert!(!self.lru.is_empty(), "cached bytes are counted, but no blob is cached");
             let Some((_, hash)) = self.lru.first_key_value() else { break };
             let hash = *hash;
             self.remove(&hash);
-            gone.push(hash);
+            evicted.push(hash);
         }
-        gone
+        evicted
     }
 
-    fn put(&mut self, hash: BlobHash, entry: BlobEntry) {
+    fn add_entry(&mut self, hash: BlobHash, entry: BlobEntry) {
         debug_assert!(!self.entries.contains_key(&hash), "blob {hash} would be counted twice");
         match entry.role {
-            BlobRole::Target => self.kept_bytes += entry.len,
+            BlobRole::Target => self.retained_bytes += entry.len,
             BlobRole::Surplus => {
-                self.kept_bytes += entry.len;
+                self.retained_bytes += entry.len;
                 if !entry.settled {
                     self.surplus.insert(hash);
                 }
             }
             BlobRole::Cached => {
                 self.cached_bytes += entry.len;
-                self.lru.insert(entry.used, hash);
+                self.lru.insert(entry.last_used, hash);
             }
         }
         self.entries.insert(hash, entry);
     }
 }
 
-fn beyond(hash: Option<&BlobHash>) -> (Bound<BlobHash>, Bound<BlobHash>) {
+fn range_after(hash: Option<&BlobHash>) -> (Bound<BlobHash>, Bound<BlobHash>) {
     (hash.map_or(Bound::Unbounded, |hash| Bound::Excluded(*hash)), Bound::Unbounded)
 }
 
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_unused_goes_first() {
+    fn the_least_recently_used_blob_is_evicted_first() {
         let mut index = BlobIndex::new(100);
         assert_eq!(cached(&mut index, 1, 40), []);
         assert_eq!(cached(&mut index, 2, 40), []);
@@ -262,17 +262,17 @@ mod tests {
         assert_eq!(cached(&mut index, 3, 40), [blob(2)]);
         assert_eq!(cached(&mut index, 4, 90), [blob(1), blob(3)]);
         assert_eq!(index.cached_bytes(), 90);
-        assert_eq!(index.after(None, 9), [blob(4)]);
+        assert_eq!(index.list_after(None, 9), [blob(4)]);
     }
 
     #[test]
-    fn targets_never_go_and_do_not_count_as_cache() {
+    fn targets_are_not_evicted_and_do_not_count_as_cache() {
         let mut index = BlobIndex::new(100);
         assert_eq!(index.insert(blob(1), 1000, BlobRole::Target), []);
         assert_eq!(cached(&mut index, 2, 60), []);
         assert_eq!(cached(&mut index, 3, 60), [blob(2)]);
-        assert_eq!((index.kept_bytes(), index.cached_bytes()), (1000, 60));
-        assert!(!index.may_cache(101));
+        assert_eq!((index.retained_bytes(), index.cached_bytes()), (1000, 60));
+        assert!(!index.can_cache(101));
     }
 
     #[test]
@@ -282,49 +282,53 @@ mod tests {
         assert_eq!(cached(&mut index, 1, 60), []);
         assert_eq!(index.cached_bytes(), 60);
         assert_eq!(index.insert(blob(1), 60, BlobRole::Target), []);
-        assert_eq!((index.kept_bytes(), index.cached_bytes()), (60, 0));
-        assert!(index.lose(&blob(1)) && !index.lose(&blob(1)));
-        assert_eq!((index.kept_bytes(), index.len_of(&blob(1))), (0, None));
+        assert_eq!((index.retained_bytes(), index.cached_bytes()), (60, 0));
+        assert!(index.remove_lost(&blob(1)) && !index.remove_lost(&blob(1)));
+        assert_eq!((index.retained_bytes(), index.len_of(&blob(1))), (0, None));
     }
 
     #[test]
-    fn a_blob_that_others_are_to_have_is_kept_until_they_do() {
+    fn a_surplus_blob_is_retained_until_its_targets_have_it() {
         let mut index = BlobIndex::new(50);
         for n in 1..=4 {
             assert_eq!(index.insert(blob(n), 30, BlobRole::Target), []);
         }
         assert_eq!(index.reclassify(|hash| hash.0[0] == 4), []);
-        assert_eq!((index.kept_bytes(), index.cached_bytes(), index.surplus()), (120, 0, 3));
-        assert_eq!(index.surplus_after(Some(&blob(1)), 9), [blob(2), blob(3)]);
+        assert_eq!((index.retained_bytes(), index.cached_bytes(), index.surplus()), (120, 0, 3));
+        assert_eq!(index.list_surplus_after(Some(&blob(1)), 9), [blob(2), blob(3)]);
         index.touch(&blob(1));
         assert_eq!(index.settle(&blob(2)), []);
         assert_eq!(index.settle(&blob(1)), [blob(2)], "the longest unused goes");
         assert_eq!(index.settle(&blob(4)), [], "a target's copy does not become cached");
-        assert!(index.keeps(&blob(3)) && index.keeps(&blob(4)) && !index.keeps(&blob(1)));
-        assert_eq!((index.kept_bytes(), index.cached_bytes(), index.surplus()), (60, 30, 1));
+        assert!(
+            index.is_retained(&blob(3))
+                && index.is_retained(&blob(4))
+                && !index.is_retained(&blob(1))
+        );
+        assert_eq!((index.retained_bytes(), index.cached_bytes(), index.surplus()), (60, 30, 1));
     }
 
     #[test]
-    fn a_cached_blob_that_is_to_stay_has_to_be_synced_first() {
+    fn a_cached_blob_cannot_be_claimed_until_it_is_synced() {
         let mut index = BlobIndex::new(100);
         assert_eq!(cached(&mut index, 1, 10), []);
         assert!(!index.claim(&blob(1)));
         assert_eq!(index.reclassify(|_| true), [blob(1)]);
         assert!(!index.claim(&blob(1)), "it was counted before it was synced");
-        index.synced(&blob(1));
+        index.mark_synced(&blob(1));
         assert!(index.claim(&blob(1)));
         assert_eq!(index.reclassify(|_| true), []);
     }
 
     #[test]
-    fn what_another_node_counts_on_stays_until_the_members_change() {
+    fn a_claimed_blob_is_pinned_until_the_membership_changes() {
         let mut index = BlobIndex::new(0);
         assert_eq!(index.insert(blob(1), 10, BlobRole::Surplus), []);
         assert!(index.claim(&blob(1)));
         assert_eq!(index.surplus(), 1, "it is to be given to its nodes all the same");
         assert_eq!(index.settle(&blob(1)), []);
         assert_eq!(index.surplus(), 0);
-        assert!(index.keeps(&blob(1)));
+        assert!(index.is_retained(&blob(1)));
         assert_eq!(index.reclassify(|_| false), []);
         assert_eq!(index.surplus(), 1);
         assert_eq!(index.settle(&blob(1)), [blob(1)]);
@@ -332,14 +336,14 @@ mod tests {
     }
 
     #[test]
-    fn room_is_made_of_cached_blobs_alone() {
+    fn only_cached_blobs_are_evicted() {
         let mut index = BlobIndex::new(100);
         assert_eq!(index.insert(blob(9), 50, BlobRole::Target), []);
         for n in 1..=3 {
             assert_eq!(cached(&mut index, n, 30), []);
         }
-        assert_eq!(index.shed(31), [blob(1), blob(2)]);
-        assert_eq!(index.shed(1000), [blob(3)]);
+        assert_eq!(index.evict(31), [blob(1), blob(2)]);
+        assert_eq!(index.evict(1000), [blob(3)]);
         assert_eq!(index.len_of(&blob(9)), Some(50));
     }
 
@@ -349,8 +353,8 @@ mod tests {
         for n in 1..=5 {
             assert_eq!(index.insert(blob(n), 1, BlobRole::Target), []);
         }
-        assert_eq!(index.after(None, 2), [blob(1), blob(2)]);
-        assert_eq!(index.after(Some(&blob(2)), 9), [blob(3), blob(4), blob(5)]);
-        assert_eq!(index.after(Some(&blob(5)), 9), []);
+        assert_eq!(index.list_after(None, 2), [blob(1), blob(2)]);
+        assert_eq!(index.list_after(Some(&blob(2)), 9), [blob(3), blob(4), blob(5)]);
+        assert_eq!(index.list_after(Some(&blob(5)), 9), []);
     }
 }

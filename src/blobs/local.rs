@@ -10,21 +10,21 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::BlobError;
-use super::disk::{BlobDisk, CheckedFile, ReadBlob, WriteDurability};
+use super::disk::{BlobDisk, BlobReadResult, VerifiedFile, WriteDurability};
 use super::format::BlobFormatError;
 use super::index::{BlobIndex, BlobRole};
 use super::locks::BlobLocks;
 use super::metrics;
-use super::space::{PendingWrite, SpaceAnswer};
+use super::space::{SpaceReservation, SpaceResult};
 use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
 /// The maximum number of lost blobs that are tracked. Any others are restored by the repair rounds
 /// of the nodes that have them.
-const LOST: usize = 10_000;
+const MAX_LOST_BLOBS: usize = 10_000;
 
 /// Returns the role of a blob on this node, unless it was stored as a cache entry.
-pub type BlobRoleOf = Arc<dyn Fn(&BlobHash) -> BlobRole + Send + Sync>;
+pub type BlobRoleFn = Arc<dyn Fn(&BlobHash) -> BlobRole + Send + Sync>;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -39,27 +39,27 @@ struct LocalBlobsInner {
     /// Blobs that this node should store, but that are corrupt or could not be written.
     lost: Mutex<BTreeSet<BlobHash>>,
     locks: BlobLocks,
-    role_of: BlobRoleOf,
+    role_of: BlobRoleFn,
 }
 
 impl LocalBlobs {
     /// Opens the directory, and evicts the oldest cached blobs if the cache exceeds its limit.
     pub async fn open(
         dir: PathBuf,
-        role_of: BlobRoleOf,
+        role_of: BlobRoleFn,
         options: &BlobOptions,
         runtime: Handle,
     ) -> Result<Self, BlobError> {
         let (disk, found) = BlobDisk::open(dir, options.reserve_bytes, runtime).await?;
         let mut index = BlobIndex::new(options.cache_bytes);
-        let mut gone = Vec::new();
+        let mut evicted = Vec::new();
         for blob in found {
-            gone.extend(index.insert(blob.hash, blob.len, role_of(&blob.hash)));
+            evicted.extend(index.insert(blob.hash, blob.len, role_of(&blob.hash)));
         }
         let (locks, lost) = (BlobLocks::default(), Mutex::default());
         let inner =
             Arc::new(LocalBlobsInner { disk, index: Mutex::new(index), lost, locks, role_of });
-        inner.evict(gone).await;
+        inner.evict(evicted).await;
         Ok(Self { inner })
     }
 
@@ -74,61 +74,61 @@ impl LocalBlobs {
         if self.inner.index.lock().len_of(hash).is_none() {
             return Ok(None);
         }
-        if let ReadBlob::Good(bytes) = self.inner.disk.read(hash).await? {
+        if let BlobReadResult::Valid(bytes) = self.inner.disk.read(hash).await? {
             self.inner.index.lock().touch(hash);
             return Ok(Some(bytes));
         }
         let (inner, hash) = (self.inner.clone(), *hash);
-        detached(self.runtime(), async move { inner.discard(&hash).await }).await
+        run_detached(self.runtime(), async move { inner.discard(&hash).await }).await
     }
 
     /// Verifies a blob on disk at no more than `rate` bytes per second. Returns `None` if it is not
     /// in the index.
-    pub async fn check(
+    pub async fn verify(
         &self,
         hash: &BlobHash,
         rate: u64,
-    ) -> Result<Option<CheckedFile>, BlobError> {
+    ) -> Result<Option<VerifiedFile>, BlobError> {
         if self.len_of(hash).is_none() {
             return Ok(None);
         }
-        self.inner.disk.check(hash, rate).await.map(Some)
+        self.inner.disk.verify(hash, rate).await.map(Some)
     }
 
     /// Reserves disk space for a blob of `len` bytes, evicting cached blobs if necessary. Fails
     /// with [`BlobError::Full`] if that is not enough.
-    pub async fn room(&self, len: u64) -> Result<PendingWrite, BlobError> {
+    pub async fn reserve(&self, len: u64) -> Result<SpaceReservation, BlobError> {
         let inner = self.inner.clone();
-        detached(self.runtime(), async move { inner.make_room(len).await }).await
+        run_detached(self.runtime(), async move { inner.reserve_space(len).await }).await
     }
 
     /// Durably stores a verified blob, on which other nodes may then rely. The write continues if
     /// the future is dropped, so that the disk and the index stay consistent.
-    pub async fn keep(
+    pub async fn persist(
         &self,
         hash: BlobHash,
         bytes: Bytes,
-        room: PendingWrite,
+        reservation: SpaceReservation,
     ) -> Result<(), BlobError> {
         let inner = self.inner.clone();
         let work = async move {
             let role = (inner.role_of)(&hash);
-            inner.store(hash, bytes, role, room).await
+            inner.store(hash, bytes, role, reservation).await
         };
-        detached(self.runtime(), work).await
+        run_detached(self.runtime(), work).await
     }
 
     /// Caches a verified blob, unless it is too large or already retained.
     pub async fn cache(&self, hash: BlobHash, bytes: Bytes) -> Result<(), BlobError> {
-        if !self.inner.index.lock().may_cache(bytes.len() as u64) {
+        if !self.inner.index.lock().can_cache(bytes.len() as u64) {
             return Ok(());
         }
         let inner = self.inner.clone();
         let work = async move {
-            let room = inner.make_room(bytes.len() as u64).await?;
-            inner.store(hash, bytes, BlobRole::Cached, room).await
+            let reservation = inner.reserve_space(bytes.len() as u64).await?;
+            inner.store(hash, bytes, BlobRole::Cached, reservation).await
         };
-        detached(self.runtime(), work).await
+        run_detached(self.runtime(), work).await
     }
 
     pub fn len_of(&self, hash: &BlobHash) -> Option<u64> {
@@ -146,48 +146,48 @@ impl LocalBlobs {
     }
 
     /// See [`BlobIndex::list_after`].
-    pub fn after(&self, hash: Option<&BlobHash>, most: usize) -> Vec<BlobHash> {
-        self.inner.index.lock().after(hash, most)
+    pub fn list_after(&self, hash: Option<&BlobHash>, max: usize) -> Vec<BlobHash> {
+        self.inner.index.lock().list_after(hash, max)
     }
 
     /// See [`BlobIndex::list_surplus_after`].
-    pub fn surplus_after(&self, hash: Option<&BlobHash>, most: usize) -> Vec<BlobHash> {
-        self.inner.index.lock().surplus_after(hash, most)
+    pub fn list_surplus_after(&self, hash: Option<&BlobHash>, max: usize) -> Vec<BlobHash> {
+        self.inner.index.lock().list_surplus_after(hash, max)
     }
 
     /// The number of unsettled surplus blobs.
-    pub fn surplus(&self) -> usize {
+    pub fn surplus_count(&self) -> usize {
         self.inner.index.lock().surplus()
     }
 
     /// Records that all targets have a surplus blob, which may then be evicted.
     pub async fn settle(&self, hash: &BlobHash) {
-        let gone = self.inner.index.lock().settle(hash);
-        self.inner.evict(gone).await;
+        let evicted = self.inner.index.lock().settle(hash);
+        self.inner.evict(evicted).await;
     }
 
     /// Recomputes the roles of all blobs after a membership change.
-    pub async fn members_changed(&self, is_target: impl Fn(&BlobHash) -> bool) {
-        let relaxed = self.inner.index.lock().reclassify(is_target);
-        for hash in relaxed {
+    pub async fn reclassify(&self, is_target: impl Fn(&BlobHash) -> bool) {
+        let unsynced = self.inner.index.lock().reclassify(is_target);
+        for hash in unsynced {
             let _guard = self.inner.locks.lock(hash).await;
             match self.inner.disk.sync(&hash).await {
-                Ok(()) => self.inner.index.lock().synced(&hash),
+                Ok(()) => self.inner.index.lock().mark_synced(&hash),
                 Err(error) => tracing::warn!(blob = %hash, %error, "failed to sync a blob to disk"),
             }
         }
-        self.inner.report();
+        self.inner.update_gauges();
     }
 
     /// Records that a blob should be on this node but is not.
-    pub fn lost(&self, hash: BlobHash) {
+    pub fn mark_lost(&self, hash: BlobHash) {
         let mut lost = self.inner.lost.lock();
-        if lost.len() < LOST {
+        if lost.len() < MAX_LOST_BLOBS {
             lost.insert(hash);
         }
     }
 
-    pub fn all_lost(&self) -> Vec<BlobHash> {
+    pub fn lost_blobs(&self) -> Vec<BlobHash> {
         self.inner.lost.lock().iter().copied().collect()
     }
 
@@ -196,7 +196,7 @@ impl LocalBlobs {
     }
 
     /// Records that a blob is present again, or no longer needed.
-    pub fn not_lost(&self, hash: &BlobHash) {
+    pub fn clear_lost(&self, hash: &BlobHash) {
         self.inner.lost.lock().remove(hash);
     }
 }
@@ -207,7 +207,7 @@ impl LocalBlobsInner {
         hash: BlobHash,
         bytes: Bytes,
         role: BlobRole,
-        _room: PendingWrite,
+        _reservation: SpaceReservation,
     ) -> Result<(), BlobError> {
         let len = bytes.len() as u64;
         let durability = match role {
@@ -215,70 +215,70 @@ impl LocalBlobsInner {
             BlobRole::Cached => WriteDurability::Relaxed,
         };
         let guard = self.locks.lock(hash).await;
-        if role == BlobRole::Cached && self.index.lock().keeps(&hash) {
+        if role == BlobRole::Cached && self.index.lock().is_retained(&hash) {
             return Ok(());
         }
         self.disk.write(&hash, bytes, durability).await?;
-        let gone = {
+        let evicted = {
             let mut index = self.index.lock();
-            let gone = index.insert(hash, len, role);
+            let evicted = index.insert(hash, len, role);
             index.claim(&hash);
-            gone
+            evicted
         };
         self.lost.lock().remove(&hash);
         drop(guard);
-        self.evict(gone).await;
+        self.evict(evicted).await;
         Ok(())
     }
 
     /// Reserves space for `len` bytes, evicting cached blobs only if that frees enough.
-    async fn make_room(&self, len: u64) -> Result<PendingWrite, BlobError> {
-        let (lacks, why) = match self.disk.space.take(len).await? {
-            SpaceAnswer::Yes(writing) => return Ok(writing),
-            SpaceAnswer::Lacks(bytes, why) => (bytes, why),
+    async fn reserve_space(&self, len: u64) -> Result<SpaceReservation, BlobError> {
+        let (shortfall, reason) = match self.disk.space.try_reserve(len).await? {
+            SpaceResult::Reserved(reservation) => return Ok(reservation),
+            SpaceResult::Insufficient(bytes, reason) => (bytes, reason),
         };
-        let gone = {
+        let evicted = {
             let mut index = self.index.lock();
-            if index.cached_bytes() < lacks { Vec::new() } else { index.shed(lacks) }
+            if index.cached_bytes() < shortfall { Vec::new() } else { index.evict(shortfall) }
         };
-        if !gone.is_empty() {
-            self.evict(gone).await;
-            if let SpaceAnswer::Yes(writing) = self.disk.space.take(len).await? {
-                return Ok(writing);
+        if !evicted.is_empty() {
+            self.evict(evicted).await;
+            if let SpaceResult::Reserved(reservation) = self.disk.space.try_reserve(len).await? {
+                return Ok(reservation);
             }
         }
-        Err(BlobError::Full(why))
+        Err(BlobError::Full(reason))
     }
 
     /// Reads an unreadable blob again under its lock, and discards it if it is still invalid.
     /// Returns the blob if a concurrent write has restored it.
     async fn discard(&self, hash: &BlobHash) -> Result<Option<Bytes>, BlobError> {
         let _guard = self.locks.lock(*hash).await;
-        let why = match self.disk.read(hash).await? {
-            ReadBlob::Good(bytes) => return Ok(Some(bytes)),
-            ReadBlob::Missing => "the file is missing".to_owned(),
-            ReadBlob::Bad(why) => {
-                if matches!(why, BlobFormatError::Corrupt(_)) {
+        let reason = match self.disk.read(hash).await? {
+            BlobReadResult::Valid(bytes) => return Ok(Some(bytes)),
+            BlobReadResult::Missing => "the file is missing".to_owned(),
+            BlobReadResult::Invalid(reason) => {
+                if matches!(reason, BlobFormatError::Corrupt(_)) {
                     self.disk.remove(hash).await?;
                     ::metrics::counter!(metrics::CORRUPT).increment(1);
                 }
-                why.to_string()
+                reason.to_string()
             }
         };
-        tracing::warn!(blob = %hash, why, "a blob on disk is unusable; treating it as missing");
-        if self.index.lock().lose(hash) {
+        tracing::warn!(blob = %hash, reason, "a blob on disk is unusable; treating it as missing");
+        if self.index.lock().remove_lost(hash) {
             let mut lost = self.lost.lock();
-            if lost.len() < LOST {
+            if lost.len() < MAX_LOST_BLOBS {
                 lost.insert(*hash);
             }
         }
-        self.report();
+        self.update_gauges();
         Ok(None)
     }
 
     /// Removes the files of evicted blobs, unless they have been stored again in the meantime.
-    async fn evict(&self, gone: Vec<BlobHash>) {
-        for hash in gone {
+    async fn evict(&self, evicted: Vec<BlobHash>) {
+        for hash in evicted {
             let _guard = self.locks.lock(hash).await;
             if self.index.lock().len_of(&hash).is_some() {
                 continue;
@@ -290,12 +290,12 @@ impl LocalBlobsInner {
                 }
             }
         }
-        self.report();
+        self.update_gauges();
     }
 
-    fn report(&self) {
+    fn update_gauges(&self) {
         let index = self.index.lock();
-        ::metrics::gauge!(metrics::KEPT_BYTES).set(index.kept_bytes() as f64);
+        ::metrics::gauge!(metrics::KEPT_BYTES).set(index.retained_bytes() as f64);
         ::metrics::gauge!(metrics::CACHED_BYTES).set(index.cached_bytes() as f64);
         ::metrics::gauge!(metrics::SURPLUS).set(index.surplus() as f64);
     }
@@ -303,12 +303,12 @@ impl LocalBlobsInner {
 
 /// Runs `work` to completion even if the caller is cancelled, which could otherwise leave the disk
 /// and the index inconsistent.
-async fn detached<T: Send + 'static>(
+async fn run_detached<T: Send + 'static>(
     runtime: &Handle,
     work: impl Future<Output = Result<T, BlobError>> + Send + 'static,
 ) -> Result<T, BlobError> {
     match runtime.spawn(work).await {
-        Ok(done) => done,
+        Ok(result) => result,
         Err(e) => Err(BlobError::Io(format!("a disk task failed: {e}"))),
     }
 }

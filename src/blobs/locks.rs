@@ -20,27 +20,27 @@ pub struct BlobLocks {
 pub struct BlobGuard {
     // The order matters: the mutex must be released before the reference counts its users.
     _held: OwnedMutexGuard<()>,
-    _place: BlobLockPlace,
+    _lock_ref: BlobLockRef,
 }
 
 impl BlobLocks {
     /// Cancellation-safe.
     pub async fn lock(&self, hash: BlobHash) -> BlobGuard {
         let lock = self.table.lock().entry(hash).or_default().clone();
-        let place = BlobLockPlace { table: self.table.clone(), hash, lock };
-        let held = place.lock.clone().lock_owned().await;
-        BlobGuard { _held: held, _place: place }
+        let lock_ref = BlobLockRef { table: self.table.clone(), hash, lock };
+        let held = lock_ref.lock.clone().lock_owned().await;
+        BlobGuard { _held: held, _lock_ref: lock_ref }
     }
 }
 
 /// The reference of a holder or waiter to a lock. The last one removes the lock from the table.
-struct BlobLockPlace {
+struct BlobLockRef {
     table: BlobLockTable,
     hash: BlobHash,
     lock: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Drop for BlobLockPlace {
+impl Drop for BlobLockRef {
     fn drop(&mut self) {
         let mut table = self.table.lock();
         // Only the table and `self` are left. References are created and dropped under the table's

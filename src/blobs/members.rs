@@ -15,14 +15,14 @@ pub type BlobNodes = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 #[derive(Clone)]
 pub struct BlobMembers {
     pub me: NodeId,
-    pub copies: usize,
+    pub replication_factor: usize,
     nodes: BlobNodes,
     leaving: Arc<AtomicBool>,
 }
 
 impl BlobMembers {
-    pub fn new(me: NodeId, copies: usize, nodes: BlobNodes) -> Self {
-        Self { me, copies, nodes, leaving: Arc::default() }
+    pub fn new(me: NodeId, replication_factor: usize, nodes: BlobNodes) -> Self {
+        Self { me, replication_factor, nodes, leaving: Arc::default() }
     }
 
     /// The sorted members. This node is always included unless it is leaving, so that an incomplete
@@ -44,7 +44,7 @@ impl BlobMembers {
 
     /// The nodes that should store a blob, in rendezvous order.
     pub fn targets(&self, hash: &BlobHash) -> Vec<NodeId> {
-        rendezvous::targets(hash, &self.all(), self.copies)
+        rendezvous::targets(hash, &self.all(), self.replication_factor)
     }
 
     /// The role of a blob on this node, unless it was stored as a cache entry.

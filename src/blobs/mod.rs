@@ -29,12 +29,13 @@
 mod actor;
 mod blocking;
 mod bucket;
+mod bucket_store;
+mod credentials;
 mod disk;
 mod format;
 #[doc(hidden)]
 pub mod fuzzing;
 mod index;
-mod keys;
 mod local;
 mod locks;
 mod members;
@@ -46,7 +47,6 @@ mod repair;
 mod round;
 mod scrub;
 mod serve;
-mod shared;
 mod space;
 mod store;
 mod transfer;
@@ -62,18 +62,18 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 pub use members::BlobNodes;
-pub use round::MissingCopies;
+pub use round::MissingReplicas;
 
 use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 use crate::net::{Net, ServiceId};
 use crate::plural::counted;
 use bucket::BlobBucket;
-use keys::Keys;
+use bucket_store::BucketStore;
+use credentials::S3Credentials;
 use members::BlobMembers;
 use scrub::ScrubHandle;
 use serve::BlobServer;
-use shared::BucketStore;
 use store::BlobStore;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -81,22 +81,22 @@ pub enum BlobError {
     #[error("blob {0} was not found on any reachable node: {1}")]
     NotFound(BlobHash, String),
     #[error(
-        "failed to store the blob on a majority of its nodes ({have} of {need} required): {why}"
+        "failed to store the blob on a majority of its nodes ({have} of {need} required): {reason}"
     )]
-    TooFewCopies {
+    TooFewReplicas {
         have: usize,
         need: usize,
         /// The errors of the replicas that were not stored.
-        why: String,
+        reason: String,
     },
     #[error("the blob has {0} bytes, which exceeds the limit of {MAX_BLOB} bytes")]
-    TooBig(u64),
+    TooLarge(u64),
     /// The local disk is full, or the disks of too many targets are.
     #[error("the blob store is full: {0}; free some disk space, or add nodes or larger disks")]
     Full(String),
     /// This node cannot leave yet, because other nodes lack some of its blobs.
-    #[error("failed to replicate {} to all target nodes: {why}", counted(.blobs, "blob"))]
-    NotElsewhere { blobs: usize, why: String },
+    #[error("failed to replicate {} to all target nodes: {reason}", counted(.blobs, "blob"))]
+    UnderReplicated { blobs: usize, reason: String },
     /// The S3 service is unreachable or has an internal error.
     #[error("{0}")]
     Unavailable(String),
@@ -125,17 +125,17 @@ pub struct BlobSetup {
 }
 
 /// How often a leaving node checks whether the other nodes have its blobs.
-const LEAVE_LOOK: Duration = Duration::from_millis(100);
+const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The handle of the blob store. Cheap to clone.
 #[derive(Clone)]
 pub struct Blobs {
-    place: BlobPlace,
+    backend: BlobBackend,
     scrub: ScrubHandle,
 }
 
 #[derive(Clone)]
-enum BlobPlace {
+enum BlobBackend {
     Nodes(Arc<BlobStore>, BlobServer),
     Bucket(Arc<BucketStore>),
 }
@@ -150,59 +150,61 @@ impl Blobs {
         let BlobSetup { me, dir, options, net, nodes } = setup;
         let runtime = net.runtime().clone();
         if let Some(s3) = &options.s3 {
-            let bucket = BlobBucket::open(s3, &Keys::find(s3, &runtime)?)?;
+            let bucket = BlobBucket::open(s3, &S3Credentials::load(s3, &runtime)?)?;
             bucket.probe().await?;
             let shared = Arc::new(BucketStore::start(bucket, dir, &options, runtime).await?);
             let scrub = ScrubHandle::start(shared.clone(), &options).await?;
-            return Ok(Self { place: BlobPlace::Bucket(shared), scrub });
+            return Ok(Self { backend: BlobBackend::Bucket(shared), scrub });
         }
         let members = BlobMembers::new(me, options.copies, nodes);
         let store =
             BlobStore::start(members, dir, &options, Arc::new(net.clone()), runtime).await?;
-        let server = BlobServer::new(store.local.clone(), transfer::REPLY_WAIT);
+        let server = BlobServer::new(store.local.clone(), transfer::REPLY_TIMEOUT);
         net.register(ServiceId::Blobs, Arc::new(server.clone()));
-        Self::over(store, server, &options).await
+        Self::with_store(store, server, &options).await
     }
 
-    async fn over(
+    async fn with_store(
         store: Arc<BlobStore>,
         server: BlobServer,
         options: &BlobOptions,
     ) -> Result<Self, BlobError> {
         let scrub = ScrubHandle::start(store.clone(), options).await?;
-        Ok(Self { place: BlobPlace::Nodes(store, server), scrub })
+        Ok(Self { backend: BlobBackend::Nodes(store, server), scrub })
     }
 
     /// Stores a blob of at most [`MAX_BLOB`] bytes, and returns when a majority of its replicas are
     /// durable. Replication continues in the background, even if the future is dropped.
     pub async fn put(&self, bytes: Bytes, deadline: Instant) -> Result<BlobHash, BlobError> {
-        match &self.place {
-            BlobPlace::Nodes(store, _) => store.put(bytes, deadline).await,
-            BlobPlace::Bucket(shared) => shared.put(bytes, deadline).await,
+        match &self.backend {
+            BlobBackend::Nodes(store, _) => store.put(bytes, deadline).await,
+            BlobBackend::Bucket(shared) => shared.put(bytes, deadline).await,
         }
     }
 
     /// Reads a blob from the local disk, a peer or the bucket, and verifies its hash.
     pub async fn get(&self, hash: BlobHash, deadline: Instant) -> Result<Bytes, BlobError> {
-        match &self.place {
-            BlobPlace::Nodes(store, _) => store.get(hash, deadline).await,
-            BlobPlace::Bucket(shared) => shared.get(hash, deadline).await,
+        match &self.backend {
+            BlobBackend::Nodes(store, _) => store.get(hash, deadline).await,
+            BlobBackend::Bucket(shared) => shared.get(hash, deadline).await,
         }
     }
 
     /// The nodes that should store a blob; empty if blobs are stored in a bucket.
     pub fn targets(&self, hash: &BlobHash) -> Vec<NodeId> {
-        match &self.place {
-            BlobPlace::Nodes(store, _) => store.members.targets(hash),
-            BlobPlace::Bucket(_) => Vec::new(),
+        match &self.backend {
+            BlobBackend::Nodes(store, _) => store.members.targets(hash),
+            BlobBackend::Bucket(_) => Vec::new(),
         }
     }
 
     /// Queries the targets of all local blobs, and counts the blobs that lack a replica.
-    pub async fn under_replicated(&self, deadline: Instant) -> Result<MissingCopies, BlobError> {
-        let BlobPlace::Nodes(store, _) = &self.place else { return Ok(MissingCopies::default()) };
-        let asking = tokio::time::timeout_at(deadline.into(), store.rounds.wanting());
-        asking.await.map_err(|_| BlobError::TimedOut("other nodes did not respond".to_owned()))
+    pub async fn under_replicated(&self, deadline: Instant) -> Result<MissingReplicas, BlobError> {
+        let BlobBackend::Nodes(store, _) = &self.backend else {
+            return Ok(MissingReplicas::default());
+        };
+        let query = tokio::time::timeout_at(deadline.into(), store.rounds.count_missing());
+        query.await.map_err(|_| BlobError::TimedOut("other nodes did not respond".to_owned()))
     }
 
     /// Hands this node's blobs over to the other nodes. Call it before the node leaves the cluster,
@@ -212,41 +214,41 @@ impl Blobs {
     /// Fails with [`BlobError::UnderReplicated`] at the deadline. The node must not be removed in
     /// that case: retry, or call [`cancel_leave`](Self::cancel_leave).
     pub async fn leave(&self, deadline: Instant) -> Result<(), BlobError> {
-        let BlobPlace::Nodes(store, server) = &self.place else { return Ok(()) };
+        let BlobBackend::Nodes(store, server) = &self.backend else { return Ok(()) };
         store.members.set_leaving(true);
-        let mut wanting = MissingCopies::default();
+        let mut missing = MissingReplicas::default();
         let mut closed = false;
         while Instant::now() < deadline {
-            store.repairs.look();
-            wanting = self.under_replicated(deadline).await?;
+            store.repairs.poll_now();
+            missing = self.under_replicated(deadline).await?;
             if store.members.all() == [store.members.me] {
-                wanting.blobs = store.local.len();
-                wanting.why = vec!["there is no other node that can store blobs".to_owned()];
+                missing.blobs = store.local.len();
+                missing.reasons = vec!["there is no other node that can store blobs".to_owned()];
             }
-            if wanting.blobs == 0 && closed {
+            if missing.blobs == 0 && closed {
                 return Ok(());
             }
             // Stop accepting blobs, then check once more for any that arrived during the query.
-            server.set_closed(wanting.blobs == 0);
-            closed = wanting.blobs == 0 && server.is_idle() && store.is_idle();
+            server.set_closed(missing.blobs == 0);
+            closed = missing.blobs == 0 && server.is_idle() && store.is_idle();
             if !closed {
-                tokio::time::sleep(LEAVE_LOOK).await;
+                tokio::time::sleep(LEAVE_POLL_INTERVAL).await;
             }
         }
         server.set_closed(false);
-        let why = match wanting.why.is_empty() {
+        let reason = match missing.reasons.is_empty() {
             true => "replication did not complete before the deadline".to_owned(),
-            false => wanting.why.join("; "),
+            false => missing.reasons.join("; "),
         };
-        Err(BlobError::NotElsewhere { blobs: wanting.blobs, why })
+        Err(BlobError::UnderReplicated { blobs: missing.blobs, reason })
     }
 
     /// Reverts [`leave`](Self::leave).
-    pub fn stay(&self) {
-        if let BlobPlace::Nodes(store, server) = &self.place {
+    pub fn cancel_leave(&self) {
+        if let BlobBackend::Nodes(store, server) = &self.backend {
             store.members.set_leaving(false);
             server.set_closed(false);
-            store.repairs.look();
+            store.repairs.poll_now();
         }
     }
 
@@ -254,7 +256,7 @@ impl Blobs {
     /// connections close.
     pub async fn stop(&self, grace: Duration) {
         self.scrub.stop();
-        if let BlobPlace::Nodes(store, _) = &self.place {
+        if let BlobBackend::Nodes(store, _) = &self.backend {
             store.repairs.stop(grace).await;
         }
     }

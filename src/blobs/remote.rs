@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::transfer_error::TransferError;
 use crate::id::{BlobHash, NodeId};
 use crate::net::{BulkSender, BulkStream, Net, PeerTable, ServiceId};
-use crate::wire::blobs::{BlobBulk, HaveBlobs, LackingBlobs};
+use crate::wire::blobs::{BlobBulk, HaveBlobs, MissingBlobs};
 use crate::wire::decode;
 
 /// A bidirectional stream, which is closed when it is dropped.
@@ -54,7 +54,7 @@ pub trait RemoteBlobs: Send + Sync + 'static {
     /// Returns those of `hashes` that a node does not have.
     fn lacking(
         &self,
-        of: NodeId,
+        node: NodeId,
         hashes: Vec<BlobHash>,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<BlobHash>, TransferError>>;
@@ -71,22 +71,22 @@ impl RemoteBlobs for Net {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<RemoteStream, TransferError>> {
         Box::pin(async move {
-            let stream = self.bulk(to, ServiceId::Blobs, &request, deadline).await?;
+            let stream = self.open_bulk(to, ServiceId::Blobs, &request, deadline).await?;
             Ok(stream.into())
         })
     }
 
     fn lacking(
         &self,
-        of: NodeId,
+        node: NodeId,
         hashes: Vec<BlobHash>,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<BlobHash>, TransferError>> {
         Box::pin(async move {
-            let question = HaveBlobs(hashes);
+            let query = HaveBlobs(hashes);
             let reply =
-                self.request(of, ServiceId::Blobs, &question, Bytes::new(), deadline).await?;
-            let LackingBlobs(hashes) = decode("reply to a blob query", &reply.head)?;
+                self.request(node, ServiceId::Blobs, &query, Bytes::new(), deadline).await?;
+            let MissingBlobs(hashes) = decode("reply to a blob query", &reply.head)?;
             Ok(hashes)
         })
     }

@@ -34,7 +34,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_spread_evenly() {
+    fn replicas_are_spread_evenly() {
         for count in [3, 5, 16] {
             let nodes = nodes(count);
             let mut held = vec![0u32; count as usize + 1];
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_goes_moves_only_its_own_copies() {
+    fn removing_a_node_moves_only_its_own_replicas() {
         let before = nodes(7);
         let gone = NodeId(4);
         let after: Vec<NodeId> = before.iter().copied().filter(|n| *n != gone).collect();

@@ -11,16 +11,16 @@ use std::time::{Duration, Instant};
 use crate::id::NodeId;
 
 /// The delay before a failed task is retried. It doubles with each consecutive failure.
-pub const RETRY: Duration = Duration::from_secs(5);
-const DOUBLINGS: u32 = 4;
+pub const RETRY_DELAY: Duration = Duration::from_secs(5);
+const MAX_BACKOFF_DOUBLINGS: u32 = 4;
 
 /// The interval between rounds with the same peer, each of which costs one query per thousand
 /// blobs. A periodic round finds, for example, a blob that was stored by a node with an outdated
 /// view of the membership.
-pub const PERIOD: Duration = Duration::from_secs(60);
+pub const ROUND_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RepairJob {
+pub enum RepairTask {
     /// Sends a peer the blobs that it should have but lacks.
     Round(NodeId),
     /// Sends surplus blobs to their targets, and then stops retaining them.
@@ -33,20 +33,20 @@ pub enum RepairEvent {
     Connected(BTreeMap<NodeId, u64>),
     /// A put failed to store a replica on this peer.
     Missed(NodeId),
-    Ended {
-        job: RepairJob,
+    Finished {
+        task: RepairTask,
         /// False if the task must be retried.
         complete: bool,
     },
     /// The actor polled the membership and the local blobs.
-    Looked { changed: bool, surplus: bool },
+    Polled { membership_changed: bool, has_surplus: bool },
     /// The timer of [`RepairEffect::Wake`] has fired.
     Woken,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RepairEffect {
-    Begin(RepairJob),
+    Start(RepairTask),
     /// Deliver [`RepairEvent::Woken`] at this time. Replaces any earlier timer.
     Wake(Instant),
 }
@@ -54,87 +54,86 @@ pub enum RepairEffect {
 #[derive(Debug, Default)]
 pub struct RepairPlan {
     links: BTreeMap<NodeId, u64>,
-    due: BTreeMap<RepairJob, Instant>,
-    failures: BTreeMap<RepairJob, u32>,
-    running: Option<RepairJob>,
+    due: BTreeMap<RepairTask, Instant>,
+    failures: BTreeMap<RepairTask, u32>,
+    running: Option<RepairTask>,
 }
 
 impl RepairPlan {
-    pub fn on(&mut self, now: Instant, event: RepairEvent) -> Vec<RepairEffect> {
+    pub fn handle(&mut self, now: Instant, event: RepairEvent) -> Vec<RepairEffect> {
         match event {
-            RepairEvent::Connected(links) => self.connected(now, links),
-            RepairEvent::Missed(peer) => self.retry(now, RepairJob::Round(peer)),
-            RepairEvent::Ended { job, complete } => {
-                debug_assert_eq!(self.running, Some(job), "only the running task can finish");
+            RepairEvent::Connected(links) => self.update_peers(now, links),
+            RepairEvent::Missed(peer) => self.retry(now, RepairTask::Round(peer)),
+            RepairEvent::Finished { task, complete } => {
+                debug_assert_eq!(self.running, Some(task), "only the running task can finish");
                 self.running = None;
                 if complete {
-                    self.failures.remove(&job);
-                    self.due_again(now + PERIOD, job);
+                    self.failures.remove(&task);
+                    self.schedule_next_round(now + ROUND_INTERVAL, task);
                 } else {
-                    self.retry(now, job);
-                    *self.failures.entry(job).or_default() += 1;
+                    self.retry(now, task);
+                    *self.failures.entry(task).or_default() += 1;
                 }
             }
-            RepairEvent::Looked { changed, surplus } => {
-                if changed {
-                    let rounds = self.links.keys().map(|peer| RepairJob::Round(*peer));
-                    self.due.extend(rounds.chain([RepairJob::Settle]).map(|job| (job, now)));
+            RepairEvent::Polled { membership_changed, has_surplus } => {
+                if membership_changed {
+                    let rounds = self.links.keys().map(|peer| RepairTask::Round(*peer));
+                    self.due.extend(rounds.chain([RepairTask::Settle]).map(|task| (task, now)));
                 }
-                if surplus && self.running != Some(RepairJob::Settle) {
-                    self.due.entry(RepairJob::Settle).or_insert(now);
+                if has_surplus && self.running != Some(RepairTask::Settle) {
+                    self.due.entry(RepairTask::Settle).or_insert(now);
                 }
             }
             RepairEvent::Woken => {}
         }
-        self.next(now).into_iter().collect()
+        self.next_effect(now).into_iter().collect()
     }
 
-    fn connected(&mut self, now: Instant, links: BTreeMap<NodeId, u64>) {
+    fn update_peers(&mut self, now: Instant, links: BTreeMap<NodeId, u64>) {
         for (peer, link) in &links {
             if self.links.get(peer) != Some(link) {
-                self.due.insert(RepairJob::Round(*peer), now);
-                self.failures.remove(&RepairJob::Round(*peer));
+                self.due.insert(RepairTask::Round(*peer), now);
+                self.failures.remove(&RepairTask::Round(*peer));
                 // Settling may have been waiting for this peer.
-                if let Some(at) = self.due.get_mut(&RepairJob::Settle) {
+                if let Some(at) = self.due.get_mut(&RepairTask::Settle) {
                     *at = now;
                 }
             }
         }
-        let alive =
-            |job: &RepairJob| !matches!(job, RepairJob::Round(peer) if !links.contains_key(peer));
-        self.due.retain(|job, _| alive(job));
-        self.failures.retain(|job, _| alive(job));
+        let is_relevant = |task: &RepairTask| !matches!(task, RepairTask::Round(peer) if !links.contains_key(peer));
+        self.due.retain(|task, _| is_relevant(task));
+        self.failures.retain(|task, _| is_relevant(task));
         self.links = links;
     }
 
-    fn due_again(&mut self, at: Instant, job: RepairJob) {
-        if matches!(job, RepairJob::Round(peer) if self.links.contains_key(&peer)) {
-            self.due.entry(job).or_insert(at);
+    fn schedule_next_round(&mut self, at: Instant, task: RepairTask) {
+        if matches!(task, RepairTask::Round(peer) if self.links.contains_key(&peer)) {
+            self.due.entry(task).or_insert(at);
         }
     }
 
     /// Schedules a retry with exponential backoff. A disconnected peer needs none, because it gets
     /// a round when it reconnects.
-    fn retry(&mut self, now: Instant, job: RepairJob) {
-        if !matches!(job, RepairJob::Round(peer) if !self.links.contains_key(&peer)) {
-            let failures = self.failures.get(&job).copied().unwrap_or_default();
-            let at = now + RETRY * 2u32.pow(failures.min(DOUBLINGS));
-            let due = self.due.entry(job).or_insert(at);
+    fn retry(&mut self, now: Instant, task: RepairTask) {
+        if !matches!(task, RepairTask::Round(peer) if !self.links.contains_key(&peer)) {
+            let failures = self.failures.get(&task).copied().unwrap_or_default();
+            let at = now + RETRY_DELAY * 2u32.pow(failures.min(MAX_BACKOFF_DOUBLINGS));
+            let due = self.due.entry(task).or_insert(at);
             *due = at.min(*due);
         }
     }
 
-    fn next(&mut self, now: Instant) -> Option<RepairEffect> {
+    fn next_effect(&mut self, now: Instant) -> Option<RepairEffect> {
         if self.running.is_some() {
             return None;
         }
-        let (job, at) = self.due.iter().min_by_key(|(_, at)| **at).map(|(p, at)| (*p, *at))?;
+        let (task, at) = self.due.iter().min_by_key(|(_, at)| **at).map(|(p, at)| (*p, *at))?;
         if at > now {
             return Some(RepairEffect::Wake(at));
         }
-        self.due.remove(&job);
-        self.running = Some(job);
-        Some(RepairEffect::Begin(job))
+        self.due.remove(&task);
+        self.running = Some(task);
+        Some(RepairEffect::Start(task))
     }
 }
 
@@ -150,101 +149,107 @@ mod tests {
     }
 
     fn ended(peer: NodeId, complete: bool) -> RepairEvent {
-        RepairEvent::Ended { job: RepairJob::Round(peer), complete }
+        RepairEvent::Finished { task: RepairTask::Round(peer), complete }
     }
 
     fn round(peer: NodeId) -> RepairEffect {
-        RepairEffect::Begin(RepairJob::Round(peer))
+        RepairEffect::Start(RepairTask::Round(peer))
     }
 
-    fn looked(changed: bool, surplus: bool) -> RepairEvent {
-        RepairEvent::Looked { changed, surplus }
+    fn looked(membership_changed: bool, has_surplus: bool) -> RepairEvent {
+        RepairEvent::Polled { membership_changed, has_surplus }
     }
 
     #[test]
     fn a_peer_is_due_once_for_each_connection_one_round_at_a_time() {
         let (mut repair, now) = (RepairPlan::default(), Instant::now());
-        assert_eq!(repair.on(now, connected(&[(N2, 1), (N3, 1)])), [round(N2)]);
-        assert_eq!(repair.on(now, ended(N2, true)), [round(N3)]);
-        let later = RepairEffect::Wake(now + PERIOD);
-        assert_eq!(repair.on(now, ended(N3, true)), [later]);
-        assert_eq!(repair.on(now, connected(&[(N2, 1), (N3, 1)])), [later]);
-        assert_eq!(repair.on(now, connected(&[(N3, 1)])), [later]);
-        assert_eq!(repair.on(now, connected(&[(N2, 2), (N3, 1)])), [round(N2)]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 1), (N3, 1)])), [round(N2)]);
+        assert_eq!(repair.handle(now, ended(N2, true)), [round(N3)]);
+        let later = RepairEffect::Wake(now + ROUND_INTERVAL);
+        assert_eq!(repair.handle(now, ended(N3, true)), [later]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 1), (N3, 1)])), [later]);
+        assert_eq!(repair.handle(now, connected(&[(N3, 1)])), [later]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 2), (N3, 1)])), [round(N2)]);
     }
 
     #[test]
-    fn a_new_connection_during_a_round_makes_another() {
+    fn a_reconnect_during_a_round_schedules_another() {
         let (mut repair, now) = (RepairPlan::default(), Instant::now());
-        assert_eq!(repair.on(now, connected(&[(N2, 1)])), [round(N2)]);
-        assert_eq!(repair.on(now, connected(&[(N2, 2)])), []);
-        assert_eq!(repair.on(now, ended(N2, false)), [round(N2)]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 1)])), [round(N2)]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 2)])), []);
+        assert_eq!(repair.handle(now, ended(N2, false)), [round(N2)]);
     }
 
     #[test]
-    fn failures_are_retried_after_a_while_and_only_on_who_is_there() {
+    fn failures_are_retried_later_and_only_for_connected_peers() {
         let (mut repair, now) = (RepairPlan::default(), Instant::now());
-        assert_eq!(repair.on(now, connected(&[(N2, 1)])), [round(N2)]);
-        assert_eq!(repair.on(now, ended(N2, false)), [RepairEffect::Wake(now + RETRY)]);
-        assert_eq!(repair.on(now, RepairEvent::Missed(N2)), [RepairEffect::Wake(now + RETRY)]);
-        assert_eq!(repair.on(now + RETRY, RepairEvent::Woken), [round(N2)]);
-        assert_eq!(repair.on(now + RETRY, connected(&[])), []);
-        assert_eq!(repair.on(now + RETRY, ended(N2, false)), []);
-        assert_eq!(repair.on(now + RETRY, RepairEvent::Missed(N2)), []);
+        assert_eq!(repair.handle(now, connected(&[(N2, 1)])), [round(N2)]);
+        assert_eq!(repair.handle(now, ended(N2, false)), [RepairEffect::Wake(now + RETRY_DELAY)]);
+        assert_eq!(
+            repair.handle(now, RepairEvent::Missed(N2)),
+            [RepairEffect::Wake(now + RETRY_DELAY)]
+        );
+        assert_eq!(repair.handle(now + RETRY_DELAY, RepairEvent::Woken), [round(N2)]);
+        assert_eq!(repair.handle(now + RETRY_DELAY, connected(&[])), []);
+        assert_eq!(repair.handle(now + RETRY_DELAY, ended(N2, false)), []);
+        assert_eq!(repair.handle(now + RETRY_DELAY, RepairEvent::Missed(N2)), []);
     }
 
     #[test]
-    fn a_peer_that_comes_does_not_wait_for_one_that_is_retried() {
+    fn a_new_peer_does_not_wait_for_the_retry_of_another() {
         let (mut repair, now) = (RepairPlan::default(), Instant::now());
-        assert_eq!(repair.on(now, connected(&[(N2, 1)])), [round(N2)]);
-        assert_eq!(repair.on(now, ended(N2, false)), [RepairEffect::Wake(now + RETRY)]);
-        assert_eq!(repair.on(now, connected(&[(N2, 1), (N3, 1)])), [round(N3)]);
-        assert_eq!(repair.on(now, ended(N3, true)), [RepairEffect::Wake(now + RETRY)]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 1)])), [round(N2)]);
+        assert_eq!(repair.handle(now, ended(N2, false)), [RepairEffect::Wake(now + RETRY_DELAY)]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 1), (N3, 1)])), [round(N3)]);
+        assert_eq!(repair.handle(now, ended(N3, true)), [RepairEffect::Wake(now + RETRY_DELAY)]);
     }
 
     #[test]
-    fn failure_after_failure_is_retried_more_and_more_seldom() {
+    fn consecutive_failures_back_off_exponentially() {
         let (mut repair, mut now) = (RepairPlan::default(), Instant::now());
-        assert_eq!(repair.on(now, connected(&[(N2, 1)])), [round(N2)]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 1)])), [round(N2)]);
         for wait in [1, 2, 4, 8, 16, 16] {
-            let at = now + RETRY * wait;
-            assert_eq!(repair.on(now, ended(N2, false)), [RepairEffect::Wake(at)]);
+            let at = now + RETRY_DELAY * wait;
+            assert_eq!(repair.handle(now, ended(N2, false)), [RepairEffect::Wake(at)]);
             now = at;
-            assert_eq!(repair.on(now, RepairEvent::Woken), [round(N2)]);
+            assert_eq!(repair.handle(now, RepairEvent::Woken), [round(N2)]);
         }
-        assert_eq!(repair.on(now, connected(&[(N2, 2)])), []);
-        assert_eq!(repair.on(now, ended(N2, true)), [round(N2)]);
-        assert_eq!(repair.on(now, ended(N2, false)), [RepairEffect::Wake(now + RETRY)]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 2)])), []);
+        assert_eq!(repair.handle(now, ended(N2, true)), [round(N2)]);
+        assert_eq!(repair.handle(now, ended(N2, false)), [RepairEffect::Wake(now + RETRY_DELAY)]);
     }
 
     #[test]
     fn a_change_of_members_makes_rounds_to_all_and_settles_last() {
         let (mut repair, now) = (RepairPlan::default(), Instant::now());
-        assert_eq!(repair.on(now, connected(&[(N2, 1), (N3, 1)])), [round(N2)]);
-        assert_eq!(repair.on(now, ended(N2, true)), [round(N3)]);
-        let later = RepairEffect::Wake(now + PERIOD);
-        assert_eq!(repair.on(now, ended(N3, true)), [later]);
-        assert_eq!(repair.on(now, looked(false, false)), [later]);
-        assert_eq!(repair.on(now, looked(true, false)), [round(N2)]);
-        assert_eq!(repair.on(now, ended(N2, true)), [round(N3)]);
-        assert_eq!(repair.on(now, ended(N3, true)), [RepairEffect::Begin(RepairJob::Settle)]);
+        assert_eq!(repair.handle(now, connected(&[(N2, 1), (N3, 1)])), [round(N2)]);
+        assert_eq!(repair.handle(now, ended(N2, true)), [round(N3)]);
+        let later = RepairEffect::Wake(now + ROUND_INTERVAL);
+        assert_eq!(repair.handle(now, ended(N3, true)), [later]);
+        assert_eq!(repair.handle(now, looked(false, false)), [later]);
+        assert_eq!(repair.handle(now, looked(true, false)), [round(N2)]);
+        assert_eq!(repair.handle(now, ended(N2, true)), [round(N3)]);
+        assert_eq!(repair.handle(now, ended(N3, true)), [RepairEffect::Start(RepairTask::Settle)]);
         assert_eq!(
-            repair.on(now, RepairEvent::Ended { job: RepairJob::Settle, complete: true }),
+            repair.handle(now, RepairEvent::Finished { task: RepairTask::Settle, complete: true }),
             [later]
         );
-        assert_eq!(repair.on(now + PERIOD, RepairEvent::Woken), [round(N2)]);
+        assert_eq!(repair.handle(now + ROUND_INTERVAL, RepairEvent::Woken), [round(N2)]);
     }
 
     #[test]
-    fn surplus_blobs_are_settled_when_they_come_and_when_a_node_they_wait_for_comes() {
+    fn settling_is_triggered_by_surplus_blobs_and_by_new_peers() {
         let (mut repair, now) = (RepairPlan::default(), Instant::now());
-        let settle = RepairEffect::Begin(RepairJob::Settle);
-        let failed = RepairEvent::Ended { job: RepairJob::Settle, complete: false };
-        assert_eq!(repair.on(now, looked(false, true)), [settle]);
-        assert_eq!(repair.on(now, looked(false, true)), []);
-        assert_eq!(repair.on(now, failed), [RepairEffect::Wake(now + RETRY)]);
-        assert_eq!(repair.on(now, looked(false, true)), [RepairEffect::Wake(now + RETRY)]);
-        assert_eq!(repair.on(now, connected(&[(N2, 1)])), [round(N2)]);
-        assert_eq!(repair.on(now, ended(N2, true)), [settle]);
+        let settle = RepairEffect::Start(RepairTask::Settle);
+        let failed = RepairEvent::Finished { task: RepairTask::Settle, complete: false };
+        assert_eq!(repair.handle(now, looked(false, true)), [settle]);
+        assert_eq!(repair.handle(now, looked(false, true)), []);
+        assert_eq!(repair.handle(now, failed), [RepairEffect::Wake(now + RETRY_DELAY)]);
+        assert_eq!(
+            repair.handle(now, looked(false, true)),
+            [RepairEffect::Wake(now + RETRY_DELAY)]
+        );
+        assert_eq!(repair.handle(now, connected(&[(N2, 1)])), [round(N2)]);
+        assert_eq!(repair.handle(now, ended(N2, true)), [settle]);
     }
 }

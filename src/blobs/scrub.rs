@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::task::AbortHandle;
 
-use super::disk::CheckedFile;
+use super::disk::VerifiedFile;
 use super::store::BlobSource;
 use super::{BlobError, metrics};
 use crate::actor::Supervised;
@@ -18,15 +18,15 @@ use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
 /// The first scrub starts no later than this, so that nodes that restart often are scrubbed too.
-const FIRST: Duration = Duration::from_secs(60);
+const MAX_INITIAL_DELAY: Duration = Duration::from_secs(60);
 /// The interval between attempts to restore lost blobs.
-const HEAL: Duration = Duration::from_secs(5);
-const FETCH: Duration = Duration::from_secs(60);
+const HEAL_INTERVAL: Duration = Duration::from_secs(5);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of hashes that are read from the index at a time.
-const PAGE: usize = 256;
+const PAGE_SIZE: usize = 256;
 /// After this many unreadable blobs could not be restored either, a scrub assumes that the disk is
 /// broken and stops fetching replacements for unreadable blobs.
-const DISK_FAILURES: usize = 8;
+const MAX_DISK_FAILURES: usize = 8;
 
 /// The handle of the scrub actor. Cheap to clone.
 #[derive(Clone)]
@@ -38,9 +38,9 @@ impl ScrubHandle {
         options: &BlobOptions,
     ) -> Result<Self, BlobError> {
         let (rate, period) = (options.scrub_rate, options.scrub_period);
-        let make = move || ScrubActor { source: source.clone(), rate, period };
-        match crate::actor::keep(make).await {
-            Ok(kept) => Ok(Self(kept)),
+        let factory = move || ScrubActor { source: source.clone(), rate, period };
+        match crate::actor::spawn_supervised(factory).await {
+            Ok(supervisor) => Ok(Self(supervisor)),
             Err(e) => Err(BlobError::Io(format!("failed to start the scrub actor: {e}"))),
         }
     }
@@ -59,7 +59,7 @@ struct ScrubActor {
 }
 
 /// The scrub task terminated unexpectedly.
-struct ScrubEnded(String);
+struct ScrubTaskFailed(String);
 
 /// Aborts the scrub task when the actor terminates for any reason.
 struct ScrubTask(AbortHandle);
@@ -71,48 +71,48 @@ impl Drop for ScrubTask {
 }
 
 impl Actor for ScrubActor {
-    type Msg = ScrubEnded;
+    type Msg = ScrubTaskFailed;
     type State = ScrubTask;
     type Arguments = ();
 
     async fn pre_start(
         &self,
-        myself: ActorRef<ScrubEnded>,
+        myself: ActorRef<ScrubTaskFailed>,
         (): (),
     ) -> Result<ScrubTask, ActorProcessingErr> {
         let (scrubber, runtime) = (self.clone(), self.source.local().runtime());
         let task = runtime.spawn(async move { scrubber.run().await });
-        let reading = ScrubTask(task.abort_handle());
+        let guard = ScrubTask(task.abort_handle());
         runtime.spawn(async move {
             if let Err(error) = task.await {
-                let _ = myself.send_message(ScrubEnded(error.to_string()));
+                let _ = myself.send_message(ScrubTaskFailed(error.to_string()));
             }
         });
-        Ok(reading)
+        Ok(guard)
     }
 
     async fn handle(
         &self,
-        _: ActorRef<ScrubEnded>,
-        ScrubEnded(why): ScrubEnded,
+        _: ActorRef<ScrubTaskFailed>,
+        ScrubTaskFailed(reason): ScrubTaskFailed,
         _: &mut ScrubTask,
     ) -> Result<(), ActorProcessingErr> {
-        Err(why.into())
+        Err(reason.into())
     }
 }
 
 impl ScrubActor {
     async fn run(&self) {
-        let mut next = Instant::now() + self.period.min(FIRST);
+        let mut next = Instant::now() + self.period.min(MAX_INITIAL_DELAY);
         loop {
             self.heal_lost().await;
             let now = Instant::now();
             if now < next {
-                tokio::time::sleep(HEAL.min(next - now)).await;
+                tokio::time::sleep(HEAL_INTERVAL.min(next - now)).await;
                 continue;
             }
             next = now + self.period;
-            let (blobs, bytes, bad) = self.read_all().await;
+            let (blobs, bytes, bad) = self.scrub_all().await;
             ::metrics::counter!(metrics::SCRUBS).increment(1);
             if blobs > 0 {
                 let seconds = now.elapsed().as_secs();
@@ -123,45 +123,45 @@ impl ScrubActor {
 
     /// Verifies all blobs once. Returns the number of blobs, their total size, and the number that
     /// were corrupt or unreadable.
-    async fn read_all(&self) -> (u64, u64, u64) {
+    async fn scrub_all(&self) -> (u64, u64, u64) {
         let local = self.source.local();
         let (mut blobs, mut bytes, mut bad, mut failures) = (0, 0, 0, 0);
-        let (mut page, mut healed) = (local.after(None, PAGE), Instant::now());
+        let (mut page, mut last_heal) = (local.list_after(None, PAGE_SIZE), Instant::now());
         while let Some(last) = page.last().copied() {
             for hash in page {
-                if healed.elapsed() > HEAL {
+                if last_heal.elapsed() > HEAL_INTERVAL {
                     self.heal_lost().await;
-                    healed = Instant::now();
+                    last_heal = Instant::now();
                 }
-                let checked = local.check(&hash, self.rate).await;
+                let checked = local.verify(&hash, self.rate).await;
                 match checked {
                     Ok(None) => continue,
-                    Ok(Some(CheckedFile { whole, bytes: read })) => {
+                    Ok(Some(VerifiedFile { is_valid, bytes: read })) => {
                         bytes += read;
                         ::metrics::counter!(metrics::SCRUBBED_BYTES).increment(read);
-                        if !whole {
+                        if !is_valid {
                             bad += 1;
-                            self.replace(hash).await;
+                            self.replace_corrupt(hash).await;
                         }
                     }
                     Err(error) => {
                         bad += 1;
                         tracing::warn!(blob = %hash, %error, "failed to read a blob for scrubbing");
-                        if failures < DISK_FAILURES && !self.heal(hash).await {
+                        if failures < MAX_DISK_FAILURES && !self.heal(hash).await {
                             failures += 1;
                         }
                     }
                 }
                 blobs += 1;
             }
-            page = local.after(Some(&last), PAGE);
+            page = local.list_after(Some(&last), PAGE_SIZE);
         }
         (blobs, bytes, bad)
     }
 
     /// Reads a blob that failed verification again, because a concurrent write may have replaced
     /// it. If it is still corrupt, removes and restores it.
-    async fn replace(&self, hash: BlobHash) {
+    async fn replace_corrupt(&self, hash: BlobHash) {
         match self.source.local().read(&hash).await {
             Ok(Some(_)) => {}
             Ok(None) if self.source.local().is_lost(&hash) => drop(self.heal(hash).await),
@@ -173,14 +173,14 @@ impl ScrubActor {
     }
 
     async fn heal_lost(&self) {
-        for hash in self.source.local().all_lost() {
+        for hash in self.source.local().lost_blobs() {
             self.heal(hash).await;
         }
     }
 
     /// Restores a blob from another replica if it is needed here. Returns false on failure.
     async fn heal(&self, hash: BlobHash) -> bool {
-        match self.source.heal(hash, Instant::now() + FETCH).await {
+        match self.source.heal(hash, Instant::now() + FETCH_TIMEOUT).await {
             Ok(true) => {
                 ::metrics::counter!(metrics::HEALED).increment(1);
                 tracing::info!(blob = %hash, "restored a corrupt or lost blob");

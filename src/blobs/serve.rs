@@ -11,18 +11,18 @@ use tokio::sync::Semaphore;
 use super::local::LocalBlobs;
 use super::remote::RemoteStream;
 use super::transfer::{
-    self, TransferBudget, receive_reply, send_reply, time_for, unexpected, within,
+    self, TransferBudget, receive_reply, send_reply, transfer_time, unexpected_reply, with_deadline,
 };
 use super::transfer_error::TransferError;
 use super::{BlobError, MAX_BLOB};
 use crate::id::{BlobHash, NodeId};
 use crate::net::{BulkStream, Inbound, Peer, Replier};
-use crate::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, LackingBlobs, MAX_HAVE};
+use crate::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MAX_HAVE_HASHES, MissingBlobs};
 use crate::wire::{MalformedMessage, decode};
 
 /// Admission control for transfers that peers start, whether running or waiting; further streams
 /// are closed. The transfer budgets limit their memory.
-const ADMITTED: usize = 256;
+const MAX_INBOUND_TRANSFERS: usize = 256;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -34,23 +34,31 @@ struct BlobServerInner {
     local: LocalBlobs,
     closed: AtomicBool,
     /// The number of blobs that are being received.
-    taking: AtomicUsize,
-    admitted: Arc<Semaphore>,
+    incoming: AtomicUsize,
+    admission: Arc<Semaphore>,
     /// The two directions have separate budgets, so that nodes that fetch from each other cannot
     /// deadlock.
-    sending: TransferBudget,
-    keeping: TransferBudget,
-    patience: Duration,
+    send_budget: TransferBudget,
+    receive_budget: TransferBudget,
+    timeout: Duration,
 }
 
 impl BlobServer {
     /// Serves the blobs in `local`. A transfer is aborted after `timeout`, plus an allowance for
     /// the size of the blob.
-    pub fn new(local: LocalBlobs, patience: Duration) -> Self {
-        let admitted = Arc::new(Semaphore::new(ADMITTED));
-        let (sending, keeping) = (TransferBudget::new(), TransferBudget::new());
-        let (closed, taking) = (AtomicBool::new(false), AtomicUsize::new(0));
-        let inner = BlobServerInner { local, closed, taking, admitted, sending, keeping, patience };
+    pub fn new(local: LocalBlobs, timeout: Duration) -> Self {
+        let admission = Arc::new(Semaphore::new(MAX_INBOUND_TRANSFERS));
+        let (send_budget, receive_budget) = (TransferBudget::new(), TransferBudget::new());
+        let (closed, incoming) = (AtomicBool::new(false), AtomicUsize::new(0));
+        let inner = BlobServerInner {
+            local,
+            closed,
+            incoming,
+            admission,
+            send_budget,
+            receive_budget,
+            timeout,
+        };
         Self { inner: Arc::new(inner) }
     }
 
@@ -62,7 +70,7 @@ impl BlobServer {
 
     /// Whether no blob is being received.
     pub fn is_idle(&self) -> bool {
-        self.inner.taking.load(Ordering::SeqCst) == 0
+        self.inner.incoming.load(Ordering::SeqCst) == 0
     }
 
     /// Serves a bulk stream from a peer in the background.
@@ -76,37 +84,37 @@ impl BlobServer {
         if let BlobBulk::Store(_, len) = request
             && len > MAX_BLOB
         {
-            let why =
+            let reason =
                 format!("the announced size of {len} bytes exceeds the limit of {MAX_BLOB} bytes");
-            return Err(MalformedMessage { what: "blob stream", why });
+            return Err(MalformedMessage { what: "blob stream", reason });
         }
-        let Ok(admitted) = self.inner.admitted.clone().try_acquire_owned() else {
+        let Ok(permit) = self.inner.admission.clone().try_acquire_owned() else {
             tracing::warn!(%from, "rejected a blob transfer: too many are in flight");
             return Ok(());
         };
         let inner = self.inner.clone();
         self.inner.local.runtime().spawn(async move {
-            let _admitted = admitted;
-            let (what, done) = match request {
+            let _permit = permit;
+            let (what, result) = match request {
                 BlobBulk::Fetch(hash) => ("send", inner.send(hash, stream).await),
-                BlobBulk::Store(hash, len) => ("keep", inner.keep(hash, len, stream).await),
+                BlobBulk::Store(hash, len) => ("keep", inner.receive(hash, len, stream).await),
             };
-            if let Err(error) = done {
-                let why = error.told(from);
-                tracing::warn!(%from, what, ?request, why, "failed to serve a blob transfer");
+            if let Err(error) = result {
+                let reason = error.describe(from);
+                tracing::warn!(%from, what, ?request, reason, "failed to serve a blob transfer");
             }
         });
         Ok(())
     }
 
     /// Replies to a [`HaveBlobs`] query.
-    pub fn lacking(&self, head: &[u8]) -> Result<LackingBlobs, MalformedMessage> {
+    pub fn lacking(&self, head: &[u8]) -> Result<MissingBlobs, MalformedMessage> {
         let HaveBlobs(hashes) = decode("blob request", head)?;
-        if hashes.len() > MAX_HAVE {
-            let why = format!("{} hashes exceed the limit of {MAX_HAVE}", hashes.len());
-            return Err(MalformedMessage { what: "blob request", why });
+        if hashes.len() > MAX_HAVE_HASHES {
+            let reason = format!("{} hashes exceed the limit of {MAX_HAVE_HASHES}", hashes.len());
+            return Err(MalformedMessage { what: "blob request", reason });
         }
-        Ok(LackingBlobs(self.inner.local.lacking(&hashes)))
+        Ok(MissingBlobs(self.inner.local.lacking(&hashes)))
     }
 }
 
@@ -114,59 +122,59 @@ impl BlobServerInner {
     async fn send(&self, hash: BlobHash, mut stream: RemoteStream) -> Result<(), TransferError> {
         let Some(len) = self.local.len_of(&hash) else {
             let reply = send_reply(&mut stream.send, &BulkReply::NotFound);
-            return within(self.until(0), "sending the reply", reply).await;
+            return with_deadline(self.deadline_for(0), "sending the reply", reply).await;
         };
         let work = async {
-            let _room = self.sending.take(len).await?;
+            let _memory = self.send_budget.acquire(len).await?;
             match self.local.read(&hash).await {
                 Ok(Some(bytes)) => {
                     let found = BulkReply::Found(bytes.len() as u64);
                     send_reply(&mut stream.send, &found).await?;
                     match receive_reply(&mut stream.recv).await? {
-                        BulkReply::Go => {}
-                        reply => return Err(unexpected(&reply)),
+                        BulkReply::Proceed => {}
+                        reply => return Err(unexpected_reply(&reply)),
                     }
                     transfer::send_blob(&mut *stream.send, &bytes).await
                 }
                 Ok(None) => send_reply(&mut stream.send, &BulkReply::NotFound).await,
-                Err(e) => send_reply(&mut stream.send, &BulkReply::refused(e.to_string())).await,
+                Err(e) => send_reply(&mut stream.send, &BulkReply::rejected(e.to_string())).await,
             }
         };
-        within(self.until(len), "sending the blob", work).await
+        with_deadline(self.deadline_for(len), "sending the blob", work).await
     }
 
-    async fn keep(
+    async fn receive(
         &self,
         hash: BlobHash,
         len: u64,
         mut stream: RemoteStream,
     ) -> Result<(), TransferError> {
-        let _taking = IncomingBlob::new(&self.taking);
+        let _incoming = IncomingBlob::new(&self.incoming);
         let work = async {
             if self.closed.load(Ordering::SeqCst) {
                 return Err(TransferError::Leaving);
             }
-            let _memory = self.keeping.take(len).await?;
-            let room = self.local.room(len).await?;
-            send_reply(&mut stream.send, &BulkReply::Go).await?;
+            let _memory = self.receive_budget.acquire(len).await?;
+            let reservation = self.local.reserve(len).await?;
+            send_reply(&mut stream.send, &BulkReply::Proceed).await?;
             let bytes = transfer::receive_blob(&mut stream.recv, hash, len).await?;
             // Store the blob even if this node does not consider itself a target: the sender counts
             // the reply as a durable replica.
-            Ok(self.local.keep(hash, bytes, room).await?)
+            Ok(self.local.persist(hash, bytes, reservation).await?)
         };
-        let done = within(self.until(len), "receiving the blob", work).await;
-        let reply = match &done {
+        let result = with_deadline(self.deadline_for(len), "receiving the blob", work).await;
+        let reply = match &result {
             Ok(()) => BulkReply::Stored,
-            Err(TransferError::Here(BlobError::Full(why))) => BulkReply::full(why),
-            Err(error) => BulkReply::refused(error.to_string()),
+            Err(TransferError::Local(BlobError::Full(reason))) => BulkReply::full(reason),
+            Err(error) => BulkReply::rejected(error.to_string()),
         };
         let reply = send_reply(&mut stream.send, &reply);
-        let told = within(self.until(0), "sending the reply", reply).await;
-        done.and(told)
+        let replied = with_deadline(self.deadline_for(0), "sending the reply", reply).await;
+        result.and(replied)
     }
 
-    fn until(&self, len: u64) -> Instant {
-        Instant::now() + self.patience + time_for(len)
+    fn deadline_for(&self, len: u64) -> Instant {
+        Instant::now() + self.timeout + transfer_time(len)
     }
 }
 

@@ -18,7 +18,7 @@ use super::index::BlobRole;
 use super::local::LocalBlobs;
 use super::locks::{BlobGuard, BlobLocks};
 use super::members::BlobMembers;
-use super::plan::{CopyRefusal, GetPlan, PutPlan};
+use super::plan::{BlobReplicaFailure, GetPlan, PutPlan};
 use super::remote::RemoteBlobs;
 use super::round::RepairRounds;
 use super::transfer::{self, TransferBudget};
@@ -28,9 +28,9 @@ use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 
 /// Further puts wait. Each put holds its bytes in memory until its last replica is stored.
-pub const PUTS: usize = 64;
+pub const MAX_CONCURRENT_PUTS: usize = 64;
 /// Further fetches wait.
-pub const FETCHES: usize = 64;
+pub const MAX_CONCURRENT_FETCHES: usize = 64;
 
 /// The backend from which the scrubber restores local blobs.
 pub trait BlobSource: Send + Sync + 'static {
@@ -48,9 +48,9 @@ pub struct BlobStore {
     pub(super) rounds: RepairRounds,
     remote: Arc<dyn RemoteBlobs>,
     /// Coalesces concurrent fetches of a blob: the waiters then find it on the local disk.
-    flights: BlobLocks,
+    fetch_locks: BlobLocks,
     fetches: Semaphore,
-    receiving: TransferBudget,
+    receive_budget: TransferBudget,
     puts: Arc<Semaphore>,
 }
 
@@ -74,10 +74,10 @@ impl BlobStore {
             repairs: RepairHandle::start(rounds.clone()).await?,
             rounds,
             remote,
-            flights: BlobLocks::default(),
-            fetches: Semaphore::new(FETCHES),
-            receiving: TransferBudget::new(),
-            puts: Arc::new(Semaphore::new(PUTS)),
+            fetch_locks: BlobLocks::default(),
+            fetches: Semaphore::new(MAX_CONCURRENT_FETCHES),
+            receive_budget: TransferBudget::new(),
+            puts: Arc::new(Semaphore::new(MAX_CONCURRENT_PUTS)),
         }))
     }
 
@@ -87,17 +87,18 @@ impl BlobStore {
         bytes: Bytes,
         deadline: Instant,
     ) -> Result<BlobHash, BlobError> {
-        let (turn, hash) = begin_put(&self.puts, &bytes, deadline, self.local.runtime()).await?;
-        let turn = Arc::new(turn);
+        let (permit, hash) = begin_put(&self.puts, &bytes, deadline, self.local.runtime()).await?;
+        let permit = Arc::new(permit);
         let mut targets = self.members.targets(&hash);
         let result = loop {
-            let result = self.put_on(hash, bytes.clone(), &targets, deadline, turn.clone()).await;
+            let result =
+                self.put_to_targets(hash, bytes.clone(), &targets, deadline, permit.clone()).await;
             // A leaving target rejects the blob, so retry if the targets have changed.
-            let now = self.members.targets(&hash);
-            if result.is_ok() || now == targets || Instant::now() >= deadline {
+            let current_targets = self.members.targets(&hash);
+            if result.is_ok() || current_targets == targets || Instant::now() >= deadline {
                 break result;
             }
-            targets = now;
+            targets = current_targets;
         };
         count_put(&result);
         result.map(|()| hash)
@@ -105,38 +106,39 @@ impl BlobStore {
 
     /// Whether no put is in flight.
     pub fn is_idle(&self) -> bool {
-        self.puts.available_permits() == PUTS
+        self.puts.available_permits() == MAX_CONCURRENT_PUTS
     }
 
-    async fn put_on(
+    async fn put_to_targets(
         self: &Arc<Self>,
         hash: BlobHash,
         bytes: Bytes,
         targets: &[NodeId],
         deadline: Instant,
-        turn: Arc<OwnedSemaphorePermit>,
+        permit: Arc<OwnedSemaphorePermit>,
     ) -> Result<(), BlobError> {
         if targets == [self.members.me] {
             // With no other replica, the disk's own error is clearer than a quorum error.
-            return self.write_here(hash, bytes, deadline).await;
+            return self.write_local(hash, bytes, deadline).await;
         }
-        let (tell, told) = oneshot::channel();
-        let put = PutTask { hash, bytes, targets: targets.to_vec(), deadline, _turn: turn };
-        self.local.runtime().spawn(self.clone().spread(put, tell));
+        let (result_tx, result_rx) = oneshot::channel();
+        let put = PutTask { hash, bytes, targets: targets.to_vec(), deadline, _permit: permit };
+        self.local.runtime().spawn(self.clone().replicate(put, result_tx));
         let abandoned = || BlobError::Io("the write task failed; see the node's log".into());
-        told.await.unwrap_or_else(|_| Err(abandoned()))
+        result_rx.await.unwrap_or_else(|_| Err(abandoned()))
     }
 
     /// Reads a blob; see [`Blobs::get`](super::Blobs::get).
     pub async fn get(&self, hash: BlobHash, deadline: Instant) -> Result<Bytes, BlobError> {
         let mut plan = GetPlan::new(hash, self.sources(&hash));
-        let got = tokio::time::timeout_at(deadline.into(), self.look(hash, deadline, &mut plan));
-        let (from, result) = match got.await {
-            Ok(Some(FoundSource::Here(bytes))) => (metrics::FROM_HERE, Ok(bytes)),
-            Ok(Some(FoundSource::Fetched(bytes, _flight))) => {
+        let lookup =
+            tokio::time::timeout_at(deadline.into(), self.read_or_fetch(hash, deadline, &mut plan));
+        let (from, result) = match lookup.await {
+            Ok(Some(LocatedBlob::Local(bytes))) => (metrics::FROM_HERE, Ok(bytes)),
+            Ok(Some(LocatedBlob::Fetched(bytes, _fetch_lock))) => {
                 // A slow local disk must not fail a read whose fetch met the deadline.
-                let kept = self.keep(hash, &bytes);
-                let _ = tokio::time::timeout_at(deadline.into(), kept).await;
+                let stored = self.store_fetched(hash, &bytes);
+                let _ = tokio::time::timeout_at(deadline.into(), stored).await;
                 (metrics::FROM_PEER, Ok(bytes))
             }
             Ok(None) if Instant::now() < deadline => (metrics::FROM_NOWHERE, Err(plan.not_found())),
@@ -148,59 +150,71 @@ impl BlobStore {
 
     /// Writes all replicas, and sends the result as soon as it is known. Continues with the
     /// remaining replicas even if the caller has been cancelled.
-    async fn spread(self: Arc<Self>, put: PutTask, tell: oneshot::Sender<Result<(), BlobError>>) {
+    async fn replicate(
+        self: Arc<Self>,
+        put: PutTask,
+        result_tx: oneshot::Sender<Result<(), BlobError>>,
+    ) {
         let mut plan = PutPlan::new(&put.targets);
-        let (mut tell, mut missed) = (Some(tell), Vec::new());
-        let mut copies: FuturesUnordered<_> =
-            put.targets.iter().map(|node| self.copy(&put, *node)).collect();
-        while let Some((node, copy)) = copies.next().await {
-            if let Err(CopyRefusal { why, .. }) = &copy {
-                tracing::info!(blob = %put.hash, why, "failed to store a blob replica");
+        let (mut result_tx, mut missed) = (Some(result_tx), Vec::new());
+        let mut writes: FuturesUnordered<_> =
+            put.targets.iter().map(|node| self.write_replica(&put, *node)).collect();
+        while let Some((node, outcome)) = writes.next().await {
+            if let Err(BlobReplicaFailure { reason, .. }) = &outcome {
+                tracing::info!(blob = %put.hash, reason, "failed to store a blob replica");
                 missed.push(node);
             }
-            if let Some(result) = plan.answered(node, copy)
-                && let Some(tell) = tell.take()
+            if let Some(result) = plan.record_result(node, outcome)
+                && let Some(result_tx) = result_tx.take()
             {
-                let _ = tell.send(result);
+                let _ = result_tx.send(result);
             }
         }
         // Repair needs at least one replica to copy from.
-        for node in missed.into_iter().filter(|_| plan.is_somewhere()) {
+        for node in missed.into_iter().filter(|_| plan.has_replica()) {
             if node == self.members.me {
-                self.local.lost(put.hash);
+                self.local.mark_lost(put.hash);
             } else {
-                self.repairs.missed(node);
+                self.repairs.report_missed_replica(node);
             }
         }
     }
 
-    async fn copy(&self, put: &PutTask, node: NodeId) -> (NodeId, Result<(), CopyRefusal>) {
+    async fn write_replica(
+        &self,
+        put: &PutTask,
+        node: NodeId,
+    ) -> (NodeId, Result<(), BlobReplicaFailure>) {
         let (hash, bytes) = (put.hash, put.bytes.clone());
-        let done = if node == self.members.me {
-            let written = self.write_here(hash, bytes, put.deadline).await;
+        let result = if node == self.members.me {
+            let written = self.write_local(hash, bytes, put.deadline).await;
             written.map_err(|error| match error {
-                BlobError::Full(why) => CopyRefusal { why: format!("{node}: {why}"), full: true },
-                error => CopyRefusal { why: format!("{node}: {error}"), full: false },
+                BlobError::Full(reason) => {
+                    BlobReplicaFailure { reason: format!("{node}: {reason}"), is_disk_full: true }
+                }
+                error => {
+                    BlobReplicaFailure { reason: format!("{node}: {error}"), is_disk_full: false }
+                }
             })
         } else {
-            let offered = transfer::offer(&*self.remote, node, hash, &bytes, put.deadline).await;
+            let offered = transfer::upload(&*self.remote, node, hash, &bytes, put.deadline).await;
             offered.map_err(|error| {
-                let full = matches!(error, TransferError::Full(_));
-                CopyRefusal { why: error.told(node), full }
+                let is_disk_full = matches!(error, TransferError::Full(_));
+                BlobReplicaFailure { reason: error.describe(node), is_disk_full }
             })
         };
-        (node, done)
+        (node, result)
     }
 
-    async fn write_here(
+    async fn write_local(
         &self,
         hash: BlobHash,
         bytes: Bytes,
         deadline: Instant,
     ) -> Result<(), BlobError> {
         let written = async {
-            let room = self.local.room(bytes.len() as u64).await?;
-            self.local.keep(hash, bytes, room).await
+            let reservation = self.local.reserve(bytes.len() as u64).await?;
+            self.local.persist(hash, bytes, reservation).await
         };
         match tokio::time::timeout_at(deadline.into(), written).await {
             Ok(result) => result,
@@ -208,36 +222,36 @@ impl BlobStore {
         }
     }
 
-    async fn look(
+    async fn read_or_fetch(
         &self,
         hash: BlobHash,
         deadline: Instant,
         plan: &mut GetPlan,
-    ) -> Option<FoundSource> {
-        if let Some(bytes) = self.read_here(&hash, plan).await {
-            return Some(FoundSource::Here(bytes));
+    ) -> Option<LocatedBlob> {
+        if let Some(bytes) = self.read_local(&hash, plan).await {
+            return Some(LocatedBlob::Local(bytes));
         }
-        let flight = self.flights.lock(hash).await;
+        let fetch_lock = self.fetch_locks.lock(hash).await;
         if self.local.len_of(&hash).is_some()
-            && let Some(bytes) = self.read_here(&hash, plan).await
+            && let Some(bytes) = self.read_local(&hash, plan).await
         {
-            return Some(FoundSource::Here(bytes));
+            return Some(LocatedBlob::Local(bytes));
         }
         if let Some(bytes) = self.fetch(hash, deadline, plan).await {
-            return Some(FoundSource::Fetched(bytes, flight));
+            return Some(LocatedBlob::Fetched(bytes, fetch_lock));
         }
         // The blob may have been stored here while the other nodes were being tried.
         self.local.len_of(&hash)?;
-        self.read_here(&hash, plan).await.map(FoundSource::Here)
+        self.read_local(&hash, plan).await.map(LocatedBlob::Local)
     }
 
     async fn fetch(&self, hash: BlobHash, deadline: Instant, plan: &mut GetPlan) -> Option<Bytes> {
-        let _turn = self.fetches.acquire().await.ok()?;
-        while let Some(node) = plan.next() {
-            match transfer::fetch(&*self.remote, node, hash, &self.receiving, deadline).await {
+        let _permit = self.fetches.acquire().await.ok()?;
+        while let Some(node) = plan.next_source() {
+            match transfer::fetch(&*self.remote, node, hash, &self.receive_budget, deadline).await {
                 Ok(bytes) => return Some(bytes),
-                Err(error @ TransferError::NotFound) => plan.lacks(error.told(node)),
-                Err(error) => plan.failed(error.told(node)),
+                Err(error @ TransferError::NotFound) => plan.record_not_found(error.describe(node)),
+                Err(error) => plan.record_failure(error.describe(node)),
             }
         }
         None
@@ -251,34 +265,34 @@ impl BlobStore {
         self.members.sources(hash, &connected)
     }
 
-    async fn replace(&self, hash: BlobHash, deadline: Instant) -> Result<bool, BlobError> {
-        let _flight = self.flights.lock(hash).await;
+    async fn restore(&self, hash: BlobHash, deadline: Instant) -> Result<bool, BlobError> {
+        let _fetch_lock = self.fetch_locks.lock(hash).await;
         if self.members.role(&hash) != BlobRole::Target
             || matches!(self.local.read(&hash).await, Ok(Some(_)))
         {
-            self.local.not_lost(&hash);
+            self.local.clear_lost(&hash);
             return Ok(false);
         }
         // Do not fetch the blob if the disk is full.
-        drop(self.local.room(0).await?);
+        drop(self.local.reserve(0).await?);
         let mut plan = GetPlan::new(hash, self.sources(&hash));
         let Some(bytes) = self.fetch(hash, deadline, &mut plan).await else {
-            if plan.is_nowhere() {
+            if plan.is_missing_everywhere() {
                 tracing::error!(blob = %hash, "a blob is lost: no node has a replica of it");
-                self.local.not_lost(&hash);
+                self.local.clear_lost(&hash);
             }
             return Err(plan.not_found());
         };
-        let room = self.local.room(bytes.len() as u64).await?;
-        self.local.keep(hash, bytes, room).await?;
+        let reservation = self.local.reserve(bytes.len() as u64).await?;
+        self.local.persist(hash, bytes, reservation).await?;
         Ok(true)
     }
 
-    async fn read_here(&self, hash: &BlobHash, plan: &mut GetPlan) -> Option<Bytes> {
+    async fn read_local(&self, hash: &BlobHash, plan: &mut GetPlan) -> Option<Bytes> {
         match self.local.read(hash).await {
             Ok(found) => found,
             Err(error) => {
-                plan.failed(format!("{}: {error}", self.members.me));
+                plan.record_failure(format!("{}: {error}", self.members.me));
                 None
             }
         }
@@ -286,16 +300,16 @@ impl BlobStore {
 
     /// Stores a fetched blob durably if this node is a target, and caches it otherwise. A disk
     /// error is only logged, because the read has already succeeded.
-    async fn keep(&self, hash: BlobHash, bytes: &Bytes) {
+    async fn store_fetched(&self, hash: BlobHash, bytes: &Bytes) {
         let bytes = bytes.clone();
-        let kept = match self.members.role(&hash) {
-            BlobRole::Target => match self.local.room(bytes.len() as u64).await {
-                Ok(room) => self.local.keep(hash, bytes, room).await,
+        let stored = match self.members.role(&hash) {
+            BlobRole::Target => match self.local.reserve(bytes.len() as u64).await {
+                Ok(reservation) => self.local.persist(hash, bytes, reservation).await,
                 Err(error) => Err(error),
             },
             BlobRole::Surplus | BlobRole::Cached => self.local.cache(hash, bytes).await,
         };
-        if let Err(error) = kept {
+        if let Err(error) = stored {
             tracing::warn!(blob = %hash, %error, "failed to store a fetched blob");
         }
     }
@@ -308,9 +322,9 @@ impl BlobSource for BlobStore {
 
     fn heal(&self, hash: BlobHash, deadline: Instant) -> BoxFuture<'_, Result<bool, BlobError>> {
         Box::pin(async move {
-            let late = || BlobError::TimedOut(format!("{hash}: no replica was received"));
-            let replaced = tokio::time::timeout_at(deadline.into(), self.replace(hash, deadline));
-            replaced.await.unwrap_or_else(|_| Err(late()))
+            let timed_out = || BlobError::TimedOut(format!("{hash}: no replica was received"));
+            let replaced = tokio::time::timeout_at(deadline.into(), self.restore(hash, deadline));
+            replaced.await.unwrap_or_else(|_| Err(timed_out()))
         })
     }
 }
@@ -323,14 +337,14 @@ pub async fn begin_put(
     runtime: &Handle,
 ) -> Result<(OwnedSemaphorePermit, BlobHash), BlobError> {
     if bytes.len() as u64 > MAX_BLOB {
-        return Err(BlobError::TooBig(bytes.len() as u64));
+        return Err(BlobError::TooLarge(bytes.len() as u64));
     }
-    let late = || BlobError::TimedOut("too many blob writes are in flight".into());
-    let turn = tokio::time::timeout_at(deadline.into(), puts.clone().acquire_owned());
-    let turn = turn.await.map_err(|_| late())?.map_err(|_| late())?;
+    let timed_out = || BlobError::TimedOut("too many blob writes are in flight".into());
+    let permit = tokio::time::timeout_at(deadline.into(), puts.clone().acquire_owned());
+    let permit = permit.await.map_err(|_| timed_out())?.map_err(|_| timed_out())?;
     let bytes = bytes.clone();
     let hash = blocking(runtime, move || Ok(BlobHash::of(&bytes))).await?;
-    Ok((turn, hash))
+    Ok((permit, hash))
 }
 
 pub fn count_put(result: &Result<(), BlobError>) {
@@ -338,8 +352,8 @@ pub fn count_put(result: &Result<(), BlobError>) {
     ::metrics::counter!(count).increment(1);
 }
 
-enum FoundSource {
-    Here(Bytes),
+enum LocatedBlob {
+    Local(Bytes),
     /// The guard makes concurrent readers wait until the blob is stored locally.
     Fetched(Bytes, BlobGuard),
 }
@@ -349,5 +363,5 @@ struct PutTask {
     bytes: Bytes,
     targets: Vec<NodeId>,
     deadline: Instant,
-    _turn: Arc<OwnedSemaphorePermit>,
+    _permit: Arc<OwnedSemaphorePermit>,
 }

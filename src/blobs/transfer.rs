@@ -14,12 +14,12 @@ use crate::wire::blobs::{BlobBulk, BulkReply, MAX_REPLY};
 use crate::wire::{MalformedMessage, decode, encode};
 
 /// Large enough for good throughput, and small enough not to delay other traffic.
-const CHUNK: usize = 256 << 10;
+const CHUNK_SIZE: usize = 256 << 10;
 /// A transfer that is slower than this, in bytes per second, is aborted, so that a stalled peer
 /// cannot hold resources for long.
-const SLOWEST: u64 = 4 << 20;
+const MIN_TRANSFER_RATE: u64 = 4 << 20;
 /// Allows for the peer's queues for memory and disk, and for the latency of the disk.
-pub const REPLY_WAIT: Duration = Duration::from_secs(5);
+pub const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Limits the total size and the number of the blobs in flight.
 pub struct TransferBudget {
@@ -37,7 +37,7 @@ impl TransferBudget {
     }
 
     /// Waits until `len` bytes are available. Dropping the permit releases them.
-    pub async fn take(&self, len: u64) -> Result<SemaphorePermit<'_>, TransferError> {
+    pub async fn acquire(&self, len: u64) -> Result<SemaphorePermit<'_>, TransferError> {
         let units = len.div_ceil(Self::UNIT).clamp(1, Self::UNITS as u64);
         // There are at most 512 units, so the cast is lossless.
         self.units
@@ -48,18 +48,18 @@ impl TransferBudget {
 }
 
 /// The time allowed for transferring `len` bytes, excluding the wait for the first one.
-pub fn time_for(len: u64) -> Duration {
-    Duration::from_secs(len / SLOWEST)
+pub fn transfer_time(len: u64) -> Duration {
+    Duration::from_secs(len / MIN_TRANSFER_RATE)
 }
 
 /// `what` completes the error message "timed out while …".
-pub async fn within<T>(
+pub async fn with_deadline<T>(
     deadline: Instant,
     what: &'static str,
     work: impl Future<Output = Result<T, TransferError>>,
 ) -> Result<T, TransferError> {
     match tokio::time::timeout_at(deadline.into(), work).await {
-        Ok(done) => done,
+        Ok(result) => result,
         Err(_) => Err(TransferError::TimedOut(what)),
     }
 }
@@ -72,27 +72,29 @@ pub async fn fetch(
     budget: &TransferBudget,
     deadline: Instant,
 ) -> Result<Bytes, TransferError> {
-    let first = deadline.min(Instant::now() + REPLY_WAIT);
-    let mut stream = remote.open(from, BlobBulk::Fetch(hash), first).await?;
-    let reply = within(first, "waiting for a reply", receive_reply(&mut stream.recv)).await?;
+    let reply_deadline = deadline.min(Instant::now() + REPLY_TIMEOUT);
+    let mut stream = remote.open(from, BlobBulk::Fetch(hash), reply_deadline).await?;
+    let reply =
+        with_deadline(reply_deadline, "waiting for a reply", receive_reply(&mut stream.recv))
+            .await?;
     let len = match reply {
         BulkReply::Found(len) if len <= MAX_BLOB => len,
-        BulkReply::Found(len) => return Err(TransferError::TooBig(len)),
+        BulkReply::Found(len) => return Err(TransferError::TooLarge(len)),
         BulkReply::NotFound => return Err(TransferError::NotFound),
-        BulkReply::Refused(why) => return Err(TransferError::Refused(why)),
-        reply => return Err(unexpected(&reply)),
+        BulkReply::Rejected(reason) => return Err(TransferError::Rejected(reason)),
+        reply => return Err(unexpected_reply(&reply)),
     };
-    let last = deadline.min(Instant::now() + REPLY_WAIT + time_for(len));
+    let body_deadline = deadline.min(Instant::now() + REPLY_TIMEOUT + transfer_time(len));
     let body = async {
-        let _room = budget.take(len).await?;
-        send_reply(&mut stream.send, &BulkReply::Go).await?;
+        let _memory = budget.acquire(len).await?;
+        send_reply(&mut stream.send, &BulkReply::Proceed).await?;
         receive_blob(&mut stream.recv, hash, len).await
     };
-    within(last, "receiving the blob", body).await
+    with_deadline(body_deadline, "receiving the blob", body).await
 }
 
 /// Uploads a blob to a node, and returns when it is durable there.
-pub async fn offer(
+pub async fn upload(
     remote: &dyn RemoteBlobs,
     to: NodeId,
     hash: BlobHash,
@@ -100,32 +102,32 @@ pub async fn offer(
     deadline: Instant,
 ) -> Result<(), TransferError> {
     let len = bytes.len() as u64;
-    let deadline = deadline.min(Instant::now() + REPLY_WAIT + time_for(len));
+    let deadline = deadline.min(Instant::now() + REPLY_TIMEOUT + transfer_time(len));
     let mut stream = remote.open(to, BlobBulk::Store(hash, len), deadline).await?;
     let work = async {
         match receive_reply(&mut stream.recv).await? {
-            BulkReply::Go => {}
-            BulkReply::Refused(why) => return Err(TransferError::Refused(why)),
-            BulkReply::Full(why) => return Err(TransferError::Full(why)),
-            reply => return Err(unexpected(&reply)),
+            BulkReply::Proceed => {}
+            BulkReply::Rejected(reason) => return Err(TransferError::Rejected(reason)),
+            BulkReply::Full(reason) => return Err(TransferError::Full(reason)),
+            reply => return Err(unexpected_reply(&reply)),
         }
         let sent = send_blob(&mut *stream.send, bytes).await;
         // A node that rejects the blob stops reading and sends its reason, which is more useful
         // than the resulting write error.
         match (receive_reply(&mut stream.recv).await, sent) {
             (Ok(BulkReply::Stored), _) => Ok(()),
-            (Ok(BulkReply::Refused(why)), _) => Err(TransferError::Refused(why)),
-            (Ok(BulkReply::Full(why)), _) => Err(TransferError::Full(why)),
+            (Ok(BulkReply::Rejected(reason)), _) => Err(TransferError::Rejected(reason)),
+            (Ok(BulkReply::Full(reason)), _) => Err(TransferError::Full(reason)),
             (_, Err(error)) | (Err(error), Ok(())) => Err(error),
-            (Ok(reply), Ok(())) => Err(unexpected(&reply)),
+            (Ok(reply), Ok(())) => Err(unexpected_reply(&reply)),
         }
     };
-    within(deadline, "storing the blob", work).await
+    with_deadline(deadline, "storing the blob", work).await
 }
 
 /// Writes a blob and closes the sending half of the stream.
 pub async fn send_blob(to: &mut dyn BlobSink, bytes: &Bytes) -> Result<(), TransferError> {
-    for chunk in bytes.chunks(CHUNK) {
+    for chunk in bytes.chunks(CHUNK_SIZE) {
         to.write_shared(bytes.slice_ref(chunk)).await?;
         ::metrics::counter!(metrics::SENT_BYTES).increment(chunk.len() as u64);
     }
@@ -138,16 +140,16 @@ pub async fn receive_blob<R>(from: &mut R, hash: BlobHash, len: u64) -> Result<B
 where
     R: AsyncRead + Unpin + ?Sized,
 {
-    let size = usize::try_from(len).map_err(|_| TransferError::TooBig(len))?;
+    let size = usize::try_from(len).map_err(|_| TransferError::TooLarge(len))?;
     // Pages are not committed until data arrives for them.
     let mut bytes = BytesMut::with_capacity(size);
     let (mut hasher, mut hashed) = (blake3::Hasher::new(), 0);
     while hashed < size {
-        let end = size.min(hashed + CHUNK);
+        let end = size.min(hashed + CHUNK_SIZE);
         while bytes.len() < end {
-            let most = end - bytes.len();
-            if from.read_buf(&mut (&mut bytes).limit(most)).await? == 0 {
-                return Err(TransferError::Ended { got: bytes.len() as u64, len });
+            let remaining = end - bytes.len();
+            if from.read_buf(&mut (&mut bytes).limit(remaining)).await? == 0 {
+                return Err(TransferError::Truncated { received: bytes.len() as u64, len });
             }
         }
         hasher.update(&bytes[hashed..]);
@@ -156,7 +158,7 @@ where
         tokio::task::yield_now().await;
     }
     if BlobHash(hasher.finalize().into()) != hash {
-        return Err(TransferError::WrongHash);
+        return Err(TransferError::HashMismatch);
     }
     ::metrics::counter!(metrics::RECEIVED_BYTES).increment(len);
     Ok(bytes.freeze())
@@ -181,8 +183,8 @@ where
 {
     let len = from.read_u32_le().await? as usize;
     if len > MAX_REPLY {
-        let why = format!("its length of {len} bytes exceeds {MAX_REPLY}");
-        return Err(MalformedMessage { what: "blob stream reply", why }.into());
+        let reason = format!("its length of {len} bytes exceeds {MAX_REPLY}");
+        return Err(MalformedMessage { what: "blob stream reply", reason }.into());
     }
     let mut archive = vec![0; len];
     from.read_exact(&mut archive).await?;
@@ -190,6 +192,6 @@ where
 }
 
 /// The error for a reply that is invalid at this point of the protocol.
-pub fn unexpected(reply: &BulkReply) -> TransferError {
-    MalformedMessage { what: "blob stream reply", why: format!("unexpected {reply:?}") }.into()
+pub fn unexpected_reply(reply: &BulkReply) -> TransferError {
+    MalformedMessage { what: "blob stream reply", reason: format!("unexpected {reply:?}") }.into()
 }

@@ -19,27 +19,27 @@ pub enum TransferError {
     #[error("blob not found")]
     NotFound,
     #[error("rejected: {0}")]
-    Refused(String),
+    Rejected(String),
     #[error("disk full: {0}")]
     Full(String),
     #[error("announced {0} bytes, which exceeds the maximum blob size")]
-    TooBig(u64),
-    #[error("the stream ended at byte {got} of {len}")]
-    Ended { got: u64, len: u64 },
+    TooLarge(u64),
+    #[error("the stream ended at byte {received} of {len}")]
+    Truncated { received: u64, len: u64 },
     #[error("the received data does not match the blob's hash")]
-    WrongHash,
+    HashMismatch,
     #[error(transparent)]
     Malformed(#[from] MalformedMessage),
     #[error("the node is leaving the cluster")]
     Leaving,
     /// The failure is on this node, not on the peer.
     #[error(transparent)]
-    Here(#[from] BlobError),
+    Local(#[from] BlobError),
 }
 
 impl TransferError {
     /// Formats the error with the id of the peer.
-    pub fn told(&self, node: NodeId) -> String {
+    pub fn describe(&self, node: NodeId) -> String {
         match self {
             Self::Request(error) => error.to_string(),
             error => format!("{node}: {error}"),

@@ -13,21 +13,21 @@ use crate::records::Adopter;
 /// How often deadlines are checked while few calls are live.
 const TICK: Duration = Duration::from_millis(10);
 /// The interval between searches for durable calls without a coordinator.
-const ADOPT_EVERY: u64 = 20;
+const ADOPTION_TICKS: u64 = 20;
 /// The interval between releases of the outputs of completed parents.
-const RELEASE_EVERY: u64 = 20;
+const OUTPUT_RELEASE_TICKS: u64 = 20;
 /// The interval between updates of gauges and evictions of expired records.
-const HOUSEKEEPING_EVERY: u64 = 100;
+const HOUSEKEEPING_TICKS: u64 = 100;
 
 /// The actor's state and logic, which the simulation runs without an actor.
-pub(super) struct CallUpkeep {
+pub(super) struct CallMaintenance {
     service: CallService,
     watch: SessionWatch,
     adopter: Adopter,
     ticks: u64,
 }
 
-impl CallUpkeep {
+impl CallMaintenance {
     pub fn new(service: CallService) -> Self {
         let watch = SessionWatch::new(service.calls.clone());
         Self { watch, adopter: Adopter::new(service.invoker.clone()), service, ticks: 0 }
@@ -35,29 +35,29 @@ impl CallUpkeep {
 
     pub fn peers_changed(&mut self) {
         let (lost, connected) = self.watch.peers_changed();
-        lost.into_iter().for_each(|node| self.service.jobs.node_lost(node));
-        connected.into_iter().for_each(|node| self.service.records.copies.resend(node));
+        lost.into_iter().for_each(|node| self.service.jobs.on_node_lost(node));
+        connected.into_iter().for_each(|node| self.service.records.in_memory.resend(node));
     }
 
     pub fn tick(&mut self) {
         self.ticks += 1;
         self.service.jobs.tick();
         self.watch.tick(self.ticks);
-        if self.ticks.is_multiple_of(ADOPT_EVERY) {
-            self.adopter.look();
+        if self.ticks.is_multiple_of(ADOPTION_TICKS) {
+            self.adopter.start_round();
         }
-        if self.ticks.is_multiple_of(RELEASE_EVERY) {
+        if self.ticks.is_multiple_of(OUTPUT_RELEASE_TICKS) {
             self.service.calls.release_outputs();
         }
-        if self.ticks.is_multiple_of(HOUSEKEEPING_EVERY) {
+        if self.ticks.is_multiple_of(HOUSEKEEPING_TICKS) {
             self.watch.housekeeping();
-            self.service.records.copies.housekeeping();
+            self.service.records.in_memory.housekeeping();
         }
     }
 }
 
 pub(super) async fn spawn(service: CallService) -> anyhow::Result<Supervised> {
-    Ok(crate::actor::keep(move || CallsTicker { service: service.clone() }).await?)
+    Ok(crate::actor::spawn_supervised(move || CallsTicker { service: service.clone() }).await?)
 }
 
 struct CallsTicker {
@@ -71,14 +71,14 @@ enum Message {
 
 impl Actor for CallsTicker {
     type Msg = Message;
-    type State = CallUpkeep;
+    type State = CallMaintenance;
     type Arguments = ();
 
     async fn pre_start(
         &self,
         me: ActorRef<Message>,
         (): (),
-    ) -> Result<CallUpkeep, ActorProcessingErr> {
+    ) -> Result<CallMaintenance, ActorProcessingErr> {
         me.send_interval(TICK, || Message::Tick);
         let mut peers = self.service.calls.node.net.peers();
         self.service.calls.node.spawn(async move {
@@ -88,18 +88,18 @@ impl Actor for CallsTicker {
                 }
             }
         });
-        Ok(CallUpkeep::new(self.service.clone()))
+        Ok(CallMaintenance::new(self.service.clone()))
     }
 
     async fn handle(
         &self,
         _: ActorRef<Message>,
         message: Message,
-        watch: &mut CallUpkeep,
+        maintenance: &mut CallMaintenance,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            Message::PeersChanged => watch.peers_changed(),
-            Message::Tick => watch.tick(),
+            Message::PeersChanged => maintenance.peers_changed(),
+            Message::Tick => maintenance.tick(),
         }
         Ok(())
     }

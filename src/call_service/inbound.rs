@@ -13,11 +13,11 @@ use crate::wire::load::NodeLoad;
 use crate::wire::{MalformedMessage, decode};
 
 /// How long a peer may take to fetch an input or an output.
-const BULK_TIME: Duration = Duration::from_secs(60);
+const BULK_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Inbound for CallService {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
-        self.told(from, decode("call message", head)?, body)
+        self.on_message(from, decode("call message", head)?, body)
     }
 
     fn request(
@@ -27,13 +27,13 @@ impl Inbound for CallService {
         body: Bytes,
         reply: Replier,
     ) -> Result<(), MalformedMessage> {
-        let (answer, bytes) = self.answer(from, decode("call request", head)?, body)?;
-        reply.send(&answer, bytes);
+        let (response, bytes) = self.on_request(from, decode("call request", head)?, body)?;
+        reply.send(&response, bytes);
         Ok(())
     }
 
     fn bulk(&self, _: Peer, head: &[u8], mut stream: BulkStream) -> Result<(), MalformedMessage> {
-        let stored = self.calls.bytes_for(decode("call stream", head)?);
+        let stored = self.calls.bulk_payload(decode("call stream", head)?);
         self.calls.node.spawn(async move {
             let stream = &mut stream;
             let write = async {
@@ -47,14 +47,14 @@ impl Inbound for CallService {
                 stream.send.finish().ok()
             };
             // On failure, the other node detects the short read.
-            let _ = tokio::time::timeout(BULK_TIME, write).await;
+            let _ = tokio::time::timeout(BULK_TIMEOUT, write).await;
         });
         Ok(())
     }
 }
 
 impl CallService {
-    pub(super) fn told(
+    pub(super) fn on_message(
         &self,
         from: Peer,
         message: CallMessage,
@@ -62,26 +62,30 @@ impl CallService {
     ) -> Result<(), MalformedMessage> {
         let calls = &self.calls;
         match message {
-            CallMessage::Start(start) => calls.arrived(from, start, body)?,
-            CallMessage::Accepted(call, attempt, room) => {
-                calls.answered(from.node, (call, attempt), Ok(()), room);
+            CallMessage::Start(start) => calls.on_start(from, start, body)?,
+            CallMessage::Accepted(call, attempt, capacity) => {
+                calls.on_start_response(from.node, (call, attempt), Ok(()), capacity);
             }
-            CallMessage::Refused(call, attempt, error, room) => {
-                calls.answered(from.node, (call, attempt), Err(error), room);
+            CallMessage::Rejected(call, attempt, error, capacity) => {
+                calls.on_start_response(from.node, (call, attempt), Err(error), capacity);
             }
-            CallMessage::Done(done) => calls.reported(from.node, done, body)?,
+            CallMessage::Done(done) => calls.on_report(from.node, done, body)?,
             CallMessage::Cancel(call, attempt) => {
                 calls.handle(TreeEvent::Withdrawn((call, attempt)))
             }
-            CallMessage::CancelTree(root, term) => calls.cancel_here(CancelScope::Tree(root, term)),
-            CallMessage::CancelBelow(call) => calls.cancel_here(CancelScope::Below(call)),
-            CallMessage::Involved(call) => calls.handle(TreeEvent::WaitsForLock(call)),
-            CallMessage::Job(job, message) => self.jobs.told(from.node, job, message, &body),
-            CallMessage::Keep(record) => {
-                self.records.copies.keep(StoredRecord::from_wire(*record, body).ok_or_else(
+            CallMessage::CancelTree(root, fencing_token) => {
+                calls.cancel_here(CancelScope::Tree(root, fencing_token))
+            }
+            CallMessage::CancelDescendants(call) => {
+                calls.cancel_here(CancelScope::Descendants(call))
+            }
+            CallMessage::WaitsForLock(call) => calls.handle(TreeEvent::WaitsForLock(call)),
+            CallMessage::Job(job, message) => self.jobs.on_message(from.node, job, message, &body),
+            CallMessage::StoreRecord(record) => {
+                self.records.in_memory.insert(StoredRecord::from_wire(*record, body).ok_or_else(
                     || {
-                        let why = "the body does not match its declared length".to_owned();
-                        MalformedMessage { what: "call record", why }
+                        let reason = "the body does not match its declared length".to_owned();
+                        MalformedMessage { what: "call record", reason }
                     },
                 )?);
             }
@@ -89,7 +93,7 @@ impl CallService {
         Ok(())
     }
 
-    pub(super) fn answer(
+    pub(super) fn on_request(
         &self,
         from: Peer,
         request: CallRequest,
@@ -99,10 +103,10 @@ impl CallService {
         let done_or = |other, is_done| if is_done { CallReply::Done } else { other };
         let reply = match request {
             CallRequest::Job(job, request) => {
-                return Ok(jobs.answer(from.node, job, request, &body));
+                return Ok(jobs.on_request(from.node, job, request, &body));
             }
-            CallRequest::Follow(call, attempt, at) => {
-                return Ok(records.printed_here(call, attempt, at));
+            CallRequest::Follow(call, attempt, offset) => {
+                return Ok(records.read_local_log(call, attempt, offset));
             }
             CallRequest::Lookup(call) => match records.lookup_here(call) {
                 Some(stored) => {
@@ -112,24 +116,26 @@ impl CallService {
                 None => CallReply::Unknown,
             },
             CallRequest::Cancel(call) => done_or(CallReply::Unknown, records.cancel_here(call)),
-            CallRequest::List(most, user, after) => {
-                CallReply::Calls(records.summaries_here(user.as_deref(), after, most as usize))
+            CallRequest::List(limit, user, after) => {
+                CallReply::Calls(records.local_summaries(user.as_deref(), after, limit as usize))
             }
-            CallRequest::Recorded(list) => CallReply::Rows(records.remembered(&list)),
-            CallRequest::Clear(root, term) => done_or(CallReply::NotYet, calls.clear(root, term)),
+            CallRequest::ListRecords(list) => CallReply::Rows(records.local_roots(&list)),
+            CallRequest::FenceTree(root, fencing_token) => {
+                done_or(CallReply::Pending, calls.fence(root, fencing_token))
+            }
             CallRequest::TakeOver(user, key, len) => {
                 calls.payloads.take_over(from.node, user, key, len)
             }
             CallRequest::TakeOverPinned(user, key, len, reader) => {
                 calls.take_over_pinned(from.node, &user, (key, len), reader)
             }
-            CallRequest::Completed(asked) => CallReply::Completed(calls.completed_among(asked)),
+            CallRequest::Completed(parents) => CallReply::Completed(calls.completed_among(parents)),
             CallRequest::Leaving(load) => {
-                calls.node.scheduler.heard_load(from, NodeLoad { accepting: false, ..load })?;
-                let has_answered = calls.read(|tree| {
-                    tree.routes().all(|(to, answered)| answered || to.node != from.node)
+                calls.node.scheduler.record_load(from, NodeLoad { accepting: false, ..load })?;
+                let all_confirmed = calls.read(|tree| {
+                    tree.routes().all(|(to, is_confirmed)| is_confirmed || to.node != from.node)
                 });
-                done_or(CallReply::NotYet, has_answered)
+                done_or(CallReply::Pending, all_confirmed)
             }
         };
         Ok((reply, Bytes::new()))

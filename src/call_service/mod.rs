@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `inbound` | Dispatches messages from other nodes |
 //! | `actor` | Runs the periodic work |
-//! | `stopping` | Drains the node's calls at shutdown |
+//! | `shutdown` | Drains the node's calls at shutdown |
 //! | `ports` | The ports on a real node; `sim` has simulated ones |
 //!
 //! | Child of the node | On failure | On shutdown |
@@ -15,9 +15,9 @@
 mod actor;
 mod inbound;
 mod ports;
+mod shutdown;
 #[cfg(test)]
 mod sim;
-mod stopping;
 
 use std::sync::Arc;
 
@@ -25,10 +25,10 @@ use crate::actor::Supervised;
 use crate::calls::ports::CallPorts;
 use crate::calls::{CallLockListener, Calls};
 use crate::consensus::Consensus;
-use crate::instance::RankSpace;
+use crate::instance::RankProvider;
 use crate::jobs::Jobs;
 use crate::net::{Net, ServiceId};
-use crate::records::{CallLedger, Invoker, Records};
+use crate::records::{CallStore, Invoker, Records};
 
 /// The handles of the three components. Cheap to clone.
 #[derive(Clone)]
@@ -42,18 +42,18 @@ pub struct CallService {
 impl CallService {
     pub fn new(
         ports: CallPorts,
-        worlds: Option<Arc<dyn RankSpace>>,
-        ledger: Arc<dyn CallLedger>,
+        worlds: Option<Arc<dyn RankProvider>>,
+        store: Arc<dyn CallStore>,
     ) -> Self {
         let calls = Calls::new(Arc::new(ports));
         let jobs = Jobs::new(calls.clone(), worlds);
-        let records = Records::new(calls.clone(), jobs.clone(), ledger);
+        let records = Records::new(calls.clone(), jobs.clone(), store);
         Self { calls, jobs, invoker: Invoker::new(records.clone()), records }
     }
 
     /// Registers for messages from peers, and starts the actor on the current runtime.
     pub async fn start(&self, net: &Net, consensus: &Consensus) -> anyhow::Result<Supervised> {
-        consensus.listen_to_locks(Arc::new(CallLockListener(Arc::downgrade(&self.calls))));
+        consensus.add_lock_listener(Arc::new(CallLockListener(Arc::downgrade(&self.calls))));
         net.register(ServiceId::Calls, Arc::new(self.clone()));
         actor::spawn(self.clone()).await
     }

@@ -9,20 +9,20 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, TryFutureExt};
 use tokio::sync::watch;
 
-use crate::calls::ports::{CallTransport, FunctionRegistry, InstanceHost};
+use crate::calls::ports::{CallTransport, ConsensusView, InstanceHost};
 use crate::consensus::Consensus;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::network::NetworkPolicy;
-use crate::instance::{FunctionJob, Functions};
+use crate::instance::{CallTask, Functions};
 use crate::net::{Net, PeerTable, RequestError, SendError, ServiceId};
-use crate::records::{CallLedger, LedgerError};
+use crate::records::{CallStore, CallStoreError};
 use crate::state::State;
 use crate::state::global::StateError;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use crate::wire::decode;
 use crate::wire::function::FunctionEntry;
-use crate::wire::records::{CallRow, ListRows, RowAnswer, RowRequest};
-use crate::wire::state::OpRefusal;
+use crate::wire::records::{CallRow, ListRows, RowRequest, RowResponse};
+use crate::wire::state::OpRejection;
 use crate::wire::users::UserRole;
 
 impl CallTransport for Net {
@@ -45,7 +45,7 @@ impl CallTransport for Net {
             let reply = Net::request(self, to, ServiceId::Calls, &request, body, deadline);
             let reply = reply.await?;
             let head = decode("call reply", &reply.head);
-            let head = head.map_err(|error| RequestError::Bad(to, error.to_string()))?;
+            let head = head.map_err(|error| RequestError::Failed(to, error.to_string()))?;
             Ok((head, reply.body))
         })
     }
@@ -58,18 +58,20 @@ impl CallTransport for Net {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Bytes, String>> {
         let fetch = async move {
-            let bulk = self.bulk(from, ServiceId::Calls, &head, deadline).await;
+            let bulk = self.open_bulk(from, ServiceId::Calls, &head, deadline).await;
             let mut stream = bulk.map_err(|error| error.to_string())?.recv;
-            let mut told = [0; 8];
-            let there = stream.read_exact(&mut told).await;
-            there.map_err(|_| "the node no longer has the data".to_owned())?;
-            if u64::from_le_bytes(told) != len {
+            let mut len_bytes = [0; 8];
+            let read = stream.read_exact(&mut len_bytes).await;
+            read.map_err(|_| "the node no longer has the data".to_owned())?;
+            if u64::from_le_bytes(len_bytes) != len {
                 return Err("the node's data for this call has a different length".to_owned());
             }
-            let most = usize::try_from(len).unwrap_or(usize::MAX);
-            let bytes = stream.read_to_end(most).await.map_err(|error| error.to_string())?;
-            let whole = bytes.len() as u64 == len;
-            whole.then(|| bytes.into()).ok_or_else(|| "the transfer was incomplete".to_owned())
+            let max_len = usize::try_from(len).unwrap_or(usize::MAX);
+            let bytes = stream.read_to_end(max_len).await.map_err(|error| error.to_string())?;
+            let is_complete = bytes.len() as u64 == len;
+            is_complete
+                .then(|| bytes.into())
+                .ok_or_else(|| "the transfer was incomplete".to_owned())
         };
         Box::pin(async move {
             let fetched = tokio::time::timeout_at(deadline.into(), fetch).await;
@@ -78,7 +80,7 @@ impl CallTransport for Net {
     }
 }
 
-impl FunctionRegistry for Consensus {
+impl ConsensusView for Consensus {
     fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
         Consensus::function(self, key)
     }
@@ -88,14 +90,21 @@ impl FunctionRegistry for Consensus {
     }
 
     fn sessions(&self) -> BTreeMap<NodeId, Incarnation> {
-        self.in_service().into_iter().map(|(node, life, _)| (node, life)).collect()
+        self.live_members().into_iter().map(|(node, incarnation, _)| (node, incarnation)).collect()
     }
 
-    fn keepers(&self) -> BTreeSet<NodeId> {
-        let live = self.in_service();
-        let stay: BTreeSet<_> =
-            live.iter().filter(|(_, _, drains)| !drains).map(|(node, ..)| *node).collect();
-        if stay.is_empty() { live.into_iter().map(|(node, ..)| node).collect() } else { stay }
+    fn record_holders(&self) -> BTreeSet<NodeId> {
+        let live = self.live_members();
+        let not_draining: BTreeSet<_> = live
+            .iter()
+            .filter(|(_, _, is_draining)| !is_draining)
+            .map(|(node, ..)| *node)
+            .collect();
+        if not_draining.is_empty() {
+            live.into_iter().map(|(node, ..)| node).collect()
+        } else {
+            not_draining
+        }
     }
 
     fn own_session(&self) -> Option<u64> {
@@ -114,20 +123,20 @@ impl FunctionRegistry for Consensus {
         self.users().get(user.as_str()).map_or(0, |user| user.quotas.running)
     }
 
-    fn awaits(&self, call: CallId, children: Vec<CallId>) {
-        Consensus::awaits(self, call, children);
+    fn report_wait(&self, call: CallId, children: Vec<CallId>) {
+        Consensus::begin_await(self, call, children);
     }
 
-    fn resumes(&self, call: CallId) {
+    fn report_resume(&self, call: CallId) {
         // The proposal is already in flight. The future only waits until all nodes know.
-        drop(Consensus::resumes(self, call));
+        drop(Consensus::end_await(self, call));
     }
 
-    fn end_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
+    fn release_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
         Consensus::end_call(self, call)
     }
 
-    fn network(&self, user: &Name) -> NetworkPolicy {
+    fn network_policy(&self, user: &Name) -> NetworkPolicy {
         let users = self.users();
         let entry = users.get(user.as_str());
         let members = self.members();
@@ -141,7 +150,7 @@ impl FunctionRegistry for Consensus {
         }
     }
 
-    fn user_since(&self, user: &Name) -> u64 {
+    fn user_created_ms(&self, user: &Name) -> u64 {
         self.users().get(user.as_str()).map_or(0, |user| user.created_ms)
     }
 }
@@ -151,44 +160,44 @@ impl InstanceHost for Functions {
         Functions::capacity(self)
     }
 
-    fn run(&self, job: FunctionJob) {
-        Functions::run(self, job);
+    fn run(&self, task: CallTask) {
+        Functions::run(self, task);
     }
 }
 
-impl CallLedger for State {
-    fn ask(
+impl CallStore for State {
+    fn request(
         &self,
         request: RowRequest,
         body: Bytes,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<(RowAnswer, Bytes), LedgerError>> {
-        Box::pin(self.request_row(request, body, deadline).map_err(ledger_error))
+    ) -> BoxFuture<'_, Result<(RowResponse, Bytes), CallStoreError>> {
+        Box::pin(self.request_row(request, body, deadline).map_err(call_store_error))
     }
 
-    fn deserted(&self, most: usize) -> BoxFuture<'_, Vec<CallRow>> {
-        Box::pin(self.deserted_rows(most))
+    fn unassigned(&self, max: usize) -> BoxFuture<'_, Vec<CallRow>> {
+        Box::pin(self.orphaned_rows(max))
     }
 
     fn list(
         &self,
         list: ListRows,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<Vec<CallRow>, LedgerError>> {
-        Box::pin(self.list_rows(list, deadline).map_err(ledger_error))
+    ) -> BoxFuture<'_, Result<Vec<CallRow>, CallStoreError>> {
+        Box::pin(self.list_rows(list, deadline).map_err(call_store_error))
     }
 
-    fn forget_user(&self, user: &Name, before_us: u64) {
+    fn delete_user(&self, user: &Name, before_us: u64) {
         self.forget_rows(user, before_us);
     }
 }
 
-fn ledger_error(error: StateError) -> LedgerError {
+fn call_store_error(error: StateError) -> CallStoreError {
     match error {
-        StateError::Refused(OpRefusal::TooBig(why)) => LedgerError::Full(why),
-        StateError::Refused(OpRefusal::NoSpace) => {
-            LedgerError::Full("the cluster's disks are full".into())
+        StateError::Rejected(OpRejection::TooBig(reason)) => CallStoreError::Full(reason),
+        StateError::Rejected(OpRejection::NoSpace) => {
+            CallStoreError::Full("the cluster's disks are full".into())
         }
-        error => LedgerError::Unavailable(error.to_string()),
+        error => CallStoreError::Unavailable(error.to_string()),
     }
 }

@@ -11,10 +11,10 @@ use crate::budget::{ByteBudget, ByteShare};
 use crate::errno::{CallError, Errno};
 
 /// One user may hold at most half of the budget, which leaves capacity for the others.
-const USER_PART: u64 = 2;
+const USER_LIMIT_DIVISOR: u64 = 2;
 /// Outputs are spilled once a quarter of a limit is used. The rest is for inputs, and for outputs
 /// that are being written.
-const SPILL_PART: u64 = 4;
+const SPILL_THRESHOLD_DIVISOR: u64 = 4;
 
 /// The memory that calls may hold on this node.
 #[derive(Debug)]
@@ -25,8 +25,8 @@ pub struct OutputBudget {
 /// A share of the node's budget that also counts against its user. Released when dropped.
 #[derive(Debug)]
 pub struct OutputShare {
-    _all: ByteShare,
-    _own: ByteShare,
+    _node: ByteShare,
+    _user: ByteShare,
 }
 
 impl OutputBudget {
@@ -37,19 +37,20 @@ impl OutputBudget {
 
     /// Reserves bytes for a user's call. Fails with `FAASM_ENOMEM` at the user's or the node's
     /// limit.
-    pub fn take(&self, user: &UserAccount, bytes: usize) -> Result<OutputShare, CallError> {
+    pub fn reserve(&self, user: &UserAccount, bytes: usize) -> Result<OutputShare, CallError> {
         let (bytes, total) = (bytes as u64, self.all.limit());
-        let most = total / USER_PART;
-        let own = user.held.share_within(bytes, most);
-        let own = own.ok_or_else(|| too_much("the user's calls", most))?;
-        let all = self.all.share(bytes).ok_or_else(|| too_much("all calls", total))?;
-        Ok(OutputShare { _all: all, _own: own })
+        let limit = total / USER_LIMIT_DIVISOR;
+        let own = user.memory.share_within(bytes, limit);
+        let own = own.ok_or_else(|| limit_error("the user's calls", limit))?;
+        let all = self.all.share(bytes).ok_or_else(|| limit_error("all calls", total))?;
+        Ok(OutputShare { _node: all, _user: own })
     }
 
     /// Whether `bytes` more would exceed the spill threshold of the user or the node.
-    pub fn is_scarce(&self, user: &UserAccount, bytes: usize) -> bool {
-        let (bytes, threshold) = (bytes as u64, self.all.limit() / SPILL_PART);
-        user.held.used() + bytes > threshold / USER_PART || self.all.used() + bytes > threshold
+    pub fn is_under_pressure(&self, user: &UserAccount, bytes: usize) -> bool {
+        let (bytes, threshold) = (bytes as u64, self.all.limit() / SPILL_THRESHOLD_DIVISOR);
+        user.memory.used() + bytes > threshold / USER_LIMIT_DIVISOR
+            || self.all.used() + bytes > threshold
     }
 
     /// The number of bytes in use.
@@ -60,25 +61,25 @@ impl OutputBudget {
 
 impl OutputShare {
     /// Attaches this share to `bytes`, so that it is held until their last reference is dropped.
-    pub fn around(self, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(BudgetLayer { bytes, _share: self })
+    pub fn attach_to(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(BudgetedBytes { bytes, _share: self })
     }
 }
 
-struct BudgetLayer {
+struct BudgetedBytes {
     bytes: Bytes,
     _share: OutputShare,
 }
 
-impl AsRef<[u8]> for BudgetLayer {
+impl AsRef<[u8]> for BudgetedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-fn too_much(whose: &str, most: u64) -> CallError {
+fn limit_error(whose: &str, limit: u64) -> CallError {
     let detail = format!(
-        "the inputs and outputs of {whose} on this node would exceed the limit of {most} bytes; \
+        "the inputs and outputs of {whose} on this node would exceed the limit of {limit} bytes; \
          await chained calls and return sooner, read outputs faster, or pass less data"
     );
     CallError::new(Errno::NoMem, detail)
@@ -96,7 +97,7 @@ mod tests {
     #[test]
     fn bytes_hold_their_share_until_the_last_copy_is_gone() {
         let (budget, alice) = (OutputBudget::new(100), user("alice"));
-        let bytes = budget.take(&alice, 5).unwrap().around(Bytes::from_static(b"bytes"));
+        let bytes = budget.reserve(&alice, 5).unwrap().attach_to(Bytes::from_static(b"bytes"));
         let part = bytes.slice(1..3);
         assert_eq!((&bytes[..], &part[..]), (&b"bytes"[..], &b"yt"[..]));
         drop(bytes);
@@ -106,17 +107,17 @@ mod tests {
     }
 
     #[test]
-    fn a_user_has_half_and_what_is_dropped_comes_back() {
+    fn a_user_gets_half_and_dropped_shares_are_released() {
         let (budget, alice, bob) = (OutputBudget::new(100), user("alice"), user("bob"));
-        let share = budget.take(&alice, 50).unwrap();
-        assert_eq!(budget.take(&alice, 1).unwrap_err().code, Errno::NoMem);
-        let other = budget.take(&bob, 50).unwrap();
-        assert_eq!(budget.take(&user("carol"), 1).unwrap_err().code, Errno::NoMem);
+        let share = budget.reserve(&alice, 50).unwrap();
+        assert_eq!(budget.reserve(&alice, 1).unwrap_err().code, Errno::NoMem);
+        let other = budget.reserve(&bob, 50).unwrap();
+        assert_eq!(budget.reserve(&user("carol"), 1).unwrap_err().code, Errno::NoMem);
         drop(share);
         assert_eq!(budget.held(), 50);
-        assert!(budget.take(&alice, 50).is_ok());
+        assert!(budget.reserve(&alice, 50).is_ok());
         drop(other);
         assert_eq!(budget.held(), 0);
-        assert!(budget.take(&alice, usize::MAX).is_err(), "no overflow");
+        assert!(budget.reserve(&alice, usize::MAX).is_err(), "no overflow");
     }
 }

@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 
 use super::Calls;
 use super::accounts::UserAccount;
-use super::completion::{CallEnd, CallPayload};
+use super::completion::{CallOutcome, CallPayload};
 use super::pinned_outputs::{PinnedOutput, StoredPayload};
 use super::spec::CallSpec;
 use super::spill::SpillError;
@@ -24,12 +24,12 @@ use crate::id::{CallId, Name, NodeId};
 use crate::wire::calls::{CallReply, CallRequest, OutputReader, PayloadKey, PayloadKind};
 
 /// Limits a request to 160 kB.
-const PARENTS_PER_REQUEST: usize = 10_000;
+const MAX_PARENTS_PER_REQUEST: usize = 10_000;
 
 impl Calls {
     /// Whether an output of this size should go to disk rather than stay in memory.
     pub(super) fn should_spill(&self, user: &UserAccount, len: usize) -> bool {
-        len > 0 && self.accounts.budget.is_scarce(user, len) && self.node.spill.is_some()
+        len > 0 && self.accounts.budget.is_under_pressure(user, len) && self.node.spill.is_some()
     }
 
     /// Moves the output of a child to disk. If that fails, the output stays in the returned
@@ -38,12 +38,12 @@ impl Calls {
         &self,
         spec: &CallSpec,
         reader: OutputReader,
-        end: CallEnd,
-    ) -> CallEnd {
-        let CallPayload::Here(bytes) = &end.output else { return end };
+        outcome: CallOutcome,
+    ) -> CallOutcome {
+        let CallPayload::InMemory(bytes) = &outcome.output else { return outcome };
         match self.write_to_disk(&spec.user, bytes.clone()).await {
-            Some(payload) => self.pin(spec, reader, end, payload),
-            None => end,
+            Some(payload) => self.pin(spec, reader, outcome, payload),
+            None => outcome,
         }
     }
 
@@ -52,15 +52,15 @@ impl Calls {
         &self,
         spec: &CallSpec,
         reader: OutputReader,
-        end: CallEnd,
-    ) -> CallEnd {
-        let CallPayload::Here(bytes) = &end.output else { return end };
-        match self.accounts.budget.take(&spec.user, bytes.len()) {
+        outcome: CallOutcome,
+    ) -> CallOutcome {
+        let CallPayload::InMemory(bytes) = &outcome.output else { return outcome };
+        match self.accounts.budget.reserve(&spec.user, bytes.len()) {
             Ok(share) => {
-                let payload = StoredPayload::Memory(share.around(bytes.clone()));
-                self.pin(spec, reader, end, payload)
+                let payload = StoredPayload::Memory(share.attach_to(bytes.clone()));
+                self.pin(spec, reader, outcome, payload)
             }
-            Err(error) => end.replaced_by(output_not_kept(&error)),
+            Err(error) => outcome.with_error(output_dropped_error(&error)),
         }
     }
 
@@ -81,8 +81,8 @@ impl Calls {
                 false => None,
             };
             let in_memory = || {
-                let share = calls.accounts.budget.take(&user, bytes.len()).ok()?;
-                Some(StoredPayload::Memory(share.around(bytes)))
+                let share = calls.accounts.budget.reserve(&user, bytes.len()).ok()?;
+                Some(StoredPayload::Memory(share.attach_to(bytes)))
             };
             // Without capacity, the takeover is never confirmed to the other node.
             if let Some(payload) = spilled.or_else(in_memory) {
@@ -108,20 +108,20 @@ impl Calls {
         }
         let calls = self.clone();
         self.node.spawn(async move {
-            let asks =
+            let requests =
                 readers.iter().map(|(node, parents)| calls.release_outputs_of(*node, parents));
-            join_all(asks).await;
+            join_all(requests).await;
             drop(round);
         });
     }
 
     async fn release_outputs_of(&self, node: NodeId, parents: &[CallId]) {
-        let registry = &self.node.registry;
-        for parents in parents.chunks(PARENTS_PER_REQUEST).map(<[_]>::to_vec) {
+        let registry = &self.node.consensus;
+        for parents in parents.chunks(MAX_PARENTS_PER_REQUEST).map(<[_]>::to_vec) {
             let completed = if node == self.node.me {
                 self.completed_among(parents)
             } else {
-                match self.node.ask(node, CallRequest::Completed(parents.clone())).await {
+                match self.node.request(node, CallRequest::Completed(parents.clone())).await {
                     Some((CallReply::Completed(completed), _)) => completed,
                     // A node that has lost its session has aborted its calls.
                     _ if registry.session_is_live() && registry.session_of(node).is_none() => {
@@ -153,17 +153,21 @@ impl Calls {
         &self,
         spec: &CallSpec,
         reader: OutputReader,
-        end: CallEnd,
+        outcome: CallOutcome,
         payload: StoredPayload,
-    ) -> CallEnd {
-        let key = PayloadKey { call: spec.call, attempt: end.attempt, kind: PayloadKind::Output };
+    ) -> CallOutcome {
+        let key =
+            PayloadKey { call: spec.call, attempt: outcome.attempt, kind: PayloadKind::Output };
         let user = spec.key.user.to_string();
-        CallEnd { output: self.payloads.pin(key, PinnedOutput { user, reader, payload }), ..end }
+        CallOutcome {
+            output: self.payloads.pin(key, PinnedOutput { user, reader, payload }),
+            ..outcome
+        }
     }
 }
 
 /// The error of a child whose output fits neither in memory nor on disk.
-pub(super) fn output_not_kept(memory: &CallError) -> CallError {
+pub(super) fn output_dropped_error(memory: &CallError) -> CallError {
     let detail =
         format!("failed to spill the output to disk (`calls.spill_bytes`), and {}", memory.detail);
     CallError::new(Errno::NoMem, detail)

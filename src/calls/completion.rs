@@ -13,45 +13,45 @@ use crate::clock::now_us;
 use crate::errno::CallError;
 use crate::id::{Attempt, NodeId};
 use crate::wire::calls::{CallTimes, FunctionWork, PayloadKind, PayloadLocation, PayloadRef};
-use crate::wire::jobs::RankEnd;
+use crate::wire::jobs::RankExitReport;
 
 /// The output or log of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CallPayload {
     /// The bytes are in this node's memory.
-    Here(Bytes),
+    InMemory(Bytes),
     /// The bytes are in the payload store of the node that produced them.
-    At(PayloadLocation),
+    Stored(PayloadLocation),
 }
 
 impl CallPayload {
-    pub const EMPTY: Self = Self::Here(Bytes::new());
+    pub const EMPTY: Self = Self::InMemory(Bytes::new());
 
     /// The number of its bytes that are in this node's memory.
-    pub fn held(&self) -> usize {
+    pub fn memory_len(&self) -> usize {
         match self {
-            Self::Here(bytes) => bytes.len(),
-            Self::At(_) => 0,
+            Self::InMemory(bytes) => bytes.len(),
+            Self::Stored(_) => 0,
         }
     }
 
     /// Returns the reference for a message's head, and the bytes for its body.
     pub fn to_wire(&self) -> (PayloadRef, Bytes) {
         match self {
-            Self::Here(bytes) => (PayloadRef::Inline(bytes.len() as u64), bytes.clone()),
-            Self::At(at) => (PayloadRef::At(*at), Bytes::new()),
+            Self::InMemory(bytes) => (PayloadRef::Inline(bytes.len() as u64), bytes.clone()),
+            Self::Stored(at) => (PayloadRef::Remote(*at), Bytes::new()),
         }
     }
 
     /// Takes a payload from the front of a message's body. Returns `None` if `body` is too short,
     /// or if the reference points into a row.
-    pub fn from_wire(kept: &PayloadRef, body: &mut Bytes) -> Option<Self> {
-        match *kept {
+    pub fn from_wire(reference: &PayloadRef, body: &mut Bytes) -> Option<Self> {
+        match *reference {
             PayloadRef::Inline(len) => {
                 let len = usize::try_from(len).ok().filter(|len| *len <= body.len())?;
-                Some(Self::Here(body.split_to(len)))
+                Some(Self::InMemory(body.split_to(len)))
             }
-            PayloadRef::At(at) => Some(Self::At(at)),
+            PayloadRef::Remote(at) => Some(Self::Stored(at)),
             PayloadRef::Recorded(_) => None,
         }
     }
@@ -59,7 +59,7 @@ impl CallPayload {
 
 /// The outcome of an attempt.
 #[derive(Debug, Clone)]
-pub struct CallEnd {
+pub struct CallOutcome {
     /// The function's return code, or the error that terminated it.
     pub result: Result<u8, CallError>,
     pub output: CallPayload,
@@ -69,14 +69,14 @@ pub struct CallEnd {
     pub node: NodeId,
     pub attempt: Attempt,
     /// Whether it is certain that this attempt did not run.
-    pub never_began: bool,
+    pub never_started: bool,
     /// The work of the call and its descendants, by node and function.
     pub work: Vec<FunctionWork>,
     /// Set if the call was a rank of an MPI job.
-    pub rank: Option<RankEnd>,
+    pub rank: Option<RankExitReport>,
 }
 
-impl CallEnd {
+impl CallOutcome {
     /// The outcome of an attempt of which only the error is known. Its times are unset.
     pub fn failed(node: NodeId, attempt: Attempt, error: CallError) -> Self {
         Self {
@@ -86,7 +86,7 @@ impl CallEnd {
             times: CallTimes::default(),
             node,
             attempt,
-            never_began: false,
+            never_started: false,
             work: Vec::new(),
             rank: None,
         }
@@ -94,11 +94,11 @@ impl CallEnd {
 
     /// The outcome of an attempt that failed before it started.
     pub fn unstarted(node: NodeId, attempt: Attempt, error: CallError) -> Self {
-        Self { never_began: true, ..Self::failed(node, attempt, error) }
+        Self { never_started: true, ..Self::failed(node, attempt, error) }
     }
 
     /// Sets the times to now, unless they are set.
-    pub fn stamped(mut self) -> Self {
+    pub fn with_timestamps(mut self) -> Self {
         if self.times.ended_us == 0 {
             self.times.ended_us = now_us();
             self.times.accepted_us = self.times.ended_us;
@@ -107,9 +107,9 @@ impl CallEnd {
     }
 
     /// Replaces the result with `error`, and discards the output, the log and the rank's report.
-    pub fn replaced_by(self, error: CallError) -> Self {
-        let Self { times, never_began, work, .. } = self;
-        Self { times, never_began, work, ..Self::failed(self.node, self.attempt, error) }
+    pub fn with_error(self, error: CallError) -> Self {
+        let Self { times, never_started, work, .. } = self;
+        Self { times, never_started, work, ..Self::failed(self.node, self.attempt, error) }
     }
 
     pub fn payload(&self, kind: PayloadKind) -> &CallPayload {
@@ -124,16 +124,16 @@ impl CallEnd {
 pub struct PendingCall {
     pub completion: Arc<Completion>,
     /// Set only for a call without a permit on this node, which can still be rejected.
-    pub(super) refused: Option<oneshot::Receiver<CallError>>,
+    pub(super) rejection: Option<oneshot::Receiver<CallError>>,
 }
 
 impl PendingCall {
     /// Waits until some node has admitted the call. Fails if none has capacity.
-    pub fn taken(&mut self) -> impl Future<Output = Result<(), CallError>> + use<> {
-        let refused = self.refused.take();
+    pub fn wait_admitted(&mut self) -> impl Future<Output = Result<(), CallError>> + use<> {
+        let rejection = self.rejection.take();
         async move {
-            match refused {
-                Some(refused) => refused.await.map_or(Ok(()), Err),
+            match rejection {
+                Some(rejection) => rejection.await.map_or(Ok(()), Err),
                 None => Ok(()),
             }
         }
@@ -148,7 +148,7 @@ pub struct Completion {
 
 #[derive(Default)]
 struct CompletionState {
-    ended: Option<Arc<CallEnd>>,
+    outcome: Option<Arc<CallOutcome>>,
     /// Accounts for the memory of the output and log.
     _share: Option<OutputShare>,
     wakers: Vec<Waker>,
@@ -156,23 +156,23 @@ struct CompletionState {
 
 impl Completion {
     /// Sets the outcome and wakes all waiters.
-    pub(super) fn complete(&self, end: CallEnd, share: Option<OutputShare>) {
-        let ended =
-            CompletionState { ended: Some(Arc::new(end)), _share: share, wakers: Vec::new() };
-        let before = std::mem::replace(&mut *self.inner.lock(), ended);
-        debug_assert!(before.ended.is_none(), "a call completed twice");
-        before.wakers.into_iter().for_each(Waker::wake);
+    pub(super) fn complete(&self, outcome: CallOutcome, share: Option<OutputShare>) {
+        let completed =
+            CompletionState { outcome: Some(Arc::new(outcome)), _share: share, wakers: Vec::new() };
+        let previous = std::mem::replace(&mut *self.inner.lock(), completed);
+        debug_assert!(previous.outcome.is_none(), "a call completed twice");
+        previous.wakers.into_iter().for_each(Waker::wake);
     }
 
-    pub fn ended(&self) -> Option<Arc<CallEnd>> {
-        self.inner.lock().ended.clone()
+    pub fn outcome(&self) -> Option<Arc<CallOutcome>> {
+        self.inner.lock().outcome.clone()
     }
 
     /// Returns the outcome, or registers `waker` to be woken when it is set.
-    pub fn poll(&self, waker: &Waker) -> Poll<Arc<CallEnd>> {
+    pub fn poll(&self, waker: &Waker) -> Poll<Arc<CallOutcome>> {
         let mut inner = self.inner.lock();
-        if let Some(ended) = &inner.ended {
-            return Poll::Ready(ended.clone());
+        if let Some(outcome) = &inner.outcome {
+            return Poll::Ready(outcome.clone());
         }
         if !inner.wakers.iter().any(|known| known.will_wake(waker)) {
             inner.wakers.push(waker.clone());
@@ -180,7 +180,7 @@ impl Completion {
         Poll::Pending
     }
 
-    pub async fn wait(&self) -> Arc<CallEnd> {
+    pub async fn wait(&self) -> Arc<CallOutcome> {
         poll_fn(|cx| self.poll(cx.waker())).await
     }
 }
@@ -191,7 +191,7 @@ mod tests {
     use crate::errno::Errno;
 
     #[tokio::test]
-    async fn the_end_is_seen_by_who_waited_and_by_who_comes_later() {
+    async fn early_and_late_waiters_see_the_outcome() {
         let completion = Arc::new(Completion::default());
         let waiting = tokio::spawn({
             let completion = completion.clone();
@@ -199,17 +199,17 @@ mod tests {
         });
         tokio::task::yield_now().await;
         let error = CallError::new(Errno::Failed, "it failed");
-        completion.complete(CallEnd::failed(NodeId(1), Attempt(0), error.clone()), None);
+        completion.complete(CallOutcome::failed(NodeId(1), Attempt(0), error.clone()), None);
         assert_eq!(waiting.await.unwrap().result, Err(error.clone()));
         assert_eq!(completion.wait().await.result, Err(error));
     }
 
     #[test]
-    fn a_payload_longer_than_its_message_is_refused() {
+    fn a_payload_longer_than_its_message_is_rejected() {
         let mut body = Bytes::from_static(b"abc");
         assert_eq!(CallPayload::from_wire(&PayloadRef::Inline(4), &mut body), None);
         let taken = CallPayload::from_wire(&PayloadRef::Inline(2), &mut body);
-        assert_eq!(taken, Some(CallPayload::Here(Bytes::from_static(b"ab"))));
+        assert_eq!(taken, Some(CallPayload::InMemory(Bytes::from_static(b"ab"))));
         assert_eq!(&body[..], b"c");
     }
 }

@@ -5,59 +5,59 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::child_outputs::output_not_kept;
-use super::completion::{CallEnd, CallPayload};
+use super::child_outputs::output_dropped_error;
+use super::completion::{CallOutcome, CallPayload};
 use super::live::LiveCall;
 use super::spec::CallSpec;
-use super::tree::{CallMaker, CancelScope, TreeEvent};
+use super::tree::{CallOrigin, CancelScope, TreeEvent};
 use super::{Calls, metrics as names, spans};
 use crate::clock;
 use crate::errno::Errno;
 use crate::id::NodeId;
-use crate::instance::{EndReason, JobOutcome};
+use crate::instance::{TaskOutcome, TerminationReason};
 use crate::wire::MalformedMessage;
 use crate::wire::calls::{
     CallDone, CallMessage, CallTimes, FunctionWork, INLINE_MAX, OutputReader,
 };
 
 /// More than the number of calls that a node can hold.
-const MOST_UNREPORTED: usize = 100_000;
+const MAX_DEFERRED_REPORTS: usize = 100_000;
 
 impl Calls {
     /// Handles the termination of a call's instance, or of the last rank of a job.
-    pub fn finish(self: &Arc<Self>, live: &Arc<LiveCall>, outcome: JobOutcome) {
+    pub fn finish(self: &Arc<Self>, live: &Arc<LiveCall>, task: TaskOutcome) {
         let node = self.node.me;
-        let times = CallTimes { accepted_us: live.accepted_us, ..outcome.times };
+        let times = CallTimes { accepted_us: live.accepted_us, ..task.times };
         if live.spec.role.job().is_none() {
             let busy_us = times.ended_us.saturating_sub(times.started_us);
             live.add_work(&[FunctionWork { node, function: live.spec.label(), calls: 1, busy_us }]);
         }
-        match &outcome.result {
-            Ok(_) => self.ended_well.increment(1),
+        match &task.result {
+            Ok(_) => self.succeeded.increment(1),
             Err(error) => {
-                metrics::counter!(names::ENDED, "result" => error.code.name()).increment(1);
+                metrics::counter!(names::COMPLETED, "result" => error.code.name()).increment(1);
             }
         }
         self.latency.record(times.ended_us.saturating_sub(times.accepted_us) as f64 / 1e6);
-        let rank = live.rank.get().map(|rank| rank.clone().end());
-        let end = CallEnd {
-            result: outcome.result,
-            output: CallPayload::Here(outcome.output),
+        let rank = live.rank.get().map(|rank| rank.clone().finish());
+        let end = CallOutcome {
+            result: task.result,
+            output: CallPayload::InMemory(task.output),
             // A rank's output is in the log of its job.
-            log: CallPayload::Here(if rank.is_some() { Bytes::new() } else { outcome.log }),
+            log: CallPayload::InMemory(if rank.is_some() { Bytes::new() } else { task.log }),
             times,
             node,
             attempt: live.attempt,
             // True for a job that was aborted while it waited for capacity.
-            never_began: times.started_us == 0 && live.control.ended().is_some(),
+            never_started: times.started_us == 0 && live.control.termination_reason().is_some(),
             work: live.take_work(),
             rank,
         };
         // A small output for another node travels with the report, so it is never spilled here.
-        let len = end.output.held();
-        let stays = live.caller.is_none() || len > INLINE_MAX;
+        let len = end.output.memory_len();
+        let stays_here = live.caller.is_none() || len > INLINE_MAX;
         match live.output_reader(node) {
-            Some(reader) if stays && self.should_spill(&live.spec.user, len) => {
+            Some(reader) if stays_here && self.should_spill(&live.spec.user, len) => {
                 let (calls, live) = (self.clone(), live.clone());
                 self.node.spawn(async move {
                     let end = calls.spill(&live.spec, reader, end).await;
@@ -70,17 +70,17 @@ impl Calls {
 
     /// Releases a call's permits and global locks. The outcome is delivered only after the locks
     /// are released.
-    pub(super) fn release(self: &Arc<Self>, live: &Arc<LiveCall>, end: CallEnd) {
-        tracing::debug!(call = %live.spec.call, result = ?end.result, "call finished");
+    pub(super) fn release(self: &Arc<Self>, live: &Arc<LiveCall>, outcome: CallOutcome) {
+        tracing::debug!(call = %live.spec.call, result = ?outcome.result, "call finished");
         if let Some(spans) = &self.node.spans {
-            spans.record(spans::ended(live, &end));
+            spans.record(spans::finished_span(live, &outcome));
         }
-        if live.control.ended().is_some() {
+        if live.control.termination_reason().is_some() {
             self.cancel_here(CancelScope::Children(live.id()));
         }
         live.release();
-        let finished = TreeEvent::Finished(live.clone(), Box::new(end));
-        let Some(released) = self.node.registry.end_locks(live.spec.call) else {
+        let finished = TreeEvent::Finished(live.clone(), Box::new(outcome));
+        let Some(released) = self.node.consensus.release_locks(live.spec.call) else {
             return self.handle(finished);
         };
         let calls = self.clone();
@@ -97,32 +97,37 @@ impl Calls {
     /// elsewhere. The attempt is reported as lost later: if the same session recovers, the origin
     /// has no other way to find out.
     #[inline(never)]
-    pub(super) fn report(&self, to: NodeId, live: &LiveCall, end: Box<CallEnd>) {
-        let lapsed = !self.node.registry.session_is_live();
-        let end = if lapsed { end.replaced_by(EndReason::SessionLapsed.error()) } else { *end };
-        let end = match live.output_reader(self.node.me) {
-            Some(reader) if end.output.held() > INLINE_MAX => {
-                self.pin_in_memory(&live.spec, reader, end)
-            }
-            _ => end,
+    pub(super) fn report(&self, to: NodeId, live: &LiveCall, outcome: Box<CallOutcome>) {
+        let lapsed = !self.node.consensus.session_is_live();
+        let outcome = if lapsed {
+            outcome.with_error(TerminationReason::SessionLapsed.error())
+        } else {
+            *outcome
         };
-        let [(output, output_bytes), (log, log_bytes)] = self.payloads.to_wire(&live.spec, &end);
+        let outcome = match live.output_reader(self.node.me) {
+            Some(reader) if outcome.output.memory_len() > INLINE_MAX => {
+                self.pin_in_memory(&live.spec, reader, outcome)
+            }
+            _ => outcome,
+        };
+        let [(output, output_bytes), (log, log_bytes)] =
+            self.payloads.to_wire(&live.spec, &outcome);
         let done = CallDone {
             call: live.spec.call,
             attempt: live.attempt,
-            result: end.result,
+            result: outcome.result,
             output,
             log,
-            times: end.times,
-            work: end.work,
-            clock: self.clock.told(),
-            room: self.node.scheduler.room(),
-            rank: end.rank,
+            times: outcome.times,
+            work: outcome.work,
+            clock: self.clock.timestamp(),
+            capacity: self.node.scheduler.capacity(),
+            rank: outcome.rank,
         };
         if lapsed {
-            let mut unreported = self.unreported.lock();
-            if unreported.len() < MOST_UNREPORTED {
-                unreported.push((to, done));
+            let mut deferred = self.deferred_reports.lock();
+            if deferred.len() < MAX_DEFERRED_REPORTS {
+                deferred.push((to, done));
             }
             return;
         }
@@ -136,15 +141,15 @@ impl Calls {
     }
 
     /// Sends the reports that were deferred while this node had no session.
-    pub(super) fn report_late(&self) {
-        for (node, done) in std::mem::take(&mut *self.unreported.lock()) {
-            let done = CallDone { room: self.node.scheduler.room(), ..done };
-            self.node.tell(node, &CallMessage::Done(done));
+    pub(super) fn send_deferred_reports(&self) {
+        for (node, done) in std::mem::take(&mut *self.deferred_reports.lock()) {
+            let done = CallDone { capacity: self.node.scheduler.capacity(), ..done };
+            self.node.notify(node, &CallMessage::Done(done));
         }
     }
 
     /// Handles another node's report of a call's outcome.
-    pub fn reported(
+    pub fn on_report(
         self: &Arc<Self>,
         node: NodeId,
         done: CallDone,
@@ -154,17 +159,18 @@ impl Calls {
         let output = CallPayload::from_wire(&done.output, &mut body);
         let log = CallPayload::from_wire(&done.log, &mut body);
         let (Some(output), Some(log), true) = (output, log, body.is_empty()) else {
-            let why = "the body does not match its declared length".to_owned();
-            return Err(MalformedMessage { what: "call result", why });
+            let reason = "the body does not match its declared length".to_owned();
+            return Err(MalformedMessage { what: "call result", reason });
         };
-        self.clock.hear(done.clock);
+        self.clock.observe(done.clock);
         // Update the capacity first, because the parent may chain its next call as soon as it
         // wakes.
-        self.node.scheduler.note_room(node, done.room);
-        let never_began = times.started_us == 0;
-        let end = CallEnd { result, output, log, times, node, attempt, never_began, work, rank };
-        self.handle(TreeEvent::Reported(call, Box::new(end)));
-        self.node.scheduler.hand_out();
+        self.node.scheduler.record_capacity(node, done.capacity);
+        let never_started = times.started_us == 0;
+        let outcome =
+            CallOutcome { result, output, log, times, node, attempt, never_started, work, rank };
+        self.handle(TreeEvent::Reported(call, Box::new(outcome)));
+        self.node.scheduler.offload_queued();
         Ok(())
     }
 
@@ -172,49 +178,50 @@ impl Calls {
     pub(super) fn complete(
         self: &Arc<Self>,
         spec: Arc<CallSpec>,
-        maker: CallMaker,
-        end: Box<CallEnd>,
+        origin: CallOrigin,
+        outcome: Box<CallOutcome>,
     ) {
-        let mut end = end.stamped();
-        if let (Some(refusal), Err(error), true) = (maker.refusal, &end.result, end.never_began)
+        let mut outcome = outcome.with_timestamps();
+        if let (Some(rejection), Err(error), true) =
+            (origin.rejection, &outcome.result, outcome.never_started)
             && matches!(error.code, Errno::Full | Errno::Quota)
         {
             // The caller may have stopped waiting.
-            let _ = refusal.send(error.clone());
+            let _ = rejection.send(error.clone());
         }
-        let Some(parent) = maker.parent else {
+        let Some(parent) = origin.parent else {
             // The output of a root is accounted for with its record.
             drop(spec);
-            return maker.completion.complete(end, None);
+            return origin.completion.complete(outcome, None);
         };
-        let len = end.output.held();
+        let len = outcome.output.memory_len();
         let should_spill = self.should_spill(&spec.user, len);
-        let share = self.accounts.budget.take(&spec.user, len);
+        let share = self.accounts.budget.reserve(&spec.user, len);
         if let Err(error) = &share {
-            end = end.replaced_by(output_not_kept(error));
+            outcome = outcome.with_error(output_dropped_error(error));
         }
-        parent.add_work(&end.work);
-        self.recent.lock().push(&spec, &end, clock::now());
+        parent.add_work(&outcome.work);
+        self.recent_outcomes.lock().push(&spec, &outcome, clock::now());
         // The parent cannot read the log, which may share its buffer with a small output.
-        if let (CallPayload::Here(output), 1..=INLINE_MAX, 1..) =
-            (&mut end.output, len, end.log.held())
+        if let (CallPayload::InMemory(output), 1..=INLINE_MAX, 1..) =
+            (&mut outcome.output, len, outcome.log.memory_len())
         {
             *output = Bytes::copy_from_slice(output);
         }
-        end.log = CallPayload::EMPTY;
-        let (completion, share) = (maker.completion, share.ok());
+        outcome.log = CallPayload::EMPTY;
+        let (completion, share) = (origin.completion, share.ok());
         if should_spill && share.is_some() {
             let reader = OutputReader { node: self.node.me, call: parent.spec.call };
             let calls = self.clone();
             return self.node.spawn(async move {
-                let end = calls.spill(&spec, reader, end).await;
+                let outcome = calls.spill(&spec, reader, outcome).await;
                 drop(spec);
-                let share = share.filter(|_| end.output.held() > 0);
-                completion.complete(end, share);
+                let share = share.filter(|_| outcome.output.memory_len() > 0);
+                completion.complete(outcome, share);
             });
         }
         // Free the input before waking the caller, whose next call may need that memory.
         drop(spec);
-        completion.complete(end, share);
+        completion.complete(outcome, share);
     }
 }

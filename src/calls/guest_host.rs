@@ -11,14 +11,14 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::completion::{CallEnd, Completion, PendingCall};
+use super::completion::{CallOutcome, Completion, PendingCall};
 use super::live::LiveCall;
 use super::{Calls, locks};
 use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, FunctionKey, Name};
 use crate::instance::guest_clock::UserClock;
 use crate::instance::network::NetworkPolicy;
-use crate::instance::{CallHost, ChainTarget, RankNews};
+use crate::instance::{CallHost, ChainTarget, RankEvent};
 use crate::plural::counted;
 use crate::wire::calls::{CallEntry, PayloadKind};
 
@@ -49,15 +49,15 @@ impl GuestHost {
 
     /// Releases the run permit for the duration of a wait, unless the call has other threads that
     /// may keep running.
-    fn pause(&self) -> Option<SlotPause<'_>> {
-        (!self.has_threads.load(Ordering::Relaxed)).then(|| SlotPause::begin(&self.live))
+    fn begin_wait(&self) -> Option<WaitGuard<'_>> {
+        (!self.has_threads.load(Ordering::Relaxed)).then(|| WaitGuard::begin(&self.live))
     }
 
     fn child(&self, handle: u32) -> Result<ChildCall, Errno> {
         self.children.lock().get(handle as usize).cloned().ok_or(Errno::Inval)
     }
 
-    fn make(
+    fn create_child(
         &self,
         target: ChainTarget<'_>,
         input: Bytes,
@@ -69,8 +69,9 @@ impl GuestHost {
             return Err(CallError::new(Errno::Limit, detail));
         }
         if self.children.lock().len() >= options.children as usize {
-            let most = counted(options.children, "call");
-            let detail = format!("chained call limit exceeded: a call may chain at most {most}");
+            let max_calls = counted(options.children, "call");
+            let detail =
+                format!("chained call limit exceeded: a call may chain at most {max_calls}");
             return Err(CallError::new(Errno::Limit, detail));
         }
         let (function, start) = match target {
@@ -82,38 +83,42 @@ impl GuestHost {
                 (calls.accounts.function(&key)?, CallEntry::Main)
             }
         };
-        let call = CallId(calls.node.draw());
-        let share = calls.accounts.budget.take(&live.spec.user, input.len())?;
+        let call = CallId(calls.node.random_u128());
+        let share = calls.accounts.budget.reserve(&live.spec.user, input.len())?;
         let mut spec = live.child_spec(call, function, start, input);
         spec.share = Some(share);
         if let ChainTarget::Ranks(_, ranks) = target {
-            spec.role = calls.jobs()?.chained(&spec, ranks)?;
+            spec.role = calls.jobs()?.chained_job_role(&spec, ranks)?;
         }
-        let permit = calls.accounts.permit(&spec)?;
-        Ok((call, calls.make(Arc::new(spec), Attempt(0), permit, Some(live.clone()))))
+        let permit = calls.accounts.acquire_permit(&spec)?;
+        Ok((call, calls.create(Arc::new(spec), Attempt(0), permit, Some(live.clone()))))
     }
 
     /// Waits until one of `children` completes, and returns its index and outcome.
-    async fn first_end(
+    async fn wait_for_first(
         &self,
         children: &[ChildCall],
-        limit: Option<Duration>,
-    ) -> Result<(usize, Arc<CallEnd>), Errno> {
-        let ends = || children.iter().map(|(_, completion)| completion).enumerate();
-        if let Some(first) = ends().find_map(|(at, end)| Some((at, end.ended()?))) {
+        timeout: Option<Duration>,
+    ) -> Result<(usize, Arc<CallOutcome>), Errno> {
+        let completions = || children.iter().map(|(_, completion)| completion).enumerate();
+        if let Some(first) = completions().find_map(|(at, outcome)| Some((at, outcome.outcome()?)))
+        {
             return Ok(first);
         }
-        let _pause = self.pause();
+        let _waiting = self.begin_wait();
         let first = poll_fn(|cx| {
-            let mut polled = ends().map(|(at, end)| end.poll(cx.waker()).map(|end| (at, end)));
+            let mut polled = completions()
+                .map(|(at, outcome)| outcome.poll(cx.waker()).map(|outcome| (at, outcome)));
             polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
         });
-        match limit {
+        match timeout {
             // A wait with a timeout cannot be part of a deadlock, so it is not reported.
-            Some(limit) => tokio::time::timeout(limit, first).await.map_err(|_| Errno::TimedOut),
+            Some(timeout) => {
+                tokio::time::timeout(timeout, first).await.map_err(|_| Errno::TimedOut)
+            }
             None => {
                 let ids = || children.iter().map(|(call, _)| *call).collect();
-                Ok(locks::reported(&*self.calls.node.registry, &self.live, ids, first).await)
+                Ok(locks::wait_tracked(&*self.calls.node.consensus, &self.live, ids, first).await)
             }
         }
     }
@@ -125,12 +130,12 @@ impl CallHost for GuestHost {
         target: ChainTarget<'_>,
         input: Bytes,
     ) -> BoxFuture<'_, Result<u32, CallError>> {
-        let made = self.make(target, input);
+        let created = self.create_child(target, input);
         Box::pin(async move {
-            let (call, mut pending) = made?;
-            if pending.refused.is_some() {
-                let _pause = self.pause();
-                pending.taken().await?;
+            let (call, mut pending) = created?;
+            if pending.rejection.is_some() {
+                let _waiting = self.begin_wait();
+                pending.wait_admitted().await?;
             }
             let mut children = self.children.lock();
             children.push((call, pending.completion));
@@ -138,31 +143,34 @@ impl CallHost for GuestHost {
         })
     }
 
-    fn wait(&self, child: u32, limit: Option<Duration>) -> BoxFuture<'_, Result<u8, Errno>> {
-        Box::pin(async move { result_of(&self.first_end(&[self.child(child)?], limit).await?.1) })
+    fn wait(&self, child: u32, timeout: Option<Duration>) -> BoxFuture<'_, Result<u8, Errno>> {
+        Box::pin(
+            async move { result_of(&self.wait_for_first(&[self.child(child)?], timeout).await?.1) },
+        )
     }
 
     fn wait_any(
         &self,
         handles: Vec<u32>,
-        limit: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> BoxFuture<'_, Result<u32, Errno>> {
         let children: Result<Vec<_>, _> = handles.iter().map(|at| self.child(*at)).collect();
         Box::pin(async move {
             if handles.is_empty() {
                 return Err(Errno::Inval);
             }
-            Ok(handles[self.first_end(&children?, limit).await?.0])
+            Ok(handles[self.wait_for_first(&children?, timeout).await?.0])
         })
     }
 
     fn output(&self, child: u32) -> BoxFuture<'_, Result<Bytes, Errno>> {
         Box::pin(async move {
             let (call, completion) = self.child(child)?;
-            let (_, end) = self.first_end(&[(call, completion)], None).await?;
-            result_of(&end)?;
-            let until = self.live.spec.tree.deadline;
-            let output = self.calls.payloads.get(call, PayloadKind::Output, &end.output, until);
+            let (_, outcome) = self.wait_for_first(&[(call, completion)], None).await?;
+            result_of(&outcome)?;
+            let deadline = self.live.spec.tree.deadline;
+            let output =
+                self.calls.payloads.get(call, PayloadKind::Output, &outcome.output, deadline);
             let output = output.await;
             match &output {
                 Ok(_) => self.fetch_errors.lock().remove(&child),
@@ -177,7 +185,8 @@ impl CallHost for GuestHost {
     }
 
     fn error_text(&self, child: u32) -> Result<String, Errno> {
-        let failed = self.child(child)?.1.ended().and_then(|ended| ended.result.clone().err());
+        let failed =
+            self.child(child)?.1.outcome().and_then(|outcome| outcome.result.clone().err());
         let failed = failed.or_else(|| self.fetch_errors.lock().get(&child).cloned());
         Ok(failed.map(|error| error.to_string()).unwrap_or_default())
     }
@@ -186,72 +195,72 @@ impl CallHost for GuestHost {
         self.child(child).ok().map(|(call, _)| call)
     }
 
-    fn waiting(&self) {
+    fn on_blocked(&self) {
         self.live.set_waiting(true);
     }
 
-    fn resumed(&self) {
+    fn on_resumed(&self) {
         self.live.set_waiting(false);
     }
 
-    fn has_threads(&self) {
+    fn on_threaded(&self) {
         self.has_threads.store(true, Ordering::Relaxed);
     }
 
-    fn long_running(&self) {
-        drop(self.live.take_slot());
+    fn on_long_running(&self) {
+        drop(self.live.take_run_permit());
     }
 
-    fn started(&self) {
+    fn on_started(&self) {
         self.live.instance_started();
     }
 
-    fn wrote(&self, text: &[u8]) {
+    fn on_log_write(&self, text: &[u8]) {
         if let Some(rank) = self.live.rank.get() {
-            rank.clone().wrote(text);
+            rank.clone().write_output(text);
         }
     }
 
-    fn typed(&self, at: u64) -> BoxFuture<'_, Bytes> {
+    fn read_stdin(&self, at: u64) -> BoxFuture<'_, Bytes> {
         match self.live.rank.get() {
-            Some(rank) => rank.stdin(at),
+            Some(rank) => rank.read_stdin(at),
             None => Box::pin(ready(Bytes::new())),
         }
     }
 
-    fn network(&self) -> NetworkPolicy {
-        self.calls.node.registry.network(&self.live.spec.key.user)
+    fn network_policy(&self) -> NetworkPolicy {
+        self.calls.node.consensus.network_policy(&self.live.spec.key.user)
     }
 
     fn clock(&self) -> UserClock {
-        let since = self.calls.node.registry.user_since(&self.live.spec.key.user);
+        let since = self.calls.node.consensus.user_created_ms(&self.live.spec.key.user);
         UserClock::new(self.calls.clock.clone(), since)
     }
 
-    fn rank_news(&self, news: RankNews) {
+    fn on_rank_event(&self, event: RankEvent) {
         if let Some(rank) = self.live.rank.get() {
-            rank.news(news);
+            rank.on_event(event);
         }
     }
 }
 
 /// Marks a call as blocked until dropped: it has released its run permit and does not count as
 /// running.
-struct SlotPause<'a>(&'a LiveCall);
+struct WaitGuard<'a>(&'a LiveCall);
 
-impl<'a> SlotPause<'a> {
+impl<'a> WaitGuard<'a> {
     fn begin(call: &'a LiveCall) -> Self {
         call.set_waiting(true);
         Self(call)
     }
 }
 
-impl Drop for SlotPause<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.0.set_waiting(false);
     }
 }
 
-fn result_of(end: &CallEnd) -> Result<u8, Errno> {
-    end.result.as_ref().copied().map_err(|error| error.code)
+fn result_of(outcome: &CallOutcome) -> Result<u8, Errno> {
+    outcome.result.as_ref().copied().map_err(|error| error.code)
 }

@@ -12,11 +12,11 @@ use super::role::{CallRole, RankCall};
 use super::spec::{CallSpec, TreeSpec};
 use crate::clock::{self, now_us};
 use crate::id::{Attempt, CallId, NodeId};
-use crate::instance::{CallControl, CallDescription, EndReason};
+use crate::instance::{CallControl, CallDescription, TerminationReason};
 use crate::net::Peer;
-use crate::scheduler::{RunPermit, SlotPermit};
+use crate::scheduler::{CallLoadGuard, RunPermit};
 use crate::wire::calls::{CallEntry, CallPhase, CallSummary, FunctionWork, OutputReader};
-use crate::wire::jobs::{RankSummary, waited};
+use crate::wire::jobs::{RankSummary, rank_location_suffix};
 
 /// Identifies one attempt of a call.
 pub type AttemptId = (CallId, Attempt);
@@ -33,12 +33,12 @@ pub struct LiveCall {
     pub accepted_us: u64,
     pub(super) rank: OnceLock<Arc<dyn RankCall>>,
     /// Set once the call must report its waits for deadlock detection.
-    involved: SetOnce<()>,
+    wait_tracking: SetOnce<()>,
     /// The ancestor list that all its children share.
-    above_children: OnceLock<Arc<[CallId]>>,
-    held: Mutex<CallResources>,
+    child_ancestors: OnceLock<Arc<[CallId]>>,
+    resources: Mutex<CallResources>,
     work: Mutex<Vec<FunctionWork>>,
-    began: OnceLock<Instant>,
+    started_at: OnceLock<Instant>,
 }
 
 /// Releasing a permit can start other calls, so permits are never dropped under the lock.
@@ -48,8 +48,8 @@ struct CallResources {
     /// remove it.
     enqueued: bool,
     permit: Option<CallPermit>,
-    slot: Option<SlotPermit>,
-    run: Option<RunPermit>,
+    run_permit: Option<RunPermit>,
+    load_permit: Option<CallLoadGuard>,
 }
 
 impl LiveCall {
@@ -58,7 +58,7 @@ impl LiveCall {
         attempt: Attempt,
         caller: Option<Peer>,
         permit: Option<CallPermit>,
-        slot: Option<SlotPermit>,
+        run_permit: Option<RunPermit>,
     ) -> Arc<Self> {
         let phase = CallPhase::Queued;
         Arc::new(Self {
@@ -68,11 +68,17 @@ impl LiveCall {
             control: CallControl::new(),
             accepted_us: now_us(),
             rank: OnceLock::new(),
-            involved: SetOnce::new(),
-            above_children: OnceLock::new(),
-            held: Mutex::new(CallResources { phase, enqueued: false, permit, slot, run: None }),
+            wait_tracking: SetOnce::new(),
+            child_ancestors: OnceLock::new(),
+            resources: Mutex::new(CallResources {
+                phase,
+                enqueued: false,
+                permit,
+                run_permit,
+                load_permit: None,
+            }),
             work: Mutex::default(),
-            began: OnceLock::new(),
+            started_at: OnceLock::new(),
         })
     }
 
@@ -81,7 +87,7 @@ impl LiveCall {
     }
 
     pub fn phase(&self) -> CallPhase {
-        self.held.lock().phase
+        self.resources.lock().phase
     }
 
     /// The parent, which may request the output. `me` is this node.
@@ -99,22 +105,22 @@ impl LiveCall {
         input: Bytes,
     ) -> CallSpec {
         let parent = &self.spec;
-        let above = self.above_children.get_or_init(|| match parent.tree.depth {
+        let ancestors = self.child_ancestors.get_or_init(|| match parent.tree.depth {
             0 => Arc::default(),
-            _ => parent.above.iter().copied().chain([parent.call]).collect(),
+            _ => parent.ancestors.iter().copied().chain([parent.call]).collect(),
         });
-        let LocalFunction { key, entry, book } = function;
+        let LocalFunction { key, entry, usage } = function;
         let description = CallDescription { call, key, entry, start, args: Vec::new(), input };
         let tree = TreeSpec { depth: parent.tree.depth.saturating_add(1), ..parent.tree };
         CallSpec {
-            above: above.clone(),
-            ..CallSpec::new(description, book, parent.user.clone(), tree)
+            ancestors: ancestors.clone(),
+            ..CallSpec::new(description, usage, parent.user.clone(), tree)
         }
     }
 
     /// Marks a job as running, once its ranks start.
     pub fn ranks_started(&self) {
-        self.held.lock().phase = CallPhase::Running;
+        self.resources.lock().phase = CallPhase::Running;
         self.control.set_started_us(now_us());
     }
 
@@ -125,7 +131,7 @@ impl LiveCall {
 
     /// Describes the call for `faasm ps`. `node` is this node.
     pub fn summary(&self, node: NodeId) -> CallSummary {
-        let sent = self.rank.get().map(|rank| rank.sent()).unwrap_or_default();
+        let sent = self.rank.get().map(|rank| rank.sent_traffic()).unwrap_or_default();
         CallSummary {
             call: self.spec.call,
             root: self.spec.tree.root,
@@ -135,10 +141,10 @@ impl LiveCall {
             depth: self.spec.tree.depth,
             phase: self.phase(),
             since_us: self.since_us(),
-            note: self.spec.role.job().map(|job| job.note()).unwrap_or_default(),
+            note: self.spec.role.job().map(|job| job.status()).unwrap_or_default(),
             rank: match &self.spec.role {
-                CallRole::Rank(seat, _) => Some(RankSummary {
-                    rank: seat.rank,
+                CallRole::Rank(assignment, _) => Some(RankSummary {
+                    rank: assignment.rank,
                     messages: sent.iter().map(|to| to.messages).fold(0, u64::saturating_add),
                     bytes: sent.iter().map(|to| to.bytes).fold(0, u64::saturating_add),
                 }),
@@ -148,93 +154,97 @@ impl LiveCall {
     }
 
     /// Marks the call as running. Returns `false` if its function is at its instance limit.
-    pub(super) fn begin(&self, slot: SlotPermit) -> bool {
+    pub(super) fn try_start(&self, run_permit: RunPermit) -> bool {
         let limit = self.spec.entry.limits.instances;
-        let mut held = self.held.lock();
-        debug_assert!(held.phase == CallPhase::Queued, "an attempt started twice");
-        if !held.permit.as_mut().is_some_and(|it| it.count_instance(&self.spec.book, limit)) {
-            drop(held);
+        let mut resources = self.resources.lock();
+        debug_assert!(resources.phase == CallPhase::Queued, "an attempt started twice");
+        if !resources.permit.as_mut().is_some_and(|it| it.count_instance(&self.spec.usage, limit)) {
+            drop(resources);
             return false;
         }
-        held.phase = CallPhase::Running;
-        held.run = Some(slot.run());
-        held.slot = Some(slot);
+        resources.phase = CallPhase::Running;
+        resources.load_permit = Some(run_permit.start_call());
+        resources.run_permit = Some(run_permit);
         true
     }
 
     /// Starts the run-time clock, once the module is loaded.
     pub(super) fn instance_started(&self) {
-        self.began.get_or_init(clock::now);
+        self.started_at.get_or_init(clock::now);
     }
 
     /// A call releases its run permit when it blocks, and does not need one to resume.
     pub(super) fn set_waiting(&self, waiting: bool) {
-        let mut held = self.held.lock();
-        if let Some(run) = &mut held.run {
+        let mut resources = self.resources.lock();
+        if let Some(run) = &mut resources.load_permit {
             run.set_running(!waiting);
         }
-        let slot = held.slot.take_if(|_| waiting);
-        drop(held);
-        drop(slot);
+        let run_permit = resources.run_permit.take_if(|_| waiting);
+        drop(resources);
+        drop(run_permit);
     }
 
     pub(super) fn set_enqueued(&self) {
-        self.held.lock().enqueued = true;
+        self.resources.lock().enqueued = true;
     }
 
     pub(super) fn is_queued(&self) -> bool {
-        let held = self.held.lock();
-        held.enqueued && held.phase == CallPhase::Queued
+        let resources = self.resources.lock();
+        resources.enqueued && resources.phase == CallPhase::Queued
     }
 
-    pub(super) fn take_slot(&self) -> Option<SlotPermit> {
-        self.held.lock().slot.take()
+    pub(super) fn take_run_permit(&self) -> Option<RunPermit> {
+        self.resources.lock().run_permit.take()
     }
 
     /// Takes the permit of a queued call that moves to another node.
     pub(super) fn take_permit(&self) -> Option<CallPermit> {
-        self.held.lock().permit.take()
+        self.resources.lock().permit.take()
     }
 
     /// Marks the call as done and releases its permits.
     pub(super) fn release(&self) {
-        let mut held = self.held.lock();
-        held.phase = CallPhase::Done;
-        let permits = (held.permit.take(), held.run.take(), held.slot.take());
-        drop(held);
+        let mut resources = self.resources.lock();
+        resources.phase = CallPhase::Done;
+        let permits =
+            (resources.permit.take(), resources.load_permit.take(), resources.run_permit.take());
+        drop(resources);
         drop(permits);
     }
 
     /// Aborts the instance. If a user aborts a rank, the error says where the rank was waiting.
-    pub(super) fn stop(&self, reason: EndReason) {
+    pub(super) fn abort(&self, reason: TerminationReason) {
         match (&self.spec.role, self.rank.get()) {
-            (CallRole::Rank(seat, _), Some(rank)) if reason.is_by_users() => {
-                let why = reason.error().detail + &waited(seat.rank, rank.waits_in());
-                self.control.end_because(reason, &why);
+            (CallRole::Rank(assignment, _), Some(rank)) if reason.is_user_requested() => {
+                let why = reason.error().detail
+                    + &rank_location_suffix(assignment.rank, rank.blocked_in());
+                self.control.terminate_with_message(reason, &why);
             }
-            _ => self.control.end(reason),
+            _ => self.control.terminate(reason),
         }
     }
 
     /// Returns the reason to abort the call if it has exceeded its deadline or run time.
-    pub(super) fn overdue(&self, now: Instant) -> Option<EndReason> {
+    pub(super) fn expiry_reason(&self, now: Instant) -> Option<TerminationReason> {
         let limit = Duration::from_millis(self.spec.entry.limits.run_ms);
-        let reason = match self.began.get() {
-            _ if now >= self.spec.tree.deadline => EndReason::TimedOut,
-            Some(began) if now.saturating_duration_since(*began) >= limit => EndReason::RunLimit,
+        let reason = match self.started_at.get() {
+            _ if now >= self.spec.tree.deadline => TerminationReason::TimedOut,
+            Some(started_at) if now.saturating_duration_since(*started_at) >= limit => {
+                TerminationReason::RunLimit
+            }
             _ => return None,
         };
         (self.phase() != CallPhase::Done).then_some(reason)
     }
 
     /// Makes the call report its waits from now on, for deadlock detection.
-    pub(super) fn involve(&self) {
+    pub(super) fn track_waits(&self) {
         // Tracking may already be enabled.
-        let _ = self.involved.set(());
+        let _ = self.wait_tracking.set(());
     }
 
-    pub(super) async fn involved(&self) {
-        self.involved.wait().await;
+    pub(super) async fn wait_tracking(&self) {
+        self.wait_tracking.wait().await;
     }
 
     pub(super) fn add_work(&self, work: &[FunctionWork]) {
@@ -254,7 +264,7 @@ const MAX_WORK_ROWS: usize = 256;
 fn add_work(sum: &mut Vec<FunctionWork>, rows: &[FunctionWork]) {
     for row in rows {
         let same = |w: &FunctionWork| w.node == row.node && w.function == row.function;
-        let known = match sum.iter().position(same) {
+        let index = match sum.iter().position(same) {
             Some(at) => at,
             None if sum.len() < MAX_WORK_ROWS => {
                 sum.push(row.clone());
@@ -265,8 +275,8 @@ fn add_work(sum: &mut Vec<FunctionWork>, rows: &[FunctionWork]) {
                 MAX_WORK_ROWS - 1
             }
         };
-        sum[known].calls = sum[known].calls.saturating_add(row.calls);
-        sum[known].busy_us = sum[known].busy_us.saturating_add(row.busy_us);
+        sum[index].calls = sum[index].calls.saturating_add(row.calls);
+        sum[index].busy_us = sum[index].busy_us.saturating_add(row.busy_us);
     }
 }
 

@@ -12,42 +12,42 @@ use std::time::Duration;
 
 use super::Calls;
 use super::live::LiveCall;
-use super::ports::FunctionRegistry;
+use super::ports::ConsensusView;
 use super::tree::TreeEvent;
 use crate::consensus::LockListener;
 use crate::id::CallId;
 
 /// How long a wait lasts before it is reported. Most waits are shorter.
-const GRACE: Duration = Duration::from_millis(3);
+const WAIT_REPORT_DELAY: Duration = Duration::from_millis(3);
 
 /// Reports the end of a wait when dropped.
-struct ReportedWait<'a>(&'a dyn FunctionRegistry, CallId);
+struct ReportedWait<'a>(&'a dyn ConsensusView, CallId);
 
 impl Drop for ReportedWait<'_> {
     fn drop(&mut self) {
-        self.0.resumes(self.1);
+        self.0.report_resume(self.1);
     }
 }
 
 /// Awaits one of a call's children, and reports the wait to the cluster if the call is tracked.
-pub(super) async fn reported<T>(
-    registry: &dyn FunctionRegistry,
+pub(super) async fn wait_tracked<T>(
+    consensus: &dyn ConsensusView,
     live: &LiveCall,
     children: impl FnOnce() -> Vec<CallId>,
     wait: impl Future<Output = T>,
 ) -> T {
     let mut wait = pin!(wait);
-    let involved = async {
-        live.involved().await;
-        tokio::time::sleep(GRACE).await;
+    let report_due = async {
+        live.wait_tracking().await;
+        tokio::time::sleep(WAIT_REPORT_DELAY).await;
     };
     tokio::select! {
         biased;
         done = &mut wait => return done,
-        () = involved => {}
+        () = report_due => {}
     }
-    registry.awaits(live.spec.call, children());
-    let _known = ReportedWait(registry, live.spec.call);
+    consensus.report_wait(live.spec.call, children());
+    let _reported = ReportedWait(consensus, live.spec.call);
     wait.await
 }
 
@@ -55,13 +55,13 @@ pub(super) async fn reported<T>(
 pub struct CallLockListener(pub Weak<Calls>);
 
 impl LockListener for CallLockListener {
-    fn asks(&self, call: CallId) {
+    fn on_request(&self, call: CallId) {
         if let Some(live) = self.0.upgrade().and_then(|calls| calls.live(call)) {
-            live.involve();
+            live.track_waits();
         }
     }
 
-    fn queued(&self, call: CallId) {
+    fn on_queued(&self, call: CallId) {
         if let Some(calls) = self.0.upgrade() {
             calls.handle(TreeEvent::WaitsForLock(call));
         }

@@ -9,20 +9,21 @@
 //! |---|---|
 //! | [`spec`], [`role`] | The description of a call |
 //! | [`tree`] | The state machine that decides the effects of each event |
-//! | `placing`, `arrival` | Dispatch to the scheduler, another node or an instance |
+//! | `dispatch`, `admission` | Dispatch to the scheduler, another node or an instance |
 //! | `finish`, [`completion`] | Delivery of the outcome |
 //! | [`live`], `guest_host`, `locks` | An attempt on the node that runs it, and its host calls |
 //! | [`accounts`], [`budget`] | Per-user and per-function limits on calls and bytes |
-//! | [`payloads`], `output_store`, [`recent_ends`], `spans` | Data retained for later readers |
+//! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
 //! | `child_outputs`, [`pinned_outputs`], [`spill`] | Outputs retained for running parents |
 //! | [`session_watch`] | Events from timers, connections and sessions |
 //! | [`ports`] | Interfaces to the rest of the node |
 
 pub mod accounts;
-mod arrival;
+mod admission;
 pub mod budget;
 mod child_outputs;
 pub mod completion;
+mod dispatch;
 mod finish;
 mod guest_host;
 pub mod live;
@@ -31,9 +32,8 @@ pub mod metrics;
 mod output_store;
 pub mod payloads;
 pub mod pinned_outputs;
-mod placing;
 pub mod ports;
-pub mod recent_ends;
+pub mod recent_outcomes;
 pub mod role;
 pub mod session_watch;
 mod spans;
@@ -50,7 +50,7 @@ use tokio::sync::Semaphore;
 use crate::clock;
 use crate::errno::CallError;
 use crate::id::{Attempt, CallId, NodeId};
-use crate::instance::EndReason;
+use crate::instance::TerminationReason;
 use crate::instance::guest_clock::GuestClock;
 use crate::wire::calls::{CallDone, CallMessage};
 use crate::wire::function::FunctionLimits;
@@ -58,9 +58,9 @@ use crate::wire::function::FunctionLimits;
 use accounts::CallAccounts;
 use live::LiveCall;
 pub use locks::CallLockListener;
-use payloads::KeptPayloads;
+use payloads::PayloadStore;
 use ports::CallPorts;
-use recent_ends::RecentEnds;
+use recent_outcomes::RecentOutcomes;
 use role::JobPort;
 use tree::{CallTree, CancelScope, TreeEffect, TreeEvent};
 
@@ -80,33 +80,33 @@ pub struct Calls {
     pub node: Arc<CallPorts>,
     pub accounts: CallAccounts,
     /// Outputs and logs that are too large for a message.
-    pub payloads: Arc<KeptPayloads>,
+    pub payloads: Arc<PayloadStore>,
     /// The outcomes of recent chained calls.
-    pub recent: Mutex<RecentEnds>,
+    pub recent_outcomes: Mutex<RecentOutcomes>,
     tree: Mutex<CallTree>,
     /// Reports to other nodes that were deferred because this node had no session.
-    unreported: Mutex<Vec<(NodeId, CallDone)>>,
+    deferred_reports: Mutex<Vec<(NodeId, CallDone)>>,
     /// Allows one round of [`Self::release_outputs`] at a time.
     release_round: Arc<Semaphore>,
     jobs: OnceLock<Weak<dyn JobPort>>,
     clock: Arc<GuestClock>,
     latency: ::metrics::Histogram,
-    ended_well: ::metrics::Counter,
+    succeeded: ::metrics::Counter,
 }
 
 impl Calls {
     pub fn new(node: Arc<CallPorts>) -> Arc<Self> {
         Arc::new(Self {
             accounts: CallAccounts::new(node.clone()),
-            payloads: KeptPayloads::new(node.clone()),
-            recent: Mutex::default(),
+            payloads: PayloadStore::new(node.clone()),
+            recent_outcomes: Mutex::default(),
             tree: Mutex::new(CallTree::new(node.me)),
-            unreported: Mutex::default(),
+            deferred_reports: Mutex::default(),
             release_round: Arc::new(Semaphore::new(1)),
             jobs: OnceLock::new(),
             clock: Arc::default(),
-            latency: ::metrics::histogram!(metrics::SECONDS),
-            ended_well: ::metrics::counter!(metrics::ENDED, "result" => "ok"),
+            latency: ::metrics::histogram!(metrics::LATENCY),
+            succeeded: ::metrics::counter!(metrics::COMPLETED, "result" => "ok"),
             node,
         })
     }
@@ -132,32 +132,32 @@ impl Calls {
                     self.send(node, &spec, attempt, may_queue);
                 }
                 TreeEffect::Start(live) => self.start(live),
-                TreeEffect::Stop(live, reason) => {
-                    live.stop(reason);
+                TreeEffect::Abort(live, reason) => {
+                    live.abort(reason);
                     self.dequeue(&live, reason.error());
                 }
                 TreeEffect::Confirm(node, (call, attempt)) => {
-                    let room = self.node.scheduler.room();
-                    self.node.tell(node, &CallMessage::Accepted(call, attempt, room));
+                    let capacity = self.node.scheduler.capacity();
+                    self.node.notify(node, &CallMessage::Accepted(call, attempt, capacity));
                 }
                 TreeEffect::Reject(live, error) => {
                     live.release();
                     if let Some(peer) = live.caller {
-                        self.refuse(peer.node, live.id(), error);
+                        self.send_rejection(peer.node, live.id(), error);
                     }
                 }
-                TreeEffect::Report(node, live, end) => self.report(node, &live, end),
-                TreeEffect::Complete(spec, maker, end) => self.complete(spec, maker, end),
-                TreeEffect::Involve(live) => live.involve(),
-                TreeEffect::Tell(node, message) => self.node.tell(node, &message),
-                TreeEffect::TellAll(message) => self.node.tell_all(&message),
+                TreeEffect::Report(node, live, outcome) => self.report(node, &live, outcome),
+                TreeEffect::Complete(spec, origin, outcome) => self.complete(spec, origin, outcome),
+                TreeEffect::TrackWaits(live) => live.track_waits(),
+                TreeEffect::Notify(node, message) => self.node.notify(node, &message),
+                TreeEffect::Broadcast(message) => self.node.broadcast(&message),
             }
         }
     }
 
     /// Reads the tree under its lock, which blocks all other calls on the node.
-    pub fn read<T>(&self, look: impl FnOnce(&CallTree) -> T) -> T {
-        look(&self.tree.lock())
+    pub fn read<T>(&self, inspect: impl FnOnce(&CallTree) -> T) -> T {
+        inspect(&self.tree.lock())
     }
 
     /// Returns the attempt of a call that is queued or running on this node.
@@ -167,30 +167,30 @@ impl Calls {
 
     /// Cancels the calls in `scope` that are on this node or were sent from it.
     pub fn cancel_here(self: &Arc<Self>, scope: CancelScope) {
-        self.handle(TreeEvent::Cancel(scope, EndReason::Cancelled));
+        self.handle(TreeEvent::Cancel(scope, TerminationReason::Cancelled));
     }
 
     /// Cancels a whole tree, on all nodes.
     pub fn cancel_tree(self: &Arc<Self>, root: CallId) {
         self.cancel_here(CancelScope::Tree(root, u32::MAX));
-        self.node.tell_all(&CallMessage::CancelTree(root, u32::MAX));
+        self.node.broadcast(&CallMessage::CancelTree(root, u32::MAX));
     }
 
     /// Cancels a chained call if it originated or runs here, and its descendants on all nodes.
     pub fn cancel_branch(self: &Arc<Self>, call: CallId) {
         self.cancel_here(CancelScope::Attempts((call, Attempt(u32::MAX))));
-        self.cancel_here(CancelScope::Below(call));
-        self.node.tell_all(&CallMessage::CancelBelow(call));
+        self.cancel_here(CancelScope::Descendants(call));
+        self.node.broadcast(&CallMessage::CancelDescendants(call));
     }
 
     /// Aborts a durable call's attempts up to `fencing_token` on this node, and rejects any that
     /// arrive later. Returns whether all of them have terminated and released their locks.
-    pub fn clear(self: &Arc<Self>, root: CallId, term: u32) -> bool {
-        self.handle(TreeEvent::Overtaken(root, term));
-        self.read(|tree| !tree.hosted().any(|live| live.spec.tree.is_of(root, term)))
+    pub fn fence(self: &Arc<Self>, root: CallId, fencing_token: u32) -> bool {
+        self.handle(TreeEvent::Fenced(root, fencing_token));
+        self.read(|tree| !tree.hosted().any(|live| live.spec.tree.belongs_to(root, fencing_token)))
     }
 
     fn jobs(&self) -> Result<Arc<dyn JobPort>, CallError> {
-        self.jobs.get().and_then(Weak::upgrade).ok_or_else(|| EndReason::Stopping.error())
+        self.jobs.get().and_then(Weak::upgrade).ok_or_else(|| TerminationReason::Stopping.error())
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 
-use super::completion::{CallEnd, CallPayload};
+use super::completion::{CallOutcome, CallPayload};
 use super::output_store::OutputStore;
 use super::pinned_outputs::{PinnedOutput, PinnedOutputs, StoredPayload};
 use super::ports::CallPorts;
@@ -24,14 +24,14 @@ use crate::wire::function::FunctionLimits;
 use crate::{clock, rendezvous};
 
 /// How long the handover at shutdown may take.
-const HAND_OVER: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of payloads that a node hands over, or takes over, concurrently.
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT_HANDOVERS: usize = 4;
 /// The number of nodes that may take over a payload: the first by rendezvous hashing of its call.
-const HEIRS: usize = 3;
+const MAX_SUCCESSORS: usize = 3;
 
 /// The large payloads on this node.
-pub struct KeptPayloads {
+pub struct PayloadStore {
     node: Arc<CallPorts>,
     /// Payloads that are evicted by age and size.
     store: Mutex<OutputStore<PayloadKey>>,
@@ -41,7 +41,7 @@ pub struct KeptPayloads {
     arriving: Mutex<HashSet<PayloadKey>>,
 }
 
-impl KeptPayloads {
+impl PayloadStore {
     pub(super) fn new(node: Arc<CallPorts>) -> Arc<Self> {
         let store = OutputStore::new(node.options.record_age, node.options.record_bytes / 2);
         Arc::new(Self {
@@ -58,18 +58,23 @@ impl KeptPayloads {
     }
 
     /// Returns the reference and the inline bytes of a call's output and log.
-    pub fn to_wire(&self, spec: &CallSpec, end: &CallEnd) -> [(PayloadRef, Bytes); 2] {
+    pub fn to_wire(&self, spec: &CallSpec, outcome: &CallOutcome) -> [(PayloadRef, Bytes); 2] {
         [PayloadKind::Output, PayloadKind::Log].map(|kind| {
-            let key = PayloadKey { call: spec.call, attempt: end.attempt, kind };
-            self.keep_large(spec.key.user.as_str(), key, end.payload(kind)).to_wire()
+            let key = PayloadKey { call: spec.call, attempt: outcome.attempt, kind };
+            self.store_if_large(spec.key.user.as_str(), key, outcome.payload(kind)).to_wire()
         })
     }
 
     /// Stores a payload here if it is too large for a message, and returns its location instead.
-    pub fn keep_large(&self, user: &str, key: PayloadKey, payload: &CallPayload) -> CallPayload {
+    pub fn store_if_large(
+        &self,
+        user: &str,
+        key: PayloadKey,
+        payload: &CallPayload,
+    ) -> CallPayload {
         match payload {
-            CallPayload::Here(bytes) if bytes.len() > INLINE_MAX => {
-                self.store.lock().keep(user, key, bytes.clone(), clock::now());
+            CallPayload::InMemory(bytes) if bytes.len() > INLINE_MAX => {
+                self.store.lock().insert(user, key, bytes.clone(), clock::now());
                 self.location(key, bytes.len())
             }
             other => other.clone(),
@@ -95,7 +100,7 @@ impl KeptPayloads {
     }
 
     fn location(&self, key: PayloadKey, len: usize) -> CallPayload {
-        CallPayload::At(PayloadLocation {
+        CallPayload::Stored(PayloadLocation {
             node: self.node.me,
             incarnation: self.node.incarnation,
             attempt: key.attempt,
@@ -112,34 +117,34 @@ impl KeptPayloads {
         deadline: Instant,
     ) -> Result<Bytes, CallError> {
         let PayloadLocation { node, len, attempt, .. } = match payload {
-            CallPayload::Here(bytes) => return Ok(bytes.clone()),
-            CallPayload::At(at) => *at,
+            CallPayload::InMemory(bytes) => return Ok(bytes.clone()),
+            CallPayload::Stored(at) => *at,
         };
         if len > FunctionLimits::MAX_OUTPUT {
             return Err(CallError::new(Errno::TooBig, "the output exceeds the size limit"));
         }
         let key = PayloadKey { call, attempt, kind };
-        let here = || self.here(key).filter(|stored| stored.size() as u64 == len);
-        let heirs = self.heirs(call).into_iter().filter(|heir| *heir != node);
+        let local = || self.get_local(key).filter(|stored| stored.size() as u64 == len);
+        let successors = self.successors(call).into_iter().filter(|successor| *successor != node);
         let expired = || "the data has expired".to_owned();
-        let mut why = (node == self.node.me).then(expired);
-        for from in [node].into_iter().chain(heirs).filter(|from| *from != self.node.me) {
-            if here().is_some() {
+        let mut reason = (node == self.node.me).then(expired);
+        for from in [node].into_iter().chain(successors).filter(|from| *from != self.node.me) {
+            if local().is_some() {
                 break;
             }
-            match self.node.net.fetch(from, CallBulk::Kept(key), len, deadline).await {
+            match self.node.net.fetch(from, CallBulk::Payload(key), len, deadline).await {
                 Ok(bytes) => return Ok(bytes),
-                Err(error) => why = why.or(Some(error)),
+                Err(error) => reason = reason.or(Some(error)),
             }
         }
-        let why = match here() {
+        let reason = match local() {
             Some(stored) => match stored.read().await {
                 Ok(bytes) => return Ok(bytes),
                 Err(error) => error.to_string(),
             },
-            None => why.unwrap_or_else(expired),
+            None => reason.unwrap_or_else(expired),
         };
-        let detail = format!("failed to fetch {len} bytes of output from node {node}: {why}");
+        let detail = format!("failed to fetch {len} bytes of output from node {node}: {reason}");
         Err(CallError::new(Errno::HostLost, detail))
     }
 
@@ -147,7 +152,7 @@ impl KeptPayloads {
     /// then the rest, newest first. A handover is complete when the other node confirms that it has
     /// stored the payload.
     pub async fn hand_over(&self) {
-        let until = clock::now() + HAND_OVER;
+        let deadline = clock::now() + HANDOVER_TIMEOUT;
         let mut requests = Vec::new();
         for (key, PinnedOutput { user, reader, payload }) in self.pinned.lock().entries() {
             if reader.node != self.node.me {
@@ -160,15 +165,15 @@ impl KeptPayloads {
             requests.push((key.call, CallRequest::TakeOver(user.to_string(), key, len as u64)));
         }
         let requests = futures_util::stream::iter(requests);
-        let handed = requests.for_each_concurrent(AT_ONCE, |(call, request)| async move {
-            for heir in self.heirs(call) {
-                if self.node.insist(heir, || request.clone(), until).await {
+        let handovers = requests.for_each_concurrent(MAX_CONCURRENT_HANDOVERS, |(call, request)| async move {
+            for successor in self.successors(call) {
+                if self.node.poll_until_done(successor, || request.clone(), deadline).await {
                     return;
                 }
             }
             tracing::debug!(%call, "failed to hand over a call's output or log to another node");
         });
-        handed.await;
+        handovers.await;
     }
 
     /// Takes over a payload from a node that is shutting down. Replies `Done` once it is stored
@@ -185,7 +190,7 @@ impl KeptPayloads {
         }
         let payloads = self.clone();
         self.fetch_for_take_over(from, key, len, move |bytes| async move {
-            payloads.store.lock().keep(&user, key, bytes, clock::now());
+            payloads.store.lock().insert(&user, key, bytes, clock::now());
         })
     }
 
@@ -198,28 +203,29 @@ impl KeptPayloads {
         len: u64,
         keep: impl FnOnce(Bytes) -> F + Send + 'static,
     ) -> CallReply {
-        if !self.node.scheduler.accepting() || len > FunctionLimits::MAX_OUTPUT {
+        if !self.node.scheduler.is_accepting() || len > FunctionLimits::MAX_OUTPUT {
             return CallReply::Unknown;
         }
         let mut arriving = self.arriving.lock();
-        if self.here(key).is_some() {
+        if self.get_local(key).is_some() {
             return CallReply::Done;
         }
-        if arriving.len() < AT_ONCE && arriving.insert(key) {
+        if arriving.len() < MAX_CONCURRENT_HANDOVERS && arriving.insert(key) {
             let payloads = self.clone();
             self.node.spawn(async move {
-                let until = clock::now() + HAND_OVER;
-                let fetched = payloads.node.net.fetch(from, CallBulk::Kept(key), len, until).await;
+                let deadline = clock::now() + HANDOVER_TIMEOUT;
+                let fetched =
+                    payloads.node.net.fetch(from, CallBulk::Payload(key), len, deadline).await;
                 if let Ok(bytes) = fetched {
                     keep(bytes).await;
                 }
                 payloads.arriving.lock().remove(&key);
             });
         }
-        CallReply::NotYet
+        CallReply::Pending
     }
 
-    pub(super) fn here(&self, key: PayloadKey) -> Option<StoredPayload> {
+    pub(super) fn get_local(&self, key: PayloadKey) -> Option<StoredPayload> {
         let pinned = self.pinned.lock().get(key);
         pinned.or_else(|| self.store.lock().get(key).map(StoredPayload::Memory))
     }
@@ -228,10 +234,10 @@ impl KeptPayloads {
         self.store.lock().trim(clock::now());
     }
 
-    fn heirs(&self, call: CallId) -> Vec<NodeId> {
+    fn successors(&self, call: CallId) -> Vec<NodeId> {
         let weight = |node| rendezvous::call_weight(call, node);
         let mut nodes = rendezvous::ranked(self.node.connected().into_keys(), weight);
-        nodes.truncate(HEIRS);
+        nodes.truncate(MAX_SUCCESSORS);
         nodes
     }
 }

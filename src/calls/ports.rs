@@ -16,19 +16,19 @@ use crate::config::CallOptions;
 use crate::errno::{CallError, Errno};
 use crate::files::FileTrees;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
-use crate::instance::FunctionJob;
+use crate::instance::CallTask;
 use crate::instance::network::NetworkPolicy;
 use crate::monitor::SpanLog;
 use crate::net::{Peer, PeerTable, RequestError, SendError};
 use crate::scheduler::Scheduler;
-use crate::state::access::StateSpace;
+use crate::state::access::StateProvider;
 use crate::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
 use crate::wire::function::FunctionEntry;
 
 /// How long another node may take to respond to a request about a call.
-pub const ASK_TIME: Duration = Duration::from_secs(3);
-/// The initial and maximum pause after a `NotYet` reply.
-const ASK_AGAIN: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+pub const CALL_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The initial and maximum pause after a `Pending` reply.
+const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 /// Messaging between nodes.
 pub trait CallTransport: Send + Sync {
@@ -55,7 +55,7 @@ pub trait CallTransport: Send + Sync {
 }
 
 /// This node's view of the replicated cluster state, which may lag behind the leader's.
-pub trait FunctionRegistry: Send + Sync {
+pub trait ConsensusView: Send + Sync {
     fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>>;
     /// Whether this node may start calls.
     fn session_is_live(&self) -> bool;
@@ -63,7 +63,7 @@ pub trait FunctionRegistry: Send + Sync {
     fn sessions(&self) -> BTreeMap<NodeId, Incarnation>;
     /// The nodes that may store records: those with a live session, except draining ones unless all
     /// are draining.
-    fn keepers(&self) -> BTreeSet<NodeId>;
+    fn record_holders(&self) -> BTreeSet<NodeId>;
     /// The log index that opened this node's session, if the session is live.
     fn own_session(&self) -> Option<u64>;
     /// The log index that opened a node's current session.
@@ -73,15 +73,15 @@ pub trait FunctionRegistry: Send + Sync {
     /// The maximum number of a user's live calls per node; 0 means no quota.
     fn running_quota(&self, user: &Name) -> u32;
     /// Reports that a call is waiting for one of `children`, for deadlock detection.
-    fn awaits(&self, call: CallId, children: Vec<CallId>);
+    fn report_wait(&self, call: CallId, children: Vec<CallId>);
     /// Reports that the wait has ended.
-    fn resumes(&self, call: CallId);
+    fn report_resume(&self, call: CallId);
     /// Releases the global locks of a finished call. Returns `None` if it never requested any.
-    fn end_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>>;
+    fn release_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>>;
     /// The addresses that a user's calls may connect to.
-    fn network(&self, user: &Name) -> NetworkPolicy;
+    fn network_policy(&self, user: &Name) -> NetworkPolicy;
     /// When a user was created, in milliseconds since 1970; 0 for an unknown user.
-    fn user_since(&self, user: &Name) -> u64;
+    fn user_created_ms(&self, user: &Name) -> u64;
 }
 
 /// Runs instances.
@@ -89,7 +89,7 @@ pub trait InstanceHost: Send + Sync {
     /// The maximum number of concurrent instances.
     fn capacity(&self) -> usize;
     /// Runs a task, and calls its completion callback exactly once.
-    fn run(&self, job: FunctionJob);
+    fn run(&self, task: CallTask);
 }
 
 /// Everything that calls use from their node.
@@ -99,10 +99,10 @@ pub struct CallPorts {
     pub options: CallOptions,
     pub scheduler: Scheduler,
     pub net: Arc<dyn CallTransport>,
-    pub registry: Arc<dyn FunctionRegistry>,
+    pub consensus: Arc<dyn ConsensusView>,
     pub instances: Arc<dyn InstanceHost>,
     /// `None` in simulations, as are `files`, `spans` and `spill`.
-    pub state: Option<Arc<dyn StateSpace>>,
+    pub state: Option<Arc<dyn StateProvider>>,
     pub files: Option<Arc<dyn FileTrees>>,
     /// Receives the span of each call that finishes here.
     pub spans: Option<Arc<SpanLog>>,
@@ -118,7 +118,7 @@ impl CallPorts {
         (self.spawner)(Box::pin(task));
     }
 
-    pub fn draw(&self) -> u128 {
+    pub fn random_u128(&self) -> u128 {
         (self.random)()
     }
 
@@ -133,49 +133,52 @@ impl CallPorts {
 
     /// Sends a message without a body. Errors are ignored: a message is lost only with its
     /// connection, which both nodes react to, and the call's deadline covers any other case.
-    pub fn tell(&self, node: NodeId, message: &CallMessage) {
+    pub fn notify(&self, node: NodeId, message: &CallMessage) {
         let _ = self.net.send(node, message, Bytes::new());
     }
 
     /// Sends a message to all connected nodes.
-    pub fn tell_all(&self, message: &CallMessage) {
-        self.connected().into_keys().for_each(|node| self.tell(node, message));
+    pub fn broadcast(&self, message: &CallMessage) {
+        self.connected().into_keys().for_each(|node| self.notify(node, message));
     }
 
-    /// Sends a request. Returns `None` if it fails or takes longer than [`ASK_TIME`].
-    pub async fn ask(&self, node: NodeId, request: CallRequest) -> Option<(CallReply, Bytes)> {
-        self.net.request(node, request, Bytes::new(), clock::now() + ASK_TIME).await.ok()
+    /// Sends a request. Returns `None` if it fails or takes longer than [`CALL_REQUEST_TIMEOUT`].
+    pub async fn request(&self, node: NodeId, request: CallRequest) -> Option<(CallReply, Bytes)> {
+        self.net
+            .request(node, request, Bytes::new(), clock::now() + CALL_REQUEST_TIMEOUT)
+            .await
+            .ok()
     }
 
     /// Sends a request to all connected nodes, and returns the replies that arrive.
-    pub async fn ask_all(&self, request: &CallRequest) -> Vec<(NodeId, CallReply, Bytes)> {
-        let asks = self.connected().into_keys().map(|node| async move {
-            let (reply, body) = self.ask(node, request.clone()).await?;
+    pub async fn request_all(&self, request: &CallRequest) -> Vec<(NodeId, CallReply, Bytes)> {
+        let requests = self.connected().into_keys().map(|node| async move {
+            let (reply, body) = self.request(node, request.clone()).await?;
             Some((node, reply, body))
         });
-        join_all(asks).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
-    /// Repeats a request while the node replies `NotYet`. Returns whether it replied `Done` before
+    /// Repeats a request while the node replies `Pending`. Returns whether it replied `Done` before
     /// the deadline.
-    pub async fn insist(
+    pub async fn poll_until_done(
         &self,
         node: NodeId,
         request: impl Fn() -> CallRequest,
-        until: Instant,
+        deadline: Instant,
     ) -> bool {
-        let mut backoff = Backoff::new(ASK_AGAIN.0, ASK_AGAIN.1);
-        while clock::now() < until {
-            match self.net.request(node, request(), Bytes::new(), until).await {
-                Ok((CallReply::NotYet, _)) => tokio::time::sleep(backoff.pause()).await,
-                answer => return matches!(answer, Ok((CallReply::Done, _))),
+        let mut backoff = Backoff::new(POLL_BACKOFF.0, POLL_BACKOFF.1);
+        while clock::now() < deadline {
+            match self.net.request(node, request(), Bytes::new(), deadline).await {
+                Ok((CallReply::Pending, _)) => tokio::time::sleep(backoff.next_delay()).await,
+                response => return matches!(response, Ok((CallReply::Done, _))),
             }
         }
         false
     }
 }
 
-pub fn no_session() -> CallError {
+pub fn no_session_error() -> CallError {
     CallError::new(
         Errno::Unavailable,
         "this node has no session with a majority of the cluster and cannot start calls; try \

@@ -10,9 +10,9 @@ use super::live::LiveCall;
 use super::spec::CallSpec;
 use crate::errno::CallError;
 use crate::id::NodeId;
-use crate::instance::{FunctionJob, RankNews};
-use crate::wire::jobs::{JobRecord, RankEnd, SentTraffic};
-use crate::wire::mpi::RankSeat;
+use crate::instance::{CallTask, RankEvent};
+use crate::wire::jobs::{JobRecord, RankExitReport, SentTraffic};
+use crate::wire::mpi::RankAssignment;
 
 pub enum CallRole {
     /// An ordinary function call.
@@ -20,7 +20,7 @@ pub enum CallRole {
     /// An MPI job. It runs no instance, and stays on its origin node.
     Job(Arc<dyn JobCall>),
     /// A rank of a job, with the ticket of its reserved permit.
-    Rank(RankSeat, u64),
+    Rank(RankAssignment, u64),
 }
 
 impl CallRole {
@@ -39,15 +39,24 @@ impl CallRole {
 /// The interface of a node's job manager.
 pub trait JobPort: Send + Sync {
     /// Creates the role of a chained call that is a job with `ranks` ranks.
-    fn chained(self: Arc<Self>, spec: &CallSpec, ranks: u32) -> Result<CallRole, CallError>;
+    fn chained_job_role(
+        self: Arc<Self>,
+        spec: &CallSpec,
+        ranks: u32,
+    ) -> Result<CallRole, CallError>;
     /// Takes a permit that the job's launcher has reserved on this node.
-    fn reserved(&self, by: NodeId, seat: &RankSeat, ticket: u64) -> Result<CallPermit, CallError>;
+    fn take_reserved_permit(
+        &self,
+        launcher: NodeId,
+        assignment: &RankAssignment,
+        ticket: u64,
+    ) -> Result<CallPermit, CallError>;
     /// Attaches a task to its job's MPI world and file tree.
-    fn seat(
+    fn attach_rank(
         self: Arc<Self>,
         launcher: NodeId,
-        seat: &RankSeat,
-        instance: &mut FunctionJob,
+        assignment: &RankAssignment,
+        task: &mut CallTask,
     ) -> Result<Arc<dyn RankCall>, CallError>;
 }
 
@@ -56,7 +65,7 @@ pub trait JobCall: Send + Sync {
     /// Runs the job, and passes its outcome to [`Calls::finish`](super::Calls::finish).
     fn launch(self: Arc<Self>, live: Arc<LiveCall>);
     /// A status line for users: what the job is waiting for, or its size.
-    fn note(&self) -> String;
+    fn status(&self) -> String;
     /// The job's part of its call record.
     fn record(&self) -> JobRecord;
 }
@@ -64,15 +73,15 @@ pub trait JobCall: Send + Sync {
 /// A rank that runs on this node.
 pub trait RankCall: Send + Sync {
     /// Forwards text that the rank has printed to its launcher.
-    fn wrote(self: Arc<Self>, text: &[u8]);
+    fn write_output(self: Arc<Self>, text: &[u8]);
     /// Waits for the job's stdin from `offset` on. Returns no bytes at end of file.
-    fn stdin(&self, at: u64) -> BoxFuture<'_, Bytes>;
+    fn read_stdin(&self, offset: u64) -> BoxFuture<'_, Bytes>;
     /// Records an event that affects the job's outcome.
-    fn news(&self, news: RankNews);
+    fn on_event(&self, event: RankEvent);
     /// The MPI function in which the rank is blocked, if any.
-    fn waits_in(&self) -> Option<&'static str>;
+    fn blocked_in(&self) -> Option<&'static str>;
     /// The traffic that it has sent to other ranks.
-    fn sent(&self) -> Vec<SentTraffic>;
+    fn sent_traffic(&self) -> Vec<SentTraffic>;
     /// Flushes the output of a terminated rank, and returns its final report.
-    fn end(self: Arc<Self>) -> RankEnd;
+    fn finish(self: Arc<Self>) -> RankExitReport;
 }

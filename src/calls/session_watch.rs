@@ -7,14 +7,14 @@ use super::tree::{CancelScope, TreeEvent};
 use super::{Calls, metrics as names};
 use crate::errno::{CallError, Errno};
 use crate::id::{Incarnation, NodeId};
-use crate::instance::EndReason;
+use crate::instance::TerminationReason;
 use crate::net::Peer;
 
-/// With more calls than this, deadlines are checked only every [`MANY_EVERY`] ticks.
-const FEW: usize = 1_000;
-const MANY_EVERY: u64 = 5;
+/// With more calls than this, deadlines are checked only every [`BUSY_DEADLINE_CHECK_TICKS`] ticks.
+const BUSY_CALL_COUNT: usize = 1_000;
+const BUSY_DEADLINE_CHECK_TICKS: u64 = 5;
 /// The interval between checks of sessions and of calls that are pinned to nodes.
-const LOOK_EVERY: u64 = 10;
+const SESSION_CHECK_TICKS: u64 = 10;
 
 /// The connections and sessions at the last check.
 pub struct SessionWatch {
@@ -32,12 +32,12 @@ impl SessionWatch {
     /// Handles a change of connections. Returns the nodes that lost a connection, and those that
     /// have a new one.
     pub fn peers_changed(&mut self) -> (Vec<NodeId>, Vec<NodeId>) {
-        let before = std::mem::replace(&mut self.links, self.calls.node.connected());
-        let differs = |node: &NodeId| before.get(node) != self.links.get(node);
-        let lost: Vec<_> = before.keys().copied().filter(differs).collect();
+        let previous = std::mem::replace(&mut self.links, self.calls.node.connected());
+        let differs = |node: &NodeId| previous.get(node) != self.links.get(node);
+        let lost: Vec<_> = previous.keys().copied().filter(differs).collect();
         for node in &lost {
             tracing::info!(peer = %node, "peer lost; its calls will fail or be retried");
-            self.calls.node.scheduler.lost(*node);
+            self.calls.node.scheduler.forget_node(*node);
             let next = self.links.get(node).map(|peer| peer.link);
             self.calls.handle(TreeEvent::Disconnected(*node, next));
         }
@@ -48,21 +48,26 @@ impl SessionWatch {
     pub fn tick(&mut self, ticks: u64) {
         let calls = &self.calls;
         calls.handle(TreeEvent::ConfirmDue);
-        if ticks.is_multiple_of(MANY_EVERY) || calls.read(|tree| tree.hosted().len()) <= FEW {
+        if ticks.is_multiple_of(BUSY_DEADLINE_CHECK_TICKS)
+            || calls.read(|tree| tree.hosted().len()) <= BUSY_CALL_COUNT
+        {
             calls.handle(TreeEvent::DeadlinesDue);
         }
-        let before = std::mem::replace(&mut self.own_session, calls.node.registry.own_session());
-        if before.is_some() && before != self.own_session {
+        let previous = std::mem::replace(&mut self.own_session, calls.node.consensus.own_session());
+        if previous.is_some() && previous != self.own_session {
             tracing::warn!("session lapsed; aborting root calls and calls from other nodes");
-            calls.handle(TreeEvent::Cancel(CancelScope::FromPeers, EndReason::SessionLapsed));
-            calls.handle(TreeEvent::AbandonRoots(EndReason::SessionLapsed));
+            calls.handle(TreeEvent::Cancel(
+                CancelScope::FromPeers,
+                TerminationReason::SessionLapsed,
+            ));
+            calls.handle(TreeEvent::AbandonRoots(TerminationReason::SessionLapsed));
         }
         if self.own_session.is_some() {
-            calls.report_late();
+            calls.send_deferred_reports();
         }
-        if ticks.is_multiple_of(LOOK_EVERY) {
-            self.end_stranded();
-            self.look_at_sessions();
+        if ticks.is_multiple_of(SESSION_CHECK_TICKS) {
+            self.fail_stranded_calls();
+            self.check_sessions();
         }
     }
 
@@ -76,12 +81,12 @@ impl SessionWatch {
     }
 
     /// Fails queued calls that are pinned to nodes which are all down.
-    fn end_stranded(&self) {
+    fn fail_stranded_calls(&self) {
         let stranded = self.calls.node.scheduler.stranded(&|node| self.links.contains_key(&node));
         for live in stranded.into_iter().filter_map(|call| self.calls.live(call)) {
-            let named: Vec<_> = live.spec.needs.pin.iter().map(NodeId::to_string).collect();
+            let pinned: Vec<_> = live.spec.needs.pin.iter().map(NodeId::to_string).collect();
             let detail =
-                format!("all nodes that the call is pinned to are down: {}", named.join(", "));
+                format!("all nodes that the call is pinned to are down: {}", pinned.join(", "));
             self.calls.dequeue(&live, CallError::new(Errno::Unavailable, detail));
         }
     }
@@ -89,19 +94,19 @@ impl SessionWatch {
     /// Detects the end of sessions to which calls were sent. A node without a session runs nothing,
     /// even if it is still connected. Session ids are compared, because the next session may begin
     /// before any check sees the gap.
-    fn look_at_sessions(&mut self) {
-        let registry = &self.calls.node.registry;
-        let before = std::mem::replace(&mut self.sessions, registry.sessions());
+    fn check_sessions(&mut self) {
+        let consensus = &self.calls.node.consensus;
+        let previous = std::mem::replace(&mut self.sessions, consensus.sessions());
         let used: BTreeSet<_> =
             self.calls.read(|tree| tree.routes().map(|(to, _)| (to.node, to.session)).collect());
         for (node, session) in used {
             let is_over = match session {
-                Some(session) => registry.session_is_over(node, session),
-                None => before.contains_key(&node) && !self.sessions.contains_key(&node),
+                Some(session) => consensus.session_is_over(node, session),
+                None => previous.contains_key(&node) && !self.sessions.contains_key(&node),
             };
             if is_over {
                 tracing::info!(peer = %node, "peer session ended; failing or retrying its calls");
-                self.calls.handle(TreeEvent::SessionOver(node, session));
+                self.calls.handle(TreeEvent::SessionEnded(node, session));
             }
         }
     }

@@ -1,39 +1,39 @@
 //! The spans of calls on this node, for the monitor.
 
 use super::Calls;
-use super::completion::CallEnd;
+use super::completion::CallOutcome;
 use super::live::LiveCall;
 use super::role::CallRole;
-use crate::monitor::{CallSpan, LivingCalls, SpanRole};
+use crate::monitor::{ActiveSpanSource, CallSpan, SpanRole};
 use crate::wire::calls::{CallPhase, CallTimes};
 use crate::wire::monitor::SpanQuery;
-use crate::wire::mpi::RankSeat;
+use crate::wire::mpi::RankAssignment;
 
-pub(super) fn ended(live: &LiveCall, end: &CallEnd) -> CallSpan {
-    let sent = end.rank.as_ref().map_or(&[][..], |rank| &rank.sent);
-    let span = span_of(live, |seat| SpanRole::rank(seat, sent, None));
-    CallSpan { result: Some(end.result.clone()), times: end.times, ..span }
+pub(super) fn finished_span(live: &LiveCall, outcome: &CallOutcome) -> CallSpan {
+    let sent = outcome.rank.as_ref().map_or(&[][..], |rank| &rank.sent);
+    let span = span_of(live, |assignment| SpanRole::rank(assignment, sent, None));
+    CallSpan { result: Some(outcome.result.clone()), times: outcome.times, ..span }
 }
 
-impl LivingCalls for Calls {
+impl ActiveSpanSource for Calls {
     fn spans(&self, query: &SpanQuery) -> Vec<CallSpan> {
-        let fits = |live: &LiveCall| {
-            query.fits(live.spec.call, live.spec.tree.root, live.spec.role.job().is_some())
+        let is_match = |live: &LiveCall| {
+            query.matches(live.spec.call, live.spec.tree.root, live.spec.role.job().is_some())
                 && live.phase() != CallPhase::Done
         };
-        let living: Vec<_> =
-            self.read(|tree| tree.hosted().filter(|live| fits(live)).cloned().collect());
-        let spans = living.iter().map(|live| {
-            span_of(live, |seat| match live.rank.get() {
-                Some(rank) => SpanRole::rank(seat, &rank.sent(), rank.waits_in()),
-                None => SpanRole::rank(seat, &[], None),
+        let calls: Vec<_> =
+            self.read(|tree| tree.hosted().filter(|live| is_match(live)).cloned().collect());
+        let spans = calls.iter().map(|live| {
+            span_of(live, |assignment| match live.rank.get() {
+                Some(rank) => SpanRole::rank(assignment, &rank.sent_traffic(), rank.blocked_in()),
+                None => SpanRole::rank(assignment, &[], None),
             })
         });
         spans.collect()
     }
 }
 
-fn span_of(live: &LiveCall, rank: impl FnOnce(&RankSeat) -> SpanRole) -> CallSpan {
+fn span_of(live: &LiveCall, rank: impl FnOnce(&RankAssignment) -> SpanRole) -> CallSpan {
     let spec = &live.spec;
     let started_us = live.control.started_us();
     CallSpan {
@@ -49,7 +49,7 @@ fn span_of(live: &LiveCall, rank: impl FnOnce(&RankSeat) -> SpanRole) -> CallSpa
         role: match &spec.role {
             CallRole::Plain => SpanRole::Plain,
             CallRole::Job(run) => SpanRole::Job(run.record().ranks),
-            CallRole::Rank(seat, _) => rank(seat),
+            CallRole::Rank(assignment, _) => rank(assignment),
         },
         times: CallTimes { accepted_us: live.accepted_us, started_us, ended_us: 0 },
         result: None,

@@ -15,7 +15,7 @@ use crate::clock;
 use crate::errno::CallError;
 use crate::id::{Attempt, CallId, FunctionKey, NodeId};
 use crate::instance::CallDescription;
-use crate::scheduler::{CallNeeds, FunctionBook};
+use crate::scheduler::{FunctionUsage, PlacementConstraints};
 use crate::wire::calls::{CallEntry, StartCall, TreeContext};
 
 /// The context that a call inherits from its parent. Only the depth differs within a tree.
@@ -23,9 +23,9 @@ use crate::wire::calls::{CallEntry, StartCall, TreeContext};
 pub struct TreeSpec {
     pub root: CallId,
     /// The node that is responsible for the root.
-    pub home: NodeId,
+    pub coordinator: NodeId,
     /// Increases with each coordinator of a durable call; 0 for other calls.
-    pub term: u32,
+    pub fencing_token: u32,
     /// When all calls of the tree are aborted.
     pub deadline: Instant,
     /// The number of ancestors.
@@ -38,8 +38,8 @@ pub struct TreeSpec {
 
 impl TreeSpec {
     /// Whether this is the tree of `root`, with a token no greater than `fencing_token`.
-    pub fn is_of(&self, root: CallId, term: u32) -> bool {
-        self.root == root && self.term <= term
+    pub fn belongs_to(&self, root: CallId, fencing_token: u32) -> bool {
+        self.root == root && self.fencing_token <= fencing_token
     }
 }
 
@@ -54,16 +54,16 @@ pub trait AttemptLog: Send + Sync {
 pub struct CallSpec {
     pub description: Arc<CallDescription>,
     /// Counts its function's instances on this node.
-    pub book: Arc<FunctionBook>,
+    pub usage: Arc<FunctionUsage>,
     pub user: Arc<UserAccount>,
     /// Accounts for the memory of the input, unless that is part of the parent's.
     pub share: Option<OutputShare>,
     pub tree: TreeSpec,
     /// The calls between the root and this one, with the parent last. Empty for the root and its
     /// children.
-    pub above: Arc<[CallId]>,
+    pub ancestors: Arc<[CallId]>,
     /// The requirements for placement.
-    pub needs: CallNeeds,
+    pub needs: PlacementConstraints,
     pub role: CallRole,
     /// Where retries are recorded; only the root of a durable call has one, on its coordinator.
     pub attempt_log: Option<Arc<dyn AttemptLog>>,
@@ -81,20 +81,20 @@ impl CallSpec {
     /// Creates an ordinary call with its function's placement options.
     pub fn new(
         description: CallDescription,
-        book: Arc<FunctionBook>,
+        usage: Arc<FunctionUsage>,
         user: Arc<UserAccount>,
         tree: TreeSpec,
     ) -> Self {
         let entry = &description.entry;
         let pin = entry.options.pin.clone();
         Self {
-            needs: CallNeeds { policy: entry.options.policy, pin, wasm: entry.wasm },
+            needs: PlacementConstraints { policy: entry.options.policy, pin, wasm: entry.wasm },
             description: Arc::new(description),
-            book,
+            usage,
             user,
             share: None,
             tree,
-            above: Arc::default(),
+            ancestors: Arc::default(),
             role: CallRole::Plain,
             attempt_log: None,
         }
@@ -107,17 +107,28 @@ impl CallSpec {
         start: StartCall,
         input: Bytes,
     ) -> Result<Self, CallError> {
-        let TreeContext { root, home, term, left_ms, depth, trace, caller_span, .. } = start.tree;
+        let TreeContext {
+            root,
+            coordinator,
+            fencing_token,
+            remaining_ms: left_ms,
+            depth,
+            trace,
+            caller_span,
+            ..
+        } = start.tree;
         let deadline = clock::now() + Duration::from_millis(left_ms).min(MAX_DEADLINE);
-        let tree = TreeSpec { root, home, term, deadline, depth, trace, caller_span };
+        let tree =
+            TreeSpec { root, coordinator, fencing_token, deadline, depth, trace, caller_span };
         let user = accounts.user(&key.user);
-        let LocalFunction { key, entry, book } = accounts.version(key, &start);
-        let StartCall { call, args, seat, above, .. } = start;
+        let LocalFunction { key, entry, usage } = accounts.requested_version(key, &start);
+        let StartCall { call, args, rank_assignment: assignment, ancestors, .. } = start;
         let description = CallDescription { call, key, entry, start: start.entry, args, input };
-        let mut spec = Self::new(description, book, user, tree);
-        spec.share = Some(accounts.budget.take(&spec.user, start.input_len as usize)?);
-        spec.above = above.into();
-        spec.role = seat.map_or(CallRole::Plain, |(seat, ticket)| CallRole::Rank(seat, ticket));
+        let mut spec = Self::new(description, usage, user, tree);
+        spec.share = Some(accounts.budget.reserve(&spec.user, start.input_len as usize)?);
+        spec.ancestors = ancestors.into();
+        spec.role = assignment
+            .map_or(CallRole::Plain, |(assignment, ticket)| CallRole::Rank(assignment, ticket));
         // The sender has chosen this node.
         spec.needs.pin.clear();
         Ok(spec)
@@ -125,12 +136,16 @@ impl CallSpec {
 
     /// The version of the function that it runs.
     pub fn function(&self) -> LocalFunction {
-        LocalFunction { key: self.key.clone(), entry: self.entry.clone(), book: self.book.clone() }
+        LocalFunction {
+            key: self.key.clone(),
+            entry: self.entry.clone(),
+            usage: self.usage.clone(),
+        }
     }
 
     /// Whether its function has reached its instance limit on this node.
-    pub(super) fn is_at_limit(&self) -> bool {
-        self.book.live() >= self.entry.limits.instances as usize
+    pub(super) fn is_at_instance_limit(&self) -> bool {
+        self.usage.live() >= self.entry.limits.instances as usize
     }
 
     /// Waits until a retry may start; see [`AttemptLog::record`].
@@ -144,7 +159,7 @@ impl CallSpec {
     /// The call that chained this one; `None` for a root.
     pub fn parent(&self) -> Option<CallId> {
         let root = (self.tree.depth > 0).then_some(self.tree.root);
-        self.above.last().copied().or(root)
+        self.ancestors.last().copied().or(root)
     }
 
     /// The name under which its work is summed.
@@ -171,19 +186,19 @@ impl CallSpec {
             args: self.args.clone(),
             tree: TreeContext {
                 root: self.tree.root,
-                home: self.tree.home,
-                term: self.tree.term,
-                left_ms: u64::try_from(clock::left(self.tree.deadline).as_millis())
+                coordinator: self.tree.coordinator,
+                fencing_token: self.tree.fencing_token,
+                remaining_ms: u64::try_from(clock::remaining(self.tree.deadline).as_millis())
                     .unwrap_or(u64::MAX),
                 depth: self.tree.depth,
                 trace: self.tree.trace,
                 caller_span: self.tree.caller_span,
                 clock,
             },
-            above: self.above.to_vec(),
+            ancestors: self.ancestors.to_vec(),
             may_queue,
-            seat: match &self.role {
-                CallRole::Rank(seat, ticket) => Some((seat.clone(), *ticket)),
+            rank_assignment: match &self.role {
+                CallRole::Rank(assignment, ticket) => Some((assignment.clone(), *ticket)),
                 _ => None,
             },
         }

@@ -12,9 +12,9 @@ use tokio::runtime::Handle;
 use crate::budget::{ByteBudget, ByteShare};
 
 /// One user may use at most half of the limit, which leaves capacity for the others.
-const USER_PART: u64 = 2;
+const USER_LIMIT_DIVISOR: u64 = 2;
 /// File sizes are rounded up to this, the size of a file system block.
-const BLOCK: u64 = 4 << 10;
+const BLOCK_SIZE: u64 = 4 << 10;
 /// Spilling leaves a tenth of the disk free for the Raft and shard logs, up to this many bytes.
 const MAX_RESERVE: u64 = 4 << 30;
 
@@ -65,8 +65,8 @@ impl SpillDirectory {
         user: &Arc<ByteBudget>,
         bytes: Bytes,
     ) -> Result<SpillFile, SpillError> {
-        let cost = (bytes.len() as u64).next_multiple_of(BLOCK);
-        let own = user.share_within(cost, self.budget.limit() / USER_PART);
+        let cost = (bytes.len() as u64).next_multiple_of(BLOCK_SIZE);
+        let own = user.share_within(cost, self.budget.limit() / USER_LIMIT_DIVISOR);
         let shares =
             [own.ok_or(SpillError::Limit)?, self.budget.share(cost).ok_or(SpillError::Limit)?];
         let directory = self.path.clone();

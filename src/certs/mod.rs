@@ -11,17 +11,17 @@ use crate::consensus::membership::members::MemberTable;
 use crate::consensus::{AppliedCommand, Consensus, ProposeError};
 use crate::id::NodeId;
 use crate::net::{
-    AuthorityHandover, CertificateAuthority, IdentityError, Net, NetError, NodeIdentity, ShownStamp,
+    CaBundle, CertificateAuthority, IdentityError, Net, NetError, NodeIdentity, PresentedCert,
 };
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::members::{ClusterAuthority, MemberCommand};
-use rotation::{HeldCertificate, RotationStep, RotationView};
+use crate::wire::members::{ClusterCa, MemberCommand};
+use rotation::{CertificateSummary, RotationStep, RotationView};
 
 /// How often a node checks for a pending or failed step.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time, a new key is used even if a peer has not accepted it, because the old key may
 /// be compromised.
-const STEP: Duration = Duration::from_secs(20);
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RotateError {
@@ -30,20 +30,20 @@ pub enum RotateError {
         "the cluster has no CA key, because no founding node had `ca-key.pem` next to its \
          certificate; issue certificates with `faasm cert issue`"
     )]
-    NoAuthority,
+    NoCaKey,
     /// Only one replacement of the CA can be in progress.
     #[error(
         "the CA is already being replaced; wait for the remaining nodes ({}), or lock them out \
          with `faasm cert rotate --finish`", list(.0)
     )]
-    UnderWay(Vec<NodeId>),
+    InProgress(Vec<NodeId>),
     #[error(
         "the CA is not being replaced; start a replacement with `faasm cert rotate --authority`"
     )]
-    NotUnderWay,
+    NotInProgress,
     /// The consensus state machine rejected the change.
     #[error("{0}")]
-    Refused(String),
+    Rejected(String),
     #[error(transparent)]
     Propose(#[from] ProposeError),
     #[error(transparent)]
@@ -76,19 +76,21 @@ pub async fn rotate(
     deadline: Instant,
 ) -> Result<u64, RotateError> {
     let membership = consensus.membership();
-    let now = membership.authority().ok_or(RotateError::NoAuthority)?;
+    let current = membership.ca().ok_or(RotateError::NoCaKey)?;
     let next = match what {
-        RotationKind::Finish if now.previous.is_none() => return Err(RotateError::NotUnderWay),
-        RotationKind::Finish => ClusterAuthority { previous: None, ..now.clone() },
-        RotationKind::Keys => ClusterAuthority { generation: now.generation + 1, ..now.clone() },
-        RotationKind::Authority if now.previous.is_some() => {
-            return Err(RotateError::UnderWay(behind(&membership, net)?));
+        RotationKind::Finish if current.previous.is_none() => {
+            return Err(RotateError::NotInProgress);
         }
-        RotationKind::Authority => successor(now)?,
+        RotationKind::Finish => ClusterCa { previous: None, ..current.clone() },
+        RotationKind::Keys => ClusterCa { generation: current.generation + 1, ..current.clone() },
+        RotationKind::Authority if current.previous.is_some() => {
+            return Err(RotateError::InProgress(outdated_members(&membership, net)?));
+        }
+        RotationKind::Authority => next_ca(current)?,
     };
     let generation = next.generation;
     tracing::info!(generation, ?what, "rotating certificates");
-    change(consensus, MemberCommand::SetAuthority(next), deadline).await?;
+    propose_change(consensus, MemberCommand::SetCa(next), deadline).await?;
     if what == RotationKind::Authority {
         revoke_join_tokens(consensus, deadline).await?;
     }
@@ -99,7 +101,7 @@ pub async fn rotate(
 /// and should not be listed.
 async fn revoke_join_tokens(consensus: &Consensus, deadline: Instant) -> Result<(), RotateError> {
     for token in consensus.membership().join_tokens() {
-        let name = token.hash.name();
+        let name = token.hash.short_id();
         let revoke = ConsensusCommand::Member(MemberCommand::RemoveJoinToken(name));
         // The response is ignored: a token that no longer exists was used or revoked.
         consensus.propose(revoke, deadline).await?;
@@ -107,74 +109,75 @@ async fn revoke_join_tokens(consensus: &Consensus, deadline: Instant) -> Result<
     Ok(())
 }
 
-fn successor(now: &ClusterAuthority) -> Result<ClusterAuthority, IdentityError> {
-    let before = CertificateAuthority::from_pem(now.cert_pem.clone(), &now.key_pem)?;
-    let next = CertificateAuthority::create(before.cluster())?;
-    Ok(ClusterAuthority {
-        generation: now.generation + 1,
+fn next_ca(current: &ClusterCa) -> Result<ClusterCa, IdentityError> {
+    let previous = CertificateAuthority::from_pem(current.cert_pem.clone(), &current.key_pem)?;
+    let next = CertificateAuthority::create(previous.cluster())?;
+    Ok(ClusterCa {
+        generation: current.generation + 1,
         cert_pem: next.cert_pem().to_owned(),
         key_pem: next.key_pem(),
-        previous: Some(AuthorityHandover::previous(&before, &next)?),
+        previous: Some(CaBundle::previous_bundle(&previous, &next)?),
     })
 }
 
 /// The certificates that this node and its connected peers present.
-pub fn shown(net: &Net) -> Result<Vec<ShownStamp>, IdentityError> {
-    let own = net.identity().borrow().shown()?;
-    Ok(net.shown().into_iter().chain([own]).collect())
+pub fn presented_certificates(net: &Net) -> Result<Vec<PresentedCert>, IdentityError> {
+    let own = net.identity().borrow().presented_cert()?;
+    Ok(net.peer_certs().into_iter().chain([own]).collect())
 }
 
 /// The members that are not known to present a certificate of the current generation.
-pub fn behind(membership: &MemberTable, net: &Net) -> Result<Vec<NodeId>, IdentityError> {
-    let generation = membership.authority().map_or(0, |authority| authority.generation);
-    let shown = shown(net)?;
-    let follows = |node: &NodeId| {
-        let is =
-            |shown: &ShownStamp| shown.name.node == *node && shown.stamp.generation >= generation;
-        shown.iter().any(is)
+pub fn outdated_members(membership: &MemberTable, net: &Net) -> Result<Vec<NodeId>, IdentityError> {
+    let generation = membership.ca().map_or(0, |authority| authority.generation);
+    let presented = presented_certificates(net)?;
+    let is_current = |node: &NodeId| {
+        let has_renewed = |presented: &PresentedCert| {
+            presented.name.node == *node && presented.stamp.generation >= generation
+        };
+        presented.iter().any(has_renewed)
     };
-    Ok(membership.all().keys().copied().filter(|node| !follows(node)).collect())
+    Ok(membership.all().keys().copied().filter(|node| !is_current(node)).collect())
 }
 
-async fn change(
+async fn propose_change(
     consensus: &Consensus,
     command: MemberCommand,
     deadline: Instant,
 ) -> Result<AppliedCommand, RotateError> {
     let applied = consensus.propose(ConsensusCommand::Member(command), deadline).await?;
     match applied.response {
-        CommandResponse::Refused(why) => Err(RotateError::Refused(why)),
+        CommandResponse::Rejected(reason) => Err(RotateError::Rejected(reason)),
         CommandResponse::NotFound => {
-            Err(RotateError::Refused("the node is no longer a member".into()))
+            Err(RotateError::Rejected("the node is no longer a member".into()))
         }
         _ => Ok(applied),
     }
 }
 
 /// Renews this node's certificate whenever the CA's generation changes, until consensus stops.
-pub async fn follow(me: NodeId, dir: PathBuf, net: Net, consensus: Consensus) {
-    let mut keeper = CertificateKeeper { me, dir, net, consensus, next: None };
-    let mut changes = keeper.consensus.watch_membership();
-    let mut looks = tokio::time::interval(LOOK);
-    let mut complaint = String::new();
+pub async fn run_renewal(me: NodeId, dir: PathBuf, net: Net, consensus: Consensus) {
+    let mut renewer = CertificateRenewer { me, dir, net, consensus, next: None };
+    let mut changes = renewer.consensus.watch_membership();
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
+    let mut last_error = String::new();
     loop {
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            _ = looks.tick() => {}
+            _ = ticks.tick() => {}
         }
         loop {
-            match keeper.step().await {
-                Ok(RotationStep::Rest) => break complaint.clear(),
+            match renewer.step().await {
+                Ok(RotationStep::Idle) => break last_error.clear(),
                 Ok(step) => tracing::debug!(?step, "completed a certificate rotation step"),
                 Err(error) => {
                     // Log each error once, not on every retry.
-                    let why = error.to_string();
-                    if why != complaint {
+                    let reason = error.to_string();
+                    if reason != last_error {
                         tracing::warn!(
-                            error = why,
+                            error = reason,
                             "failed to renew this node's certificate; retrying"
                         );
-                        complaint = why;
+                        last_error = reason;
                     }
                     break;
                 }
@@ -183,7 +186,7 @@ pub async fn follow(me: NodeId, dir: PathBuf, net: Net, consensus: Consensus) {
     }
 }
 
-struct CertificateKeeper {
+struct CertificateRenewer {
     me: NodeId,
     dir: PathBuf,
     net: Net,
@@ -192,31 +195,30 @@ struct CertificateKeeper {
     next: Option<NodeIdentity>,
 }
 
-impl CertificateKeeper {
+impl CertificateRenewer {
     /// Performs the next step and returns it.
     async fn step(&mut self) -> Result<RotationStep, RotateError> {
         if !self.consensus.session_is_live() {
-            return Ok(RotationStep::Rest);
+            return Ok(RotationStep::Idle);
         }
         let membership = self.consensus.membership();
         let current = self.net.identity().borrow().clone();
-        let (Some(authority), Some(member)) = (membership.authority(), membership.get(self.me))
-        else {
-            return Ok(RotationStep::Rest);
+        let (Some(authority), Some(member)) = (membership.ca(), membership.get(self.me)) else {
+            return Ok(RotationStep::Idle);
         };
-        let handover = AuthorityHandover::of(&authority.cert_pem, authority.previous.as_deref())?;
-        let step = rotation::next(&RotationView {
+        let handover = CaBundle::new(&authority.cert_pem, authority.previous.as_deref())?;
+        let step = rotation::next_step(&RotationView {
             generation: authority.generation,
-            trusted: &handover.trusted,
-            trusts: &current.ca_pem,
+            desired_roots: &handover.trusted,
+            installed_roots: &current.ca_pem,
             keys: &member.keys,
-            current: held(&current)?,
-            next: self.next.as_ref().map(held).transpose()?,
-            completes: self.completes(&membership)?,
+            current: summarize(&current)?,
+            next: self.next.as_ref().map(summarize).transpose()?,
+            should_complete: self.should_complete(&membership)?,
         });
-        let deadline = Instant::now() + STEP;
+        let deadline = Instant::now() + STEP_TIMEOUT;
         match step {
-            RotationStep::Rest => {}
+            RotationStep::Idle => {}
             RotationStep::Trust => {
                 let trusting = NodeIdentity { ca_pem: handover.trusted, ..(*current).clone() };
                 self.use_identity(trusting)?;
@@ -229,7 +231,7 @@ impl CertificateKeeper {
             }
             RotationStep::Register(key) => {
                 let add = MemberCommand::AddKey { node: self.me, key };
-                let applied = change(&self.consensus, add, deadline).await?;
+                let applied = propose_change(&self.consensus, add, deadline).await?;
                 self.consensus.wait_applied_everywhere(applied.index, deadline).await?;
             }
             RotationStep::Switch => {
@@ -238,27 +240,27 @@ impl CertificateKeeper {
                 }
             }
             RotationStep::Keep(key) => {
-                for (peer, why) in self.net.renew(deadline).await {
-                    tracing::warn!(%peer, why, "the peer did not accept the new key; reconnecting");
+                for (peer, reason) in self.net.renew(deadline).await {
+                    tracing::warn!(%peer, reason, "the peer did not accept the new key; reconnecting");
                 }
-                let keep = MemberCommand::KeepKey { node: self.me, key };
-                change(&self.consensus, keep, Instant::now() + STEP).await?;
+                let keep = MemberCommand::RetainKey { node: self.me, key };
+                propose_change(&self.consensus, keep, Instant::now() + STEP_TIMEOUT).await?;
                 tracing::info!(generation = authority.generation, "rotated this node's key");
             }
             RotationStep::Complete => {
-                let last = ClusterAuthority { previous: None, ..authority.clone() };
-                let set = MemberCommand::SetAuthority(last);
-                change(&self.consensus, set, deadline).await?;
+                let last = ClusterCa { previous: None, ..authority.clone() };
+                let set = MemberCommand::SetCa(last);
+                propose_change(&self.consensus, set, deadline).await?;
                 tracing::info!("the previous CA is no longer trusted");
             }
         }
         Ok(step)
     }
 
-    fn completes(&self, membership: &MemberTable) -> Result<bool, IdentityError> {
-        let under_way = membership.authority().is_some_and(|now| now.previous.is_some());
-        let leads = self.consensus.status().leader == Some(self.me);
-        Ok(under_way && leads && behind(membership, &self.net)?.is_empty())
+    fn should_complete(&self, membership: &MemberTable) -> Result<bool, IdentityError> {
+        let in_progress = membership.ca().is_some_and(|ca| ca.previous.is_some());
+        let is_leader = self.consensus.status().leader == Some(self.me);
+        Ok(in_progress && is_leader && outdated_members(membership, &self.net)?.is_empty())
     }
 
     /// Saves the identity before using it, because a node that lost its key in a crash would be
@@ -272,20 +274,20 @@ impl CertificateKeeper {
     }
 }
 
-fn held(identity: &NodeIdentity) -> Result<HeldCertificate, IdentityError> {
-    let shown = identity.shown()?;
-    Ok(HeldCertificate { generation: shown.stamp.generation, key: shown.key })
+fn summarize(identity: &NodeIdentity) -> Result<CertificateSummary, IdentityError> {
+    let presented = identity.presented_cert()?;
+    Ok(CertificateSummary { generation: presented.stamp.generation, key: presented.key })
 }
 
 /// Issues a certificate for the same addresses as the previous one.
 fn issue(
-    authority: &ClusterAuthority,
-    handover: &AuthorityHandover,
+    authority: &ClusterCa,
+    handover: &CaBundle,
     node: NodeId,
-    before: &NodeIdentity,
+    previous: &NodeIdentity,
 ) -> Result<NodeIdentity, IdentityError> {
     let ca = CertificateAuthority::from_pem(authority.cert_pem.clone(), &authority.key_pem)?;
-    let fresh = ca.of_generation(authority.generation).issue(node, &before.addrs()?)?;
-    let cert_pem = format!("{}{}", fresh.cert_pem, handover.bridge);
+    let fresh = ca.with_generation(authority.generation).issue(node, &previous.addrs()?)?;
+    let cert_pem = format!("{}{}", fresh.cert_pem, handover.cross_signed);
     Ok(NodeIdentity { ca_pem: handover.trusted.clone(), cert_pem, ..fresh })
 }

@@ -7,7 +7,7 @@
 use crate::wire::members::KeyHash;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HeldCertificate {
+pub struct CertificateSummary {
     /// The CA generation at which it was issued.
     pub generation: u64,
     pub key: KeyHash,
@@ -19,23 +19,23 @@ pub struct RotationView<'a> {
     /// The CA's current generation.
     pub generation: u64,
     /// The CA certificates that nodes should trust, in PEM.
-    pub trusted: &'a str,
+    pub desired_roots: &'a str,
     /// The CA certificates that this node currently trusts, in PEM.
-    pub trusts: &'a str,
+    pub installed_roots: &'a str,
     /// The keys that are registered for this node.
     pub keys: &'a [KeyHash],
     /// The certificate in use.
-    pub current: HeldCertificate,
+    pub current: CertificateSummary,
     /// Its replacement, once issued.
-    pub next: Option<HeldCertificate>,
+    pub next: Option<CertificateSummary>,
     /// Whether this node should complete a replacement of the CA: it is the leader, and all members
     /// are known to present certificates of the current generation.
-    pub completes: bool,
+    pub should_complete: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RotationStep {
-    Rest,
+    Idle,
     /// Install the current CA certificates.
     Trust,
     /// Generate a new key and certificate.
@@ -50,8 +50,8 @@ pub enum RotationStep {
     Complete,
 }
 
-pub fn next(view: &RotationView<'_>) -> RotationStep {
-    if view.trusts != view.trusted {
+pub fn next_step(view: &RotationView<'_>) -> RotationStep {
+    if view.installed_roots != view.desired_roots {
         return RotationStep::Trust;
     }
     // A session that was opened before the cluster was founded has registered no key.
@@ -61,7 +61,7 @@ pub fn next(view: &RotationView<'_>) -> RotationStep {
     // Only other keys are registered, so this one was revoked. Its holder must not register it
     // again.
     if !view.keys.contains(&view.current.key) {
-        return RotationStep::Rest;
+        return RotationStep::Idle;
     }
     if view.current.generation < view.generation {
         return match view.next {
@@ -74,7 +74,7 @@ pub fn next(view: &RotationView<'_>) -> RotationStep {
     if view.keys.len() > 1 {
         return RotationStep::Keep(view.current.key);
     }
-    if view.completes { RotationStep::Complete } else { RotationStep::Rest }
+    if view.should_complete { RotationStep::Complete } else { RotationStep::Idle }
 }
 
 #[cfg(test)]
@@ -84,17 +84,25 @@ mod tests {
     const OLD: KeyHash = KeyHash([1; 32]);
     const NEW: KeyHash = KeyHash([2; 32]);
 
-    fn held(generation: u64, key: KeyHash) -> HeldCertificate {
-        HeldCertificate { generation, key }
+    fn held(generation: u64, key: KeyHash) -> CertificateSummary {
+        CertificateSummary { generation, key }
     }
 
     fn view(
         keys: &[KeyHash],
-        current: HeldCertificate,
-        next: Option<HeldCertificate>,
+        current: CertificateSummary,
+        next: Option<CertificateSummary>,
     ) -> RotationView<'_> {
-        let (trusted, trusts) = ("ca", "ca");
-        RotationView { generation: 2, trusted, trusts, keys, current, next, completes: false }
+        let (desired_roots, installed_roots) = ("ca", "ca");
+        RotationView {
+            generation: 2,
+            desired_roots,
+            installed_roots,
+            keys,
+            current,
+            next,
+            should_complete: false,
+        }
     }
 
     #[test]
@@ -105,38 +113,41 @@ mod tests {
             (view(&[OLD], old, Some(new)), RotationStep::Register(NEW)),
             (view(&[OLD, NEW], old, Some(new)), RotationStep::Switch),
             (view(&[OLD, NEW], new, None), RotationStep::Keep(NEW)),
-            (view(&[NEW], new, None), RotationStep::Rest),
+            (view(&[NEW], new, None), RotationStep::Idle),
         ];
         for (view, step) in steps {
-            assert_eq!(next(&view), step, "{view:?}");
+            assert_eq!(next_step(&view), step, "{view:?}");
         }
     }
 
     #[test]
     fn a_node_that_crashed_before_it_used_its_new_key_makes_another_one() {
-        assert_eq!(next(&view(&[OLD, NEW], held(1, OLD), None)), RotationStep::Issue);
+        assert_eq!(next_step(&view(&[OLD, NEW], held(1, OLD), None)), RotationStep::Issue);
     }
 
     #[test]
-    fn a_certificate_that_is_old_before_it_is_used_is_made_anew() {
-        assert_eq!(next(&view(&[OLD], held(0, OLD), Some(held(1, NEW)))), RotationStep::Issue);
+    fn a_certificate_that_is_outdated_before_use_is_reissued() {
+        assert_eq!(next_step(&view(&[OLD], held(0, OLD), Some(held(1, NEW)))), RotationStep::Issue);
     }
 
     #[test]
     fn trust_comes_first_and_completing_last() {
         let current = held(2, NEW);
-        let trusts =
-            RotationView { trusts: "other", completes: true, ..view(&[OLD], held(1, OLD), None) };
-        assert_eq!(next(&trusts), RotationStep::Trust);
-        let completes = RotationView { completes: true, ..view(&[NEW], current, None) };
-        assert_eq!(next(&completes), RotationStep::Complete);
-        let first = RotationView { completes: true, ..view(&[OLD, NEW], current, None) };
-        assert_eq!(next(&first), RotationStep::Keep(NEW));
+        let trusts = RotationView {
+            installed_roots: "other",
+            should_complete: true,
+            ..view(&[OLD], held(1, OLD), None)
+        };
+        assert_eq!(next_step(&trusts), RotationStep::Trust);
+        let completes = RotationView { should_complete: true, ..view(&[NEW], current, None) };
+        assert_eq!(next_step(&completes), RotationStep::Complete);
+        let first = RotationView { should_complete: true, ..view(&[OLD, NEW], current, None) };
+        assert_eq!(next_step(&first), RotationStep::Keep(NEW));
     }
 
     #[test]
     fn a_node_without_a_registered_key_registers_its_own_and_one_whose_key_was_revoked_does_not() {
-        assert_eq!(next(&view(&[], held(1, OLD), None)), RotationStep::Register(OLD));
-        assert_eq!(next(&view(&[NEW], held(1, OLD), None)), RotationStep::Rest);
+        assert_eq!(next_step(&view(&[], held(1, OLD), None)), RotationStep::Register(OLD));
+        assert_eq!(next_step(&view(&[NEW], held(1, OLD), None)), RotationStep::Idle);
     }
 }

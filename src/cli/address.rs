@@ -4,7 +4,7 @@ use super::exit::{CliError, ExitCodes};
 
 /// Returns a non-empty environment variable, trimmed of the spaces or carriage return that the file
 /// which set it may have left.
-pub fn variable(name: &str) -> Option<String> {
+pub fn env_var(name: &str) -> Option<String> {
     let value = std::env::var_os(name)?.to_string_lossy().trim().to_owned();
     Some(value).filter(|value| !value.is_empty())
 }

@@ -6,116 +6,118 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::exit::{CliError, ExitCodes};
-use super::folder::{self, Folder};
-use super::given::GivenFiles;
-use super::late::LateSources;
+use super::input_files::InputFileCollector;
+use super::lazy_upload::LazyUploadSet;
 use super::out;
+use super::workdir::{self, JobWorkdir};
 use crate::plural::counted;
 use crate::wire::bundle::{self, BundleMember};
 
 /// The packed input of a job.
-pub struct GivenInput {
+pub struct PackedJobInput {
     pub bytes: Vec<u8>,
     /// Files whose contents are uploaded only when a rank reads them.
-    pub late: LateSources,
+    pub lazy_files: LazyUploadSet,
 }
 
 /// Selects the local files that a job receives.
-pub struct GivenPaths<'a> {
+pub struct InputSelection<'a> {
     /// The paths given with `--file`.
     pub named: &'a [PathBuf],
     /// Whether to include the whole working directory.
-    pub is_all: bool,
+    pub include_workdir: bool,
     /// Whether the job returns the ranks' changes to their files.
-    pub comes_back: bool,
+    pub returns_files: bool,
 }
 
 /// Packs the environment, the selected files and stdin into a bundle. If there is no environment,
 /// no file to send and none to return, the input is plain stdin.
-pub fn input(
+pub fn pack_input(
     environment: &[String],
-    (paths, folder): (&GivenPaths<'_>, &mut Folder),
+    (paths, workdir): (&InputSelection<'_>, &mut JobWorkdir),
     stdin: Vec<u8>,
-) -> Result<GivenInput, CliError> {
-    let environment = environment_of(environment)?;
-    let GivenPaths { named, is_all, comes_back } = *paths;
-    if named.is_empty() && environment.is_empty() && !comes_back && !is_all {
-        return Ok(GivenInput { bytes: stdin, late: LateSources::default() });
+) -> Result<PackedJobInput, CliError> {
+    let environment = encode_environment(environment)?;
+    let InputSelection { named, include_workdir, returns_files } = *paths;
+    if named.is_empty() && environment.is_empty() && !returns_files && !include_workdir {
+        return Ok(PackedJobInput { bytes: stdin, lazy_files: LazyUploadSet::default() });
     }
     let mut archive = bundle::MAGIC.to_vec();
     if !environment.is_empty() {
         bundle::append(&mut archive, bundle::ENVIRONMENT, &environment);
     }
-    bundle::append(&mut archive, bundle::HOME, &folder.about());
-    if comes_back {
+    bundle::append(&mut archive, bundle::WORKING_DIRECTORY, &workdir.encode());
+    if returns_files {
         bundle::append(&mut archive, bundle::OUTPUT, b"");
     }
-    let mut files = GivenFiles::new(archive, folder);
+    let mut files = InputFileCollector::new(archive, workdir);
     named.iter().try_for_each(|path| files.add_named(path))?;
-    if is_all {
-        files.add_all()?;
+    if include_workdir {
+        files.add_workdir()?;
     }
-    let (mut archive, late) = files.finish();
+    let (mut archive, lazy_files) = files.finish();
     if !stdin.is_empty() {
         bundle::append(&mut archive, bundle::STDIN, &stdin);
     }
     bundle::finish(&mut archive);
-    Ok(GivenInput { bytes: archive, late })
+    Ok(PackedJobInput { bytes: archive, lazy_files })
 }
 
-/// Encodes `-x` options: `NAME=value`, or `NAME` to forward the local value.
-fn environment_of(variables: &[String]) -> Result<Vec<u8>, CliError> {
-    let wrong = |message: String| Err(CliError::new(ExitCodes::Usage, message));
-    let mut texts = Vec::new();
-    for given in variables {
-        let text = match (given.find('='), std::env::var(given)) {
-            (Some(0), _) => return wrong(format!("-x {given}: missing variable name before `=`")),
-            (Some(_), _) => given.clone(),
-            (None, Ok(value)) => format!("{given}={value}"),
+/// Encodes `-x` options: `NAME=value`, or `FINGERPRINT_BYTES` to forward the local value.
+fn encode_environment(variables: &[String]) -> Result<Vec<u8>, CliError> {
+    let usage_error = |message: String| Err(CliError::new(ExitCodes::Usage, message));
+    let mut entries = Vec::new();
+    for variable in variables {
+        let text = match (variable.find('='), std::env::var(variable)) {
+            (Some(0), _) => {
+                return usage_error(format!("-x {variable}: missing variable name before `=`"));
+            }
+            (Some(_), _) => variable.clone(),
+            (None, Ok(value)) => format!("{variable}={value}"),
             // Job scripts often forward optional variables. The ranks see it unset too.
             (None, Err(VarError::NotPresent)) => {
-                out::note(format_args!("faasm: warning: -x {given}: the variable is not set"));
+                out::note(format_args!("faasm: warning: -x {variable}: the variable is not set"));
                 continue;
             }
-            (None, Err(error)) => return wrong(format!("-x {given}: {error}")),
+            (None, Err(error)) => return usage_error(format!("-x {variable}: {error}")),
         };
-        texts.extend_from_slice(text.as_bytes());
-        texts.push(0);
+        entries.extend_from_slice(text.as_bytes());
+        entries.push(0);
     }
-    match texts.len() > bundle::MAX_ENVIRONMENT {
-        true => wrong(format!(
+    match entries.len() > bundle::MAX_ENVIRONMENT {
+        true => usage_error(format!(
             "-x: the environment exceeds the limit of {} bytes",
             bundle::MAX_ENVIRONMENT
         )),
-        false => Ok(texts),
+        false => Ok(entries),
     }
 }
 
 /// Parses a job's output bundle. Output that is not a bundle has no members.
-pub fn opened(output: Vec<u8>) -> Result<Vec<BundleMember>, CliError> {
+pub fn parse_output(output: Vec<u8>) -> Result<Vec<BundleMember>, CliError> {
     if !output.starts_with(bundle::MAGIC) {
         return Ok(Vec::new());
     }
-    bundle::members(&Bytes::from(output)).map_err(|why| {
+    bundle::members(&Bytes::from(output)).map_err(|reason| {
         CliError::local(format!(
-            "failed to retrieve the job's output files: invalid archive: {why}"
+            "failed to retrieve the job's output files: invalid archive: {reason}"
         ))
     })
 }
 
 /// Returns one message for each file that the job omitted from its output bundle.
-pub fn left_out(content: &[u8]) -> Vec<String> {
+pub fn describe_omitted(content: &[u8]) -> Vec<String> {
     let names = String::from_utf8_lossy(content);
-    let why = "exceeds the function's output limit (`faasm upload --output`, at most 1 GiB)";
-    let say = |name: &str| match name.starts_with("all of rank ") {
+    let reason = "exceeds the function's output limit (`faasm upload --output`, at most 1 GiB)";
+    let describe = |name: &str| match name.starts_with("all of rank ") {
         true => name.to_owned(),
-        false => format!("{name} {why}"),
+        false => format!("{name} {reason}"),
     };
-    names.lines().map(say).collect()
+    names.lines().map(describe).collect()
 }
 
 /// Formats the error for output files that could not be retrieved.
-pub fn lost(names: &[String]) -> String {
+pub fn missing_files_message(names: &[String]) -> String {
     format!("failed to retrieve some of the job's output files: {}", names.join("; "))
 }
 
@@ -123,37 +125,39 @@ pub fn lost(names: &[String]) -> String {
 /// file that did not fit in the bundle, given its name there. An error lists the missing files.
 pub fn save(
     output: Vec<u8>,
-    folder: &Path,
+    directory: &Path,
     fetch: &dyn Fn(&str, &Path) -> Result<(), CliError>,
 ) -> Result<usize, CliError> {
     // Names never contain `..`, so the result is inside the directory.
-    let place = |name: &str| folder.join(name.strip_prefix(bundle::OUTSIDE).unwrap_or(name));
+    let local_path =
+        |name: &str| directory.join(name.strip_prefix(bundle::OUTSIDE_PREFIX).unwrap_or(name));
     let (mut count, mut missing) = (0, Vec::new());
-    for BundleMember { path: name, content, target, .. } in opened(output)? {
+    for BundleMember { path: name, read_content: content, target, .. } in parse_output(output)? {
         match name.as_str() {
-            bundle::LEFT_OUT => {
+            bundle::OMITTED => {
                 let names = String::from_utf8_lossy(&content);
                 let all = names.lines().count();
-                let comes = |name: &str| bundle::normal(name).is_some_and(|is| is == name);
-                let bring = |name: &str| {
-                    let to = place(name);
-                    let made = std::fs::create_dir_all(to.parent().unwrap_or(folder));
-                    made.is_ok() && fetch(name, &to).is_ok()
+                let is_valid =
+                    |name: &str| bundle::normalize_path(name).is_some_and(|is| is == name);
+                let download = |name: &str| {
+                    let to = local_path(name);
+                    let created = std::fs::create_dir_all(to.parent().unwrap_or(directory));
+                    created.is_ok() && fetch(name, &to).is_ok()
                 };
-                let lost = |name: &&str| !comes(name) || !bring(name);
+                let lost = |name: &&str| !is_valid(name) || !download(name);
                 let lost: Vec<&str> = names.lines().filter(lost).collect();
                 count += all - lost.len();
-                missing.extend(left_out(lost.join("\n").as_bytes()));
+                missing.extend(describe_omitted(lost.join("\n").as_bytes()));
                 continue;
             }
-            bundle::REMOVED | bundle::OUTPUT | bundle::HOME => continue,
+            bundle::REMOVED | bundle::OUTPUT | bundle::WORKING_DIRECTORY => continue,
             _ => {}
         }
-        let path = place(&name);
+        let path = local_path(&name);
         let saved = match (name.ends_with('/'), target) {
             (true, _) => std::fs::create_dir_all(&path),
             (false, Some(target)) => std::os::unix::fs::symlink(target, &path),
-            (false, None) => folder::write(&path, &content),
+            (false, None) => workdir::write_atomically(&path, &content),
         };
         match saved {
             Ok(()) => count += usize::from(!name.ends_with('/')),
@@ -163,8 +167,9 @@ pub fn save(
     match missing.is_empty() {
         true => Ok(count),
         false => {
-            let here = format!("saved {} to {}, but ", counted(count, "file"), folder.display());
-            Err(CliError::local(here + &lost(&missing)))
+            let prefix =
+                format!("saved {} to {}, but ", counted(count, "file"), directory.display());
+            Err(CliError::local(prefix + &missing_files_message(&missing)))
         }
     }
 }
@@ -174,39 +179,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_go_and_come_back() {
+    fn packed_files_can_be_unpacked() {
         let dir = tempfile::tempdir().unwrap();
         let from = dir.path().join("run");
         std::fs::create_dir_all(from.join("sub/empty")).unwrap();
         std::fs::write(from.join("sub/a"), "1").unwrap();
         let paths = [from.join("sub")];
-        let mut folder = Folder::here(&[], &paths).unwrap();
-        let given = GivenPaths { named: &paths, is_all: false, comes_back: false };
-        let input = input(&[], (&given, &mut folder), b"typed".to_vec()).unwrap().bytes;
+        let mut directory = JobWorkdir::current(&[], &paths).unwrap();
+        let given = InputSelection { named: &paths, include_workdir: false, returns_files: false };
+        let input = pack_input(&[], (&given, &mut directory), b"typed".to_vec()).unwrap().bytes;
         let to = dir.path().join("back");
-        let no_more = |name: &str, _: &Path| panic!("{name} should be in the bundle");
-        assert_eq!(save(input, &to, &no_more).unwrap(), 2);
+        let no_fetch = |name: &str, _: &Path| panic!("{name} should be in the bundle");
+        assert_eq!(save(input, &to, &no_fetch).unwrap(), 2);
         // What is above the root of the ranks' files is that root.
         let there = to.join(from.strip_prefix("/").unwrap());
         assert_eq!(std::fs::read(there.join("sub/a")).unwrap(), b"1");
         assert!(there.join("sub/empty").is_dir());
-        assert_eq!(save(b"plain".to_vec(), &to, &no_more).unwrap(), 0);
+        assert_eq!(save(b"plain".to_vec(), &to, &no_fetch).unwrap(), 0);
     }
 
     #[test]
-    fn an_environment_goes_with_its_values() {
-        let given = |texts: &[&str]| {
-            let texts: Vec<_> = texts.iter().map(|text| (*text).to_owned()).collect();
-            let mut folder = Folder::here(&[], &[]).unwrap();
-            let given = GivenPaths { named: &[], is_all: false, comes_back: false };
-            input(&texts, (&given, &mut folder), b"typed".to_vec()).map(|input| input.bytes)
+    fn the_environment_is_packed_with_its_values() {
+        let given = |entries: &[&str]| {
+            let entries: Vec<_> = entries.iter().map(|text| (*text).to_owned()).collect();
+            let mut directory = JobWorkdir::current(&[], &[]).unwrap();
+            let given = InputSelection { named: &[], include_workdir: false, returns_files: false };
+            pack_input(&entries, (&given, &mut directory), b"typed".to_vec())
+                .map(|input| input.bytes)
         };
         let bytes = Bytes::from(given(&["A=1", "B=x y", "PATH"]).unwrap());
         let files = bundle::files(&bytes).unwrap();
         let names: Vec<_> = files.iter().map(|(name, _)| name.as_str()).collect();
-        assert_eq!(names, [bundle::ENVIRONMENT, bundle::HOME, bundle::STDIN]);
+        assert_eq!(names, [bundle::ENVIRONMENT, bundle::WORKING_DIRECTORY, bundle::STDIN]);
         let path = format!("PATH={}", std::env::var("PATH").unwrap());
-        assert_eq!(bundle::environment(&files[0].1), ["A=1", "B=x y", &path]);
+        assert_eq!(bundle::decode_environment(&files[0].1), ["A=1", "B=x y", &path]);
         assert_eq!(given(&[]).unwrap(), b"typed");
         assert_eq!(given(&["NOBODY_SETS_THIS"]).unwrap(), b"typed", "an unset variable is skipped");
         assert!(given(&["=1"]).is_err());

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::client::{CallQuery, ClusterClient, MARGIN};
+use super::client::{CallQuery, ClusterClient, TIMEOUT_MARGIN};
 use super::exit::{CliError, ExitCodes};
-use super::follow::{self, PrintEnd, WAIT_STEP};
+use super::follow::{self, MAX_POLL_WAIT, PrintOutcome};
 use super::table::{TextTable, micros, or_dash, size};
-use super::{GlobalArgs, jobs, left, out};
+use super::{GlobalArgs, job_output, jobs, out};
 use crate::api::calls::{CallView, CallsView, LIVE_CURSOR};
 use crate::calls::MAX_DEADLINE;
 use crate::clock::now_us;
@@ -20,12 +20,12 @@ use crate::id::{CallId, FunctionKey, IdError};
 
 /// Identifies a call by its id, or as the most recent call of a function.
 #[derive(Debug, Clone)]
-enum CallName {
+enum CallSelector {
     Id(CallId),
     Newest(FunctionKey),
 }
 
-impl std::str::FromStr for CallName {
+impl std::str::FromStr for CallSelector {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -36,7 +36,7 @@ impl std::str::FromStr for CallName {
     }
 }
 
-impl CallName {
+impl CallSelector {
     fn id(&self, client: &ClusterClient) -> Result<String, CliError> {
         let function = match self {
             Self::Id(call) => return Ok(call.to_string()),
@@ -58,7 +58,7 @@ Examples:
 pub struct StatusArgs {
     /// Call id from `invoke --async` or `ps`, or USER/NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
-    call: CallName,
+    call: CallSelector,
     /// Wait up to this long for the call to complete.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
@@ -73,7 +73,7 @@ Examples:
 pub struct OutputArgs {
     /// Call id, or USER/NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
-    call: CallName,
+    call: CallSelector,
     /// Write the output to a file instead of stdout.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -94,7 +94,7 @@ pub struct LogsArgs {
     follow: bool,
     /// Call id, or USER/NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
-    call: CallName,
+    call: CallSelector,
 }
 
 /// Arguments of `faasm retry`.
@@ -145,13 +145,13 @@ pub struct PsArgs {
 pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
-    let until = Instant::now() + args.wait.unwrap_or_default();
-    let waiting = follow::waiting(&client, &call);
+    let deadline = Instant::now() + args.wait.unwrap_or_default();
+    let waiting = follow::show_progress(&client, &call);
     let record = loop {
-        let left = until.saturating_duration_since(Instant::now());
-        let step = left.min(WAIT_STEP);
-        let record = client.await_call(&call, step, step + MARGIN)?;
-        if record.phase == "done" || left == step {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let step = remaining.min(MAX_POLL_WAIT);
+        let record = client.await_call(&call, step, step + TIMEOUT_MARGIN)?;
+        if record.phase == "done" || remaining == step {
             break record;
         }
     };
@@ -162,8 +162,8 @@ pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
 pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
-    if let Some(folder) = &args.save {
-        return left::save(&client, &call, folder);
+    if let Some(directory) = &args.save {
+        return job_output::save(&client, &call, directory);
     }
     let output = client.call_output(&call, false)?;
     match &args.output {
@@ -176,13 +176,13 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
     if args.follow {
-        let log = client.follow_log(&call, MAX_DEADLINE + MARGIN)?;
-        let mut waiting = Some(follow::waiting(&client, &call));
-        let end = follow::print(log, |piece| {
+        let log = client.follow_log(&call, MAX_DEADLINE + TIMEOUT_MARGIN)?;
+        let mut waiting = Some(follow::show_progress(&client, &call));
+        let end = follow::print(log, |chunk| {
             drop(waiting.take());
-            out::are_read(piece)
+            out::try_write(chunk)
         })?;
-        if end == PrintEnd::Broken {
+        if end == PrintOutcome::Interrupted {
             let message = format!(
                 "the log stream was interrupted before the call completed; see `faasm \
                      status {call}`"
@@ -202,16 +202,16 @@ pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
     let Some(ended) = cancelled.ended else {
         return out::line(format!("Cancelled {}", args.call));
     };
-    let how = match ended.error {
+    let outcome = match ended.error {
         Some(error) => error.code,
         None => format!("result {}", or_dash(ended.result)),
     };
-    out::line(format!("Call {} has already completed with {how}", args.call))
+    out::line(format!("Call {} has already completed with {outcome}", args.call))
 }
 
 pub fn retry(globals: &GlobalArgs, args: &RetryArgs) -> Result<(), CliError> {
-    let again = ClusterClient::find(globals)?.retry_call(args.call)?;
-    out::report(globals, &again, &again.call)
+    let submitted = ClusterClient::find(globals)?.retry_call(args.call)?;
+    out::report(globals, &submitted, &submitted.call)
 }
 
 pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
@@ -221,13 +221,16 @@ pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
     let phases: &[&str] = if recorded { std::slice::from_ref(&phase) } else { &[] };
     let query = CallQuery { phases, function: args.function.as_ref(), ..CallQuery::default() };
     let client = ClusterClient::find(globals)?;
-    let calls = pages(&client, query, args.after.clone(), args.limit as usize)?;
+    let calls = fetch_pages(&client, query, args.after.clone(), args.limit as usize)?;
     if globals.json {
         return out::json(&calls);
     }
     out::line(match recorded {
-        true => recorded_list(&calls, now_us()).to_string(),
-        false => jobs::below(list(&calls, now_us()).to_string(), jobs::running(&calls)),
+        true => history_table(&calls, now_us()).to_string(),
+        false => jobs::append_section(
+            live_table(&calls, now_us()).to_string(),
+            jobs::format_running(&calls),
+        ),
     })?;
     calls.next.iter().for_each(|next| {
         out::note(format_args!("More calls are available; continue with --after {next}"))
@@ -236,27 +239,27 @@ pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
 }
 
 /// Fetches pages until the listing ends or contains `max` calls.
-fn pages(
+fn fetch_pages(
     client: &ClusterClient,
     query: CallQuery<'_>,
     after: Option<String>,
-    most: usize,
+    max: usize,
 ) -> Result<CallsView, CliError> {
     let mut all = CallsView { calls: Vec::new(), next: after };
     let mut seen = HashSet::new();
     loop {
-        let (limit, after) = (Some(most - all.calls.len()), all.next.as_deref());
+        let (limit, after) = (Some(max - all.calls.len()), all.next.as_deref());
         let page = client.calls(CallQuery { limit, after, ..query })?;
         // A call that starts between two requests can appear on both pages.
         all.calls.extend(page.calls.into_iter().filter(|call| seen.insert(call.call.clone())));
         all.next = page.next;
-        if all.next.is_none() || all.calls.len() >= most {
+        if all.next.is_none() || all.calls.len() >= max {
             return Ok(all);
         }
     }
 }
 
-fn list(view: &CallsView, now_us: u64) -> TextTable {
+fn live_table(view: &CallsView, now_us: u64) -> TextTable {
     let mut table = TextTable::new(&["CALL", "FUNCTION", "NODE", "PHASE", "FOR", "DEPTH", "ROOT"]);
     // Ranks are listed with their job.
     for call in view.calls.iter().filter(|call| call.rank.is_none()) {
@@ -273,7 +276,7 @@ fn list(view: &CallsView, now_us: u64) -> TextTable {
     table
 }
 
-fn recorded_list(view: &CallsView, now_us: u64) -> TextTable {
+fn history_table(view: &CallsView, now_us: u64) -> TextTable {
     let mut table = TextTable::new(&["CALL", "FUNCTION", "NODE", "PHASE", "RESULT", "AGE", "TOOK"]);
     for call in &view.calls {
         let result =
@@ -296,7 +299,7 @@ fn recorded_list(view: &CallsView, now_us: u64) -> TextTable {
 }
 
 fn describe(call: &CallView) -> String {
-    let mut table = TextTable::bare();
+    let mut table = TextTable::without_headings();
     let mut add = |name: &str, value: String| table.row([name.to_owned(), value]);
     add("call", call.call.clone());
     add("function", call.function.clone());
@@ -320,16 +323,17 @@ fn describe(call: &CallView) -> String {
     }
     add("attempt", call.attempt.to_string());
     add("trace", call.trace.clone());
-    let traffic = call.job.as_ref().map(|job| jobs::add(&mut table, job)).unwrap_or_default();
+    let traffic =
+        call.job.as_ref().map(|job| jobs::add_job_rows(&mut table, job)).unwrap_or_default();
     if call.work.is_empty() {
-        return jobs::below(table.to_string(), traffic);
+        return jobs::append_section(table.to_string(), traffic);
     }
     let mut work = TextTable::new(&["NODE", "FUNCTION", "CALLS", "BUSY"]);
     for row in &call.work {
         let busy = micros(row.busy_us);
         work.row([row.node.clone(), row.function.clone(), row.calls.to_string(), busy]);
     }
-    jobs::below(format!("{table}\n\n{work}"), traffic)
+    jobs::append_section(format!("{table}\n\n{work}"), traffic)
 }
 
 #[cfg(test)]
@@ -364,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_reads_well() {
+    fn a_record_is_formatted_as_a_table() {
         let expected = "\
 call      ab
 function  alice/count
@@ -395,7 +399,7 @@ n2    count     9      2.0ms";
     }
 
     #[test]
-    fn living_calls_are_listed_with_their_age() {
+    fn running_calls_are_listed_with_their_age() {
         let call = SummaryView {
             call: "ab".into(),
             root: "cd".into(),
@@ -411,7 +415,7 @@ n2    count     9      2.0ms";
             ended_ms: None,
             due_ms: None,
         };
-        let table = list(&CallsView { calls: vec![call], next: None }, 4_000_000).to_string();
+        let table = live_table(&CallsView { calls: vec![call], next: None }, 4_000_000).to_string();
         assert!(table.ends_with("ab    a/b       n1    running  3.0s  2      cd"), "{table}");
     }
 }

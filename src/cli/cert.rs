@@ -8,15 +8,15 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use super::authority;
 use super::client::ClusterClient;
 use super::cluster::interrupt::InterruptSignal;
 use super::exit::CliError;
+use super::local_ca;
 use super::progress::Progress;
 use super::table::{TextTable, or_dash, yes_no};
 use super::{GlobalArgs, out, secret};
 use crate::api::certs::{CertView, CertsView};
-use crate::api::times::moment;
+use crate::api::times::format_timestamp;
 use crate::config::units::{UnitError, parse_duration};
 use crate::id::{ClusterId, NodeId};
 use crate::net::{CertificateAuthority, IdentityError};
@@ -155,7 +155,7 @@ pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
 fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
     let cluster = ClusterId::random();
     create_authority(cluster, dir)?;
-    let token = token::draw();
+    let token = token::generate();
     secret::write(&dir.join("admin.token"), &token)?;
     let hash = TokenHash::of(&token).to_string();
     let text = format!(
@@ -171,7 +171,7 @@ fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
 }
 
 /// How often to check the progress of a rotation.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 fn rotate(
     globals: &GlobalArgs,
@@ -182,30 +182,30 @@ fn rotate(
     let client = ClusterClient::find(globals)?;
     let rotated = client.rotate_certs(new_ca, finish)?;
     // Save the certificate first, because the wait below may be interrupted.
-    authority::keep_certificate(globals, &client)?;
-    let until = Instant::now() + timeout;
+    local_ca::save_certificate(globals, &client)?;
+    let deadline = Instant::now() + timeout;
     let interrupt = InterruptSignal::watch()?;
     let progress = Progress::step("replacing certificates");
     loop {
         let view = client.certs()?;
-        let behind = behind(&view, rotated.generation);
-        if behind.is_empty() {
-            let kept = authority::keep_all(globals, &client)?;
+        let pending = pending_nodes(&view, rotated.generation);
+        if pending.is_empty() {
+            let ca_message = local_ca::save_certificate_and_key(globals, &client)?;
             let mut text = done_text(&view, rotated.generation);
             if new_ca {
                 text += &format!(
                     "\nUnused join tokens are no longer valid\n{}",
-                    super::hint::pasteable(&kept)
+                    super::hint::complete_commands(&ca_message)
                 );
             }
             return out::report(globals, &view, text);
         }
-        progress.say(format!("waiting for new certificates on {}", behind.join(", ")));
-        if Instant::now() >= until || interrupt.wait(LOOK) {
+        progress.set_text(format!("waiting for new certificates on {}", pending.join(", ")));
+        if Instant::now() >= deadline || interrupt.wait(POLL_INTERVAL) {
             return Err(CliError::local(format!(
                 "still waiting for new certificates on {}; the rotation continues in the \
                  background, and `faasm cert ls` shows its progress",
-                behind.join(", ")
+                pending.join(", ")
             )));
         }
     }
@@ -213,13 +213,13 @@ fn rotate(
 
 /// Returns the running nodes that do not present a certificate of this generation yet, or that
 /// still have an older key registered.
-fn behind(view: &CertsView, generation: u64) -> Vec<String> {
-    let follows = |node: &CertView| {
+fn pending_nodes(view: &CertsView, generation: u64) -> Vec<String> {
+    let is_rotated = |node: &CertView| {
         let newest = node.generation.is_some_and(|shown| shown >= generation);
         newest && node.key.as_ref().is_some_and(|key| node.registered == [key.clone()])
     };
-    let late = view.nodes.iter().filter(|node| node.live && !follows(node));
-    late.map(|node| node.node.clone()).collect()
+    let pending = view.nodes.iter().filter(|node| node.live && !is_rotated(node));
+    pending.map(|node| node.node.clone()).collect()
 }
 
 fn done_text(view: &CertsView, generation: u64) -> String {
@@ -243,7 +243,7 @@ fn listing(view: &CertsView) -> String {
             node.node.clone(),
             yes_no(node.live),
             or_dash(node.generation),
-            or_dash(node.issued_ms.filter(|ms| *ms > 0).map(|ms| clock(ms / 1000))),
+            or_dash(node.issued_ms.filter(|ms| *ms > 0).map(|ms| format_time(ms / 1000))),
             or_dash(node.key.as_ref()),
             node.registered.join(" "),
         ]);
@@ -259,22 +259,22 @@ fn listing(view: &CertsView) -> String {
 }
 
 /// Formats Unix time in UTC, as in `2026-01-31T12:00:00Z`.
-fn clock(seconds: u64) -> String {
-    format!("{:.19}Z", moment(seconds.saturating_mul(1_000_000_000)))
+fn format_time(seconds: u64) -> String {
+    format!("{:.19}Z", format_timestamp(seconds.saturating_mul(1_000_000_000)))
 }
 
 /// Creates a cluster's CA in `dir`, which must not contain one.
 pub fn create_authority(cluster: ClusterId, dir: &Path) -> Result<(), CliError> {
-    CertificateAuthority::create(cluster).and_then(|ca| ca.save(dir)).map_err(failed)
+    CertificateAuthority::create(cluster).and_then(|ca| ca.save(dir)).map_err(identity_error)
 }
 
 /// Issues a node certificate into `out`, signed by the CA in `dir`.
 pub fn issue(dir: &Path, node: NodeId, ips: &[IpAddr], out: &Path) -> Result<(), CliError> {
-    let authority = CertificateAuthority::load(dir).map_err(failed)?;
-    authority.issue(node, ips).and_then(|identity| identity.save(out)).map_err(failed)
+    let authority = CertificateAuthority::load(dir).map_err(identity_error)?;
+    authority.issue(node, ips).and_then(|identity| identity.save(out)).map_err(identity_error)
 }
 
-fn failed(error: IdentityError) -> CliError {
+fn identity_error(error: IdentityError) -> CliError {
     CliError::local(error.to_string())
 }
 
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rotation_is_done_when_all_that_are_up_show_new_keys_and_no_old_one_is_left() {
+    fn a_rotation_waits_for_running_nodes_with_old_keys() {
         let nodes = vec![
             view("n1", true, 2, &["aa"]),
             view("n2", true, 1, &["aa"]),
@@ -303,7 +303,7 @@ mod tests {
             view("n4", false, 1, &["aa"]),
         ];
         let certs = CertsView { generation: 2, replacing: false, nodes };
-        assert_eq!(behind(&certs, 2), ["n2", "n3"]);
+        assert_eq!(pending_nodes(&certs, 2), ["n2", "n3"]);
     }
 
     #[test]
@@ -316,11 +316,11 @@ n1    yes   2           2001-09-09T01:46:40Z  aa   aa
 
 CA: generation 2; the previous CA is still trusted";
         assert_eq!(text, expected);
-        assert_eq!(clock(951_827_696), "2000-02-29T12:34:56Z");
+        assert_eq!(format_time(951_827_696), "2000-02-29T12:34:56Z");
     }
 
     #[test]
-    fn a_node_gets_what_it_reads() {
+    fn an_issued_identity_can_be_loaded() {
         let dir = tempfile::tempdir().unwrap();
         let (ca, node) = (dir.path().join("ca"), dir.path().join("n1/certs"));
         create_authority(ClusterId::random(), &ca).unwrap();

@@ -24,7 +24,7 @@ pub fn is_on_stdout() -> bool {
 }
 
 /// Colours the `faasm:` prefix of a message for stderr.
-pub fn labelled(message: &str) -> String {
+pub fn colour_prefix(message: &str) -> String {
     let plain = Style::new().for_stderr();
     let labels = [
         ("faasm: error:", plain.clone().red().bold()),
@@ -38,7 +38,7 @@ pub fn labelled(message: &str) -> String {
 }
 
 /// Returns the style of a table cell, given its column heading or row name.
-pub fn of_cell(heading: &str, cell: &str) -> Style {
+pub fn cell_style(heading: &str, cell: &str) -> Style {
     let plain = Style::new();
     match (heading.to_ascii_lowercase().as_str(), cell) {
         (_, "-") => plain,

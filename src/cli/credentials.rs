@@ -17,7 +17,7 @@ use super::tls::{self, TlsTrust};
 use super::{GlobalArgs, address, token};
 use crate::config::{certs_dir, pem};
 use crate::id::ClusterId;
-use crate::net::cluster_named;
+use crate::net::ca_cluster_id;
 
 #[derive(Clone, Default)]
 pub struct ClientCredentials {
@@ -28,17 +28,17 @@ pub struct ClientCredentials {
 
 impl ClientCredentials {
     /// Reads the credentials from the options, or else from the environment.
-    pub fn given(globals: &GlobalArgs) -> Self {
-        Self::from_sources(globals, address::variable)
+    pub fn from_options(globals: &GlobalArgs) -> Self {
+        Self::from_sources(globals, address::env_var)
     }
 
     /// If `FAASM_CLUSTER` is set, the credentials in the environment belong to that cluster. They
     /// are ignored when `--data-dir` selects a different one.
     fn from_sources(globals: &GlobalArgs, variable: impl Fn(&str) -> Option<String>) -> Self {
-        let elsewhere = globals.data_dir.is_some()
+        let is_other_cluster = globals.data_dir.is_some()
             && globals.cluster.is_none()
             && variable("FAASM_CLUSTER").is_some();
-        let from = |name: &str| variable(name).filter(|_| !elsewhere);
+        let from = |name: &str| variable(name).filter(|_| !is_other_cluster);
         Self {
             token: globals.token.clone().or_else(|| from("FAASM_TOKEN")),
             ca: globals.ca.clone().or_else(|| from("FAASM_CA").map(PathBuf::from)),
@@ -52,9 +52,9 @@ impl ClientCredentials {
             self.token = Some(token::read(&layout.admin_token())?);
         }
         // The second path belongs to a node that bootstrapped or joined on its own.
-        let known = [layout.ca().join("ca.pem"), certs_dir(layout.root()).join("ca.pem")];
+        let candidates = [layout.ca().join("ca.pem"), certs_dir(layout.root()).join("ca.pem")];
         if self.ca.is_none() {
-            self.ca = known.into_iter().find(|ca| ca.exists());
+            self.ca = candidates.into_iter().find(|ca| ca.exists());
         }
         Ok(self)
     }
@@ -62,13 +62,13 @@ impl ClientCredentials {
     /// Returns the cluster that the token is meant for, according to the CA certificate.
     pub fn cluster(&self) -> Option<ClusterId> {
         self.token.as_ref()?;
-        cluster_named(&read(self.ca.as_ref()?).ok()?).ok()
+        ca_cluster_id(&read(self.ca.as_ref()?).ok()?).ok()
     }
 
     /// Fails if the token would be sent unencrypted to another machine.
     pub fn check(&self, base: &str) -> Result<(), CliError> {
         let host = base.strip_prefix("http://").map(host_of);
-        if self.token.is_some() && host.is_some_and(|host| !is_here(host)) {
+        if self.token.is_some() && host.is_some_and(|host| !is_loopback_host(host)) {
             let message = format!(
                 "cannot send a token to {base} over an unencrypted connection; use https://"
             );
@@ -80,11 +80,11 @@ impl ClientCredentials {
     /// Returns the TLS configuration that verifies nodes.
     pub fn tls(&self) -> Result<TlsConfig, CliError> {
         let Some(path) = &self.ca else {
-            return tls::config(TlsTrust::Nobody).map_err(CliError::local);
+            return tls::config(TlsTrust::RejectAll).map_err(CliError::local);
         };
         let text = read(path)?;
         tls::config(TlsTrust::Authority(&text))
-            .map_err(|why| CliError::local(format!("{}: {why}", path.display())))
+            .map_err(|reason| CliError::local(format!("{}: {reason}", path.display())))
     }
 }
 
@@ -102,7 +102,7 @@ fn host_of(rest: &str) -> &str {
     }
 }
 
-fn is_here(host: &str) -> bool {
+fn is_loopback_host(host: &str) -> bool {
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_leaves_this_machine_encrypted_only() {
+    fn remote_hosts_get_a_token_only_over_tls() {
         let with = ClientCredentials { token: Some("faasm_x".into()), ca: None };
         for fine in
             ["http://127.0.0.1:80", "http://[::1]:80", "http://localhost:1/", "https://10.0.0.1:1"]
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn the_local_clusters_token_is_taken_where_none_is_given() {
+    fn the_local_admin_token_is_the_default() {
         let dir = tempfile::tempdir().unwrap();
         let layout = ClusterDirectory::new(dir.path());
         std::fs::write(layout.admin_token(), "faasm_local\n").unwrap();
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_in_the_environment_is_of_the_cluster_that_is_named_there() {
+    fn an_environment_token_belongs_to_the_environment_cluster() {
         let given = |globals: &GlobalArgs, cluster: Option<&str>| {
             let variable = |name: &str| match name {
                 "FAASM_TOKEN" => Some("faasm_theirs".to_owned()),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_authority_is_a_certificate() {
+    fn the_ca_file_must_contain_a_certificate() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("ca.pem");
         let with = ClientCredentials { token: None, ca: Some(path.clone()) };

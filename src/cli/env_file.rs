@@ -8,31 +8,31 @@ use crate::config::text;
 /// Maximum file size in bytes, far above the limit on a function's environment.
 const MAX_FILE: u64 = 1 << 20;
 
-/// Returns the variables in file order. `NAME` without a value forwards the local value.
+/// Returns the variables in file order. `FINGERPRINT_BYTES` without a value forwards the local value.
 pub fn read(path: &Path) -> Result<Vec<(String, String)>, CliError> {
     let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
     parse(&text)
-        .map_err(|why| CliError::new(ExitCodes::Usage, format!("{}, {why}", path.display())))
+        .map_err(|reason| CliError::new(ExitCodes::Usage, format!("{}, {reason}", path.display())))
 }
 
 fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut variables = Vec::new();
     let mut lines = text.lines().zip(1..);
     while let Some((line, number)) = lines.next() {
-        if !text::uncommented(line).is_empty() {
-            let next = variable(line, &mut lines.by_ref().map(|(line, _)| line));
-            variables.push(next.map_err(|why| format!("line {number}: {why}"))?);
+        if !text::strip_comment(line).is_empty() {
+            let next = parse_variable(line, &mut lines.by_ref().map(|(line, _)| line));
+            variables.push(next.map_err(|reason| format!("line {number}: {reason}"))?);
         }
     }
     Ok(variables)
 }
 
 /// Parses one variable. Errors do not quote the line, because it may contain a secret.
-fn variable<'a>(
+fn parse_variable<'a>(
     line: &'a str,
     more: &mut impl Iterator<Item = &'a str>,
 ) -> Result<(String, String), String> {
-    let bare = text::uncommented(line);
+    let bare = text::strip_comment(line);
     let assigned = line.split_once('=').filter(|_| bare.contains('='));
     let words: Vec<&str> = assigned.map_or(bare, |(name, _)| name).split_whitespace().collect();
     let name = match words[..] {
@@ -44,8 +44,8 @@ fn variable<'a>(
         None => std::env::var(name)
             .map_err(|_| format!("{name} has no value and is not set in the environment"))?,
         Some((_, value)) => match value.trim_start().split_at_checked(1) {
-            Some(("\"", rest)) => quoted('"', rest, more)?,
-            Some(("'", rest)) => quoted('\'', rest, more)?,
+            Some(("\"", rest)) => parse_quoted('"', rest, more)?,
+            Some(("'", rest)) => parse_quoted('\'', rest, more)?,
             _ => bare.split_once('=').map_or("", |(_, value)| value.trim()).to_owned(),
         },
     };
@@ -57,7 +57,7 @@ fn variable<'a>(
 
 /// Parses a quoted value, which may span lines. As in a shell, a backslash is special only in
 /// double quotes and before a few characters, so `"C:\new"` remains a path.
-fn quoted<'a>(
+fn parse_quoted<'a>(
     quote: char,
     first: &'a str,
     more: &mut impl Iterator<Item = &'a str>,
@@ -67,7 +67,7 @@ fn quoted<'a>(
         let mut chars = line.chars();
         while let Some(c) = chars.next() {
             let rest = chars.as_str();
-            if c == quote && text::uncommented(rest).is_empty() {
+            if c == quote && text::strip_comment(rest).is_empty() {
                 return Ok(value);
             } else if c == quote && !rest.contains(quote) {
                 return Err("unexpected text after the closing quote");

@@ -14,7 +14,7 @@ pub enum ExitCodes {
     /// No node of the cluster responds.
     Unreachable = 121,
     /// The cluster rejected the request, which had no effect.
-    Refused = 122,
+    Rejected = 122,
     /// The call was started but failed without returning a result.
     CallFailed = 123,
     /// A deadline expired.
@@ -54,12 +54,12 @@ pub struct CliError {
     /// The cause and, if there is one, the remedy.
     pub message: String,
     /// The cluster's error response, which `--json` prints.
-    pub answer: Option<Box<ErrorView>>,
+    pub response: Option<Box<ErrorView>>,
 }
 
 impl CliError {
     pub fn new(exit: ExitCodes, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into(), answer: None }
+        Self { exit, message: message.into(), response: None }
     }
 
     /// Creates an error for a failure on this machine.
@@ -73,11 +73,11 @@ impl CliError {
     }
 
     /// Converts a node's error response.
-    pub fn answered(error: &ErrorView) -> Self {
+    pub fn from_response(error: &ErrorView) -> Self {
         let exit = match (error.code.as_str(), &error.call) {
             ("FAASM_ETIMEDOUT", _) => ExitCodes::TimedOut,
             (_, Some(_)) => ExitCodes::CallFailed,
-            (_, None) => ExitCodes::Refused,
+            (_, None) => ExitCodes::Rejected,
         };
         let message = match &error.call {
             None => format!("{}: {}", error.code, error.detail),
@@ -86,7 +86,7 @@ impl CliError {
                 error.code, error.detail
             ),
         };
-        Self { answer: Some(Box::new(error.clone())), ..Self::new(exit, message) }
+        Self { response: Some(Box::new(error.clone())), ..Self::new(exit, message) }
     }
 }
 
@@ -102,12 +102,12 @@ mod tests {
 
     fn answered(code: &str, call: Option<&str>) -> ExitCodes {
         let (code, call) = (code.to_owned(), call.map(str::to_owned));
-        CliError::answered(&ErrorView { code, detail: "x".into(), call }).exit
+        CliError::from_response(&ErrorView { code, detail: "x".into(), call }).exit
     }
 
     #[test]
-    fn answers_have_their_exit_codes() {
-        assert_eq!(answered("FAASM_ENOENT", None), ExitCodes::Refused);
+    fn error_responses_map_to_exit_codes() {
+        assert_eq!(answered("FAASM_ENOENT", None), ExitCodes::Rejected);
         assert_eq!(answered("FAASM_EFAILED", Some("ab")), ExitCodes::CallFailed);
         assert_eq!(answered("FAASM_ETIMEDOUT", Some("ab")), ExitCodes::TimedOut);
         assert_eq!(answered("FAASM_ETIMEDOUT", None), ExitCodes::TimedOut);
@@ -118,7 +118,7 @@ mod tests {
         let exits = [
             ExitCodes::Usage,
             ExitCodes::Unreachable,
-            ExitCodes::Refused,
+            ExitCodes::Rejected,
             ExitCodes::CallFailed,
             ExitCodes::TimedOut,
             ExitCodes::Local,

@@ -3,14 +3,14 @@
 use std::io::Read;
 use std::time::Duration;
 
-use super::client::{ClusterClient, MARGIN};
+use super::client::{ClusterClient, TIMEOUT_MARGIN};
 use super::exit::CliError;
 use super::input;
 use super::progress::Progress;
 use crate::api::calls::CallView;
 
 /// Maximum duration of one long poll, so that the failure of a node is noticed.
-pub const WAIT_STEP: Duration = Duration::from_secs(20);
+pub const MAX_POLL_WAIT: Duration = Duration::from_secs(20);
 
 const CHUNK_SIZE: usize = 64 << 10;
 /// Chunks buffered for printing. Together they hold as much as a job may write.
@@ -18,12 +18,12 @@ const MAX_BUFFERED_CHUNKS: usize = 1024;
 
 /// Why the printing of a response body stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PrintEnd {
-    Whole,
+pub enum PrintOutcome {
+    Complete,
     /// The connection was lost.
-    Broken,
+    Interrupted,
     /// The reader closed stdout, as `| head` does.
-    Unread,
+    StdoutClosed,
 }
 
 /// Prints a body as it arrives. Reading continues while stdout is blocked, for example by a pager,
@@ -32,22 +32,22 @@ pub enum PrintEnd {
 pub fn print(
     body: impl Read + Send + 'static,
     mut write: impl FnMut(&[u8]) -> Result<bool, CliError>,
-) -> Result<PrintEnd, CliError> {
+) -> Result<PrintOutcome, CliError> {
     for read in input::read_ahead(body, CHUNK_SIZE, MAX_BUFFERED_CHUNKS) {
         match read {
-            Ok(piece) if piece.is_empty() => return Ok(PrintEnd::Whole),
-            Ok(piece) if write(&piece)? => {}
-            Ok(_) => return Ok(PrintEnd::Unread),
-            Err(_) => return Ok(PrintEnd::Broken),
+            Ok(chunk) if chunk.is_empty() => return Ok(PrintOutcome::Complete),
+            Ok(chunk) if write(&chunk)? => {}
+            Ok(_) => return Ok(PrintOutcome::StdoutClosed),
+            Err(_) => return Ok(PrintOutcome::Interrupted),
         }
     }
-    Ok(PrintEnd::Broken)
+    Ok(PrintOutcome::Interrupted)
 }
 
 /// Shows the phase of a call, and what a job is waiting for.
-pub fn waiting(client: &ClusterClient, call: &str) -> Progress {
+pub fn show_progress(client: &ClusterClient, call: &str) -> Progress {
     let (client, call) = (client.clone(), call.to_owned());
-    Progress::watched(format!("call {call}"), move || {
+    Progress::polled(format!("call {call}"), move || {
         let record = client.call(&call).ok()?;
         let detail =
             record.job.map(|job| job.note).or(record.node.map(|node| format!("on {node}")));
@@ -56,6 +56,6 @@ pub fn waiting(client: &ClusterClient, call: &str) -> Progress {
 }
 
 /// Waits for the final record of a call whose output stream has ended.
-pub fn ended(client: &ClusterClient, call: &str) -> Result<CallView, CliError> {
-    client.await_call(call, WAIT_STEP, WAIT_STEP + MARGIN)
+pub fn final_record(client: &ClusterClient, call: &str) -> Result<CallView, CliError> {
+    client.await_call(call, MAX_POLL_WAIT, MAX_POLL_WAIT + TIMEOUT_MARGIN)
 }

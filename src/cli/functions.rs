@@ -43,15 +43,16 @@ pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> Result<(), CliError> {
     out::report(globals, &deleted, format!("Deleted {}", deleted.deleted))
 }
 
-/// Parses `NAME=value`, or `NAME` to forward the local value.
-pub fn variable(option: &str, text: &str) -> Result<(String, String), CliError> {
-    let wrong = |why: String| CliError::new(ExitCodes::Usage, format!("{option}: {why}"));
+/// Parses `NAME=value`, or `FINGERPRINT_BYTES` to forward the local value.
+pub fn parse_variable(option: &str, text: &str) -> Result<(String, String), CliError> {
+    let usage_error =
+        |reason: String| CliError::new(ExitCodes::Usage, format!("{option}: {reason}"));
     match text.split_once('=') {
-        Some(("", _)) => Err(wrong("missing variable name before `=`".into())),
+        Some(("", _)) => Err(usage_error("missing variable name before `=`".into())),
         Some((name, value)) => Ok((name.trim().to_owned(), value.to_owned())),
         None => match std::env::var(text) {
             Ok(value) => Ok((text.to_owned(), value)),
-            Err(error) => Err(wrong(format!("{text}: {error}"))),
+            Err(error) => Err(usage_error(format!("{text}: {error}"))),
         },
     }
 }

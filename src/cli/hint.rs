@@ -31,23 +31,23 @@ static OPTIONS: OnceLock<String> = OnceLock::new();
 static IS_TEMPORARY: AtomicBool = AtomicBool::new(false);
 
 /// Records that the cluster stops with this command, so that `faasm status` is not suggested.
-pub fn cluster_is_temporary() {
+pub fn mark_cluster_temporary() {
     IS_TEMPORARY.store(true, Ordering::Relaxed);
 }
 
 /// Records the options that selected the cluster.
-pub fn remember(globals: &GlobalArgs) {
+pub fn record_options(globals: &GlobalArgs) {
     OPTIONS.get_or_init(|| options(globals));
 }
 
 /// Returns the command line `faasm WORDS` for the selected cluster.
 pub fn command(words: &str) -> String {
-    completed(words, OPTIONS.get().map_or("", String::as_str))
+    with_options(words, OPTIONS.get().map_or("", String::as_str))
 }
 
 /// Adds the cluster options to each `faasm …` command that a message quotes in backticks. This also
 /// covers hints from nodes, which cannot know how the client addressed them.
-pub fn pasteable(message: &str) -> String {
+pub fn complete_commands(message: &str) -> String {
     let message = match message.split_once(" see `faasm status ") {
         Some((before, _)) if IS_TEMPORARY.load(Ordering::Relaxed) => {
             before.trim_end_matches("\nfaasm:").trim_end_matches([';', ':'])
@@ -84,7 +84,7 @@ fn options(globals: &GlobalArgs) -> String {
     typed.into_iter().filter_map(|(name, value)| Some(format!(" {name} {}", value?))).collect()
 }
 
-fn completed(words: &str, options: &str) -> String {
+fn with_options(words: &str, options: &str) -> String {
     let is_offline =
         OFFLINE.iter().any(|name| format!("{words} ").starts_with(&format!("{name} ")));
     let is_mention = ["cluster", "cert", "mpirun"].contains(&words);
@@ -109,19 +109,19 @@ mod tests {
             token: Some("faasm_secret".into()),
             ..GlobalArgs::default()
         };
-        let words = shlex::split(&completed("ps", &options(&globals))).unwrap();
+        let words = shlex::split(&with_options("ps", &options(&globals))).unwrap();
         assert_eq!(words, ["faasm", "ps", "--data-dir", "/my $d's", "--token", "TOKEN"]);
     }
 
     #[test]
-    fn options_go_where_they_count() {
+    fn options_are_inserted_where_they_take_effect() {
         for (words, expected) in [
             ("nodes", "faasm nodes --cluster c"),
             ("node --join", "faasm node --join"),
             ("ps --data-dir d", "faasm ps --data-dir d"),
             ("invoke a/b -- x", "faasm --cluster c invoke a/b -- x"),
         ] {
-            assert_eq!(completed(words, " --cluster c"), expected);
+            assert_eq!(with_options(words, " --cluster c"), expected);
         }
     }
 }

@@ -15,40 +15,42 @@ const MAX_FILE: u64 = 4 << 20;
 
 /// One entry of a host list: `n2`, `n2:4` for at most 4 ranks, or `n2:0` for none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NamedHost {
+pub struct HostEntry {
     node: NodeId,
     slots: Option<u32>,
 }
 
-impl FromStr for NamedHost {
+impl FromStr for HostEntry {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || {
+        let invalid = || {
             format!("invalid host `{text}`: expected a node such as n2, or n2:4 to limit its ranks")
         };
-        match &entries(text)?[..] {
-            [(name, slots)] => Ok(Self { node: name.parse().map_err(|_| wrong())?, slots: *slots }),
-            _ => Err(wrong()),
+        match &parse_line(text)?[..] {
+            [(name, slots)] => {
+                Ok(Self { node: name.parse().map_err(|_| invalid())?, slots: *slots })
+            }
+            _ => Err(invalid()),
         }
     }
 }
 
 /// Returns the nodes of a job with their slot counts. If both the command line and the file list
 /// nodes, the file only supplies missing slot counts.
-pub fn hosts(named: &[NamedHost], file: Option<&Path>) -> Result<Vec<HostSpec>, CliError> {
+pub fn resolve(named: &[HostEntry], file: Option<&Path>) -> Result<Vec<HostSpec>, CliError> {
     let listed = match file {
         Some(path) => {
             let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
-            listed(&text, path)?
+            parse_hostfile(&text, path)?
         }
         None => Vec::new(),
     };
-    let all = if named.is_empty() { together(&listed) } else { together(named) };
-    let of_file = together(&listed);
+    let all = if named.is_empty() { merge_entries(&listed) } else { merge_entries(named) };
+    let from_file = merge_entries(&listed);
     let with_slots = |host: HostSpec| match host.slots {
         Some(_) => host,
-        None => of_file.iter().find(|listed| listed.node == host.node).copied().unwrap_or(host),
+        None => from_file.iter().find(|listed| listed.node == host.node).copied().unwrap_or(host),
     };
     let hosts: Vec<HostSpec> =
         all.iter().copied().map(with_slots).filter(|host| host.slots != Some(0)).collect();
@@ -65,7 +67,7 @@ pub fn hosts(named: &[NamedHost], file: Option<&Path>) -> Result<Vec<HostSpec>, 
 
 /// Merges the entries of each node, in order of first appearance. A node that is listed once
 /// without a count is limited only by its capacity.
-fn together(named: &[NamedHost]) -> Vec<HostSpec> {
+fn merge_entries(named: &[HostEntry]) -> Vec<HostSpec> {
     let mut hosts: Vec<HostSpec> = Vec::new();
     for host in named {
         match hosts.iter_mut().find(|known| known.node == host.node) {
@@ -81,23 +83,26 @@ fn together(named: &[NamedHost]) -> Vec<HostSpec> {
 
 /// Parses a hostfile, whose lines have the form `n2`, `n2:4` or `n2 slots=4`. A file that lists no
 /// faasm node was written for another cluster and is ignored.
-fn listed(text: &str, path: &Path) -> Result<Vec<NamedHost>, CliError> {
+fn parse_hostfile(text: &str, path: &Path) -> Result<Vec<HostEntry>, CliError> {
     let (mut hosts, mut unknown) = (Vec::new(), None);
-    for (at, line) in (1..).zip(text.lines()) {
-        let entries = entries(line.split('#').next().unwrap_or_default()).map_err(|why| {
-            CliError::new(ExitCodes::Usage, format!("{}, line {at}: {why}", path.display()))
+    for (line_number, line) in (1..).zip(text.lines()) {
+        let entries = parse_line(line.split('#').next().unwrap_or_default()).map_err(|reason| {
+            CliError::new(
+                ExitCodes::Usage,
+                format!("{}, line {line_number}: {reason}", path.display()),
+            )
         })?;
         for (name, slots) in entries {
             match name.parse() {
-                Ok(node) => hosts.push(NamedHost { node, slots }),
-                Err(_) => unknown = unknown.or(Some((at, name))),
+                Ok(node) => hosts.push(HostEntry { node, slots }),
+                Err(_) => unknown = unknown.or(Some((line_number, name))),
             }
         }
     }
     match unknown {
-        Some((at, name)) if !hosts.is_empty() => {
+        Some((line_number, name)) if !hosts.is_empty() => {
             let message = format!(
-                "{}, line {at}: unknown node `{name}`; `faasm nodes` lists the nodes of this \
+                "{}, line {line_number}: unknown node `{name}`; `faasm nodes` lists the nodes of this \
                  cluster",
                 path.display()
             );
@@ -116,7 +121,7 @@ fn listed(text: &str, path: &Path) -> Result<Vec<NamedHost>, CliError> {
 }
 
 /// Parses the names and slot counts on one line: `n1:4`, `n1 4`, `n1 slots=4` or `n1, n2`.
-fn entries(line: &str) -> Result<Vec<(String, Option<u32>)>, String> {
+fn parse_line(line: &str) -> Result<Vec<(String, Option<u32>)>, String> {
     let line = line.to_lowercase().replace([',', ';', '"', '\''], " ");
     let line = line.replace('=', " = ").replace(':', " : ");
     let words: Vec<&str> = line.split_whitespace().collect();
@@ -162,8 +167,8 @@ mod tests {
     use super::*;
 
     fn named(names: &[&str]) -> Result<String, String> {
-        let named: Vec<NamedHost> = names.iter().map(|name| name.parse().unwrap()).collect();
-        shown(hosts(&named, None))
+        let named: Vec<HostEntry> = names.iter().map(|name| name.parse().unwrap()).collect();
+        shown(resolve(&named, None))
     }
 
     fn shown(hosts: Result<Vec<HostSpec>, CliError>) -> Result<String, String> {
@@ -172,18 +177,18 @@ mod tests {
     }
 
     #[test]
-    fn a_node_takes_as_many_ranks_as_it_is_named() {
-        for (names, due) in [
+    fn repeated_nodes_add_up_their_slots() {
+        for (names, expected) in [
             (&["n3", "n3", "n1"][..], "n3:2,n1"),
             (&["n1:2", "n2", "n1:3"], "n1:5,n2"),
             (&["n1:0", "n2:4"], "n2:4"),
             (&[], ""),
         ] {
-            assert_eq!(named(names).unwrap(), due, "{names:?}");
+            assert_eq!(named(names).unwrap(), expected, "{names:?}");
         }
         assert!(named(&["n1:0"]).unwrap_err().contains("has no slots"));
-        for wrong in ["", "x", "n0", "n1:", "n1:x", "n1:-1"] {
-            assert!(wrong.parse::<NamedHost>().is_err(), "{wrong}");
+        for invalid in ["", "x", "n0", "n1:", "n1:x", "n1:-1"] {
+            assert!(invalid.parse::<HostEntry>().is_err(), "{invalid}");
         }
     }
 
@@ -192,8 +197,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |text: &str, names: &[&str]| {
             std::fs::write(file.path(), text).unwrap();
-            let named: Vec<NamedHost> = names.iter().map(|name| name.parse().unwrap()).collect();
-            shown(hosts(&named, Some(file.path())))
+            let named: Vec<HostEntry> = names.iter().map(|name| name.parse().unwrap()).collect();
+            shown(resolve(&named, Some(file.path())))
         };
         let text = "# ours\nn2 slots=4 max_slots=8\n\nn1:2 # two\nn3\nn2 slots = 1\n";
         assert_eq!(read(text, &[]).unwrap(), "n2:5,n1:2,n3");

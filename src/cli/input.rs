@@ -14,12 +14,12 @@ use crate::config::units::format_size;
 
 /// Returns `text`, or else the contents of `file`, where `-` means stdin. Without either, the input
 /// is empty.
-pub fn named(text: Option<&str>, file: Option<&Path>) -> Result<Vec<u8>, CliError> {
+pub fn from_args(text: Option<&str>, file: Option<&Path>) -> Result<Vec<u8>, CliError> {
     match (text, file) {
         (Some(text), _) => Ok(text.into()),
         (None, None) => Ok(Vec::new()),
         (None, Some(path)) if path.as_os_str() == "-" => {
-            stdin().and_then(|stdin| read(&stdin)).map_err(stdin_failed)
+            stdin().and_then(|stdin| read(&stdin)).map_err(stdin_error)
         }
         (None, Some(path)) => File::open(path)
             .and_then(|file| read(&file))
@@ -32,7 +32,7 @@ pub fn stdin() -> io::Result<File> {
     io::stdin().as_fd().try_clone_to_owned().map(File::from)
 }
 
-pub fn stdin_failed(error: io::Error) -> CliError {
+pub fn stdin_error(error: io::Error) -> CliError {
     CliError::local(format!("failed to read stdin: {error}"))
 }
 
@@ -63,11 +63,11 @@ pub fn read_ahead(
     let (sender, receiver) = mpsc::sync_channel(ahead);
     std::thread::spawn(move || {
         loop {
-            let mut piece = vec![0; size];
-            let read = from.read(&mut piece);
+            let mut chunk = vec![0; size];
+            let read = from.read(&mut chunk);
             let is_last = !matches!(read, Ok(1..));
-            piece.truncate(*read.as_ref().unwrap_or(&0));
-            if sender.send(read.map(|_| piece)).is_err() || is_last {
+            chunk.truncate(*read.as_ref().unwrap_or(&0));
+            if sender.send(read.map(|_| chunk)).is_err() || is_last {
                 return;
             }
         }

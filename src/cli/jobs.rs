@@ -6,15 +6,15 @@ use super::table::{TextTable, size};
 use crate::api::calls::{CallsView, JobView};
 
 /// Traffic between more ranks or nodes than this is shown as a list instead of a matrix.
-const MATRIX: usize = 16;
+const MAX_MATRIX_SIZE: usize = 16;
 
 /// Appends `more` as a new paragraph, unless it is empty.
-pub fn below(text: String, more: String) -> String {
+pub fn append_section(text: String, more: String) -> String {
     if more.is_empty() { text } else { format!("{text}\n\n{more}") }
 }
 
 /// Adds the job's rows to `table`, and returns its formatted traffic.
-pub fn add(table: &mut TextTable, job: &JobView) -> String {
+pub fn add_job_rows(table: &mut TextTable, job: &JobView) -> String {
     let nodes: Vec<_> = job.nodes.iter().map(|on| format!("{}:{}", on.node, on.ranks)).collect();
     table.row(["ranks".to_owned(), format!("{} ({})", job.ranks, nodes.join(" "))]);
     if job.epoch > 0 {
@@ -23,17 +23,17 @@ pub fn add(table: &mut TextTable, job: &JobView) -> String {
     if !job.note.is_empty() {
         table.row(["job".to_owned(), job.note.clone()]);
     }
-    traffic(job)
+    format_traffic(job)
 }
 
-fn traffic(job: &JobView) -> String {
+fn format_traffic(job: &JobView) -> String {
     let mut names: Vec<&String> = job.traffic.iter().flat_map(|row| [&row.from, &row.to]).collect();
     names.sort_by_key(|name| (name.len(), (*name).clone()));
     names.dedup();
     if names.is_empty() {
         return String::new();
     }
-    if names.len() > MATRIX {
+    if names.len() > MAX_MATRIX_SIZE {
         let mut table = TextTable::new(&["FROM", "TO", "MESSAGES", "BYTES"]);
         for row in &job.traffic {
             let (messages, bytes) = (row.messages.to_string(), size(row.bytes));
@@ -56,7 +56,7 @@ fn traffic(job: &JobView) -> String {
 }
 
 /// Formats the running jobs, with one row per job and node.
-pub fn running(view: &CallsView) -> String {
+pub fn format_running(view: &CallsView) -> String {
     let mut table = TextTable::new(&["JOB", "NODE", "RANKS", "MESSAGES", "BYTES"]);
     let mut any = false;
     let mut nodes: BTreeMap<(&str, &str), (u64, u64, u64)> = BTreeMap::new();
@@ -73,7 +73,7 @@ pub fn running(view: &CallsView) -> String {
     let notes = view.calls.iter().filter(|call| !call.note.is_empty());
     let notes: Vec<String> = notes.map(|call| format!("{}: {}", call.call, call.note)).collect();
     match any {
-        true => below(table.to_string(), notes.join("\n")),
+        true => append_section(table.to_string(), notes.join("\n")),
         false => notes.join("\n"),
     }
 }
@@ -84,7 +84,7 @@ mod tests {
     use crate::api::calls::{RankView, RanksView, SummaryView, TrafficView};
 
     #[test]
-    fn traffic_of_few_is_a_matrix() {
+    fn traffic_of_a_small_job_is_a_matrix() {
         let row = |from: &str, to: &str| TrafficView {
             from: from.into(),
             to: to.into(),
@@ -99,15 +99,15 @@ mod tests {
             nodes,
             traffic: vec![row("0", "1")],
         };
-        let mut table = TextTable::bare();
-        let text = add(&mut table, &job);
+        let mut table = TextTable::without_headings();
+        let text = add_job_rows(&mut table, &job);
         assert_eq!(
             text,
             "messages/bytes\nFROM \\ TO  0  1\n0          -  2/2.0KiB\n1          -  -"
         );
         assert_eq!(table.to_string(), "ranks  2 (n1:2)\ntry    2\njob    rank 1 failed");
         job.traffic = (0..40).map(|rank| row(&rank.to_string(), "0")).collect();
-        assert_eq!(traffic(&job).lines().count(), 41);
+        assert_eq!(format_traffic(&job).lines().count(), 41);
     }
 
     #[test]
@@ -131,7 +131,7 @@ mod tests {
         let mut job = call("n1", None);
         job.note = "3 ranks".into();
         let calls = vec![job, call("n1", rank(0)), call("n2", rank(1)), call("n1", rank(2))];
-        let text = running(&CallsView { calls, next: None });
+        let text = format_running(&CallsView { calls, next: None });
         let expected = "JOB  NODE  RANKS  MESSAGES  BYTES\nab   n1    2      6         20B\n\
                         ab   n2    1      3         10B\n\ncn1: 3 ranks";
         assert_eq!(text, expected);

@@ -47,25 +47,25 @@ pub fn completion(mut root: Command, args: &CompletionArgs) -> Result<(), CliErr
 pub fn man(root: Command, args: &ManArgs) -> Result<(), CliError> {
     let mut root = root.disable_help_subcommand(true);
     root.build();
-    let command = args.command.iter().try_fold(&root, |above, name| above.find_subcommand(name));
+    let command = args.command.iter().try_fold(&root, |parent, name| parent.find_subcommand(name));
     let command = command.ok_or_else(|| {
         let message = format!("unknown command `{}`; see `faasm help`", args.command.join(" "));
         CliError::new(ExitCodes::Usage, message)
     })?;
     match &args.dir {
-        Some(folder) => {
-            write_pages(command, folder).map_err(|error| CliError::file(folder, &error))
+        Some(directory) => {
+            write_pages(command, directory).map_err(|error| CliError::file(directory, &error))
         }
         None => out::bytes(&page(command).map_err(|error| CliError::local(error.to_string()))?),
     }
 }
 
-fn write_pages(command: &Command, folder: &Path) -> std::io::Result<()> {
-    std::fs::create_dir_all(folder)?;
+fn write_pages(command: &Command, directory: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(directory)?;
     let name = command.get_display_name().unwrap_or(command.get_name());
-    std::fs::write(folder.join(format!("{name}.1")), page(command)?)?;
-    let mut shown = command.get_subcommands().filter(|below| !below.is_hide_set());
-    shown.try_for_each(|below| write_pages(below, folder))
+    std::fs::write(directory.join(format!("{name}.1")), page(command)?)?;
+    let mut visible = command.get_subcommands().filter(|subcommand| !subcommand.is_hide_set());
+    visible.try_for_each(|subcommand| write_pages(subcommand, directory))
 }
 
 fn page(command: &Command) -> std::io::Result<Vec<u8>> {

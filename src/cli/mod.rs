@@ -4,32 +4,31 @@
 //! client, [`exit`] defines errors and exit codes, and [`out`] and [`table`] format the output.
 
 mod address;
-mod authority;
 mod bundle;
 mod calls;
 mod cert;
 mod client;
 mod cluster;
 mod colour;
+mod compat;
 mod credentials;
 mod env_file;
 mod escapes;
 mod exit;
 mod files;
-mod folder;
 mod follow;
 mod functions;
-mod given;
-mod habits;
 mod help;
 mod hint;
 mod hosts;
 mod input;
+mod input_files;
 mod invoke;
+mod job_output;
 mod jobs;
-mod late;
-mod left;
-mod live;
+mod lazy_upload;
+mod live_sync;
+mod local_ca;
 mod manual;
 mod mpirun;
 mod named;
@@ -43,9 +42,9 @@ mod schedule;
 mod sdk;
 mod secret;
 mod settings;
+mod signals;
 mod state;
 mod stdin;
-mod stopped;
 mod table;
 mod tls;
 mod token;
@@ -53,6 +52,7 @@ mod top;
 mod transfer;
 mod upload;
 mod user;
+mod workdir;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -176,7 +176,7 @@ enum Command {
 
 /// Parses and runs the command line. [`exit::HELP`] lists the exit codes.
 pub fn main() -> ExitCode {
-    let line = habits::translated(&mut Cli::command(), std::env::args_os().collect());
+    let line = compat::normalize_args(&mut Cli::command(), std::env::args_os().collect());
     let cli = match parse(line) {
         Ok(cli) => cli,
         Err(error) => {
@@ -189,18 +189,18 @@ pub fn main() -> ExitCode {
     colour::init();
     // For these two commands, the options do not name a cluster that a hint could refer to.
     if !matches!(cli.command, Command::Node(_) | Command::Use(_)) {
-        hint::remember(&cli.globals);
+        hint::record_options(&cli.globals);
     }
     let json = cli.globals.json;
     let result = run(cli);
-    out::end_text();
+    out::reset_terminal();
     match result {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             out::note(format_args!("faasm: error: {error}"));
-            if let (true, Some(answer)) = (json, &error.answer) {
+            if let (true, Some(response)) = (json, &error.response) {
                 // The error is already on stderr, so a closed stdout loses nothing.
-                let _printed = out::json(&ErrorBody { error: (**answer).clone() }).is_ok();
+                let _printed = out::json(&ErrorBody { error: (**response).clone() }).is_ok();
             }
             ExitCode::from(error.exit as u8)
         }
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn the_definition_is_sound_and_every_help_has_an_example() {
+    fn the_definition_is_valid_and_every_help_has_an_example() {
         let mut root = Cli::command();
         root.build();
         root.clone().debug_assert();
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn globals_are_taken_before_and_after_the_command() {
+    fn global_options_are_accepted_before_and_after_the_command() {
         for line in [
             ["faasm", "--data-dir", "/d", "ps", "--json"],
             ["faasm", "ps", "--json", "--data-dir", "/d"],

@@ -8,19 +8,19 @@ use std::time::Duration;
 use clap::Args;
 use parking_lot::Mutex;
 
-use super::bundle::GivenPaths;
+use super::bundle::InputSelection;
 use super::client::{CallStream, ClusterClient, MpiOptions};
 use super::exit::{CliError, ExitCodes};
-use super::folder::Folder;
-use super::follow::{self, PrintEnd};
-use super::hosts::{self, NamedHost};
+use super::follow::{self, PrintOutcome};
+use super::hosts::{self, HostEntry};
 use super::invoke::timeout;
-use super::live::LiveFolder;
+use super::live_sync::WorkdirSync;
 use super::progress::Progress;
-use super::stdin::JobInput;
-use super::stopped::{self, Stopped};
-use super::upload::flags::thread_count;
-use super::{GlobalArgs, bundle, late, left, out, program};
+use super::signals::{self, TerminationSignal};
+use super::stdin::MpirunStdin;
+use super::upload::flags::thread_count_parser;
+use super::workdir::JobWorkdir;
+use super::{GlobalArgs, bundle, job_output, lazy_upload, out, program};
 use crate::api::calls::{CallView, ErrorView};
 use crate::calls::MAX_DEADLINE;
 use crate::jobs::RankMapping;
@@ -56,7 +56,7 @@ pub struct MpirunArgs {
     /// Use only these nodes, in this order. n2:4, or n2 listed 4 times, allows at most 4 ranks on
     /// n2.
     #[arg(short = 'H', long, alias = "host", value_name = "HOSTS", value_delimiter = ',')]
-    hosts: Vec<NamedHost>,
+    hosts: Vec<HostEntry>,
     /// File that lists one node per line: n2, n2:4 or n2 slots=4.
     #[arg(long, alias = "machinefile", value_name = "FILE")]
     hostfile: Option<PathBuf>,
@@ -81,7 +81,7 @@ pub struct MpirunArgs {
     environment: Vec<String>,
     /// Maximum number of concurrent threads per rank [default: the rank's share of its node's
     /// cores].
-    #[arg(long, value_name = "N", value_parser = thread_count())]
+    #[arg(long, value_name = "N", value_parser = thread_count_parser())]
     threads: Option<u32>,
     /// Download the files that the ranks wrote to this directory.
     #[arg(long, value_name = "DIR")]
@@ -116,11 +116,11 @@ impl MpirunArgs {
         let (before, command) =
             words.split_at_checked(words.len().checked_sub(self.command.len())?)?;
         let (program, rest) = command.split_first()?;
-        let (options, own) = rest.split_at_checked(options)?;
+        let (options, program_args) = rest.split_at_checked(options)?;
         if options.is_empty() || program == "--" || before.last().is_some_and(|word| word == "--") {
             return None;
         }
-        Some([before, options, std::slice::from_ref(program), own].concat())
+        Some([before, options, std::slice::from_ref(program), program_args].concat())
     }
 
     /// Returns the environment variables of the ranks.
@@ -130,7 +130,7 @@ impl MpirunArgs {
         self.environment.iter().cloned().chain(threads).collect()
     }
 
-    fn limit(&self) -> Duration {
+    fn time_limit(&self) -> Duration {
         self.timeout.unwrap_or(MAX_DEADLINE).min(MAX_DEADLINE)
     }
 
@@ -159,17 +159,17 @@ impl MpirunArgs {
 
 /// Runs a job and returns its exit code.
 pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
-    let (program, given) = args.program()?;
-    let hosts = hosts::hosts(&args.hosts, args.hostfile.as_deref())?;
+    let (program, program_args) = args.program()?;
+    let hosts = hosts::resolve(&args.hosts, args.hostfile.as_deref())?;
     program::check(program)?;
     let client = Arc::new(ClusterClient::find(globals)?);
-    let stdin = JobInput::of(args.stdin.as_deref())?;
+    let stdin = MpirunStdin::open(args.stdin.as_deref())?;
     let function = program::function(&client, program)?;
-    let mut folder = Folder::here(given, &args.files)?;
-    let comes_back = args.in_place || args.save.is_some();
-    let paths = GivenPaths { named: &args.files, is_all: args.folder, comes_back };
+    let mut workdir = JobWorkdir::current(program_args, &args.files)?;
+    let returns_files = args.in_place || args.save.is_some();
+    let paths = InputSelection { named: &args.files, include_workdir: args.folder, returns_files };
     let packing = Progress::step("collecting input files");
-    let input = bundle::input(&args.variables(), (&paths, &mut folder), stdin.begun)?;
+    let input = bundle::pack_input(&args.variables(), (&paths, &mut workdir), stdin.initial)?;
     drop(packing);
     let options = MpiOptions {
         ranks: args.ranks,
@@ -177,58 +177,60 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
         hosts: &hosts,
         tag_output: args.tag_output,
         has_more_stdin: stdin.rest.is_some(),
-        timeout: args.limit(),
-        args: given,
+        timeout: args.time_limit(),
+        args: program_args,
     };
     let CallStream { call, body } = client.start_job(&function, &options, &input.bytes)?;
     drop(input.bytes);
-    let stopped = Stopped::watch(client.clone(), call.clone())?;
+    let signals = TerminationSignal::watch(client.clone(), call.clone())?;
     if let Some(rest) = stdin.rest {
-        rest.follow(client.clone(), call.clone());
+        rest.spawn_forwarder(client.clone(), call.clone());
     }
-    late::follow(client.clone(), call.clone(), input.late);
-    let folder = Arc::new(Mutex::new(folder));
-    let live = args
-        .in_place
-        .then(|| LiveFolder::follow(client.clone(), call.clone(), folder.clone(), stopped.clone()));
-    let mut waiting = Some(follow::waiting(&client, &call));
+    lazy_upload::spawn_uploader(client.clone(), call.clone(), input.lazy_files);
+    let workdir = Arc::new(Mutex::new(workdir));
+    let live = args.in_place.then(|| {
+        WorkdirSync::start(client.clone(), call.clone(), workdir.clone(), signals.clone())
+    });
+    let mut waiting = Some(follow::show_progress(&client, &call));
     // Retrieve the files even if printing fails.
-    let printed = follow::print(body, |piece| {
+    let printed = follow::print(body, |chunk| {
         drop(waiting.take());
-        out::are_read(piece)
+        out::try_write(chunk)
     });
     drop(waiting);
     match printed {
-        Ok(PrintEnd::Broken) => out::note(format_args!(
+        Ok(PrintOutcome::Interrupted) => out::note(format_args!(
             "faasm: lost the connection to the node that launched the job; waiting for the \
              job's final status"
         )),
         // As with SIGPIPE, a closed stdout terminates the job.
-        Ok(PrintEnd::Unread) => stopped::cancel(&client, &call),
-        Ok(PrintEnd::Whole) | Err(_) => {}
+        Ok(PrintOutcome::StdoutClosed) => signals::cancel(&client, &call),
+        Ok(PrintOutcome::Complete) | Err(_) => {}
     }
-    let record = follow::ended(&client, &call)?;
+    let record = follow::final_record(&client, &call)?;
     if globals.json {
         out::json(&record)?;
     }
-    live.into_iter().for_each(LiveFolder::end);
+    live.into_iter().for_each(WorkdirSync::finish);
     if record.job.as_ref().is_none_or(|job| job.epoch > 0) {
         // The files of an earlier attempt are missing from the output, although no rank removed
         // them.
-        folder.lock().keep_what_came();
+        workdir.lock().keep_downloaded();
     }
-    let taken = take(&client, &record, args, &folder.lock());
+    let retrieved = retrieve_files(&client, &record, args, &workdir.lock());
     let result = match (record.result, record.error) {
         (Some(result), _) => Ok(result),
-        (None, _) if printed == Ok(PrintEnd::Unread) => Ok(0),
-        (None, Some(error)) => Err(CliError::answered(&ErrorView { call: Some(call), ..error })),
+        (None, _) if printed == Ok(PrintOutcome::StdoutClosed) => Ok(0),
+        (None, Some(error)) => {
+            Err(CliError::from_response(&ErrorView { call: Some(call), ..error }))
+        }
         (None, None) => {
             let message = format!("job {call} has not completed; see `faasm status {call}`");
             Err(CliError::new(ExitCodes::TimedOut, message))
         }
     };
-    let missing = printed.map(|_| ()).and(taken);
-    match (result, stopped.code()) {
+    let missing = printed.map(|_| ()).and(retrieved);
+    match (result, signals.exit_code()) {
         // A successful job still fails the command if output or files are missing.
         (Ok(0), None) => missing.map(|()| 0),
         (result, code) => {
@@ -241,35 +243,35 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
 }
 
 /// Retrieves the job's output files, whatever its outcome.
-fn take(
+fn retrieve_files(
     client: &ClusterClient,
     record: &CallView,
     args: &MpirunArgs,
-    home: &Folder,
+    workdir: &JobWorkdir,
 ) -> Result<(), CliError> {
     if !(args.in_place || args.save.is_some()) {
-        left::say(record);
+        job_output::print_download_hint(record);
         return Ok(());
     }
-    let bring = |from: &Path, to: &Path| left::bring(client, &record.call, (from, to));
+    let download = |from: &Path, to: &Path| job_output::download(client, &record.call, (from, to));
     if record.output_bytes == 0 {
         // If the job failed, its files may have been lost, so keep those already downloaded.
-        let left_nothing = args.save.is_none() && record.result.is_some();
-        return if left_nothing { home.take(Vec::new(), &bring) } else { Ok(()) };
+        let is_unchanged = args.save.is_none() && record.result.is_some();
+        return if is_unchanged { workdir.apply_output(Vec::new(), &download) } else { Ok(()) };
     }
     let output = client.call_output(&record.call, record.result.is_none()).map_err(|error| {
         CliError { message: format!("failed to retrieve the job's output files: {error}"), ..error }
     })?;
-    if let Some(folder) = &args.save {
-        let fetch = |name: &str, to: &Path| bring(&home.whole(name), to);
-        let count = bundle::save(output, folder, &fetch)?;
+    if let Some(directory) = &args.save {
+        let fetch = |name: &str, to: &Path| download(&workdir.absolute_path(name), to);
+        let count = bundle::save(output, directory, &fetch)?;
         if count > 0 {
             let files = counted(count, "file");
-            out::note(format_args!("faasm: saved {files} to {}", folder.display()));
+            out::note(format_args!("faasm: saved {files} to {}", directory.display()));
         }
         return Ok(());
     }
-    home.take(output, &bring)
+    workdir.apply_output(output, &download)
 }
 
 #[cfg(test)]
@@ -292,7 +294,7 @@ mod tests {
     fn what_follows_the_program_is_passed_to_it() {
         let given = |line: &[&str]| parse(line).unwrap().program().unwrap().1.join(" ");
         let set = parse(&["-c", "2", "-x", "A=1", "-x", "B", "a/b", "-x", "c"]).unwrap();
-        assert_eq!(set.limit(), MAX_DEADLINE);
+        assert_eq!(set.time_limit(), MAX_DEADLINE);
         assert_eq!((set.ranks, set.environment), (2, vec!["A=1".to_owned(), "B".to_owned()]));
         assert_eq!(given(&["--np", "2", "./b", "-s", "30"]), "-s 30");
         let own = "-n 9 -- --help";
@@ -301,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn options_may_stand_between_the_program_and_two_dashes() {
+    fn options_may_follow_the_program_before_a_double_dash() {
         let reordered = |line: &[&str]| {
             let words: Vec<OsString> = ["mpirun"].iter().chain(line).map(OsString::from).collect();
             parse(line).unwrap().reordered(&words)
@@ -320,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_by_the_command_line() {
+    fn invalid_arguments_are_rejected() {
         for line in [
             &["a/b"][..],
             &["-n", "x", "a/b"],

@@ -32,11 +32,11 @@ impl Write for FilteredStdout {
 
 /// Writes bytes to stdout.
 pub fn bytes(bytes: &[u8]) -> Result<(), CliError> {
-    are_read(bytes).map(drop)
+    try_write(bytes).map(drop)
 }
 
 /// Writes bytes to stdout. Returns `false` if the reader has closed the pipe.
-pub fn are_read(bytes: &[u8]) -> Result<bool, CliError> {
+pub fn try_write(bytes: &[u8]) -> Result<bool, CliError> {
     match FilteredStdout.write_all(bytes) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
@@ -48,10 +48,10 @@ pub fn are_read(bytes: &[u8]) -> Result<bool, CliError> {
 pub fn note(text: impl Display) {
     // The text may quote names and responses, which must not control the terminal.
     let is_unsafe = |c: char| c.is_control() && c != '\n' && c != '\t';
-    let text = hint::pasteable(&text.to_string()).replace(is_unsafe, " ");
-    end_text();
+    let text = hint::complete_commands(&text.to_string()).replace(is_unsafe, " ");
+    reset_terminal();
     end_line();
-    stderr(format!("{}\n", colour::labelled(&text)).as_bytes());
+    stderr(format!("{}\n", colour::colour_prefix(&text)).as_bytes());
 }
 
 /// Terminates an incomplete line that a function left on the terminal.
@@ -67,7 +67,7 @@ pub fn stderr(bytes: &[u8]) {
 }
 
 /// Resets any colour or incomplete escape sequence that a guest left on the terminal.
-pub fn end_text() {
+pub fn reset_terminal() {
     let streams: [(&mut dyn Write, _); 2] =
         [(&mut io::stdout(), &STDOUT_FILTER), (&mut io::stderr(), &STDERR_FILTER)];
     for (to, filter) in streams {
@@ -90,7 +90,7 @@ fn write(
         return write(bytes);
     }
     let shown = filter.lock().filter(bytes);
-    progress::make_way(shown.as_bytes(), || write(shown.as_bytes()))
+    progress::suspend(shown.as_bytes(), || write(shown.as_bytes()))
 }
 
 pub fn line(text: impl Display) -> Result<(), CliError> {

@@ -15,7 +15,7 @@ use crate::id::{BlobHash, FunctionKey, MAX_NAME_LEN};
 pub fn check(program: &str) -> Result<(), CliError> {
     match Path::new(program).is_file() || FunctionKey::from_str(program).is_ok() {
         true => Ok(()),
-        false => Err(missing(program)),
+        false => Err(not_found_error(program)),
     }
 }
 
@@ -26,13 +26,13 @@ pub fn function(client: &ClusterClient, program: &str) -> Result<FunctionKey, Cl
     if path.is_file() {
         return register(client, path);
     }
-    let key = FunctionKey::from_str(program).map_err(|_| missing(program))?;
+    let key = FunctionKey::from_str(program).map_err(|_| not_found_error(program))?;
     // `build/solver` could be a path or a function, so report both failures.
     if program.ends_with(".wasm") || path.parent().is_some_and(Path::is_dir) {
         client.function(&key).map_err(|error| CliError {
             message: format!(
                 "{}; looking it up as a function also failed: {error}",
-                missing(program)
+                not_found_error(program)
             ),
             ..error
         })?;
@@ -40,10 +40,10 @@ pub fn function(client: &ClusterClient, program: &str) -> Result<FunctionKey, Cl
     Ok(key)
 }
 
-fn missing(program: &str) -> CliError {
+fn not_found_error(program: &str) -> CliError {
     let module = format!("{program}.wasm");
     let message = match std::fs::metadata(program) {
-        Ok(about) if about.is_dir() => format!("{program} is a directory, not a module"),
+        Ok(metadata) if metadata.is_dir() => format!("{program} is a directory, not a module"),
         Ok(_) => format!("{program} is not a regular file"),
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => format!("{program}: {error}"),
         Err(_) if Path::new(&module).is_file() => {
@@ -57,20 +57,20 @@ fn missing(program: &str) -> CliError {
 
 fn register(client: &ClusterClient, path: &Path) -> Result<FunctionKey, CliError> {
     let module = read_module(path).map_err(|error| CliError::local(error.message))?;
-    let key = FunctionKey::new(&client.whoami()?.user, &name_of(path));
+    let key = FunctionKey::new(&client.whoami()?.user, &function_name(path));
     let key = key.map_err(|error| CliError::local(error.to_string()))?;
     let known = client.functions(Some(&key.user))?;
     let hash = BlobHash::of(&module).to_string();
-    let is_it =
+    let is_current =
         |function: &FunctionView| function.function == key.to_string() && function.hash == hash;
-    if !known.functions.iter().any(is_it) {
-        UploadRequest::of_mpi_program().send(client, &key, &module)?;
+    if !known.functions.iter().any(is_current) {
+        UploadRequest::for_mpi_program().send(client, &key, &module)?;
     }
     Ok(key)
 }
 
 /// Derives a function name from a file name: removes `.wasm` and replaces invalid characters.
-pub fn name_of(path: &Path) -> String {
+pub fn function_name(path: &Path) -> String {
     let file = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let stem = file.strip_suffix(".wasm").unwrap_or(&file).trim_start_matches('.');
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
@@ -84,14 +84,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_files_name_becomes_a_functions() {
+    fn function_names_are_derived_from_file_names() {
         for (path, name) in [
             ("./jacobi.wasm", "jacobi"),
             ("/a/b/cg.S.x", "cg.S.x"),
             ("pro gram", "pro_gram"),
             (".wasm", "program"),
         ] {
-            assert_eq!(name_of(Path::new(path)), name, "{path}");
+            assert_eq!(function_name(Path::new(path)), name, "{path}");
         }
     }
 }

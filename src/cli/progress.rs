@@ -14,19 +14,19 @@ use crate::plural::counted;
 
 /// The delay before an indicator appears, and the interval at which its text is refreshed.
 const DELAY: Duration = Duration::from_secs(1);
-const FRAME: Duration = Duration::from_millis(100);
+const FRAME_INTERVAL: Duration = Duration::from_millis(100);
 
-const STEP: &str = "{spinner:.cyan} {elapsed:.dim} {wide_msg}";
-const STREAM: &str = "{spinner:.cyan} {elapsed:.dim} {msg} {bytes}, {bytes_per_sec}";
-const TRANSFER: &str =
+const SPINNER_TEMPLATE: &str = "{spinner:.cyan} {elapsed:.dim} {wide_msg}";
+const STREAM_TEMPLATE: &str = "{spinner:.cyan} {elapsed:.dim} {msg} {bytes}, {bytes_per_sec}";
+const TRANSFER_TEMPLATE: &str =
     "{spinner:.cyan} {msg} {wide_bar:.cyan} {bytes} of {total_bytes}, {eta} left";
 
 static SCREEN: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 /// Held while a bar is added or removed, so that a finished bar never appears.
-static CHANGING: Mutex<()> = Mutex::new(());
+static SCREEN_LOCK: Mutex<()> = Mutex::new(());
 /// Whether the cursor follows text on the same line, which a bar would overwrite.
 static MID_LINE: AtomicBool = AtomicBool::new(false);
-static UNDER_WAY: AtomicUsize = AtomicUsize::new(0);
+static ACTIVE_COUNT: AtomicUsize = AtomicUsize::new(0);
 
 /// An operation in progress. The indicator is removed when the last clone is dropped.
 #[derive(Debug, Clone)]
@@ -42,18 +42,22 @@ struct ProgressLine {
 impl Progress {
     /// Starts a spinner for an operation of unknown length.
     pub fn step(text: impl Into<String>) -> Self {
-        Self::start(text.into(), STEP, || None)
+        Self::start(text.into(), SPINNER_TEMPLATE, || None)
     }
 
     /// Starts a spinner whose text `poll` may replace. `poll` is called once a second on another
     /// thread, and only if indicators are visible.
-    pub fn watched(text: String, look: impl Fn() -> Option<String> + Send + 'static) -> Self {
-        Self::start(text, STEP, look)
+    pub fn polled(text: String, poll: impl Fn() -> Option<String> + Send + 'static) -> Self {
+        Self::start(text, SPINNER_TEMPLATE, poll)
     }
 
     /// Starts a bar for a transfer of `total` bytes, which is 0 if unknown.
     pub fn bytes(text: impl Into<String>, total: u64) -> Self {
-        let progress = Self::start(text.into(), if total > 0 { TRANSFER } else { STREAM }, || None);
+        let progress = Self::start(
+            text.into(),
+            if total > 0 { TRANSFER_TEMPLATE } else { STREAM_TEMPLATE },
+            || None,
+        );
         progress.0.bar.set_length(total);
         progress
     }
@@ -61,23 +65,23 @@ impl Progress {
     fn start(
         text: String,
         template: &str,
-        look: impl Fn() -> Option<String> + Send + 'static,
+        poll: impl Fn() -> Option<String> + Send + 'static,
     ) -> Self {
         let bar = ProgressBar::hidden().with_message(printable(&text));
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
-        let (alive, ended) = mpsc::sync_channel(0);
+        let (alive, finished) = mpsc::sync_channel(0);
         // Only the main thread shows progress; background threads would disturb its output.
         if !SCREEN.is_hidden() && std::thread::current().name() == Some("main") {
             let bar = bar.clone();
-            std::thread::spawn(move || show(&bar, &ended, look));
+            std::thread::spawn(move || show(&bar, &finished, poll));
         }
-        UNDER_WAY.fetch_add(1, Ordering::Relaxed);
+        ACTIVE_COUNT.fetch_add(1, Ordering::Relaxed);
         Self(Arc::new(ProgressLine { bar, _alive: alive }))
     }
 
-    pub fn say(&self, text: impl AsRef<str>) {
+    pub fn set_text(&self, text: impl AsRef<str>) {
         self.0.bar.set_message(printable(text.as_ref()));
     }
 
@@ -93,21 +97,21 @@ impl Progress {
 
 impl Drop for ProgressLine {
     fn drop(&mut self) {
-        let _changing = CHANGING.lock();
+        let _changing = SCREEN_LOCK.lock();
         self.bar.finish_and_clear();
         SCREEN.remove(&self.bar);
-        UNDER_WAY.fetch_sub(1, Ordering::Relaxed);
+        ACTIVE_COUNT.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-fn show(bar: &ProgressBar, ended: &Receiver<()>, look: impl Fn() -> Option<String>) {
-    while ended.recv_timeout(DELAY) == Err(RecvTimeoutError::Timeout) {
-        let changing = CHANGING.lock();
+fn show(bar: &ProgressBar, finished: &Receiver<()>, poll: impl Fn() -> Option<String>) {
+    while finished.recv_timeout(DELAY) == Err(RecvTimeoutError::Timeout) {
+        let changing = SCREEN_LOCK.lock();
         if bar.is_hidden() && !bar.is_finished() && !MID_LINE.load(Ordering::Relaxed) {
-            SCREEN.add(bar.clone()).enable_steady_tick(FRAME);
+            SCREEN.add(bar.clone()).enable_steady_tick(FRAME_INTERVAL);
         }
         drop(changing);
-        if let Some(text) = look() {
+        if let Some(text) = poll() {
             bar.set_message(printable(&text));
         }
     }
@@ -119,7 +123,7 @@ fn printable(text: &str) -> String {
 
 /// Whether no indicator is active.
 pub fn is_idle() -> bool {
-    UNDER_WAY.load(Ordering::Relaxed) == 0
+    ACTIVE_COUNT.load(Ordering::Relaxed) == 0
 }
 
 /// Hides all indicators from now on.
@@ -128,7 +132,7 @@ pub fn silence() {
 }
 
 /// Hides the indicators while `write` prints `bytes` to the terminal.
-pub fn make_way<T>(bytes: &[u8], write: impl FnOnce() -> T) -> T {
+pub fn suspend<T>(bytes: &[u8], write: impl FnOnce() -> T) -> T {
     if let Some(last) = bytes.last() {
         MID_LINE.store(*last != b'\n', Ordering::Relaxed);
     }
@@ -160,17 +164,17 @@ pub struct FilesProgress {
 }
 
 impl FilesProgress {
-    pub fn of(files: u64, bytes: u64) -> Self {
+    pub fn new(files: u64, bytes: u64) -> Self {
         let bytes = Progress::bytes(format!("0 of {}", counted(files, "file")), bytes);
         Self { bytes, done: AtomicU64::new(0), files }
     }
 
     /// Records transferred files and bytes.
-    pub fn more(&self, files: u64, bytes: u64) {
+    pub fn advance(&self, files: u64, bytes: u64) {
         self.bytes.advance(bytes);
         if files > 0 {
             let done = self.done.fetch_add(files, Ordering::Relaxed) + files;
-            self.bytes.say(format!("{done} of {}", counted(self.files, "file")));
+            self.bytes.set_text(format!("{done} of {}", counted(self.files, "file")));
         }
     }
 }

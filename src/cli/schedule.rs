@@ -102,7 +102,7 @@ pub fn run(globals: &GlobalArgs, args: ScheduleArgs) -> Result<(), CliError> {
 }
 
 fn add(globals: &GlobalArgs, args: &AddArgs) -> Result<(), CliError> {
-    let input = input::named(args.input.as_deref(), args.input_file.as_deref())?;
+    let input = input::from_args(args.input.as_deref(), args.input_file.as_deref())?;
     let AddArgs { name, cron, zone, function, timeout, args, .. } = args;
     let schedule = NewSchedule { name, cron, zone, function, timeout: *timeout, args };
     let added = ClusterClient::find(globals)?.put_schedule(&schedule, &input)?;
@@ -112,8 +112,12 @@ fn add(globals: &GlobalArgs, args: &AddArgs) -> Result<(), CliError> {
 /// Formats a new schedule with its next run times, in its time zone if this machine knows it.
 fn describe(added: &ScheduleView) -> String {
     let zone = jiff::tz::TimeZone::get(&added.zone).unwrap_or(jiff::tz::TimeZone::UTC);
-    let mut text =
-        format!("Schedule {} calls {}, next {}", added.schedule, added.function, due(added));
+    let mut text = format!(
+        "Schedule {} calls {}, next {}",
+        added.schedule,
+        added.function,
+        time_until_next(added)
+    );
     for at in &added.upcoming_ms {
         let at = i64::try_from(*at).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
         if let Some(at) = at.map(|at| at.to_zoned_datetime(zone.clone())) {
@@ -139,13 +143,13 @@ fn list(globals: &GlobalArgs, args: &LsArgs) -> Result<(), CliError> {
         return out::json(&found);
     }
     let mut table = TextTable::new(&["SCHEDULE", "WHEN", "ZONE", "FUNCTION", "NEXT"]);
-    for of in &found.schedules {
+    for schedule in &found.schedules {
         table.row([
-            of.schedule.clone(),
-            of.cron.clone(),
-            of.zone.clone(),
-            of.function.clone(),
-            due(of),
+            schedule.schedule.clone(),
+            schedule.cron.clone(),
+            schedule.zone.clone(),
+            schedule.function.clone(),
+            time_until_next(schedule),
         ]);
     }
     out::line(table)
@@ -156,13 +160,13 @@ fn remove(globals: &GlobalArgs, args: &RmArgs) -> Result<(), CliError> {
     out::report(globals, &deleted, format!("Deleted {}", deleted.deleted))
 }
 
-fn due(of: &ScheduleView) -> String {
-    format!("in {}", micros((of.next_ms * 1000).saturating_sub(now_us())))
+fn time_until_next(schedule: &ScheduleView) -> String {
+    format!("in {}", micros((schedule.next_ms * 1000).saturating_sub(now_us())))
 }
 
 /// Converts the value of `--at` to an RFC 3339 timestamp.
-pub fn due_at(text: &str) -> Result<String, CliError> {
-    let wrong = |why: String| CliError::new(ExitCodes::Usage, format!("--at: {why}"));
+pub fn parse_start_time(text: &str) -> Result<String, CliError> {
+    let usage_error = |reason: String| CliError::new(ExitCodes::Usage, format!("--at: {reason}"));
     let upper = text.trim().to_ascii_uppercase();
     // Accept time zones as `date` and git print them.
     let text = upper.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
@@ -172,7 +176,7 @@ pub fn due_at(text: &str) -> Result<String, CliError> {
     };
     let at = text.parse::<jiff::Timestamp>().ok().or_else(local);
     let at = at.ok_or_else(|| {
-        wrong(format!(
+        usage_error(format!(
             "invalid time `{text}`: expected a format such as 2030-01-31T18:00 or \
              2030-01-31T18:00:00Z"
         ))

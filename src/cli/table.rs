@@ -22,7 +22,7 @@ impl TextTable {
     }
 
     /// Creates a table of names and values, without headings.
-    pub fn bare() -> Self {
+    pub fn without_headings() -> Self {
         Self::default()
     }
 
@@ -42,7 +42,7 @@ impl TextTable {
             (true, ..) => self.rows[0].get(column),
             (false, ..) => self.rows[row].first(),
         };
-        colour::of_cell(heading.map_or("", String::as_str), &self.rows[row][column])
+        colour::cell_style(heading.map_or("", String::as_str), &self.rows[row][column])
     }
 }
 
@@ -102,16 +102,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_and_lines_have_no_tail() {
+    fn columns_are_aligned_without_trailing_spaces() {
         let mut table = TextTable::new(&["NODE", "STATE"]);
         table.row(["n1".into(), "up".into()]);
         table.row(["n1000".into(), "ä\x1b[0m".into()]);
         assert_eq!(table.to_string(), "NODE   STATE\nn1     up\nn1000  ä [0m");
-        assert_eq!(TextTable::bare().to_string(), "");
+        assert_eq!(TextTable::without_headings().to_string(), "");
     }
 
     #[test]
-    fn numbers_read_well() {
+    fn numbers_use_suitable_units() {
         let times: Vec<_> = [0, 999, 1_500, 2_000_000, 125_000_000].map(micros).into();
         assert_eq!(times, ["0µs", "999µs", "1.5ms", "2.0s", "2m05s"]);
         assert_eq!(micros(76_672_000_000), "21h17m");

@@ -10,10 +10,10 @@ pub enum TlsTrust<'a> {
     /// Trust these CA certificates, in PEM format.
     Authority(&'a str),
     /// Reject every certificate, because no public CA signs for a cluster.
-    Nobody,
+    RejectAll,
     /// Accept every certificate. Only for fetching the CA certificate, which the caller then
     /// verifies.
-    Anybody,
+    AcceptAll,
 }
 
 /// Builds the TLS configuration. Fails if the CA certificates are invalid.
@@ -21,8 +21,8 @@ pub fn config(trust: TlsTrust<'_>) -> Result<TlsConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = TlsConfig::builder().unversioned_rustls_crypto_provider(provider);
     let roots = match trust {
-        TlsTrust::Anybody => return Ok(config.disable_verification(true).build()),
-        TlsTrust::Nobody => Vec::new(),
+        TlsTrust::AcceptAll => return Ok(config.disable_verification(true).build()),
+        TlsTrust::RejectAll => Vec::new(),
         TlsTrust::Authority(pem) => certificates(pem)?,
     };
     Ok(config.root_certs(RootCerts::new_with_certs(&roots)).build())

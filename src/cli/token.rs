@@ -16,20 +16,21 @@ pub fn resolve(given: &str) -> Result<String, CliError> {
     if is_path || given.ends_with(".token") || path.is_file() {
         return read(path);
     }
-    find(given).map_err(|why| CliError::new(ExitCodes::Usage, format!("invalid token: {why}")))
+    find(given)
+        .map_err(|reason| CliError::new(ExitCodes::Usage, format!("invalid token: {reason}")))
 }
 
 pub fn read(path: &Path) -> Result<String, CliError> {
     let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
-    find(&text).map_err(|why| CliError::local(format!("{}: {why}", path.display())))
+    find(&text).map_err(|reason| CliError::local(format!("{}: {reason}", path.display())))
 }
 
 /// Finds a token, ignoring quotes, comments, `Bearer` and `FAASM_TOKEN=`.
 fn find(text: &str) -> Result<String, &'static str> {
-    let text = text.lines().map(text::uncommented).collect::<Vec<_>>().join(" ");
+    let text = text.lines().map(text::strip_comment).collect::<Vec<_>>().join(" ");
     let lower = text.to_ascii_lowercase();
     let words = lower.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    let mut tokens: Vec<&str> = words.filter(|word| is_drawn(word)).collect();
+    let mut tokens: Vec<&str> = words.filter(|word| is_generated_token(word)).collect();
     tokens.dedup();
     match (&tokens[..], text.trim()) {
         ([token], _) => Ok((*token).to_owned()),
@@ -42,7 +43,7 @@ fn find(text: &str) -> Result<String, &'static str> {
 }
 
 /// Whether a word has the format of a generated user token or join token.
-fn is_drawn(word: &str) -> bool {
+fn is_generated_token(word: &str) -> bool {
     let Some(rest) = word.strip_prefix(PREFIX) else { return false };
     let digits = rest.strip_prefix("join_").unwrap_or(rest);
     digits.len() >= 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'_')
@@ -51,19 +52,19 @@ fn is_drawn(word: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::token::draw;
+    use crate::wire::token::generate;
 
     #[test]
-    fn a_token_is_found_in_what_surrounds_it() {
-        let token = draw();
+    fn a_token_is_found_in_surrounding_text() {
+        let token = generate();
         for form in ["\u{feff}%\r", " “%” ", "Bearer %", "FAASM_CA=x FAASM_TOKEN='%'", "% # mine"]
         {
-            let text = format!("# was {}\n{}", draw(), form.replace('%', &token));
+            let text = format!("# was {}\n{}", generate(), form.replace('%', &token));
             assert_eq!(find(&text).as_ref(), Ok(&token), "{form}");
         }
         assert_eq!(find(&token.to_uppercase()).as_ref(), Ok(&token));
         assert_eq!(find("Hand+Made=\n").unwrap(), "Hand+Made=");
-        assert!(find(&format!("{token}\n{}", draw())).unwrap_err().contains("more than one"));
+        assert!(find(&format!("{token}\n{}", generate())).unwrap_err().contains("more than one"));
         assert!(find("# none\n").unwrap_err().contains("empty"));
     }
 }

@@ -120,12 +120,16 @@ struct TokenArgs {
 pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     match args.command {
-        UserCliCommand::Add(args) => made(globals, client.add_user(&args.name, &limits(&args))?),
+        UserCliCommand::Add(args) => {
+            print_new_token(globals, client.add_user(&args.name, &limits(&args))?)
+        }
         UserCliCommand::Set(args) => {
             let user = client.update_user(&args.name, &limits(&args))?;
             out::report(globals, &user, table(std::slice::from_ref(&user)))
         }
-        UserCliCommand::Rm { name } => deleted(globals, client.remove_user(&name)?, "Removed user"),
+        UserCliCommand::Rm { name } => {
+            print_deleted(globals, client.remove_user(&name)?, "Removed user")
+        }
         UserCliCommand::Token(args) => token(globals, &client, &args),
         UserCliCommand::Ls => {
             let users = client.users()?;
@@ -140,30 +144,30 @@ pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
 
 fn token(globals: &GlobalArgs, client: &ClusterClient, args: &TokenArgs) -> Result<(), CliError> {
     if let Some(id) = &args.revoke {
-        return deleted(globals, client.revoke_token(&args.name, id)?, "Revoked token");
+        return print_deleted(globals, client.revoke_token(&args.name, id)?, "Revoked token");
     }
     if args.all {
-        return deleted(globals, client.revoke_all_tokens(&args.name)?, "Revoked");
+        return print_deleted(globals, client.revoke_all_tokens(&args.name)?, "Revoked");
     }
     let label = args.label.as_deref().unwrap_or_default();
-    made(globals, client.create_token(&args.name, label, args.expires)?)
+    print_new_token(globals, client.create_token(&args.name, label, args.expires)?)
 }
 
-fn deleted(globals: &GlobalArgs, view: DeletedView, done: &str) -> Result<(), CliError> {
+fn print_deleted(globals: &GlobalArgs, view: DeletedView, done: &str) -> Result<(), CliError> {
     out::report(globals, &view, format!("{done}: {}", view.deleted))
 }
 
 /// Prints a new token. Only the token goes to stdout, so that scripts can capture it.
-fn made(globals: &GlobalArgs, made: NewTokenView) -> Result<(), CliError> {
+fn print_new_token(globals: &GlobalArgs, created: NewTokenView) -> Result<(), CliError> {
     if globals.json {
-        return out::json(&made);
+        return out::json(&created);
     }
     out::note(format_args!(
         "Created a token for {} (id {}). Save it now, because it is shown only once. Use it \
          with --token or FAASM_TOKEN.",
-        made.user, made.about.id
+        created.user, created.about.id
     ));
-    out::line(made.token)
+    out::line(created.token)
 }
 
 fn limits(args: &PutArgs) -> UserOptions<'_> {
@@ -204,8 +208,8 @@ fn listing(users: &[UserView]) -> String {
     let mut tokens = TextTable::new(&["TOKEN", "USER", "ENDS", "LABEL"]);
     for user in users {
         for token in &user.tokens {
-            let ends = ends(token.expires_ms, now_ms());
-            tokens.row([token.id.clone(), user.user.clone(), ends, token.label.clone()]);
+            let expiry = format_expiry(token.expires_ms, now_ms());
+            tokens.row([token.id.clone(), user.user.clone(), expiry, token.label.clone()]);
         }
     }
     format!("{}\n\n{tokens}", table(users))
@@ -225,13 +229,13 @@ fn whoami(me: &WhoamiView) -> String {
 }
 
 /// Formats the time until a token expires.
-fn ends(expires_ms: u64, now_ms: u64) -> String {
+fn format_expiry(expires_ms: u64, now_ms: u64) -> String {
     match expires_ms.checked_sub(now_ms) {
         _ if expires_ms == 0 => "never".to_owned(),
         None | Some(0) => "expired".to_owned(),
-        Some(left) if left >= 86_400_000 => format!("in {}d", left / 86_400_000),
-        Some(left) if left >= 3_600_000 => format!("in {}h", left / 3_600_000),
-        Some(left) => format!("in {}m", left.div_ceil(60_000)),
+        Some(remaining) if remaining >= 86_400_000 => format!("in {}d", remaining / 86_400_000),
+        Some(remaining) if remaining >= 3_600_000 => format!("in {}h", remaining / 3_600_000),
+        Some(remaining) => format!("in {}m", remaining.div_ceil(60_000)),
     }
 }
 
@@ -261,12 +265,12 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_token_is_told_from_now() {
+    fn token_expiry_is_relative_to_now() {
         let day = 86_400_000;
         let cases =
             [(0, "never"), (5, "expired"), (10 + 30 * day, "in 30d"), (10 + 60_000, "in 1m")];
         for (expires, text) in cases {
-            assert_eq!(ends(expires, 10), text);
+            assert_eq!(format_expiry(expires, 10), text);
         }
     }
 }

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use super::{ClusterConfig, NodeOptions, S3Options, text};
 
 /// Far larger than any real configuration file.
-const MAX_FILE: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 /// Limited because every node holds a connection to every other node.
 pub const MAX_NODES: usize = 256;
 /// In characters.
@@ -22,14 +22,14 @@ const MIN_TICK: Duration = Duration::from_millis(10);
 /// Why a configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    #[error("{}: {why}", path.display())]
-    Read { path: PathBuf, why: std::io::Error },
+    #[error("{}: {reason}", path.display())]
+    Read { path: PathBuf, reason: std::io::Error },
     /// The file is not valid TOML, or does not match the schema.
-    #[error("{}: {why}", path.display())]
+    #[error("{}: {reason}", path.display())]
     Parse {
         path: PathBuf,
         /// The line, the column and what was expected.
-        why: String,
+        reason: String,
     },
     #[error("{}: {problem}", path.display())]
     Invalid { path: PathBuf, problem: ConfigProblem },
@@ -37,16 +37,16 @@ pub enum ConfigError {
 
 /// A setting with an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{field}`: {why}")]
+#[error("`{invalid_field}`: {reason}")]
 pub struct ConfigProblem {
     /// The path of the field, such as `nodes[1].id`.
-    pub field: String,
-    pub why: String,
+    pub invalid_field: String,
+    pub reason: String,
 }
 
 impl ConfigProblem {
-    fn new(field: impl Into<String>, why: impl Into<String>) -> Self {
-        Self { field: field.into(), why: why.into() }
+    fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
+        Self { invalid_field: field.into(), reason: reason.into() }
     }
 }
 
@@ -75,8 +75,8 @@ impl ClusterConfig {
         let is_hash =
             |text: &String| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit());
         if self.admin_token_hash.as_ref().is_some_and(|text| !is_hash(text)) {
-            let why = "must be 64 hexadecimal digits: the BLAKE3 hash of the admin token";
-            return Err(ConfigProblem::new("admin_token_hash", why));
+            let reason = "must be 64 hexadecimal digits: the BLAKE3 hash of the admin token";
+            return Err(ConfigProblem::new("admin_token_hash", reason));
         }
         if !(1..=MAX_NODES).contains(&self.nodes.len()) {
             return Err(ConfigProblem::new("nodes", format!("must list 1 to {MAX_NODES} nodes")));
@@ -95,21 +95,21 @@ impl ClusterConfig {
                 return Err(ConfigProblem::new(field("id"), format!("duplicate id {}", node.id)));
             }
             if node.http.ip().is_unspecified() {
-                let why = "clients and other nodes cannot connect to a wildcard address; use an \
+                let reason = "clients and other nodes cannot connect to a wildcard address; use an \
                      address of this machine, or 127.0.0.1 for local access only";
-                return Err(ConfigProblem::new(field("http"), format!("{}: {why}", node.http)));
+                return Err(ConfigProblem::new(field("http"), format!("{}: {reason}", node.http)));
             }
             let ports = [("quic", node.quic, &mut quic), ("http", node.http, &mut http)];
             for (name, address, seen) in ports {
                 if address.port() == 0 {
                     if self.nodes.len() > 1 && name == "quic" {
-                        let why = "port 0 is only allowed in a one-node cluster, because other nodes \
+                        let reason = "port 0 is only allowed in a one-node cluster, because other nodes \
                              must know the port";
-                        return Err(ConfigProblem::new(field(name), why));
+                        return Err(ConfigProblem::new(field(name), reason));
                     }
                 } else if !seen.insert(address) {
-                    let why = format!("duplicate address {address}");
-                    return Err(ConfigProblem::new(field(name), why));
+                    let reason = format!("duplicate address {address}");
+                    return Err(ConfigProblem::new(field(name), reason));
                 }
             }
         }
@@ -129,9 +129,9 @@ impl NodeOptions {
         let invalid = |problem| ConfigError::Invalid { path: path.to_owned(), problem };
         let tables: toml::Table = parse(path, &text)?;
         if tables.contains_key("blobs") && tables.contains_key("files") {
-            let why =
+            let reason =
                 "is an alias of `blobs`, and a file cannot use both; move its keys to `blobs`";
-            return Err(invalid(ConfigProblem::new("files", why)));
+            return Err(invalid(ConfigProblem::new("files", reason)));
         }
         let options: Self = parse(path, &text)?;
         options.validate().map_err(invalid)?;
@@ -159,8 +159,8 @@ impl NodeOptions {
         }
         let percent = self.function.memory_percent;
         if !(1..=100).contains(&percent) {
-            let why = format!("must be between 1 and 100, but is {percent}");
-            return Err(ConfigProblem::new("function.memory_percent", why));
+            let reason = format!("must be between 1 and 100, but is {percent}");
+            return Err(ConfigProblem::new("function.memory_percent", reason));
         }
         if self.function.busy_poll_percent > 1_000 {
             return Err(ConfigProblem::new("function.busy_poll_percent", "must be at most 1000"));
@@ -173,13 +173,14 @@ impl NodeOptions {
             (!text.is_empty() && text.chars().all(is_plain)) || text.parse::<IpAddr>().is_ok()
         };
         if let Some(wrong) = self.gateway.allowed_hosts.iter().find(|text| !is_host(text)) {
-            let why = format!("`{wrong}` is not a host name or address; omit the scheme and port");
-            return Err(ConfigProblem::new("gateway.allowed_hosts", why));
+            let reason =
+                format!("`{wrong}` is not a host name or address; omit the scheme and port");
+            return Err(ConfigProblem::new("gateway.allowed_hosts", reason));
         }
         if let Some(s3) = &self.blobs.s3 {
             s3.validate()?;
         }
-        for (field, value) in self.counts() {
+        for (field, value) in self.nonzero_settings() {
             if value == 0 {
                 return Err(ConfigProblem::new(field, "must be greater than 0"));
             }
@@ -188,7 +189,7 @@ impl NodeOptions {
     }
 
     /// The settings that must not be zero.
-    fn counts(&self) -> [(&'static str, u64); 17] {
+    fn nonzero_settings(&self) -> [(&'static str, u64); 17] {
         [
             ("net.queue_bytes", self.net.queue_bytes as u64),
             ("consensus.snapshot_after", self.consensus.snapshot_after),
@@ -215,24 +216,24 @@ impl S3Options {
     fn validate(&self) -> Result<(), ConfigProblem> {
         let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
         if !(3..=63).contains(&self.bucket.len()) || !self.bucket.chars().all(plain) {
-            let why = "must be 3 to 63 lowercase letters, digits, `-` or `.`";
-            return Err(ConfigProblem::new("blobs.s3.bucket", why));
+            let reason = "must be 3 to 63 lowercase letters, digits, `-` or `.`";
+            return Err(ConfigProblem::new("blobs.s3.bucket", reason));
         }
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_./".contains(c);
         if !self.prefix.chars().all(plain) || self.prefix.split('/').any(|part| part == "..") {
-            let why =
+            let reason =
                 "may contain only letters, digits, `-`, `_`, `.` and `/`, and no `..` component";
-            return Err(ConfigProblem::new("blobs.s3.prefix", why));
+            return Err(ConfigProblem::new("blobs.s3.prefix", reason));
         }
         if self.region.is_empty() {
-            let why = "must not be empty; use `us-east-1` for a service without regions";
-            return Err(ConfigProblem::new("blobs.s3.region", why));
+            let reason = "must not be empty; use `us-east-1` for a service without regions";
+            return Err(ConfigProblem::new("blobs.s3.region", reason));
         }
         if self.keys_file.as_ref().is_some_and(|file| file.is_relative()) {
-            let why = "must be an absolute path";
-            return Err(ConfigProblem::new("blobs.s3.keys_file", why));
+            let reason = "must be an absolute path";
+            return Err(ConfigProblem::new("blobs.s3.keys_file", reason));
         }
-        let why = match self.endpoint.as_deref() {
+        let reason = match self.endpoint.as_deref() {
             Some(url) if url.starts_with("http://") && !self.allow_http => {
                 "http:// is not encrypted; use https://, or set `allow_http = true`"
             }
@@ -241,7 +242,7 @@ impl S3Options {
             }
             _ => return Ok(()),
         };
-        Err(ConfigProblem::new("blobs.s3.endpoint", why))
+        Err(ConfigProblem::new("blobs.s3.endpoint", reason))
     }
 }
 
@@ -251,13 +252,14 @@ pub fn read_toml<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
 }
 
 fn read_text(path: &Path) -> Result<String, ConfigError> {
-    text::read(path, MAX_FILE).map_err(|why| ConfigError::Read { path: path.to_owned(), why })
+    text::read(path, MAX_FILE_BYTES)
+        .map_err(|reason| ConfigError::Read { path: path.to_owned(), reason })
 }
 
 fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, ConfigError> {
     text::parse_toml(text).map_err(|error| ConfigError::Parse {
         path: path.to_owned(),
-        why: error.to_string().trim_end().to_owned(),
+        reason: error.to_string().trim_end().to_owned(),
     })
 }
 
@@ -265,17 +267,17 @@ fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T, ConfigError>
 mod tests {
     use super::*;
 
-    fn three() -> ClusterConfig {
+    fn three_node_cluster() -> ClusterConfig {
         toml::from_str(include_str!("../../cluster/local.toml")).unwrap()
     }
 
-    fn field(config: &ClusterConfig) -> String {
-        config.validate().unwrap_err().field
+    fn invalid_field(config: &ClusterConfig) -> String {
+        config.validate().unwrap_err().invalid_field
     }
 
     #[test]
     fn the_default_cluster_is_valid_and_has_three_voters() {
-        let config = three();
+        let config = three_node_cluster();
         assert_eq!(config.validate(), Ok(()));
         assert_eq!(config.voters().len(), 3);
         assert_eq!(config.id, None);
@@ -283,34 +285,34 @@ mod tests {
 
     #[test]
     fn ids_and_addresses_are_unique() {
-        let mut config = three();
+        let mut config = three_node_cluster();
         config.nodes[1].id = 1;
-        assert_eq!(field(&config), "nodes[1].id");
+        assert_eq!(invalid_field(&config), "nodes[1].id");
         config.nodes[1].id = 0;
-        assert_eq!(field(&config), "nodes[1].id");
-        let mut config = three();
+        assert_eq!(invalid_field(&config), "nodes[1].id");
+        let mut config = three_node_cluster();
         config.nodes[2].quic = config.nodes[0].quic;
-        assert_eq!(field(&config), "nodes[2].quic");
-        let mut config = three();
+        assert_eq!(invalid_field(&config), "nodes[2].quic");
+        let mut config = three_node_cluster();
         config.nodes[2].http = config.nodes[0].http;
-        assert_eq!(field(&config), "nodes[2].http");
+        assert_eq!(invalid_field(&config), "nodes[2].http");
     }
 
     #[test]
-    fn a_token_is_named_by_its_hash_http_can_be_reached_and_quic_has_a_port() {
-        let mut config = three();
+    fn token_hash_http_address_and_quic_port_are_validated() {
+        let mut config = three_node_cluster();
         config.nodes[0].http = "0.0.0.0:80".parse().unwrap();
-        assert_eq!(field(&config), "nodes[0].http");
+        assert_eq!(invalid_field(&config), "nodes[0].http");
         config.nodes[0].http = "192.0.2.1:80".parse().unwrap();
         assert_eq!(config.validate(), Ok(()));
-        let mut config = three();
+        let mut config = three_node_cluster();
         config.admin_token_hash = Some("faasm_1234".into());
-        assert_eq!(field(&config), "admin_token_hash");
+        assert_eq!(invalid_field(&config), "admin_token_hash");
         config.admin_token_hash = Some("0f".repeat(32));
         assert_eq!(config.validate(), Ok(()));
-        let mut config = three();
+        let mut config = three_node_cluster();
         config.nodes[0].quic.set_port(0);
-        assert_eq!(field(&config), "nodes[0].quic");
+        assert_eq!(invalid_field(&config), "nodes[0].quic");
         config.nodes.truncate(1);
         assert_eq!(config.validate(), Ok(()));
     }
@@ -351,7 +353,7 @@ mod tests {
         for (field, spoil) in cases {
             let mut options = NodeOptions::default();
             spoil(&mut options);
-            assert_eq!(options.validate().unwrap_err().field, field);
+            assert_eq!(options.validate().unwrap_err().invalid_field, field);
         }
     }
 

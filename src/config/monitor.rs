@@ -49,14 +49,15 @@ impl FromStr for OtlpEndpoint {
 
     /// Parses `HOST:PORT`, or a URL with or without the `/v1/traces` path.
     fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = |why: &str| format!("{why}: expected a URL such as http://localhost:4318");
+        let invalid =
+            |reason: &str| format!("{reason}: expected a URL such as http://localhost:4318");
         let text = text.trim();
-        let whole = match (text.contains("://"), text.contains(':')) {
+        let full_url = match (text.contains("://"), text.contains(':')) {
             (true, _) => text.to_owned(),
             (false, true) => format!("http://{text}"),
             (false, false) => return Err(invalid("missing scheme or port")),
         };
-        let mut url = Url::parse(&whole).map_err(|error| invalid(&error.to_string()))?;
+        let mut url = Url::parse(&full_url).map_err(|error| invalid(&error.to_string()))?;
         if !["http", "https"].contains(&url.scheme()) {
             return Err(invalid(
                 "unsupported scheme (traces are exported using OTLP over HTTP or HTTPS)",

@@ -16,17 +16,20 @@ use super::units::{UnitError, format_millis, format_size, parse_duration, parse_
 pub struct SizeSetting;
 
 impl SizeSetting {
-    pub fn serialize<T, S>(bytes: &T, to: S) -> Result<S::Ok, S::Error>
+    pub fn serialize<T, S>(bytes: &T, serializer: S) -> Result<S::Ok, S::Error>
     where
         T: Copy + TryInto<u64>,
         S: Serializer,
     {
-        to.serialize_str(&format_size((*bytes).try_into().unwrap_or(u64::MAX)))
+        serializer.serialize_str(&format_size((*bytes).try_into().unwrap_or(u64::MAX)))
     }
 
-    pub fn deserialize<'de, T: TryFrom<u64>, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
+    pub fn deserialize<'de, T: TryFrom<u64>, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<T, D::Error> {
         let expected = "a size such as \"64MiB\", or a whole number of bytes";
-        let bytes = from.deserialize_any(QuantityVisitor { expected, parse: parse_size })?;
+        let bytes =
+            deserializer.deserialize_any(QuantityVisitor { expected, parse: parse_size })?;
         T::try_from(bytes).map_err(|_| Error::custom("the size is too large"))
     }
 }
@@ -36,12 +39,12 @@ impl SizeSetting {
 pub struct MillisSetting;
 
 impl MillisSetting {
-    pub fn serialize<S: Serializer>(millis: &u64, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&format_millis(*millis))
+    pub fn serialize<S: Serializer>(millis: &u64, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&format_millis(*millis))
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-        from.deserialize_any(QuantityVisitor {
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+        deserializer.deserialize_any(QuantityVisitor {
             expected: "a duration such as \"1.5s\", or a whole number of milliseconds",
             parse: |text| parse_duration(text).map(millis),
         })
@@ -53,12 +56,12 @@ impl MillisSetting {
 pub struct TimeSetting;
 
 impl TimeSetting {
-    pub fn serialize<S: Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
-        MillisSetting::serialize(&millis(*time), to)
+    pub fn serialize<S: Serializer>(time: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+        MillisSetting::serialize(&millis(*time), serializer)
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
-        MillisSetting::deserialize(from).map(Duration::from_millis)
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
+        MillisSetting::deserialize(deserializer).map(Duration::from_millis)
     }
 }
 

@@ -21,7 +21,7 @@ pub struct SettingReference {
 pub fn settings() -> Vec<SettingReference> {
     let inlined = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
     let schema = inlined.into_generator().into_root_schema_for::<NodeOptions>();
-    let mut found = below("", schema.as_value());
+    let mut found = collect_settings("", schema.as_value());
     for setting in &mut found {
         if let Some(name) = setting.key.strip_prefix("blobs.") {
             setting.meaning += &format!(" Alias: `files.{name}`.");
@@ -31,11 +31,11 @@ pub fn settings() -> Vec<SettingReference> {
     found
 }
 
-fn below(prefix: &str, table: &Value) -> Vec<SettingReference> {
+fn collect_settings(prefix: &str, table: &Value) -> Vec<SettingReference> {
     let mut found = Vec::new();
     for (name, field) in table["properties"].as_object().into_iter().flatten() {
         if field["properties"].is_object() {
-            found.extend(below(&format!("{prefix}{name}."), field));
+            found.extend(collect_settings(&format!("{prefix}{name}."), field));
             continue;
         }
         found.push(SettingReference {

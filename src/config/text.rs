@@ -19,14 +19,14 @@ pub fn read(path: &Path, limit: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(limit.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > limit {
-        let why = format!("file exceeds the size limit of {}", format_size(limit));
-        return Err(io::Error::new(ErrorKind::FileTooLarge, why));
+        let reason = format!("file exceeds the size limit of {}", format_size(limit));
+        return Err(io::Error::new(ErrorKind::FileTooLarge, reason));
     }
-    decode(&bytes).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))
+    decode(&bytes).map_err(|reason| io::Error::new(ErrorKind::InvalidData, reason))
 }
 
 /// Strips the comment from a line. A comment starts with a `#` at the beginning of a word.
-pub fn uncommented(line: &str) -> &str {
+pub fn strip_comment(line: &str) -> &str {
     let mut before = line.match_indices('#').map(|(at, _)| &line[..at]);
     before
         .find(|text| text.is_empty() || text.ends_with(char::is_whitespace))
@@ -52,10 +52,10 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     // Without a BOM, the zero bytes of the first character identify the encoding, because these
     // files start with an ASCII character.
     let text = match bytes {
-        [0xff, 0xfe, 0, 0, ..] | [1..=127, 0, 0, 0, ..] => utf32(bytes, u32::from_le_bytes),
-        [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, 1..=127, ..] => utf32(bytes, u32::from_be_bytes),
-        [0xff, 0xfe, ..] | [1..=127, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=127, ..] => utf16(bytes, u16::from_be_bytes),
+        [0xff, 0xfe, 0, 0, ..] | [1..=127, 0, 0, 0, ..] => decode_utf32(bytes, u32::from_le_bytes),
+        [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, 1..=127, ..] => decode_utf32(bytes, u32::from_be_bytes),
+        [0xff, 0xfe, ..] | [1..=127, 0, ..] => decode_utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=127, ..] => decode_utf16(bytes, u16::from_be_bytes),
         _ => Some(String::from_utf8_lossy(bytes).into_owned()),
     };
     let text = text.filter(|text| !text.contains('\0'));
@@ -64,18 +64,18 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
     let text = text.trim_end_matches(END_OF_FILE).replace(BOM, "");
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     // A legacy code page cannot be detected, but is harmless within comments.
-    match text.lines().position(|line| uncommented(line).contains(char::REPLACEMENT_CHARACTER)) {
+    match text.lines().position(|line| strip_comment(line).contains(char::REPLACEMENT_CHARACTER)) {
         Some(at) => Err(format!("line {} is not valid UTF-8; save the file as UTF-8", at + 1)),
         None => Ok(text),
     }
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
     let (units, []) = bytes.as_chunks() else { return None };
     char::decode_utf16(units.iter().copied().map(unit)).map(Result::ok).collect()
 }
 
-fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Option<String> {
+fn decode_utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Option<String> {
     let (units, []) = bytes.as_chunks() else { return None };
     units.iter().copied().map(unit).map(char::from_u32).collect()
 }
@@ -108,8 +108,8 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_decoded_is_refused_unless_it_is_a_comment() {
-        assert_eq!(uncommented(&decode(b"n1 # gro\xdf").unwrap()), "n1");
+    fn undecodable_text_is_rejected_except_in_comments() {
+        assert_eq!(strip_comment(&decode(b"n1 # gro\xdf").unwrap()), "n1");
         assert!(decode(b"a=1\nb=#gro\xdf").unwrap_err().contains("line 2"));
         assert!(decode(b"\xff\xfea\0b").unwrap_err().contains("not text"));
         assert!(decode(b"a=1\nb\0=\0").unwrap_err().contains("mixes"));

@@ -26,7 +26,7 @@ fn all_spellings_of_a_duration_mean_the_same() {
 }
 
 #[test]
-fn other_text_is_refused_with_its_cause() {
+fn other_text_is_rejected_with_its_cause() {
     for (text, cause) in [
         ("", "number is missing"),
         ("MiB", "number is missing"),
@@ -57,7 +57,7 @@ fn other_text_is_refused_with_its_cause() {
 }
 
 #[test]
-fn what_is_printed_reads_back() {
+fn formatting_round_trips() {
     for bytes in [0, 1, 1000, 1024, 65536, 64 << 20, 3 << 30, (1 << 30) + 1, 1 << 40] {
         assert_eq!(parse_size(&format_size(bytes)), Ok(bytes));
     }

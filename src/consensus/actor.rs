@@ -19,15 +19,15 @@ use crate::actor::panic_text;
 
 /// The restart limit. A driver that panics this often would most likely panic again.
 pub const MAX_RESTARTS: u32 = 3;
-const RESTART_PAUSE: Duration = Duration::from_millis(500);
+const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 pub enum SupervisorEvent {
-    Ended(DriverEnd),
+    Exited(ConsensusDriverExit),
     /// The restart delay has elapsed.
     Restart,
 }
 
-pub enum DriverEnd {
+pub enum ConsensusDriverExit {
     /// The node is stopping.
     Stopped,
     Fatal(FatalError),
@@ -51,7 +51,7 @@ impl Actor for ConsensusSupervisor {
         myself: ActorRef<SupervisorEvent>,
         (parts, core): Self::Arguments,
     ) -> Result<ConsensusSupervisorState, ActorProcessingErr> {
-        start(&myself, parts.clone(), Some(core))?;
+        spawn_driver(&myself, parts.clone(), Some(core))?;
         Ok(ConsensusSupervisorState { parts })
     }
 
@@ -63,30 +63,30 @@ impl Actor for ConsensusSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         let shared = &state.parts.shared;
         match event {
-            SupervisorEvent::Ended(DriverEnd::Stopped) => myself.stop(None),
-            SupervisorEvent::Ended(_) if shared.stopping() => myself.stop(None),
-            SupervisorEvent::Ended(DriverEnd::Fatal(fatal)) => {
+            SupervisorEvent::Exited(ConsensusDriverExit::Stopped) => myself.stop(None),
+            SupervisorEvent::Exited(_) if shared.is_stopping() => myself.stop(None),
+            SupervisorEvent::Exited(ConsensusDriverExit::Fatal(fatal)) => {
                 tracing::error!(error = %fatal, "consensus cannot continue");
                 shared.fail(fatal.to_string());
             }
-            SupervisorEvent::Ended(DriverEnd::Panicked(why))
+            SupervisorEvent::Exited(ConsensusDriverExit::Panicked(reason))
                 if state.parts.settings.restarts >= MAX_RESTARTS =>
             {
-                tracing::error!(error = %why, "consensus driver panicked and reached its restart limit");
+                tracing::error!(error = %reason, "consensus driver panicked and reached its restart limit");
                 shared.fail(format!(
-                    "the consensus driver panicked {} times: {why}",
+                    "the consensus driver panicked {} times: {reason}",
                     MAX_RESTARTS + 1
                 ));
             }
-            SupervisorEvent::Ended(DriverEnd::Panicked(why)) => {
+            SupervisorEvent::Exited(ConsensusDriverExit::Panicked(reason)) => {
                 state.parts.settings.restarts += 1;
-                tracing::error!(error = %why, "consensus driver panicked; restarting it");
+                tracing::error!(error = %reason, "consensus driver panicked; restarting it");
                 shared.set_live_until(None);
-                myself.send_after(RESTART_PAUSE, || SupervisorEvent::Restart);
+                myself.send_after(RESTART_DELAY, || SupervisorEvent::Restart);
             }
-            SupervisorEvent::Restart if shared.stopping() => myself.stop(None),
+            SupervisorEvent::Restart if shared.is_stopping() => myself.stop(None),
             SupervisorEvent::Restart => {
-                if let Err(error) = start(&myself, state.parts.clone(), None) {
+                if let Err(error) = spawn_driver(&myself, state.parts.clone(), None) {
                     shared.fail(error.to_string());
                 }
             }
@@ -95,7 +95,7 @@ impl Actor for ConsensusSupervisor {
     }
 }
 
-fn start(
+fn spawn_driver(
     supervisor: &ActorRef<SupervisorEvent>,
     parts: DriverParts,
     core: Option<ConsensusCore<DiskThread>>,
@@ -103,18 +103,21 @@ fn start(
     let supervisor = supervisor.clone();
     let thread = std::thread::Builder::new().name("faasm-raft".into());
     thread.spawn(move || {
-        let end = match catch_unwind(AssertUnwindSafe(|| run(parts, core))) {
-            Ok(Ok(())) => DriverEnd::Stopped,
-            Ok(Err(fatal)) => DriverEnd::Fatal(fatal),
-            Err(panic) => DriverEnd::Panicked(panic_text(panic.as_ref())),
+        let exit = match catch_unwind(AssertUnwindSafe(|| run_driver(parts, core))) {
+            Ok(Ok(())) => ConsensusDriverExit::Stopped,
+            Ok(Err(fatal)) => ConsensusDriverExit::Fatal(fatal),
+            Err(panic) => ConsensusDriverExit::Panicked(panic_text(panic.as_ref())),
         };
         // Sending fails only if the supervisor has already stopped.
-        let _ = supervisor.send_message(SupervisorEvent::Ended(end));
+        let _ = supervisor.send_message(SupervisorEvent::Exited(exit));
     })?;
     Ok(())
 }
 
-fn run(parts: DriverParts, core: Option<ConsensusCore<DiskThread>>) -> Result<(), FatalError> {
+fn run_driver(
+    parts: DriverParts,
+    core: Option<ConsensusCore<DiskThread>>,
+) -> Result<(), FatalError> {
     let core = match core {
         Some(core) => core,
         None => parts.open()?,

@@ -13,10 +13,10 @@ use crate::consensus::raft::group_config::GroupConfig;
 use crate::consensus::raft::node::RaftSettings;
 use crate::consensus::raft::transport::RaftTransport;
 use crate::consensus::shared::LocalReplica;
-use crate::consensus::testnet::{key, put, soon};
+use crate::consensus::testnet::{key, put, test_deadline};
 use crate::id::{Incarnation, NodeId};
 use crate::net::SendError;
-use crate::wire::consensus::{ConsensusAnswer, ConsensusMessage, ConsensusRequest};
+use crate::wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 
 /// The transport of a single-node cluster.
 struct NoPeers;
@@ -31,11 +31,11 @@ impl RaftTransport for NoPeers {
         _: NodeId,
         _: ConsensusRequest,
         _: Instant,
-    ) -> BoxFuture<'static, Result<ConsensusAnswer, String>> {
+    ) -> BoxFuture<'static, Result<ConsensusResponse, String>> {
         Box::pin(async { Err("there is nobody else".into()) })
     }
 
-    fn why_down(&self, _: NodeId) -> Option<String> {
+    fn unreachable_reason(&self, _: NodeId) -> Option<String> {
         None
     }
 }
@@ -44,7 +44,7 @@ fn parts(dir: &std::path::Path) -> DriverParts {
     let me = NodeId(1);
     let raft = RaftSettings {
         me,
-        founds: Some(GroupConfig::new(vec![me], vec![])),
+        initial_config: Some(GroupConfig::new(vec![me], vec![])),
         snapshot_after: 100,
         seed: 1,
     };
@@ -53,11 +53,11 @@ fn parts(dir: &std::path::Path) -> DriverParts {
             raft,
             incarnation: Incarnation(1),
             replace_after: std::time::Duration::from_secs(60),
-            session: Duration::from_millis(800),
+            session_ttl: Duration::from_millis(800),
             http: String::new(),
             key: None,
-            founding: None,
-            numbers: Arc::default(),
+            bootstrap_command: None,
+            last_proposal_number: Arc::default(),
             restarts: 0,
         },
         dir: dir.to_owned(),
@@ -68,8 +68,8 @@ fn parts(dir: &std::path::Path) -> DriverParts {
     }
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = soon();
+async fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = test_deadline();
     while !holds() {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -85,38 +85,38 @@ fn poison() -> DriverInput {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_driver_that_panics_is_started_again_with_its_data_but_not_for_ever() {
+async fn a_panicking_driver_is_restarted_up_to_the_limit() {
     let dir = tempfile::tempdir().unwrap();
     let parts = parts(dir.path());
     let core = parts.open().unwrap();
     let (actor, ended) =
         ConsensusSupervisor::spawn(None, ConsensusSupervisor, (parts.clone(), core)).await.unwrap();
     let shared = parts.shared.clone();
-    until("the session is live", || shared.session_is_live()).await;
+    wait_until("the session is live", || shared.session_is_live()).await;
     let (reply, answer) = oneshot::channel();
-    assert!(parts.inbox.put(DriverInput::Propose(put("f"), 10, soon(), reply)));
+    assert!(parts.inbox.try_push(DriverInput::Propose(put("f"), 10, test_deadline(), reply)));
     answer.await.unwrap().unwrap();
     for restart in 0..=MAX_RESTARTS {
-        until(&format!("it works after restart {restart}"), || shared.session_is_live()).await;
+        wait_until(&format!("it works after restart {restart}"), || shared.session_is_live()).await;
         assert!(shared.function(&key("f")).is_some());
-        assert!(parts.inbox.put(poison()));
-        until("it is down", || !shared.session_is_live()).await;
+        assert!(parts.inbox.try_push(poison()));
+        wait_until("it is down", || !shared.session_is_live()).await;
     }
-    until("it is given up", || shared.failure().is_some()).await;
-    let why = shared.failure().unwrap();
-    assert!(why.starts_with("the consensus driver panicked 4 times"), "{why}");
+    wait_until("it is given up", || shared.failure().is_some()).await;
+    let reason = shared.failure().unwrap();
+    assert!(reason.starts_with("the consensus driver panicked 4 times"), "{reason}");
     actor.stop(None);
     ended.await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_driver_that_is_told_to_stop_ends_its_session_and_its_supervisor() {
+async fn stopping_closes_the_session_and_stops_the_supervisor() {
     let dir = tempfile::tempdir().unwrap();
     let first = parts(dir.path());
     let core = first.open().unwrap();
     let (_, ended) =
         ConsensusSupervisor::spawn(None, ConsensusSupervisor, (first.clone(), core)).await.unwrap();
-    until("the session is live", || first.shared.session_is_live()).await;
+    wait_until("the session is live", || first.shared.session_is_live()).await;
     first.shared.stop();
     ended.await.unwrap();
     assert!(first.shared.sessions().is_empty(), "its end was agreed on");

@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 use raft::eraftpb::{Message as RaftMessage, MessageType};
 
 use super::locks::client::LockClient;
-use super::locks::request::LockNews;
+use super::locks::request::LockEvent;
 use super::machine::{AppliedEntry, MachineChange, StateMachine};
 use super::membership::admission::MemberAdmission;
 use super::membership::voter_changes::VoterPlanner;
 use super::raft::fatal_error::FatalError;
 use super::raft::group_config::GroupConfig;
 use super::raft::log::{LoadedLog, RaftDisk};
-use super::raft::node::{MemberStep, RaftNode, RaftSettings};
-use super::raft::proposals::{OpenProposals, ProposalsFull, may_propose};
+use super::raft::node::{RaftNode, RaftSettings, RaftStepOutput};
+use super::raft::proposals::{PendingProposals, ProposalsFull, can_propose};
 use super::raft::reads;
-use super::raft::reads::{OpenReads, ReadPurpose};
+use super::raft::reads::{PendingReads, ReadPurpose};
 use super::sessions::leader::LeaderSessions;
 use super::sessions::lease::{SessionAction, SessionLease};
 use super::shards::proposer::ShardProposer;
@@ -30,15 +30,15 @@ use crate::wire::members::{KeyHash, MemberCommand};
 
 /// How long the leader waits for the outcome of a snapshot transfer before it probes the follower
 /// again. Until then, raft-rs sends the follower no entries.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(2);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a proposal to open the session may be pending before a new one is made.
-const OPEN_PATIENCE: Duration = Duration::from_secs(10);
+const OPEN_SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone)]
 pub struct CoreSettings {
     pub raft: RaftSettings,
     pub incarnation: Incarnation,
-    pub session: Duration,
+    pub session_ttl: Duration,
     /// How long a voter may be down before another node replaces it.
     pub replace_after: Duration,
     /// The HTTP address to announce.
@@ -46,9 +46,9 @@ pub struct CoreSettings {
     /// The public key that this node presents.
     pub key: Option<KeyHash>,
     /// The command that bootstraps the cluster, if this node is an initial member.
-    pub founding: Option<MemberCommand>,
+    pub bootstrap_command: Option<MemberCommand>,
     /// The last proposal number of this incarnation. It survives driver restarts.
-    pub numbers: Arc<AtomicU64>,
+    pub last_proposal_number: Arc<AtomicU64>,
     /// The number of driver restarts in this incarnation. Each driver numbers its renewals and read
     /// rounds above those of its predecessors, so that it ignores late responses to them.
     pub restarts: u32,
@@ -64,19 +64,19 @@ pub enum CoreEffect {
     /// Publish these state machine changes.
     Changed(Vec<MachineChange>),
     /// Report that the group configuration changed at this log index.
-    Group(u64, GroupConfig),
+    ConfigChanged(u64, GroupConfig),
     /// A snapshot replaced the state: publish all of [`ConsensusCore::machine`].
     Restored,
     /// A local proposal was applied. Contains its number, result and latency.
-    Settled(u64, AppliedCommand, Duration),
+    ProposalApplied(u64, AppliedCommand, Duration),
     /// A local proposal missed its deadline. It may still be applied.
-    GivenUp(u64),
+    ProposalTimedOut(u64),
     /// A local read may proceed. Contains its number and the applied index.
-    ReadDone(u64, u64),
+    ReadReady(u64, u64),
     /// A local read missed its deadline.
-    ReadGivenUp(u64),
+    ReadTimedOut(u64),
     /// Deliver a lock event to a local call.
-    Lock(LockNews),
+    Lock(LockEvent),
 }
 
 /// Receives each effect in order as soon as it is produced, so that messages are sent without
@@ -88,26 +88,26 @@ pub struct ConsensusCore<D: RaftDisk> {
     incarnation: Incarnation,
     http: String,
     key: Option<KeyHash>,
-    pub(super) founding: Option<MemberCommand>,
+    pub(super) bootstrap_command: Option<MemberCommand>,
     pub(super) raft: RaftNode<D>,
-    pub(super) proposals: OpenProposals,
-    reads: OpenReads,
+    pub(super) proposals: PendingProposals,
+    reads: PendingReads,
     sessions: LeaderSessions,
     voter_planner: VoterPlanner,
     pub(super) shard_proposer: ShardProposer,
     pub(super) lock_client: LockClient,
     pub(super) lease: SessionLease,
-    stops: bool,
+    is_stopping: bool,
     pub(super) admission: MemberAdmission,
     /// The initial configuration, until this node has bootstrapped its log with it.
-    pub(super) founds: Option<GroupConfig>,
+    pub(super) initial_config: Option<GroupConfig>,
     /// Outgoing join requests and responses.
     pub(super) join_messages: BTreeMap<NodeId, ConsensusMessage>,
     pub(super) fatal: Option<FatalError>,
     /// The number of the pending proposal that opens this node's session.
-    pub(super) opening: Option<u64>,
+    pub(super) open_session_proposal: Option<u64>,
     /// The current term, if this node is its leader and has applied an entry of that term.
-    pub(super) led: Option<u64>,
+    pub(super) established_term: Option<u64>,
     pub(super) leader: Option<NodeId>,
     snapshots_sent: BTreeMap<NodeId, Instant>,
 }
@@ -116,39 +116,49 @@ impl<D: RaftDisk> ConsensusCore<D> {
     /// Recovers from the log that was loaded from `disk`.
     pub fn open(settings: &CoreSettings, disk: D, loaded: LoadedLog) -> Result<Self, FatalError> {
         let me = settings.raft.me;
-        let founds = settings.raft.founds.clone();
+        let initial_config = settings.raft.initial_config.clone();
         let witnessed = loaded.witnessed.clone();
-        let admission =
-            MemberAdmission::new(me, loaded.birth, loaded.is_blank(), founds.as_ref(), witnessed);
+        let admission = MemberAdmission::new(
+            me,
+            loaded.log_id,
+            loaded.is_blank(),
+            initial_config.as_ref(),
+            witnessed,
+        );
         let raft = RaftNode::open(&settings.raft, disk, loaded)?;
-        let after = u64::from(settings.restarts) << 32;
-        let mut lease = SessionLease::new(me, settings.incarnation, settings.session, after);
-        raft.machine().sessions().for_each(|session| lease.opened(session.id));
+        let number_base = u64::from(settings.restarts) << 32;
+        let mut lease =
+            SessionLease::new(me, settings.incarnation, settings.session_ttl, number_base);
+        raft.machine().sessions().for_each(|session| lease.on_opened(session.id));
         let mut core = Self {
             me,
             incarnation: settings.incarnation,
             http: settings.http.clone(),
             key: settings.key,
-            founding: settings.founding.clone(),
+            bootstrap_command: settings.bootstrap_command.clone(),
             raft,
-            proposals: OpenProposals::new(me, settings.incarnation, settings.numbers.clone()),
-            reads: OpenReads::new(after),
-            sessions: LeaderSessions::new(settings.session, after),
+            proposals: PendingProposals::new(
+                me,
+                settings.incarnation,
+                settings.last_proposal_number.clone(),
+            ),
+            reads: PendingReads::new(number_base),
+            sessions: LeaderSessions::new(settings.session_ttl, number_base),
             voter_planner: VoterPlanner::new(me, settings.replace_after),
             shard_proposer: ShardProposer::new(settings.replace_after),
             lock_client: LockClient::default(),
-            stops: false,
+            is_stopping: false,
             admission,
-            founds,
+            initial_config,
             join_messages: BTreeMap::new(),
             fatal: None,
             lease,
-            opening: None,
-            led: None,
+            open_session_proposal: None,
+            established_term: None,
             leader: None,
             snapshots_sent: BTreeMap::new(),
         };
-        core.found_group()?;
+        core.bootstrap_group()?;
         core.reconcile_locks();
         Ok(core)
     }
@@ -171,17 +181,17 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.lease.live_until()
     }
 
-    pub fn session_ended(&self) -> bool {
+    pub fn is_session_closed(&self) -> bool {
         self.lease.session().is_none()
     }
 
-    pub fn open_proposals(&self) -> usize {
+    pub fn pending_proposals(&self) -> usize {
         self.proposals.len()
     }
 
     /// On the leader, the number of log entries by which the slowest live node lags.
     pub fn lag(&self) -> Option<u64> {
-        Some(self.machine().applied().saturating_sub(self.sessions.slowest()?))
+        Some(self.machine().applied().saturating_sub(self.sessions.min_applied()?))
     }
 
     pub fn status(&self) -> RaftStatus {
@@ -190,12 +200,12 @@ impl<D: RaftDisk> ConsensusCore<D> {
             term: self.raft.term(),
             commit: self.raft.commit(),
             applied: self.machine().applied(),
-            first: self.raft.log().base().index + 1,
+            first_index: self.raft.log().base().index + 1,
             voters: self.machine().conf().voters().to_vec(),
             learners: self.machine().conf().learners().to_vec(),
-            changing: self.machine().conf().joint(),
-            caught_up: self.raft.leads().then(|| self.raft.caught_up()),
-            waits: self.voter_planner.waits().map(str::to_owned),
+            is_joint: self.machine().conf().is_joint(),
+            caught_up: self.raft.is_leader().then(|| self.raft.caught_up()),
+            blocked_reason: self.voter_planner.blocked_reason().map(str::to_owned),
         }
     }
 
@@ -215,27 +225,27 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.reads.open(deadline).ok_or(ProposalsFull)
     }
 
-    pub fn raft_message(&mut self, message: RaftMessage) -> Result<(), FatalError> {
-        if self.may_speak(NodeId(message.from)) { self.raft.step(message) } else { Ok(()) }
+    pub fn on_raft_message(&mut self, message: RaftMessage) -> Result<(), FatalError> {
+        if self.admit_raft_message(NodeId(message.from)) { self.raft.step(message) } else { Ok(()) }
     }
 
     /// Handles a message that is not part of Raft. An unexpected message is dropped, because it may
     /// simply be stale.
-    pub fn message(&mut self, from: NodeId, message: ConsensusMessage) {
+    pub fn on_message(&mut self, from: NodeId, message: ConsensusMessage) {
         match message {
-            ConsensusMessage::Propose(proposals) if self.raft.leads() => {
-                for proposal in proposals.into_iter().filter(|p| may_propose(from, p)) {
+            ConsensusMessage::Propose(proposals) if self.raft.is_leader() => {
+                for proposal in proposals.into_iter().filter(|p| can_propose(from, p)) {
                     let _ = self.append(&proposal);
                 }
             }
             ConsensusMessage::Renew(renewal) if renewal.session.node == from => {
                 self.sessions.renew(renewal);
             }
-            ConsensusMessage::Renewed { session, number } => self.lease.renewed(session, number),
-            ConsensusMessage::JoinRequest { birth, founds } => {
-                self.answer_join_request(from, birth, founds)
+            ConsensusMessage::Renewed { session, number } => self.lease.on_renewed(session, number),
+            ConsensusMessage::JoinRequest { log_id, is_bootstrap } => {
+                self.on_join_request(from, log_id, is_bootstrap)
             }
-            ConsensusMessage::JoinAnswer(verdict) => self.answered(from, verdict),
+            ConsensusMessage::JoinResponse(verdict) => self.on_join_response(from, verdict),
             ConsensusMessage::Propose(_)
             | ConsensusMessage::Renew(_)
             | ConsensusMessage::Raft(_) => {}
@@ -243,10 +253,10 @@ impl<D: RaftDisk> ConsensusCore<D> {
     }
 
     /// Reports that a message could not be sent to `node`.
-    pub fn unreachable(&mut self, node: NodeId) {
-        self.raft.unreachable(node);
+    pub fn report_unreachable(&mut self, node: NodeId) {
+        self.raft.report_unreachable(node);
         if self.snapshots_sent.remove(&node).is_some() {
-            self.raft.snapshot_sent(node, false);
+            self.raft.report_snapshot(node, false);
         }
     }
 
@@ -254,25 +264,28 @@ impl<D: RaftDisk> ConsensusCore<D> {
     pub fn tick(&mut self, now: Instant, sink: EffectSink<'_>) {
         self.raft.tick();
         for number in self.proposals.expire(now) {
-            if self.opening.take_if(|opening| *opening == number).is_some() {
-                self.lease.open_settled();
+            if self.open_session_proposal.take_if(|opening| *opening == number).is_some() {
+                self.lease.on_open_finished();
             }
-            if !self.lock_given_up(number) {
-                sink(CoreEffect::GivenUp(number));
+            if !self.on_lock_proposal_expired(number) {
+                sink(CoreEffect::ProposalTimedOut(number));
             }
         }
-        self.reads.expire(now).into_iter().for_each(|number| sink(CoreEffect::ReadGivenUp(number)));
-        let late: Vec<NodeId> = self
+        self.reads
+            .expire(now)
+            .into_iter()
+            .for_each(|number| sink(CoreEffect::ReadTimedOut(number)));
+        let timed_out: Vec<NodeId> = self
             .snapshots_sent
             .iter()
-            .filter(|(_, sent)| now.saturating_duration_since(**sent) >= SNAPSHOT_PATIENCE)
+            .filter(|(_, sent)| now.saturating_duration_since(**sent) >= SNAPSHOT_TIMEOUT)
             .map(|(node, _)| *node)
             .collect();
-        for node in late {
+        for node in timed_out {
             self.snapshots_sent.remove(&node);
-            self.raft.snapshot_sent(node, true);
+            self.raft.report_snapshot(node, true);
         }
-        if self.raft.stands_still() {
+        if self.raft.is_stalled() {
             return;
         }
         for session in self.sessions.expire(now) {
@@ -281,18 +294,23 @@ impl<D: RaftDisk> ConsensusCore<D> {
             if !self
                 .append(&LogProposal { id, command: ConsensusCommand::ExpireSession { session } })
             {
-                self.sessions.not_proposed(session);
+                self.sessions.on_expiry_not_proposed(session);
             }
         }
-        self.voter_planner.tick(&mut self.raft, self.led.is_some(), self.stops, now);
+        self.voter_planner.tick(
+            &mut self.raft,
+            self.established_term.is_some(),
+            self.is_stopping,
+            now,
+        );
         self.shard_proposer.tick();
-        self.ask_to_join();
+        self.queue_join_requests();
     }
 
     /// Begins shutdown: gives up the session lease immediately and proposes the session's expiry. A
     /// leader also transfers leadership.
     pub fn close(&mut self, deadline: Instant, now: Instant) {
-        self.stops = true;
+        self.is_stopping = true;
         if let Some(session) = self.lease.close() {
             let command = ConsensusCommand::ExpireSession { session };
             // If too many proposals are pending, the session expires for lack of renewal instead.
@@ -302,70 +320,73 @@ impl<D: RaftDisk> ConsensusCore<D> {
 
     /// Produces all effects of the events since the last flush. Call it after each batch of events.
     pub fn flush(&mut self, now: Instant, sink: EffectSink<'_>) -> Result<(), FatalError> {
-        self.found_group()?;
-        self.raft.look(&mut |message| sink(CoreEffect::Raft(message)))?;
-        while !self.raft.stands_still() {
-            self.follow_leader(now);
-            self.found();
-            self.keep_session(now, sink);
-            self.serve_locks(now, sink);
+        self.bootstrap_group()?;
+        self.raft.poll_disk(&mut |message| sink(CoreEffect::Raft(message)))?;
+        while !self.raft.is_stalled() {
+            self.observe_leader(now);
+            self.bootstrap_cluster();
+            self.maintain_session(now, sink);
+            self.propose_lock_commands(now, sink);
             self.send_proposals(now, sink);
             self.plan_shards(now);
-            if self.stops {
-                self.voter_planner.tick(&mut self.raft, self.led.is_some(), true, now);
+            if self.is_stopping {
+                self.voter_planner.tick(&mut self.raft, self.established_term.is_some(), true, now);
             }
-            self.ask_for_reads(now);
+            self.request_read_indexes(now);
             if !self.raft.has_ready() {
                 break;
             }
             let sent = &mut self.snapshots_sent;
-            let step = self.raft.process(&mut |message| {
+            let step = self.raft.process_ready(&mut |message| {
                 if message.get_msg_type() == MessageType::MsgSnapshot {
                     sent.insert(NodeId(message.to), now);
                 }
                 sink(CoreEffect::Raft(message));
             })?;
-            self.take(step, now, sink)?;
+            self.handle_step(step, now, sink)?;
         }
-        self.still_in(sink)?;
+        self.flush_admission(sink)?;
         self.raft.maybe_snapshot()
     }
 
-    fn follow_leader(&mut self, now: Instant) {
+    fn observe_leader(&mut self, now: Instant) {
         let leader = self.raft.leader();
         if self.leader != leader {
             self.leader = leader;
-            self.reads.leader_changed();
+            self.reads.on_leader_change();
         }
-        self.proposals.leader_is(leader);
-        let led = self.raft.leads_firmly().then(|| self.raft.term());
-        if self.led != led {
-            self.led = led;
-            self.shard_proposer.leads(led.is_some(), now);
-            match led {
-                Some(_) => self.sessions.lead(self.raft.machine().sessions().map(|s| s.id), now),
-                None => self.sessions.depose(),
+        self.proposals.set_leader(leader);
+        let established_term = self.raft.is_established_leader().then(|| self.raft.term());
+        if self.established_term != established_term {
+            self.established_term = established_term;
+            self.shard_proposer.set_leader(established_term.is_some(), now);
+            match established_term {
+                Some(_) => {
+                    self.sessions.become_leader(self.raft.machine().sessions().map(|s| s.id), now)
+                }
+                None => self.sessions.step_down(),
             }
         }
-        if !self.raft.leads() {
+        if !self.raft.is_leader() {
             self.snapshots_sent.clear();
         }
     }
 
-    fn keep_session(&mut self, now: Instant, sink: EffectSink<'_>) {
+    fn maintain_session(&mut self, now: Instant, sink: EffectSink<'_>) {
         if self.machine().members().was_removed(self.me) {
             return;
         }
-        match self.lease.next(self.leader, self.raft.machine().applied(), now) {
+        match self.lease.next_action(self.leader, self.raft.machine().applied(), now) {
             None => {}
             Some(SessionAction::Open) => {
                 let (node, incarnation) = (self.me, self.incarnation);
                 let (http, key) = (self.http.clone(), self.key);
-                let birth = self.admission.birth();
-                let command = ConsensusCommand::OpenSession { node, incarnation, http, key, birth };
-                match self.propose(command, self.http.len(), now + OPEN_PATIENCE, now) {
-                    Ok(number) => self.opening = Some(number),
-                    Err(ProposalsFull) => self.lease.open_settled(),
+                let log_id = self.admission.log_id();
+                let command =
+                    ConsensusCommand::OpenSession { node, incarnation, http, key, log_id };
+                match self.propose(command, self.http.len(), now + OPEN_SESSION_TIMEOUT, now) {
+                    Ok(number) => self.open_session_proposal = Some(number),
+                    Err(ProposalsFull) => self.lease.on_open_finished(),
                 }
             }
             Some(SessionAction::Renew(leader, renewal)) if leader == self.me => {
@@ -378,7 +399,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
     }
 
     fn send_proposals(&mut self, now: Instant, sink: EffectSink<'_>) {
-        for batch in self.proposals.batches(now) {
+        for batch in self.proposals.take_due_batches(now) {
             if batch.to == self.me {
                 for proposal in &batch.proposals {
                     // If the log cannot accept the proposal now, it is resent like a lost one.
@@ -394,69 +415,74 @@ impl<D: RaftDisk> ConsensusCore<D> {
         self.raft.propose(proposal)
     }
 
-    fn ask_for_reads(&mut self, now: Instant) {
-        let name = |purpose, round| reads::context(purpose, self.me, self.incarnation, round);
-        if self.sessions.leads()
-            && let Some(round) = self.sessions.ask()
+    fn request_read_indexes(&mut self, now: Instant) {
+        let context =
+            |purpose, round| reads::encode_context(purpose, self.me, self.incarnation, round);
+        if self.sessions.is_leader()
+            && let Some(round) = self.sessions.start_round()
         {
-            self.raft.read_index(name(ReadPurpose::Renewals, round));
+            self.raft.read_index(context(ReadPurpose::Renewals, round));
         }
         if self.leader.is_some()
-            && let Some(round) = self.reads.ask(now)
+            && let Some(round) = self.reads.start_round(now)
         {
-            self.raft.read_index(name(ReadPurpose::Read, round));
+            self.raft.read_index(context(ReadPurpose::Read, round));
         }
     }
 
-    fn take(
+    fn handle_step(
         &mut self,
-        step: MemberStep,
+        step: RaftStepOutput,
         now: Instant,
         sink: EffectSink<'_>,
     ) -> Result<(), FatalError> {
         if step.restored {
-            self.restored(now, sink)?;
+            self.on_snapshot_installed(now, sink)?;
         }
-        step.groups.into_iter().for_each(|(index, conf)| sink(CoreEffect::Group(index, conf)));
+        step.config_changes
+            .into_iter()
+            .for_each(|(index, conf)| sink(CoreEffect::ConfigChanged(index, conf)));
         for outcome in step.applied {
-            self.applied(outcome, now, sink)?;
+            self.on_applied(outcome, now, sink)?;
         }
         for read in step.reads {
-            match reads::parse(&read.request_ctx, self.me, self.incarnation) {
-                Some((ReadPurpose::Read, round)) => self.reads.answered(round, read.index),
-                Some((ReadPurpose::Renewals, round)) => self.grant(round, now, sink),
+            match reads::decode_context(&read.request_ctx, self.me, self.incarnation) {
+                Some((ReadPurpose::Read, round)) => self.reads.on_read_index(round, read.index),
+                Some((ReadPurpose::Renewals, round)) => self.grant_renewals(round, now, sink),
                 None => {}
             }
         }
         let applied = self.machine().applied();
-        for number in self.reads.applied(applied) {
-            sink(CoreEffect::ReadDone(number, applied));
+        for number in self.reads.take_ready(applied) {
+            sink(CoreEffect::ReadReady(number, applied));
         }
         Ok(())
     }
 
     /// On the leader, proposes the next batch of shard changes, if any.
     fn plan_shards(&mut self, now: Instant) {
-        let Some(command) = self.shard_proposer.next(self.raft.machine(), now) else { return };
+        let Some(command) = self.shard_proposer.next_batch(self.raft.machine(), now) else {
+            return;
+        };
         let id = self.proposals.next_id();
         tracing::debug!(changes = command.changes.len(), "proposing shard changes");
         // If the log cannot accept the batch now, it is planned again at the next tick.
         if self.append(&LogProposal { id, command: ConsensusCommand::Shards(Box::new(command)) }) {
-            self.shard_proposer.proposed(id, now);
+            self.shard_proposer.on_proposed(id, now);
         }
     }
 
-    fn grant(&mut self, round: u64, now: Instant, sink: EffectSink<'_>) {
-        for RenewalRequest { session, number, .. } in self.sessions.confirmed(round, now) {
+    fn grant_renewals(&mut self, round: u64, now: Instant, sink: EffectSink<'_>) {
+        for RenewalRequest { session, number, .. } in self.sessions.on_confirmed(round, now) {
             if session.node == self.me {
-                self.lease.renewed(session, number);
+                self.lease.on_renewed(session, number);
             } else {
                 sink(CoreEffect::Send(session.node, ConsensusMessage::Renewed { session, number }));
             }
         }
     }
 
-    fn applied(
+    fn on_applied(
         &mut self,
         outcome: AppliedEntry,
         now: Instant,
@@ -464,32 +490,32 @@ impl<D: RaftDisk> ConsensusCore<D> {
     ) -> Result<(), FatalError> {
         for change in &outcome.changes {
             match change {
-                MachineChange::Opened(session) => {
-                    self.sessions.opened(session.id, now);
-                    self.lease.opened(session.id);
+                MachineChange::SessionOpened(session) => {
+                    self.sessions.on_opened(session.id, now);
+                    self.lease.on_opened(session.id);
                 }
-                MachineChange::Ended(id) => {
+                MachineChange::SessionEnded(id) => {
                     if self.lease.session() == Some(*id) {
-                        self.lock_client.session_over();
+                        self.lock_client.on_session_end();
                     }
-                    self.sessions.ended(*id);
-                    self.lease.ended(*id);
+                    self.sessions.on_ended(*id);
+                    self.lease.on_ended(*id);
                 }
                 MachineChange::Function(..)
                 | MachineChange::Artifact(..)
-                | MachineChange::ArtifactGone(..)
+                | MachineChange::ArtifactEvicted(..)
                 | MachineChange::Members(_)
                 | MachineChange::Users(_)
                 | MachineChange::Shards(_) => {}
-                MachineChange::Lock(change) => self.lock_changed(change),
+                MachineChange::Lock(change) => self.on_lock_change(change),
             }
         }
-        self.shard_proposer.applied(outcome.id, &outcome.changes);
+        self.shard_proposer.on_applied(outcome.id, &outcome.changes);
         if !outcome.changes.is_empty() {
             sink(CoreEffect::Changed(outcome.changes));
         }
-        self.settle(outcome.id, outcome.index, outcome.response, now, sink)?;
-        self.tell(sink);
+        self.complete_proposal(outcome.id, outcome.index, outcome.response, now, sink)?;
+        self.emit_lock_events(sink);
         Ok(())
     }
 }

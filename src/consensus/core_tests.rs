@@ -7,16 +7,16 @@ use crate::wire::consensus::{JoinVerdict, RequestId, SessionId};
 
 /// Records the writes that it receives.
 #[derive(Default)]
-pub(super) struct NoteDisk {
+pub(super) struct RecordingRaftDisk {
     written: std::rc::Rc<std::cell::RefCell<Vec<String>>>,
     submitted: u64,
     /// Overrides the durable sequence number, to simulate a slow disk.
     slow: std::rc::Rc<std::cell::Cell<Option<u64>>>,
 }
 
-impl RaftDisk for NoteDisk {
-    fn submit(&mut self, mark: u64, write: DiskWrite) -> Result<(), DiskError> {
-        self.submitted = mark;
+impl RaftDisk for RecordingRaftDisk {
+    fn submit(&mut self, sequence: u64, write: DiskWrite) -> Result<(), DiskError> {
+        self.submitted = sequence;
         let text = match write {
             DiskWrite::Append { hard_state, entries, sync } => {
                 let hard_state = if hard_state.is_some() { " hard state" } else { "" };
@@ -26,7 +26,7 @@ impl RaftDisk for NoteDisk {
             DiskWrite::Compact { snapshot, base, .. } => {
                 format!("save snapshot {}, compact to {}", snapshot.index, base.index)
             }
-            DiskWrite::Witness(births) => format!("witness {}", births.len()),
+            DiskWrite::Witness(log_ids) => format!("witness {}", log_ids.len()),
         };
         self.written.borrow_mut().push(text);
         Ok(())
@@ -36,61 +36,61 @@ impl RaftDisk for NoteDisk {
         Ok(self.slow.get().unwrap_or(self.submitted))
     }
 
-    fn settle(&mut self) -> Result<(), DiskError> {
+    fn flush(&mut self) -> Result<(), DiskError> {
         Ok(())
     }
 }
 
 pub(super) struct CoreFixture {
-    pub core: ConsensusCore<NoteDisk>,
+    pub core: ConsensusCore<RecordingRaftDisk>,
     slow: std::rc::Rc<std::cell::Cell<Option<u64>>>,
     /// Disk writes and messages, in order.
-    notes: std::rc::Rc<std::cell::RefCell<Vec<String>>>,
+    trace: std::rc::Rc<std::cell::RefCell<Vec<String>>>,
     now: Instant,
 }
 
 fn settings(me: u64, voters: u64) -> CoreSettings {
     let raft = RaftSettings {
         me: NodeId(me),
-        founds: Some(GroupConfig::new((1..=voters).map(NodeId).collect(), vec![])),
+        initial_config: Some(GroupConfig::new((1..=voters).map(NodeId).collect(), vec![])),
         snapshot_after: 4,
         seed: 1,
     };
     CoreSettings {
         raft,
         incarnation: Incarnation(1),
-        session: Duration::from_secs(3),
+        session_ttl: Duration::from_secs(3),
         replace_after: Duration::from_secs(60),
         http: "here".into(),
         key: None,
-        founding: None,
-        numbers: Arc::default(),
+        bootstrap_command: None,
+        last_proposal_number: Arc::default(),
         restarts: 0,
     }
 }
 
 impl CoreFixture {
     pub fn new(voters: u64) -> Self {
-        let disk = NoteDisk::default();
-        let (notes, slow) = (disk.written.clone(), disk.slow.clone());
+        let disk = RecordingRaftDisk::default();
+        let (trace, slow) = (disk.written.clone(), disk.slow.clone());
         let mut core =
             ConsensusCore::open(&settings(1, voters), disk, LoadedLog::default()).unwrap();
         for other in 2..=voters {
-            core.message(NodeId(other), ConsensusMessage::JoinAnswer(JoinVerdict::Noted));
+            core.on_message(NodeId(other), ConsensusMessage::JoinResponse(JoinVerdict::Accepted));
         }
         if voters > 1 {
             core.flush(Instant::now(), &mut |_| {}).unwrap();
         }
-        notes.borrow_mut().clear();
-        Self { core, slow, notes, now: Instant::now() }
+        trace.borrow_mut().clear();
+        Self { core, slow, trace, now: Instant::now() }
     }
 
     pub fn flush(&mut self) -> Vec<CoreEffect> {
         let mut effects = Vec::new();
-        let notes = self.notes.clone();
+        let trace = self.trace.clone();
         let flushed = self.core.flush(self.now, &mut |effect| {
             if let CoreEffect::Raft(message) = &effect {
-                notes.borrow_mut().push(format!("send {:?}", message.get_msg_type()));
+                trace.borrow_mut().push(format!("send {:?}", message.get_msg_type()));
             }
             effects.push(effect);
         });
@@ -116,11 +116,11 @@ impl CoreFixture {
         let mut test = Self::new(3);
         for _ in 0..40 {
             for effect in test.tick() {
-                test.answer(effect);
+                test.respond(effect);
             }
-            test.flush().into_iter().for_each(|effect| test.answer(effect));
-            if test.core.raft().leads() {
-                test.notes.borrow_mut().clear();
+            test.flush().into_iter().for_each(|effect| test.respond(effect));
+            if test.core.raft().is_leader() {
+                test.trace.borrow_mut().clear();
                 return test;
             }
         }
@@ -128,7 +128,7 @@ impl CoreFixture {
     }
 
     /// Responds to a Raft message on behalf of node 2.
-    pub fn answer(&mut self, effect: CoreEffect) {
+    pub fn respond(&mut self, effect: CoreEffect) {
         let CoreEffect::Raft(message) = effect else { return };
         let kind = match message.get_msg_type() {
             MessageType::MsgRequestPreVote => MessageType::MsgRequestPreVoteResponse,
@@ -141,16 +141,16 @@ impl CoreFixture {
             let mut answer = from_leader(kind);
             (answer.term, answer.context) = (message.term, message.context.clone());
             answer.index = message.index + message.entries.len() as u64;
-            self.core.raft_message(answer).unwrap();
+            self.core.on_raft_message(answer).unwrap();
         }
     }
 
     /// What was written and sent since the last time.
-    fn noted(&self) -> Vec<String> {
-        std::mem::take(&mut *self.notes.borrow_mut())
+    fn take_trace(&self) -> Vec<String> {
+        std::mem::take(&mut *self.trace.borrow_mut())
     }
 
-    fn until_live(&mut self) {
+    fn tick_until_live(&mut self) {
         for _ in 0..40 {
             self.tick();
             if self.core.live_until().is_some() {
@@ -178,11 +178,12 @@ pub(super) fn from_leader(kind: MessageType) -> RaftMessage {
 #[test]
 fn one_voter_elects_itself_opens_its_session_and_applies() {
     let mut test = CoreFixture::new(1);
-    test.until_live();
+    test.tick_until_live();
     assert_eq!(test.core.status().leader, Some(NodeId(1)));
     let number = test.propose(put("f"));
     let effects = test.flush();
-    let [CoreEffect::Changed(changes), CoreEffect::Settled(settled, applied, _)] = &effects[..]
+    let [CoreEffect::Changed(changes), CoreEffect::ProposalApplied(settled, applied, _)] =
+        &effects[..]
     else {
         panic!("{effects:?}");
     };
@@ -193,15 +194,15 @@ fn one_voter_elects_itself_opens_its_session_and_applies() {
 }
 
 #[test]
-fn proposals_that_come_together_share_one_write_to_disk() {
+fn concurrent_proposals_share_one_disk_write() {
     let mut test = CoreFixture::new(1);
-    test.until_live();
-    test.notes.borrow_mut().clear();
+    test.tick_until_live();
+    test.trace.borrow_mut().clear();
     test.propose(put("f"));
     test.propose(put("g"));
     test.flush();
     let synced: Vec<_> =
-        test.notes.borrow().iter().filter(|note| note.ends_with("true")).cloned().collect();
+        test.trace.borrow().iter().filter(|note| note.ends_with("true")).cloned().collect();
     assert_eq!(synced, vec!["write 2 entries, sync: true"]);
 }
 
@@ -212,10 +213,10 @@ fn a_follower_acknowledges_what_is_synced_and_not_before() {
     let mut entry = raft::eraftpb::Entry::default();
     (entry.index, entry.term) = (2, 2);
     append.set_entries(vec![entry].into());
-    test.core.raft_message(append).unwrap();
+    test.core.on_raft_message(append).unwrap();
     test.flush();
     assert_eq!(
-        *test.notes.borrow(),
+        *test.trace.borrow(),
         vec!["write 1 entries hard state, sync: true", "send MsgAppendResponse"]
     );
 }
@@ -223,63 +224,63 @@ fn a_follower_acknowledges_what_is_synced_and_not_before() {
 #[test]
 fn a_vote_is_synced_before_it_is_given() {
     let mut test = CoreFixture::new(3);
-    test.core.raft_message(from_leader(MessageType::MsgRequestVote)).unwrap();
+    test.core.on_raft_message(from_leader(MessageType::MsgRequestVote)).unwrap();
     test.flush();
     assert_eq!(
-        *test.notes.borrow(),
+        *test.trace.borrow(),
         vec!["write 0 entries hard state, sync: true", "send MsgRequestVoteResponse"]
     );
 }
 
 #[test]
-fn while_the_disk_is_slow_nothing_is_promised_and_heartbeats_are_answered() {
+fn a_slow_disk_delays_acknowledgements_but_not_heartbeat_responses() {
     let mut test = CoreFixture::new(3);
     test.slow_disk(true);
     let mut append = from_leader(MessageType::MsgAppend);
     let mut entry = raft::eraftpb::Entry::default();
     (entry.index, entry.term) = (2, 2);
     append.set_entries(vec![entry].into());
-    test.core.raft_message(append).unwrap();
+    test.core.on_raft_message(append).unwrap();
     test.flush();
-    assert_eq!(test.noted(), ["write 1 entries hard state, sync: true"]);
+    assert_eq!(test.take_trace(), ["write 1 entries hard state, sync: true"]);
     for _ in 0..90 {
-        test.core.raft_message(from_leader(MessageType::MsgHeartbeat)).unwrap();
+        test.core.on_raft_message(from_leader(MessageType::MsgHeartbeat)).unwrap();
         test.tick();
-        assert_eq!(test.noted(), ["send MsgHeartbeatResponse"]);
+        assert_eq!(test.take_trace(), ["send MsgHeartbeatResponse"]);
     }
     test.slow_disk(false);
     test.flush();
-    assert_eq!(test.noted(), ["send MsgAppendResponse"]);
+    assert_eq!(test.take_trace(), ["send MsgAppendResponse"]);
 }
 
 #[test]
 fn a_vote_waits_for_a_slow_disk_and_the_time_does_not_count_towards_an_election() {
     let mut test = CoreFixture::new(3);
     test.slow_disk(true);
-    test.core.raft_message(from_leader(MessageType::MsgRequestVote)).unwrap();
+    test.core.on_raft_message(from_leader(MessageType::MsgRequestVote)).unwrap();
     for _ in 0..50 {
         test.tick();
     }
-    assert_eq!(test.noted(), ["write 0 entries hard state, sync: true"]);
+    assert_eq!(test.take_trace(), ["write 0 entries hard state, sync: true"]);
     test.slow_disk(false);
     test.flush();
-    assert_eq!(test.noted(), ["send MsgRequestVoteResponse"]);
+    assert_eq!(test.take_trace(), ["send MsgRequestVoteResponse"]);
 }
 
 #[test]
-fn a_leader_with_a_slow_disk_leads_on_and_one_whose_disk_hangs_falls_silent() {
+fn a_leader_tolerates_a_slow_disk_but_stops_heartbeats_on_a_stalled_one() {
     let mut test = CoreFixture::leader();
-    while test.core.led.is_none() {
-        test.tick().into_iter().for_each(|effect| test.answer(effect));
+    while test.core.established_term.is_none() {
+        test.tick().into_iter().for_each(|effect| test.respond(effect));
     }
     test.slow_disk(true);
     test.propose(put("f"));
     let mut heartbeats = 0;
     for tick in 1..=200 {
-        test.tick().into_iter().for_each(|effect| test.answer(effect));
-        heartbeats += test.noted().iter().filter(|note| *note == "send MsgHeartbeat").count();
+        test.tick().into_iter().for_each(|effect| test.respond(effect));
+        heartbeats += test.take_trace().iter().filter(|note| *note == "send MsgHeartbeat").count();
         if tick == 90 {
-            assert!(test.core.raft().leads() && heartbeats >= 80, "{heartbeats} in 90 ticks");
+            assert!(test.core.raft().is_leader() && heartbeats >= 80, "{heartbeats} in 90 ticks");
             assert!(test.core.live_until().unwrap() > test.now, "its session is renewed");
             assert_eq!(test.core.machine().functions().len(), 0, "it is not durable here");
         }
@@ -290,7 +291,7 @@ fn a_leader_with_a_slow_disk_leads_on_and_one_whose_disk_hangs_falls_silent() {
     assert_eq!(heartbeats, 0);
     test.slow_disk(false);
     for _ in 0..4 {
-        test.tick().into_iter().for_each(|effect| test.answer(effect));
+        test.tick().into_iter().for_each(|effect| test.respond(effect));
     }
     assert_eq!(test.core.machine().functions().len(), 1, "both of the majority have it");
 }
@@ -298,21 +299,21 @@ fn a_leader_with_a_slow_disk_leads_on_and_one_whose_disk_hangs_falls_silent() {
 #[test]
 fn a_snapshot_is_saved_and_the_log_compacted_after_so_many_entries() {
     let mut test = CoreFixture::new(1);
-    test.until_live();
+    test.tick_until_live();
     for n in 0..8 {
         test.propose(put(&format!("f{n}")));
         test.flush();
     }
-    let notes = test.notes.borrow();
-    let about: Vec<_> = notes.iter().filter(|note| note.contains("snapshot")).collect();
-    assert_eq!(about, ["save snapshot 5, compact to 4", "save snapshot 9, compact to 8"]);
-    assert_eq!(test.core.raft().snapshots(), 2);
+    let trace = test.trace.borrow();
+    let snapshots: Vec<_> = trace.iter().filter(|note| note.contains("snapshot")).collect();
+    assert_eq!(snapshots, ["save snapshot 5, compact to 4", "save snapshot 9, compact to 8"]);
+    assert_eq!(test.core.raft().snapshot_count(), 2);
 }
 
 #[test]
 fn a_follower_hands_proposals_and_renewals_to_the_leader() {
     let mut test = CoreFixture::new(3);
-    test.core.raft_message(from_leader(MessageType::MsgHeartbeat)).unwrap();
+    test.core.on_raft_message(from_leader(MessageType::MsgHeartbeat)).unwrap();
     let number = test.propose(put("f"));
     let effects = test.flush();
     let sent: Vec<_> = effects
@@ -328,12 +329,13 @@ fn a_follower_hands_proposals_and_renewals_to_the_leader() {
 }
 
 #[test]
-fn a_proposal_without_a_leader_is_given_up_at_its_deadline() {
+fn a_proposal_without_a_leader_times_out() {
     let mut test = CoreFixture::new(3);
     let number = test.propose(put("f"));
     for tick in 1..=50 {
         let effects = test.tick();
-        let given_up = effects.iter().any(|e| matches!(e, CoreEffect::GivenUp(n) if *n == number));
+        let given_up =
+            effects.iter().any(|e| matches!(e, CoreEffect::ProposalTimedOut(n) if *n == number));
         assert_eq!(given_up, tick == 50, "at tick {tick}");
     }
 }
@@ -341,19 +343,19 @@ fn a_proposal_without_a_leader_is_given_up_at_its_deadline() {
 #[test]
 fn a_peer_proposes_in_its_own_name_and_ends_its_own_session_only() {
     let mut test = CoreFixture::new(1);
-    test.until_live();
+    test.tick_until_live();
     let id = |node| RequestId { node: NodeId(node), incarnation: Incarnation(1), number: 1 };
     let mine = SessionId { node: NodeId(1), incarnation: Incarnation(1), opened: 3 };
     assert_eq!(test.core.machine().session(NodeId(1)).unwrap().id, mine);
     let expire =
         LogProposal { id: id(2), command: ConsensusCommand::ExpireSession { session: mine } };
     let forged = LogProposal { id: id(3), command: put("f") };
-    test.core.message(NodeId(2), ConsensusMessage::Propose(vec![expire, forged]));
+    test.core.on_message(NodeId(2), ConsensusMessage::Propose(vec![expire, forged]));
     test.flush();
     assert!(test.core.machine().session(NodeId(1)).is_some());
     assert!(test.core.machine().functions().is_empty());
     let honest = LogProposal { id: id(2), command: put("f") };
-    test.core.message(NodeId(2), ConsensusMessage::Propose(vec![honest]));
+    test.core.on_message(NodeId(2), ConsensusMessage::Propose(vec![honest]));
     test.flush();
     assert_eq!(test.core.machine().functions().len(), 1);
 }
@@ -361,16 +363,16 @@ fn a_peer_proposes_in_its_own_name_and_ends_its_own_session_only() {
 #[test]
 fn a_node_that_closes_ends_its_own_session() {
     let mut test = CoreFixture::new(1);
-    test.until_live();
+    test.tick_until_live();
     test.core.close(test.now + Duration::from_secs(1), test.now);
     assert_eq!(test.core.live_until(), None);
     test.flush();
-    assert!(test.core.session_ended());
+    assert!(test.core.is_session_closed());
     assert!(test.core.machine().session(NodeId(1)).is_none());
 }
 
 #[test]
-fn a_node_that_the_cluster_refuses_stands_back() {
+fn rejection_by_the_cluster_is_fatal() {
     let mut test = CoreFixture::new(1);
     // A later incarnation of this node has already proposed a command.
     let id = RequestId { node: NodeId(1), incarnation: Incarnation(7), number: 1 };
@@ -379,7 +381,7 @@ fn a_node_that_the_cluster_refuses_stands_back() {
         let now = test.now;
         test.core.tick(now, &mut |_| {});
         let later = LogProposal { id, command: put("f") };
-        test.core.message(NodeId(1), ConsensusMessage::Propose(vec![later]));
+        test.core.on_message(NodeId(1), ConsensusMessage::Propose(vec![later]));
         if let Err(fatal) = test.core.flush(now, &mut |_| {}) {
             let text = fatal.to_string();
             assert!(

@@ -14,7 +14,7 @@ use raft::eraftpb::Message as RaftMessage;
 
 use super::core::{ConsensusCore, CoreEffect, CoreSettings};
 use super::inbox::{DriverInbox, DriverInput, LockReply, ProposeReply, ReadReply};
-use super::locks::request::{LockError, LockGrant, LockNews, LockRequest};
+use super::locks::request::{LockError, LockEvent, LockGrant, LockRequest};
 use super::metrics;
 use super::raft::disk_thread::DiskThread;
 use super::raft::engine_disk::EngineDisk;
@@ -26,9 +26,9 @@ use crate::id::NodeId;
 use crate::wire::consensus::ConsensusMessage;
 
 /// The maximum number of inputs handled per step. The proposals of one step share an fsync.
-const MAX_INPUTS: usize = 1024;
+const MAX_INPUTS_PER_STEP: usize = 1024;
 /// How long a stopping driver waits for its session's expiry to commit.
-const CLOSE_WAIT: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Everything needed to create a driver. The supervisor keeps it for restarts.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ impl DriverParts {
         let inbox = self.inbox.clone();
         let notify = move || {
             // If the inbox is full, the driver is awake anyway.
-            let _ = inbox.put(DriverInput::Wake);
+            let _ = inbox.try_push(DriverInput::Wake);
         };
         let disk = DiskThread::start(disk, Box::new(notify))?;
         ConsensusCore::open(&self.settings, disk, loaded)
@@ -63,7 +63,7 @@ pub struct ConsensusDriver {
     proposals: HashMap<u64, ProposeReply>,
     reads: HashMap<u64, ReadReply>,
     locks: HashMap<u64, LockReply>,
-    messages: u64,
+    last_message_id: u64,
     snapshots: u64,
 }
 
@@ -76,7 +76,7 @@ impl ConsensusDriver {
             proposals: HashMap::new(),
             reads: HashMap::new(),
             locks: HashMap::new(),
-            messages: 0,
+            last_message_id: 0,
             snapshots: 0,
         }
     }
@@ -85,39 +85,39 @@ impl ConsensusDriver {
     pub fn run(mut self) -> Result<(), FatalError> {
         let tick = self.parts.tick;
         let mut next_tick = Instant::now() + tick;
-        let mut closing: Option<Instant> = None;
+        let mut close_deadline: Option<Instant> = None;
         loop {
             let wait = next_tick.saturating_duration_since(Instant::now());
-            let inputs = self.parts.inbox.take(wait, MAX_INPUTS);
+            let inputs = self.parts.inbox.recv_batch(wait, MAX_INPUTS_PER_STEP);
             let now = Instant::now();
             for input in inputs {
-                self.input(input, now)?;
+                self.handle_input(input, now)?;
             }
-            for (ask, reply) in self.parts.shared.locks.take_late() {
-                self.ask(ask, reply);
+            for (request, reply) in self.parts.shared.locks.take_overflow() {
+                self.submit_lock_request(request, reply);
             }
-            let ticks = now >= next_tick;
-            if ticks {
+            let is_tick_due = now >= next_tick;
+            if is_tick_due {
                 // Missed ticks are coalesced into one. Replaying them after a pause would start an
                 // election although the leader is healthy.
                 next_tick = (next_tick + tick).max(now);
             }
-            if self.parts.shared.stopping() && closing.is_none() {
-                closing = Some(now + CLOSE_WAIT);
-                self.core.close(now + CLOSE_WAIT, now);
+            if self.parts.shared.is_stopping() && close_deadline.is_none() {
+                close_deadline = Some(now + CLOSE_TIMEOUT);
+                self.core.close(now + CLOSE_TIMEOUT, now);
             }
             if let Some(key) = self.parts.shared.key() {
                 self.core.set_key(key);
             }
-            self.step(now, ticks)?;
-            let ended = self.core.may_end();
-            if closing.is_some_and(|until| ended || now >= until) {
+            self.step(now, is_tick_due)?;
+            let can_exit = self.core.can_exit();
+            if close_deadline.is_some_and(|until| can_exit || now >= until) {
                 return Ok(());
             }
         }
     }
 
-    fn input(&mut self, input: DriverInput, now: Instant) -> Result<(), FatalError> {
+    fn handle_input(&mut self, input: DriverInput, now: Instant) -> Result<(), FatalError> {
         match input {
             DriverInput::Propose(command, bytes, deadline, reply) => {
                 match self.core.propose(command, bytes, deadline, now) {
@@ -130,73 +130,74 @@ impl ConsensusDriver {
                 Ok(number) => drop(self.reads.insert(number, reply)),
                 Err(full) => drop(reply.send(Err(full))),
             },
-            DriverInput::Raft(message, _) => self.core.raft_message(message)?,
-            DriverInput::Peer(from, message) => self.core.message(from, message),
-            DriverInput::Lock(ask, reply) => self.ask(ask, reply),
-            DriverInput::Locks(most, reply) => {
+            DriverInput::Raft(message, _) => self.core.on_raft_message(message)?,
+            DriverInput::Peer(from, message) => self.core.on_message(from, message),
+            DriverInput::Lock(request, reply) => self.submit_lock_request(request, reply),
+            DriverInput::ListLocks(limit, reply) => {
                 // Sending fails only if the caller has stopped waiting.
-                let _ = reply.send(self.core.machine().locks().view(most));
+                let _ = reply.send(self.core.machine().locks().view(limit));
             }
-            DriverInput::Circle(waits, reply) => {
-                let _ = reply.send(self.core.circle(waits));
+            DriverInput::FindDeadlock(waits, reply) => {
+                let _ = reply.send(self.core.find_deadlock(waits));
             }
             DriverInput::Wake => {}
         }
         Ok(())
     }
 
-    fn ask(&mut self, ask: LockRequest, reply: Option<LockReply>) {
-        match &ask {
+    fn submit_lock_request(&mut self, request: LockRequest, reply: Option<LockReply>) {
+        match &request {
             LockRequest::Lock { ticket, .. }
             | LockRequest::Resume { ticket, .. }
             | LockRequest::End { ticket, .. } => {
                 self.locks.extend(reply.map(|reply| (*ticket, reply)));
             }
-            LockRequest::GiveUp { ticket, .. } => drop(self.locks.remove(ticket)),
-            LockRequest::Unlock { .. } | LockRequest::Await { .. } | LockRequest::Late { .. } => {}
+            LockRequest::Withdraw { ticket, .. } => drop(self.locks.remove(ticket)),
+            LockRequest::Unlock { .. } | LockRequest::Await { .. } | LockRequest::Expire { .. } => {
+            }
         }
-        self.core.ask(ask);
+        self.core.submit_lock_request(request);
     }
 
-    fn step(&mut self, now: Instant, ticks: bool) -> Result<(), FatalError> {
-        let mut outside = EffectRunner {
+    fn step(&mut self, now: Instant, is_tick_due: bool) -> Result<(), FatalError> {
+        let mut runner = EffectRunner {
             parts: &self.parts,
             proposals: &mut self.proposals,
             reads: &mut self.reads,
             locks: &mut self.locks,
-            messages: &mut self.messages,
+            last_message_id: &mut self.last_message_id,
             unreachable: Vec::new(),
             restored: false,
-            done: Vec::new(),
+            replies: Vec::new(),
         };
-        if ticks {
-            self.core.tick(now, &mut |effect| outside.perform(effect));
+        if is_tick_due {
+            self.core.tick(now, &mut |effect| runner.perform(effect));
         }
-        self.core.flush(now, &mut |effect| outside.perform(effect))?;
-        let EffectRunner { unreachable, restored, done, .. } = outside;
-        unreachable.into_iter().for_each(|node| self.core.unreachable(node));
+        self.core.flush(now, &mut |effect| runner.perform(effect))?;
+        let EffectRunner { unreachable, restored, replies, .. } = runner;
+        unreachable.into_iter().for_each(|node| self.core.report_unreachable(node));
         if restored {
             self.parts.shared.replace(self.core.machine());
         }
         self.publish();
         // Reply only after publishing, so that callers read their own writes.
-        done.into_iter().for_each(StepWaiter::tell);
+        replies.into_iter().for_each(DeferredReply::send);
         Ok(())
     }
 
     fn publish(&mut self) {
         let shared = &self.parts.shared;
-        if !shared.stopping() {
+        if !shared.is_stopping() {
             shared.set_live_until(self.core.live_until());
         }
         let status = self.core.status();
         ::metrics::gauge!(metrics::TERM).set(status.term as f64);
         ::metrics::gauge!(metrics::COMMIT).set(status.commit as f64);
         ::metrics::gauge!(metrics::APPLIED).set(status.applied as f64);
-        ::metrics::gauge!(metrics::IS_LEADER).set(u8::from(self.core.raft().leads()));
-        ::metrics::gauge!(metrics::PENDING).set(self.core.open_proposals() as f64);
+        ::metrics::gauge!(metrics::IS_LEADER).set(u8::from(self.core.raft().is_leader()));
+        ::metrics::gauge!(metrics::PENDING).set(self.core.pending_proposals() as f64);
         ::metrics::gauge!(metrics::LAG).set(self.core.lag().unwrap_or(0) as f64);
-        let snapshots = self.core.raft().snapshots();
+        let snapshots = self.core.raft().snapshot_count();
         ::metrics::counter!(metrics::SNAPSHOTS).increment(snapshots - self.snapshots);
         self.snapshots = snapshots;
         shared.set_status(status);
@@ -209,21 +210,21 @@ struct EffectRunner<'a> {
     proposals: &'a mut HashMap<u64, ProposeReply>,
     reads: &'a mut HashMap<u64, ReadReply>,
     locks: &'a mut HashMap<u64, LockReply>,
-    messages: &'a mut u64,
+    last_message_id: &'a mut u64,
     unreachable: Vec<NodeId>,
     restored: bool,
-    done: Vec<StepWaiter>,
+    replies: Vec<DeferredReply>,
 }
 
 /// A reply that is deferred until the step's changes have been published.
-enum StepWaiter {
+enum DeferredReply {
     Proposal(ProposeReply, super::AppliedCommand),
     Read(ReadReply, u64),
     Lock(LockReply, Result<LockGrant, LockError>),
 }
 
-impl StepWaiter {
-    fn tell(self) {
+impl DeferredReply {
+    fn send(self) {
         // Sending fails only if the caller has stopped waiting.
         match self {
             Self::Proposal(reply, applied) => drop(reply.send(Ok(applied))),
@@ -244,47 +245,47 @@ impl EffectRunner<'_> {
                     tracing::debug!(%to, %error, "failed to send a consensus message");
                 }
             }
-            CoreEffect::Changed(changes) => self.parts.shared.change(changes),
+            CoreEffect::Changed(changes) => self.parts.shared.apply_changes(changes),
             CoreEffect::Restored => self.restored = true,
-            CoreEffect::Group(index, conf) => tracing::info!(
+            CoreEffect::ConfigChanged(index, conf) => tracing::info!(
                 index,
                 voters = ?conf.voters(),
                 outgoing = ?conf.outgoing(),
                 learners = ?conf.learners(),
                 "Raft configuration changed"
             ),
-            CoreEffect::Settled(number, applied, open) => {
-                ::metrics::histogram!(metrics::APPLY_SECONDS).record(open.as_secs_f64());
+            CoreEffect::ProposalApplied(number, applied, latency) => {
+                ::metrics::histogram!(metrics::APPLY_SECONDS).record(latency.as_secs_f64());
                 let reply = self.proposals.remove(&number);
-                self.done.extend(reply.map(|reply| StepWaiter::Proposal(reply, applied)));
+                self.replies.extend(reply.map(|reply| DeferredReply::Proposal(reply, applied)));
             }
-            CoreEffect::ReadDone(number, index) => {
+            CoreEffect::ReadReady(number, index) => {
                 let reply = self.reads.remove(&number);
-                self.done.extend(reply.map(|reply| StepWaiter::Read(reply, index)));
+                self.replies.extend(reply.map(|reply| DeferredReply::Read(reply, index)));
             }
-            CoreEffect::Lock(told) => self.tell(told),
-            CoreEffect::GivenUp(number) => drop(self.proposals.remove(&number)),
-            CoreEffect::ReadGivenUp(number) => drop(self.reads.remove(&number)),
+            CoreEffect::Lock(event) => self.on_lock_event(event),
+            CoreEffect::ProposalTimedOut(number) => drop(self.proposals.remove(&number)),
+            CoreEffect::ReadTimedOut(number) => drop(self.reads.remove(&number)),
         }
     }
 
-    fn tell(&mut self, told: LockNews) {
+    fn on_lock_event(&mut self, event: LockEvent) {
         let shared = &self.parts.shared.locks;
-        match told {
-            LockNews::Answer { ticket, call, key, mode, result } => {
+        match event {
+            LockEvent::Response { ticket, call, key, mode, result } => {
                 if result.is_ok() {
-                    shared.holds(call, key, mode);
+                    shared.on_granted(call, key, mode);
                 }
                 let reply = self.locks.remove(&ticket);
-                self.done.extend(reply.map(|reply| StepWaiter::Lock(reply, result)));
+                self.replies.extend(reply.map(|reply| DeferredReply::Lock(reply, result)));
             }
-            LockNews::Queued(call) => shared.queued(call),
-            LockNews::Done(ticket) => {
+            LockEvent::Queued(call) => shared.on_queued(call),
+            LockEvent::Done(ticket) => {
                 let reply = self.locks.remove(&ticket);
-                self.done
-                    .extend(reply.map(|reply| StepWaiter::Lock(reply, Err(LockError::NotHeld))));
+                self.replies
+                    .extend(reply.map(|reply| DeferredReply::Lock(reply, Err(LockError::NotHeld))));
             }
-            LockNews::Ended { call, key, mode } => shared.ended(call, &key, mode),
+            LockEvent::Revoked { call, key, mode } => shared.on_revoked(call, &key, mode),
         }
     }
 
@@ -297,8 +298,8 @@ impl EffectRunner<'_> {
                 return;
             }
         };
-        *self.messages += 1;
-        for (part, bytes) in frames::split(*self.messages, &bytes) {
+        *self.last_message_id += 1;
+        for (part, bytes) in frames::split(*self.last_message_id, &bytes) {
             if let Err(error) = self.parts.transport.send(to, &ConsensusMessage::Raft(part), bytes)
             {
                 tracing::debug!(%to, %error, "failed to send a Raft message");

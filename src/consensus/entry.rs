@@ -6,18 +6,18 @@ use crate::wire::{MalformedMessage, decode, encode};
 const VERSION: u8 = 1;
 /// The size limit of a log entry. Commands are far smaller; the limit keeps a batch of proposals
 /// within one message.
-pub const MAX_ENTRY: usize = 16 << 10;
+pub const MAX_ENTRY_BYTES: usize = 16 << 10;
 
 pub fn encode_entry(proposal: &LogProposal) -> Vec<u8> {
-    versioned(VERSION, &encode(proposal))
+    prepend_version(VERSION, &encode(proposal))
 }
 
 pub fn decode_entry(bytes: &[u8]) -> Result<LogProposal, MalformedMessage> {
-    decode("log entry", body("log entry", VERSION, bytes)?)
+    decode("log entry", strip_version("log entry", VERSION, bytes)?)
 }
 
 /// Prefixes `archive` with its format version.
-pub(super) fn versioned(version: u8, archive: &[u8]) -> Vec<u8> {
+pub(super) fn prepend_version(version: u8, archive: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(archive.len() + 1);
     bytes.push(version);
     bytes.extend_from_slice(archive);
@@ -25,7 +25,7 @@ pub(super) fn versioned(version: u8, archive: &[u8]) -> Vec<u8> {
 }
 
 /// Checks the version byte and returns the archive after it. `what` names the data in errors.
-pub(super) fn body<'a>(
+pub(super) fn strip_version<'a>(
     what: &'static str,
     version: u8,
     bytes: &'a [u8],
@@ -33,11 +33,11 @@ pub(super) fn body<'a>(
     match bytes.split_first() {
         Some((found, rest)) if *found == version => Ok(rest),
         Some((found, _)) => {
-            let why =
+            let reason =
                 format!("unsupported format version {found}; this build reads version {version}");
-            Err(MalformedMessage { what, why })
+            Err(MalformedMessage { what, reason })
         }
-        None => Err(MalformedMessage { what, why: "the data is empty".into() }),
+        None => Err(MalformedMessage { what, reason: "the data is empty".into() }),
     }
 }
 
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_empty_entry_and_one_of_another_version_are_refused() {
+    fn empty_entries_and_unknown_versions_are_rejected() {
         assert!(decode_entry(&[]).unwrap_err().to_string().contains("empty"));
         assert!(decode_entry(&[9, 0]).unwrap_err().to_string().contains("version 9"));
     }

@@ -36,7 +36,7 @@ pub fn read_entry(bytes: &[u8]) -> Result<(), String> {
 }
 
 /// Returns a snapshot of the state after applying `entries`.
-pub fn image(entries: &[Vec<u8>]) -> Vec<u8> {
+pub fn build_snapshot(entries: &[Vec<u8>]) -> Vec<u8> {
     let mut machine = StateMachine::default();
     for (index, entry) in (1..).zip(entries) {
         // An entry that cannot be decoded is skipped.
@@ -46,14 +46,15 @@ pub fn image(entries: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Restores a snapshot, and checks that the restored state survives a round trip.
-pub fn read_image(bytes: &[u8]) -> Result<(), String> {
+pub fn read_snapshot(bytes: &[u8]) -> Result<(), String> {
     let machine = StateMachine::restore(bytes).map_err(|error| error.to_string())?;
     StateMachine::restore(&machine.snapshot()).map(drop).map_err(|error| error.to_string())
 }
 
 /// Writes a snapshot file for index 7 and term 2.
-pub fn write_snapshot_file(dir: &Path, image: &[u8]) -> Result<(), String> {
-    snapshot_file::write(dir, LogPosition { index: 7, term: 2 }, image).map_err(|e| e.to_string())
+pub fn write_snapshot_file(dir: &Path, snapshot: &[u8]) -> Result<(), String> {
+    snapshot_file::write(dir, LogPosition { index: 7, term: 2 }, snapshot)
+        .map_err(|e| e.to_string())
 }
 
 /// Reads the file that [`write_snapshot_file`] wrote.
@@ -72,7 +73,7 @@ pub fn open_log(dir: &Path) -> Result<(), String> {
 }
 
 /// Creates a log directory and proposes `entries` commands.
-pub fn make_log(dir: &Path, entries: u64) -> Result<(), String> {
+pub fn create_log(dir: &Path, entries: u64) -> Result<(), String> {
     let (disk, loaded) = EngineDisk::open(dir).map_err(|error| error.to_string())?;
     let mut core = ConsensusCore::open(&settings(&[ME]), ImmediateDisk(disk, 0), loaded)
         .map_err(|error| error.to_string())?;
@@ -91,16 +92,16 @@ pub fn make_log(dir: &Path, entries: u64) -> Result<(), String> {
 struct ImmediateDisk(EngineDisk, u64);
 
 impl RaftDisk for ImmediateDisk {
-    fn submit(&mut self, mark: u64, write: DiskWrite) -> Result<(), DiskError> {
-        self.1 = mark;
-        self.0.carry_out(&write, write.syncs())
+    fn submit(&mut self, sequence: u64, write: DiskWrite) -> Result<(), DiskError> {
+        self.1 = sequence;
+        self.0.perform_write(&write, write.needs_sync())
     }
 
     fn durable(&mut self) -> Result<u64, DiskError> {
         Ok(self.1)
     }
 
-    fn settle(&mut self) -> Result<(), DiskError> {
+    fn flush(&mut self) -> Result<(), DiskError> {
         Ok(())
     }
 }
@@ -117,7 +118,7 @@ impl RaftDisk for NullDisk {
         Ok(u64::MAX)
     }
 
-    fn settle(&mut self) -> Result<(), DiskError> {
+    fn flush(&mut self) -> Result<(), DiskError> {
         Ok(())
     }
 }
@@ -125,19 +126,19 @@ impl RaftDisk for NullDisk {
 fn settings(voters: &[NodeId]) -> CoreSettings {
     let raft = RaftSettings {
         me: ME,
-        founds: Some(GroupConfig::new(voters.to_vec(), Vec::new())),
+        initial_config: Some(GroupConfig::new(voters.to_vec(), Vec::new())),
         snapshot_after: 50,
         seed: 1,
     };
     CoreSettings {
         raft,
         incarnation: Incarnation(1),
-        session: Duration::from_secs(3),
+        session_ttl: Duration::from_secs(3),
         replace_after: Duration::from_secs(60),
         http: "127.0.0.1:8080".to_owned(),
         key: None,
-        founding: None,
-        numbers: Default::default(),
+        bootstrap_command: None,
+        last_proposal_number: Default::default(),
         restarts: 0,
     }
 }
@@ -156,55 +157,55 @@ impl FuzzedMember {
             .map_err(|e| e.to_string())?;
         let mut member = Self { core, assembler: MessageAssembler::default(), now: Instant::now() };
         for peer in [PEER, NodeId(3)] {
-            member.core.message(peer, ConsensusMessage::JoinAnswer(JoinVerdict::Noted));
+            member.core.on_message(peer, ConsensusMessage::JoinResponse(JoinVerdict::Accepted));
         }
         member.flush(true)?;
         Ok(member)
     }
 
     /// Creates a member that has been elected leader by its simulated peers.
-    pub fn leading() -> Result<Self, String> {
+    pub fn elected() -> Result<Self, String> {
         let mut member = Self::new()?;
         for _ in 0..100 {
             member.tick()?;
-            if member.core.raft().leads_firmly() {
+            if member.core.raft().is_established_leader() {
                 break;
             }
         }
         Ok(member)
     }
 
-    pub fn leads(&self) -> bool {
-        self.core.raft().leads()
+    pub fn is_leader(&self) -> bool {
+        self.core.raft().is_leader()
     }
 
     pub fn term(&self) -> u64 {
         self.core.raft().term()
     }
 
-    pub fn last(&self) -> u64 {
+    pub fn last_index(&self) -> u64 {
         self.core.raft().log().last()
     }
 
     /// Handles a message from [`PEER`] as the network would deliver it. Fails if the message is
     /// malformed or causes a fatal error.
-    pub fn take(&mut self, head: &[u8], body: Bytes) -> Result<(), String> {
+    pub fn receive(&mut self, head: &[u8], body: Bytes) -> Result<(), String> {
         match decode("consensus message", head).map_err(|error| error.to_string())? {
             ConsensusMessage::Raft(part) => {
-                let whole = self.assembler.take(1, part, body).map_err(|e| e.to_string())?;
-                whole.map_or(Ok(()), |bytes| self.raft(&bytes))
+                let assembled = self.assembler.push(1, part, body).map_err(|e| e.to_string())?;
+                assembled.map_or(Ok(()), |bytes| self.receive_raft(&bytes))
             }
             other => {
-                self.core.message(PEER, other);
+                self.core.on_message(PEER, other);
                 self.flush(false)
             }
         }
     }
 
     /// Handles an encoded Raft message from [`PEER`].
-    pub fn raft(&mut self, bytes: &[u8]) -> Result<(), String> {
+    pub fn receive_raft(&mut self, bytes: &[u8]) -> Result<(), String> {
         let message = message_checks::parse(PEER, ME, bytes).map_err(|error| error.to_string())?;
-        self.core.raft_message(message).map_err(|error| error.to_string())?;
+        self.core.on_raft_message(message).map_err(|error| error.to_string())?;
         self.flush(false)
     }
 
@@ -213,29 +214,29 @@ impl FuzzedMember {
         self.now += TICK;
         let mut sent = Vec::new();
         self.core.tick(self.now, &mut |effect| sent.push(effect));
-        self.answer(sent)?;
+        self.respond_to(sent)?;
         self.flush(true)
     }
 
-    fn flush(&mut self, answered: bool) -> Result<(), String> {
+    fn flush(&mut self, peers_respond: bool) -> Result<(), String> {
         let mut sent = Vec::new();
         self.core.flush(self.now, &mut |effect| sent.push(effect)).map_err(|e| e.to_string())?;
-        if answered { self.answer(sent) } else { Ok(()) }
+        if peers_respond { self.respond_to(sent) } else { Ok(()) }
     }
 
-    fn answer(&mut self, sent: Vec<CoreEffect>) -> Result<(), String> {
-        let answers: Vec<RaftMessage> = sent
+    fn respond_to(&mut self, sent: Vec<CoreEffect>) -> Result<(), String> {
+        let responses: Vec<RaftMessage> = sent
             .into_iter()
             .filter_map(|effect| match effect {
                 CoreEffect::Raft(message) => answer(&message),
                 _ => None,
             })
             .collect();
-        if answers.is_empty() {
+        if responses.is_empty() {
             return Ok(());
         }
-        for message in answers {
-            self.core.raft_message(message).map_err(|error| error.to_string())?;
+        for message in responses {
+            self.core.on_raft_message(message).map_err(|error| error.to_string())?;
         }
         self.flush(true)
     }
@@ -243,25 +244,25 @@ impl FuzzedMember {
 
 /// The response that a healthy peer would send.
 fn answer(message: &RaftMessage) -> Option<RaftMessage> {
-    let mut answer = RaftMessage::default();
-    (answer.from, answer.to, answer.term) = (message.to, message.from, message.term);
+    let mut response = RaftMessage::default();
+    (response.from, response.to, response.term) = (message.to, message.from, message.term);
     let kind = match message.get_msg_type() {
         MessageType::MsgRequestPreVote => MessageType::MsgRequestPreVoteResponse,
         MessageType::MsgRequestVote => MessageType::MsgRequestVoteResponse,
         MessageType::MsgAppend => {
-            answer.index = message.entries.last().map_or(message.index, |entry| entry.index);
+            response.index = message.entries.last().map_or(message.index, |entry| entry.index);
             MessageType::MsgAppendResponse
         }
         MessageType::MsgHeartbeat => {
-            answer.context = message.context.clone();
+            response.context = message.context.clone();
             MessageType::MsgHeartbeatResponse
         }
         _ => return None,
     };
-    answer.set_msg_type(kind);
-    Some(answer)
+    response.set_msg_type(kind);
+    Some(response)
 }
 
-pub fn raft_bytes(message: &RaftMessage) -> Vec<u8> {
+pub fn encode_raft_message(message: &RaftMessage) -> Vec<u8> {
     message.write_to_bytes().expect("Raft messages have no required fields")
 }

@@ -24,16 +24,16 @@ use super::{
 use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use crate::net::Net;
 use crate::wire::consensus::{
-    CommandResponse, ConsensusAnswer, ConsensusCommand, ConsensusRequest, SessionId,
+    CommandResponse, ConsensusCommand, ConsensusRequest, ConsensusResponse, SessionId,
 };
 use crate::wire::function::FunctionEntry;
 use crate::wire::members::{ClusterMember, KeyHash};
 
 /// How long a lagging node may delay its response to `WaitApplied`. The request is then repeated,
 /// so that one stalled connection cannot use up the whole deadline.
-const ASK_FOR: Duration = Duration::from_millis(500);
+const WAIT_APPLIED_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay before a `WaitApplied` request is repeated.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+const WAIT_APPLIED_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A handle to the consensus component. Cheap to clone.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ pub(super) struct ConsensusInner {
     pub transport: Arc<dyn RaftTransport>,
     pub actor: ActorRef<SupervisorEvent>,
     /// The supervisor's task, taken by the first caller of `stop`.
-    pub ended: Mutex<Option<JoinHandle<()>>>,
+    pub supervisor_task: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Consensus {
@@ -66,78 +66,79 @@ impl Consensus {
 
     /// Proposes a command and waits until it is applied on *this* node. The command is applied at
     /// most once, even if it is resent to a new leader. A command that is too large for the log
-    /// gets [`CommandResponse::Refused`].
+    /// gets [`CommandResponse::Rejected`].
     pub async fn propose(
         &self,
         command: ConsensusCommand,
         deadline: Instant,
     ) -> Result<AppliedCommand, ProposeError> {
         let bytes = crate::wire::encode(&command).len();
-        if bytes > entry::MAX_ENTRY {
-            let most = entry::MAX_ENTRY;
-            let why = format!("the change is too large: {bytes} bytes, but the limit is {most}");
+        if bytes > entry::MAX_ENTRY_BYTES {
+            let limit = entry::MAX_ENTRY_BYTES;
+            let reason =
+                format!("the change is too large: {bytes} bytes, but the limit is {limit}");
             let index = self.status().applied;
-            return Ok(AppliedCommand { index, response: CommandResponse::Refused(why) });
+            return Ok(AppliedCommand { index, response: CommandResponse::Rejected(reason) });
         }
-        let (reply, answer) = oneshot::channel();
-        self.put(DriverInput::Propose(command, bytes, deadline, reply))?;
-        self.outcome(answer, deadline).await
+        let (reply, response) = oneshot::channel();
+        self.submit(DriverInput::Propose(command, bytes, deadline, reply))?;
+        self.await_reply(response, deadline).await
     }
 
     /// Waits until this node has applied every entry that was committed before the call (Raft's
     /// ReadIndex). Returns the applied index.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<u64, ProposeError> {
-        let (reply, answer) = oneshot::channel();
-        self.put(DriverInput::Read(deadline, reply))?;
-        self.outcome(answer, deadline).await
+        let (reply, response) = oneshot::channel();
+        self.submit(DriverInput::Read(deadline, reply))?;
+        self.await_reply(response, deadline).await
     }
 
     /// Fails if the driver has failed or the node is stopping.
-    pub(super) fn may_ask(&self) -> Result<(), ProposeError> {
-        if self.inner.shared.stopping() {
+    pub(super) fn check_running(&self) -> Result<(), ProposeError> {
+        if self.inner.shared.is_stopping() {
             return Err(ProposeError::Stopping);
         }
         match self.inner.shared.failure() {
-            Some(why) => {
-                Err(ProposeError::NoQuorum(format!("consensus is down on this node: {why}")))
+            Some(reason) => {
+                Err(ProposeError::NoQuorum(format!("consensus is down on this node: {reason}")))
             }
             None => Ok(()),
         }
     }
 
-    fn put(&self, input: DriverInput) -> Result<(), ProposeError> {
-        self.may_ask()?;
-        if self.inner.inbox.put(input) { Ok(()) } else { Err(ProposeError::Full) }
+    fn submit(&self, input: DriverInput) -> Result<(), ProposeError> {
+        self.check_running()?;
+        if self.inner.inbox.try_push(input) { Ok(()) } else { Err(ProposeError::Full) }
     }
 
-    async fn outcome<T>(
+    async fn await_reply<T>(
         &self,
-        answer: oneshot::Receiver<Result<T, ProposalsFull>>,
+        response: oneshot::Receiver<Result<T, ProposalsFull>>,
         deadline: Instant,
     ) -> Result<T, ProposeError> {
-        match timeout_at(deadline.into(), answer).await {
+        match timeout_at(deadline.into(), response).await {
             Ok(Ok(Ok(done))) => Ok(done),
             Ok(Ok(Err(ProposalsFull))) => Err(ProposeError::Full),
-            Ok(Err(_)) if self.inner.shared.stopping() => Err(ProposeError::Stopping),
+            Ok(Err(_)) if self.inner.shared.is_stopping() => Err(ProposeError::Stopping),
             Ok(Err(_)) | Err(_) => Err(ProposeError::NoQuorum(format!(
                 "no quorum: {}; changes are unavailable until a majority of the voters is \
                  reachable",
-                self.situation()
+                self.describe_quorum()
             ))),
         }
     }
 
     /// Describes the leader and the reachability of each voter, for an error message.
-    fn situation(&self) -> String {
+    fn describe_quorum(&self) -> String {
         let leader = match self.status().leader {
             _ if self.inner.shared.failure().is_some() => "consensus is down on this node".into(),
             Some(leader) => format!("leader {leader} did not respond in time"),
             None => "no leader is known".into(),
         };
-        let voter = |node: NodeId| match self.inner.transport.why_down(node) {
+        let voter = |node: NodeId| match self.inner.transport.unreachable_reason(node) {
             _ if node == self.inner.me => format!("{node} is this node"),
             None => format!("{node} is reachable"),
-            Some(why) => format!("{node} is not reachable ({why})"),
+            Some(reason) => format!("{node} is not reachable ({reason})"),
         };
         let voters: Vec<String> = self.status().voters.into_iter().map(voter).collect();
         format!("{leader}; voters: {}", voters.join(", "))
@@ -149,34 +150,37 @@ impl Consensus {
         index: u64,
         deadline: Instant,
     ) -> Result<(), ProposeError> {
-        let mut applied = self.applied();
-        let here = applied.wait_for(|now| *now >= index);
-        match timeout_at(deadline.into(), here).await {
+        let mut applied = self.watch_applied();
+        let applied_locally = applied.wait_for(|now| *now >= index);
+        match timeout_at(deadline.into(), applied_locally).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => return Err(ProposeError::Stopping),
-            Err(_) => return Err(self.behind(self.inner.me, index, "the local node is lagging")),
+            Err(_) => {
+                return Err(self.lagging_error(self.inner.me, index, "the local node is lagging"));
+            }
         }
         let sessions = self.inner.shared.sessions();
         let others = sessions.values().filter(|session| session.id.node != self.inner.me);
-        try_join_all(others.map(|other| self.wait_for(other.id, index, deadline))).await?;
+        try_join_all(others.map(|other| self.wait_applied_or_expired(other.id, index, deadline)))
+            .await?;
         Ok(())
     }
 
-    async fn wait_for(
+    async fn wait_applied_or_expired(
         &self,
         session: SessionId,
         index: u64,
         deadline: Instant,
     ) -> Result<(), ProposeError> {
         tokio::select! {
-            () = self.ended(session) => Ok(()),
-            answer = self.ask(session.node, index, deadline) => answer,
+            () = self.wait_session_end(session) => Ok(()),
+            answer = self.poll_applied(session.node, index, deadline) => answer,
         }
     }
 
     /// Completes when this node has applied the end of `session`.
-    async fn ended(&self, session: SessionId) {
-        let mut applied = self.applied();
+    async fn wait_session_end(&self, session: SessionId) {
+        let mut applied = self.watch_applied();
         loop {
             applied.mark_unchanged();
             let sessions = self.inner.shared.sessions();
@@ -189,25 +193,32 @@ impl Consensus {
         }
     }
 
-    async fn ask(&self, node: NodeId, index: u64, deadline: Instant) -> Result<(), ProposeError> {
+    async fn poll_applied(
+        &self,
+        node: NodeId,
+        index: u64,
+        deadline: Instant,
+    ) -> Result<(), ProposeError> {
         loop {
-            let until = deadline.min(Instant::now() + 2 * ASK_FOR);
-            let wait_ms = u64::try_from(ASK_FOR.as_millis()).unwrap_or(u64::MAX);
+            let until = deadline.min(Instant::now() + 2 * WAIT_APPLIED_TIMEOUT);
+            let wait_ms = u64::try_from(WAIT_APPLIED_TIMEOUT.as_millis()).unwrap_or(u64::MAX);
             let request = ConsensusRequest::WaitApplied { index, wait_ms };
-            let why = match self.inner.transport.request(node, request, until).await {
-                Ok(ConsensusAnswer::Applied(applied)) if applied >= index => return Ok(()),
-                Ok(ConsensusAnswer::Applied(applied)) => format!("its applied index is {applied}"),
-                Err(why) => why,
+            let reason = match self.inner.transport.request(node, request, until).await {
+                Ok(ConsensusResponse::Applied(applied)) if applied >= index => return Ok(()),
+                Ok(ConsensusResponse::Applied(applied)) => {
+                    format!("its applied index is {applied}")
+                }
+                Err(reason) => reason,
             };
-            if Instant::now() + ASK_AGAIN >= deadline {
-                return Err(self.behind(node, index, &why));
+            if Instant::now() + WAIT_APPLIED_RETRY_DELAY >= deadline {
+                return Err(self.lagging_error(node, index, &reason));
             }
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(WAIT_APPLIED_RETRY_DELAY).await;
         }
     }
 
-    fn behind(&self, node: NodeId, index: u64, why: &str) -> ProposeError {
-        let what = format!("node {node} has not applied log index {index} in time ({why})");
+    fn lagging_error(&self, node: NodeId, index: u64, reason: &str) -> ProposeError {
+        let what = format!("node {node} has not applied log index {index} in time ({reason})");
         ProposeError::NoQuorum(format!("{what}; the change itself is committed"))
     }
 
@@ -246,7 +257,7 @@ impl Consensus {
                 session: session.map(|session| session.id.incarnation),
             }
         };
-        if members.founded() {
+        if members.is_bootstrapped() {
             members.all().values().map(view).collect()
         } else {
             self.inner.configured.iter().map(view).collect()
@@ -255,7 +266,7 @@ impl Consensus {
 
     /// The id, incarnation and drain flag of each member with a live session. Cheaper than
     /// `members`, because it is on the path of every call.
-    pub fn in_service(&self) -> Vec<(NodeId, Incarnation, bool)> {
+    pub fn live_members(&self) -> Vec<(NodeId, Incarnation, bool)> {
         let (sessions, members) = (self.inner.shared.sessions(), self.membership());
         let all = members.all().values();
         let live = all.filter_map(|member| Some((member, sessions.get(&member.node)?)));
@@ -275,21 +286,21 @@ impl Consensus {
 
     /// Whether a draining or removed node can be shut down safely: as of this node's applied index,
     /// it is not a voter and no voter change is in progress.
-    pub fn drained(&self, node: NodeId) -> bool {
+    pub fn is_drained(&self, node: NodeId) -> bool {
         let status = self.status();
-        !status.changing && !status.voters.contains(&node)
+        !status.is_joint && !status.voters.contains(&node)
     }
 
-    /// Waits until [`Consensus::drained`] holds. Returns `false` if the deadline passes first.
+    /// Waits until [`Consensus::is_drained`] holds. Returns `false` if the deadline passes first.
     pub async fn wait_drained(&self, node: NodeId, deadline: Instant) -> bool {
-        let mut applied = self.applied();
+        let mut applied = self.watch_applied();
         loop {
             applied.mark_unchanged();
-            if self.drained(node) {
+            if self.is_drained(node) {
                 return true;
             }
             if !matches!(timeout_at(deadline.into(), applied.changed()).await, Ok(Ok(()))) {
-                return self.drained(node);
+                return self.is_drained(node);
             }
         }
     }
@@ -330,7 +341,7 @@ impl Consensus {
     }
 
     /// Subscribes to the applied index.
-    pub fn applied(&self) -> watch::Receiver<u64> {
+    pub fn watch_applied(&self) -> watch::Receiver<u64> {
         self.inner.shared.applied()
     }
 
@@ -349,13 +360,13 @@ impl Consensus {
     pub async fn stop(&self, grace: Duration) {
         self.inner.shared.stop();
         // If the inbox is full, the driver notices at its next tick.
-        let _ = self.inner.inbox.put(DriverInput::Wake);
+        let _ = self.inner.inbox.try_push(DriverInput::Wake);
         if self.inner.shared.failure().is_some() {
             self.inner.actor.stop(None);
         }
-        let ended = self.inner.ended.lock().take();
-        if let Some(ended) = ended
-            && tokio::time::timeout(grace, ended).await.is_err()
+        let supervisor_task = self.inner.supervisor_task.lock().take();
+        if let Some(supervisor_task) = supervisor_task
+            && tokio::time::timeout(grace, supervisor_task).await.is_err()
         {
             tracing::warn!("consensus driver did not stop in time; its disk may be stalled");
         }

@@ -15,14 +15,14 @@ use raft::eraftpb::Message as RaftMessage;
 use tokio::sync::oneshot;
 
 use super::locks::request::{LockError, LockGrant, LockRequest};
-use super::locks::table::LockSnapshot;
+use super::locks::table::LockStatus;
 use super::{AppliedCommand, metrics};
 use crate::id::{CallId, NodeId};
 use crate::wire::consensus::{ConsensusCommand, ConsensusMessage};
 
-const MAX_WAITING: usize = 4096;
+const MAX_QUEUED_INPUTS: usize = 4096;
 /// The limit on queued Raft message bytes. A larger message is accepted if no other is queued.
-const MAX_BYTES: usize = 64 << 20;
+const MAX_QUEUED_BYTES: usize = 64 << 20;
 
 /// The reply channel of a proposal. It is dropped if the proposal times out.
 pub type ProposeReply =
@@ -47,10 +47,10 @@ pub enum DriverInput {
     /// A lock request from a local call.
     Lock(LockRequest, Option<LockReply>),
     /// Lists at most this many locks.
-    Locks(usize, oneshot::Sender<Vec<LockSnapshot>>),
+    ListLocks(usize, oneshot::Sender<Vec<LockStatus>>),
     /// Finds the calls that are deadlocked, given wait-for edges between local calls that are not
     /// in the replicated state.
-    Circle(BTreeMap<CallId, Vec<CallId>>, oneshot::Sender<Vec<CallId>>),
+    FindDeadlock(BTreeMap<CallId, Vec<CallId>>, oneshot::Sender<Vec<CallId>>),
     /// Wakes the driver to check for shutdown or for completed disk writes.
     Wake,
 }
@@ -63,8 +63,8 @@ impl DriverInput {
             | Self::Read(..)
             | Self::Peer(..)
             | Self::Lock(..)
-            | Self::Locks(..)
-            | Self::Circle(..)
+            | Self::ListLocks(..)
+            | Self::FindDeadlock(..)
             | Self::Wake => 0,
         }
     }
@@ -80,15 +80,15 @@ pub struct DriverInbox {
 
 impl DriverInbox {
     pub fn new() -> Self {
-        let (sender, receiver) = sync_channel(MAX_WAITING);
+        let (sender, receiver) = sync_channel(MAX_QUEUED_INPUTS);
         Self { sender, receiver: Arc::new(Mutex::new(receiver)), bytes: Arc::default() }
     }
 
     /// Enqueues an input. Returns `false` if the inbox is full.
-    pub fn put(&self, input: DriverInput) -> bool {
+    pub fn try_push(&self, input: DriverInput) -> bool {
         let bytes = input.bytes();
         let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let fits = bytes == 0 || before == 0 || before + bytes <= MAX_BYTES;
+        let fits = bytes == 0 || before == 0 || before + bytes <= MAX_QUEUED_BYTES;
         if fits && self.sender.try_send(input).is_ok() {
             return true;
         }
@@ -97,35 +97,35 @@ impl DriverInbox {
     }
 
     /// Enqueues a lock request, or returns it if the inbox is full.
-    pub fn put_lock(
+    pub fn try_push_lock(
         &self,
-        ask: LockRequest,
+        request: LockRequest,
         reply: Option<LockReply>,
     ) -> Result<(), (LockRequest, Option<LockReply>)> {
-        match self.sender.try_send(DriverInput::Lock(ask, reply)) {
-            Err(TrySendError::Full(DriverInput::Lock(ask, reply))) => Err((ask, reply)),
+        match self.sender.try_send(DriverInput::Lock(request, reply)) {
+            Err(TrySendError::Full(DriverInput::Lock(request, reply))) => Err((request, reply)),
             // The inbox holds the receiving side too, so it is never closed.
             _ => Ok(()),
         }
     }
 
     /// Enqueues a peer's message, or drops and counts it if the inbox is full.
-    pub fn put_or_drop(&self, input: DriverInput) {
-        if !self.put(input) {
+    pub fn push_or_drop(&self, input: DriverInput) {
+        if !self.try_push(input) {
             ::metrics::counter!(metrics::DROPPED).increment(1);
         }
     }
 
     /// Dequeues at most `limit` inputs, waiting up to `timeout` for the first.
-    pub fn take(&self, wait: Duration, most: usize) -> Vec<DriverInput> {
+    pub fn recv_batch(&self, timeout: Duration, limit: usize) -> Vec<DriverInput> {
         let receiver = self.receiver.lock();
         let mut inputs = Vec::new();
-        match receiver.recv_timeout(wait) {
+        match receiver.recv_timeout(timeout) {
             Ok(input) => inputs.push(input),
             // The inbox holds the sending side too, so it is never closed.
             Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => return inputs,
         }
-        while inputs.len() < most {
+        while inputs.len() < limit {
             match receiver.try_recv() {
                 Ok(input) => inputs.push(input),
                 Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
@@ -145,18 +145,18 @@ mod tests {
     fn neither_messages_nor_bytes_grow_without_limit() {
         let inbox = DriverInbox::new();
         assert!(
-            inbox.put(DriverInput::Raft(RaftMessage::default(), 2 * MAX_BYTES)),
+            inbox.try_push(DriverInput::Raft(RaftMessage::default(), 2 * MAX_QUEUED_BYTES)),
             "one always fits"
         );
-        assert!(!inbox.put(DriverInput::Raft(RaftMessage::default(), 1)));
-        assert_eq!(inbox.take(Duration::ZERO, 10).len(), 1);
-        for _ in 0..MAX_WAITING {
-            assert!(inbox.put(DriverInput::Wake));
+        assert!(!inbox.try_push(DriverInput::Raft(RaftMessage::default(), 1)));
+        assert_eq!(inbox.recv_batch(Duration::ZERO, 10).len(), 1);
+        for _ in 0..MAX_QUEUED_INPUTS {
+            assert!(inbox.try_push(DriverInput::Wake));
         }
-        assert!(!inbox.put(DriverInput::Wake));
-        assert_eq!(inbox.take(Duration::ZERO, 10).len(), 10);
+        assert!(!inbox.try_push(DriverInput::Wake));
+        assert_eq!(inbox.recv_batch(Duration::ZERO, 10).len(), 10);
         assert!(
-            inbox.put(DriverInput::Raft(RaftMessage::default(), MAX_BYTES)),
+            inbox.try_push(DriverInput::Raft(RaftMessage::default(), MAX_QUEUED_BYTES)),
             "bytes were given back"
         );
     }

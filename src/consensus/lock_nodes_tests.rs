@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::testnet::{TestCluster, soon};
+use super::testnet::{TestCluster, test_deadline};
 use super::{Consensus, LockError, LockListener};
 use crate::id::{CallId, NodeId};
 use crate::wire::locks::LockMode::{self, Read, Write};
@@ -18,7 +18,7 @@ fn key(name: &str) -> StateKey {
 async fn ready(nodes: u64) -> TestCluster {
     let cluster = TestCluster::start(nodes, 10_000).await;
     cluster.ready().await;
-    cluster.until("the shards are created", |c| !c.node(1).shards().is_empty()).await;
+    cluster.wait_until("the shards are created", |c| !c.node(1).shards().is_empty()).await;
     cluster
 }
 
@@ -36,8 +36,8 @@ fn lock(
 }
 
 /// Waits until `node` sees `count` requests queued for the lock.
-async fn in_line(node: &Consensus, name: &str, count: usize) {
-    let deadline = soon();
+async fn wait_for_queue_len(node: &Consensus, name: &str, count: usize) {
+    let deadline = test_deadline();
     loop {
         let locks = node.locks(100, deadline).await.unwrap();
         let of = locks.iter().find(|lock| lock.key == key(name));
@@ -51,25 +51,25 @@ async fn in_line(node: &Consensus, name: &str, count: usize) {
 
 /// Records the lock events that it receives.
 #[derive(Default)]
-struct LockNewsLog(Mutex<Vec<String>>);
+struct LockEventLog(Mutex<Vec<String>>);
 
-impl LockListener for LockNewsLog {
-    fn asks(&self, call: CallId) {
+impl LockListener for LockEventLog {
+    fn on_request(&self, call: CallId) {
         self.0.lock().push(format!("{} asks", call.0));
     }
-    fn queued(&self, call: CallId) {
+    fn on_queued(&self, call: CallId) {
         self.0.lock().push(format!("{} queued", call.0));
     }
-    fn ended(&self, call: CallId, key: &StateKey, mode: LockMode) {
+    fn on_revoked(&self, call: CallId, key: &StateKey, mode: LockMode) {
         self.0.lock().push(format!("{} lost {} {mode:?}", call.0, key.key));
     }
 }
 
-impl LockNewsLog {
-    fn at(node: &Consensus) -> Arc<Self> {
-        let notes = Arc::new(Self::default());
-        node.listen_to_locks(notes.clone());
-        notes
+impl LockEventLog {
+    fn attach(node: &Consensus) -> Arc<Self> {
+        let events = Arc::new(Self::default());
+        node.add_lock_listener(events.clone());
+        events
     }
 
     fn take(&self) -> Vec<String> {
@@ -81,11 +81,13 @@ impl LockNewsLog {
 async fn a_lock_goes_from_node_to_node_with_growing_tokens() {
     let cluster = ready(3).await;
     let (one, two) = (cluster.node(1), cluster.node(2));
-    let first = one.lock(&key("k"), Write, CallId(1), soon()).await.unwrap();
+    let first = one.lock(&key("k"), Write, CallId(1), test_deadline()).await.unwrap();
     assert_eq!(first.epoch, 1);
-    cluster.until("2 has heard", |c| c.node(2).write_locked(&key("k")) == Some(first.token)).await;
-    let second = lock(two, 2, "k", Write, soon());
-    in_line(one, "k", 1).await;
+    cluster
+        .wait_until("2 has heard", |c| c.node(2).write_lock_token(&key("k")) == Some(first.token))
+        .await;
+    let second = lock(two, 2, "k", Write, test_deadline());
+    wait_for_queue_len(one, "k", 1).await;
     assert_eq!(one.unlock(&key("k"), Read, CallId(1)), Err(LockError::NotHeld));
     assert_eq!(one.unlock(&key("k"), Write, CallId(1)), Ok(()));
     assert_eq!(one.unlock(&key("k"), Write, CallId(1)), Err(LockError::NotHeld));
@@ -93,112 +95,115 @@ async fn a_lock_goes_from_node_to_node_with_growing_tokens() {
     assert!(second > first.token);
     // The same call again: its release is before this request, though nobody waited for it.
     two.unlock(&key("k"), Write, CallId(2)).unwrap();
-    let again = two.lock(&key("k"), Read, CallId(2), soon()).await.unwrap();
+    let again = two.lock(&key("k"), Read, CallId(2), test_deadline()).await.unwrap();
     assert!(again.token > second);
-    let again = two.lock(&key("k"), Read, CallId(2), soon()).await;
+    let again = two.lock(&key("k"), Read, CallId(2), test_deadline()).await;
     assert_eq!(again, Err(LockError::Deadlock), "not re-entrant");
-    assert!(two.lock(&key("k"), Read, CallId(3), soon()).await.is_ok(), "readers share");
+    assert!(two.lock(&key("k"), Read, CallId(3), test_deadline()).await.is_ok(), "readers share");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_ends_at_its_deadline_and_leaves_nothing_behind() {
+async fn a_timed_out_request_leaves_the_queue() {
     let cluster = ready(3).await;
     let (one, two) = (cluster.node(1), cluster.node(2));
-    one.lock(&key("k"), Write, CallId(1), soon()).await.unwrap();
+    one.lock(&key("k"), Write, CallId(1), test_deadline()).await.unwrap();
     let late = Instant::now() + Duration::from_millis(30);
     assert_eq!(two.lock(&key("k"), Write, CallId(2), late).await, Err(LockError::TimedOut));
-    in_line(one, "k", 0).await;
+    wait_for_queue_len(one, "k", 0).await;
     // A free lock is taken even when the deadline has passed.
     let now = Instant::now();
     assert_eq!(two.lock(&key("k"), Write, CallId(2), now).await, Err(LockError::TimedOut));
     assert!(two.lock(&key("free"), Write, CallId(2), now).await.is_ok());
     // One that is dropped half-way, as when its call is cancelled.
-    let dropped = lock(two, 3, "k", Write, soon());
-    in_line(one, "k", 1).await;
+    let dropped = lock(two, 3, "k", Write, test_deadline());
+    wait_for_queue_len(one, "k", 1).await;
     dropped.abort();
-    in_line(one, "k", 0).await;
+    wait_for_queue_len(one, "k", 0).await;
     one.unlock(&key("k"), Write, CallId(1)).unwrap();
-    two.lock(&key("k"), Write, CallId(4), soon()).await.unwrap();
+    two.lock(&key("k"), Write, CallId(4), test_deadline()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_end_of_a_call_releases_all_it_has_and_is_done_when_others_may_have_it() {
+async fn ending_a_call_releases_all_its_locks() {
     let cluster = ready(3).await;
     let (one, two) = (cluster.node(1), cluster.node(2));
-    let notes = LockNewsLog::at(one);
+    let events = LockEventLog::attach(one);
     assert!(one.end_call(CallId(1)).is_none(), "it has nothing to do with locks");
-    one.lock(&key("a"), Write, CallId(1), soon()).await.unwrap();
-    one.lock(&key("b"), Read, CallId(1), soon()).await.unwrap();
-    let waits = lock(one, 2, "a", Write, soon());
-    in_line(one, "a", 1).await;
+    one.lock(&key("a"), Write, CallId(1), test_deadline()).await.unwrap();
+    one.lock(&key("b"), Read, CallId(1), test_deadline()).await.unwrap();
+    let waits = lock(one, 2, "a", Write, test_deadline());
+    wait_for_queue_len(one, "a", 1).await;
     one.end_call(CallId(1)).unwrap().await;
     assert!(waits.await.unwrap().is_ok());
-    let heard = notes.take();
-    let lost = heard.iter().position(|note| note == "1 lost a Write").unwrap();
-    assert_eq!(heard[..lost].iter().filter(|note| note.contains("asks")).count(), 3);
-    assert!(heard.contains(&"2 queued".to_owned()) && heard.contains(&"1 lost b Read".to_owned()));
+    let received = events.take();
+    let lost = received.iter().position(|note| note == "1 lost a Write").unwrap();
+    assert_eq!(received[..lost].iter().filter(|note| note.contains("asks")).count(), 3);
+    assert!(
+        received.contains(&"2 queued".to_owned()) && received.contains(&"1 lost b Read".to_owned())
+    );
     one.end_call(CallId(2)).unwrap().await;
     let at_once = Instant::now() + Duration::from_secs(5);
     assert!(two.lock(&key("a"), Write, CallId(3), at_once).await.is_ok());
     // Without a lock left it only waits for the releases.
     two.unlock(&key("a"), Write, CallId(3)).unwrap();
     two.end_call(CallId(3)).unwrap().await;
-    assert!(two.locks(10, soon()).await.unwrap().is_empty());
+    assert!(two.locks(10, test_deadline()).await.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn circles_are_refused_at_once_also_across_nodes_and_calls_that_wait() {
+async fn deadlocks_across_nodes_and_awaited_calls_are_rejected_immediately() {
     let cluster = ready(3).await;
     let (one, two) = (cluster.node(1), cluster.node(2));
-    one.lock(&key("a"), Write, CallId(1), soon()).await.unwrap();
-    two.lock(&key("b"), Write, CallId(2), soon()).await.unwrap();
-    let first = lock(one, 1, "b", Write, soon());
-    in_line(two, "b", 1).await;
-    let second = two.lock(&key("a"), Write, CallId(2), soon()).await;
+    one.lock(&key("a"), Write, CallId(1), test_deadline()).await.unwrap();
+    two.lock(&key("b"), Write, CallId(2), test_deadline()).await.unwrap();
+    let first = lock(one, 1, "b", Write, test_deadline());
+    wait_for_queue_len(two, "b", 1).await;
+    let second = two.lock(&key("a"), Write, CallId(2), test_deadline()).await;
     assert_eq!(second, Err(LockError::Deadlock));
     two.end_call(CallId(2)).unwrap().await;
     first.await.unwrap().unwrap();
     // 1 waits for 3, which waits for 4, which asks for the lock of 1.
-    let child = lock(two, 4, "a", Read, soon());
-    in_line(two, "a", 1).await;
-    one.awaits(CallId(1), vec![CallId(3)]);
-    two.awaits(CallId(3), vec![CallId(4)]);
+    let child = lock(two, 4, "a", Read, test_deadline());
+    wait_for_queue_len(two, "a", 1).await;
+    one.begin_await(CallId(1), vec![CallId(3)]);
+    two.begin_await(CallId(3), vec![CallId(4)]);
     assert_eq!(child.await.unwrap(), Err(LockError::Deadlock));
-    one.resumes(CallId(1)).await;
-    let child = lock(two, 4, "a", Read, soon());
-    in_line(two, "a", 1).await;
+    one.end_await(CallId(1)).await;
+    let child = lock(two, 4, "a", Read, test_deadline());
+    wait_for_queue_len(two, "a", 1).await;
     one.unlock(&key("a"), Write, CallId(1)).unwrap();
     assert!(child.await.unwrap().is_ok(), "1 does not wait any more");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_ends_with_the_session_of_its_node_and_the_node_is_told() {
+async fn session_expiry_revokes_locks_and_notifies_the_node() {
     let cluster = ready(3).await;
     let leader = cluster.ready().await.0;
     let (cut, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
-    let notes = LockNewsLog::at(cluster.node(cut));
-    let lost = cluster.node(cut).lock(&key("k"), Write, CallId(1), soon()).await.unwrap();
-    let waits = lock(cluster.node(cut), 2, "k", Read, soon());
-    in_line(cluster.node(other), "k", 1).await;
-    cluster.cut(NodeId(cut), true);
-    let next = cluster.node(other).lock(&key("k"), Write, CallId(3), soon()).await.unwrap();
+    let events = LockEventLog::attach(cluster.node(cut));
+    let lost = cluster.node(cut).lock(&key("k"), Write, CallId(1), test_deadline()).await.unwrap();
+    let waits = lock(cluster.node(cut), 2, "k", Read, test_deadline());
+    wait_for_queue_len(cluster.node(other), "k", 1).await;
+    cluster.set_partitioned(NodeId(cut), true);
+    let next =
+        cluster.node(other).lock(&key("k"), Write, CallId(3), test_deadline()).await.unwrap();
     assert!(next.token > lost.token);
     assert!(!cluster.node(cut).session_is_live());
-    let refused = cluster.node(cut).lock(&key("x"), Write, CallId(4), soon()).await;
-    assert_eq!(refused, Err(LockError::Lost));
-    cluster.cut(NodeId(cut), false);
+    let rejected = cluster.node(cut).lock(&key("x"), Write, CallId(4), test_deadline()).await;
+    assert_eq!(rejected, Err(LockError::Lost));
+    cluster.set_partitioned(NodeId(cut), false);
     assert_eq!(waits.await.unwrap(), Err(LockError::Lost));
-    cluster.until("it has a session again", |c| c.node(cut).session_is_live()).await;
-    assert!(notes.take().contains(&"1 lost k Write".to_owned()));
+    cluster.wait_until("it has a session again", |c| c.node(cut).session_is_live()).await;
+    assert!(events.take().contains(&"1 lost k Write".to_owned()));
     let unlocked = cluster.node(cut).unlock(&key("k"), Write, CallId(1));
     assert_eq!(unlocked, Err(LockError::NotHeld));
-    assert_eq!(cluster.node(other).write_locked(&key("k")), Some(next.token));
+    assert_eq!(cluster.node(other).write_lock_token(&key("k")), Some(next.token));
 }
 
 /// Each increments a number under the lock, from all nodes; a node that follows from a snapshot
 /// hears of its grants too.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_in_the_critical_section_with_another() {
+async fn write_locks_are_mutually_exclusive() {
     let cluster = TestCluster::start(3, 20).await;
     cluster.ready().await;
     let (inside, total) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(0)));
@@ -209,7 +214,7 @@ async fn nobody_is_in_the_critical_section_with_another() {
         tasks.push(tokio::spawn(async move {
             for round in 0..20_u64 {
                 let call = CallId(u128::from(1 + task * 100 + round % 3));
-                node.lock(&key("k"), Write, call, soon()).await.unwrap();
+                node.lock(&key("k"), Write, call, test_deadline()).await.unwrap();
                 assert!(inside.try_lock().is_some(), "somebody else is inside");
                 let before = *total.lock();
                 tokio::task::yield_now().await;
@@ -234,7 +239,7 @@ async fn a_lock_costs_one_round_and_many_share_it() {
         let mut took = Vec::new();
         for _ in 0..200 {
             let began = Instant::now();
-            consensus.lock(&key("k"), Write, CallId(1), soon()).await.unwrap();
+            consensus.lock(&key("k"), Write, CallId(1), test_deadline()).await.unwrap();
             consensus.unlock(&key("k"), Write, CallId(1)).unwrap();
             took.push(began.elapsed());
         }
@@ -251,7 +256,7 @@ async fn a_lock_costs_one_round_and_many_share_it() {
             let (name, call) = (key(&format!("k{task}")), CallId(u128::from(100 + task)));
             let mut done = 0_u32;
             while began.elapsed() < Duration::from_secs(2) {
-                match node.lock(&name, Write, call, soon()).await {
+                match node.lock(&name, Write, call, test_deadline()).await {
                     Ok(_) => node.unlock(&name, Write, call).unwrap(),
                     Err(LockError::Full) => continue,
                     Err(error) => panic!("{error}"),

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::entry;
-use super::locks::changes::LockProposer;
+use super::locks::commands::LockProposer;
 use super::locks::table::{LockChange, LockTable};
 use super::membership::members::{MAX_NODES, MemberTable};
 use super::membership::users::UserTable;
-use super::membership::voters::{self, NodeStandings};
-use super::raft::dedup::{ProposalStatus, RecentAnswers};
+use super::membership::voters::{self, VoterHealthMap};
+use super::raft::dedup::{ProposalStatus, RecentResponses};
 use super::raft::group_config::GroupConfig;
-use super::shards::table::{ShardJudge, ShardTable};
+use super::shards::table::{ShardChangeContext, ShardTable};
 use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use crate::plural::counted;
 use crate::wire::MalformedMessage;
@@ -26,13 +26,13 @@ use crate::wire::users::UserCommand;
 
 /// The size limit of the function registry, which every node keeps in memory and every snapshot
 /// contains.
-pub const MAX_REGISTRY: usize = 32 << 20;
+pub const MAX_REGISTRY_BYTES: usize = 32 << 20;
 /// Beyond this limit, recording an artifact evicts the oldest one.
 pub const MAX_ARTIFACTS: usize = 50_000;
-pub const MAX_PIN: usize = 256;
-pub const MAX_HTTP: usize = 256;
+pub const MAX_PINNED_NODES: usize = 256;
+pub const MAX_HTTP_ADDRESS_BYTES: usize = 256;
 /// The fixed cost of a registry entry, in addition to its names, pinned nodes and settings.
-const ENTRY_WEIGHT: usize = 160;
+const ENTRY_OVERHEAD_BYTES: usize = 160;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveSession {
@@ -43,15 +43,15 @@ pub struct LiveSession {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NodeRecord {
-    pub(super) answers: RecentAnswers,
+    pub(super) responses: RecentResponses,
     pub(super) session: Option<LiveSession>,
     /// The id of the node's log, recorded when it opens its first session.
-    pub(super) birth: Option<u64>,
+    pub(super) log_id: Option<u64>,
 }
 
 impl NodeRecord {
     fn new(incarnation: Incarnation) -> Self {
-        Self { answers: RecentAnswers::new(incarnation), session: None, birth: None }
+        Self { responses: RecentResponses::new(incarnation), session: None, log_id: None }
     }
 }
 
@@ -61,9 +61,9 @@ pub enum MachineChange {
     /// A function was registered, or deleted if the entry is `None`.
     Function(FunctionKey, Option<Arc<FunctionEntry>>),
     Artifact(BlobHash, u64, BlobHash),
-    ArtifactGone(BlobHash, u64),
-    Opened(LiveSession),
-    Ended(SessionId),
+    ArtifactEvicted(BlobHash, u64),
+    SessionOpened(LiveSession),
+    SessionEnded(SessionId),
     Members(Arc<MemberTable>),
     Users(Arc<UserTable>),
     Shards(Arc<ShardTable>),
@@ -86,7 +86,7 @@ pub struct AppliedEntry {
 pub struct StateMachine {
     pub(super) applied: u64,
     pub(super) functions: BTreeMap<FunctionKey, Arc<FunctionEntry>>,
-    pub(super) weight: usize,
+    pub(super) registry_bytes: usize,
     pub(super) artifacts: BTreeMap<(BlobHash, u64), (u64, BlobHash)>,
     pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
     pub(super) members: Arc<MemberTable>,
@@ -119,8 +119,8 @@ impl StateMachine {
     }
 
     /// The id of a node's log, if the node has ever had a session.
-    pub fn birth(&self, node: NodeId) -> Option<u64> {
-        self.nodes.get(&node)?.birth
+    pub fn log_id(&self, node: NodeId) -> Option<u64> {
+        self.nodes.get(&node)?.log_id
     }
 
     pub fn members(&self) -> &Arc<MemberTable> {
@@ -132,9 +132,9 @@ impl StateMachine {
     }
 
     /// The log index and the response of a proposal, if it is in the deduplication window.
-    pub fn answer(&self, id: RequestId) -> Option<(u64, CommandResponse)> {
-        match self.nodes.get(&id.node)?.answers.seen(id) {
-            ProposalStatus::Before(index, response) => Some((index, response)),
+    pub fn cached_response(&self, id: RequestId) -> Option<(u64, CommandResponse)> {
+        match self.nodes.get(&id.node)?.responses.status(id) {
+            ProposalStatus::Duplicate(index, response) => Some((index, response)),
             ProposalStatus::Fresh | ProposalStatus::Stale => None,
         }
     }
@@ -148,8 +148,8 @@ impl StateMachine {
     }
 
     /// The health of each node according to the replicated state, for choosing voters.
-    pub fn standings(&self) -> NodeStandings {
-        voters::standings(&self.conf, &self.members, |node| self.session(node).is_some())
+    pub fn node_health(&self) -> VoterHealthMap {
+        voters::node_health(&self.conf, &self.members, |node| self.session(node).is_some())
     }
 
     pub fn conf(&self) -> &GroupConfig {
@@ -157,7 +157,7 @@ impl StateMachine {
     }
 
     /// The initial state of a new group.
-    pub fn begin(index: u64, conf: GroupConfig) -> Self {
+    pub fn bootstrap(index: u64, conf: GroupConfig) -> Self {
         Self { applied: index, conf, ..Self::default() }
     }
 
@@ -177,41 +177,43 @@ impl StateMachine {
     pub fn apply(&mut self, index: u64, entry: &[u8]) -> Result<AppliedEntry, MalformedMessage> {
         let LogProposal { id, command } = entry::decode_entry(entry)?;
         self.applied = index;
-        let refused = |why| {
-            let response = CommandResponse::Refused(why);
+        let reject = |reason| {
+            let response = CommandResponse::Rejected(reason);
             Ok(AppliedEntry { id, index, response, changes: vec![] })
         };
-        let seen =
-            self.nodes.get(&id.node).map_or(ProposalStatus::Fresh, |node| node.answers.seen(id));
-        match seen {
-            ProposalStatus::Before(index, response) => {
+        let status = self
+            .nodes
+            .get(&id.node)
+            .map_or(ProposalStatus::Fresh, |node| node.responses.status(id));
+        match status {
+            ProposalStatus::Duplicate(index, response) => {
                 Ok(AppliedEntry { id, index, response, changes: vec![] })
             }
-            ProposalStatus::Stale => refused(self.stale(id)),
+            ProposalStatus::Stale => reject(self.stale_reason(id)),
             ProposalStatus::Fresh if self.members.was_removed(id.node) => {
-                refused(format!("node {} was removed from the cluster", id.node))
+                reject(format!("node {} was removed from the cluster", id.node))
             }
             ProposalStatus::Fresh
                 if !self.nodes.contains_key(&id.node) && self.nodes.len() >= MAX_NODES =>
             {
-                refused(format!("a cluster can have at most {MAX_NODES} nodes"))
+                reject(format!("a cluster can have at most {MAX_NODES} nodes"))
             }
             ProposalStatus::Fresh => {
                 let mut changes = Vec::new();
-                let response = self.change(index, id, command, &mut changes);
-                self.end_locks_of_sessions(index, &mut changes);
-                self.record(id).answers.note(id, index, response.clone());
+                let response = self.execute(index, id, command, &mut changes);
+                self.release_session_locks(index, &mut changes);
+                self.node_record(id).responses.record(id, index, response.clone());
                 Ok(AppliedEntry { id, index, response, changes })
             }
         }
     }
 
-    fn record(&mut self, id: RequestId) -> &mut NodeRecord {
+    fn node_record(&mut self, id: RequestId) -> &mut NodeRecord {
         self.nodes.entry(id.node).or_insert_with(|| NodeRecord::new(id.incarnation))
     }
 
-    fn stale(&self, id: RequestId) -> String {
-        let newest = self.nodes.get(&id.node).map_or(Incarnation(0), |n| n.answers.incarnation());
+    fn stale_reason(&self, id: RequestId) -> String {
+        let newest = self.nodes.get(&id.node).map_or(Incarnation(0), |n| n.responses.incarnation());
         if id.incarnation < newest {
             format!(
                 "node {} previously ran as incarnation {newest}, but is now {}: its data \
@@ -223,7 +225,7 @@ impl StateMachine {
         }
     }
 
-    fn change(
+    fn execute(
         &mut self,
         index: u64,
         id: RequestId,
@@ -232,78 +234,87 @@ impl StateMachine {
     ) -> CommandResponse {
         match command {
             ConsensusCommand::PutFunction { user, name, entry } => {
-                self.put(index, &user, &name, entry, changes)
+                self.put_function(index, &user, &name, entry, changes)
             }
-            ConsensusCommand::PutFunctionWith(put) => {
+            ConsensusCommand::PutFunctionWithSettings(put) => {
                 let FunctionPut { user, name, mut entry, settings } = *put;
                 match FunctionSettings::from_json(&settings) {
                     Ok(settings) => entry.settings = Arc::new(settings),
-                    Err(why) => return CommandResponse::Refused(why),
+                    Err(reason) => return CommandResponse::Rejected(reason),
                 }
-                self.put(index, &user, &name, entry, changes)
+                self.put_function(index, &user, &name, entry, changes)
             }
-            ConsensusCommand::DeleteFunction { user, name } => self.delete(&user, &name, changes),
+            ConsensusCommand::DeleteFunction { user, name } => {
+                self.delete_function(&user, &name, changes)
+            }
             ConsensusCommand::RecordArtifact { wasm, engine, artifact } => {
                 self.artifacts.insert((wasm, engine), (index, artifact));
                 changes.push(MachineChange::Artifact(wasm, engine, artifact));
                 self.evict_artifact(changes);
                 CommandResponse::Done
             }
-            ConsensusCommand::OpenSession { node, incarnation, http, key, birth } => {
+            ConsensusCommand::OpenSession { node, incarnation, http, key, log_id } => {
                 if node != id.node || incarnation != id.incarnation {
-                    return CommandResponse::Refused("a node can only open its own session".into());
+                    return CommandResponse::Rejected(
+                        "a node can only open its own session".into(),
+                    );
                 }
                 let session =
                     LiveSession { id: SessionId { node, incarnation, opened: index }, http };
-                self.open(session, key, birth, changes)
+                self.open_session(session, key, log_id, changes)
             }
-            ConsensusCommand::ExpireSession { session } => self.expire(session, changes),
-            ConsensusCommand::Member(command) => self.change_members(id.node, command, changes),
-            ConsensusCommand::User(command) => self.change_users(command, changes),
+            ConsensusCommand::ExpireSession { session } => self.expire_session(session, changes),
+            ConsensusCommand::Member(command) => {
+                self.apply_member_command(id.node, command, changes)
+            }
+            ConsensusCommand::User(command) => self.apply_user_command(command, changes),
             ConsensusCommand::Shards(command) => {
-                let apply =
-                    |shards: &mut ShardTable, judge: ShardJudge<'_>| shards.apply(&command, judge);
+                let apply = |shards: &mut ShardTable, context: ShardChangeContext<'_>| {
+                    shards.apply(&command, context)
+                };
                 self.update_shards(id.node, changes, apply)
-                    .map_or_else(CommandResponse::Refused, |()| CommandResponse::Done)
+                    .map_or_else(CommandResponse::Rejected, |()| CommandResponse::Done)
             }
             ConsensusCommand::Lock(command) => {
                 let session = self.session(id.node).map(|session| session.id);
                 let proposer = LockProposer { node: id.node, session };
-                let mut made = Vec::new();
-                let response = self.locks.apply(index, proposer, *command, &mut made);
-                changes.extend(made.into_iter().map(MachineChange::Lock));
+                let mut lock_changes = Vec::new();
+                let response = self.locks.apply(index, proposer, *command, &mut lock_changes);
+                changes.extend(lock_changes.into_iter().map(MachineChange::Lock));
                 response
             }
         }
     }
 
-    fn change_members(
+    fn apply_member_command(
         &mut self,
         proposer: NodeId,
         command: MemberCommand,
         changes: &mut Vec<MachineChange>,
     ) -> CommandResponse {
         let live = |node| self.session(node).is_some();
-        let leaves = match &command {
+        let leaving = match &command {
             MemberCommand::Remove { node } => Some(*node),
             MemberCommand::Join { replaces, .. } => *replaces,
             _ => None,
         };
-        if let Some(node) = leaves.filter(|node| self.members.get(*node).is_some())
-            && let Err(why) = voters::removable(node, &self.conf, &self.standings())
-                .and_then(|()| self.shards.allow_removal(node, self.judge(proposer, &live)))
+        if let Some(node) = leaving.filter(|node| self.members.get(*node).is_some())
+            && let Err(reason) = voters::check_removable(node, &self.conf, &self.node_health())
+                .and_then(|()| {
+                    self.shards.check_removable(node, self.shard_context(proposer, &live))
+                })
         {
-            return CommandResponse::Refused(why);
+            return CommandResponse::Rejected(reason);
         }
-        if let MemberCommand::Found { admin, now_ms, .. } = &command
-            && !self.members.founded()
+        if let MemberCommand::Bootstrap { admin, now_ms, .. } = &command
+            && !self.members.is_bootstrapped()
         {
-            Arc::make_mut(&mut self.users).found(*admin, *now_ms);
+            Arc::make_mut(&mut self.users).bootstrap(*admin, *now_ms);
             changes.push(MachineChange::Users(self.users.clone()));
         }
-        let response = Arc::make_mut(&mut self.members).change(command);
+        let response = Arc::make_mut(&mut self.members).apply(command);
         if matches!(response, CommandResponse::Done | CommandResponse::Joined(_)) {
-            self.forget_removed(proposer, changes);
+            self.purge_removed_nodes(proposer, changes);
             changes.push(MachineChange::Members(self.members.clone()));
         }
         response
@@ -311,32 +322,36 @@ impl StateMachine {
 
     /// Closes the sessions of removed nodes and deletes their records. The proposer's record is
     /// kept, because the response to this proposal has yet to be added to it.
-    fn forget_removed(&mut self, proposer: NodeId, changes: &mut Vec<MachineChange>) {
+    fn purge_removed_nodes(&mut self, proposer: NodeId, changes: &mut Vec<MachineChange>) {
         let members = self.members.clone();
         for (node, record) in &mut self.nodes {
             if members.was_removed(*node)
                 && let Some(session) = record.session.take()
             {
-                changes.push(MachineChange::Ended(session.id));
+                changes.push(MachineChange::SessionEnded(session.id));
             }
         }
         self.nodes.retain(|node, _| *node == proposer || !members.was_removed(*node));
-        self.update_shards(proposer, changes, ShardTable::keep_members);
+        self.update_shards(proposer, changes, ShardTable::retain_members);
     }
 
-    fn judge<'a>(&'a self, proposer: NodeId, live: &'a dyn Fn(NodeId) -> bool) -> ShardJudge<'a> {
-        ShardJudge { members: &self.members, live, proposer }
+    fn shard_context<'a>(
+        &'a self,
+        proposer: NodeId,
+        live: &'a dyn Fn(NodeId) -> bool,
+    ) -> ShardChangeContext<'a> {
+        ShardChangeContext { members: &self.members, live, proposer }
     }
 
     fn update_shards<T>(
         &mut self,
         proposer: NodeId,
         changes: &mut Vec<MachineChange>,
-        update: impl FnOnce(&mut ShardTable, ShardJudge<'_>) -> T,
+        update: impl FnOnce(&mut ShardTable, ShardChangeContext<'_>) -> T,
     ) -> T {
         let mut shards = ShardTable::clone(&self.shards);
         let live = |node| self.session(node).is_some();
-        let updated = update(&mut shards, self.judge(proposer, &live));
+        let updated = update(&mut shards, self.shard_context(proposer, &live));
         if shards != *self.shards {
             self.shards = Arc::new(shards);
             changes.push(MachineChange::Shards(self.shards.clone()));
@@ -345,18 +360,20 @@ impl StateMachine {
     }
 
     /// Releases the locks of the sessions that ended in `changes`.
-    fn end_locks_of_sessions(&mut self, index: u64, changes: &mut Vec<MachineChange>) {
-        let over = |change: &MachineChange| match change {
-            MachineChange::Ended(session) => Some(*session),
+    fn release_session_locks(&mut self, index: u64, changes: &mut Vec<MachineChange>) {
+        let ended = |change: &MachineChange| match change {
+            MachineChange::SessionEnded(session) => Some(*session),
             _ => None,
         };
-        let over: Vec<SessionId> = changes.iter().filter_map(over).collect();
-        let mut made = Vec::new();
-        over.into_iter().for_each(|session| self.locks.session_over(index, session, &mut made));
-        changes.extend(made.into_iter().map(MachineChange::Lock));
+        let ended: Vec<SessionId> = changes.iter().filter_map(ended).collect();
+        let mut lock_changes = Vec::new();
+        ended
+            .into_iter()
+            .for_each(|session| self.locks.end_session(index, session, &mut lock_changes));
+        changes.extend(lock_changes.into_iter().map(MachineChange::Lock));
     }
 
-    fn change_users(
+    fn apply_user_command(
         &mut self,
         command: UserCommand,
         changes: &mut Vec<MachineChange>,
@@ -365,19 +382,19 @@ impl StateMachine {
             UserCommand::Remove { name } => Some(name.clone()),
             _ => None,
         };
-        let response = Arc::make_mut(&mut self.users).change(command);
+        let response = Arc::make_mut(&mut self.users).apply(command);
         if response == CommandResponse::Done {
             changes.push(MachineChange::Users(self.users.clone()));
-            let of = |key: &&FunctionKey| Some(key.user.as_str()) == removed.as_deref();
-            let keys: Vec<FunctionKey> = self.functions.keys().filter(of).cloned().collect();
+            let is_owned = |key: &&FunctionKey| Some(key.user.as_str()) == removed.as_deref();
+            let keys: Vec<FunctionKey> = self.functions.keys().filter(is_owned).cloned().collect();
             for key in keys {
-                self.delete(key.user.as_str(), key.name.as_str(), changes);
+                self.delete_function(key.user.as_str(), key.name.as_str(), changes);
             }
         }
         response
     }
 
-    fn put(
+    fn put_function(
         &mut self,
         index: u64,
         user: &str,
@@ -387,24 +404,25 @@ impl StateMachine {
     ) -> CommandResponse {
         let key = match FunctionKey::new(user, name) {
             Ok(key) => key,
-            Err(error) => return CommandResponse::Refused(error.to_string()),
+            Err(error) => return CommandResponse::Rejected(error.to_string()),
         };
-        if entry.options.pin.len() > MAX_PIN {
-            return CommandResponse::Refused(format!(
-                "a function can be pinned to at most {MAX_PIN} nodes"
+        if entry.options.pin.len() > MAX_PINNED_NODES {
+            return CommandResponse::Rejected(format!(
+                "a function can be pinned to at most {MAX_PINNED_NODES} nodes"
             ));
         }
-        if let Err(why) = self.within_quota(&key, entry.size) {
-            return CommandResponse::OverQuota(why);
+        if let Err(reason) = self.check_quota(&key, entry.size) {
+            return CommandResponse::OverQuota(reason);
         }
-        let old = self.functions.get(&key).map_or(0, |old| weight(&key, old));
-        let after = self.weight - old + weight(&key, &entry);
-        if after > MAX_REGISTRY {
-            let mib = MAX_REGISTRY >> 20;
-            let why = format!("the function registry is full ({mib} MiB); delete unused functions");
-            return CommandResponse::Refused(why);
+        let old = self.functions.get(&key).map_or(0, |old| registry_bytes(&key, old));
+        let after = self.registry_bytes - old + registry_bytes(&key, &entry);
+        if after > MAX_REGISTRY_BYTES {
+            let mib = MAX_REGISTRY_BYTES >> 20;
+            let reason =
+                format!("the function registry is full ({mib} MiB); delete unused functions");
+            return CommandResponse::Rejected(reason);
         }
-        self.weight = after;
+        self.registry_bytes = after;
         entry.version = index;
         let entry = Arc::new(entry);
         self.functions.insert(key.clone(), entry.clone());
@@ -413,7 +431,7 @@ impl StateMachine {
     }
 
     /// Checks that registering a function of `size` bytes stays within the user's quotas.
-    fn within_quota(&self, key: &FunctionKey, size: u64) -> Result<(), String> {
+    fn check_quota(&self, key: &FunctionKey, size: u64) -> Result<(), String> {
         let Some(quotas) = self.users.get(key.user.as_str()).map(|user| user.quotas) else {
             return Ok(());
         };
@@ -425,17 +443,17 @@ impl StateMachine {
             return Err(format!("quota exceeded: user {} can register at most {limit}", key.user));
         }
         if quotas.bytes > 0 && bytes > quotas.bytes {
-            let most = quotas.bytes;
+            let max = quotas.bytes;
             return Err(format!(
                 "quota exceeded: the functions of user {} would total {bytes} bytes, but the \
-                 limit is {most}",
+                 limit is {max}",
                 key.user
             ));
         }
         Ok(())
     }
 
-    fn delete(
+    fn delete_function(
         &mut self,
         user: &str,
         name: &str,
@@ -443,7 +461,7 @@ impl StateMachine {
     ) -> CommandResponse {
         let Ok(key) = FunctionKey::new(user, name) else { return CommandResponse::NotFound };
         let Some(old) = self.functions.remove(&key) else { return CommandResponse::NotFound };
-        self.weight -= weight(&key, &old);
+        self.registry_bytes -= registry_bytes(&key, &old);
         changes.push(MachineChange::Function(key, None));
         CommandResponse::Done
     }
@@ -455,70 +473,74 @@ impl StateMachine {
         let oldest = self.artifacts.iter().min_by_key(|(_, (index, _))| *index);
         if let Some(key) = oldest.map(|(key, _)| *key) {
             self.artifacts.remove(&key);
-            changes.push(MachineChange::ArtifactGone(key.0, key.1));
+            changes.push(MachineChange::ArtifactEvicted(key.0, key.1));
         }
     }
 
-    fn open(
+    fn open_session(
         &mut self,
         session: LiveSession,
         key: Option<KeyHash>,
-        birth: u64,
+        log_id: u64,
         changes: &mut Vec<MachineChange>,
     ) -> CommandResponse {
-        if session.http.len() > MAX_HTTP {
-            return CommandResponse::Refused(format!(
-                "the HTTP address is longer than {MAX_HTTP} bytes"
+        if session.http.len() > MAX_HTTP_ADDRESS_BYTES {
+            return CommandResponse::Rejected(format!(
+                "the HTTP address is longer than {MAX_HTTP_ADDRESS_BYTES} bytes"
             ));
         }
         let id = session.id;
-        if self.birth(id.node).is_some_and(|known| known != birth) {
-            let why = format!(
+        if self.log_id(id.node).is_some_and(|known| known != log_id) {
+            let reason = format!(
                 "node {} previously had a different Raft log: its data directory was lost \
                      or replaced",
                 id.node
             );
-            return CommandResponse::Refused(why);
+            return CommandResponse::Rejected(reason);
         }
-        match Arc::make_mut(&mut self.members).opens(id.node, key) {
-            Err(why) => return CommandResponse::Refused(why),
+        match Arc::make_mut(&mut self.members).authorize_session(id.node, key) {
+            Err(reason) => return CommandResponse::Rejected(reason),
             Ok(true) => changes.push(MachineChange::Members(self.members.clone())),
             Ok(false) => {}
         }
         let record = self.nodes.entry(id.node).or_insert_with(|| NodeRecord::new(id.incarnation));
-        record.birth = Some(birth);
+        record.log_id = Some(log_id);
         // A node that missed the response to its first attempt proposes again. The retry must not
         // close the session that the first attempt opened.
-        let same_life = |old: &LiveSession| old.id.incarnation == id.incarnation;
-        if record.session.as_ref().is_some_and(same_life) {
+        let same_incarnation = |old: &LiveSession| old.id.incarnation == id.incarnation;
+        if record.session.as_ref().is_some_and(same_incarnation) {
             return CommandResponse::Done;
         }
         if let Some(old) = record.session.replace(session.clone()) {
-            changes.push(MachineChange::Ended(old.id));
+            changes.push(MachineChange::SessionEnded(old.id));
         }
-        changes.push(MachineChange::Opened(session));
+        changes.push(MachineChange::SessionOpened(session));
         CommandResponse::Done
     }
 
-    fn expire(&mut self, id: SessionId, changes: &mut Vec<MachineChange>) -> CommandResponse {
+    fn expire_session(
+        &mut self,
+        id: SessionId,
+        changes: &mut Vec<MachineChange>,
+    ) -> CommandResponse {
         let Some(record) = self.nodes.get_mut(&id.node) else { return CommandResponse::NotFound };
         if record.session.as_ref().is_none_or(|session| session.id != id) {
             return CommandResponse::NotFound;
         }
         record.session = None;
-        changes.push(MachineChange::Ended(id));
+        changes.push(MachineChange::SessionEnded(id));
         CommandResponse::Done
     }
 }
 
 /// The number of bytes that a function counts towards the registry's size limit.
-pub(super) fn weight(key: &FunctionKey, entry: &FunctionEntry) -> usize {
+pub(super) fn registry_bytes(key: &FunctionKey, entry: &FunctionEntry) -> usize {
     let names = key.user.as_str().len() + key.name.as_str().len();
     let settings = match *entry.settings == FunctionSettings::default() {
         true => 0,
         false => entry.settings.to_json().len(),
     };
-    ENTRY_WEIGHT + names + 8 * entry.options.pin.len() + settings
+    ENTRY_OVERHEAD_BYTES + names + 8 * entry.options.pin.len() + settings
 }
 
 #[cfg(test)]

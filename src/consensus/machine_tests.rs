@@ -2,8 +2,8 @@ use super::*;
 use crate::consensus::entry::encode_entry;
 use crate::consensus::testnet::{key, put};
 
-fn request(node: u64, life: u64, number: u64) -> RequestId {
-    RequestId { node: NodeId(node), incarnation: Incarnation(life), number }
+fn request(node: u64, incarnation: u64, number: u64) -> RequestId {
+    RequestId { node: NodeId(node), incarnation: Incarnation(incarnation), number }
 }
 
 fn apply(
@@ -15,18 +15,18 @@ fn apply(
     machine.apply(index, &encode_entry(&LogProposal { id, command })).unwrap()
 }
 
-fn open(node: u64, life: u64) -> ConsensusCommand {
+fn open(node: u64, incarnation: u64) -> ConsensusCommand {
     ConsensusCommand::OpenSession {
         node: NodeId(node),
-        incarnation: Incarnation(life),
+        incarnation: Incarnation(incarnation),
         http: format!("http-{node}"),
-        birth: 1,
+        log_id: 1,
         key: None,
     }
 }
 
-fn session(node: u64, life: u64, opened: u64) -> SessionId {
-    SessionId { node: NodeId(node), incarnation: Incarnation(life), opened }
+fn session(node: u64, incarnation: u64, opened: u64) -> SessionId {
+    SessionId { node: NodeId(node), incarnation: Incarnation(incarnation), opened }
 }
 
 #[test]
@@ -51,17 +51,17 @@ fn a_functions_version_is_the_index_of_its_upload() {
     assert_eq!(gone.changes, vec![MachineChange::Function(key("f"), None)]);
     let again = apply(&mut machine, 11, request(1, 1, 4), delete());
     assert_eq!((again.response, again.changes), (CommandResponse::NotFound, vec![]));
-    assert_eq!((machine.weight, machine.applied()), (0, 11));
+    assert_eq!((machine.registry_bytes, machine.applied()), (0, 11));
 }
 
 #[test]
-fn a_repeat_changes_nothing_and_gets_the_first_answer() {
+fn a_duplicate_changes_nothing_and_gets_the_original_response() {
     let mut machine = StateMachine::default();
     apply(&mut machine, 7, request(1, 1, 1), put("f"));
     let repeat = apply(&mut machine, 8, request(1, 1, 1), put("f"));
     assert_eq!((repeat.index, repeat.response, repeat.changes), (7, CommandResponse::Done, vec![]));
     assert_eq!(machine.functions()[&key("f")].version, 7);
-    assert_eq!(machine.answer(request(1, 1, 1)), Some((7, CommandResponse::Done)));
+    assert_eq!(machine.cached_response(request(1, 1, 1)), Some((7, CommandResponse::Done)));
 }
 
 #[test]
@@ -73,42 +73,45 @@ fn names_pins_and_sizes_are_checked() {
         entry.options.pin = vec![NodeId(1); pins];
         ConsensusCommand::PutFunction { user: user.into(), name: name.into(), entry }
     };
-    let cases = [bad("../x", "f", 0), bad("alice", "", 0), bad("alice", "f", MAX_PIN + 1)];
+    let cases = [bad("../x", "f", 0), bad("alice", "", 0), bad("alice", "f", MAX_PINNED_NODES + 1)];
     for (number, command) in cases.into_iter().enumerate() {
         let outcome = apply(&mut machine, 5, request(1, 1, number as u64 + 1), command);
-        assert!(matches!(outcome.response, CommandResponse::Refused(_)), "{outcome:?}");
+        assert!(matches!(outcome.response, CommandResponse::Rejected(_)), "{outcome:?}");
     }
-    machine.weight = MAX_REGISTRY;
+    machine.registry_bytes = MAX_REGISTRY_BYTES;
     let full = apply(&mut machine, 9, request(1, 1, 9), put("f"));
     assert!(
-        matches!(&full.response, CommandResponse::Refused(why) if why.contains("registry is full"))
+        matches!(&full.response, CommandResponse::Rejected(why) if why.contains("registry is full"))
     );
     assert!(machine.functions().is_empty());
 }
 
 #[test]
-fn a_new_life_ends_the_session_of_the_old_one_and_an_old_life_is_refused() {
+fn a_new_incarnation_replaces_the_session_and_an_old_one_is_rejected() {
     let mut machine = StateMachine::default();
     apply(&mut machine, 5, request(2, 1, 1), open(2, 1));
     let outcome = apply(&mut machine, 6, request(2, 3, 1), open(2, 3));
     let opened = LiveSession { id: session(2, 3, 6), http: "http-2".into() };
     assert_eq!(
         outcome.changes,
-        vec![MachineChange::Ended(session(2, 1, 5)), MachineChange::Opened(opened.clone())]
+        vec![
+            MachineChange::SessionEnded(session(2, 1, 5)),
+            MachineChange::SessionOpened(opened.clone())
+        ]
     );
     let late = apply(&mut machine, 7, request(2, 2, 1), open(2, 2));
-    let why = match late.response {
-        CommandResponse::Refused(why) => why,
+    let reason = match late.response {
+        CommandResponse::Rejected(reason) => reason,
         other => panic!("{other:?}"),
     };
-    assert!(why.contains("n2 previously ran as incarnation i3, but is now i2"), "{why}");
+    assert!(reason.contains("n2 previously ran as incarnation i3, but is now i2"), "{reason}");
     assert_eq!(machine.session(NodeId(2)), Some(&opened));
     let foreign = apply(&mut machine, 8, request(1, 1, 1), open(2, 4));
-    assert!(matches!(foreign.response, CommandResponse::Refused(_)), "n1 opened a session of n2");
+    assert!(matches!(foreign.response, CommandResponse::Rejected(_)), "n1 opened a session of n2");
 }
 
 #[test]
-fn a_second_attempt_of_the_same_life_keeps_the_session() {
+fn a_retry_by_the_same_incarnation_keeps_the_session() {
     let mut machine = StateMachine::default();
     apply(&mut machine, 5, request(2, 1, 1), open(2, 1));
     let again = apply(&mut machine, 6, request(2, 1, 2), open(2, 1));
@@ -122,7 +125,7 @@ fn an_expiry_ends_the_session_it_names_and_no_later_one() {
     let expire = |opened| ConsensusCommand::ExpireSession { session: session(2, 1, opened) };
     apply(&mut machine, 5, request(2, 1, 1), open(2, 1));
     let outcome = apply(&mut machine, 6, request(1, 1, 1), expire(5));
-    assert_eq!(outcome.changes, vec![MachineChange::Ended(session(2, 1, 5))]);
+    assert_eq!(outcome.changes, vec![MachineChange::SessionEnded(session(2, 1, 5))]);
     apply(&mut machine, 7, request(2, 1, 2), open(2, 1));
     let late = apply(&mut machine, 8, request(1, 1, 2), expire(5));
     assert_eq!((late.response, late.changes), (CommandResponse::NotFound, vec![]));
@@ -150,13 +153,13 @@ fn the_last_artifact_recorded_counts_and_their_number_is_bounded() {
     assert_eq!(machine.artifacts().count(), MAX_ARTIFACTS);
     assert_eq!(
         outcome.changes[1],
-        MachineChange::ArtifactGone(hash(1), 9),
+        MachineChange::ArtifactEvicted(hash(1), 9),
         "the oldest is evicted"
     );
 }
 
 #[test]
-fn a_snapshot_restores_the_very_state_request_ids_included() {
+fn a_snapshot_restores_the_state_including_request_ids() {
     let mut machine = StateMachine::default();
     apply(&mut machine, 1, request(1, 1, 1), open(1, 1));
     apply(&mut machine, 2, request(1, 1, 2), put("f"));
@@ -167,7 +170,7 @@ fn a_snapshot_restores_the_very_state_request_ids_included() {
     machine.skip(5);
     let restored = StateMachine::restore(&machine.snapshot()).unwrap();
     assert_eq!(restored, machine);
-    assert_eq!(restored.answer(request(2, 4, 9)), Some((3, CommandResponse::Done)));
+    assert_eq!(restored.cached_response(request(2, 4, 9)), Some((3, CommandResponse::Done)));
 }
 
 #[test]

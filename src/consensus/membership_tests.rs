@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::Consensus;
-use super::testnet::{TestCluster, key, put, soon};
+use super::testnet::{TestCluster, key, put, test_deadline};
 use crate::id::NodeId;
 use crate::wire::consensus::CommandResponse;
 use crate::wire::members::MemberCommand;
 use crate::wire::shards::ShardEntry;
 
 /// Small, so that joining nodes need a snapshot.
-const SNAPSHOTS: u64 = 50;
+const SNAPSHOT_INTERVAL: u64 = 50;
 
 fn remove(id: u64) -> MemberCommand {
     MemberCommand::Remove { node: NodeId(id) }
@@ -25,14 +25,15 @@ struct UploadClient {
 }
 
 impl UploadClient {
-    fn at(node: &Consensus) -> Self {
+    fn spawn(node: &Consensus) -> Self {
         let (stop, node) = (Arc::new(AtomicBool::new(false)), node.clone());
-        let told = stop.clone();
+        let is_stopped = stop.clone();
         let task = tokio::spawn(async move {
             let (mut done, mut longest) = (0, Duration::ZERO);
-            while !told.load(Ordering::Relaxed) {
+            while !is_stopped.load(Ordering::Relaxed) {
                 let began = Instant::now();
-                let put = node.propose(put(&format!("f{}", done % 40)), soon()).await.unwrap();
+                let put =
+                    node.propose(put(&format!("f{}", done % 40)), test_deadline()).await.unwrap();
                 assert_eq!(put.response, CommandResponse::Done);
                 longest = longest.max(began.elapsed());
                 done += 1;
@@ -43,7 +44,7 @@ impl UploadClient {
     }
 
     /// Returns the number of uploads and their maximum latency.
-    async fn end(self) -> (u64, Duration) {
+    async fn finish(self) -> (u64, Duration) {
         self.stop.store(true, Ordering::Relaxed);
         self.task.await.unwrap()
     }
@@ -51,34 +52,34 @@ impl UploadClient {
 
 async fn until_voters(cluster: &TestCluster, at: u64, count: usize) {
     let what = format!("{count} nodes vote");
-    cluster.until(&what, |cluster| cluster.voters(at).len() == count).await;
+    cluster.wait_until(&what, |cluster| cluster.voters(at).len() == count).await;
 }
 
 /// Nodes join and leave one at a time while a client changes the registry. No change is lost or
 /// rejected.
 #[tokio::test(flavor = "multi_thread")]
 async fn from_one_node_to_seven_and_back_to_three_under_load() {
-    let mut cluster = TestCluster::start(1, SNAPSHOTS).await;
+    let mut cluster = TestCluster::start(1, SNAPSHOT_INTERVAL).await;
     cluster.ready().await;
-    let client = UploadClient::at(cluster.node(1));
+    let client = UploadClient::spawn(cluster.node(1));
     for (count, voters) in [(2, 1), (3, 3), (4, 3), (5, 5), (6, 5), (7, 5)] {
         let id = cluster.join(1).await;
         assert_eq!(id, NodeId(count));
         until_voters(&cluster, 1, voters).await;
-        cluster.until("the new node has a session", |c| c.node(count).session_is_live()).await;
+        cluster.wait_until("the new node has a session", |c| c.node(count).session_is_live()).await;
     }
     for (gone, voters) in [(2, 5), (3, 5), (4, 3), (5, 3)] {
         assert_eq!(cluster.change(1, remove(gone)).await, CommandResponse::Done);
-        cluster.until("it votes no more", |c| c.node(1).drained(NodeId(gone))).await;
+        cluster.wait_until("it votes no more", |c| c.node(1).is_drained(NodeId(gone))).await;
         until_voters(&cluster, 1, voters).await;
         assert!(!cluster.voters(1).contains(&gone));
         cluster.kill(NodeId(gone)).await;
     }
-    let (done, longest) = client.end().await;
+    let (done, longest) = client.finish().await;
     eprintln!("{done} changes, the longest took {longest:?}");
-    cluster.until("three are left", |c| c.voters(6) == [1, 6, 7]).await;
+    cluster.wait_until("three are left", |c| c.voters(6) == [1, 6, 7]).await;
     let index = cluster.node(1).status().applied;
-    cluster.node(1).wait_applied_everywhere(index, soon()).await.unwrap();
+    cluster.node(1).wait_applied_everywhere(index, test_deadline()).await.unwrap();
     for id in [1, 6, 7] {
         assert_eq!(cluster.node(id).functions(None).len() as u64, done.min(40), "on n{id}");
     }
@@ -86,52 +87,52 @@ async fn from_one_node_to_seven_and_back_to_three_under_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_voter_is_replaced_by_a_spare_node_and_follows_when_it_comes_back() {
-    let mut cluster = TestCluster::start(4, SNAPSHOTS).await;
+    let mut cluster = TestCluster::start(4, SNAPSHOT_INTERVAL).await;
     let leader = cluster.ready().await;
     let dead = (1..=3).find(|id| *id != leader.0).unwrap();
     cluster.kill(NodeId(dead)).await;
     cluster
-        .until("the spare node votes in its place", |cluster| {
+        .wait_until("the spare node votes in its place", |cluster| {
             let voters = cluster.voters(leader.0);
             voters.contains(&4) && !voters.contains(&dead)
         })
         .await;
     cluster.start_node(NodeId(dead)).await;
     cluster.ready().await;
-    cluster.until("it knows its place", |c| c.voters(dead).contains(&4)).await;
+    cluster.wait_until("it knows its place", |c| c.voters(dead).contains(&4)).await;
     assert!(!cluster.voters(dead).contains(&dead));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_drained_or_removed_hands_over_first() {
-    let mut cluster = TestCluster::start(5, SNAPSHOTS).await;
+async fn a_drained_or_removed_leader_transfers_leadership_first() {
+    let mut cluster = TestCluster::start(5, SNAPSHOT_INTERVAL).await;
     let first = cluster.ready().await;
     until_voters(&cluster, first.0, 5).await;
     let other = (1..=5).find(|id| *id != first.0).unwrap();
-    let client = UploadClient::at(cluster.node(other));
+    let client = UploadClient::spawn(cluster.node(other));
     let drain = MemberCommand::SetDraining { node: first, draining: true };
     assert_eq!(cluster.change(other, drain).await, CommandResponse::Done);
-    assert!(cluster.node(other).wait_drained(first, soon()).await);
-    let (done, longest) = client.end().await;
+    assert!(cluster.node(other).wait_drained(first, test_deadline()).await);
+    let (done, longest) = client.finish().await;
     eprintln!("{done} changes, the longest took {longest:?}");
     let second = cluster.ready().await;
     assert_ne!(first, second);
     let other = (1..=5).find(|id| ![first.0, second.0].contains(id)).unwrap();
     assert_eq!(cluster.change(other, remove(second.0)).await, CommandResponse::Done);
-    assert!(cluster.node(other).wait_drained(second, soon()).await);
+    assert!(cluster.node(other).wait_drained(second, test_deadline()).await);
     assert_ne!(cluster.node(other).status().leader, Some(second));
-    cluster.until("the removed node knows", |c| c.node(second.0).failure().is_some()).await;
-    let why = cluster.node(second.0).failure().unwrap();
-    assert!(why.contains("was removed") && why.contains("--join"), "{why}");
+    cluster.wait_until("the removed node knows", |c| c.node(second.0).failure().is_some()).await;
+    let reason = cluster.node(second.0).failure().unwrap();
+    assert!(reason.contains("was removed") && reason.contains("--join"), "{reason}");
     assert!(!cluster.node(second.0).session_is_live());
     cluster.kill(second).await;
     cluster.start_node(second).await;
-    cluster.until("and again after a restart", |c| c.node(second.0).failure().is_some()).await;
+    cluster.wait_until("and again after a restart", |c| c.node(second.0).failure().is_some()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_would_leave_no_majority_is_refused() {
-    let mut cluster = TestCluster::start(4, SNAPSHOTS).await;
+async fn a_removal_that_would_lose_quorum_is_rejected() {
+    let mut cluster = TestCluster::start(4, SNAPSHOT_INTERVAL).await;
     let leader = cluster.ready().await;
     let well = 1 + leader.0 % 3;
     let dead = 1 + well % 3;
@@ -140,19 +141,19 @@ async fn a_removal_that_would_leave_no_majority_is_refused() {
     let gone = |c: &TestCluster| {
         c.node(well).members().iter().filter(|m| m.session.is_some()).count() == 2
     };
-    cluster.until("the sessions of the dead are over", gone).await;
-    let refused = cluster.change(leader.0, remove(well)).await;
-    let CommandResponse::Refused(why) = refused else { panic!("{refused:?}") };
-    assert!(why.contains(&format!("cannot remove node n{well} now")), "{why}");
-    assert!(why.contains(&format!("down (n{dead})")), "{why}");
+    cluster.wait_until("the sessions of the dead are over", gone).await;
+    let rejected = cluster.change(leader.0, remove(well)).await;
+    let CommandResponse::Rejected(reason) = rejected else { panic!("{rejected:?}") };
+    assert!(reason.contains(&format!("cannot remove node n{well} now")), "{reason}");
+    assert!(reason.contains(&format!("down (n{dead})")), "{reason}");
     assert_eq!(cluster.change(well, remove(dead)).await, CommandResponse::Done);
-    cluster.until("the dead one is out", |c| c.node(well).drained(NodeId(dead))).await;
+    cluster.wait_until("the dead one is out", |c| c.node(well).is_drained(NodeId(dead))).await;
     assert_eq!(cluster.change(well, remove(4)).await, CommandResponse::Done);
-    let refused = cluster.change(leader.0, remove(well)).await;
-    let CommandResponse::Refused(why) = refused else { panic!("{refused:?}") };
-    assert!(why.contains("only in-sync replica"), "{why}");
+    let rejected = cluster.change(leader.0, remove(well)).await;
+    let CommandResponse::Rejected(reason) = rejected else { panic!("{rejected:?}") };
+    assert!(reason.contains("only in-sync replica"), "{reason}");
     cluster
-        .until("the other one should have all", |c| {
+        .wait_until("the other one should have all", |c| {
             let aimed = |shard: &Arc<ShardEntry>| shard.targets.contains(&leader);
             c.node(well).shards().iter().all(|(_, shard)| aimed(shard))
         })
@@ -165,21 +166,21 @@ async fn a_removal_that_would_leave_no_majority_is_refused() {
 /// Each node is stopped and started again while a client of the first changes the registry.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rolling_restart_takes_no_election_timeout() {
-    let mut cluster = TestCluster::start(3, SNAPSHOTS).await;
+    let mut cluster = TestCluster::start(3, SNAPSHOT_INTERVAL).await;
     cluster.ready().await;
-    let mut without = Vec::new();
+    let mut max_latencies = Vec::new();
     for _ in 0..3 {
         let leader = cluster.ready().await;
-        let client = UploadClient::at(cluster.node(1 + leader.0 % 3));
+        let client = UploadClient::spawn(cluster.node(1 + leader.0 % 3));
         cluster.stop(leader).await;
-        let (_, longest) = client.end().await;
-        without.push(longest);
+        let (_, longest) = client.finish().await;
+        max_latencies.push(longest);
         cluster.start_node(leader).await;
     }
     cluster.ready().await;
-    eprintln!("the longest change while the leader stopped: {without:?}");
+    eprintln!("the longest change while the leader stopped: {max_latencies:?}");
     // An election begins after 10 ticks of 20 ms at the earliest.
-    let quickest = without.iter().min().unwrap();
-    assert!(*quickest < Duration::from_millis(200), "{without:?}");
+    let quickest = max_latencies.iter().min().unwrap();
+    assert!(*quickest < Duration::from_millis(200), "{max_latencies:?}");
     assert!(cluster.node(1).function(&key("f0")).is_some());
 }

@@ -24,15 +24,14 @@
 //! that `machine` calls, and a field in `snapshot`.
 
 mod actor;
-pub(crate) mod confirmed;
 mod core;
 mod driver;
+pub(crate) mod durability_marker;
 mod entry;
 mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handle;
-mod image;
 mod inbox;
 pub mod locks;
 mod machine;
@@ -44,6 +43,7 @@ pub mod sessions;
 mod setup;
 pub mod shards;
 mod shared;
+mod snapshot;
 
 #[cfg(test)]
 mod lock_nodes_tests;
@@ -104,14 +104,14 @@ pub struct RaftStatus {
     pub commit: u64,
     pub applied: u64,
     /// The first index that has not been compacted.
-    pub first: u64,
+    pub first_index: u64,
     /// The voters as of the applied index. In a joint configuration, the incoming voters.
     pub voters: Vec<NodeId>,
     pub learners: Vec<NodeId>,
     /// Whether the group is in a joint configuration.
-    pub changing: bool,
+    pub is_joint: bool,
     /// The members that have (nearly) all committed entries. `None` unless this node is the leader.
     pub caught_up: Option<Vec<NodeId>>,
     /// On the leader, the reason why a required voter change is blocked.
-    pub waits: Option<String>,
+    pub blocked_reason: Option<String>,
 }

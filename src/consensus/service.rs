@@ -16,30 +16,39 @@ use super::raft::message_checks;
 use super::shared::LocalReplica;
 use crate::id::NodeId;
 use crate::net::{Inbound, Peer, Replier};
-use crate::wire::consensus::{ConsensusAnswer, ConsensusMessage, ConsensusRequest, MAX_PROPOSALS};
+use crate::wire::consensus::{
+    ConsensusMessage, ConsensusRequest, ConsensusResponse, MAX_PROPOSALS,
+};
 use crate::wire::{MalformedMessage, decode};
 
 /// The limit on concurrent `WaitApplied` requests. Further requests get no response.
-const MAX_WAITS: usize = 4096;
+const MAX_PENDING_REQUESTS: usize = 4096;
 /// The limit on the wait time that a peer may request.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+const MAX_REQUEST_WAIT: Duration = Duration::from_secs(60);
 
 pub struct ConsensusService {
     me: NodeId,
     inbox: DriverInbox,
     shared: Arc<LocalReplica>,
     assemblers: Mutex<HashMap<NodeId, MessageAssembler>>,
-    waits: Arc<AtomicUsize>,
+    pending_requests: Arc<AtomicUsize>,
     runtime: Handle,
 }
 
 impl ConsensusService {
     pub fn new(me: NodeId, inbox: DriverInbox, shared: Arc<LocalReplica>, runtime: Handle) -> Self {
-        Self { me, inbox, shared, assemblers: Mutex::default(), waits: Arc::default(), runtime }
+        Self {
+            me,
+            inbox,
+            shared,
+            assemblers: Mutex::default(),
+            pending_requests: Arc::default(),
+            runtime,
+        }
     }
 
     /// Handles a message that arrived on connection `link`.
-    pub fn take(
+    pub fn receive(
         &self,
         from: NodeId,
         link: u64,
@@ -48,50 +57,50 @@ impl ConsensusService {
     ) -> Result<(), MalformedMessage> {
         match message {
             ConsensusMessage::Raft(part) => {
-                let whole =
-                    self.assemblers.lock().entry(from).or_default().take(link, part, body)?;
-                if let Some(bytes) = whole {
+                let assembled =
+                    self.assemblers.lock().entry(from).or_default().push(link, part, body)?;
+                if let Some(bytes) = assembled {
                     let message = message_checks::parse(from, self.me, &bytes)?;
-                    self.inbox.put_or_drop(DriverInput::Raft(message, bytes.len()));
+                    self.inbox.push_or_drop(DriverInput::Raft(message, bytes.len()));
                 }
             }
             ConsensusMessage::Propose(proposals) if proposals.len() > MAX_PROPOSALS => {
-                let why = format!(
+                let reason = format!(
                     "batch of {} proposals exceeds the limit of {MAX_PROPOSALS}",
                     proposals.len()
                 );
-                return Err(MalformedMessage { what: "consensus message", why });
+                return Err(MalformedMessage { what: "consensus message", reason });
             }
-            other => self.inbox.put_or_drop(DriverInput::Peer(from, other)),
+            other => self.inbox.push_or_drop(DriverInput::Peer(from, other)),
         }
         Ok(())
     }
 
     /// Returns a future for the response, or `None` if too many requests are pending.
-    pub fn answer(
+    pub fn respond(
         &self,
         request: ConsensusRequest,
-    ) -> Option<impl Future<Output = ConsensusAnswer> + Send + use<>> {
+    ) -> Option<impl Future<Output = ConsensusResponse> + Send + use<>> {
         let ConsensusRequest::WaitApplied { index, wait_ms } = request;
-        let place = RequestPermit::take(&self.waits)?;
+        let permit = RequestPermit::try_acquire(&self.pending_requests)?;
         let mut applied = self.shared.applied();
         Some(async move {
-            let _place = place;
-            let wait = Duration::from_millis(wait_ms).min(MAX_WAIT);
+            let _permit = permit;
+            let wait = Duration::from_millis(wait_ms).min(MAX_REQUEST_WAIT);
             // After a timeout, the response still reports the applied index.
             let _ = tokio::time::timeout(wait, applied.wait_for(|now| *now >= index)).await;
-            ConsensusAnswer::Applied(*applied.borrow())
+            ConsensusResponse::Applied(*applied.borrow())
         })
     }
 }
 
-/// Counts one request towards [`MAX_WAITS`].
+/// Counts one request towards [`MAX_PENDING_REQUESTS`].
 struct RequestPermit(Arc<AtomicUsize>);
 
 impl RequestPermit {
-    fn take(waits: &Arc<AtomicUsize>) -> Option<Self> {
-        let place = Self(waits.clone());
-        (waits.fetch_add(1, Ordering::Relaxed) < MAX_WAITS).then_some(place)
+    fn try_acquire(pending: &Arc<AtomicUsize>) -> Option<Self> {
+        let permit = Self(pending.clone());
+        (pending.fetch_add(1, Ordering::Relaxed) < MAX_PENDING_REQUESTS).then_some(permit)
     }
 }
 
@@ -103,7 +112,7 @@ impl Drop for RequestPermit {
 
 impl Inbound for ConsensusService {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
-        self.take(from.node, from.link, decode("consensus message", head)?, body)
+        self.receive(from.node, from.link, decode("consensus message", head)?, body)
     }
 
     fn request(
@@ -114,8 +123,8 @@ impl Inbound for ConsensusService {
         reply: Replier,
     ) -> Result<(), MalformedMessage> {
         let request = decode("consensus request", head)?;
-        if let Some(answer) = self.answer(request) {
-            self.runtime.spawn(async move { reply.send(&answer.await, Bytes::new()) });
+        if let Some(response) = self.respond(request) {
+            self.runtime.spawn(async move { reply.send(&response.await, Bytes::new()) });
         }
         Ok(())
     }
@@ -125,7 +134,7 @@ impl Inbound for ConsensusService {
 mod tests {
     use super::*;
     use crate::id::Incarnation;
-    use crate::wire::consensus::{MessagePart, RenewalRequest, SessionId};
+    use crate::wire::consensus::{RaftFragmentHeader, RenewalRequest, SessionId};
 
     fn service() -> (ConsensusService, DriverInbox) {
         let inbox = DriverInbox::new();
@@ -141,12 +150,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn hostile_bytes_are_malformed_and_reach_nobody() {
+    async fn malformed_messages_do_not_reach_the_driver() {
         let (service, inbox) = service();
-        let part = ConsensusMessage::Raft(MessagePart { message: 1, part: 0, parts: 1 });
-        assert!(service.take(NodeId(2), 1, part, Bytes::from_static(b"\xff\xff")).is_err());
+        let part = ConsensusMessage::Raft(RaftFragmentHeader { message: 1, index: 0, count: 1 });
+        assert!(service.receive(NodeId(2), 1, part, Bytes::from_static(b"\xff\xff")).is_err());
         assert!(decode::<ConsensusMessage>("consensus message", &[7; 40]).is_err());
-        assert!(inbox.take(Duration::ZERO, 1).is_empty());
+        assert!(inbox.recv_batch(Duration::ZERO, 1).is_empty());
     }
 
     #[tokio::test]
@@ -154,8 +163,8 @@ mod tests {
         let (service, inbox) = service();
         let session = SessionId { node: NodeId(2), incarnation: Incarnation(1), opened: 3 };
         let renew = ConsensusMessage::Renew(RenewalRequest { session, number: 1, applied: 3 });
-        service.take(NodeId(2), 1, renew.clone(), Bytes::new()).unwrap();
-        let inputs = inbox.take(Duration::ZERO, 2);
+        service.receive(NodeId(2), 1, renew.clone(), Bytes::new()).unwrap();
+        let inputs = inbox.recv_batch(Duration::ZERO, 2);
         assert!(
             matches!(&inputs[..], [DriverInput::Peer(NodeId(2), message)] if *message == renew)
         );
@@ -165,13 +174,14 @@ mod tests {
     async fn a_wait_ends_when_the_index_is_applied_and_there_are_not_too_many() {
         let (service, _inbox) = service();
         let request = ConsensusRequest::WaitApplied { index: 5, wait_ms: 60_000 };
-        let waits: Vec<_> = (0..MAX_WAITS).map(|_| service.answer(request).unwrap()).collect();
-        assert!(service.answer(request).is_none());
+        let waits: Vec<_> =
+            (0..MAX_PENDING_REQUESTS).map(|_| service.respond(request).unwrap()).collect();
+        assert!(service.respond(request).is_none());
         let status = super::super::RaftStatus { applied: 5, ..Default::default() };
         service.shared.set_status(status);
         for wait in waits {
-            assert_eq!(wait.await, ConsensusAnswer::Applied(5));
+            assert_eq!(wait.await, ConsensusResponse::Applied(5));
         }
-        assert!(service.answer(request).is_some());
+        assert!(service.respond(request).is_some());
     }
 }

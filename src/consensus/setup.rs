@@ -14,8 +14,8 @@ use super::driver::DriverParts;
 use super::error::ConsensusStartError;
 use super::handle::{Consensus, ConsensusInner};
 use super::inbox::DriverInbox;
-use super::machine::MAX_HTTP;
-use super::membership::members::configured;
+use super::machine::MAX_HTTP_ADDRESS_BYTES;
+use super::membership::members::configured_members;
 use super::raft::group_config::GroupConfig;
 use super::raft::node::RaftSettings;
 use super::raft::transport::{NetTransport, RaftTransport};
@@ -36,15 +36,15 @@ const MIN_SESSION_TICKS: u32 = 10;
 #[derive(Debug, Clone)]
 pub enum FirstStart {
     /// The node bootstraps the cluster together with the other nodes in this configuration.
-    Founder(ClusterConfig),
+    Bootstrap(ClusterConfig),
     /// The cluster has accepted the node and assigned its id. The node waits for the leader to add
     /// it as a learner and send it a snapshot.
-    Joiner,
+    Join,
 }
 
 pub struct ConsensusSetup {
     pub me: NodeId,
-    /// From [`crate::consensus::membership::identity::load_and_bump`].
+    /// From [`crate::consensus::membership::identity::next_incarnation`].
     pub incarnation: Incarnation,
     pub start: FirstStart,
     /// The directory for the log and snapshots. Created if it does not exist.
@@ -54,13 +54,13 @@ pub struct ConsensusSetup {
     /// The public key that this node presents.
     pub key: Option<KeyHash>,
     /// The command that bootstraps the cluster, if this node is an initial member.
-    pub founding: Option<MemberCommand>,
+    pub bootstrap_command: Option<MemberCommand>,
     pub options: ConsensusOptions,
 }
 
 impl ConsensusSetup {
-    fn check(&self) -> Result<(), ConsensusStartError> {
-        if let FirstStart::Founder(cluster) = &self.start
+    fn validate(&self) -> Result<(), ConsensusStartError> {
+        if let FirstStart::Bootstrap(cluster) = &self.start
             && cluster.node(self.me).is_none()
         {
             return Err(ConsensusStartError::NotConfigured(self.me));
@@ -71,37 +71,37 @@ impl ConsensusSetup {
             )));
         }
         if self.options.session < self.options.tick * MIN_SESSION_TICKS {
-            let why = format!("a session must last at least {MIN_SESSION_TICKS} ticks");
-            return Err(ConsensusStartError::Options(why));
+            let reason = format!("a session must last at least {MIN_SESSION_TICKS} ticks");
+            return Err(ConsensusStartError::Options(reason));
         }
-        if self.http.len() > MAX_HTTP {
+        if self.http.len() > MAX_HTTP_ADDRESS_BYTES {
             return Err(ConsensusStartError::Options(format!(
-                "HTTP address {} is longer than {MAX_HTTP} bytes",
+                "HTTP address {} is longer than {MAX_HTTP_ADDRESS_BYTES} bytes",
                 self.http
             )));
         }
         Ok(())
     }
 
-    fn core(&self) -> CoreSettings {
-        let founds = match &self.start {
-            FirstStart::Founder(cluster) => Some(GroupConfig::of(cluster)),
-            FirstStart::Joiner => None,
+    fn core_settings(&self) -> CoreSettings {
+        let initial_config = match &self.start {
+            FirstStart::Bootstrap(cluster) => Some(GroupConfig::from_cluster(cluster)),
+            FirstStart::Join => None,
         };
         CoreSettings {
             raft: RaftSettings {
                 me: self.me,
-                founds,
+                initial_config,
                 snapshot_after: self.options.snapshot_after,
                 seed: rand::random(),
             },
             incarnation: self.incarnation,
-            session: self.options.session,
+            session_ttl: self.options.session,
             replace_after: self.options.replace_after,
             http: self.http.clone(),
             key: self.key,
-            founding: self.founding.clone(),
-            numbers: Arc::new(AtomicU64::new(0)),
+            bootstrap_command: self.bootstrap_command.clone(),
+            last_proposal_number: Arc::new(AtomicU64::new(0)),
             restarts: 0,
         }
     }
@@ -109,23 +109,23 @@ impl ConsensusSetup {
     /// Starts consensus and registers its service with the network.
     pub(super) async fn start(self, net: &Net) -> Result<Consensus, ConsensusStartError> {
         let (consensus, service) =
-            self.start_over(Arc::new(NetTransport(net.clone())), net.runtime()).await?;
+            self.start_with_transport(Arc::new(NetTransport(net.clone())), net.runtime()).await?;
         net.register(ServiceId::Consensus, Arc::new(service));
         Ok(consensus)
     }
 
     /// Starts consensus on `transport`. The caller delivers incoming messages to the returned
     /// service.
-    pub(super) async fn start_over(
+    pub(super) async fn start_with_transport(
         self,
         transport: Arc<dyn RaftTransport>,
         runtime: &Handle,
     ) -> Result<(Consensus, ConsensusService), ConsensusStartError> {
-        self.check()?;
+        self.validate()?;
         super::metrics::describe();
         let (inbox, shared) = (DriverInbox::new(), Arc::new(LocalReplica::new()));
         let parts = DriverParts {
-            settings: self.core(),
+            settings: self.core_settings(),
             dir: self.dir.clone(),
             tick: self.options.tick,
             inbox: inbox.clone(),
@@ -136,16 +136,17 @@ impl ConsensusSetup {
         let core = runtime.spawn_blocking(move || opening.open()).await.map_err(|error| {
             ConsensusStartError::Failed(format!("panicked while loading the Raft log: {error}"))
         })??;
-        let (actor, ended) = ConsensusSupervisor::spawn(None, ConsensusSupervisor, (parts, core))
-            .await
-            .map_err(|error| ConsensusStartError::Failed(error.to_string()))?;
+        let (actor, supervisor_task) =
+            ConsensusSupervisor::spawn(None, ConsensusSupervisor, (parts, core))
+                .await
+                .map_err(|error| ConsensusStartError::Failed(error.to_string()))?;
         let service =
             ConsensusService::new(self.me, inbox.clone(), shared.clone(), runtime.clone());
-        let ended = parking_lot::Mutex::new(Some(ended));
+        let supervisor_task = parking_lot::Mutex::new(Some(supervisor_task));
         let me = self.me;
         let configured = match &self.start {
-            FirstStart::Founder(cluster) => configured(cluster),
-            FirstStart::Joiner => Vec::new(),
+            FirstStart::Bootstrap(cluster) => configured_members(cluster),
+            FirstStart::Join => Vec::new(),
         };
         Ok((
             Consensus::new(ConsensusInner {
@@ -155,7 +156,7 @@ impl ConsensusSetup {
                 inbox,
                 transport,
                 actor,
-                ended,
+                supervisor_task,
             }),
             service,
         ))

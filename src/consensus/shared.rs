@@ -31,10 +31,10 @@ pub struct LocalReplica {
     shards: watch::Sender<Arc<ShardTable>>,
     status: ArcSwap<RaftStatus>,
     applied: watch::Sender<u64>,
-    began: Instant,
+    created: Instant,
     /// The lease expiry in nanoseconds after `created`, or 0 if there is no lease.
     live_until: AtomicU64,
-    stopping: AtomicBool,
+    is_stopping: AtomicBool,
     failure: Mutex<Option<String>>,
     key: Mutex<Option<KeyHash>>,
     pub locks: LocalLockTable,
@@ -51,9 +51,9 @@ impl LocalReplica {
             shards: watch::Sender::new(Arc::default()),
             status: ArcSwap::default(),
             applied: watch::Sender::new(0),
-            began: Instant::now(),
+            created: Instant::now(),
             live_until: AtomicU64::new(0),
-            stopping: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             failure: Mutex::new(None),
             key: Mutex::new(None),
             locks: LocalLockTable::default(),
@@ -75,8 +75,8 @@ impl LocalReplica {
 
     /// All functions, or those of `user`, sorted by key.
     pub fn functions(&self, user: Option<&str>) -> Vec<(FunctionKey, Arc<FunctionEntry>)> {
-        let wanted = |key: &FunctionKey| user.is_none_or(|user| key.user.as_str() == user);
-        let all = self.functions.iter().filter(|entry| wanted(entry.key()));
+        let is_selected = |key: &FunctionKey| user.is_none_or(|user| key.user.as_str() == user);
+        let all = self.functions.iter().filter(|entry| is_selected(entry.key()));
         let mut list: Vec<_> = all.map(|e| (e.key().clone(), e.value().clone())).collect();
         list.sort_by(|a, b| a.0.cmp(&b.0));
         list
@@ -121,13 +121,13 @@ impl LocalReplica {
 
     pub fn session_is_live(&self) -> bool {
         let until = self.live_until.load(Ordering::Acquire);
-        until > 0 && self.began.elapsed() < Duration::from_nanos(until)
+        until > 0 && self.created.elapsed() < Duration::from_nanos(until)
     }
 
     /// Publishes the expiry time of the session lease.
     pub fn set_live_until(&self, until: Option<Instant>) {
         let nanos = until.map_or(0, |until| {
-            let after = until.saturating_duration_since(self.began).as_nanos();
+            let after = until.saturating_duration_since(self.created).as_nanos();
             u64::try_from(after).unwrap_or(u64::MAX)
         });
         self.live_until.store(nanos, Ordering::Release);
@@ -143,7 +143,7 @@ impl LocalReplica {
         self.applied.send_if_modified(|old| std::mem::replace(old, applied) != applied);
     }
 
-    pub fn change(&self, changes: Vec<MachineChange>) {
+    pub fn apply_changes(&self, changes: Vec<MachineChange>) {
         for change in changes {
             match change {
                 MachineChange::Function(key, Some(entry)) => {
@@ -153,13 +153,13 @@ impl LocalReplica {
                 MachineChange::Artifact(wasm, engine, artifact) => {
                     self.artifacts.insert((wasm, engine), artifact);
                 }
-                MachineChange::ArtifactGone(wasm, engine) => {
+                MachineChange::ArtifactEvicted(wasm, engine) => {
                     self.artifacts.remove(&(wasm, engine));
                 }
-                MachineChange::Opened(session) => self.change_sessions(|all| {
+                MachineChange::SessionOpened(session) => self.update_sessions(|all| {
                     all.insert(session.id.node, session);
                 }),
-                MachineChange::Ended(id) => self.change_sessions(|all| {
+                MachineChange::SessionEnded(id) => self.update_sessions(|all| {
                     if all.get(&id.node).is_some_and(|session| session.id == id) {
                         all.remove(&id.node);
                     }
@@ -167,12 +167,12 @@ impl LocalReplica {
                 MachineChange::Members(members) => drop(self.members.send_replace(members)),
                 MachineChange::Users(users) => drop(self.users.send_replace(users)),
                 MachineChange::Shards(shards) => drop(self.shards.send_replace(shards)),
-                MachineChange::Lock(change) => self.locks.change(change),
+                MachineChange::Lock(change) => self.locks.apply_change(change),
             }
         }
     }
 
-    fn change_sessions(&self, change: impl FnOnce(&mut BTreeMap<NodeId, LiveSession>)) {
+    fn update_sessions(&self, change: impl FnOnce(&mut BTreeMap<NodeId, LiveSession>)) {
         // Only the driver writes, so nothing is lost between the load and the store.
         let mut all = BTreeMap::clone(&self.sessions.load());
         change(&mut all);
@@ -202,18 +202,18 @@ impl LocalReplica {
 
     /// Marks the node as stopping and gives up the session lease.
     pub fn stop(&self) {
-        self.stopping.store(true, Ordering::Release);
+        self.is_stopping.store(true, Ordering::Release);
         self.set_live_until(None);
     }
 
-    pub fn stopping(&self) -> bool {
-        self.stopping.load(Ordering::Acquire)
+    pub fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Acquire)
     }
 
     /// Records a fatal error and gives up the session lease. Only the first error is kept.
-    pub fn fail(&self, why: String) {
+    pub fn fail(&self, reason: String) {
         self.set_live_until(None);
-        self.failure.lock().get_or_insert(why);
+        self.failure.lock().get_or_insert(reason);
     }
 
     pub fn failure(&self) -> Option<String> {
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn watchers_hear_of_a_new_index_only() {
+    fn watchers_are_notified_only_when_the_index_changes() {
         let shared = LocalReplica::new();
         let mut applied = shared.applied();
         applied.mark_unchanged();

@@ -6,7 +6,7 @@ use super::tests::{CoreFixture, from_leader};
 use super::*;
 
 /// The message types whose term raft-rs adopts.
-const RAISING: [MessageType; 6] = [
+const TERM_RAISING_TYPES: [MessageType; 6] = [
     MessageType::MsgAppend,
     MessageType::MsgHeartbeat,
     MessageType::MsgAppendResponse,
@@ -24,18 +24,18 @@ impl CoreFixture {
             // As if the leader had asked for it.
             claim.context = CAMPAIGN_TRANSFER.into();
         }
-        self.core.raft_message(claim).unwrap();
-        self.flush().into_iter().for_each(|effect| self.answer(effect));
+        self.core.on_raft_message(claim).unwrap();
+        self.flush().into_iter().for_each(|effect| self.respond(effect));
     }
 
     fn ticks(&mut self, count: usize) {
         for _ in 0..count {
-            self.tick().into_iter().for_each(|effect| self.answer(effect));
+            self.tick().into_iter().for_each(|effect| self.respond(effect));
         }
     }
 
     /// How many ticks node 3 needs to depose the leader.
-    fn deposed_after(&mut self) -> usize {
+    fn ticks_until_deposed(&mut self) -> usize {
         let term = self.core.status().term;
         (0..1000)
             .find(|_| {
@@ -53,54 +53,54 @@ fn one_peer_that_claims_newer_terms_deposes_no_leader() {
     let mut test = CoreFixture::leader();
     let term = test.core.status().term;
     for tick in 0..90 {
-        test.claim(3, RAISING[tick % RAISING.len()]);
+        test.claim(3, TERM_RAISING_TYPES[tick % TERM_RAISING_TYPES.len()]);
         test.ticks(1);
     }
-    assert!(test.core.raft().leads());
+    assert!(test.core.raft().is_leader());
     assert_eq!(test.core.status().term, term);
 }
 
 #[test]
-fn one_that_goes_on_is_believed_in_the_end_and_later_each_time() {
+fn a_persistent_claim_is_accepted_with_exponential_backoff() {
     let mut test = CoreFixture::leader();
     let mut took = Vec::new();
     for _ in 0..3 {
-        took.push(test.deposed_after());
-        while !test.core.raft().leads() {
+        took.push(test.ticks_until_deposed());
+        while !test.core.raft().is_leader() {
             test.ticks(1);
         }
     }
     let doubled = took.iter().zip([100, 200, 400]);
-    let all = doubled.into_iter().all(|(took, most)| (most - 20..=most).contains(took));
+    let all = doubled.into_iter().all(|(took, max)| (max - 20..=max).contains(took));
     assert!(all, "a member that was cut off in an election is freed: {took:?}");
 }
 
 #[test]
-fn a_leader_whom_the_others_have_left_believes_them_at_once() {
+fn a_claim_by_a_majority_is_accepted_immediately() {
     let mut test = CoreFixture::leader();
     test.claim(3, MessageType::MsgAppend);
-    assert!(test.core.raft().leads());
+    assert!(test.core.raft().is_leader());
     test.claim(2, MessageType::MsgAppendResponse);
-    assert!(!test.core.raft().leads());
+    assert!(!test.core.raft().is_leader());
 }
 
 #[test]
-fn a_follower_leaves_its_leader_for_one_that_it_announced_or_when_it_is_silent() {
+fn a_follower_accepts_a_claim_after_a_transfer_notice_or_a_timeout() {
     let heartbeat = from_leader(MessageType::MsgHeartbeat);
     for announced in [false, true] {
         let mut test = CoreFixture::new(3);
-        test.core.raft_message(heartbeat.clone()).unwrap();
+        test.core.on_raft_message(heartbeat.clone()).unwrap();
         test.flush();
         if announced {
-            let mut news = from_leader(MessageType::MsgTransferLeader);
-            news.index = 3;
-            test.core.raft_message(news).unwrap();
+            let mut notice = from_leader(MessageType::MsgTransferLeader);
+            notice.index = 3;
+            test.core.on_raft_message(notice).unwrap();
         }
         test.claim(3, MessageType::MsgRequestVote);
         assert_eq!(test.core.status().term > heartbeat.term, announced);
     }
     let mut test = CoreFixture::new(3);
-    test.core.raft_message(heartbeat.clone()).unwrap();
+    test.core.on_raft_message(heartbeat.clone()).unwrap();
     test.flush();
     for _ in 0..10 {
         test.claim(3, MessageType::MsgHeartbeat);
@@ -114,13 +114,13 @@ fn a_follower_leaves_its_leader_for_one_that_it_announced_or_when_it_is_silent()
 }
 
 #[test]
-fn a_peer_announces_no_successor_of_another() {
+fn only_the_leader_can_announce_a_transfer() {
     let mut test = CoreFixture::new(3);
-    test.core.raft_message(from_leader(MessageType::MsgHeartbeat)).unwrap();
+    test.core.on_raft_message(from_leader(MessageType::MsgHeartbeat)).unwrap();
     test.flush();
-    let mut news = from_leader(MessageType::MsgTransferLeader);
-    (news.from, news.index) = (3, 3);
-    test.core.raft_message(news).unwrap();
+    let mut notice = from_leader(MessageType::MsgTransferLeader);
+    (notice.from, notice.index) = (3, 3);
+    test.core.on_raft_message(notice).unwrap();
     test.claim(3, MessageType::MsgRequestVote);
     assert_eq!(test.core.status().leader, Some(NodeId(2)));
 }

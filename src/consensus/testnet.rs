@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::Consensus;
-use super::membership::members::configured;
+use super::membership::members::configured_members;
 use super::raft::transport::RaftTransport;
 use super::service::ConsensusService;
 use super::setup::{ConsensusSetup, FirstStart};
@@ -17,7 +17,7 @@ use crate::config::{ClusterConfig, ConsensusOptions, NodeAddress};
 use crate::id::{FunctionKey, Incarnation, NodeId};
 use crate::net::SendError;
 use crate::wire::consensus::{
-    CommandResponse, ConsensusAnswer, ConsensusCommand, ConsensusMessage, ConsensusRequest,
+    CommandResponse, ConsensusCommand, ConsensusMessage, ConsensusRequest, ConsensusResponse,
 };
 use crate::wire::decode;
 use crate::wire::function::FunctionEntry;
@@ -25,14 +25,14 @@ use crate::wire::members::{JoinToken, KeyHash, MemberCommand, TokenHash};
 use crate::wire::shards::{ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep};
 
 #[derive(Default)]
-pub struct TestWires {
+pub struct InMemoryRaftNetwork {
     services: Mutex<BTreeMap<NodeId, (u64, Arc<ConsensusService>)>>,
-    cut: Mutex<BTreeSet<NodeId>>,
+    partitioned: Mutex<BTreeSet<NodeId>>,
 }
 
-impl TestWires {
+impl InMemoryRaftNetwork {
     fn service(&self, from: NodeId, to: NodeId) -> Option<(u64, Arc<ConsensusService>)> {
-        let cut = self.cut.lock();
+        let cut = self.partitioned.lock();
         if cut.contains(&from) || cut.contains(&to) {
             return None;
         }
@@ -40,23 +40,23 @@ impl TestWires {
     }
 }
 
-struct TestWire {
+struct InMemoryRaftTransport {
     me: NodeId,
-    wires: Weak<TestWires>,
+    network: Weak<InMemoryRaftNetwork>,
 }
 
-impl TestWire {
+impl InMemoryRaftTransport {
     fn service(&self, to: NodeId) -> Option<(u64, Arc<ConsensusService>)> {
-        self.wires.upgrade()?.service(self.me, to)
+        self.network.upgrade()?.service(self.me, to)
     }
 }
 
-impl RaftTransport for TestWire {
+impl RaftTransport for InMemoryRaftTransport {
     fn send(&self, to: NodeId, message: &ConsensusMessage, body: Bytes) -> Result<(), SendError> {
         let (link, service) =
             self.service(to).ok_or_else(|| SendError::Down(to, "it is cut off".into()))?;
         let message = decode("consensus message", &crate::wire::encode(message)).unwrap();
-        service.take(self.me, link, message, body).unwrap();
+        service.receive(self.me, link, message, body).unwrap();
         Ok(())
     }
 
@@ -65,28 +65,28 @@ impl RaftTransport for TestWire {
         to: NodeId,
         request: ConsensusRequest,
         _deadline: Instant,
-    ) -> BoxFuture<'static, Result<ConsensusAnswer, String>> {
-        let answer = self.service(to).and_then(|(_, service)| service.answer(request));
+    ) -> BoxFuture<'static, Result<ConsensusResponse, String>> {
+        let response = self.service(to).and_then(|(_, service)| service.respond(request));
         Box::pin(async move {
-            match answer {
-                Some(answer) => Ok(answer.await),
+            match response {
+                Some(response) => Ok(response.await),
                 None => Err("it is cut off".to_owned()),
             }
         })
     }
 
-    fn why_down(&self, node: NodeId) -> Option<String> {
+    fn unreachable_reason(&self, node: NodeId) -> Option<String> {
         self.service(node).is_none().then(|| "it is cut off".to_owned())
     }
 }
 
 pub struct TestCluster {
-    wires: Arc<TestWires>,
+    network: Arc<InMemoryRaftNetwork>,
     config: ClusterConfig,
     options: ConsensusOptions,
     dir: tempfile::TempDir,
     nodes: BTreeMap<NodeId, Consensus>,
-    lives: BTreeMap<NodeId, u64>,
+    incarnations: BTreeMap<NodeId, u64>,
 }
 
 impl TestCluster {
@@ -108,12 +108,12 @@ impl TestCluster {
             replace_after: Duration::from_secs(1),
         };
         Self {
-            wires: Arc::default(),
+            network: Arc::default(),
             config,
             options,
             dir: tempfile::tempdir().unwrap(),
             nodes: BTreeMap::new(),
-            lives: BTreeMap::new(),
+            incarnations: BTreeMap::new(),
         }
     }
 
@@ -128,36 +128,38 @@ impl TestCluster {
 
     /// Starts a node from the contents of its directory.
     pub async fn start_node(&mut self, id: NodeId) {
-        let life = self.lives.entry(id).or_default();
-        *life += 1;
-        let life = *life;
-        let founding = MemberCommand::Found {
-            members: configured(&self.config),
-            authority: None,
+        let incarnation = self.incarnations.entry(id).or_default();
+        *incarnation += 1;
+        let incarnation = *incarnation;
+        let bootstrap_command = MemberCommand::Bootstrap {
+            members: configured_members(&self.config),
+            ca: None,
             admin: None,
             now_ms: 0,
         };
-        let local = ConsensusSetup {
+        let setup = ConsensusSetup {
             me: id,
-            incarnation: Incarnation(life),
-            start: self.how(id),
+            incarnation: Incarnation(incarnation),
+            start: self.first_start(id),
             dir: self.node_dir(id),
             http: format!("http-of-{id}"),
             key: None,
-            founding: self.config.node(id).map(|_| founding),
+            bootstrap_command: self.config.node(id).map(|_| bootstrap_command),
             options: self.options.clone(),
         };
-        let wire = TestWire { me: id, wires: Arc::downgrade(&self.wires) };
-        let (consensus, service) =
-            local.start_over(Arc::new(wire), &tokio::runtime::Handle::current()).await.unwrap();
-        self.wires.services.lock().insert(id, (life, Arc::new(service)));
+        let transport = InMemoryRaftTransport { me: id, network: Arc::downgrade(&self.network) };
+        let (consensus, service) = setup
+            .start_with_transport(Arc::new(transport), &tokio::runtime::Handle::current())
+            .await
+            .unwrap();
+        self.network.services.lock().insert(id, (incarnation, Arc::new(service)));
         self.nodes.insert(id, consensus);
     }
 
-    fn how(&self, id: NodeId) -> FirstStart {
+    fn first_start(&self, id: NodeId) -> FirstStart {
         match self.config.node(id) {
-            Some(_) => FirstStart::Founder(self.config.clone()),
-            None => FirstStart::Joiner,
+            Some(_) => FirstStart::Bootstrap(self.config.clone()),
+            None => FirstStart::Join,
         }
     }
 
@@ -165,7 +167,7 @@ impl TestCluster {
     pub async fn join(&mut self, at: u64) -> NodeId {
         let token = TokenHash([7; 32]);
         let open = JoinToken { hash: token, expires_ms: 1000, uses: 1 };
-        let number = self.lives.len();
+        let number = self.incarnations.len();
         let key = KeyHash([u8::try_from(100 + number).unwrap(); 32]);
         let join = MemberCommand::Join {
             token,
@@ -182,7 +184,11 @@ impl TestCluster {
     }
 
     pub async fn change(&self, at: u64, command: MemberCommand) -> CommandResponse {
-        self.node(at).propose(ConsensusCommand::Member(command), soon()).await.unwrap().response
+        self.node(at)
+            .propose(ConsensusCommand::Member(command), test_deadline())
+            .await
+            .unwrap()
+            .response
     }
 
     /// Stops a node gracefully.
@@ -190,19 +196,19 @@ impl TestCluster {
         if let Some(node) = self.nodes.remove(&id) {
             node.stop(Duration::from_secs(10)).await;
         }
-        self.wires.services.lock().remove(&id);
+        self.network.services.lock().remove(&id);
     }
 
     /// The voters according to node `at`. Empty during a voter change.
     pub fn voters(&self, at: u64) -> Vec<u64> {
         let status = self.node(at).status();
-        let settled = |_: &NodeId| !status.changing;
+        let settled = |_: &NodeId| !status.is_joint;
         status.voters.iter().filter(|id| settled(id)).map(|id| id.0).collect()
     }
 
     /// Resets the node's incarnation counter.
-    pub fn forget_lives(&mut self, id: NodeId) {
-        self.lives.remove(&id);
+    pub fn reset_incarnation(&mut self, id: NodeId) {
+        self.incarnations.remove(&id);
     }
 
     /// Where a node keeps its log.
@@ -212,17 +218,17 @@ impl TestCluster {
 
     /// Disconnects a node before stopping it, so that its peers see a crash.
     pub async fn kill(&mut self, id: NodeId) {
-        self.wires.services.lock().remove(&id);
-        self.wires.cut.lock().insert(id);
+        self.network.services.lock().remove(&id);
+        self.network.partitioned.lock().insert(id);
         if let Some(node) = self.nodes.remove(&id) {
             node.stop(Duration::from_secs(10)).await;
         }
-        self.wires.cut.lock().remove(&id);
+        self.network.partitioned.lock().remove(&id);
     }
 
     /// Partitions a node from all others, or reconnects it.
-    pub fn cut(&self, id: NodeId, cut: bool) {
-        let mut all = self.wires.cut.lock();
+    pub fn set_partitioned(&self, id: NodeId, cut: bool) {
+        let mut all = self.network.partitioned.lock();
         if cut {
             all.insert(id)
         } else {
@@ -235,7 +241,7 @@ impl TestCluster {
     }
 
     /// Waits until the condition holds. Panics with `what` on timeout.
-    pub async fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
+    pub async fn wait_until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
         let deadline = Instant::now() + Duration::from_secs(30);
         while !holds(self) {
             assert!(Instant::now() < deadline, "timed out waiting until {what}");
@@ -251,14 +257,14 @@ impl TestCluster {
                 let admit = |(shard, now): (ShardId, &Arc<ShardEntry>)| {
                     let node = now.targets.iter().find(|node| !now.in_sync.contains(node))?;
                     let step = ShardStep::Admit { node: *node };
-                    Some(ShardChange { shard, was: now.revision, step })
+                    Some(ShardChange { shard, expected_revision: now.revision, step })
                 };
                 let shards = node.shards();
                 missing += shards.iter().filter_map(admit).count();
                 let own = shards.iter().filter(|(_, shard)| shard.owner == *id);
                 let changes: Vec<_> = own.filter_map(admit).collect();
                 if !changes.is_empty() {
-                    node.change_shards(ShardCommand { changes }, soon()).await.unwrap();
+                    node.change_shards(ShardCommand { changes }, test_deadline()).await.unwrap();
                 }
             }
             if missing == 0 {
@@ -270,20 +276,23 @@ impl TestCluster {
 
     /// Waits until the sessions of all running nodes are live; returns the leader.
     pub async fn ready(&self) -> NodeId {
-        self.until("all running nodes have live sessions and know a running leader", |cluster| {
-            let leader = |node: &Consensus| node.status().leader;
-            cluster.nodes.values().all(|node| {
-                node.session_is_live()
-                    && leader(node).is_some_and(|leader| cluster.nodes.contains_key(&leader))
-            })
-        })
+        self.wait_until(
+            "all running nodes have live sessions and know a running leader",
+            |cluster| {
+                let leader = |node: &Consensus| node.status().leader;
+                cluster.nodes.values().all(|node| {
+                    node.session_is_live()
+                        && leader(node).is_some_and(|leader| cluster.nodes.contains_key(&leader))
+                })
+            },
+        )
         .await;
         self.nodes.values().find_map(|node| node.status().leader).unwrap()
     }
 }
 
 /// A deadline that a passing test never reaches.
-pub fn soon() -> Instant {
+pub fn test_deadline() -> Instant {
     Instant::now() + Duration::from_secs(20)
 }
 

@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::change::{Inode, PieceId, TreeChange, WriteTarget};
+use super::dedup::{DEDUP_WINDOW_NS, RecordResults};
 use super::error::FileError;
-use super::file::FileCopy;
-use super::follow::{FollowedRecord, FollowedTree};
-use super::repeats::{KEPT_NS, RecordResults};
+use super::file::CachedFile;
+use super::replay::{ReplayedTreeRecord, TreeReplayer};
 use super::tree::{ChangedBytes, TreeEffects};
 use crate::clock::now_ns;
 
@@ -23,11 +23,11 @@ pub type ChangeResults = Result<RecordResults, FileError>;
 /// The state of a mount that its lock protects.
 #[derive(Default)]
 pub struct MountState {
-    pub followed: FollowedTree,
+    pub replay: TreeReplayer,
     /// The files that are open here or were recently.
-    pub copies: HashMap<Inode, Arc<FileCopy>>,
+    pub cached_files: HashMap<Inode, Arc<CachedFile>>,
     /// This node's records that are in flight or whose outcome is indeterminate, by record id.
-    pub waiting: HashMap<u64, Vec<SentChanges>>,
+    pub pending: HashMap<u64, Vec<SentChanges>>,
     /// This node changed the tree since it last checked whether compaction would free storage.
     pub may_have_garbage: bool,
 }
@@ -39,12 +39,12 @@ pub struct SentChanges {
     pub receipt: Option<WriteReceipt>,
     /// Taken when the reply is sent.
     pub reply: Option<oneshot::Sender<ChangeResults>>,
-    pub since: Instant,
+    pub queued_at: Instant,
 }
 
 /// The dirty data that a write-back stores.
 pub struct WriteReceipt {
-    pub copy: Weak<FileCopy>,
+    pub cached: Weak<CachedFile>,
     /// The generation of the dirty data. After a discard, the write-back is treated like another
     /// node's write.
     pub generation: u64,
@@ -53,17 +53,19 @@ pub struct WriteReceipt {
 
 impl WriteReceipt {
     /// The file, unless the data was discarded.
-    pub fn file(&self) -> Option<Arc<FileCopy>> {
-        self.copy.upgrade().filter(|copy| copy.bytes.lock().dirty.generation() == self.generation)
+    pub fn file(&self) -> Option<Arc<CachedFile>> {
+        self.cached
+            .upgrade()
+            .filter(|cached| cached.cache.lock().dirty.generation() == self.generation)
     }
 
     /// Marks the data as stored; returns false if it was discarded.
-    fn confirm(&self, at: u64) -> bool {
-        let Some(copy) = self.copy.upgrade() else { return false };
-        let mut bytes = copy.bytes.lock();
+    fn confirm(&self, offset: u64) -> bool {
+        let Some(cached) = self.cached.upgrade() else { return false };
+        let mut bytes = cached.cache.lock();
         let is_current = bytes.dirty.generation() == self.generation;
         if is_current {
-            bytes.confirm(&self.target, at);
+            bytes.confirm(&self.target, offset);
         }
         is_current
     }
@@ -77,7 +79,7 @@ impl SentChanges {
     }
 
     /// Replies to the caller, at most once.
-    pub fn answer(&mut self, results: ChangeResults) {
+    pub fn complete_all(&mut self, results: ChangeResults) {
         if let Some(reply) = self.reply.take() {
             drop(reply.send(results));
         }
@@ -87,82 +89,84 @@ impl SentChanges {
 impl MountState {
     /// Applies changes to a private tree, whose file data exists only in the cache.
     pub fn apply_privately(&mut self, changes: &[TreeChange]) -> RecordResults {
-        self.drop_unnamed();
-        let effects = Arc::make_mut(&mut self.followed.tree).apply(changes, now_ns(), (0, 0));
-        self.drop_unnamed();
+        self.drop_closed_orphans();
+        let effects = Arc::make_mut(&mut self.replay.tree).apply(changes, now_ns(), (0, 0));
+        self.drop_closed_orphans();
         effects.results
     }
 
     /// Drops the unlinked files of a private tree that are no longer open.
-    pub fn drop_unnamed(&mut self) {
-        let Self { followed, copies, .. } = self;
-        let is_open =
-            |file: Inode| copies.get(&file).is_some_and(|copy| Arc::strong_count(copy) > 1);
-        let gone = Arc::make_mut(&mut followed.tree).drop_unnamed(is_open);
-        gone.iter().for_each(|file| drop(copies.remove(file)));
+    pub fn drop_closed_orphans(&mut self) {
+        let Self { replay, cached_files, .. } = self;
+        let is_open = |file: Inode| {
+            cached_files.get(&file).is_some_and(|cached| Arc::strong_count(cached) > 1)
+        };
+        let dropped = Arc::make_mut(&mut replay.tree).drop_closed_orphans(is_open);
+        dropped.iter().for_each(|file| drop(cached_files.remove(file)));
     }
 
     /// Handles an applied record. Returns the pieces that this node must delete.
-    pub fn applied(&mut self, record: FollowedRecord) -> Vec<PieceId> {
+    pub fn on_record_applied(&mut self, record: ReplayedTreeRecord) -> Vec<PieceId> {
         let TreeEffects { results, bytes, unused } = record.effects;
-        let sent = self.waiting.remove(&record.id);
+        let sent = self.pending.remove(&record.id);
         let mut receipts = HashMap::new();
         let mut index = 0;
         for part in sent.iter().flatten() {
-            if let (Some(receipt), Some(Ok(at))) = (&part.receipt, results.get(index)) {
-                receipts.insert(index, (receipt, *at));
+            if let (Some(receipt), Some(Ok(offset))) = (&part.receipt, results.get(index)) {
+                receipts.insert(index, (receipt, *offset));
             }
             index += part.count;
         }
         for effects in bytes.chunk_by(|one, next| one.0 == next.0) {
             let own = receipts.get(&effects[0].0);
-            if !own.is_some_and(|(receipt, at)| receipt.confirm(*at)) {
+            if !own.is_some_and(|(receipt, offset)| receipt.confirm(*offset)) {
                 effects.iter().for_each(|(_, changed)| self.invalidate(changed));
             }
         }
         let Some(sent) = sent else { return Vec::new() };
         self.may_have_garbage = true;
-        answer(sent, results);
+        complete_all(sent, results);
         unused
     }
 
     fn invalidate(&self, changed: &ChangedBytes) {
         let (ChangedBytes::Range(file, _) | ChangedBytes::Length(file, _)) = changed;
-        let Some(copy) = self.copies.get(file) else { return };
+        let Some(cached) = self.cached_files.get(file) else { return };
         match changed {
-            ChangedBytes::Range(_, range) => copy.bytes.lock().is_old(range.clone()),
-            ChangedBytes::Length(_, len) => copy.bytes.lock().has_length(*len),
+            ChangedBytes::Range(_, range) => cached.cache.lock().invalidate_written(range.clone()),
+            ChangedBytes::Length(_, len) => cached.cache.lock().set_stored_len(*len),
         }
     }
 
     /// Reconciles the pending records and the cache after the tree was replaced by a snapshot that
     /// includes records which this node never read.
-    pub fn skipped_records(&mut self) {
-        let Self { followed, copies, waiting, .. } = self;
-        waiting.retain(|id, sent| {
-            let Some(results) = followed.tree.results(*id) else {
+    pub fn on_records_skipped(&mut self) {
+        let Self { replay, cached_files, pending, .. } = self;
+        pending.retain(|id, sent| {
+            let Some(results) = replay.tree.results(*id) else {
                 // The tree forgets old records, so a retry could store the data a second time.
-                let is_old =
-                    |part: &&SentChanges| part.since.elapsed() > Duration::from_nanos(KEPT_NS / 2);
+                let is_old = |part: &&SentChanges| {
+                    part.queued_at.elapsed() > Duration::from_nanos(DEDUP_WINDOW_NS / 2)
+                };
                 let files =
                     sent.iter().filter(is_old).filter_map(|part| part.receipt.as_ref()?.file());
-                files.for_each(|file| file.bytes.lock().discard(FileError::Unavailable));
+                files.for_each(|file| file.cache.lock().discard(FileError::Unavailable));
                 return true;
             };
             let mut index = 0;
             for part in sent.iter() {
-                if let (Some(receipt), Some(Ok(at))) = (&part.receipt, results.get(index)) {
-                    receipt.confirm(*at);
+                if let (Some(receipt), Some(Ok(offset))) = (&part.receipt, results.get(index)) {
+                    receipt.confirm(*offset);
                 }
                 index += part.count;
             }
-            answer(std::mem::take(sent), results.clone());
+            complete_all(std::mem::take(sent), results.clone());
             false
         });
-        copies.retain(|file, copy| {
-            let mut bytes = copy.bytes.lock();
-            let Ok(extents) = followed.tree.extents(*file) else {
-                bytes.discard(FileError::Missing);
+        cached_files.retain(|file, cached| {
+            let mut bytes = cached.cache.lock();
+            let Ok(extents) = replay.tree.extents(*file) else {
+                bytes.discard(FileError::NotFound);
                 return false;
             };
             bytes.reset(extents.size);
@@ -172,7 +176,7 @@ impl MountState {
 }
 
 /// Distributes the results of a record among its callers.
-fn answer(sent: Vec<SentChanges>, results: RecordResults) {
+fn complete_all(sent: Vec<SentChanges>, results: RecordResults) {
     debug_assert!(
         results.is_empty() || results.len() == sent.iter().map(|part| part.count).sum::<usize>(),
         "a record has one result for each change that was sent"
@@ -182,6 +186,6 @@ fn answer(sent: Vec<SentChanges>, results: RecordResults) {
         let own: RecordResults = results.by_ref().take(part.count).collect();
         // There are no results if an empty record with the same id was applied instead.
         let is_applied = own.len() == part.count;
-        part.answer(if is_applied { Ok(own) } else { Err(FileError::Unavailable) });
+        part.complete_all(if is_applied { Ok(own) } else { Err(FileError::Unavailable) });
     }
 }

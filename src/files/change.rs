@@ -16,16 +16,16 @@ pub type Inode = u64;
 
 pub const ROOT: Inode = 1;
 /// The directory in the root where ranks request the parts of lazily uploaded files.
-pub const WANTED: &str = ".faasm";
+pub const LAZY_REQUEST_DIR: &str = ".faasm";
 /// A record is appended to the log atomically, which limits its size.
-pub const MAX_RECORD: usize = 1 << 20;
+pub const MAX_RECORD_SIZE: usize = 1 << 20;
 /// The share of a record that inline file data may take.
-pub const MAX_BESIDE: usize = 768 << 10;
+pub const MAX_INLINE_DATA: usize = 768 << 10;
 /// Format version in each record header. Version 2 added variants at the ends of the enums, so
 /// version 1 records are read by the same types.
 const VERSION: u32 = 2;
 /// The header holds the version, the length of the archive and the length of the inline data.
-const HEAD: usize = 12;
+const HEADER_LEN: usize = 12;
 
 /// Identifies a piece: an immutable object that stores file data outside the log.
 #[derive(
@@ -33,10 +33,10 @@ const HEAD: usize = 12;
 )]
 pub struct PieceId {
     /// Milliseconds since the Unix epoch. An unreferenced piece is deleted only when it is old.
-    pub made_ms: u64,
+    pub created_ms: u64,
     pub random: u64,
     /// The length of the piece if it is a pack, and otherwise 0.
-    pub pack: u32,
+    pub pack_len: u32,
 }
 
 /// Where file data is stored.
@@ -59,22 +59,22 @@ impl ByteSource {
 }
 
 impl PieceId {
-    /// A new id. `pack` is the length of a piece that holds several files, and otherwise 0.
-    pub fn random(pack: u32) -> Self {
+    /// A new id. `pack_len` is the length of a piece that holds several files, and otherwise 0.
+    pub fn random(pack_len: u32) -> Self {
         let random = rand::random::<u64>() & !COMPACTED_PIECE;
-        Self { made_ms: crate::clock::now_ms(), random, pack }
+        Self { created_ms: crate::clock::now_ms(), random, pack_len }
     }
 
     /// A new id for a pack that compaction writes, which the quota does not reject.
-    pub fn compacted(pack: u32) -> Self {
-        let id = Self::random(pack);
+    pub fn compacted(pack_len: u32) -> Self {
+        let id = Self::random(pack_len);
         Self { random: id.random | COMPACTED_PIECE, ..id }
     }
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum NewEntry {
-    Folder,
+    Directory,
     File,
     /// A symbolic link to this path.
     Link(String),
@@ -85,11 +85,11 @@ pub enum NewEntry {
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum TreeChange {
     /// Creates an entry, unless the name exists; returns its inode.
-    Make { folder: Inode, name: String, what: NewEntry, mode: u32 },
+    Create { directory: Inode, name: String, kind: NewEntry, mode: u32 },
     /// Creates a hard link.
-    Link { folder: Inode, name: String, file: Inode },
+    Link { directory: Inode, name: String, file: Inode },
     /// Unlinks a name, or removes an empty directory.
-    Remove { folder: Inode, name: String, is_folder: bool },
+    Remove { directory: Inode, name: String, is_directory: bool },
     /// Renames an entry, replacing any entry at the destination.
     Rename { from: (Inode, String), to: (Inode, String) },
     /// Writes data from a piece or, without one, the next `len` bytes of the record's inline data.
@@ -115,7 +115,7 @@ pub enum TreeChange {
     /// Atomically creates or replaces a whole file; returns its inode.
     Put(Box<PutFile>),
     /// Marks the end of the initial contents of a job's tree.
-    Filled,
+    Populated,
     /// Performs an action if a condition holds for an entry, and otherwise fails with
     /// [`FileError::Exists`].
     Conditional(Box<ConditionalChange>),
@@ -129,7 +129,7 @@ pub enum TreeChange {
 
 // Released logs stay readable only while new variants leave these sizes unchanged.
 const _: () = assert!(size_of::<ArchivedTreeChange>() == 72);
-const _: () = assert!(size_of::<ArchivedImageItem>() == 72);
+const _: () = assert!(size_of::<ArchivedTreeSnapshotItem>() == 72);
 
 /// Buffered data of one file.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -179,13 +179,13 @@ pub struct FilePatch {
 /// Creates or replaces a file atomically: readers see either the old file or all of the new one.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct PutFile {
-    pub folder: Inode,
+    pub directory: Inode,
     pub name: String,
     /// Defaults to the mode of the file that is replaced.
     pub mode: Option<u32>,
     /// Defaults to the time of the record.
     pub modified: Option<u64>,
-    pub only: PutCondition,
+    pub condition: PutCondition,
     /// The consecutive parts of the file: the length of each and, unless it is inline, its piece
     /// and its offset in the piece.
     pub parts: Vec<(u64, Option<(PieceId, u64)>)>,
@@ -202,33 +202,36 @@ impl PutFile {
 pub enum PutCondition {
     Any,
     /// The name must not exist.
-    Missing,
+    Absent,
     /// The name must exist.
     Exists,
     /// The name must refer to this inode at this version.
-    Is(Inode, u64),
+    Version(Inode, u64),
 }
 
 impl TreeChange {
     /// An upper bound on the bytes that the change takes in a record, excluding its inline data.
     pub fn cost(&self) -> usize {
-        const EACH: usize = 96;
-        EACH + match self {
-            Self::Make { name, what: NewEntry::Link(target), .. } => name.len() + target.len(),
-            Self::Make { name, .. } | Self::Link { name, .. } | Self::Remove { name, .. } => {
-                name.len()
+        const FIXED_COST: usize = 96;
+        FIXED_COST
+            + match self {
+                Self::Create { name, kind: NewEntry::Link(target), .. } => {
+                    name.len() + target.len()
+                }
+                Self::Create { name, .. } | Self::Link { name, .. } | Self::Remove { name, .. } => {
+                    name.len()
+                }
+                Self::Rename { from, to } => from.1.len() + to.1.len(),
+                Self::Hold { files } => files.len() * size_of::<Inode>(),
+                Self::Patch(patch) => patch.parts.len() * 32,
+                Self::Put(put) => FIXED_COST + put.name.len() + put.parts.len() * 64,
+                Self::WriteBack(write) => match &write.target {
+                    WriteTarget::Ranges(ranges) => 2 * FIXED_COST + ranges.len() * 16,
+                    WriteTarget::End(_) => 2 * FIXED_COST,
+                },
+                Self::Conditional(change) => change.cost(),
+                _ => 0,
             }
-            Self::Rename { from, to } => from.1.len() + to.1.len(),
-            Self::Hold { files } => files.len() * size_of::<Inode>(),
-            Self::Patch(patch) => patch.parts.len() * 32,
-            Self::Put(put) => EACH + put.name.len() + put.parts.len() * 64,
-            Self::WriteBack(write) => match &write.target {
-                WriteTarget::Ranges(ranges) => 2 * EACH + ranges.len() * 16,
-                WriteTarget::End(_) => 2 * EACH,
-            },
-            Self::Conditional(change) => change.cost(),
-            _ => 0,
-        }
     }
 
     /// Whether an exhausted quota rejects the change. Only changes that store data in the log are
@@ -236,7 +239,7 @@ impl TreeChange {
     /// limit.
     pub fn is_metered(&self) -> bool {
         match self {
-            Self::Make { what, .. } => matches!(what, NewEntry::Link(_)),
+            Self::Create { kind, .. } => matches!(kind, NewEntry::Link(_)),
             Self::Link { .. } | Self::Append { .. } => true,
             Self::Write { piece, .. } => piece.is_none(),
             Self::Patch(patch) => patch.piece.is_none(),
@@ -252,19 +255,19 @@ impl TreeChange {
 
 /// An item of the snapshot with which a compacted log begins.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum ImageItem {
+pub enum TreeSnapshotItem {
     /// The next inode number, and the time of the tree. Starts a snapshot.
     Next(Inode, u64),
-    Entry(Inode, EntryImage, EntryFacts),
+    Entry(Inode, TreeSnapshotEntry, InodeAttributes),
     /// Entries of a directory: position, name and inode.
-    Names(Inode, Vec<(u64, String, Inode)>),
+    DirectoryEntries(Inode, Vec<(u64, String, Inode)>),
     /// Extents of a file: offset, length and source.
-    Parts(Inode, Vec<(u64, u64, ByteSource)>),
+    Extents(Inode, Vec<(u64, u64, ByteSource)>),
     Locks(Inode, Vec<FileLock>),
     /// The log position at which the initial contents were complete.
-    Filled(u64),
+    Populated(u64),
     /// The last record of a sender: the sender, its sequence number, its time and its results.
-    Last(u32, u32, u64, Vec<Result<u64, FileError>>),
+    LastRecord(u32, u32, u64, Vec<Result<u64, FileError>>),
     /// An unlinked file, and the position of the log at which it was last known to be open.
     Orphan(Inode, u64),
     /// The newest session of a node whose locks another node released.
@@ -273,9 +276,9 @@ pub enum ImageItem {
 
 /// The type of an entry in a snapshot. Its contents follow in separate items.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum EntryImage {
+pub enum TreeSnapshotEntry {
     /// A directory, with its parent.
-    Folder(Inode),
+    Directory(Inode),
     /// A regular file, with its length.
     File(u64),
     /// A symbolic link, with its target.
@@ -284,7 +287,7 @@ pub enum EntryImage {
 
 /// Times are in nanoseconds since the Unix epoch.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct EntryFacts {
+pub struct InodeAttributes {
     /// The POSIX permission bits.
     pub mode: u32,
     /// The number of hard links.
@@ -304,55 +307,57 @@ pub enum TreeRecord {
     /// Changes that are applied in order; each succeeds or fails independently.
     Changes { id: u64, now: u64, changes: Vec<TreeChange> },
     /// A part of the snapshot with which the log begins.
-    Image(Vec<ImageItem>),
+    Snapshot(Vec<TreeSnapshotItem>),
     /// Ends the log. Later records in it are ignored, and the tree continues in the next log.
     Seal,
 }
 
 /// A decoded record, with offsets into the buffer from which it was decoded.
 #[derive(Debug)]
-pub struct ReadRecord {
+pub struct DecodedTreeRecord {
     pub record: TreeRecord,
-    pub beside: usize,
+    pub inline_start: usize,
     pub end: usize,
 }
 
 impl TreeRecord {
     /// Encodes the record, followed by its inline data.
-    pub fn encode(&self, beside: &[Bytes]) -> Bytes {
+    pub fn encode(&self, inline_data: &[Bytes]) -> Bytes {
         let archive = wire::encode(self);
-        let len: usize = beside.iter().map(Bytes::len).sum();
-        let mut bytes = Vec::with_capacity(HEAD + archive.len() + len);
+        let len: usize = inline_data.iter().map(Bytes::len).sum();
+        let mut bytes = Vec::with_capacity(HEADER_LEN + archive.len() + len);
         let size = |len: usize| u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes();
         bytes.extend_from_slice(&VERSION.to_le_bytes());
         bytes.extend_from_slice(&size(archive.len()));
         bytes.extend_from_slice(&size(len));
         bytes.extend_from_slice(&archive);
-        beside.iter().for_each(|part| bytes.extend_from_slice(part));
+        inline_data.iter().for_each(|part| bytes.extend_from_slice(part));
         bytes.into()
     }
 
     /// Decodes the record at the start of `bytes`. Returns `None` if it is incomplete.
-    pub fn decode(bytes: &[u8]) -> Result<Option<ReadRecord>, MalformedMessage> {
-        let bad = |why: String| MalformedMessage { what: "file tree log", why };
-        let (words, _) = bytes.get(..HEAD).unwrap_or_default().as_chunks::<4>();
-        let [version, archive, beside] = words else { return Ok(None) };
+    pub fn decode(bytes: &[u8]) -> Result<Option<DecodedTreeRecord>, MalformedMessage> {
+        let malformed = |reason: String| MalformedMessage { what: "file tree log", reason };
+        let (words, _) = bytes.get(..HEADER_LEN).unwrap_or_default().as_chunks::<4>();
+        let [version, archive, inline_len] = words else { return Ok(None) };
         let number = |word: &[u8; 4]| u32::from_le_bytes(*word) as usize;
         let found = u32::from_le_bytes(*version);
         if !(1..=VERSION).contains(&found) {
-            return Err(bad(format!(
+            return Err(malformed(format!(
                 "unsupported format version {found}; this build reads versions 1 to {VERSION}"
             )));
         }
-        let (archive, beside) = (number(archive), number(beside));
-        if archive.saturating_add(beside) > MAX_RECORD {
-            return Err(bad(format!("the record is too large ({archive} + {beside} bytes)")));
+        let (archive, inline_len) = (number(archive), number(inline_len));
+        if archive.saturating_add(inline_len) > MAX_RECORD_SIZE {
+            return Err(malformed(format!(
+                "the record is too large ({archive} + {inline_len} bytes)"
+            )));
         }
-        let (start, end) = (HEAD + archive, HEAD + archive + beside);
+        let (start, end) = (HEADER_LEN + archive, HEADER_LEN + archive + inline_len);
         if bytes.len() < end {
             return Ok(None);
         }
-        let record = wire::decode("file tree record", &bytes[HEAD..start])?;
-        Ok(Some(ReadRecord { record, beside: start, end }))
+        let record = wire::decode("file tree record", &bytes[HEADER_LEN..start])?;
+        Ok(Some(DecodedTreeRecord { record, inline_start: start, end }))
     }
 }

@@ -4,9 +4,9 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::change::{Inode, PutFile, TreeChange};
-use super::{FileAbout, FileKind};
+use super::{FileKind, FileMetadata};
 
-const SECOND: u64 = 1_000_000_000;
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// A change that is applied only if a condition holds for an entry.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -18,7 +18,7 @@ pub struct ConditionalChange {
 /// A condition on a named entry.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct EntryGuard {
-    pub folder: Inode,
+    pub directory: Inode,
     /// The name of the entry; empty for the directory itself.
     pub name: String,
     pub condition: EntryCondition,
@@ -32,7 +32,7 @@ pub enum ConditionalAction {
     Check,
     Put(PutFile),
     Remove {
-        is_folder: bool,
+        is_directory: bool,
     },
     Rename {
         from: (Inode, String),
@@ -44,7 +44,7 @@ pub enum ConditionalAction {
     Claim,
     /// Creates nested directories with these names and permissions in the entry's directory, like
     /// `mkdir -p`.
-    MakeNested(Vec<(String, u32)>),
+    CreateNested(Vec<(String, u32)>),
 }
 
 /// A set of versions of an entry.
@@ -69,12 +69,12 @@ pub struct EntryCondition {
 }
 
 impl VersionSet {
-    fn contains(&self, entry: Option<&FileAbout>) -> bool {
+    fn contains(&self, entry: Option<&FileMetadata>) -> bool {
         entry.is_some_and(|entry| match self {
             Self::Any => true,
             Self::These(versions) => {
                 entry.kind == FileKind::File
-                    && versions.contains(&(entry.number, entry.facts.version))
+                    && versions.contains(&(entry.inode, entry.attributes.version))
             }
         })
     }
@@ -89,10 +89,10 @@ impl VersionSet {
 
 impl EntryCondition {
     /// Evaluates the condition for an entry, or for its absence.
-    pub fn holds(&self, entry: Option<&FileAbout>) -> bool {
+    pub fn holds(&self, entry: Option<&FileMetadata>) -> bool {
         let is_expected = match (&self.matches, self.unmodified_since.zip(entry)) {
             (Some(versions), _) => versions.contains(entry),
-            (None, Some((since, entry))) => entry.facts.modified / SECOND <= since,
+            (None, Some((since, entry))) => entry.attributes.modified / NANOS_PER_SECOND <= since,
             (None, None) => true,
         };
         is_expected && !self.none_match.as_ref().is_some_and(|versions| versions.contains(entry))
@@ -119,7 +119,7 @@ impl ConditionalChange {
         let action = match &self.action {
             ConditionalAction::Put(put) => put.name.len() + put.parts.len() * 64,
             ConditionalAction::Rename { from, to } => from.1.len() + to.1.len(),
-            ConditionalAction::MakeNested(dirs) => {
+            ConditionalAction::CreateNested(dirs) => {
                 dirs.iter().map(|(name, _)| name.len() + 16).sum::<usize>()
             }
             _ => 0,

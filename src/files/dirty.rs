@@ -12,11 +12,11 @@ use crate::ranges::ByteRanges;
 use crate::wire::consensus::SessionId;
 
 /// Limits the overwritten data of one record, and therefore the size of its piece.
-const MAX_BATCH: u64 = 16 << 20;
+const MAX_BATCH_BYTES: u64 = 16 << 20;
 /// Each range takes 16 bytes of the record.
-const MAX_RANGES: usize = 16_000;
+const MAX_BATCH_RANGES: usize = 16_000;
 /// Appends are combined up to this size. A single append is never split.
-const MAX_COMBINED: usize = 256 << 10;
+const MAX_COMBINED_APPEND: usize = 256 << 10;
 
 /// The unflushed writes to one file. The bytes of overwritten ranges are in the file's pages.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub struct DirtyData {
     closed: usize,
     appended_len: u64,
     /// Bytes written since the last flush began; those written twice count twice.
-    recent: u64,
+    bytes_since_flush: u64,
     /// The oldest session in which a writer of this data held file locks.
     fence: Option<SessionId>,
     /// The error of the last flush, until one succeeds.
@@ -52,8 +52,8 @@ impl DirtyData {
     }
 
     /// The number of bytes that were written at offsets since the last flush began.
-    pub fn recent(&self) -> u64 {
-        self.recent
+    pub fn bytes_since_flush(&self) -> u64 {
+        self.bytes_since_flush
     }
 
     /// The session that must still hold its locks for the data to be stored.
@@ -92,7 +92,7 @@ impl DirtyData {
     /// Records a write at an offset.
     pub fn write(&mut self, range: Range<u64>, fence: Option<SessionId>) {
         self.add_fence(fence);
-        self.recent += range.end - range.start;
+        self.bytes_since_flush += range.end - range.start;
         self.written.add(range);
     }
 
@@ -102,7 +102,7 @@ impl DirtyData {
         self.appended_len += bytes.len() as u64;
         let is_open = self.appended.len() > self.closed;
         match self.appended.back_mut() {
-            Some(last) if is_open && last.len() + bytes.len() <= MAX_COMBINED => {
+            Some(last) if is_open && last.len() + bytes.len() <= MAX_COMBINED_APPEND => {
                 last.extend_from_slice(bytes);
             }
             _ => self.appended.push_back(bytes.to_vec()),
@@ -115,9 +115,9 @@ impl DirtyData {
     }
 
     /// Copies appended data from an offset within it; returns the number of bytes.
-    pub fn read_appended(&self, skip: u64, into: &mut [u8]) -> usize {
+    pub fn read_appended(&self, skip: u64, buffer: &mut [u8]) -> usize {
         let data = self.appended.iter().flatten().skip(usize::try_from(skip).unwrap_or(usize::MAX));
-        into.iter_mut().zip(data).map(|(into, byte)| *into = *byte).count()
+        buffer.iter_mut().zip(data).map(|(buffer, byte)| *buffer = *byte).count()
     }
 
     /// Assigns everything that was written so far to a new flush. Later writes wait for the next
@@ -127,7 +127,7 @@ impl DirtyData {
             true => self.flushing = std::mem::take(&mut self.written),
             false => self.flushing.add_all(&std::mem::take(&mut self.written)),
         }
-        (self.closed, self.recent) = (self.appended.len(), 0);
+        (self.closed, self.bytes_since_flush) = (self.appended.len(), 0);
     }
 
     /// The next batch of the current flush. Ranges go before appends, because they may determine
@@ -138,8 +138,8 @@ impl DirtyData {
             let chunk = self.appended.front().filter(|_| self.closed > 0)?;
             return Some(WriteTarget::End(chunk.len() as u64));
         }
-        let mut left = MAX_BATCH;
-        let ranges = self.flushing.iter().take(MAX_RANGES).map_while(|range| {
+        let mut left = MAX_BATCH_BYTES;
+        let ranges = self.flushing.iter().take(MAX_BATCH_RANGES).map_while(|range| {
             let len = left.min(range.end - range.start);
             left -= len;
             (len > 0).then_some((range.start, len))
@@ -182,7 +182,8 @@ impl DirtyData {
     }
 
     /// Discards all data. [`check`](Self::check) reports the reason from now on.
-    pub fn discard(&mut self, why: FileError) {
-        *self = Self { generation: self.generation + 1, discarded: Some(why), ..Self::default() };
+    pub fn discard(&mut self, reason: FileError) {
+        *self =
+            Self { generation: self.generation + 1, discarded: Some(reason), ..Self::default() };
     }
 }

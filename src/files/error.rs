@@ -14,21 +14,21 @@
 )]
 pub enum FileError {
     #[error("no such file or directory")]
-    Missing,
+    NotFound,
     #[error("already exists")]
     Exists,
     #[error("is a directory")]
-    IsFolder,
+    IsDirectory,
     #[error("not a directory")]
-    NoFolder,
+    NotDirectory,
     #[error("directory not empty")]
     NotEmpty,
     #[error("no space left")]
-    Full,
+    NoSpace,
     #[error("the user's storage quota is exhausted")]
     Quota,
     #[error("file too large")]
-    TooBig,
+    TooLarge,
     #[error("invalid path or argument")]
     Invalid,
     #[error("file name too long")]

@@ -10,7 +10,7 @@ pub struct FileExtent {
     /// The offset in the file.
     pub off: u64,
     pub len: u64,
-    pub from: ByteSource,
+    pub source: ByteSource,
 }
 
 impl FileExtent {
@@ -20,14 +20,15 @@ impl FileExtent {
     }
 
     /// The part of the extent that lies within a range.
-    pub(super) fn cut(&self, start: u64, end: u64) -> Self {
+    pub(super) fn clip(&self, start: u64, end: u64) -> Self {
         let (start, end) = (self.off.max(start), self.end().min(end));
-        Self { off: start, len: end - start, from: self.from.skip(start - self.off) }
+        Self { off: start, len: end - start, source: self.source.skip(start - self.off) }
     }
 
     /// Extends this extent by one that continues it both in the file and in its source.
     fn absorb(&mut self, next: &Self) -> bool {
-        let continues = self.end() == next.off && self.cut(next.off, next.off).from == next.from;
+        let continues =
+            self.end() == next.off && self.clip(next.off, next.off).source == next.source;
         if continues {
             self.len += next.len;
         }
@@ -48,7 +49,7 @@ pub struct FileExtents {
 
 impl FileExtents {
     /// A file that is one hole.
-    pub fn of_size(size: u64) -> Self {
+    pub fn with_size(size: u64) -> Self {
         Self { size, ..Self::default() }
     }
 
@@ -58,18 +59,18 @@ impl FileExtents {
     }
 
     /// All extents, in order.
-    pub fn parts(&self) -> impl Iterator<Item = FileExtent> + '_ {
+    pub fn iter(&self) -> impl Iterator<Item = FileExtent> + '_ {
         self.rest.values().copied().chain(self.last)
     }
 
     /// The extents within a range, clipped to it, in order.
     pub fn within(&self, start: u64, end: u64) -> impl Iterator<Item = FileExtent> + '_ {
         let first = self.rest.range(..=start).next_back().map_or(start, |(off, _)| *off);
-        let parts = self.rest.range(first..).map(|(_, part)| *part).chain(self.last);
+        let parts = self.rest.range(first..).map(|(_, extent)| *extent).chain(self.last);
         parts
-            .take_while(move |part| part.off < end && start < end)
-            .filter(move |part| part.end() > start)
-            .map(move |part| part.cut(start, end))
+            .take_while(move |extent| extent.off < end && start < end)
+            .filter(move |extent| extent.end() > start)
+            .map(move |extent| extent.clip(start, end))
     }
 
     /// Adds an extent, and passes everything that it overwrites to `removed`.
@@ -108,16 +109,16 @@ impl FileExtents {
             return;
         }
         self.rest.extend(self.last.take().map(|last| (last.off, last)));
-        while let Some((_, &part)) = self.rest.range(..end).next_back()
-            && part.end() > start
+        while let Some((_, &extent)) = self.rest.range(..end).next_back()
+            && extent.end() > start
         {
-            self.rest.remove(&part.off);
-            removed(part.cut(start, end));
-            if part.end() > end {
-                self.rest.insert(end, part.cut(end, u64::MAX));
+            self.rest.remove(&extent.off);
+            removed(extent.clip(start, end));
+            if extent.end() > end {
+                self.rest.insert(end, extent.clip(end, u64::MAX));
             }
-            if part.off < start {
-                self.rest.insert(part.off, part.cut(0, start));
+            if extent.off < start {
+                self.rest.insert(extent.off, extent.clip(0, start));
             }
         }
         if let Some(new) = new {
@@ -143,7 +144,7 @@ mod tests {
 
     /// Writes and truncates at random offsets, and compares the result with a model.
     #[test]
-    fn what_was_written_last_at_a_place_counts() {
+    fn the_last_write_to_a_range_wins() {
         const LEN: u64 = 80;
         for seed in 0..200 {
             let mut random = StdRng::seed_from_u64(seed);
@@ -153,12 +154,14 @@ mod tests {
                 let off = random.random_range(0..LEN);
                 let len = random.random_range(0..LEN / 3);
                 if random.random_bool(0.2) {
-                    extents.resize(off, |part| stored -= part.len);
+                    extents.resize(off, |extent| stored -= extent.len);
                     model.resize(off as usize, None);
                 } else {
                     let from = ByteSource::Log(log);
                     stored += len;
-                    extents.write(FileExtent { off, len, from }, |part| stored -= part.len);
+                    extents.write(FileExtent { off, len, source: from }, |extent| {
+                        stored -= extent.len
+                    });
                     if len > 0 {
                         model.resize(model.len().max((off + len) as usize), None);
                     }
@@ -167,17 +170,17 @@ mod tests {
                     log += len + random.random_range(0..2) * 7;
                 }
                 let mut seen = vec![None; extents.size as usize];
-                for part in extents.within(0, u64::MAX) {
-                    let ByteSource::Log(from) = part.from else { panic!("{part:?}") };
-                    for at in 0..part.len {
-                        let place = &mut seen[(part.off + at) as usize];
-                        assert_eq!(place.replace(from + at), None, "seed {seed}: twice there");
+                for extent in extents.within(0, u64::MAX) {
+                    let ByteSource::Log(from) = extent.source else { panic!("{extent:?}") };
+                    for at in 0..extent.len {
+                        let slot = &mut seen[(extent.off + at) as usize];
+                        assert_eq!(slot.replace(from + at), None, "seed {seed}: twice there");
                     }
                 }
                 assert_eq!(seen, model, "seed {seed}");
                 assert_eq!(stored, model.iter().flatten().count() as u64, "seed {seed}");
                 let (from, to) = (off / 2, off);
-                let some: u64 = extents.within(from, to).map(|part| part.len).sum();
+                let some: u64 = extents.within(from, to).map(|extent| extent.len).sum();
                 let there =
                     (from..to).filter(|at| model.get(*at as usize).is_some_and(|b| b.is_some()));
                 assert_eq!(some, there.count() as u64, "seed {seed}");

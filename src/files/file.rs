@@ -6,20 +6,20 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::change::{EntryFacts, Inode};
-use super::copy::CopiedBytes;
+use super::cache::FileCache;
+use super::change::{Inode, InodeAttributes};
 use super::error::FileError;
 use super::tree::{EntryKind, TreeEntry};
 
 /// A file that is or was open on this node. It counts as open while anything other than its mount
 /// holds a reference.
-pub struct FileCopy {
-    pub number: Inode,
-    pub(super) bytes: Mutex<CopiedBytes>,
+pub struct CachedFile {
+    pub inode: Inode,
+    pub(super) cache: Mutex<FileCache>,
     /// Held during a flush or a truncation.
     pub(super) flushing: Arc<AsyncMutex<()>>,
     /// The number of maintenance ticks since it was last open.
-    pub(super) idle: AtomicU32,
+    pub(super) idle_ticks: AtomicU32,
     /// The number of its [`FileWriter`]s.
     writers: AtomicUsize,
 }
@@ -27,55 +27,55 @@ pub struct FileCopy {
 /// A claim on the unflushed data of a file, held by each open file that can write. Data that cannot
 /// be stored is kept and retried until the last claim is dropped.
 pub struct FileWriter {
-    copy: Arc<FileCopy>,
+    file: Arc<CachedFile>,
     generation: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileKind {
-    Folder,
+    Directory,
     File,
     Link,
 }
 
 /// The result of `stat`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FileAbout {
-    pub number: Inode,
+pub struct FileMetadata {
+    pub inode: Inode,
     pub kind: FileKind,
     /// For a symbolic link, the length of its target.
     pub size: u64,
-    pub facts: EntryFacts,
+    pub attributes: InodeAttributes,
 }
 
-impl FileAbout {
-    pub fn of(number: Inode, entry: &TreeEntry) -> Self {
+impl FileMetadata {
+    pub fn from_entry(inode: Inode, entry: &TreeEntry) -> Self {
         let (kind, size) = match &entry.kind {
-            EntryKind::Folder(_) => (FileKind::Folder, 0),
+            EntryKind::Directory(_) => (FileKind::Directory, 0),
             EntryKind::File(extents) => (FileKind::File, extents.size),
             EntryKind::Link(target) => (FileKind::Link, target.len() as u64),
         };
-        Self { number, kind, size, facts: entry.facts }
+        Self { inode, kind, size, attributes: entry.attributes }
     }
 
     /// Adds the effects of this node's unflushed writes.
-    pub(super) fn see(&mut self, copy: &CopiedBytes) {
-        self.size = copy.len();
-        if let Some(modified) = copy.modified() {
-            self.facts.modified = self.facts.modified.max(modified);
-            self.facts.changed = self.facts.changed.max(modified);
+    pub(super) fn include_unflushed(&mut self, cache: &FileCache) {
+        self.size = cache.len();
+        if let Some(modified) = cache.modified() {
+            self.attributes.modified = self.attributes.modified.max(modified);
+            self.attributes.changed = self.attributes.changed.max(modified);
         }
     }
 }
 
-impl FileCopy {
-    pub(super) fn new(number: Inode, bytes: CopiedBytes) -> Self {
-        let (bytes, flushing) = (Mutex::new(bytes), Arc::default());
-        Self { number, bytes, flushing, idle: AtomicU32::new(0), writers: AtomicUsize::new(0) }
+impl CachedFile {
+    pub(super) fn new(inode: Inode, cache: FileCache) -> Self {
+        let (cache, flushing) = (Mutex::new(cache), Arc::default());
+        Self { inode, cache, flushing, idle_ticks: AtomicU32::new(0), writers: AtomicUsize::new(0) }
     }
 
     pub fn len(&self) -> u64 {
-        self.bytes.lock().len()
+        self.cache.lock().len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -83,49 +83,50 @@ impl FileCopy {
     }
 
     /// Whether it has data that is not stored yet, including data that a flush is sending.
-    pub fn is_unsent(&self) -> bool {
-        !self.bytes.lock().dirty.is_empty()
+    pub fn is_dirty(&self) -> bool {
+        !self.cache.lock().dirty.is_empty()
     }
 
     /// The fast path of a read: returns the number of bytes, or `None` if I/O is needed.
-    pub fn read_here(&self, at: u64, into: &mut [u8]) -> Option<usize> {
-        let bytes = self.bytes.lock();
-        let end = at.saturating_add(into.len() as u64);
-        let needs_flush = end > bytes.placed_len() && bytes.dirty.appended_len() > 0;
-        (!needs_flush && bytes.gaps(at..end).next().is_none()).then(|| bytes.read(at, into))
+    pub fn try_read_cached(&self, offset: u64, buffer: &mut [u8]) -> Option<usize> {
+        let cache = self.cache.lock();
+        let end = offset.saturating_add(buffer.len() as u64);
+        let needs_flush = end > cache.len_without_appends() && cache.dirty.appended_len() > 0;
+        (!needs_flush && cache.gaps(offset..end).next().is_none())
+            .then(|| cache.read(offset, buffer))
     }
 }
 
 impl FileWriter {
     /// Claims whatever is written to the file from now on.
-    pub fn new(copy: Arc<FileCopy>) -> Self {
+    pub fn new(file: Arc<CachedFile>) -> Self {
         let generation = {
-            let bytes = copy.bytes.lock();
-            copy.writers.fetch_add(1, Ordering::Relaxed);
-            bytes.dirty.generation()
+            let cache = file.cache.lock();
+            file.writers.fetch_add(1, Ordering::Relaxed);
+            cache.dirty.generation()
         };
-        Self { copy, generation }
+        Self { file, generation }
     }
 
     /// Fails if unflushed data of the file was discarded since the claim was made.
     pub fn check(&self) -> Result<(), FileError> {
-        self.copy.bytes.lock().dirty.check(self.generation)
+        self.file.cache.lock().dirty.check(self.generation)
     }
 
     /// Call when the writer has stopped waiting for a flush and has reported this error, so that
     /// its data is discarded instead of appearing later.
-    pub fn give_up(&self, why: FileError) {
-        self.copy.bytes.lock().dirty.set_failure(Some(why));
+    pub fn abandon_flush(&self, reason: FileError) {
+        self.file.cache.lock().dirty.set_failure(Some(reason));
     }
 }
 
 impl Drop for FileWriter {
     fn drop(&mut self) {
-        let mut bytes = self.copy.bytes.lock();
-        if self.copy.writers.fetch_sub(1, Ordering::Relaxed) == 1
-            && let Some(why) = bytes.dirty.failure()
+        let mut cache = self.file.cache.lock();
+        if self.file.writers.fetch_sub(1, Ordering::Relaxed) == 1
+            && let Some(reason) = cache.dirty.failure()
         {
-            bytes.discard(why);
+            cache.discard(reason);
         }
     }
 }

@@ -8,12 +8,12 @@ use tokio::sync::OwnedMutexGuard;
 use super::applied::WriteReceipt;
 use super::change::{Inode, PieceId, TreeChange, WriteBack, WriteTarget};
 use super::error::FileError;
-use super::file::FileCopy;
+use super::file::CachedFile;
 use super::mount::TreeMount;
 use super::tree::FileTree;
 
 /// Overwritten data up to this size is stored in the log, and larger data in a piece.
-const MAX_INLINE: u64 = 64 << 10;
+const MAX_INLINE_WRITE: u64 = 64 << 10;
 /// The limit for appends, which are flushed in smaller batches. It is higher because a piece costs
 /// a second round trip.
 const MAX_INLINE_APPEND: u64 = 256 << 10;
@@ -22,32 +22,37 @@ impl TreeMount {
     /// Stores everything that was written to a file on this node before the call. On an error the
     /// data stays dirty, and a later flush tries again. Cancelling the call does not stop the
     /// flush.
-    pub async fn send_file(self: &Arc<Self>, file: &Arc<FileCopy>) -> Result<(), FileError> {
+    pub async fn flush_file(self: &Arc<Self>, file: &Arc<CachedFile>) -> Result<(), FileError> {
         let generation = {
-            let bytes = file.bytes.lock();
-            if bytes.dirty.is_empty() {
+            let cache = file.cache.lock();
+            if cache.dirty.is_empty() {
                 return Ok(());
             }
-            bytes.dirty.generation()
+            cache.dirty.generation()
         };
-        let turn = file.flushing.clone().lock_owned().await;
-        self.uninterrupted(self.clone().flush(file.clone(), turn)).await?;
-        file.bytes.lock().dirty.check(generation)
+        let guard = file.flushing.clone().lock_owned().await;
+        self.uninterrupted(self.clone().flush_with_guard(file.clone(), guard)).await?;
+        file.cache.lock().dirty.check(generation)
     }
 
     /// Flushes a file, or every file below a directory.
-    pub async fn send_below(self: &Arc<Self>, entry: Inode) -> Result<(), FileError> {
-        let dirty: Vec<Arc<FileCopy>> = {
+    pub async fn flush_subtree(self: &Arc<Self>, entry: Inode) -> Result<(), FileError> {
+        let dirty: Vec<Arc<CachedFile>> = {
             let state = self.state.lock();
-            match state.followed.tree.folder(entry) {
+            match state.replay.tree.directory(entry) {
                 // Files do not know their directories; it is cheaper to flush them all.
-                Ok(_) => state.copies.values().filter(|copy| copy.is_unsent()).cloned().collect(),
-                Err(_) => state.copies.get(&entry).cloned().into_iter().collect(),
+                Ok(_) => state
+                    .cached_files
+                    .values()
+                    .filter(|cached| cached.is_dirty())
+                    .cloned()
+                    .collect(),
+                Err(_) => state.cached_files.get(&entry).cloned().into_iter().collect(),
             }
         };
         for file in dirty {
-            if let Err(error) = self.send_file(&file).await
-                && self.look(|tree| contains(tree, entry, file.number))
+            if let Err(error) = self.flush_file(&file).await
+                && self.with_tree(|tree| contains(tree, entry, file.inode))
             {
                 return Err(error);
             }
@@ -56,84 +61,93 @@ impl TreeMount {
     }
 
     /// Runs one flush while holding the file's `flushing` lock.
-    pub(super) async fn flush(
+    pub(super) async fn flush_with_guard(
         self: Arc<Self>,
-        file: Arc<FileCopy>,
-        _turn: OwnedMutexGuard<()>,
+        file: Arc<CachedFile>,
+        _guard: OwnedMutexGuard<()>,
     ) -> Result<(), FileError> {
         self.flush_locked(&file).await
     }
 
-    pub(super) async fn flush_locked(&self, file: &Arc<FileCopy>) -> Result<(), FileError> {
+    pub(super) async fn flush_locked(&self, file: &Arc<CachedFile>) -> Result<(), FileError> {
         debug_assert!(file.flushing.try_lock().is_err(), "the caller holds the flush lock");
-        let generation = file.bytes.lock().dirty.generation();
+        let generation = file.cache.lock().dirty.generation();
         let result = self.store_batches(file, generation).await;
-        let mut bytes = file.bytes.lock();
+        let mut cache = file.cache.lock();
         match result {
-            _ if bytes.dirty.generation() != generation => return bytes.dirty.check(generation),
+            _ if cache.dirty.generation() != generation => return cache.dirty.check(generation),
             // No retry can succeed.
-            Err(why @ (FileError::Missing | FileError::LockLost | FileError::TooBig)) => {
-                bytes.discard(why);
+            Err(reason @ (FileError::NotFound | FileError::LockLost | FileError::TooLarge)) => {
+                cache.discard(reason);
             }
-            result => bytes.dirty.set_failure(result.err()),
+            result => cache.dirty.set_failure(result.err()),
         }
         result
     }
 
     /// Waits until it is known whether a failed flush stored its last batch.
-    pub(super) async fn settle(&self, file: &FileCopy) -> Result<(), FileError> {
-        if file.bytes.lock().dirty.failure() == Some(FileError::Unavailable) {
-            self.change(Vec::new(), Vec::new(), None).await?;
+    pub(super) async fn settle_last_flush(&self, file: &CachedFile) -> Result<(), FileError> {
+        if file.cache.lock().dirty.failure() == Some(FileError::Unavailable) {
+            self.commit_changes(Vec::new(), Vec::new(), None).await?;
         }
         Ok(())
     }
 
-    async fn store_batches(&self, file: &Arc<FileCopy>, generation: u64) -> Result<(), FileError> {
-        self.settle(file).await?;
-        file.bytes.lock().dirty.begin_flush();
+    async fn store_batches(
+        &self,
+        file: &Arc<CachedFile>,
+        generation: u64,
+    ) -> Result<(), FileError> {
+        self.settle_last_flush(file).await?;
+        file.cache.lock().dirty.begin_flush();
         loop {
             let target = {
-                let bytes = file.bytes.lock();
-                bytes.dirty.check(generation)?;
-                bytes.dirty.next_batch()
+                let cache = file.cache.lock();
+                cache.dirty.check(generation)?;
+                cache.dirty.next_batch()
             };
             let Some(target) = target else { return Ok(()) };
-            self.store(file, generation, target).await?;
+            self.store_batch(file, generation, target).await?;
         }
     }
 
     /// Stores one batch. When its record is applied, the batch stops being dirty.
-    async fn store(
+    async fn store_batch(
         &self,
-        file: &Arc<FileCopy>,
+        file: &Arc<CachedFile>,
         generation: u64,
         target: WriteTarget,
     ) -> Result<(), FileError> {
-        let log = self.keeper()?;
+        let log = self.shared_log()?;
         let is_append = matches!(target, WriteTarget::End(_));
-        let is_inline = target.bytes() <= if is_append { MAX_INLINE_APPEND } else { MAX_INLINE };
+        let is_inline =
+            target.bytes() <= if is_append { MAX_INLINE_APPEND } else { MAX_INLINE_WRITE };
         let upload = if is_inline { None } else { Some(self.uploads.acquire().await) };
         let (data, fence) = {
-            let bytes = file.bytes.lock();
-            bytes.dirty.check(generation)?;
-            (bytes.batch_data(&target), bytes.dirty.fence())
+            let cache = file.cache.lock();
+            cache.dirty.check(generation)?;
+            (cache.batch_data(&target), cache.dirty.fence())
         };
-        let (piece, beside) = match is_inline {
+        let (piece, inline_data) = match is_inline {
             true => (None, vec![data]),
             false => {
                 let piece = PieceId::random(0);
-                log.put(piece, vec![data]).await.inspect_err(|_| log.forget(vec![piece]))?;
+                log.put_piece(piece, vec![data])
+                    .await
+                    .inspect_err(|_| log.delete_pieces(vec![piece]))?;
                 (Some(piece), Vec::new())
             }
         };
         drop(upload);
-        let write = WriteBack { file: file.number, fence, piece, target: target.clone() };
-        let receipt = WriteReceipt { copy: Arc::downgrade(file), generation, target };
+        let write = WriteBack { file: file.inode, fence, piece, target: target.clone() };
+        let receipt = WriteReceipt { cached: Arc::downgrade(file), generation, target };
         let change = TreeChange::WriteBack(Box::new(write));
-        let mut results =
-            self.change(vec![change], beside, Some(receipt)).await.inspect_err(|error| {
+        let mut results = self
+            .commit_changes(vec![change], inline_data, Some(receipt))
+            .await
+            .inspect_err(|error| {
                 if *error != FileError::Unavailable {
-                    log.forget(piece.into_iter().collect());
+                    log.delete_pieces(piece.into_iter().collect());
                 }
             })?;
         results.pop().unwrap_or(Err(FileError::Unavailable)).map(drop)
@@ -147,7 +161,7 @@ fn contains(tree: &FileTree, entry: Inode, file: Inode) -> bool {
         if next == file {
             return true;
         }
-        if let Ok(names) = tree.folder(next) {
+        if let Ok(names) = tree.directory(next) {
             pending.extend(names.after(0).map(|(_, _, child)| child));
         }
     }

@@ -7,18 +7,18 @@ use super::change::{ByteSource, PieceId};
 use super::error::FileError;
 use super::extents::FileExtent;
 use super::mount::TreeMount;
-use super::nearby;
+use super::read_ahead;
 
 /// Extents whose sources are at most this far apart share a request: the bytes between them cost
 /// less than another round trip.
 const MAX_GAP: u64 = 16 << 10;
-const MAX_RUN: u64 = 1 << 20;
+const MAX_REQUEST_SIZE: u64 = 1 << 20;
 /// Requests in flight for one caller.
-const PARALLEL: usize = 8;
+const MAX_CONCURRENT_REQUESTS: usize = 8;
 
 /// One request: a range of one source, and the extents in it with their offsets in the output.
 struct SourceRun {
-    from: ByteSource,
+    source: ByteSource,
     len: u64,
     parts: Vec<(usize, FileExtent)>,
 }
@@ -30,83 +30,87 @@ impl TreeMount {
         &self,
         parts: Vec<(usize, FileExtent)>,
         log: u64,
-        into: &mut [u8],
+        buffer: &mut [u8],
     ) -> Result<bool, FileError> {
-        if let [(at, part)] = parts[..] {
-            return self.fetch_part(part.from, log, &mut into[at..at + part.len as usize]).await;
+        if let [(at, extent)] = parts[..] {
+            return self
+                .fetch_exact(extent.source, log, &mut buffer[at..at + extent.len as usize])
+                .await;
         }
         let fetch = |run: SourceRun| async move {
             let mut bytes = vec![0; run.len as usize];
-            let is_there = self.fetch_part(run.from, log, &mut bytes).await?;
-            Ok(is_there.then_some((run, bytes)))
+            let is_present = self.fetch_exact(run.source, log, &mut bytes).await?;
+            Ok(is_present.then_some((run, bytes)))
         };
-        let mut fetched = stream::iter(runs(parts)).map(fetch).buffer_unordered(PARALLEL);
+        let mut fetched = stream::iter(group_into_runs(parts))
+            .map(fetch)
+            .buffer_unordered(MAX_CONCURRENT_REQUESTS);
         while let Some(next) = fetched.next().await {
             let Some((run, bytes)) = next? else { return Ok(false) };
-            for (at, part) in run.parts {
-                let from = (position(part.from).1 - position(run.from).1) as usize;
-                let len = part.len as usize;
-                into[at..at + len].copy_from_slice(&bytes[from..from + len]);
+            for (at, extent) in run.parts {
+                let from = (position(extent.source).1 - position(run.source).1) as usize;
+                let len = extent.len as usize;
+                buffer[at..at + len].copy_from_slice(&bytes[from..from + len]);
             }
         }
         Ok(true)
     }
 
     /// Fills `buffer` from one source. Returns false if the data has been deleted.
-    pub(super) async fn fetch_part(
+    pub(super) async fn fetch_exact(
         &self,
         from: ByteSource,
         log: u64,
-        into: &mut [u8],
+        buffer: &mut [u8],
     ) -> Result<bool, FileError> {
-        let is_short = into.len() <= nearby::SHORT;
+        let is_small = buffer.len() <= read_ahead::MAX_READ_SIZE;
         let mut done = 0;
-        while done < into.len() {
-            let (place, most) = (from.skip(done as u64), (into.len() - done) as u64);
-            let bytes = match is_short {
-                true => self.fetch_short(place, log, most).await,
-                false => self.fetch_from(place, log, most).await,
+        while done < buffer.len() {
+            let (source, max) = (from.skip(done as u64), (buffer.len() - done) as u64);
+            let bytes = match is_small {
+                true => self.fetch_with_read_ahead(source, log, max).await,
+                false => self.fetch_from(source, log, max).await,
             };
             let bytes = match bytes {
                 Ok(bytes) if !bytes.is_empty() => bytes,
-                Ok(_) | Err(FileError::Missing) => return Ok(false),
+                Ok(_) | Err(FileError::NotFound) => return Ok(false),
                 Err(error) => return Err(error),
             };
-            let count = bytes.len().min(into.len() - done);
-            into[done..done + count].copy_from_slice(&bytes[..count]);
+            let count = bytes.len().min(buffer.len() - done);
+            buffer[done..done + count].copy_from_slice(&bytes[..count]);
             done += count;
         }
         Ok(true)
     }
 
     /// Fetches up to `max` bytes with one request.
-    async fn fetch_from(&self, place: ByteSource, log: u64, most: u64) -> Result<Bytes, FileError> {
-        let keeper = self.keeper()?;
-        match place {
+    async fn fetch_from(&self, source: ByteSource, log: u64, max: u64) -> Result<Bytes, FileError> {
+        let store = self.shared_log()?;
+        match source {
             ByteSource::Log(at) => {
-                keeper.read(log, at.checked_sub(log).ok_or(FileError::Missing)?, most).await
+                store.read(log, at.checked_sub(log).ok_or(FileError::NotFound)?, max).await
             }
-            ByteSource::Piece(piece, at) => self.piece(keeper.as_ref(), (piece, at), most).await,
+            ByteSource::Piece(piece, at) => self.read_piece(store.as_ref(), (piece, at), max).await,
         }
     }
 
     /// Fetches a small range through the read-ahead cache.
-    async fn fetch_short(
+    async fn fetch_with_read_ahead(
         &self,
-        place: ByteSource,
+        source: ByteSource,
         log: u64,
-        wanted: u64,
+        len: u64,
     ) -> Result<Bytes, FileError> {
-        let most = {
-            let mut nearby = self.nearby.lock();
-            if let Some(bytes) = nearby.find((log, place)) {
+        let max = {
+            let mut read_ahead = self.read_ahead.lock();
+            if let Some(bytes) = read_ahead.find((log, source)) {
                 return Ok(bytes);
             }
-            nearby.ahead((log, place), wanted)
+            read_ahead.fetch_size((log, source), len)
         };
-        let bytes = self.fetch_from(place, log, most).await?;
+        let bytes = self.fetch_from(source, log, max).await?;
         if let Some(share) = self.budget.share(bytes.len() as u64) {
-            self.nearby.lock().add((log, place), bytes.clone(), share);
+            self.read_ahead.lock().add((log, source), bytes.clone(), share);
         }
         Ok(bytes)
     }
@@ -121,23 +125,27 @@ fn position(from: ByteSource) -> (Option<PieceId>, u64) {
 }
 
 /// Groups extents whose data is stored close together.
-fn runs(mut parts: Vec<(usize, FileExtent)>) -> Vec<SourceRun> {
-    parts.sort_unstable_by_key(|(_, part)| position(part.from));
+fn group_into_runs(mut parts: Vec<(usize, FileExtent)>) -> Vec<SourceRun> {
+    parts.sort_unstable_by_key(|(_, extent)| position(extent.source));
     let mut runs: Vec<SourceRun> = Vec::new();
-    for (at, part) in parts {
-        let (piece, start) = position(part.from);
+    for (at, extent) in parts {
+        let (piece, start) = position(extent.source);
         let joins = |run: &&mut SourceRun| {
-            let (of, first) = position(run.from);
-            of == piece && start <= first + run.len + MAX_GAP && start + part.len <= first + MAX_RUN
+            let (run_piece, first) = position(run.source);
+            run_piece == piece
+                && start <= first + run.len + MAX_GAP
+                && start + extent.len <= first + MAX_REQUEST_SIZE
         };
         match runs.last_mut().filter(joins) {
             Some(run) => {
-                run.len = run.len.max(start + part.len - position(run.from).1);
-                run.parts.push((at, part));
+                run.len = run.len.max(start + extent.len - position(run.source).1);
+                run.parts.push((at, extent));
             }
-            None => {
-                runs.push(SourceRun { from: part.from, len: part.len, parts: vec![(at, part)] })
-            }
+            None => runs.push(SourceRun {
+                source: extent.source,
+                len: extent.len,
+                parts: vec![(at, extent)],
+            }),
         }
     }
     runs

@@ -7,30 +7,32 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::change::{Inode, MAX_BESIDE, NewEntry, PutCondition, PutFile, ROOT, TreeChange, WANTED};
+use super::change::{
+    Inode, LAZY_REQUEST_DIR, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, ROOT, TreeChange,
+};
+use super::client_paths::ClientPaths;
 use super::error::FileError;
 use super::file::FileKind;
-use super::home::Home;
-use super::late::{self, LateParts};
+use super::lazy::{self, LazyFileParts};
 use super::mount::TreeMount;
-use super::put::MAX_PUT;
+use super::put::MAX_PUT_SIZE;
 use super::tree::{EntryKind, FileTree};
-use crate::wire::bundle::{self, BundleMember, LateFile};
-use crate::wire::late::LatePacks;
+use crate::wire::bundle::{self, BundleMember, LazyBundleFile};
+use crate::wire::lazy_upload::LazyFilePacker;
 
-const AT_ONCE: usize = 1_000;
+const MAX_BATCH_CHANGES: usize = 1_000;
 /// Files up to this size are stored inline, in a record that they share with other files.
-const MAX_TOGETHER: usize = 64 << 10;
+const MAX_INLINE_FILE: usize = 64 << 10;
 /// An upper bound on the bytes that the reference to one part takes in a record.
 const PART_COST: usize = 64;
-const FOLDER_MODE: u32 = 0o755;
+const DIRECTORY_MODE: u32 = 0o755;
 
 #[derive(Clone)]
-pub struct JobFolder {
+pub struct JobDirectory {
     pub mount: Arc<TreeMount>,
-    pub folder: Inode,
+    pub working_dir: Inode,
     /// `None` if the client sent no paths.
-    pub home: Option<Home>,
+    pub client_paths: Option<ClientPaths>,
 }
 
 /// The parsed input of a job.
@@ -38,13 +40,13 @@ pub struct JobInput {
     /// Files, directories and symbolic links, with their paths in the bundle.
     members: Vec<BundleMember>,
     /// Files that are uploaded when a rank reads them.
-    late: Vec<LateFile>,
+    lazy_files: Vec<LazyBundleFile>,
     /// Small lazy files are uploaded in packs.
-    together: bool,
-    pub home: Option<Home>,
+    packs_small_files: bool,
+    pub client_paths: Option<ClientPaths>,
     /// The client also wants removed paths and empty directories, and wants files even if there is
     /// a call output.
-    pub tells_all: bool,
+    pub wants_full_results: bool,
     /// Rank 0's stdin, which is also its call input.
     pub stdin: Bytes,
     /// The environment of all ranks, each as `NAME=value`.
@@ -57,7 +59,7 @@ pub struct JobResults {
     /// The result bundle; empty if there is nothing to return.
     pub output: Bytes,
     /// The files that did not fit in the bundle.
-    pub left_out: Vec<String>,
+    pub omitted: Vec<String>,
     /// The number of files and symbolic links that were written.
     pub written: usize,
 }
@@ -67,257 +69,275 @@ pub type TreeListing = BTreeMap<String, (Inode, u64, u32)>;
 
 impl JobInput {
     /// Parses the input of a job, which is a bundle or else plain stdin.
-    pub fn of(input: &Bytes) -> Result<Self, &'static str> {
-        let mut read = Self {
+    pub fn parse(input: &Bytes) -> Result<Self, &'static str> {
+        let mut parsed = Self {
             members: Vec::new(),
-            late: Vec::new(),
-            together: false,
-            home: None,
-            tells_all: false,
+            lazy_files: Vec::new(),
+            packs_small_files: false,
+            client_paths: None,
+            wants_full_results: false,
             stdin: input.clone(),
             environment: Vec::new(),
         };
         if !input.starts_with(bundle::MAGIC) {
-            return Ok(read);
+            return Ok(parsed);
         }
         let members = bundle::members(input)?;
-        read.stdin = Bytes::new();
+        parsed.stdin = Bytes::new();
         for member in members {
             match member.path.as_str() {
-                bundle::STDIN => read.stdin = member.content,
-                bundle::ENVIRONMENT => read.environment = bundle::environment(&member.content),
-                bundle::HOME => read.home = read.home.or(Home::of(&member.content)),
-                bundle::OUTPUT => read.tells_all = true,
-                bundle::LATE => {
-                    read.late = bundle::late_files(&member.content)
-                        .ok_or("the list of lazily uploaded files is malformed")?;
-                    read.together = read.late.pop_if(|last| *last == bundle::together()).is_some();
+                bundle::STDIN => parsed.stdin = member.read_content,
+                bundle::ENVIRONMENT => {
+                    parsed.environment = bundle::decode_environment(&member.read_content)
                 }
-                _ => read.members.push(member),
+                bundle::WORKING_DIRECTORY => {
+                    parsed.client_paths =
+                        parsed.client_paths.or(ClientPaths::parse(&member.read_content))
+                }
+                bundle::OUTPUT => parsed.wants_full_results = true,
+                bundle::LAZY_FILES => {
+                    parsed.lazy_files = bundle::decode_lazy_files(&member.read_content)
+                        .ok_or("the list of lazily uploaded files is malformed")?;
+                    parsed.packs_small_files = parsed
+                        .lazy_files
+                        .pop_if(|last| *last == bundle::packing_marker())
+                        .is_some();
+                }
+                _ => parsed.members.push(member),
             }
         }
-        if read.members.len() + read.late.len() > bundle::MAX_GIVEN {
+        if parsed.members.len() + parsed.lazy_files.len() > bundle::MAX_INPUT_FILES {
             return Err("the bundle has too many files");
         }
-        Ok(read)
+        Ok(parsed)
     }
 
     /// Whether the job has neither files nor client paths.
     pub fn is_plain(&self) -> bool {
-        self.is_empty() && self.home.is_none()
+        self.is_empty() && self.client_paths.is_none()
     }
 
     /// Whether the job has no files.
     pub fn is_empty(&self) -> bool {
-        self.members.is_empty() && self.late.is_empty()
+        self.members.is_empty() && self.lazy_files.is_empty()
     }
 
     /// Writes the input to an empty tree that is not in use yet.
-    pub async fn put(&self, mount: Arc<TreeMount>) -> Result<JobFolder, FileError> {
+    pub async fn populate(&self, mount: Arc<TreeMount>) -> Result<JobDirectory, FileError> {
         mount.refresh().await?;
-        let mut filler = TreeFiller::new(&mount);
-        let home = self.home.as_ref().map_or_else(String::new, Home::path);
-        let folder = filler.folder(&home);
-        if self.home.is_some() || mount.is_private() {
-            filler.folder("/tmp");
+        let mut populator = TreePopulator::new(&mount);
+        let working_dir = self.client_paths.as_ref().map_or_else(String::new, ClientPaths::path);
+        let directory = populator.ensure_directory(&working_dir);
+        if self.client_paths.is_some() || mount.is_private() {
+            populator.ensure_directory("/tmp");
         }
-        for above in self.home.iter().flat_map(Home::around) {
-            filler.folder(above);
+        for parent in self.client_paths.iter().flat_map(ClientPaths::named_parents) {
+            populator.ensure_directory(parent);
         }
-        let place = |path: &str| match path.strip_prefix(bundle::OUTSIDE) {
+        let tree_path = |path: &str| match path.strip_prefix(bundle::OUTSIDE_PREFIX) {
             Some(outside) => format!("/{outside}"),
-            None => format!("{home}/{path}"),
+            None => format!("{working_dir}/{path}"),
         };
         for member in &self.members {
-            let path = place(&member.path);
+            let path = tree_path(&member.path);
             match path.strip_suffix('/') {
-                Some(path) => drop(filler.folder(path)),
-                None => filler.file(&path, member),
+                Some(path) => drop(populator.ensure_directory(path)),
+                None => populator.add_file(&path, member),
             }
-            if filler.is_full() {
-                filler.send().await?;
+            if populator.is_full() {
+                populator.commit().await?;
             }
         }
         // A private tree has all its data in memory from the start.
-        if !self.late.is_empty() && !mount.is_private() {
-            filler.folder(&format!("/{WANTED}"));
-            let mut packs = LatePacks::default();
-            for (number, file) in (0..).zip(&self.late) {
-                let pack = packs.next(&file.path, file.size).filter(|_| self.together);
+        if !self.lazy_files.is_empty() && !mount.is_private() {
+            populator.ensure_directory(&format!("/{LAZY_REQUEST_DIR}"));
+            let mut packs = LazyFilePacker::default();
+            for (number, file) in (0..).zip(&self.lazy_files) {
+                let pack = packs.assign(&file.path, file.size).filter(|_| self.packs_small_files);
                 let parts = match pack {
-                    Some(pack) => late::part_of_pack(pack, file.size),
-                    None => late::parts(number, file.size),
+                    Some(pack) => lazy::part_of_pack(pack, file.size),
+                    None => lazy::parts(number, file.size),
                 };
-                filler.late(&place(&file.path), parts, file);
-                if filler.is_full() {
-                    filler.send().await?;
+                populator.add_lazy_file(&tree_path(&file.path), parts, file);
+                if populator.is_full() {
+                    populator.commit().await?;
                 }
             }
         }
-        if !filler.is_empty() {
-            filler.changes.push(TreeChange::Filled);
-            filler.expected.push(None);
+        if !populator.is_empty() {
+            populator.changes.push(TreeChange::Populated);
+            populator.expected.push(None);
         }
-        filler.send().await?;
-        Ok(JobFolder { mount, folder, home: self.home.clone() })
+        populator.commit().await?;
+        Ok(JobDirectory { mount, working_dir: directory, client_paths: self.client_paths.clone() })
     }
 }
 
 /// Populates a tree with few records. It is the only writer, so it can predict the inode of each
 /// entry instead of waiting for the result.
-struct TreeFiller<'a> {
+struct TreePopulator<'a> {
     mount: &'a Arc<TreeMount>,
     /// The inodes of the committed and pending entries, by absolute path.
-    made: HashMap<String, Inode>,
-    next: Inode,
+    inodes: HashMap<String, Inode>,
+    next_inode: Inode,
     changes: Vec<TreeChange>,
     /// For each pending change that creates an entry, the predicted inode.
     expected: Vec<Option<Inode>>,
-    beside: Vec<Bytes>,
+    inline_data: Vec<Bytes>,
     size: usize,
     /// Files whose data is written separately, after the record.
-    later: Vec<(Inode, Bytes)>,
+    deferred: Vec<(Inode, Bytes)>,
 }
 
-impl<'a> TreeFiller<'a> {
+impl<'a> TreePopulator<'a> {
     fn new(mount: &'a Arc<TreeMount>) -> Self {
-        let next = mount.look(FileTree::next_number);
-        let made = HashMap::from([(String::new(), ROOT)]);
-        let (changes, expected, beside, later) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Self { mount, made, next, changes, expected, beside, size: 0, later }
+        let next = mount.with_tree(FileTree::next_inode);
+        let inodes = HashMap::from([(String::new(), ROOT)]);
+        let (changes, expected, inline_data, deferred) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        Self { mount, inodes, next_inode: next, changes, expected, inline_data, size: 0, deferred }
     }
 
-    fn make(&mut self, path: &str, what: NewEntry, mode: u32) -> Inode {
-        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
-        let folder = self.folder(above);
-        let number = self.next;
-        self.next += 1;
-        let make = TreeChange::Make { folder, name: name.to_owned(), what, mode };
+    fn create(&mut self, path: &str, kind: NewEntry, mode: u32) -> Inode {
+        let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let directory = self.ensure_directory(parent);
+        let inode = self.next_inode;
+        self.next_inode += 1;
+        let make = TreeChange::Create { directory, name: name.to_owned(), kind, mode };
         self.size += make.cost();
         self.changes.push(make);
-        self.expected.push(Some(number));
-        self.made.insert(path.to_owned(), number);
-        number
+        self.expected.push(Some(inode));
+        self.inodes.insert(path.to_owned(), inode);
+        inode
     }
 
     /// The inode of a directory, which is created if necessary.
-    fn folder(&mut self, path: &str) -> Inode {
-        match self.made.get(path) {
-            Some(number) => *number,
-            None => self.make(path, NewEntry::Folder, FOLDER_MODE),
+    fn ensure_directory(&mut self, path: &str) -> Inode {
+        match self.inodes.get(path) {
+            Some(inode) => *inode,
+            None => self.create(path, NewEntry::Directory, DIRECTORY_MODE),
         }
     }
 
     /// Creates a file or symbolic link. If a bundle has a path twice, the first one wins.
-    fn file(&mut self, path: &str, member: &BundleMember) {
-        if self.made.contains_key(path) {
+    fn add_file(&mut self, path: &str, member: &BundleMember) {
+        if self.inodes.contains_key(path) {
             return;
         }
-        let what = member.target.clone().map_or(NewEntry::File, NewEntry::Link);
-        let (file, content) = (self.make(path, what, member.mode), &member.content);
+        let kind = member.target.clone().map_or(NewEntry::File, NewEntry::Link);
+        let (file, content) = (self.create(path, kind, member.mode), &member.read_content);
         if member.target.is_some() || content.is_empty() {
             return;
         }
-        if self.mount.is_private() || content.len() > MAX_TOGETHER {
-            self.later.push((file, content.clone()));
+        if self.mount.is_private() || content.len() > MAX_INLINE_FILE {
+            self.deferred.push((file, content.clone()));
             return;
         }
         self.changes.push(TreeChange::Append { file, len: content.len() as u64 });
         self.expected.push(None);
         self.size += content.len();
-        self.beside.push(content.clone());
+        self.inline_data.push(content.clone());
     }
 
     /// Creates a file whose data is uploaded lazily.
-    fn late(&mut self, path: &str, parts: LateParts, file: &LateFile) {
-        if self.made.contains_key(path) || file.size > MAX_PUT {
+    fn add_lazy_file(&mut self, path: &str, parts: LazyFileParts, file: &LazyBundleFile) {
+        if self.inodes.contains_key(path) || file.size > MAX_PUT_SIZE {
             return;
         }
-        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
-        let folder = self.folder(above);
+        let (parent, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let directory = self.ensure_directory(parent);
         self.size += name.len() + parts.len() * PART_COST;
-        let (mode, modified, only) = (Some(file.mode), None, PutCondition::Missing);
-        let put = PutFile { folder, name: name.to_owned(), mode, modified, only, parts };
+        let (mode, modified, condition) = (Some(file.mode), None, PutCondition::Absent);
+        let put = PutFile { directory, name: name.to_owned(), mode, modified, condition, parts };
         self.changes.push(TreeChange::Put(Box::new(put)));
-        self.expected.push(Some(self.next));
-        self.made.insert(path.to_owned(), self.next);
-        self.next += 1;
+        self.expected.push(Some(self.next_inode));
+        self.inodes.insert(path.to_owned(), self.next_inode);
+        self.next_inode += 1;
     }
 
     fn is_empty(&self) -> bool {
-        self.made.len() == 1
+        self.inodes.len() == 1
     }
 
     fn is_full(&self) -> bool {
-        self.changes.len() >= AT_ONCE || self.size > MAX_BESIDE - 2 * MAX_TOGETHER
+        self.changes.len() >= MAX_BATCH_CHANGES || self.size > MAX_INLINE_DATA - 2 * MAX_INLINE_FILE
     }
 
-    async fn send(&mut self) -> Result<(), FileError> {
-        let (changes, beside) =
-            (std::mem::take(&mut self.changes), std::mem::take(&mut self.beside));
+    async fn commit(&mut self) -> Result<(), FileError> {
+        let (changes, inline_data) =
+            (std::mem::take(&mut self.changes), std::mem::take(&mut self.inline_data));
         let expected = std::mem::take(&mut self.expected);
         debug_assert_eq!(changes.len(), expected.len(), "every change has an expected result");
         self.size = 0;
         if !changes.is_empty() {
-            let made = self.mount.change(changes, beside, None).await?;
-            for (made, expected) in made.into_iter().zip(expected) {
-                if expected.is_some_and(|expected| made != Ok(expected)) {
-                    return Err(made.err().unwrap_or(FileError::Exists));
+            let result = self.mount.commit_changes(changes, inline_data, None).await?;
+            for (result, expected) in result.into_iter().zip(expected) {
+                if expected.is_some_and(|expected| result != Ok(expected)) {
+                    return Err(result.err().unwrap_or(FileError::Exists));
                 }
-                made?;
+                result?;
             }
         }
-        for (file, content) in std::mem::take(&mut self.later) {
+        for (file, content) in std::mem::take(&mut self.deferred) {
             if self.mount.is_private() {
-                self.mount.give(file, content);
+                self.mount.set_initial_content(file, content);
                 continue;
             }
-            let copy = self.mount.file(file)?;
-            self.mount.write_file(&copy, 0, &content).await?;
-            self.mount.send_file(&copy).await?;
+            let cached = self.mount.open_file(file)?;
+            self.mount.write_file(&cached, 0, &content).await?;
+            self.mount.flush_file(&cached).await?;
         }
         Ok(())
     }
 }
 
-impl JobFolder {
+impl JobDirectory {
     /// Opens the working directory in a populated tree, for a rank. Reads the log only if there is
     /// a path to resolve.
-    pub async fn open(mount: Arc<TreeMount>, home: Option<Home>) -> Result<Self, FileError> {
-        let Some(path) = home.as_ref().map(Home::path) else { return Ok(Self::alone(mount)) };
+    pub async fn open(
+        mount: Arc<TreeMount>,
+        client_paths: Option<ClientPaths>,
+    ) -> Result<Self, FileError> {
+        let Some(path) = client_paths.as_ref().map(ClientPaths::path) else {
+            return Ok(Self::at_root(mount));
+        };
         mount.refresh().await?;
-        let find = |tree: &FileTree| tree.find((ROOT, ROOT), &format!("{path}/"), true)?.there();
-        Ok(Self { folder: mount.look(find)?, mount, home })
+        let find =
+            |tree: &FileTree| tree.resolve((ROOT, ROOT), &format!("{path}/"), true)?.existing();
+        Ok(Self { working_dir: mount.with_tree(find)?, mount, client_paths })
     }
 
     /// Uses the root of a tree as the working directory.
-    pub fn alone(mount: Arc<TreeMount>) -> Self {
-        Self { mount, folder: ROOT, home: None }
+    pub fn at_root(mount: Arc<TreeMount>) -> Self {
+        Self { mount, working_dir: ROOT, client_paths: None }
     }
 
     /// Lists the whole tree, with paths as they appear in bundles.
     pub fn list(&self) -> TreeListing {
-        let home = self.home.as_ref().map_or_else(String::new, Home::path);
+        let working_dir = self.client_paths.as_ref().map_or_else(String::new, ClientPaths::path);
         let mut found = TreeListing::new();
-        let mut folders = vec![(ROOT, String::new())];
-        self.mount.look(|tree| {
-            while let Some((folder, path)) = folders.pop() {
-                let Ok(names) = tree.folder(folder) else { continue };
-                for (_, name, number) in names.after(0) {
-                    let Ok(entry) = tree.entry(number) else { continue };
-                    if folder == ROOT && &**name == WANTED {
+        let mut directories = vec![(ROOT, String::new())];
+        self.mount.with_tree(|tree| {
+            while let Some((directory, path)) = directories.pop() {
+                let Ok(names) = tree.directory(directory) else { continue };
+                for (_, name, inode) in names.after(0) {
+                    let Ok(entry) = tree.entry(inode) else { continue };
+                    if directory == ROOT && &**name == LAZY_REQUEST_DIR {
                         continue;
                     }
                     let path = format!("{path}/{name}");
-                    if let EntryKind::Folder(_) = entry.kind {
-                        folders.push((number, path.clone()));
+                    if let EntryKind::Directory(_) = entry.kind {
+                        directories.push((inode, path.clone()));
                     }
-                    let within = path.strip_prefix(&home).and_then(|rest| rest.strip_prefix('/'));
-                    let name = match within {
-                        Some(within) => within.to_owned(),
-                        None => format!("{}{}", bundle::OUTSIDE, path.trim_start_matches('/')),
+                    let relative =
+                        path.strip_prefix(&working_dir).and_then(|rest| rest.strip_prefix('/'));
+                    let name = match relative {
+                        Some(relative) => relative.to_owned(),
+                        None => {
+                            format!("{}{}", bundle::OUTSIDE_PREFIX, path.trim_start_matches('/'))
+                        }
                     };
-                    found.insert(name, (number, entry.facts.version, entry.facts.mode));
+                    found.insert(name, (inode, entry.attributes.version, entry.attributes.mode));
                 }
             }
         });
@@ -329,94 +349,105 @@ impl JobFolder {
     /// output is returned alone.
     pub async fn results(
         &self,
-        given: &TreeListing,
-        (output, tells_all): (Bytes, bool),
-        most: u64,
+        initial: &TreeListing,
+        (output, wants_full_results): (Bytes, bool),
+        max_size: u64,
     ) -> Result<JobResults, FileError> {
-        let now = self.list();
+        let current = self.list();
         let is_new = |path: &String, entry: &(Inode, u64, u32)| {
-            given.get(path) != Some(entry) || self.was_written(entry.0)
+            initial.get(path) != Some(entry) || self.was_written(entry.0)
         };
-        let changed: Vec<(&String, Inode)> = now
+        let changed: Vec<(&String, Inode)> = current
             .iter()
             .filter(|(path, entry)| is_new(path, entry))
             .map(|(path, entry)| (path, entry.0))
             .collect();
-        let is_file =
-            |number: Inode| self.mount.about(number).is_ok_and(|it| it.kind != FileKind::Folder);
-        let written = changed.iter().filter(|(_, number)| is_file(*number)).count();
-        if !output.is_empty() && !tells_all {
-            return Ok(JobResults { output, left_out: Vec::new(), written });
+        let is_file = |inode: Inode| {
+            self.mount.metadata(inode).is_ok_and(|it| it.kind != FileKind::Directory)
+        };
+        let written = changed.iter().filter(|(_, inode)| is_file(*inode)).count();
+        if !output.is_empty() && !wants_full_results {
+            return Ok(JobResults { output, omitted: Vec::new(), written });
         }
         let mut archive = bundle::MAGIC.to_vec();
         if !output.is_empty() {
             bundle::append(&mut archive, bundle::OUTPUT, &output);
         }
-        let removed: Vec<&str> =
-            given.keys().filter(|path| !now.contains_key(*path)).map(String::as_str).collect();
-        if tells_all && !removed.is_empty() {
-            let removed = bundle::with_nuls(removed);
+        let removed: Vec<&str> = initial
+            .keys()
+            .filter(|path| !current.contains_key(*path))
+            .map(String::as_str)
+            .collect();
+        if wants_full_results && !removed.is_empty() {
+            let removed = bundle::encode_strings(removed);
             bundle::append(&mut archive, bundle::REMOVED, &removed);
         }
-        let mut left_out = Vec::new();
-        for (path, number) in changed {
-            if !self.add(&mut archive, (path, number), (tells_all, most)).await? {
-                left_out.push(path.clone());
+        let mut omitted = Vec::new();
+        for (path, inode) in changed {
+            if !self
+                .add_to_bundle(&mut archive, (path, inode), (wants_full_results, max_size))
+                .await?
+            {
+                omitted.push(path.clone());
             }
         }
-        if !left_out.is_empty() {
+        if !omitted.is_empty() {
             bundle::append(
                 &mut archive,
-                bundle::LEFT_OUT,
-                &bundle::left_out(&left_out, bundle::left_out_room(most)),
+                bundle::OMITTED,
+                &bundle::encode_omitted(&omitted, bundle::omitted_capacity(max_size)),
             );
         }
         if archive.len() == bundle::MAGIC.len() {
             return Ok(JobResults::default());
         }
         bundle::finish(&mut archive);
-        Ok(JobResults { output: archive.into(), left_out, written })
+        Ok(JobResults { output: archive.into(), omitted, written })
     }
 
     /// In a private tree, only the cache records writes.
     fn was_written(&self, file: Inode) -> bool {
         self.mount.is_private()
-            && self.mount.file(file).is_ok_and(|copy| copy.bytes.lock().was_written())
+            && self.mount.open_file(file).is_ok_and(|cached| cached.cache.lock().was_written())
     }
 
     /// Adds an entry to the bundle, or returns false if it does not fit. Directories are implied by
     /// their contents, and empty ones are added only for full results.
-    async fn add(
+    async fn add_to_bundle(
         &self,
         archive: &mut Vec<u8>,
-        (path, number): (&str, Inode),
-        (tells_all, most): (bool, u64),
+        (path, inode): (&str, Inode),
+        (wants_full_results, max_size): (bool, u64),
     ) -> Result<bool, FileError> {
-        let about = self.mount.about(number)?;
-        match about.kind {
-            FileKind::Folder => {
-                let is_empty = |tree: &FileTree| tree.folder(number).is_ok_and(|it| it.is_empty());
-                if tells_all && self.mount.look(is_empty) {
+        let metadata = self.mount.metadata(inode)?;
+        match metadata.kind {
+            FileKind::Directory => {
+                let is_empty =
+                    |tree: &FileTree| tree.directory(inode).is_ok_and(|it| it.is_empty());
+                if wants_full_results && self.mount.with_tree(is_empty) {
                     bundle::append(archive, &format!("{path}/"), b"");
                 }
             }
             FileKind::Link => {
-                let target = self.mount.look(|tree| match &tree.entry(number)?.kind {
+                let target = self.mount.with_tree(|tree| match &tree.entry(inode)?.kind {
                     EntryKind::Link(target) => Ok(target.to_string()),
-                    _ => Err(FileError::Missing),
+                    _ => Err(FileError::NotFound),
                 })?;
                 bundle::append_link(archive, path, &target);
             }
             FileKind::File => {
-                let size =
-                    archive.len() as u64 + about.size + bundle::COST + bundle::left_out_room(most);
-                if size > most || path.len() > bundle::MAX_PATH {
+                let size = archive.len() as u64
+                    + metadata.size
+                    + bundle::MEMBER_OVERHEAD
+                    + bundle::omitted_capacity(max_size);
+                if size > max_size || path.len() > bundle::MAX_PATH {
                     return Ok(false);
                 }
-                let mut bytes = vec![0; usize::try_from(about.size).unwrap_or(usize::MAX)];
-                let count = self.mount.read_file(&self.mount.file(number)?, 0, &mut bytes).await?;
+                let mut bytes = vec![0; usize::try_from(metadata.size).unwrap_or(usize::MAX)];
+                let count =
+                    self.mount.read_file(&self.mount.open_file(inode)?, 0, &mut bytes).await?;
                 bytes.truncate(count);
-                bundle::append_with(archive, path, &bytes, about.facts.mode);
+                bundle::append_with_mode(archive, path, &bytes, metadata.attributes.mode);
             }
         }
         Ok(true)
@@ -431,39 +462,44 @@ mod tests {
     fn input(home: &[&str], files: &[(&str, &[u8])]) -> JobInput {
         let mut input = bundle::MAGIC.to_vec();
         if !home.is_empty() {
-            bundle::append(&mut input, bundle::HOME, &bundle::with_nuls(home.iter().copied()));
+            bundle::append(
+                &mut input,
+                bundle::WORKING_DIRECTORY,
+                &bundle::encode_strings(home.iter().copied()),
+            );
             bundle::append(&mut input, bundle::OUTPUT, b"");
         }
         files.iter().for_each(|(path, bytes)| bundle::append(&mut input, path, bytes));
         bundle::append(&mut input, bundle::STDIN, b"typed");
         bundle::finish(&mut input);
-        JobInput::of(&input.into()).unwrap()
+        JobInput::parse(&input.into()).unwrap()
     }
 
-    async fn put(input: &JobInput) -> (JobFolder, TreeListing) {
-        let folder = input.put(TreeMount::in_memory(ByteBudget::new(1 << 20))).await.unwrap();
-        let given = folder.list();
-        (folder, given)
+    async fn put(input: &JobInput) -> (JobDirectory, TreeListing) {
+        let directory =
+            input.populate(TreeMount::in_memory(ByteBudget::new(1 << 20))).await.unwrap();
+        let initial = directory.list();
+        (directory, initial)
     }
 
-    async fn write(folder: &JobFolder, path: &str, text: &[u8]) {
-        let JobFolder { mount, folder, .. } = folder;
-        let found = mount.look(|tree| tree.find((ROOT, *folder), path, true)).unwrap();
+    async fn write(directory: &JobDirectory, path: &str, text: &[u8]) {
+        let JobDirectory { mount, working_dir: directory, .. } = directory;
+        let found = mount.with_tree(|tree| tree.resolve((ROOT, *directory), path, true)).unwrap();
         let file = match found.entry {
             Some(file) => file,
             None => {
-                let (folder, name, what) = (found.folder, found.name, NewEntry::File);
-                let make = TreeChange::Make { folder, name, what, mode: 0o755 };
-                mount.change_one(make).await.unwrap()
+                let (directory, name, kind) = (found.directory, found.name, NewEntry::File);
+                let make = TreeChange::Create { directory, name, kind, mode: 0o755 };
+                mount.commit_change(make).await.unwrap()
             }
         };
-        let copy = mount.file(file).unwrap();
-        mount.resize_file(&copy, 0).await.unwrap();
-        mount.write_file(&copy, 0, text).await.unwrap();
+        let cached = mount.open_file(file).unwrap();
+        mount.resize_file(&cached, 0).await.unwrap();
+        mount.write_file(&cached, 0, text).await.unwrap();
     }
 
     #[tokio::test]
-    async fn what_ranks_did_comes_back_and_nothing_else() {
+    async fn results_contain_exactly_the_changes_of_the_ranks() {
         let files: &[(&str, &[u8])] = &[
             ("in/a", b"given"),
             ("STOP", b""),
@@ -471,33 +507,36 @@ mod tests {
             (".faasm/outside/home/u/params.txt", b"above"),
         ];
         let input = input(&["/home/u/run", "/home/u/result"], files);
-        let (folder, given) = put(&input).await;
-        assert_eq!((&input.stdin[..], folder.mount.is_private()), (&b"typed"[..], true));
-        let most = 1 << 20;
-        let none = folder.results(&given, (Bytes::new(), true), most).await.unwrap();
+        let (directory, initial) = put(&input).await;
+        assert_eq!((&input.stdin[..], directory.mount.is_private()), (&b"typed"[..], true));
+        let max_size = 1 << 20;
+        let none = directory.results(&initial, (Bytes::new(), true), max_size).await.unwrap();
         assert!(none.output.is_empty());
-        write(&folder, "../result", b"42").await;
-        write(&folder, "in/a", b"other").await;
-        let change =
-            TreeChange::Remove { folder: folder.folder, name: "STOP".into(), is_folder: false };
-        folder.mount.change_one(change).await.unwrap();
+        write(&directory, "../result", b"42").await;
+        write(&directory, "in/a", b"other").await;
+        let change = TreeChange::Remove {
+            directory: directory.working_dir,
+            name: "STOP".into(),
+            is_directory: false,
+        };
+        directory.mount.commit_change(change).await.unwrap();
         let output = (Bytes::from_static(b"own"), true);
-        let back = folder.results(&given, output, most).await.unwrap();
+        let back = directory.results(&initial, output, max_size).await.unwrap();
         let found = bundle::members(&back.output).unwrap();
         let found: Vec<_> =
-            found.iter().map(|m| (m.path.as_str(), &m.content[..], m.mode)).collect();
-        let due: [(&str, &[u8], u32); 4] = [
+            found.iter().map(|m| (m.path.as_str(), &m.read_content[..], m.mode)).collect();
+        let expected: [(&str, &[u8], u32); 4] = [
             (bundle::OUTPUT, b"own", 0o644),
             (bundle::REMOVED, b"STOP\0", 0o644),
             (".faasm/outside/home/u/result", b"42", 0o755),
             ("in/a", b"other", 0o644),
         ];
-        assert_eq!(found, due);
-        let little = folder.results(&given, (Bytes::new(), false), 100).await.unwrap();
-        assert_eq!(bundle::files(&little.output).unwrap()[0].0, bundle::LEFT_OUT);
-        assert_eq!((little.left_out.len(), little.written), (2, 2));
+        assert_eq!(found, expected);
+        let little = directory.results(&initial, (Bytes::new(), false), 100).await.unwrap();
+        assert_eq!(bundle::files(&little.output).unwrap()[0].0, bundle::OMITTED);
+        assert_eq!((little.omitted.len(), little.written), (2, 2));
         let own = (Bytes::from_static(b"own"), false);
-        let alone = folder.results(&given, own, most).await.unwrap();
+        let alone = directory.results(&initial, own, max_size).await.unwrap();
         assert_eq!((&alone.output[..], alone.written), (&b"own"[..], 2), "they are counted, too");
     }
 }

@@ -13,12 +13,13 @@ use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::SessionId;
 
 /// The initial and the maximum interval at which a waiter polls a contended lock.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 /// How long the release of a completed call's locks is retried while the log is unavailable.
-const RELEASE_TIME: Duration = Duration::from_secs(24 * 3600);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// The session of all locks in a private tree.
-const ALONE: SessionId = SessionId { node: NodeId(0), incarnation: Incarnation(0), opened: 0 };
+const PRIVATE_SESSION: SessionId =
+    SessionId { node: NodeId(0), incarnation: Incarnation(0), opened: 0 };
 
 /// A request for a lock by an owner on this node.
 #[derive(Debug, Clone)]
@@ -41,21 +42,21 @@ impl TreeMount {
     pub async fn lock_file(
         &self,
         request: &LockRequest,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<SessionId, FileError> {
-        let (file, mut pause) = (request.file, PAUSE.0);
+        let (file, mut delay) = (request.file, POLL_INTERVAL.0);
         let mut is_free = true;
         loop {
             let unlocked = self.unlocked.notified();
             if is_free {
-                let lock = self.lock_of(request)?;
+                let lock = self.lock_for_request(request)?;
                 let (owner, start, end) = (lock.owner, lock.start, lock.end);
                 // As on Linux, `flock` releases the old lock first, so that two upgrades cannot
                 // deadlock.
                 let converts = request.range == FLOCK && request.session.is_some();
                 let unlock = converts.then_some(TreeChange::Unlock { file, owner, start, end });
                 let changes = unlock.into_iter().chain([TreeChange::Lock { file, lock }]).collect();
-                match self.change(changes, Vec::new(), None).await?.pop() {
+                match self.commit_changes(changes, Vec::new(), None).await?.pop() {
                     Some(Ok(_)) => return Ok(owner.session),
                     Some(Err(FileError::Locked)) => {}
                     Some(Err(error)) => return Err(error),
@@ -67,12 +68,12 @@ impl TreeMount {
             if is_free {
                 continue;
             }
-            if clock::now() >= until {
+            if clock::now() >= deadline {
                 return Err(FileError::Locked);
             }
             tokio::select! {
                 () = unlocked => {}
-                () = tokio::time::sleep(pause) => pause = (pause * 2).min(PAUSE.1),
+                () = tokio::time::sleep(delay) => delay = (delay * 2).min(POLL_INTERVAL.1),
             }
         }
     }
@@ -84,16 +85,22 @@ impl TreeMount {
     ) -> Result<Option<FileLock>, FileError> {
         self.refresh().await?;
         // Without a session this node holds no locks, so any placeholder will do.
-        let wanted = self
-            .lock_of(request)
-            .or_else(|_| self.lock_of(&LockRequest { session: Some(ALONE), ..request.clone() }))?;
+        let requested = self.lock_for_request(request).or_else(|_| {
+            self.lock_for_request(&LockRequest {
+                session: Some(PRIVATE_SESSION),
+                ..request.clone()
+            })
+        })?;
         loop {
-            let first = self.look(|tree| {
-                tree.locks().conflicts(request.file, &wanted).min_by_key(|held| held.start).cloned()
+            let first = self.with_tree(|tree| {
+                tree.locks()
+                    .conflicts(request.file, &requested)
+                    .min_by_key(|held| held.start)
+                    .cloned()
             });
             match (&self.log, first.as_ref().map(|held| held.owner.session)) {
-                (Some(log), Some(session)) if log.is_over(session) => {
-                    self.change_one(TreeChange::Release { session, owner: None }).await?;
+                (Some(log), Some(session)) if log.is_session_expired(session) => {
+                    self.commit_change(TreeChange::Release { session, owner: None }).await?;
                 }
                 _ => return Ok(first),
             }
@@ -107,7 +114,7 @@ impl TreeMount {
         owner: LockOwner,
         Range { start, end }: Range<u64>,
     ) -> Result<(), FileError> {
-        let unlocked = self.change_one(TreeChange::Unlock { file, owner, start, end }).await;
+        let unlocked = self.commit_change(TreeChange::Unlock { file, owner, start, end }).await;
         self.unlocked.notify_waiters();
         unlocked.map(drop)
     }
@@ -115,12 +122,13 @@ impl TreeMount {
     /// Releases all locks of an owner whose call has completed, retrying as long as its session
     /// lasts.
     pub async fn release_locks(&self, owner: LockOwner) {
-        let until = clock::now() + RELEASE_TIME;
+        let deadline = clock::now() + RELEASE_TIMEOUT;
         let release = TreeChange::Release { session: owner.session, owner: Some(owner.id) };
-        while let Err(error) = self.change_one(release.clone()).await {
+        while let Err(error) = self.commit_change(release.clone()).await {
             tracing::warn!(%error, "failed to release the file locks of a call");
-            let is_over = self.keeper().map_or(true, |log| log.is_over(owner.session));
-            if is_over || clock::now() >= until {
+            let is_expired =
+                self.shared_log().map_or(true, |log| log.is_session_expired(owner.session));
+            if is_expired || clock::now() >= deadline {
                 break;
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -130,10 +138,12 @@ impl TreeMount {
 
     /// The session in which this node currently acquires locks.
     pub fn lock_session(&self) -> Result<SessionId, FileError> {
-        self.log.as_ref().map_or(Ok(ALONE), |log| log.session().ok_or(FileError::Unavailable))
+        self.log
+            .as_ref()
+            .map_or(Ok(PRIVATE_SESSION), |log| log.session().ok_or(FileError::Unavailable))
     }
 
-    fn lock_of(&self, request: &LockRequest) -> Result<FileLock, FileError> {
+    fn lock_for_request(&self, request: &LockRequest) -> Result<FileLock, FileError> {
         let session = request.session.map_or_else(|| self.lock_session(), Ok)?;
         let (owner, exclusive) = (LockOwner { session, id: request.owner }, request.exclusive);
         Ok(FileLock { owner, start: request.range.start, end: request.range.end, exclusive })

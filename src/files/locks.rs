@@ -10,7 +10,7 @@ use super::error::FileError;
 use crate::id::NodeId;
 use crate::wire::consensus::SessionId;
 
-const MAX_LOCKS: usize = 10_000;
+const MAX_LOCKS_PER_FILE: usize = 10_000;
 /// The offsets that `fcntl` can lock.
 pub const RECORD_LOCKS: Range<u64> = 0..1 << 63;
 /// The range that represents a `flock` lock. It is disjoint from [`RECORD_LOCKS`], because on Linux
@@ -51,13 +51,13 @@ impl FileLocks {
     pub fn conflicts<'a>(
         &'a self,
         file: Inode,
-        wanted: &'a FileLock,
+        requested: &'a FileLock,
     ) -> impl Iterator<Item = &'a FileLock> {
         self.held.get(&file).into_iter().flatten().filter(|held| {
-            held.owner != wanted.owner
-                && held.start < wanted.end
-                && wanted.start < held.end
-                && (held.exclusive || wanted.exclusive)
+            held.owner != requested.owner
+                && held.start < requested.end
+                && requested.start < held.end
+                && (held.exclusive || requested.exclusive)
         })
     }
 
@@ -68,50 +68,50 @@ impl FileLocks {
 
     /// Acquires a lock, replacing the owner's locks in that range and merging it with the owner's
     /// adjacent locks of the same type.
-    pub fn lock(&mut self, file: Inode, mut wanted: FileLock) -> Result<(), FileError> {
-        self.check_session(wanted.owner.session)?;
-        if wanted.start >= wanted.end {
+    pub fn lock(&mut self, file: Inode, mut requested: FileLock) -> Result<(), FileError> {
+        self.check_session(requested.owner.session)?;
+        if requested.start >= requested.end {
             return Err(FileError::Invalid);
         }
-        if self.conflicts(file, &wanted).next().is_some() {
+        if self.conflicts(file, &requested).next().is_some() {
             return Err(FileError::Locked);
         }
-        if self.held.get(&file).is_some_and(|held| held.len() >= MAX_LOCKS) {
-            return Err(FileError::Full);
+        if self.held.get(&file).is_some_and(|held| held.len() >= MAX_LOCKS_PER_FILE) {
+            return Err(FileError::NoSpace);
         }
-        self.unlock(file, wanted.owner, wanted.start..wanted.end);
+        self.unlock(file, requested.owner, requested.start..requested.end);
         let held = self.held.entry(file).or_default();
         held.retain(|lock| {
-            let merges = (lock.owner, lock.exclusive) == (wanted.owner, wanted.exclusive)
-                && (lock.end == wanted.start || lock.start == wanted.end);
+            let merges = (lock.owner, lock.exclusive) == (requested.owner, requested.exclusive)
+                && (lock.end == requested.start || lock.start == requested.end);
             if merges {
-                (wanted.start, wanted.end) =
-                    (wanted.start.min(lock.start), wanted.end.max(lock.end));
+                (requested.start, requested.end) =
+                    (requested.start.min(lock.start), requested.end.max(lock.end));
             }
             !merges
         });
-        held.push(wanted);
+        held.push(requested);
         Ok(())
     }
 
     /// Releases an owner's locks in a range.
     pub fn unlock(&mut self, file: Inode, owner: LockOwner, range: Range<u64>) {
         let Some(held) = self.held.get_mut(&file) else { return };
-        let mut rest = Vec::new();
+        let mut remainders = Vec::new();
         held.retain(|lock| {
-            let is_apart = lock.end <= range.start || range.end <= lock.start;
-            if lock.owner != owner || is_apart {
+            let is_disjoint = lock.end <= range.start || range.end <= lock.start;
+            if lock.owner != owner || is_disjoint {
                 return true;
             }
             if lock.start < range.start {
-                rest.push(FileLock { end: range.start, ..lock.clone() });
+                remainders.push(FileLock { end: range.start, ..lock.clone() });
             }
             if range.end < lock.end {
-                rest.push(FileLock { start: range.end, ..lock.clone() });
+                remainders.push(FileLock { start: range.end, ..lock.clone() });
             }
             false
         });
-        held.append(&mut rest);
+        held.append(&mut remainders);
         if held.is_empty() {
             self.held.remove(&file);
         }
@@ -119,7 +119,7 @@ impl FileLocks {
 
     /// Releases all locks of an owner.
     pub fn release(&mut self, owner: LockOwner) {
-        self.remove(|of| of == owner);
+        self.remove(|holder| holder == owner);
     }
 
     /// Releases the locks of an expired session and of its node's earlier sessions. From then on,
@@ -127,8 +127,8 @@ impl FileLocks {
     pub fn evict(&mut self, session: SessionId) {
         if self.check_session(session).is_ok() {
             self.evicted.insert(session.node, session);
-            self.remove(|of| {
-                of.session.node == session.node && of.session.opened <= session.opened
+            self.remove(|holder| {
+                holder.session.node == session.node && holder.session.opened <= session.opened
             });
         }
     }
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_share_and_writers_are_alone_where_ranges_meet() {
+    fn overlapping_locks_conflict_unless_both_are_shared() {
         let mut locks = FileLocks::default();
         let mut takes = |file, lock| locks.lock(file, lock).is_ok();
         assert!(takes(1, lock(1, 0..10, false)));

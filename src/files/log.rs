@@ -13,7 +13,7 @@ use crate::wire::consensus::SessionId;
 
 /// The length of a log and, if a read lease was granted, the time at which the lease expires. No
 /// append is acknowledged before then.
-pub type WatchedLength = (u64, Option<Instant>);
+pub type LeasedLogLength = (u64, Option<Instant>);
 
 /// Stores the logs and pieces of one tree. Positions continue from one log to the next, and a log
 /// is identified by its starting position. Every operation has a timeout.
@@ -25,10 +25,11 @@ pub trait TreeLog: Send + Sync + 'static {
     fn len(&self, log: u64) -> BoxFuture<'_, Result<Option<u64>, FileError>>;
 
     /// Like [`len`](Self::len), but also requests a read lease.
-    fn watch(&self, log: u64) -> BoxFuture<'_, Result<Option<WatchedLength>, FileError>>;
+    fn len_with_lease(&self, log: u64)
+    -> BoxFuture<'_, Result<Option<LeasedLogLength>, FileError>>;
 
     /// Reads up to `max` bytes of a log; at least one, unless the offset is at the end.
-    fn read(&self, log: u64, off: u64, most: u64) -> BoxFuture<'_, Result<Bytes, FileError>>;
+    fn read(&self, log: u64, off: u64, max: u64) -> BoxFuture<'_, Result<Bytes, FileError>>;
 
     /// Durably appends a record and returns its offset, or `None` if the log no longer exists. The
     /// user's quota can reject only a metered record.
@@ -41,35 +42,39 @@ pub trait TreeLog: Send + Sync + 'static {
 
     /// Atomically creates the log that follows a sealed one, and deletes the old one after a delay.
     /// Returns false if another node has created it first.
-    fn follow(
+    fn create_next(
         &self,
         old: u64,
         new: u64,
-        image: Vec<Bytes>,
+        snapshot: Vec<Bytes>,
     ) -> BoxFuture<'_, Result<bool, FileError>>;
 
     /// Stores a new piece.
-    fn put(&self, piece: PieceId, bytes: Vec<Bytes>) -> BoxFuture<'_, Result<(), FileError>>;
+    fn put_piece(&self, piece: PieceId, bytes: Vec<Bytes>) -> BoxFuture<'_, Result<(), FileError>>;
 
     /// Reads up to `max` bytes of a piece; at least one, unless the offset is at the end.
-    fn piece(&self, piece: PieceId, off: u64, most: u64)
-    -> BoxFuture<'_, Result<Bytes, FileError>>;
+    fn read_piece(
+        &self,
+        piece: PieceId,
+        off: u64,
+        max: u64,
+    ) -> BoxFuture<'_, Result<Bytes, FileError>>;
 
     /// Deletes pieces in the background. A reader that misses one refreshes its tree.
-    fn forget(&self, pieces: Vec<PieceId>);
+    fn delete_pieces(&self, pieces: Vec<PieceId>);
 
     /// This node's current session, in which it acquires locks.
     fn session(&self) -> Option<SessionId>;
 
-    fn is_over(&self, session: SessionId) -> bool;
+    fn is_session_expired(&self, session: SessionId) -> bool;
 }
 
 /// A per-user cache of the data that was uploaded for jobs, addressed by hash, from which later
 /// jobs can reuse it. It is bounded in size, and entries expire after some hours. Other users can
 /// neither read the entries nor detect them.
-pub trait GivenContents: Send + Sync + 'static {
+pub trait ContentCache: Send + Sync + 'static {
     /// Stores data and returns its name, or `None` if the cache is full.
-    fn keep(
+    fn insert(
         &self,
         hash: BlobHash,
         bytes: Bytes,
@@ -84,6 +89,6 @@ pub trait GivenContents: Send + Sync + 'static {
         &'a self,
         name: &'a str,
         off: u64,
-        most: u64,
+        max: u64,
     ) -> BoxFuture<'a, Result<Bytes, FileError>>;
 }

@@ -11,25 +11,25 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, Notify, Semaphore, mpsc};
 
 use super::applied::MountState;
+use super::cache::FileCache;
 use super::change::{Inode, PieceId};
 use super::commit::{self, QueuedChanges};
-use super::copy::CopiedBytes;
+use super::content_cache::ContentCacheIndex;
 use super::error::FileError;
-use super::file::{FileAbout, FileCopy};
-use super::given::GivenParts;
-use super::log::{GivenContents, TreeLog};
-use super::nearby::NearbyBytes;
-use super::notice::FirstChange;
+use super::file::{CachedFile, FileMetadata};
+use super::log::{ContentCache, TreeLog};
+use super::maintenance;
+use super::notice::FirstChangeNotifier;
+use super::read_ahead::ReadAheadCache;
 use super::refresh::{self, RefreshState};
 use super::tree::FileTree;
-use super::upkeep;
 use crate::actor::catch_panic;
 use crate::budget::ByteBudget;
 
 /// Further callers wait until the commit queue has capacity (backpressure).
-const MAX_QUEUED: usize = 1_024;
+const MAX_QUEUED_COMMITS: usize = 1_024;
 /// Flushes that may hold the data of a piece in memory at the same time.
-const MAX_UPLOADS: usize = 4;
+const MAX_CONCURRENT_UPLOADS: usize = 4;
 
 /// A tree that is in use on this node. Dropping the last handle stops its background tasks.
 pub struct TreeMount {
@@ -48,10 +48,10 @@ pub struct TreeMount {
     pub(super) unlocked: Notify,
     /// A background task panicked.
     broken: AtomicBool,
-    pub first_change: FirstChange,
+    pub first_change: FirstChangeNotifier,
     /// Present for the tree of a job.
-    pub(super) given: Option<GivenParts>,
-    pub(super) nearby: Mutex<NearbyBytes>,
+    pub(super) content_cache: Option<ContentCacheIndex>,
+    pub(super) read_ahead: Mutex<ReadAheadCache>,
 }
 
 impl TreeMount {
@@ -63,31 +63,31 @@ impl TreeMount {
     /// A shared tree. Nothing is read before the first [`refresh`](Self::refresh). The runtime
     /// needs timers, and must tolerate tasks that compute for a while.
     pub fn with_log(log: Arc<dyn TreeLog>, budget: Arc<ByteBudget>, runtime: &Handle) -> Arc<Self> {
-        Self::of_job(log, None, budget, runtime)
+        Self::with_content_cache(log, None, budget, runtime)
     }
 
     /// Like [`with_log`](Self::with_log), with a content cache for the lazy files of a job.
-    pub fn of_job(
+    pub fn with_content_cache(
         log: Arc<dyn TreeLog>,
-        given: Option<Arc<dyn GivenContents>>,
+        content_cache: Option<Arc<dyn ContentCache>>,
         budget: Arc<ByteBudget>,
         runtime: &Handle,
     ) -> Arc<Self> {
-        let (queue, queued) = mpsc::channel(MAX_QUEUED);
-        let (questions, asked) = mpsc::channel(1);
+        let (queue, queued) = mpsc::channel(MAX_QUEUED_COMMITS);
+        let (wakeup_tx, wakeup_rx) = mpsc::channel(1);
         let mount = Arc::new(Self {
             log: Some(log),
             runtime: Some(runtime.clone()),
             queue: Some(queue),
-            refreshes: RefreshState::new(Some(questions)),
-            given: given.map(GivenParts::new),
+            refreshes: RefreshState::new(Some(wakeup_tx)),
+            content_cache: content_cache.map(ContentCacheIndex::new),
             ..Self::new(budget)
         });
         let weak = || Arc::downgrade(&mount);
-        mount.supervise(runtime, commit::commit_queued(weak(), queued));
-        mount.supervise(runtime, refresh::answer_questions(weak(), asked));
-        mount.supervise(runtime, upkeep::flush_and_evict(weak()));
-        mount.supervise(runtime, upkeep::reclaim_storage(weak()));
+        mount.supervise(runtime, commit::run_committer(weak(), queued));
+        mount.supervise(runtime, refresh::run_refresher(weak(), wakeup_rx));
+        mount.supervise(runtime, maintenance::flush_and_evict(weak()));
+        mount.supervise(runtime, maintenance::reclaim_storage(weak()));
         mount
     }
 
@@ -100,12 +100,12 @@ impl TreeMount {
             budget,
             refreshes: RefreshState::new(None),
             compacting: AsyncMutex::default(),
-            uploads: Semaphore::new(MAX_UPLOADS),
+            uploads: Semaphore::new(MAX_CONCURRENT_UPLOADS),
             unlocked: Notify::new(),
             broken: AtomicBool::new(false),
-            first_change: FirstChange::default(),
-            given: None,
-            nearby: Mutex::default(),
+            first_change: FirstChangeNotifier::default(),
+            content_cache: None,
+            read_ahead: Mutex::default(),
         }
     }
 
@@ -124,7 +124,7 @@ impl TreeMount {
                     "a task of a file tree panicked; calls that use the tree will fail"
                 );
                 mount.broken.store(true, Ordering::Release);
-                mount.state.lock().waiting.clear();
+                mount.state.lock().pending.clear();
                 mount.refreshes.fail_all();
             }
         });
@@ -147,25 +147,25 @@ impl TreeMount {
     /// Whether the mount still has data to store or storage to reclaim.
     pub fn has_work(&self) -> bool {
         let state = self.state.lock();
-        state.followed.tree.has_orphans()
+        state.replay.tree.has_orphans()
             || state.may_have_garbage
-            || state.copies.values().any(|copy| copy.is_unsent())
+            || state.cached_files.values().any(|cached| cached.is_dirty())
     }
 
     /// Runs `f` on this node's view of the tree, under its lock and without a refresh.
-    pub fn look<T>(&self, look: impl FnOnce(&FileTree) -> T) -> T {
-        look(&self.state.lock().followed.tree)
+    pub fn with_tree<T>(&self, f: impl FnOnce(&FileTree) -> T) -> T {
+        f(&self.state.lock().replay.tree)
     }
 
     /// The storage that is still in use: the oldest log from which a node may start, and the
     /// pieces.
-    pub async fn needs(&self) -> Result<(u64, BTreeSet<PieceId>), FileError> {
+    pub async fn live_storage(&self) -> Result<(u64, BTreeSet<PieceId>), FileError> {
         self.refresh().await?;
         // A node that dies during compaction leaves the pointer at the log before the newest.
-        let first = self.keeper()?.newest().await?;
+        let first = self.shared_log()?.newest().await?;
         let state = self.state.lock();
-        let pieces = state.followed.tree.usage().pieces().map(|(piece, _)| piece);
-        Ok((first.min(state.followed.log()), pieces.collect()))
+        let pieces = state.replay.tree.usage().pieces().map(|(piece, _)| piece);
+        Ok((first.min(state.replay.log()), pieces.collect()))
     }
 
     pub fn budget(&self) -> &Arc<ByteBudget> {
@@ -178,48 +178,48 @@ impl TreeMount {
     }
 
     /// Fails if the tree is private or the mount is broken.
-    pub(super) fn keeper(&self) -> Result<&Arc<dyn TreeLog>, FileError> {
+    pub(super) fn shared_log(&self) -> Result<&Arc<dyn TreeLog>, FileError> {
         self.log.as_ref().filter(|_| !self.is_broken()).ok_or(FileError::Unavailable)
     }
 
     /// Closes a file. In a private tree, this frees the unlinked files that are no longer open.
-    pub fn let_go(&self, file: Arc<FileCopy>) {
+    pub fn close_file(&self, file: Arc<CachedFile>) {
         drop(file);
         if self.is_private() {
-            self.state.lock().drop_unnamed();
+            self.state.lock().drop_closed_orphans();
         }
     }
 
     /// Opens a regular file, and returns this node's cache entry for it.
-    pub fn file(&self, number: Inode) -> Result<Arc<FileCopy>, FileError> {
+    pub fn open_file(&self, inode: Inode) -> Result<Arc<CachedFile>, FileError> {
         let mut state = self.state.lock();
-        if let Some(copy) = state.copies.get(&number) {
-            copy.idle.store(0, Ordering::Relaxed);
-            return Ok(copy.clone());
+        if let Some(cached) = state.cached_files.get(&inode) {
+            cached.idle_ticks.store(0, Ordering::Relaxed);
+            return Ok(cached.clone());
         }
-        let len = state.followed.tree.extents(number)?.size;
-        let bytes = match self.is_private() {
-            true => CopiedBytes::own(Bytes::new(), self.budget.clone()),
-            false => CopiedBytes::of(len, self.budget.clone()),
+        let len = state.replay.tree.extents(inode)?.size;
+        let cache = match self.is_private() {
+            true => FileCache::private(Bytes::new(), self.budget.clone()),
+            false => FileCache::with_stored_len(len, self.budget.clone()),
         };
-        let copy = Arc::new(FileCopy::new(number, bytes));
-        state.copies.insert(number, copy.clone());
-        Ok(copy)
+        let cached = Arc::new(CachedFile::new(inode, cache));
+        state.cached_files.insert(inode, cached.clone());
+        Ok(cached)
     }
 
     /// Sets the content of a new file in a private tree, without charging it to the budget.
-    pub fn give(&self, number: Inode, bytes: Bytes) {
-        let copy = FileCopy::new(number, CopiedBytes::own(bytes, self.budget.clone()));
-        self.state.lock().copies.insert(number, Arc::new(copy));
+    pub fn set_initial_content(&self, inode: Inode, bytes: Bytes) {
+        let cached = CachedFile::new(inode, FileCache::private(bytes, self.budget.clone()));
+        self.state.lock().cached_files.insert(inode, Arc::new(cached));
     }
 
     /// The metadata of an entry, including this node's unflushed writes.
-    pub fn about(&self, number: Inode) -> Result<FileAbout, FileError> {
+    pub fn metadata(&self, inode: Inode) -> Result<FileMetadata, FileError> {
         let state = self.state.lock();
-        let mut about = FileAbout::of(number, state.followed.tree.entry(number)?);
-        if let Some(copy) = state.copies.get(&number) {
-            about.see(&copy.bytes.lock());
+        let mut metadata = FileMetadata::from_entry(inode, state.replay.tree.entry(inode)?);
+        if let Some(cached) = state.cached_files.get(&inode) {
+            metadata.include_unflushed(&cached.cache.lock());
         }
-        Ok(about)
+        Ok(metadata)
     }
 }

@@ -8,25 +8,25 @@ use tokio::sync::OnceCell;
 use super::error::FileError;
 
 /// The change waits until the hook has succeeded.
-pub type ChangeNotice = Arc<dyn Fn() -> BoxFuture<'static, Result<(), FileError>> + Send + Sync>;
+pub type FirstChangeHook = Arc<dyn Fn() -> BoxFuture<'static, Result<(), FileError>> + Send + Sync>;
 
 #[derive(Default)]
-pub struct FirstChange {
-    notice: OnceLock<ChangeNotice>,
-    told: OnceCell<()>,
+pub struct FirstChangeNotifier {
+    hook: OnceLock<FirstChangeHook>,
+    notified: OnceCell<()>,
 }
 
-impl FirstChange {
+impl FirstChangeNotifier {
     /// Installs the hook, unless there already is one.
-    pub fn is_told_by(&self, notice: ChangeNotice) {
+    pub fn set_hook(&self, hook: FirstChangeHook) {
         // An existing hook is equivalent.
-        let _ = self.notice.set(notice);
+        let _ = self.hook.set(hook);
     }
 
     /// Call before every change. Runs the hook until it has succeeded once.
-    pub async fn comes(&self) -> Result<(), FileError> {
-        let Some(notice) = self.notice.get() else { return Ok(()) };
-        self.told.get_or_try_init(|| notice()).await.copied()
+    pub async fn notify(&self) -> Result<(), FileError> {
+        let Some(hook) = self.hook.get() else { return Ok(()) };
+        self.notified.get_or_try_init(|| hook()).await.copied()
     }
 }
 
@@ -37,16 +37,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn no_change_comes_before_its_notice_and_one_that_failed_is_sent_again() {
-        let (first, sent) = (FirstChange::default(), Arc::new(AtomicU32::new(0)));
-        assert_eq!(first.comes().await, Ok(()));
+    async fn the_hook_is_retried_until_it_succeeds_once() {
+        let (first, sent) = (FirstChangeNotifier::default(), Arc::new(AtomicU32::new(0)));
+        assert_eq!(first.notify().await, Ok(()));
         let count = sent.clone();
-        first.is_told_by(Arc::new(move || {
+        first.set_hook(Arc::new(move || {
             let is_first = count.fetch_add(1, Ordering::SeqCst) == 0;
             Box::pin(async move { if is_first { Err(FileError::Unavailable) } else { Ok(()) } })
         }));
-        assert_eq!(first.comes().await, Err(FileError::Unavailable));
-        assert_eq!((first.comes().await, first.comes().await), (Ok(()), Ok(())));
+        assert_eq!(first.notify().await, Err(FileError::Unavailable));
+        assert_eq!((first.notify().await, first.notify().await), (Ok(()), Ok(())));
         assert_eq!(sent.load(Ordering::SeqCst), 2);
     }
 }

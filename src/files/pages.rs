@@ -6,22 +6,22 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-const PAGE: usize = 4 << 10;
+const PAGE_SIZE: usize = 4 << 10;
 
 /// Only pages that were written are allocated.
 #[derive(Default)]
-pub struct TouchedPages {
+pub struct SparsePages {
     /// The initial content, minus anything that was truncated.
-    given: Bytes,
+    initial: Bytes,
     len: u64,
     /// The written pages, by page number.
-    own: BTreeMap<u64, Box<[u8; PAGE]>>,
+    pages: BTreeMap<u64, Box<[u8; PAGE_SIZE]>>,
 }
 
-impl TouchedPages {
+impl SparsePages {
     /// Does not copy the initial content.
-    pub fn new(given: Bytes) -> Self {
-        Self { len: given.len() as u64, given, own: BTreeMap::new() }
+    pub fn new(initial: Bytes) -> Self {
+        Self { len: initial.len() as u64, initial, pages: BTreeMap::new() }
     }
 
     pub fn size(&self) -> u64 {
@@ -29,77 +29,79 @@ impl TouchedPages {
     }
 
     /// The memory of the allocated pages, in bytes.
-    pub fn taken(&self) -> u64 {
-        self.own.len() as u64 * PAGE as u64
+    pub fn allocated(&self) -> u64 {
+        self.pages.len() as u64 * PAGE_SIZE as u64
     }
 
     /// The additional memory that this write would allocate.
-    pub fn needs(&self, at: u64, len: usize) -> u64 {
-        let (first, end) = (at / PAGE as u64, (at + len as u64).div_ceil(PAGE as u64));
-        (end - first - self.own.range(first..end).count() as u64) * PAGE as u64
+    pub fn allocation_for(&self, offset: u64, len: usize) -> u64 {
+        let (first, end) =
+            (offset / PAGE_SIZE as u64, (offset + len as u64).div_ceil(PAGE_SIZE as u64));
+        (end - first - self.pages.range(first..end).count() as u64) * PAGE_SIZE as u64
     }
 
     /// Reads from an offset, and returns the number of bytes.
-    pub fn read(&self, at: u64, into: &mut [u8]) -> usize {
-        let rest = usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX);
-        let count = rest.min(into.len());
-        let mut at = at;
-        let mut left = &mut into[..count];
+    pub fn read(&self, offset: u64, buffer: &mut [u8]) -> usize {
+        let rest = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let count = rest.min(buffer.len());
+        let mut offset = offset;
+        let mut left = &mut buffer[..count];
         while !left.is_empty() {
-            let within = (at % PAGE as u64) as usize;
-            let (part, behind) = left.split_at_mut((PAGE - within).min(left.len()));
-            match self.own.get(&(at / PAGE as u64)) {
-                Some(page) => part.copy_from_slice(&page[within..within + part.len()]),
-                None => self.copy_given(at, part),
+            let page_offset = (offset % PAGE_SIZE as u64) as usize;
+            let (part, behind) = left.split_at_mut((PAGE_SIZE - page_offset).min(left.len()));
+            match self.pages.get(&(offset / PAGE_SIZE as u64)) {
+                Some(page) => part.copy_from_slice(&page[page_offset..page_offset + part.len()]),
+                None => self.copy_initial(offset, part),
             }
-            at += part.len() as u64;
+            offset += part.len() as u64;
             left = behind;
         }
         count
     }
 
     /// Copies the initial content, padded with zeros.
-    fn copy_given(&self, at: u64, into: &mut [u8]) {
-        let from = usize::try_from(at).unwrap_or(usize::MAX);
-        let there = self.given.get(from..).unwrap_or_default();
-        let (copied, zeros) = into.split_at_mut(there.len().min(into.len()));
-        copied.copy_from_slice(&there[..copied.len()]);
+    fn copy_initial(&self, offset: u64, buffer: &mut [u8]) {
+        let from = usize::try_from(offset).unwrap_or(usize::MAX);
+        let available = self.initial.get(from..).unwrap_or_default();
+        let (copied, zeros) = buffer.split_at_mut(available.len().min(buffer.len()));
+        copied.copy_from_slice(&available[..copied.len()]);
         zeros.fill(0);
     }
 
     /// Writes at an offset. A gap after the previous end reads as zeros.
-    pub fn write(&mut self, at: u64, bytes: &[u8]) {
-        let (mut at, mut left) = (at, bytes);
+    pub fn write(&mut self, offset: u64, bytes: &[u8]) {
+        let (mut offset, mut left) = (offset, bytes);
         while !left.is_empty() {
-            let within = (at % PAGE as u64) as usize;
-            let (part, behind) = left.split_at((PAGE - within).min(left.len()));
-            let number = at / PAGE as u64;
-            if !self.own.contains_key(&number) {
-                let mut page = Box::new([0; PAGE]);
-                self.copy_given(number * PAGE as u64, &mut page[..]);
-                self.own.insert(number, page);
+            let page_offset = (offset % PAGE_SIZE as u64) as usize;
+            let (part, rest) = left.split_at((PAGE_SIZE - page_offset).min(left.len()));
+            let number = offset / PAGE_SIZE as u64;
+            if !self.pages.contains_key(&number) {
+                let mut page = Box::new([0; PAGE_SIZE]);
+                self.copy_initial(number * PAGE_SIZE as u64, &mut page[..]);
+                self.pages.insert(number, page);
             }
-            if let Some(page) = self.own.get_mut(&number) {
-                page[within..within + part.len()].copy_from_slice(part);
+            if let Some(page) = self.pages.get_mut(&number) {
+                page[page_offset..page_offset + part.len()].copy_from_slice(part);
             }
-            at += part.len() as u64;
-            left = behind;
+            offset += part.len() as u64;
+            left = rest;
         }
-        self.len = self.len.max(at);
+        self.len = self.len.max(offset);
     }
 
     /// Frees the pages for whose range `keep` is false.
     pub fn retain(&mut self, keep: impl Fn(Range<u64>) -> bool) {
-        self.own.retain(|number, _| keep(number * PAGE as u64..(number + 1) * PAGE as u64));
+        self.pages
+            .retain(|number, _| keep(number * PAGE_SIZE as u64..(number + 1) * PAGE_SIZE as u64));
     }
 
     /// Truncates the data, or extends it with zeros.
     pub fn resize(&mut self, len: u64) {
         if len < self.len {
-            self.given.truncate(usize::try_from(len).unwrap_or(usize::MAX));
-            self.own.split_off(&len.div_ceil(PAGE as u64));
-            if let Some(last) = self.own.get_mut(&(len / PAGE as u64)) {
-                last[(len % PAGE as u64) as usize..].fill(0);
+            self.initial.truncate(usize::try_from(len).unwrap_or(usize::MAX));
+            self.pages.split_off(&len.div_ceil(PAGE_SIZE as u64));
+            if let Some(last) = self.pages.get_mut(&(len / PAGE_SIZE as u64)) {
+                last[(len % PAGE_SIZE as u64) as usize..].fill(0);
             }
         }
         self.len = len;
@@ -114,43 +116,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_as_an_array_that_is_written_and_cut() {
+    fn pages_behave_like_a_byte_vector() {
         for seed in 0..20 {
             let mut rng = StdRng::seed_from_u64(seed);
-            let mut model = vec![7; rng.random_range(0..3 * PAGE)];
-            let mut pages = TouchedPages::new(Bytes::from(model.clone()));
+            let mut model = vec![7; rng.random_range(0..3 * PAGE_SIZE)];
+            let mut pages = SparsePages::new(Bytes::from(model.clone()));
             for round in 0..200 {
-                let at = rng.random_range(0..5 * PAGE);
+                let offset = rng.random_range(0..5 * PAGE_SIZE);
                 if rng.random_bool(0.3) {
-                    model.resize(at, 0);
-                    pages.resize(at as u64);
+                    model.resize(offset, 0);
+                    pages.resize(offset as u64);
                 } else {
-                    let bytes = vec![round as u8; rng.random_range(1..2 * PAGE)];
-                    model.resize(model.len().max(at + bytes.len()), 0);
-                    model[at..at + bytes.len()].copy_from_slice(&bytes);
-                    let before = pages.taken();
-                    let needs = pages.needs(at as u64, bytes.len());
-                    pages.write(at as u64, &bytes);
-                    assert_eq!(pages.taken(), before + needs);
+                    let bytes = vec![round as u8; rng.random_range(1..2 * PAGE_SIZE)];
+                    model.resize(model.len().max(offset + bytes.len()), 0);
+                    model[offset..offset + bytes.len()].copy_from_slice(&bytes);
+                    let before = pages.allocated();
+                    let needs = pages.allocation_for(offset as u64, bytes.len());
+                    pages.write(offset as u64, &bytes);
+                    assert_eq!(pages.allocated(), before + needs);
                 }
-                let from = rng.random_range(0..6 * PAGE);
-                let mut read = vec![1; rng.random_range(0..2 * PAGE)];
+                let from = rng.random_range(0..6 * PAGE_SIZE);
+                let mut read = vec![1; rng.random_range(0..2 * PAGE_SIZE)];
                 let count = pages.read(from as u64, &mut read);
-                let there = model.get(from..).unwrap_or_default();
-                assert_eq!(count, there.len().min(read.len()));
-                assert!(read[..count] == there[..count], "seed {seed}, round {round}");
+                let available = model.get(from..).unwrap_or_default();
+                assert_eq!(count, available.len().min(read.len()));
+                assert!(read[..count] == available[..count], "seed {seed}, round {round}");
                 assert_eq!(pages.size(), model.len() as u64);
             }
         }
     }
 
     #[test]
-    fn holes_take_nothing() {
-        let mut pages = TouchedPages::default();
+    fn holes_take_no_memory() {
+        let mut pages = SparsePages::default();
         pages.resize(1 << 40);
         pages.write(1 << 39, b"x");
-        assert_eq!(pages.taken(), PAGE as u64);
+        assert_eq!(pages.allocated(), PAGE_SIZE as u64);
         pages.resize(0);
-        assert_eq!(pages.taken(), 0);
+        assert_eq!(pages.allocated(), 0);
     }
 }

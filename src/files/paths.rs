@@ -7,24 +7,24 @@ use super::tree::{EntryKind, FileTree, MAX_NAME};
 /// The maximum length of a path, in bytes.
 pub const MAX_PATH: usize = 4_096;
 /// The maximum number of symbolic links that are followed for one path.
-const MAX_LINKS: usize = 40;
+const MAX_SYMLINKS: usize = 40;
 
 /// A resolved path. Its last component may not exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundPath {
+pub struct ResolvedTreePath {
     /// The directory that contains the last component.
-    pub folder: Inode,
+    pub directory: Inode,
     /// The last component; empty if the path names the directory itself, as `/` and `..` do.
     pub name: String,
     pub entry: Option<Inode>,
     /// The path ends with a slash, and must therefore be a directory.
-    pub is_folder: bool,
+    pub is_directory: bool,
 }
 
-impl FoundPath {
+impl ResolvedTreePath {
     /// The inode, or an error if the last component does not exist.
-    pub fn there(&self) -> Result<Inode, FileError> {
-        self.entry.ok_or(FileError::Missing)
+    pub fn existing(&self) -> Result<Inode, FileError> {
+        self.entry.ok_or(FileError::NotFound)
     }
 }
 
@@ -32,86 +32,101 @@ impl FileTree {
     /// Resolves a path relative to the directory `from`. With `follow`, a symbolic link in the last
     /// component is followed too. Absolute paths and link targets start at `root`, and `..` never
     /// leaves it.
-    pub fn find(
+    pub fn resolve(
         &self,
         (root, from): (Inode, Inode),
         path: &str,
         follow: bool,
-    ) -> Result<FoundPath, FileError> {
+    ) -> Result<ResolvedTreePath, FileError> {
         if path.is_empty() {
-            return Err(FileError::Missing);
+            return Err(FileError::NotFound);
         }
         if path.len() > MAX_PATH {
             return Err(FileError::NameTooLong);
         }
-        let mut at = if path.starts_with('/') { root } else { from };
+        let mut current = if path.starts_with('/') { root } else { from };
         // The remaining components, as a stack.
-        let mut rest: Vec<String> = parts(path).collect();
-        let (mut links, is_folder) = (0, path.ends_with('/') || path.ends_with("/."));
-        let mut found = FoundPath { folder: at, name: String::new(), entry: Some(at), is_folder };
-        while let Some(part) = rest.pop() {
-            let names = self.folder(at)?;
-            if part == "." {
-                found = FoundPath { folder: at, name: String::new(), entry: Some(at), is_folder };
+        let mut rest: Vec<String> = components_reversed(path).collect();
+        let (mut links, is_directory) = (0, path.ends_with('/') || path.ends_with("/."));
+        let mut found = ResolvedTreePath {
+            directory: current,
+            name: String::new(),
+            entry: Some(current),
+            is_directory,
+        };
+        while let Some(component) = rest.pop() {
+            let names = self.directory(current)?;
+            if component == "." {
+                found = ResolvedTreePath {
+                    directory: current,
+                    name: String::new(),
+                    entry: Some(current),
+                    is_directory,
+                };
                 continue;
             }
-            if part == ".." {
-                at = if at == root { at } else { names.parent };
-                found = FoundPath { folder: at, name: String::new(), entry: Some(at), is_folder };
+            if component == ".." {
+                current = if current == root { current } else { names.parent };
+                found = ResolvedTreePath {
+                    directory: current,
+                    name: String::new(),
+                    entry: Some(current),
+                    is_directory,
+                };
                 continue;
             }
-            if part.len() > MAX_NAME {
+            if component.len() > MAX_NAME {
                 return Err(FileError::NameTooLong);
             }
-            let entry = names.get(&part);
-            found = FoundPath { folder: at, name: part, entry, is_folder };
+            let entry = names.get(&component);
+            found = ResolvedTreePath { directory: current, name: component, entry, is_directory };
             let is_last = rest.is_empty();
-            let Some(number) = entry else {
-                return if is_last { Ok(found) } else { Err(FileError::Missing) };
+            let Some(inode) = entry else {
+                return if is_last { Ok(found) } else { Err(FileError::NotFound) };
             };
-            match &self.entry(number)?.kind {
-                EntryKind::Link(target) if !is_last || follow || is_folder => {
+            match &self.entry(inode)?.kind {
+                EntryKind::Link(target) if !is_last || follow || is_directory => {
                     links += 1;
-                    if links > MAX_LINKS {
+                    if links > MAX_SYMLINKS {
                         return Err(FileError::Loop);
                     }
                     if target.starts_with('/') {
-                        at = root;
+                        current = root;
                     }
-                    rest.extend(parts(target));
+                    rest.extend(components_reversed(target));
                     if rest.is_empty() {
-                        found = FoundPath {
-                            folder: at,
+                        found = ResolvedTreePath {
+                            directory: current,
                             name: String::new(),
-                            entry: Some(at),
-                            is_folder,
+                            entry: Some(current),
+                            is_directory,
                         };
                     }
                 }
-                EntryKind::Folder(_) => at = number,
-                _ if is_last && !is_folder => return Ok(found),
-                _ => return Err(FileError::NoFolder),
+                EntryKind::Directory(_) => current = inode,
+                _ if is_last && !is_directory => return Ok(found),
+                _ => return Err(FileError::NotDirectory),
             }
         }
         Ok(found)
     }
 
     /// The absolute path of a directory, as seen from `root`.
-    pub fn path_of(&self, root: Inode, folder: Inode) -> Result<String, FileError> {
-        let (mut at, mut parts) = (folder, Vec::new());
-        while at != root && at != ROOT {
-            let parent = self.folder(at)?.parent;
-            let names = self.folder(parent)?;
-            let name = names.after(0).find(|(_, _, entry)| *entry == at);
-            parts.push(name.ok_or(FileError::Missing)?.1.to_string());
-            at = parent;
+    pub fn path_of(&self, root: Inode, directory: Inode) -> Result<String, FileError> {
+        let (mut current, mut parts) = (directory, Vec::new());
+        while current != root && current != ROOT {
+            let parent = self.directory(current)?.parent;
+            let names = self.directory(parent)?;
+            let name = names.after(0).find(|(_, _, entry)| *entry == current);
+            parts.push(name.ok_or(FileError::NotFound)?.1.to_string());
+            current = parent;
         }
-        Ok(parts.iter().rev().map(|part| format!("/{part}")).collect())
+        Ok(parts.iter().rev().map(|component| format!("/{component}")).collect())
     }
 }
 
-fn parts(path: &str) -> impl Iterator<Item = String> + '_ {
-    path.rsplit('/').filter(|part| !part.is_empty()).map(str::to_owned)
+fn components_reversed(path: &str) -> impl Iterator<Item = String> + '_ {
+    path.rsplit('/').filter(|component| !component.is_empty()).map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -121,11 +136,11 @@ mod tests {
 
     fn tree() -> FileTree {
         let mut tree = FileTree::default();
-        let folder = || NewEntry::Folder;
+        let directory = || NewEntry::Directory;
         let link = |target: &str| NewEntry::Link(target.into());
-        for (folder, name, what) in [
-            (ROOT, "a", folder()),            // 2
-            (2, "b", folder()),               // 3
+        for (directory, name, kind) in [
+            (ROOT, "a", directory()),         // 2
+            (2, "b", directory()),            // 3
             (3, "f", NewEntry::File),         // 4
             (ROOT, "to-b", link("a/b")),      // 5
             (2, "up", link("../to-b/f")),     // 6
@@ -134,17 +149,18 @@ mod tests {
             (ROOT, "nowhere", link("a/new")), // 9
             (ROOT, "out", link("../../..")),  // 10
         ] {
-            let change = TreeChange::Make { folder, name: name.into(), what, mode: 0 };
+            let change = TreeChange::Create { directory, name: name.into(), kind, mode: 0 };
             tree.apply(&[change], 0, (0, 0)).results[0].unwrap();
         }
         tree
     }
 
     #[test]
-    fn paths_lead_where_posix_says() {
+    fn paths_resolve_as_in_posix() {
         let tree = tree();
-        let find =
-            |path: &str, follow| tree.find((ROOT, ROOT), path, follow).and_then(|f| f.there());
+        let find = |path: &str, follow| {
+            tree.resolve((ROOT, ROOT), path, follow).and_then(|f| f.existing())
+        };
         for (path, expected) in [
             ("a/b/f", Ok(4)),
             ("/a//b/./f", Ok(4)),
@@ -154,22 +170,22 @@ mod tests {
             ("whole/b", Ok(3)),
             ("..", Ok(ROOT)),
             ("out/a", Ok(2)),
-            ("a/b/f/", Err(FileError::NoFolder)),
-            ("a/b/f/x", Err(FileError::NoFolder)),
-            ("a/x", Err(FileError::Missing)),
-            ("x/y", Err(FileError::Missing)),
-            ("", Err(FileError::Missing)),
+            ("a/b/f/", Err(FileError::NotDirectory)),
+            ("a/b/f/x", Err(FileError::NotDirectory)),
+            ("a/x", Err(FileError::NotFound)),
+            ("x/y", Err(FileError::NotFound)),
+            ("", Err(FileError::NotFound)),
             ("round", Err(FileError::Loop)),
         ] {
             assert_eq!(find(path, true), expected, "{path}");
         }
         assert_eq!((find("to-b", false), find("to-b/", false)), (Ok(5), Ok(3)));
         // Creating a file through a dangling link creates the link's target.
-        let made = tree.find((ROOT, ROOT), "nowhere", true).unwrap();
-        assert_eq!((made.folder, made.name.as_str(), made.entry), (2, "new", None));
+        let made = tree.resolve((ROOT, ROOT), "nowhere", true).unwrap();
+        assert_eq!((made.directory, made.name.as_str(), made.entry), (2, "new", None));
         // No path escapes from the root.
-        assert_eq!(tree.find((2, 3), "/../../b/../..", true).unwrap().there(), Ok(2));
+        assert_eq!(tree.resolve((2, 3), "/../../b/../..", true).unwrap().existing(), Ok(2));
         assert_eq!(tree.path_of(ROOT, 3).unwrap(), "/a/b");
-        assert_eq!(tree.find((ROOT, ROOT), &"x".repeat(300), true), Err(FileError::NameTooLong));
+        assert_eq!(tree.resolve((ROOT, ROOT), &"x".repeat(300), true), Err(FileError::NameTooLong));
     }
 }

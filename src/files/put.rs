@@ -9,19 +9,19 @@ use super::conditional::{ConditionalAction, EntryCondition, EntryGuard};
 use super::error::FileError;
 use super::mount::TreeMount;
 
-pub const PIECE: usize = 8 << 20;
+pub const PIECE_SIZE: usize = 8 << 20;
 /// All pieces of a file must be listed in one record.
-pub const MAX_PUT: u64 = 64 << 30;
+pub const MAX_PUT_SIZE: u64 = 64 << 30;
 /// Files up to this size are stored inline in the log.
-pub const MAX_TOGETHER: usize = 64 << 10;
+pub const MAX_INLINE_FILE: usize = 64 << 10;
 
 /// The parts of a file, as in [`PutFile`].
 pub type PutParts = Vec<(u64, Option<(PieceId, u64)>)>;
 
 /// Where a file is put, and with which metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PutPlace {
-    pub folder: Inode,
+pub struct PutDestination {
+    pub directory: Inode,
     /// An existing file of this name is replaced.
     pub name: String,
     /// Defaults to the mode of the file that is replaced.
@@ -29,16 +29,16 @@ pub struct PutPlace {
     /// Nanoseconds since the Unix epoch; defaults to the current time.
     pub modified: Option<u64>,
     /// If this does not hold, the put fails with [`FileError::Exists`].
-    pub only: PutCondition,
+    pub condition: PutCondition,
 }
 
-impl PutPlace {
-    fn with(self, parts: PutParts, condition: EntryCondition) -> TreeChange {
-        let Self { folder, name, mode, modified, only } = self;
-        let put = PutFile { folder, name: name.clone(), mode, modified, only, parts };
+impl PutDestination {
+    fn into_change(self, parts: PutParts, condition: EntryCondition) -> TreeChange {
+        let Self { directory, name, mode, modified, condition: only } = self;
+        let put = PutFile { directory, name: name.clone(), mode, modified, condition: only, parts };
         match condition.is_empty() {
             true => TreeChange::Put(Box::new(put)),
-            false => EntryGuard { folder, name, condition }.change(ConditionalAction::Put(put)),
+            false => EntryGuard { directory, name, condition }.change(ConditionalAction::Put(put)),
         }
     }
 }
@@ -59,29 +59,29 @@ impl FileUpload {
     }
 
     /// Stores the next piece, which has [`PIECE_SIZE`] bytes unless it is the last one.
-    pub async fn piece(&mut self, bytes: Bytes) -> Result<(), FileError> {
+    pub async fn add_piece(&mut self, bytes: Bytes) -> Result<(), FileError> {
         self.store(bytes, 0).await
     }
 
     /// Stores a piece that holds the data of several files.
-    pub(super) async fn pack(&mut self, bytes: Bytes) -> Result<(), FileError> {
-        let len = u32::try_from(bytes.len()).map_err(|_| FileError::TooBig)?;
+    pub(super) async fn add_pack(&mut self, bytes: Bytes) -> Result<(), FileError> {
+        let len = u32::try_from(bytes.len()).map_err(|_| FileError::TooLarge)?;
         self.store(bytes, len).await
     }
 
-    async fn store(&mut self, bytes: Bytes, pack: u32) -> Result<(), FileError> {
+    async fn store(&mut self, bytes: Bytes, pack_len: u32) -> Result<(), FileError> {
         let len = bytes.len() as u64;
         if len == 0 {
             return Ok(());
         }
-        if self.len + len > MAX_PUT {
-            return Err(FileError::TooBig);
+        if self.len + len > MAX_PUT_SIZE {
+            return Err(FileError::TooLarge);
         }
         let log = self.mount.log.clone().ok_or(FileError::Unavailable)?;
-        let piece = PieceId::random(pack);
+        let piece = PieceId::random(pack_len);
         // Record the piece first, so that a partly written one is deleted too.
         self.pieces.push((piece, len));
-        log.put(piece, vec![bytes]).await?;
+        log.put_piece(piece, vec![bytes]).await?;
         self.len += len;
         Ok(())
     }
@@ -103,22 +103,23 @@ impl FileUpload {
     }
 
     /// Creates the file from the stored pieces.
-    pub async fn finish(self, place: PutPlace) -> Result<Inode, FileError> {
-        self.finish_if(place, EntryCondition::default()).await
+    pub async fn finish(self, destination: PutDestination) -> Result<Inode, FileError> {
+        self.finish_if(destination, EntryCondition::default()).await
     }
 
     /// Like [`finish`](Self::finish), but fails with [`FileError::Exists`] unless the condition
     /// holds for the existing entry.
     pub async fn finish_if(
         mut self,
-        place: PutPlace,
+        destination: PutDestination,
         condition: EntryCondition,
     ) -> Result<Inode, FileError> {
         self.is_referenced = true;
-        let done = self.mount.change_one(place.with(self.parts(), condition)).await;
+        let result =
+            self.mount.commit_change(destination.into_change(self.parts(), condition)).await;
         // After `Unavailable`, the change may have been applied.
-        self.is_referenced = matches!(done, Ok(_) | Err(FileError::Unavailable));
-        done
+        self.is_referenced = matches!(result, Ok(_) | Err(FileError::Unavailable));
+        result
     }
 }
 
@@ -126,27 +127,33 @@ impl Drop for FileUpload {
     fn drop(&mut self) {
         let is_garbage = !self.is_referenced && !self.pieces.is_empty();
         if let Some(log) = self.mount.log.as_ref().filter(|_| is_garbage) {
-            log.forget(self.pieces.iter().map(|(piece, _)| *piece).collect());
+            log.delete_pieces(self.pieces.iter().map(|(piece, _)| *piece).collect());
         }
     }
 }
 
 impl TreeMount {
     /// Puts a file of at most [`MAX_INLINE_FILE`] bytes.
-    pub async fn put_short(&self, place: PutPlace, bytes: Bytes) -> Result<Inode, FileError> {
-        self.put_short_if(place, bytes, EntryCondition::default()).await
+    pub async fn put_small(
+        &self,
+        destination: PutDestination,
+        bytes: Bytes,
+    ) -> Result<Inode, FileError> {
+        self.put_small_if(destination, bytes, EntryCondition::default()).await
     }
 
     /// Like [`put_small`](Self::put_small), but fails with [`FileError::Exists`] unless the
     /// condition holds for the existing entry.
-    pub async fn put_short_if(
+    pub async fn put_small_if(
         &self,
-        place: PutPlace,
+        destination: PutDestination,
         bytes: Bytes,
         condition: EntryCondition,
     ) -> Result<Inode, FileError> {
         let parts = if bytes.is_empty() { vec![] } else { vec![(bytes.len() as u64, None)] };
-        let mut done = self.change(vec![place.with(parts, condition)], vec![bytes], None).await?;
-        done.pop().unwrap_or(Err(FileError::Unavailable))
+        let mut results = self
+            .commit_changes(vec![destination.into_change(parts, condition)], vec![bytes], None)
+            .await?;
+        results.pop().unwrap_or(Err(FileError::Unavailable))
     }
 }

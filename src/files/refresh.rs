@@ -11,54 +11,54 @@ use tokio::sync::{Mutex as AsyncMutex, mpsc, watch};
 
 use super::applied::MountState;
 use super::error::FileError;
-use super::follow::FollowedStep;
+use super::lease::TreeReadLease;
 use super::mount::TreeMount;
-use super::nearby::NearbyBytes;
-use super::newest::NewestTree;
+use super::read_ahead::ReadAheadCache;
+use super::replay::TreeReplayStep;
 
 /// The maximum size of one read from the log.
-const READ: u64 = 1 << 20;
+const MAX_READ_SIZE: u64 = 1 << 20;
 /// A caller applies at most this many bytes of the log on its own thread, which may also serve
 /// heartbeats or HTTP requests. Anything larger is left to the mount's runtime.
-const MAX_INLINE: u64 = 32 << 10;
+const MAX_FOREGROUND_REPLAY: u64 = 32 << 10;
 /// The maximum number of logs that one refresh goes through.
 const MAX_LOGS: u32 = 50;
 
 /// Coalesces concurrent refreshes.
 pub struct RefreshState {
     /// Held while the log is read.
-    pub(super) following: AsyncMutex<()>,
+    pub(super) replay_lock: AsyncMutex<()>,
     /// The sequence number of the latest refresh request.
-    asked: AtomicU64,
+    requested: AtomicU64,
     /// The sequence number up to which requests are complete, and their result.
-    answered: watch::Sender<(u64, Result<(), FileError>)>,
+    completed: watch::Sender<(u64, Result<(), FileError>)>,
     /// Wakes the refresh task.
-    questions: Option<mpsc::Sender<()>>,
-    pub(super) newest: Mutex<NewestTree>,
+    wakeup: Option<mpsc::Sender<()>>,
+    pub(super) lease: Mutex<TreeReadLease>,
 }
 
 impl RefreshState {
     /// `wakeup` leads to [`run_refresher`]; a private tree has none.
-    pub fn new(questions: Option<mpsc::Sender<()>>) -> Self {
-        let (asked, answered) = (AtomicU64::new(0), watch::Sender::new((0, Ok(()))));
+    pub fn new(wakeup: Option<mpsc::Sender<()>>) -> Self {
+        let (requested, completed) = (AtomicU64::new(0), watch::Sender::new((0, Ok(()))));
         Self {
-            following: AsyncMutex::default(),
-            asked,
-            answered,
-            questions,
-            newest: Mutex::default(),
+            replay_lock: AsyncMutex::default(),
+            requested,
+            completed,
+            wakeup,
+            lease: Mutex::default(),
         }
     }
 
     /// Fails all current and future refreshes.
     pub fn fail_all(&self) {
-        self.answer(u64::MAX, Err(FileError::Unavailable));
+        self.complete(u64::MAX, Err(FileError::Unavailable));
     }
 
-    fn answer(&self, up_to: u64, result: Result<(), FileError>) {
-        self.answered.send_modify(|answered| {
-            if answered.0 < up_to {
-                *answered = (up_to, result);
+    fn complete(&self, up_to: u64, result: Result<(), FileError>) {
+        self.completed.send_modify(|completed| {
+            if completed.0 < up_to {
+                *completed = (up_to, result);
             }
         });
     }
@@ -70,65 +70,65 @@ impl TreeMount {
     /// callers too.
     pub async fn refresh(&self) -> Result<(), FileError> {
         let state = &self.refreshes;
-        let Some(questions) = &state.questions else { return Ok(()) };
-        if state.newest.lock().is_known(Instant::now()) {
+        let Some(wakeup) = &state.wakeup else { return Ok(()) };
+        if state.lease.lock().is_valid(Instant::now()) {
             return Ok(());
         }
-        let asked = state.asked.fetch_add(1, Ordering::AcqRel) + 1;
-        if let Ok(_one) = state.following.try_lock()
-            && let Some(done) = self.answer(MAX_INLINE).await
+        let requested = state.requested.fetch_add(1, Ordering::AcqRel) + 1;
+        if let Ok(_guard) = state.replay_lock.try_lock()
+            && let Some(result) = self.refresh_for_waiters(MAX_FOREGROUND_REPLAY).await
         {
-            return done;
+            return result;
         }
         // Wait for the refresh task, because a long queue for the lock would delay commits.
-        let mut answered = state.answered.subscribe();
+        let mut completed = state.completed.subscribe();
         // If the channel is full, a wake-up is already pending and covers this request.
-        if let Err(mpsc::error::TrySendError::Closed(())) = questions.try_send(()) {
+        if let Err(mpsc::error::TrySendError::Closed(())) = wakeup.try_send(()) {
             return Err(FileError::Unavailable);
         }
-        let answer = answered.wait_for(|(answered, _)| *answered >= asked).await;
-        answer.map_or(Err(FileError::Unavailable), |answer| answer.1)
+        let completion = completed.wait_for(|(completed, _)| *completed >= requested).await;
+        completion.map_or(Err(FileError::Unavailable), |completion| completion.1)
     }
 
     /// Catches up on behalf of all waiters. Returns `None` if that would read more than `limit`
     /// bytes.
-    async fn answer(&self, limit: u64) -> Option<Result<(), FileError>> {
-        let all = self.refreshes.asked.load(Ordering::Acquire);
-        let done = match self.catch_up(limit).await {
+    async fn refresh_for_waiters(&self, limit: u64) -> Option<Result<(), FileError>> {
+        let requested = self.refreshes.requested.load(Ordering::Acquire);
+        let result = match self.catch_up(limit).await {
             Ok(false) => return None,
-            done => done.map(drop),
+            result => result.map(drop),
         };
-        self.refreshes.answer(all, done);
-        Some(done)
+        self.refreshes.complete(requested, result);
+        Some(result)
     }
 
     /// Reads the log to its end, or returns false if more than `limit` bytes are left. The caller
     /// must hold `replay_lock`.
     pub(super) async fn catch_up(&self, limit: u64) -> Result<bool, FileError> {
         debug_assert!(
-            self.refreshes.following.try_lock().is_err(),
+            self.refreshes.replay_lock.try_lock().is_err(),
             "the caller holds the replay lock"
         );
-        let log = self.keeper()?;
+        let log = self.shared_log()?;
         for _ in 0..MAX_LOGS {
-            let ((at, off), sealed) = {
+            let ((log_id, off), sealed) = {
                 let state = self.state.lock();
-                (state.followed.next(), state.followed.sealed())
+                (state.replay.next_read(), state.replay.sealed())
             };
-            let is_quiet = self.refreshes.newest.lock().is_quiet(Instant::now());
-            let (len, until) = match is_quiet {
-                true => log.watch(at).await?.unzip(),
-                false => (log.len(at).await?, None),
+            let is_quiet = self.refreshes.lease.lock().is_quiet(Instant::now());
+            let (len, lease_expiry) = match is_quiet {
+                true => log.len_with_lease(log_id).await?.unzip(),
+                false => (log.len(log_id).await?, None),
             };
             let Some(len) = len.filter(|len| *len >= off) else {
                 let newest = log.newest().await?;
                 match sealed {
                     // Nobody has written to this tree.
-                    None if (at, off, newest) == (0, 0, 0) => self.finish_image(),
+                    None if (log_id, off, newest) == (0, 0, 0) => self.finish_snapshot(),
                     // The next log does not exist yet, so nothing has changed since the seal.
                     Some(old) if newest <= old && log.len(old).await?.is_some() => {}
                     _ => {
-                        self.state.lock().followed.begin(newest);
+                        self.state.lock().replay.restart_at(newest);
                         continue;
                     }
                 }
@@ -137,13 +137,13 @@ impl TreeMount {
             if len - off > limit {
                 return Ok(false);
             }
-            if self.read_log(at, off, len).await? {
-                let is_changed = self.state.lock().followed.was_changed();
-                let mut newest = self.refreshes.newest.lock();
-                newest.know(until.flatten());
+            if self.read_log(log_id, off, len).await? {
+                let is_changed = self.state.lock().replay.take_changed();
+                let mut newest = self.refreshes.lease.lock();
+                newest.set_expiry(lease_expiry.flatten());
                 // The initial read of a log does not count as a change.
                 if off > 0 && len > off && is_changed {
-                    newest.change(Instant::now());
+                    newest.record_change(Instant::now());
                 }
                 return Ok(true);
             }
@@ -152,61 +152,62 @@ impl TreeMount {
     }
 
     /// Reads a log from an offset up to `len`. Returns false if the tree continues in another log.
-    async fn read_log(&self, at: u64, mut off: u64, len: u64) -> Result<bool, FileError> {
+    async fn read_log(&self, log_id: u64, mut off: u64, len: u64) -> Result<bool, FileError> {
         while off < len {
-            let bytes = match self.keeper()?.read(at, off, READ.min(len - off)).await {
-                Ok(bytes) if !bytes.is_empty() => bytes,
-                // The log was deleted in the meantime.
-                Ok(_) | Err(FileError::Missing) => return Ok(false),
-                Err(error) => return Err(error),
-            };
+            let bytes =
+                match self.shared_log()?.read(log_id, off, MAX_READ_SIZE.min(len - off)).await {
+                    Ok(bytes) if !bytes.is_empty() => bytes,
+                    // The log was deleted in the meantime.
+                    Ok(_) | Err(FileError::NotFound) => return Ok(false),
+                    Err(error) => return Err(error),
+                };
             off += bytes.len() as u64;
-            self.take(bytes)?;
-            if self.state.lock().followed.sealed().is_some() {
+            self.apply_log_bytes(bytes)?;
+            if self.state.lock().replay.sealed().is_some() {
                 return Ok(false);
             }
         }
-        self.finish_image();
+        self.finish_snapshot();
         Ok(true)
     }
 
     /// Applies the next bytes of the log. The tree is locked for one record at a time.
-    pub(super) fn take(&self, mut bytes: Bytes) -> Result<(), FileError> {
+    pub(super) fn apply_log_bytes(&self, mut bytes: Bytes) -> Result<(), FileError> {
         debug_assert!(
-            self.refreshes.following.try_lock().is_err(),
+            self.refreshes.replay_lock.try_lock().is_err(),
             "the caller holds the replay lock"
         );
         loop {
             let mut state = self.state.lock();
-            let step = state.followed.step(&mut bytes).map_err(|error| {
+            let step = state.replay.step(&mut bytes).map_err(|error| {
                 tracing::error!(%error, "failed to decode the log of a file tree");
                 FileError::Unavailable
             })?;
             let Some(step) = step else { return Ok(()) };
-            self.react(state, step);
+            self.handle_step(state, step);
         }
     }
 
-    fn finish_image(&self) {
+    fn finish_snapshot(&self) {
         let mut state = self.state.lock();
-        if let Some(step) = state.followed.finish_image() {
-            self.react(state, step);
+        if let Some(step) = state.replay.finish_snapshot() {
+            self.handle_step(state, step);
         }
     }
 
-    fn react(&self, mut state: MutexGuard<'_, MountState>, step: FollowedStep) {
+    fn handle_step(&self, mut state: MutexGuard<'_, MountState>, step: TreeReplayStep) {
         match step {
-            FollowedStep::Record(record) => {
-                let unused = state.applied(record);
+            TreeReplayStep::Record(record) => {
+                let unused = state.on_record_applied(record);
                 drop(state);
                 if let Some(log) = self.log.as_ref().filter(|_| !unused.is_empty()) {
-                    log.forget(unused);
+                    log.delete_pieces(unused);
                 }
             }
-            FollowedStep::Restored { skipped, old } => {
+            TreeReplayStep::Restored { skipped, old } => {
                 if skipped {
-                    state.skipped_records();
-                    *self.nearby.lock() = NearbyBytes::default();
+                    state.on_records_skipped();
+                    *self.read_ahead.lock() = ReadAheadCache::default();
                 }
                 drop(state);
                 drop(old);
@@ -216,13 +217,13 @@ impl TreeMount {
 }
 
 /// The refresh task, which catches up for callers that found the lock taken or too much to read.
-pub(super) async fn answer_questions(mount: Weak<TreeMount>, mut questions: mpsc::Receiver<()>) {
-    while questions.recv().await.is_some() {
+pub(super) async fn run_refresher(mount: Weak<TreeMount>, mut wakeup: mpsc::Receiver<()>) {
+    while wakeup.recv().await.is_some() {
         let Some(mount) = mount.upgrade() else { return };
         let state = &mount.refreshes;
-        let _one = state.following.lock().await;
-        if state.answered.borrow().0 < state.asked.load(Ordering::Acquire) {
-            mount.answer(u64::MAX).await;
+        let _guard = state.replay_lock.lock().await;
+        if state.completed.borrow().0 < state.requested.load(Ordering::Acquire) {
+            mount.refresh_for_waiters(u64::MAX).await;
         }
     }
 }

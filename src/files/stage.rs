@@ -8,14 +8,14 @@ use bytes::Bytes;
 use super::change::{Inode, TreeChange};
 use super::error::FileError;
 use super::mount::TreeMount;
-use super::put::{FileUpload, MAX_TOGETHER, PIECE, PutParts};
-use super::tree::MAX_FILE;
+use super::put::{FileUpload, MAX_INLINE_FILE, PIECE_SIZE, PutParts};
+use super::tree::MAX_FILE_SIZE;
 
 /// Small files are stored together, in packs of about this size.
-const PACK: usize = 4 << 20;
+const PACK_SIZE: usize = 4 << 20;
 /// All files of a pack must enter the tree in one record. Otherwise the pack could be compacted and
 /// deleted while only some of them refer to it.
-const PACK_FILES: usize = 1_000;
+const MAX_PACK_FILES: usize = 1_000;
 
 /// The stored content of one file.
 pub enum StagedFile {
@@ -33,7 +33,7 @@ pub enum StagedFile {
 pub struct PackedFile {
     /// The index of the pack.
     pub pack: usize,
-    at: u64,
+    offset: u64,
     len: u64,
 }
 
@@ -54,8 +54,8 @@ impl SparseFile {
         for &(mut off, mut left) in &self.regions {
             while left > 0 {
                 // All pieces but the last are full.
-                let (piece, piece_len) = self.upload.pieces()[stored as usize / PIECE];
-                let at = stored % PIECE as u64;
+                let (piece, piece_len) = self.upload.pieces()[stored as usize / PIECE_SIZE];
+                let at = stored % PIECE_SIZE as u64;
                 let len = left.min(piece_len - at);
                 changes.push(TreeChange::Write { file, off, len, piece: Some((piece, at)) });
                 (off, left, stored) = (off + len, left - len, stored + len);
@@ -72,7 +72,7 @@ pub struct FileStaging {
     file: SparseFile,
     buffer: Vec<u8>,
     /// The memory that the finished files use.
-    held: usize,
+    finished_memory: usize,
     packs: Vec<FileUpload>,
     open_pack: Vec<u8>,
     open_files: usize,
@@ -85,7 +85,7 @@ impl FileStaging {
             mount,
             file,
             buffer,
-            held: 0,
+            finished_memory: 0,
             packs: Vec::new(),
             open_pack: Vec::new(),
             open_files: 0,
@@ -99,30 +99,30 @@ impl FileStaging {
     /// The memory in use, including that of the finished files, in bytes.
     pub fn memory(&self) -> usize {
         let regions = size_of_val(self.file.regions.as_slice());
-        self.held + self.open_pack.len() + self.buffer.len() + regions
+        self.finished_memory + self.open_pack.len() + self.buffer.len() + regions
     }
 
     /// Appends a hole to the current file.
-    pub fn hole(&mut self, len: u64) -> Result<(), FileError> {
-        let size = self.file.size.checked_add(len).filter(|size| *size <= MAX_FILE);
-        self.file.size = size.ok_or(FileError::TooBig)?;
+    pub fn append_hole(&mut self, len: u64) -> Result<(), FileError> {
+        let size = self.file.size.checked_add(len).filter(|size| *size <= MAX_FILE_SIZE);
+        self.file.size = size.ok_or(FileError::TooLarge)?;
         Ok(())
     }
 
     /// Appends bytes to the current file.
     pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), FileError> {
         let (start, len) = (self.file.size, bytes.len() as u64);
-        self.hole(len)?;
+        self.append_hole(len)?;
         match self.file.regions.last_mut() {
             Some(last) if last.0 + last.1 == start => last.1 += len,
             _ => self.file.regions.push((start, len)),
         }
         while !bytes.is_empty() {
-            let (now, rest) = bytes.split_at(bytes.len().min(PIECE - self.buffer.len()));
+            let (now, rest) = bytes.split_at(bytes.len().min(PIECE_SIZE - self.buffer.len()));
             self.buffer.extend_from_slice(now);
             bytes = rest;
-            if self.buffer.len() == PIECE {
-                self.file.upload.piece(std::mem::take(&mut self.buffer).into()).await?;
+            if self.buffer.len() == PIECE_SIZE {
+                self.file.upload.add_piece(std::mem::take(&mut self.buffer).into()).await?;
             }
         }
         Ok(())
@@ -133,9 +133,9 @@ impl FileStaging {
         let mut file = std::mem::replace(&mut self.file, Self::empty_file(&self.mount));
         let bytes = std::mem::take(&mut self.buffer);
         let has_holes = file.regions.iter().map(|(_, len)| len).sum::<u64>() < file.size;
-        if has_holes || file.size > MAX_TOGETHER as u64 {
-            file.upload.piece(bytes.into()).await?;
-            self.held += size_of::<SparseFile>()
+        if has_holes || file.size > MAX_INLINE_FILE as u64 {
+            file.upload.add_piece(bytes.into()).await?;
+            self.finished_memory += size_of::<SparseFile>()
                 + size_of_val(file.upload.pieces())
                 + size_of_val(file.regions.as_slice());
             return Ok(match has_holes {
@@ -149,10 +149,10 @@ impl FileStaging {
         let (pack, at) = (self.packs.len(), self.open_pack.len() as u64);
         self.open_pack.extend_from_slice(&bytes);
         self.open_files += 1;
-        if self.open_pack.len() >= PACK || self.open_files == PACK_FILES {
+        if self.open_pack.len() >= PACK_SIZE || self.open_files == MAX_PACK_FILES {
             self.store_pack().await?;
         }
-        Ok(StagedFile::Packed(PackedFile { pack, at, len: file.size }))
+        Ok(StagedFile::Packed(PackedFile { pack, offset: at, len: file.size }))
     }
 
     /// Stores the last pack; call it after the last file. A pack with a single file stays in
@@ -163,7 +163,7 @@ impl FileStaging {
 
     async fn store_pack(&mut self) -> Result<(), FileError> {
         let mut pack = FileUpload::new(self.mount.clone());
-        pack.pack(std::mem::take(&mut self.open_pack).into()).await?;
+        pack.add_pack(std::mem::take(&mut self.open_pack).into()).await?;
         self.packs.push(pack);
         self.open_files = 0;
         Ok(())
@@ -172,7 +172,7 @@ impl FileStaging {
     /// The parts of a small file, and its inline data.
     pub fn parts(&self, file: PackedFile) -> (PutParts, Bytes) {
         match self.packs.get(file.pack) {
-            Some(pack) => (vec![(file.len, Some((pack.pieces()[0].0, file.at)))], Bytes::new()),
+            Some(pack) => (vec![(file.len, Some((pack.pieces()[0].0, file.offset)))], Bytes::new()),
             None => {
                 debug_assert_eq!(
                     file.len,

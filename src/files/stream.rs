@@ -10,22 +10,22 @@ use super::change::Inode;
 use super::error::FileError;
 use super::extents::FileExtent;
 use super::mount::TreeMount;
-use super::put::MAX_TOGETHER;
-use super::read::MAX_EXTENTS;
-use super::{FileAbout, FileCopy};
+use super::put::MAX_INLINE_FILE;
+use super::read::MAX_FETCH_EXTENTS;
+use super::{CachedFile, FileMetadata};
 
 /// How often a read looks up the extents, which a compaction may move.
-const TRIES: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 
 /// A snapshot of a file. Stored data is immutable, so later writes are not visible in it.
 /// Overwritten data is deleted after a while, and reading it then fails.
 pub struct FileSnapshot {
     mount: Arc<TreeMount>,
-    about: FileAbout,
+    metadata: FileMetadata,
     layout: Mutex<Arc<FileLayout>>,
     /// Keeps a large file from being reclaimed if it is deleted or replaced; no data is cached in
     /// it. The number is the file's count of rewrites when the snapshot was taken.
-    open: Option<(Arc<FileCopy>, u64)>,
+    open: Option<(Arc<CachedFile>, u64)>,
 }
 
 struct FileLayout {
@@ -35,28 +35,28 @@ struct FileLayout {
 
 impl FileSnapshot {
     /// Takes a snapshot of a file, including what functions on this node have written to it.
-    pub async fn open(mount: &Arc<TreeMount>, number: Inode) -> Result<Self, FileError> {
-        let cached = mount.state.lock().copies.get(&number).cloned();
-        if let Some(file) = cached.filter(|file| file.is_unsent()) {
-            match mount.send_file(&file).await {
+    pub async fn open(mount: &Arc<TreeMount>, inode: Inode) -> Result<Self, FileError> {
+        let cached = mount.state.lock().cached_files.get(&inode).cloned();
+        if let Some(file) = cached.filter(|file| file.is_dirty()) {
+            match mount.flush_file(&file).await {
                 // The stored version stays readable if newer data cannot be stored; its writer gets
                 // the error.
-                Ok(()) | Err(FileError::Quota | FileError::Full) => {}
+                Ok(()) | Err(FileError::Quota | FileError::NoSpace) => {}
                 Err(error) => return Err(error),
             }
         }
-        let is_large = mount.look(|tree| tree.about(number))?.size > MAX_TOGETHER as u64;
-        let open = is_large.then(|| mount.file(number)).transpose()?;
+        let is_large = mount.with_tree(|tree| tree.metadata(inode))?.size > MAX_INLINE_FILE as u64;
+        let open = is_large.then(|| mount.open_file(inode)).transpose()?;
         let open = open.map(|file| {
-            let rewrites = file.bytes.lock().rewrites();
+            let rewrites = file.cache.lock().rewrites();
             (file, rewrites)
         });
-        let (about, layout) = locate(mount, number)?;
-        Ok(Self { mount: mount.clone(), about, layout: Mutex::new(Arc::new(layout)), open })
+        let (metadata, layout) = locate(mount, inode)?;
+        Ok(Self { mount: mount.clone(), metadata, layout: Mutex::new(Arc::new(layout)), open })
     }
 
-    pub fn about(&self) -> &FileAbout {
-        &self.about
+    pub fn metadata(&self) -> &FileMetadata {
+        &self.metadata
     }
 
     /// The ranges that are not holes, in order.
@@ -74,14 +74,14 @@ impl FileSnapshot {
     /// Reads a range, which must lie within the file. Fails with [`FileError::Unavailable`] if the
     /// data of this version is no longer stored.
     pub async fn read(&self, range: Range<u64>) -> Result<Bytes, FileError> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let layout = self.layout.lock().clone();
             if let Some(bytes) = self.fetch(&layout, range.clone()).await? {
                 return Ok(bytes);
             }
             self.mount.refresh().await?;
-            match locate(&self.mount, self.about.number) {
-                Ok((now, layout)) if self.is_prefix_of(&now) => {
+            match locate(&self.mount, self.metadata.inode) {
+                Ok((current, layout)) if self.is_prefix_of(&current) => {
                     *self.layout.lock() = Arc::new(layout);
                 }
                 _ => break,
@@ -92,12 +92,12 @@ impl FileSnapshot {
 
     /// Whether the file still begins with the data of the snapshot: it is unchanged, or has only
     /// grown.
-    fn is_prefix_of(&self, now: &FileAbout) -> bool {
-        now.facts.version == self.about.facts.version
+    fn is_prefix_of(&self, current: &FileMetadata) -> bool {
+        current.attributes.version == self.metadata.attributes.version
             || self
                 .open
                 .as_ref()
-                .is_some_and(|(file, before)| file.bytes.lock().rewrites() == *before)
+                .is_some_and(|(file, before)| file.cache.lock().rewrites() == *before)
     }
 
     /// `None` if some of the bytes are no longer where the layout says.
@@ -108,13 +108,13 @@ impl FileSnapshot {
     ) -> Result<Option<Bytes>, FileError> {
         let index = |at: u64| (at - range.start) as usize;
         let mut bytes = vec![0; index(range.end)];
-        let first = layout.extents.partition_point(|part| part.off + part.len <= range.start);
+        let first = layout.extents.partition_point(|extent| extent.off + extent.len <= range.start);
         let extents = &layout.extents[first..];
-        for some in
-            extents[..extents.partition_point(|part| part.off < range.end)].chunks(MAX_EXTENTS)
+        for batch in extents[..extents.partition_point(|extent| extent.off < range.end)]
+            .chunks(MAX_FETCH_EXTENTS)
         {
-            let parts = some.iter().map(|part| part.cut(range.start, range.end));
-            let parts = parts.map(|part| (index(part.off), part)).collect();
+            let parts = batch.iter().map(|extent| extent.clip(range.start, range.end));
+            let parts = parts.map(|extent| (index(extent.off), extent)).collect();
             if !self.mount.gather(parts, layout.log, &mut bytes).await? {
                 return Ok(None);
             }
@@ -125,9 +125,9 @@ impl FileSnapshot {
     }
 }
 
-fn locate(mount: &TreeMount, number: Inode) -> Result<(FileAbout, FileLayout), FileError> {
+fn locate(mount: &TreeMount, inode: Inode) -> Result<(FileMetadata, FileLayout), FileError> {
     let state = mount.state.lock();
-    let (tree, log) = (&state.followed.tree, state.followed.log());
-    let extents = tree.extents(number)?.parts().collect();
-    Ok((tree.about(number)?, FileLayout { extents, log }))
+    let (tree, log) = (&state.replay.tree, state.replay.log());
+    let extents = tree.extents(inode)?.iter().collect();
+    Ok((tree.metadata(inode)?, FileLayout { extents, log }))
 }

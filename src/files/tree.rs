@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::change::{ByteSource, EntryFacts, Inode, NewEntry, PieceId, ROOT, TreeChange};
+use super::change::{ByteSource, Inode, InodeAttributes, NewEntry, PieceId, ROOT, TreeChange};
+use super::dedup::{RecordDedupTable, RecordResults};
+use super::directory::DirectoryEntries;
 use super::error::FileError;
 use super::extents::FileExtents;
-use super::folder::FolderNames;
 use super::locks::{FileLocks, LockOwner};
-use super::repeats::{LastRecords, RecordResults};
 use super::usage::StorageUsage;
 
 /// The maximum number of inodes in a tree.
@@ -19,11 +19,11 @@ pub const MAX_ENTRIES: usize = 2_000_000;
 pub const MAX_NAME: usize = 255;
 /// The maximum length of a symbolic link's target, in bytes.
 pub const MAX_TARGET: usize = 4_096;
-pub const MAX_FILE: u64 = 1 << 40;
+pub const MAX_FILE_SIZE: u64 = 1 << 40;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EntryKind {
-    Folder(FolderNames),
+    Directory(DirectoryEntries),
     File(FileExtents),
     /// A symbolic link, with its target.
     Link(Arc<str>),
@@ -33,7 +33,7 @@ pub enum EntryKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TreeEntry {
     pub kind: EntryKind,
-    pub facts: EntryFacts,
+    pub attributes: InodeAttributes,
 }
 
 /// A change to the data of a file, which invalidates caches.
@@ -62,62 +62,62 @@ pub struct FileTree {
     /// Unlinked files, and the position of the log at which each was last known to be open.
     orphans: BTreeMap<Inode, u64>,
     usage: StorageUsage,
-    next: Inode,
+    next_inode: Inode,
     /// The time of the last change, which never decreases.
     now: u64,
     locks: FileLocks,
     /// The log position at which the initial contents were complete.
-    filled: u64,
-    last: LastRecords,
+    populated_at: u64,
+    dedup: RecordDedupTable,
 }
 
 /// The state of the record that is being applied.
-struct TreeTurn<'a> {
+struct TreeRecordContext<'a> {
     /// The log position of the record, which becomes the version of the files that it changes.
     version: u64,
     /// The log position of the next unconsumed inline data.
-    beside: u64,
+    inline_position: u64,
     effects: &'a mut TreeEffects,
 }
 
 impl Default for FileTree {
     fn default() -> Self {
-        let kind = EntryKind::Folder(FolderNames::new(ROOT));
-        let facts = EntryFacts { mode: 0o755, links: 1, ..EntryFacts::default() };
-        let entries = HashMap::from([(ROOT, TreeEntry { kind, facts })]);
+        let kind = EntryKind::Directory(DirectoryEntries::new(ROOT));
+        let attributes = InodeAttributes { mode: 0o755, links: 1, ..InodeAttributes::default() };
+        let entries = HashMap::from([(ROOT, TreeEntry { kind, attributes })]);
         Self {
             entries,
             orphans: BTreeMap::new(),
             usage: StorageUsage::default(),
-            next: ROOT + 1,
+            next_inode: ROOT + 1,
             now: 0,
             locks: FileLocks::default(),
-            filled: 0,
-            last: LastRecords::default(),
+            populated_at: 0,
+            dedup: RecordDedupTable::default(),
         }
     }
 }
 
 impl FileTree {
-    pub fn entry(&self, number: Inode) -> Result<&TreeEntry, FileError> {
-        self.entries.get(&number).ok_or(FileError::Missing)
+    pub fn entry(&self, inode: Inode) -> Result<&TreeEntry, FileError> {
+        self.entries.get(&inode).ok_or(FileError::NotFound)
     }
 
-    pub fn folder(&self, number: Inode) -> Result<&FolderNames, FileError> {
-        match &self.entry(number)?.kind {
-            EntryKind::Folder(names) => Ok(names),
-            _ => Err(FileError::NoFolder),
+    pub fn directory(&self, inode: Inode) -> Result<&DirectoryEntries, FileError> {
+        match &self.entry(inode)?.kind {
+            EntryKind::Directory(entries) => Ok(entries),
+            _ => Err(FileError::NotDirectory),
         }
     }
 
     /// Looks up a name in a directory.
-    pub fn child(&self, folder: Inode, name: &str) -> Result<Inode, FileError> {
-        self.folder(folder)?.get(name).ok_or(FileError::Missing)
+    pub fn child(&self, directory: Inode, name: &str) -> Result<Inode, FileError> {
+        self.directory(directory)?.get(name).ok_or(FileError::NotFound)
     }
 
     /// The inode that the next new entry will get.
-    pub fn next_number(&self) -> Inode {
-        self.next
+    pub fn next_inode(&self) -> Inode {
+        self.next_inode
     }
 
     /// The number of inodes.
@@ -131,87 +131,102 @@ impl FileTree {
     }
 
     /// Applies a record, unless it is a duplicate.
-    pub fn take_record(
+    pub fn apply_record(
         &mut self,
         id: u64,
         changes: &[TreeChange],
         now: u64,
-        at: (u64, u64),
+        positions: (u64, u64),
     ) -> Option<TreeEffects> {
-        if self.last.has(id) {
+        if self.dedup.is_duplicate(id) {
             return None;
         }
-        let effects = self.apply(changes, now, at);
-        self.last.note(id, self.now, &effects.results);
+        let effects = self.apply(changes, now, positions);
+        self.dedup.insert(id, self.now, &effects.results);
         Some(effects)
     }
 
     /// The results of a record, if it is the last one of its sender.
     pub fn results(&self, id: u64) -> Option<&RecordResults> {
-        self.last.results(id)
+        self.dedup.results(id)
     }
 
     /// Applies changes. `now` is the sender's clock, in nanoseconds since the Unix epoch.
     /// `positions` holds the version of the record and the log position of its inline data.
-    pub fn apply(&mut self, changes: &[TreeChange], now: u64, at: (u64, u64)) -> TreeEffects {
+    pub fn apply(
+        &mut self,
+        changes: &[TreeChange],
+        now: u64,
+        positions: (u64, u64),
+    ) -> TreeEffects {
         self.now = self.now.max(now);
         let mut effects = TreeEffects::default();
-        let mut turn = TreeTurn { version: at.0, beside: at.1, effects: &mut effects };
+        let mut context = TreeRecordContext {
+            version: positions.0,
+            inline_position: positions.1,
+            effects: &mut effects,
+        };
         for change in changes {
-            let result = self.change(change, &mut turn);
-            turn.effects.results.push(result);
+            let result = self.apply_change(change, &mut context);
+            context.effects.results.push(result);
         }
         // A later change of the record may have referred to a piece again.
         effects.unused.retain(|piece| !self.usage.uses(*piece));
         effects
     }
 
-    fn change(&mut self, change: &TreeChange, turn: &mut TreeTurn<'_>) -> Result<u64, FileError> {
+    fn apply_change(
+        &mut self,
+        change: &TreeChange,
+        context: &mut TreeRecordContext<'_>,
+    ) -> Result<u64, FileError> {
         match change {
-            TreeChange::Make { folder, name, what, mode } => self.make(*folder, name, what, *mode),
-            TreeChange::Link { folder, name, file } => self.link(*folder, name, *file),
-            TreeChange::Remove { folder, name, is_folder } => {
-                self.remove(*folder, name, *is_folder, turn)
+            TreeChange::Create { directory, name, kind: new_entry, mode } => {
+                self.create_entry(*directory, name, new_entry, *mode)
             }
-            TreeChange::Rename { from, to } => self.rename(from, to, turn),
+            TreeChange::Link { directory, name, file } => self.link(*directory, name, *file),
+            TreeChange::Remove { directory, name, is_directory } => {
+                self.remove(*directory, name, *is_directory, context)
+            }
+            TreeChange::Rename { from, to } => self.rename(from, to, context),
             TreeChange::Write { file, off, len, piece } => {
                 let from = match piece {
                     Some((piece, at)) => ByteSource::Piece(*piece, *at),
-                    None => turn.take(*len),
+                    None => context.take_inline(*len),
                 };
-                self.write(*file, (*off, *len), from, turn)
+                self.write(*file, (*off, *len), from, context)
             }
             TreeChange::Append { file, len } => {
-                let from = turn.take(*len);
+                let from = context.take_inline(*len);
                 let end = self.extents(*file)?.size;
-                self.write(*file, (end, *len), from, turn).map(|_| end)
+                self.write(*file, (end, *len), from, context).map(|_| end)
             }
-            TreeChange::Resize { file, len } => self.resize(*file, *len, turn),
+            TreeChange::Resize { file, len } => self.resize(*file, *len, context),
             TreeChange::Grow { file, len } => match self.extents(*file)?.size < *len {
-                true => self.resize(*file, *len, turn),
+                true => self.resize(*file, *len, context),
                 false => Ok(0),
             },
-            TreeChange::WriteBack(write) => self.write_back(write, turn),
-            TreeChange::Patch(patch) => self.patch(patch, turn),
+            TreeChange::WriteBack(write) => self.write_back(write, context),
+            TreeChange::Patch(patch) => self.patch(patch, context),
             TreeChange::Times { entry, accessed, modified } => {
                 let now = self.now;
-                let facts = &mut self.entry_mut(*entry)?.facts;
-                facts.accessed = accessed.unwrap_or(facts.accessed);
-                facts.modified = modified.unwrap_or(facts.modified);
-                facts.changed = now;
+                let attributes = &mut self.entry_mut(*entry)?.attributes;
+                attributes.accessed = accessed.unwrap_or(attributes.accessed);
+                attributes.modified = modified.unwrap_or(attributes.modified);
+                attributes.changed = now;
                 Ok(0)
             }
             TreeChange::Mode { entry, mode } => {
                 let now = self.now;
-                let facts = &mut self.entry_mut(*entry)?.facts;
-                (facts.mode, facts.changed) = (*mode & 0o7777, now);
+                let attributes = &mut self.entry_mut(*entry)?.attributes;
+                (attributes.mode, attributes.changed) = (*mode & 0o7777, now);
                 Ok(0)
             }
             TreeChange::Hold { files } => {
-                self.hold(files, turn);
+                self.hold(files, context);
                 Ok(0)
             }
-            TreeChange::Reclaim { before } => Ok(self.reclaim(*before, turn)),
+            TreeChange::Reclaim { before } => Ok(self.reclaim(*before, context)),
             TreeChange::Lock { file, lock } => {
                 self.entry(*file)?;
                 self.locks.lock(*file, lock.clone()).map(|()| 0)
@@ -228,58 +243,58 @@ impl FileTree {
                 }
                 Ok(0)
             }
-            TreeChange::Put(put) => self.put(put, turn),
-            TreeChange::Conditional(change) => self.conditional(change, turn),
-            TreeChange::Filled => {
-                self.filled = turn.version;
+            TreeChange::Put(put) => self.put(put, context),
+            TreeChange::Conditional(change) => self.apply_conditional(change, context),
+            TreeChange::Populated => {
+                self.populated_at = context.version;
                 Ok(0)
             }
         }
     }
 
-    fn entry_mut(&mut self, number: Inode) -> Result<&mut TreeEntry, FileError> {
-        self.entries.get_mut(&number).ok_or(FileError::Missing)
+    fn entry_mut(&mut self, inode: Inode) -> Result<&mut TreeEntry, FileError> {
+        self.entries.get_mut(&inode).ok_or(FileError::NotFound)
     }
 
     /// The entries of a linked directory, for modification. Updates the directory's times.
-    fn names(&mut self, folder: Inode) -> Result<&mut FolderNames, FileError> {
+    fn directory_mut(&mut self, directory: Inode) -> Result<&mut DirectoryEntries, FileError> {
         let now = self.now;
-        let entry = self.entry_mut(folder)?;
-        if entry.facts.links == 0 {
-            return Err(FileError::Missing);
+        let entry = self.entry_mut(directory)?;
+        if entry.attributes.links == 0 {
+            return Err(FileError::NotFound);
         }
         match &mut entry.kind {
-            EntryKind::Folder(names) => {
-                (entry.facts.modified, entry.facts.changed) = (now, now);
-                Ok(names)
+            EntryKind::Directory(entries) => {
+                (entry.attributes.modified, entry.attributes.changed) = (now, now);
+                Ok(entries)
             }
-            _ => Err(FileError::NoFolder),
+            _ => Err(FileError::NotDirectory),
         }
     }
 
     /// Updates the times and the version of a file whose content has changed.
-    fn written(&mut self, file: Inode, version: u64) {
+    fn mark_modified(&mut self, file: Inode, version: u64) {
         debug_assert!(self.entries.contains_key(&file), "wrote to the missing inode {file}");
         let now = self.now;
         if let Some(entry) = self.entries.get_mut(&file) {
-            let facts = &mut entry.facts;
-            (facts.modified, facts.changed, facts.version) = (now, now, version);
+            let attributes = &mut entry.attributes;
+            (attributes.modified, attributes.changed, attributes.version) = (now, now, version);
         }
     }
 
-    fn make(
+    fn create_entry(
         &mut self,
-        folder: Inode,
+        directory: Inode,
         name: &str,
-        what: &NewEntry,
+        new_entry: &NewEntry,
         mode: u32,
     ) -> Result<u64, FileError> {
         check_name(name)?;
         if self.entries.len() >= MAX_ENTRIES {
-            return Err(FileError::Full);
+            return Err(FileError::NoSpace);
         }
-        let kind = match what {
-            NewEntry::Folder => EntryKind::Folder(FolderNames::new(folder)),
+        let kind = match new_entry {
+            NewEntry::Directory => EntryKind::Directory(DirectoryEntries::new(directory)),
             NewEntry::File => EntryKind::File(FileExtents::default()),
             NewEntry::Link(target) if target.is_empty() || target.contains('\0') => {
                 return Err(FileError::Invalid);
@@ -289,69 +304,75 @@ impl FileTree {
             }
             NewEntry::Link(target) => EntryKind::Link(target.as_str().into()),
         };
-        if self.folder(folder)?.get(name).is_some() {
+        if self.directory(directory)?.get(name).is_some() {
             return Err(FileError::Exists);
         }
-        self.create(folder, name, kind, mode)
+        self.insert_entry(directory, name, kind, mode)
     }
 
     /// Adds an entry. If the name exists, the caller must unlink the entry that it replaces.
-    fn create(
+    fn insert_entry(
         &mut self,
-        folder: Inode,
+        directory: Inode,
         name: &str,
         kind: EntryKind,
         mode: u32,
     ) -> Result<u64, FileError> {
-        let (number, now) = (self.next, self.now);
-        self.names(folder)?.add(name, number);
+        let (inode, now) = (self.next_inode, self.now);
+        self.directory_mut(directory)?.add(name, inode);
         let mode = mode & 0o7777;
-        let times =
-            EntryFacts { accessed: now, modified: now, changed: now, version: 0, mode, links: 1 };
-        self.entries.insert(number, TreeEntry { kind, facts: times });
-        self.next += 1;
-        Ok(number)
+        let attributes = InodeAttributes {
+            accessed: now,
+            modified: now,
+            changed: now,
+            version: 0,
+            mode,
+            links: 1,
+        };
+        self.entries.insert(inode, TreeEntry { kind, attributes });
+        self.next_inode += 1;
+        Ok(inode)
     }
 
-    fn link(&mut self, folder: Inode, name: &str, file: Inode) -> Result<u64, FileError> {
+    fn link(&mut self, directory: Inode, name: &str, file: Inode) -> Result<u64, FileError> {
         check_name(name)?;
         let entry = self.entry(file)?;
-        if let EntryKind::Folder(_) = entry.kind {
+        if let EntryKind::Directory(_) = entry.kind {
             return Err(FileError::Denied);
         }
-        if entry.facts.links == 0 {
-            return Err(FileError::Missing);
+        if entry.attributes.links == 0 {
+            return Err(FileError::NotFound);
         }
-        let names = self.names(folder)?;
-        if names.get(name).is_some() {
+        let entries = self.directory_mut(directory)?;
+        if entries.get(name).is_some() {
             return Err(FileError::Exists);
         }
-        names.add(name, file);
+        entries.add(name, file);
         let now = self.now;
-        let facts = &mut self.entry_mut(file)?.facts;
-        (facts.links, facts.changed) = (facts.links + 1, now);
+        let attributes = &mut self.entry_mut(file)?.attributes;
+        (attributes.links, attributes.changed) = (attributes.links + 1, now);
         Ok(file)
     }
 
     fn remove(
         &mut self,
-        folder: Inode,
+        directory: Inode,
         name: &str,
-        is_folder: bool,
-        turn: &mut TreeTurn<'_>,
+        is_directory: bool,
+        context: &mut TreeRecordContext<'_>,
     ) -> Result<u64, FileError> {
-        let number = self.child(folder, name)?;
-        match (&self.entry(number)?.kind, is_folder) {
-            (EntryKind::Folder(names), true) if !names.is_empty() => {
+        let inode = self.child(directory, name)?;
+        match (&self.entry(inode)?.kind, is_directory) {
+            (EntryKind::Directory(entries), true) if !entries.is_empty() => {
                 return Err(FileError::NotEmpty);
             }
-            (EntryKind::Folder(_), true) => {}
-            (EntryKind::Folder(_), false) => return Err(FileError::IsFolder),
-            (_, true) => return Err(FileError::NoFolder),
+            (EntryKind::Directory(_), true) => {}
+            (EntryKind::Directory(_), false) => return Err(FileError::IsDirectory),
+            (_, true) => return Err(FileError::NotDirectory),
             (_, false) => {}
         }
-        self.names(folder)?.remove(name);
-        self.unlinked(number, turn);
+        self.directory_mut(directory)?.remove(name);
+        self.drop_link(inode, context);
         Ok(0)
     }
 
@@ -359,16 +380,16 @@ impl FileTree {
         &mut self,
         from: &(Inode, String),
         to: &(Inode, String),
-        turn: &mut TreeTurn<'_>,
+        context: &mut TreeRecordContext<'_>,
     ) -> Result<u64, FileError> {
         let moved = self.child(from.0, &from.1)?;
         check_name(&to.1)?;
-        let replaced = self.folder(to.0)?.get(&to.1);
+        let replaced = self.directory(to.0)?.get(&to.1);
         if replaced == Some(moved) {
             return Ok(0);
         }
-        let is_folder = matches!(self.entry(moved)?.kind, EntryKind::Folder(_));
-        if is_folder && self.is_within(to.0, moved) {
+        let is_directory = matches!(self.entry(moved)?.kind, EntryKind::Directory(_));
+        if is_directory && self.is_within(to.0, moved) {
             return Err(FileError::Invalid);
         }
         if let Some(replaced) = replaced {
@@ -376,46 +397,48 @@ impl FileTree {
             if self.is_within(from.0, replaced) {
                 return Err(FileError::NotEmpty);
             }
-            match (&self.entry(replaced)?.kind, is_folder) {
-                (EntryKind::Folder(names), true) if !names.is_empty() => {
+            match (&self.entry(replaced)?.kind, is_directory) {
+                (EntryKind::Directory(entries), true) if !entries.is_empty() => {
                     return Err(FileError::NotEmpty);
                 }
-                (EntryKind::Folder(_), false) => return Err(FileError::IsFolder),
-                (EntryKind::File(_) | EntryKind::Link(_), true) => return Err(FileError::NoFolder),
+                (EntryKind::Directory(_), false) => return Err(FileError::IsDirectory),
+                (EntryKind::File(_) | EntryKind::Link(_), true) => {
+                    return Err(FileError::NotDirectory);
+                }
                 _ => {}
             }
         }
-        self.names(to.0)?.add(&to.1, moved);
-        self.names(from.0)?.remove(&from.1);
+        self.directory_mut(to.0)?.add(&to.1, moved);
+        self.directory_mut(from.0)?.remove(&from.1);
         let now = self.now;
         let entry = self.entry_mut(moved)?;
-        entry.facts.changed = now;
-        if let EntryKind::Folder(names) = &mut entry.kind {
-            names.parent = to.0;
+        entry.attributes.changed = now;
+        if let EntryKind::Directory(entries) = &mut entry.kind {
+            entries.parent = to.0;
         }
         if let Some(replaced) = replaced {
-            self.unlinked(replaced, turn);
+            self.drop_link(replaced, context);
         }
         Ok(0)
     }
 
     /// Whether a directory is `other` or one of its descendants.
-    pub fn is_within(&self, folder: Inode, other: Inode) -> bool {
-        let mut at = folder;
+    pub fn is_within(&self, directory: Inode, other: Inode) -> bool {
+        let mut current = directory;
         loop {
-            if at == other {
+            if current == other {
                 return true;
             }
-            match self.folder(at) {
-                Ok(names) if names.parent != at => at = names.parent,
+            match self.directory(current) {
+                Ok(entries) if entries.parent != current => current = entries.parent,
                 _ => return false,
             }
         }
     }
 
     /// Files with a version up to this one belong to the tree's initial contents.
-    pub fn filled(&self) -> u64 {
-        self.filled
+    pub fn populated_at(&self) -> u64 {
+        self.populated_at
     }
 
     pub fn locks(&self) -> &FileLocks {
@@ -423,16 +446,16 @@ impl FileTree {
     }
 }
 
-impl TreeTurn<'_> {
+impl TreeRecordContext<'_> {
     /// Consumes the next `len` bytes of the record's inline data.
-    fn take(&mut self, len: u64) -> ByteSource {
-        let from = ByteSource::Log(self.beside);
-        self.beside = self.beside.saturating_add(len);
+    fn take_inline(&mut self, len: u64) -> ByteSource {
+        let from = ByteSource::Log(self.inline_position);
+        self.inline_position = self.inline_position.saturating_add(len);
         from
     }
 
     /// Records that the current change modified file data.
-    fn changed(&mut self, bytes: ChangedBytes) {
+    fn record_change(&mut self, bytes: ChangedBytes) {
         self.effects.bytes.push((self.effects.results.len(), bytes));
     }
 }

@@ -1,6 +1,6 @@
 //! Changes to the contents of files. Each keeps the tree's storage usage up to date. Pure.
 
-use super::{ChangedBytes, EntryKind, FileTree, MAX_FILE, TreeEntry, TreeTurn};
+use super::{ChangedBytes, EntryKind, FileTree, MAX_FILE_SIZE, TreeEntry, TreeRecordContext};
 use crate::files::change::{ByteSource, Inode, WriteBack, WriteTarget};
 use crate::files::error::FileError;
 use crate::files::extents::{FileExtent, FileExtents};
@@ -24,7 +24,7 @@ impl FileTree {
     pub fn extents(&self, file: Inode) -> Result<&FileExtents, FileError> {
         match &self.entry(file)?.kind {
             EntryKind::File(extents) => Ok(extents),
-            EntryKind::Folder(_) => Err(FileError::IsFolder),
+            EntryKind::Directory(_) => Err(FileError::IsDirectory),
             EntryKind::Link(_) => Err(FileError::Invalid),
         }
     }
@@ -47,15 +47,16 @@ impl FileTree {
         file: Inode,
         (off, len): (u64, u64),
         from: ByteSource,
-        turn: &mut TreeTurn<'_>,
+        context: &mut TreeRecordContext<'_>,
     ) -> Result<u64, FileError> {
-        let end = off.checked_add(len).filter(|end| *end <= MAX_FILE).ok_or(FileError::TooBig)?;
+        let end =
+            off.checked_add(len).filter(|end| *end <= MAX_FILE_SIZE).ok_or(FileError::TooLarge)?;
         let (extents, usage) = self.contents(file)?;
-        let extent = FileExtent { off, len, from };
+        let extent = FileExtent { off, len, source: from };
         usage.add(&extent);
-        extents.write(extent, |old| turn.effects.unused.extend(usage.remove(&old)));
-        turn.changed(ChangedBytes::Range(file, off..end));
-        self.written(file, turn.version);
+        extents.write(extent, |old| context.effects.unused.extend(usage.remove(&old)));
+        context.record_change(ChangedBytes::Range(file, off..end));
+        self.mark_modified(file, context.version);
         Ok(0)
     }
 
@@ -63,30 +64,30 @@ impl FileTree {
         &mut self,
         file: Inode,
         len: u64,
-        turn: &mut TreeTurn<'_>,
+        context: &mut TreeRecordContext<'_>,
     ) -> Result<u64, FileError> {
-        if len > MAX_FILE {
-            return Err(FileError::TooBig);
+        if len > MAX_FILE_SIZE {
+            return Err(FileError::TooLarge);
         }
         let (extents, usage) = self.contents(file)?;
-        extents.resize(len, |old| turn.effects.unused.extend(usage.remove(&old)));
-        turn.changed(ChangedBytes::Length(file, len));
-        self.written(file, turn.version);
+        extents.resize(len, |old| context.effects.unused.extend(usage.remove(&old)));
+        context.record_change(ChangedBytes::Length(file, len));
+        self.mark_modified(file, context.version);
         Ok(0)
     }
 
     pub(super) fn write_back(
         &mut self,
         write: &WriteBack,
-        turn: &mut TreeTurn<'_>,
+        context: &mut TreeRecordContext<'_>,
     ) -> Result<u64, FileError> {
         // Data after the record belongs to this change even if it is rejected.
         let data = match write.piece {
             Some(piece) => ByteSource::Piece(piece, 0),
-            None => turn.take(write.target.bytes()),
+            None => context.take_inline(write.target.bytes()),
         };
         // If it is rejected, nothing refers to its piece.
-        turn.effects.unused.extend(write.piece);
+        context.effects.unused.extend(write.piece);
         let size = self.extents(write.file)?.size;
         if let Some(session) = write.fence {
             self.locks.check_session(session)?;
@@ -95,10 +96,10 @@ impl FileTree {
             WriteTarget::Ranges(ranges) => ranges.as_slice(),
             WriteTarget::End(len) => &[(size, *len)],
         };
-        let mut done = 0;
+        let mut consumed = 0;
         for (off, len) in ranges {
-            self.write(write.file, (*off, *len), data.skip(done), turn)?;
-            done += len;
+            self.write(write.file, (*off, *len), data.skip(consumed), context)?;
+            consumed += len;
         }
         Ok(size)
     }
@@ -107,9 +108,9 @@ impl FileTree {
         &mut self,
         file: Inode,
     ) -> Result<(&mut FileExtents, &mut StorageUsage), FileError> {
-        match &mut self.entries.get_mut(&file).ok_or(FileError::Missing)?.kind {
+        match &mut self.entries.get_mut(&file).ok_or(FileError::NotFound)?.kind {
             EntryKind::File(extents) => Ok((extents, &mut self.usage)),
-            EntryKind::Folder(_) => Err(FileError::IsFolder),
+            EntryKind::Directory(_) => Err(FileError::IsDirectory),
             EntryKind::Link(_) => Err(FileError::Invalid),
         }
     }

@@ -1,7 +1,7 @@
 //! Unlinked files. Any node may still have one open, so it stays in the tree until a `Reclaim`
 //! finds that no `Hold` has named it for some time. Pure.
 
-use super::{EntryKind, FileTree, TreeEntry, TreeTurn};
+use super::{EntryKind, FileTree, TreeEntry, TreeRecordContext};
 use crate::files::change::Inode;
 
 impl FileTree {
@@ -11,12 +11,12 @@ impl FileTree {
     }
 
     /// Whether the entry exists and has a name.
-    pub fn is_linked(&self, number: Inode) -> bool {
-        self.entries.get(&number).is_some_and(|entry| entry.facts.links > 0)
+    pub fn is_linked(&self, inode: Inode) -> bool {
+        self.entries.get(&inode).is_some_and(|entry| entry.attributes.links > 0)
     }
 
     /// Drops and returns the unlinked files that are not open. Only for a private tree.
-    pub fn drop_unnamed(&mut self, is_open: impl Fn(Inode) -> bool) -> Vec<Inode> {
+    pub fn drop_closed_orphans(&mut self, is_open: impl Fn(Inode) -> bool) -> Vec<Inode> {
         let closed = self.orphans.extract_if(.., |file, _| !is_open(*file));
         let closed: Vec<Inode> = closed.map(|(file, _)| file).collect();
         closed.iter().for_each(|file| drop(self.entries.remove(file)));
@@ -24,35 +24,35 @@ impl FileTree {
     }
 
     /// Decrements the link count of an entry.
-    pub(super) fn unlinked(&mut self, number: Inode, turn: &mut TreeTurn<'_>) {
-        debug_assert!(self.entries.contains_key(&number), "unlinked the missing inode {number}");
-        let Some(entry) = self.entries.get_mut(&number) else { return };
-        entry.facts.links = entry.facts.links.saturating_sub(1);
-        entry.facts.changed = self.now;
+    pub(super) fn drop_link(&mut self, inode: Inode, context: &mut TreeRecordContext<'_>) {
+        debug_assert!(self.entries.contains_key(&inode), "unlinked the missing inode {inode}");
+        let Some(entry) = self.entries.get_mut(&inode) else { return };
+        entry.attributes.links = entry.attributes.links.saturating_sub(1);
+        entry.attributes.changed = self.now;
         match &entry.kind {
-            _ if entry.facts.links > 0 => {}
-            EntryKind::File(_) => drop(self.orphans.insert(number, turn.version)),
-            _ => drop(self.entries.remove(&number)),
+            _ if entry.attributes.links > 0 => {}
+            EntryKind::File(_) => drop(self.orphans.insert(inode, context.version)),
+            _ => drop(self.entries.remove(&inode)),
         }
     }
 
-    pub(super) fn hold(&mut self, files: &[Inode], turn: &TreeTurn<'_>) {
+    pub(super) fn hold(&mut self, files: &[Inode], context: &TreeRecordContext<'_>) {
         for file in files {
             if let Some(held) = self.orphans.get_mut(file) {
-                *held = turn.version;
+                *held = context.version;
             }
         }
     }
 
     /// Frees the unlinked files that were last held at or before a position; returns their number.
-    pub(super) fn reclaim(&mut self, before: u64, turn: &mut TreeTurn<'_>) -> u64 {
+    pub(super) fn reclaim(&mut self, before: u64, context: &mut TreeRecordContext<'_>) -> u64 {
         let mut count = 0;
         for (file, _) in self.orphans.extract_if(.., |_, held| *held <= before) {
             if let Some(TreeEntry { kind: EntryKind::File(extents), .. }) =
                 self.entries.remove(&file)
             {
-                let unused = extents.parts().filter_map(|extent| self.usage.remove(&extent));
-                turn.effects.unused.extend(unused);
+                let unused = extents.iter().filter_map(|extent| self.usage.remove(&extent));
+                context.effects.unused.extend(unused);
                 count += 1;
             }
         }

@@ -1,6 +1,6 @@
 //! Applies atomic multi-range writes. Pure.
 
-use super::{FileTree, TreeTurn};
+use super::{FileTree, TreeRecordContext};
 use crate::files::change::{ByteSource, FilePatch};
 use crate::files::error::FileError;
 
@@ -8,23 +8,23 @@ impl FileTree {
     pub(super) fn patch(
         &mut self,
         patch: &FilePatch,
-        turn: &mut TreeTurn<'_>,
+        context: &mut TreeRecordContext<'_>,
     ) -> Result<u64, FileError> {
         let size = patch.parts.iter().map(|(_, len, _)| *len).sum();
         // If the patch is rejected, nothing refers to its piece.
-        turn.effects.unused.extend(patch.piece);
+        context.effects.unused.extend(patch.piece);
         // Inline data belongs to this change even if it is rejected.
         let data = match patch.piece {
             Some(piece) => ByteSource::Piece(piece, 0),
-            None => turn.take(size),
+            None => context.take_inline(size),
         };
-        if self.entry(patch.file)?.facts.version != patch.version {
+        if self.entry(patch.file)?.attributes.version != patch.version {
             return Err(FileError::Locked);
         }
         for (off, len, at) in &patch.parts {
-            self.write(patch.file, (*off, *len), data.skip(*at), turn)?;
+            self.write(patch.file, (*off, *len), data.skip(*at), context)?;
         }
-        self.resize(patch.file, patch.len, turn)?;
-        Ok(turn.version)
+        self.resize(patch.file, patch.len, context)?;
+        Ok(context.version)
     }
 }

@@ -1,127 +1,140 @@
 //! Applies atomic puts of whole files, and conditional changes. Pure.
 
-use super::{FileTree, MAX_ENTRIES, MAX_FILE, TreeTurn, check_name};
-use crate::files::FileAbout;
+use super::{FileTree, MAX_ENTRIES, MAX_FILE_SIZE, TreeRecordContext, check_name};
+use crate::files::FileMetadata;
 use crate::files::change::{ByteSource, Inode, NewEntry, PutCondition, PutFile};
 use crate::files::conditional::{ConditionalAction, ConditionalChange, EntryGuard};
 use crate::files::error::FileError;
 use crate::files::extents::FileExtents;
 use crate::files::tree::EntryKind;
 
-const MODE: u32 = 0o644;
+const DEFAULT_FILE_MODE: u32 = 0o644;
 /// The permissions of a directory that a conditional change creates.
-const FOLDER_MODE: u32 = 0o755;
+const DIRECTORY_MODE: u32 = 0o755;
 
 impl FileTree {
-    pub fn about(&self, number: Inode) -> Result<FileAbout, FileError> {
-        Ok(FileAbout::of(number, self.entry(number)?))
+    pub fn metadata(&self, inode: Inode) -> Result<FileMetadata, FileError> {
+        Ok(FileMetadata::from_entry(inode, self.entry(inode)?))
     }
 
     /// The metadata of a named entry, if it exists. The empty name means the directory itself.
-    pub fn about_child(&self, folder: Inode, name: &str) -> Result<Option<FileAbout>, FileError> {
-        let number = if name.is_empty() { Some(folder) } else { self.folder(folder)?.get(name) };
-        number.map(|number| self.about(number)).transpose()
+    pub fn child_metadata(
+        &self,
+        directory: Inode,
+        name: &str,
+    ) -> Result<Option<FileMetadata>, FileError> {
+        let inode =
+            if name.is_empty() { Some(directory) } else { self.directory(directory)?.get(name) };
+        inode.map(|inode| self.metadata(inode)).transpose()
     }
 
-    pub(super) fn conditional(
+    pub(super) fn apply_conditional(
         &mut self,
         change: &ConditionalChange,
-        turn: &mut TreeTurn<'_>,
+        context: &mut TreeRecordContext<'_>,
     ) -> Result<u64, FileError> {
-        let ConditionalChange { guard: EntryGuard { folder, name, condition }, action } = change;
-        let checked = self.about_child(*folder, name).and_then(|found| {
+        let ConditionalChange { guard: EntryGuard { directory, name, condition }, action } = change;
+        let checked = self.child_metadata(*directory, name).and_then(|found| {
             condition.holds(found.as_ref()).then_some(found).ok_or(FileError::Exists)
         });
         if let (Err(_), ConditionalAction::Put(put)) = (&checked, action) {
             // Inline data belongs to this change even though it fails.
             for (len, _) in put.parts.iter().filter(|(_, piece)| piece.is_none()) {
-                turn.take(*len);
+                context.take_inline(*len);
             }
         }
         match (action, checked?) {
             (ConditionalAction::Check, _) => Ok(0),
-            (ConditionalAction::Put(put), _) => self.put(put, turn),
-            (ConditionalAction::Remove { is_folder }, _) => {
-                self.remove(*folder, name, *is_folder, turn)
+            (ConditionalAction::Put(put), _) => self.put(put, context),
+            (ConditionalAction::Remove { is_directory }, _) => {
+                self.remove(*directory, name, *is_directory, context)
             }
-            (ConditionalAction::Rename { from, to }, _) => self.rename(from, to, turn),
-            (ConditionalAction::Claim, Some(found)) => self.names(found.number).map(|_| 0),
-            (ConditionalAction::MakeNested(dirs), _) => {
-                let mut at = *folder;
+            (ConditionalAction::Rename { from, to }, _) => self.rename(from, to, context),
+            (ConditionalAction::Claim, Some(found)) => self.directory_mut(found.inode).map(|_| 0),
+            (ConditionalAction::CreateNested(dirs), _) => {
+                let mut current = *directory;
                 for (name, mode) in dirs {
-                    at = match self.make(at, name, &NewEntry::Folder, *mode) {
-                        Err(FileError::Exists) => self.child(at, name)?,
-                        made => made?,
+                    current = match self.create_entry(current, name, &NewEntry::Directory, *mode) {
+                        Err(FileError::Exists) => self.child(current, name)?,
+                        created => created?,
                     };
                 }
-                Ok(at)
+                Ok(current)
             }
             (ConditionalAction::Claim, None) => {
-                self.make(*folder, name, &NewEntry::Folder, FOLDER_MODE)
+                self.create_entry(*directory, name, &NewEntry::Directory, DIRECTORY_MODE)
             }
         }
     }
 
-    pub(super) fn put(&mut self, put: &PutFile, turn: &mut TreeTurn<'_>) -> Result<u64, FileError> {
+    pub(super) fn put(
+        &mut self,
+        put: &PutFile,
+        context: &mut TreeRecordContext<'_>,
+    ) -> Result<u64, FileError> {
         // Inline data belongs to this change even if it fails.
         let source = |(len, piece): &(u64, Option<_>)| match piece {
             Some((piece, at)) => (*len, ByteSource::Piece(*piece, *at)),
-            None => (*len, turn.take(*len)),
+            None => (*len, context.take_inline(*len)),
         };
         let parts: Vec<(u64, ByteSource)> = put.parts.iter().map(source).collect();
-        let there = self.folder(put.folder)?.get(&put.name);
-        let before = match there {
-            Some(there) => Some((there, self.entry(there)?)),
+        let existing = self.directory(put.directory)?.get(&put.name);
+        let before = match existing {
+            Some(existing) => Some((existing, self.entry(existing)?)),
             None => None,
         };
-        let is_so = match put.only {
+        let holds = match put.condition {
             PutCondition::Any => true,
-            PutCondition::Missing => before.is_none(),
+            PutCondition::Absent => before.is_none(),
             PutCondition::Exists => before.is_some(),
-            PutCondition::Is(file, version) => {
-                before.is_some_and(|(there, entry)| (there, entry.facts.version) == (file, version))
-            }
+            PutCondition::Version(file, version) => before.is_some_and(|(existing, entry)| {
+                (existing, entry.attributes.version) == (file, version)
+            }),
         };
-        if !is_so {
+        if !holds {
             return Err(FileError::Exists);
         }
-        if before.is_some_and(|(_, entry)| matches!(entry.kind, EntryKind::Folder(_))) {
-            return Err(FileError::IsFolder);
+        if before.is_some_and(|(_, entry)| matches!(entry.kind, EntryKind::Directory(_))) {
+            return Err(FileError::IsDirectory);
         }
-        let mode = before.map(|(_, entry)| entry.facts.mode);
-        let mode = put.mode.or(mode).unwrap_or(MODE);
+        let mode = before.map(|(_, entry)| entry.attributes.mode);
+        let mode = put.mode.or(mode).unwrap_or(DEFAULT_FILE_MODE);
         // Check everything that can fail before changing anything.
         check_name(&put.name)?;
         let len = parts.iter().try_fold(0_u64, |sum, (len, _)| sum.checked_add(*len));
-        len.filter(|len| *len <= MAX_FILE).ok_or(FileError::TooBig)?;
+        len.filter(|len| *len <= MAX_FILE_SIZE).ok_or(FileError::TooLarge)?;
         if self.entries.len() >= MAX_ENTRIES {
-            return Err(FileError::Full);
+            return Err(FileError::NoSpace);
         }
-        let number =
-            self.create(put.folder, &put.name, EntryKind::File(FileExtents::default()), mode)?;
-        self.fill(number, &parts, turn)?;
+        let inode = self.insert_entry(
+            put.directory,
+            &put.name,
+            EntryKind::File(FileExtents::default()),
+            mode,
+        )?;
+        self.write_parts(inode, &parts, context)?;
         if let Some(modified) = put.modified {
-            self.entry_mut(number)?.facts.modified = modified;
+            self.entry_mut(inode)?.attributes.modified = modified;
         }
-        if let Some(replaced) = there {
-            self.unlinked(replaced, turn);
+        if let Some(replaced) = existing {
+            self.drop_link(replaced, context);
         }
-        Ok(number)
+        Ok(inode)
     }
 
-    fn fill(
+    fn write_parts(
         &mut self,
         file: Inode,
         parts: &[(u64, ByteSource)],
-        turn: &mut TreeTurn<'_>,
+        context: &mut TreeRecordContext<'_>,
     ) -> Result<(), FileError> {
-        let mut at = 0;
+        let mut offset = 0;
         for (len, from) in parts {
-            self.write(file, (at, *len), *from, turn)?;
-            at += len;
+            self.write(file, (offset, *len), *from, context)?;
+            offset += len;
         }
         // An empty file needs a version too.
-        self.written(file, turn.version);
+        self.mark_modified(file, context.version);
         Ok(())
     }
 }

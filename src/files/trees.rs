@@ -8,10 +8,10 @@ use crate::id::{CallId, Name};
 /// Provides the trees that calls use. All callers on one node get the same mount of a tree.
 pub trait FileTrees: Send + Sync {
     /// The persistent files of a user.
-    fn of_user(&self, user: &Name) -> Arc<TreeMount>;
+    fn user_tree(&self, user: &Name) -> Arc<TreeMount>;
     /// The files of one attempt of a job, which exist until
     /// [`delete_job_tree`](Self::delete_job_tree).
-    fn of_job(&self, user: &Name, job: CallId, epoch: u32) -> Arc<TreeMount>;
+    fn job_tree(&self, user: &Name, job: CallId, attempt: u32) -> Arc<TreeMount>;
     /// Drops the tree of an attempt, and deletes its storage if it had files.
-    fn forget_job(&self, user: &Name, job: (CallId, u32), had_files: bool);
+    fn delete_job_tree(&self, user: &Name, job: (CallId, u32), had_files: bool);
 }

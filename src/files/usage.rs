@@ -15,7 +15,7 @@ pub struct StorageUsage {
 impl StorageUsage {
     /// Counts an extent that a file gained.
     pub fn add(&mut self, extent: &FileExtent) {
-        match extent.from {
+        match extent.source {
             ByteSource::Log(_) => self.in_log += extent.len,
             ByteSource::Piece(..) if extent.len == 0 => {}
             ByteSource::Piece(piece, _) => *self.pieces.entry(piece).or_default() += extent.len,
@@ -24,7 +24,7 @@ impl StorageUsage {
 
     /// Counts an extent that a file lost. Returns its piece if no file refers to it any more.
     pub fn remove(&mut self, extent: &FileExtent) -> Option<PieceId> {
-        let ByteSource::Piece(piece, _) = extent.from else {
+        let ByteSource::Piece(piece, _) = extent.source else {
             self.in_log -= extent.len;
             return None;
         };

@@ -30,7 +30,7 @@ use crate::wire::members::TokenHash;
 use crate::wire::users::{UserQuotas, UserRole};
 
 /// Maximum interval between checks of a token's expiry, because the wall clock may be adjusted.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Who may use a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub struct RequestPrincipal {
     /// same name.
     pub since_ms: u64,
     /// The hash of the presented token; `None` in open mode.
-    pub token: Option<TokenHash>,
+    pub bearer_token_hash: Option<TokenHash>,
 }
 
 impl RequestPrincipal {
@@ -62,7 +62,7 @@ impl RequestPrincipal {
 
     /// Checks that the caller may access `user`'s resources. The error does not reveal whether that
     /// user exists.
-    pub fn check(&self, user: &Name) -> Result<(), ApiError> {
+    pub fn authorize(&self, user: &Name) -> Result<(), ApiError> {
         if self.is_admin() || self.name == *user {
             return Ok(());
         }
@@ -71,7 +71,7 @@ impl RequestPrincipal {
     }
 
     /// The user to whom listings are restricted; `None` for an admin, who sees everything.
-    pub fn only(&self) -> Option<&Name> {
+    pub fn user_filter(&self) -> Option<&Name> {
         (!self.is_admin()).then_some(&self.name)
     }
 }
@@ -82,7 +82,7 @@ impl<S: Send + Sync> FromRequestParts<S> for RequestPrincipal {
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
         match parts.extensions.get::<RequestCaller>() {
-            Some(RequestCaller(known)) => known.clone(),
+            Some(RequestCaller(caller)) => caller.clone(),
             None => Err(unauthorized("the request has no token")),
         }
     }
@@ -97,17 +97,17 @@ impl<S: Send + Sync> FromRequestParts<S> for AdminCaller {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let principal = RequestPrincipal::from_request_parts(parts, state).await?;
-        admin(&principal)?;
+        require_admin(&principal)?;
         Ok(Self(principal))
     }
 }
 
 /// The error for an unknown token on a node without a session.
-const UNKNOWN_YET: &str = "this node does not know the token, but may be out of date because it \
+const TOKEN_NOT_YET_KNOWN: &str = "this node does not know the token, but may be out of date because it \
      has no session with a majority of the cluster; retry, or use another node";
 
 /// The error in open mode for a request with an untrusted `Host`.
-const FOREIGN_HOST: &str = "a request needs a token unless its Host header is localhost, \
+const UNTRUSTED_HOST: &str = "a request needs a token unless its Host header is localhost, \
                             a loopback address or a name in the setting gateway.allowed_hosts";
 
 /// The result of authentication, stored in the request's extensions.
@@ -136,14 +136,17 @@ impl UserDirectory {
 
     /// Sets additional host names that open mode accepts.
     #[must_use]
-    pub fn allowing_hosts(self, allowed_hosts: Vec<String>) -> Self {
+    pub fn with_allowed_hosts(self, allowed_hosts: Vec<String>) -> Self {
         Self { allowed_hosts, ..self }
     }
 
     /// Sets the check for a current user table. While it returns false, as it does just after a
     /// start, an unknown token results in 503 instead of 401.
     #[must_use]
-    pub fn knowing(self, up_to_date: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+    pub fn with_freshness_check(
+        self,
+        up_to_date: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
         Self { up_to_date: Box::new(up_to_date), ..self }
     }
 
@@ -154,57 +157,60 @@ impl UserDirectory {
     }
 
     /// Authenticates a request by its headers.
-    pub fn caller(&self, headers: &HeaderMap) -> Result<RequestPrincipal, ApiError> {
+    pub fn authenticate(&self, headers: &HeaderMap) -> Result<RequestPrincipal, ApiError> {
         let users = self.users.borrow();
-        match token(headers)? {
-            Some(hash) => known(&users, hash, now_ms()).ok_or_else(|| match (self.up_to_date)() {
-                true => unauthorized("the token is invalid, expired or revoked"),
-                false => ApiError::new(Errno::Unavailable, UNKNOWN_YET),
+        match bearer_token_hash(headers)? {
+            Some(hash) => principal_for_token(&users, hash, now_ms()).ok_or_else(|| {
+                match (self.up_to_date)() {
+                    true => unauthorized("the token is invalid, expired or revoked"),
+                    false => ApiError::new(Errno::Unavailable, TOKEN_NOT_YET_KNOWN),
+                }
             }),
-            None if !self.loopback || users.tokens_needed() => {
+            None if !self.loopback || users.requires_tokens() => {
                 Err(unauthorized("the request has no token"))
             }
             // Any web page can make a browser send requests to this machine (CSRF).
             None if headers.contains_key(ORIGIN) && !is_same_origin(headers) => {
                 Err(unauthorized("a cross-origin request needs a token"))
             }
-            None if !self.is_own_host(headers) => Err(unauthorized(FOREIGN_HOST)),
-            None => open(&users),
+            None if !self.is_trusted_host(headers) => Err(unauthorized(UNTRUSTED_HOST)),
+            None => open_mode_principal(&users),
         }
     }
 
     /// Whether `Host` is a name that no third party controls. The owner of any other name can serve
     /// a page under it and then point it at this machine (DNS rebinding); the browser then treats
     /// the node as that page's origin, and sends no `Origin` with a GET.
-    fn is_own_host(&self, headers: &HeaderMap) -> bool {
+    fn is_trusted_host(&self, headers: &HeaderMap) -> bool {
         let authority = host(headers).filter(|host| !host.contains('@'));
         authority.and_then(|host| host.parse::<Authority>().ok()).is_some_and(|authority| {
             let host = authority.host().trim_matches(['[', ']']);
-            let is = |name: &str| {
+            let matches_host = |name: &str| {
                 name.trim_end_matches('.').eq_ignore_ascii_case(host.trim_end_matches('.'))
             };
             host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
-                || is("localhost")
-                || self.allowed_hosts.iter().any(|name| is(name))
+                || matches_host("localhost")
+                || self.allowed_hosts.iter().any(|name| matches_host(name))
         })
     }
 
     /// Completes when the caller's token becomes invalid or its role changes. Never completes in
     /// open mode.
-    pub async fn revoked(&self, principal: &RequestPrincipal) {
-        let Some(hash) = principal.token else { return std::future::pending().await };
+    pub async fn wait_for_revocation(&self, principal: &RequestPrincipal) {
+        let Some(hash) = principal.bearer_token_hash else { return std::future::pending().await };
         let mut users = self.users.clone();
         loop {
             let now = now_ms();
-            let ends = {
+            let expires_in = {
                 let users = users.borrow_and_update();
-                let now_is = known(&users, hash, now);
-                if now_is.is_none_or(|p| p.name != principal.name || p.role != principal.role) {
+                let current = principal_for_token(&users, hash, now);
+                if current.is_none_or(|p| p.name != principal.name || p.role != principal.role) {
                     return;
                 }
-                ends_in(&users, principal, now)
+                time_until_expiry(&users, principal, now)
             };
-            let changed = tokio::time::timeout(ends.unwrap_or(LOOK_AGAIN), users.changed());
+            let changed =
+                tokio::time::timeout(expires_in.unwrap_or(EXPIRY_CHECK_INTERVAL), users.changed());
             if let Ok(Err(_)) = changed.await {
                 // The node is shutting down, which also stops the gateway.
                 return std::future::pending().await;
@@ -227,7 +233,7 @@ pub async fn guard(
     let caller = request.extensions().get::<RequestCaller>().map(|caller| caller.0.clone());
     let caller = caller.unwrap_or_else(|| Err(unauthorized("the request has no token")));
     let principal = match caller.and_then(|principal| match access {
-        RouteAccess::Admin => admin(&principal).map(|()| principal),
+        RouteAccess::Admin => require_admin(&principal).map(|()| principal),
         RouteAccess::Open | RouteAccess::User => Ok(principal),
     }) {
         Ok(principal) => principal,
@@ -239,7 +245,7 @@ pub async fn guard(
     tokio::select! {
         // Polled first, so that a request makes no progress after the revocation.
         biased;
-        () = directory.revoked(&principal) => {
+        () = directory.wait_for_revocation(&principal) => {
             unauthorized("the token was revoked or expired during the request")
                 .into_response()
         }
@@ -247,7 +253,7 @@ pub async fn guard(
     }
 }
 
-fn admin(principal: &RequestPrincipal) -> Result<(), ApiError> {
+fn require_admin(principal: &RequestPrincipal) -> Result<(), ApiError> {
     if principal.is_admin() {
         return Ok(());
     }
@@ -271,7 +277,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the hash of the bearer token, or `None` without an `Authorization` header.
-fn token(headers: &HeaderMap) -> Result<Option<TokenHash>, ApiError> {
+fn bearer_token_hash(headers: &HeaderMap) -> Result<Option<TokenHash>, ApiError> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let Some(value) = values.next() else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
@@ -285,32 +291,52 @@ fn token(headers: &HeaderMap) -> Result<Option<TokenHash>, ApiError> {
     Ok(Some(TokenHash::of(token)))
 }
 
-fn known(users: &UserTable, hash: TokenHash, now_ms: u64) -> Option<RequestPrincipal> {
-    let (name, user) = users.owner(hash, now_ms)?;
+fn principal_for_token(
+    users: &UserTable,
+    hash: TokenHash,
+    now_ms: u64,
+) -> Option<RequestPrincipal> {
+    let (name, user) = users.authenticate(hash, now_ms)?;
     let (role, quotas) = (user.role, user.quotas);
     let since_ms = user.created_ms;
-    Some(RequestPrincipal { name: name.clone(), role, quotas, since_ms, token: Some(hash) })
+    Some(RequestPrincipal {
+        name: name.clone(),
+        role,
+        quotas,
+        since_ms,
+        bearer_token_hash: Some(hash),
+    })
 }
 
 /// The principal in open mode. The user table may still be empty.
-fn open(users: &UserTable) -> Result<RequestPrincipal, ApiError> {
+fn open_mode_principal(users: &UserTable) -> Result<RequestPrincipal, ApiError> {
     let name = Name::new(FIRST_ADMIN)?;
     let quotas = users.get(FIRST_ADMIN).map(|user| user.quotas).unwrap_or_default();
-    Ok(RequestPrincipal { name, role: UserRole::Admin, quotas, since_ms: 0, token: None })
+    Ok(RequestPrincipal {
+        name,
+        role: UserRole::Admin,
+        quotas,
+        since_ms: 0,
+        bearer_token_hash: None,
+    })
 }
 
-/// Time until the token expires, capped at [`LOOK_AGAIN`]; `None` if no expiry lies ahead.
-fn ends_in(users: &UserTable, principal: &RequestPrincipal, now_ms: u64) -> Option<Duration> {
+/// Time until the token expires, capped at [`EXPIRY_CHECK_INTERVAL`]; `None` if no expiry lies ahead.
+fn time_until_expiry(
+    users: &UserTable,
+    principal: &RequestPrincipal,
+    now_ms: u64,
+) -> Option<Duration> {
     let user = users.get(principal.name.as_str())?;
-    let token = user.tokens.iter().find(|token| Some(token.hash) == principal.token)?;
-    let left = token.expires_ms.checked_sub(now_ms).filter(|_| token.expires_ms > 0)?;
-    Some(Duration::from_millis(left).min(LOOK_AGAIN))
+    let token = user.tokens.iter().find(|token| Some(token.hash) == principal.bearer_token_hash)?;
+    let remaining_ms = token.expires_ms.checked_sub(now_ms).filter(|_| token.expires_ms > 0)?;
+    Some(Duration::from_millis(remaining_ms).min(EXPIRY_CHECK_INTERVAL))
 }
 
 /// The 401 error, with instructions for authenticating.
-pub fn unauthorized(why: &str) -> ApiError {
+pub fn unauthorized(reason: &str) -> ApiError {
     let detail = format!(
-        "{why}; send `Authorization: Bearer TOKEN` (in the CLI, use --token or FAASM_TOKEN); an \
+        "{reason}; send `Authorization: Bearer TOKEN` (in the CLI, use --token or FAASM_TOKEN); an \
          admin can create a token with `faasm user token NAME`"
     );
     ApiError::new(Errno::Perm, detail).with_status(StatusCode::UNAUTHORIZED)

@@ -17,65 +17,66 @@ use crate::errno::Errno;
 use crate::id::Name;
 
 /// Time allowed for any body before the minimum transfer rate applies.
-pub const GRACE: Duration = Duration::from_secs(10);
+pub const TRANSFER_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// Minimum transfer rate in bytes per second, so that a slow client cannot hold memory
 /// indefinitely.
-const MIN_PACE: u64 = 64 << 10;
+const MIN_TRANSFER_RATE: u64 = 64 << 10;
 /// Maximum bytes preallocated for a body, because its declared length may be false.
-const MAX_EARLY: usize = 1 << 20;
+const MAX_PREALLOCATION: usize = 1 << 20;
 
 /// The memory budget for the bodies of all requests. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct BodyBudget {
-    all: Arc<ByteBudget>,
+    total: Arc<ByteBudget>,
     users: Arc<DashMap<Name, Arc<ByteBudget>>>,
     /// The usage of the user to whom this handle is scoped, if any.
-    own: Option<Arc<ByteBudget>>,
+    user_usage: Option<Arc<ByteBudget>>,
 }
 
 impl BodyBudget {
     pub fn new(bytes: usize) -> Self {
-        Self { all: ByteBudget::new(bytes as u64), users: Arc::default(), own: None }
+        Self { total: ByteBudget::new(bytes as u64), users: Arc::default(), user_usage: None }
     }
 
     /// Scopes the budget to a user. A user may hold at most as much as remains free, so the first
     /// gets at most half, and the next half of the rest.
-    pub fn of(&self, user: &Name) -> Self {
-        let own = match self.users.get(user) {
-            Some(own) => own.clone(),
+    pub fn for_user(&self, user: &Name) -> Self {
+        let user_usage = match self.users.get(user) {
+            Some(user_usage) => user_usage.clone(),
             // The map is bounded: only authenticated users reach this point.
             None => {
-                let own = || ByteBudget::new(u64::MAX);
-                self.users.entry(user.clone()).or_insert_with(own).clone()
+                let user_usage = || ByteBudget::new(u64::MAX);
+                self.users.entry(user.clone()).or_insert_with(user_usage).clone()
             }
         };
-        Self { own: Some(own), ..self.clone() }
+        Self { user_usage: Some(user_usage), ..self.clone() }
     }
 
-    pub fn left(&self) -> usize {
-        (self.all.limit() - self.all.used()) as usize
+    pub fn available(&self) -> usize {
+        (self.total.limit() - self.total.used()) as usize
     }
 
     /// Reserves `bytes` until the reservation is dropped.
-    pub fn share(&self, bytes: usize) -> Result<BodyShare, ApiError> {
-        let mut share = BodyShare { budget: self.clone(), bytes: 0 };
-        share.grow(bytes)?;
-        Ok(share)
+    pub fn reserve(&self, bytes: usize) -> Result<BodyReservation, ApiError> {
+        let mut reservation = BodyReservation { budget: self.clone(), bytes: 0 };
+        reservation.grow(bytes)?;
+        Ok(reservation)
     }
 
-    fn take(&self, bytes: usize) -> Result<(), ApiError> {
-        let own = self.own.as_ref().map_or(0, |own| own.used() as usize + bytes);
-        if bytes > 0 && own > self.left().saturating_sub(bytes) {
+    fn charge(&self, bytes: usize) -> Result<(), ApiError> {
+        let user_usage =
+            self.user_usage.as_ref().map_or(0, |user_usage| user_usage.used() as usize + bytes);
+        if bytes > 0 && user_usage > self.available().saturating_sub(bytes) {
             let detail = "this user has reached the per-user memory limit for bodies in flight; \
                  read the pending responses, or retry when some requests have completed";
             return Err(ApiError::new(Errno::Quota, detail));
         }
-        if !self.all.take(bytes as u64) {
+        if !self.total.try_acquire(bytes as u64) {
             let detail = "this node has reached its memory limit for request bodies; retry later";
             return Err(ApiError::new(Errno::Full, detail));
         }
-        if let Some(own) = &self.own {
-            own.take(bytes as u64);
+        if let Some(user_usage) = &self.user_usage {
+            user_usage.try_acquire(bytes as u64);
         }
         Ok(())
     }
@@ -83,19 +84,19 @@ impl BodyBudget {
 
 /// A buffered body or chunk, charged to the budget until it is dropped.
 #[derive(Debug)]
-pub struct HeldBody {
+pub struct BufferedBody {
     pub bytes: Bytes,
-    share: BodyShare,
+    reservation: BodyReservation,
 }
 
 /// Bytes reserved from the budget, released on drop.
 #[derive(Debug)]
-pub struct BodyShare {
+pub struct BodyReservation {
     budget: BodyBudget,
     bytes: usize,
 }
 
-impl BodyShare {
+impl BodyReservation {
     /// Grows or shrinks the reservation to `bytes`.
     pub fn resize(&mut self, bytes: usize) -> Result<(), ApiError> {
         if let Some(more) = bytes.checked_sub(self.bytes) {
@@ -107,42 +108,46 @@ impl BodyShare {
     }
 
     fn grow(&mut self, bytes: usize) -> Result<(), ApiError> {
-        self.budget.take(bytes)?;
+        self.budget.charge(bytes)?;
         self.bytes += bytes;
         Ok(())
     }
 }
 
-impl Drop for BodyShare {
+impl Drop for BodyReservation {
     fn drop(&mut self) {
-        self.budget.all.give(self.bytes as u64);
-        if let Some(own) = &self.budget.own {
-            own.give(self.bytes as u64);
+        self.budget.total.release(self.bytes as u64);
+        if let Some(user_usage) = &self.budget.user_usage {
+            user_usage.release(self.bytes as u64);
         }
     }
 }
 
-impl HeldBody {
-    pub fn share(&self) -> usize {
-        self.share.bytes
+impl BufferedBody {
+    pub fn reserved_bytes(&self) -> usize {
+        self.reservation.bytes
     }
 }
 
 /// Reads a body of at most `limit` bytes. A body with a larger declared length is rejected without
 /// being read.
-pub async fn read(mut body: Body, limit: usize, budget: &BodyBudget) -> Result<HeldBody, ApiError> {
-    let mut share = BodyShare { budget: budget.clone(), bytes: 0 };
-    let claimed = usize::try_from(HttpBody::size_hint(&body).lower()).unwrap_or(usize::MAX);
-    if claimed > limit {
-        return Err(too_big(limit));
+pub async fn read(
+    mut body: Body,
+    limit: usize,
+    budget: &BodyBudget,
+) -> Result<BufferedBody, ApiError> {
+    let mut reservation = BodyReservation { budget: budget.clone(), bytes: 0 };
+    let declared_len = usize::try_from(HttpBody::size_hint(&body).lower()).unwrap_or(usize::MAX);
+    if declared_len > limit {
+        return Err(body_too_large(limit));
     }
     let started = Instant::now();
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();
-    while let Some(data) = next_data(&mut body, deadline(started, share.bytes)).await? {
-        share.grow(data.len())?;
-        if share.bytes > limit {
-            return Err(too_big(limit));
+    while let Some(data) = next_data(&mut body, deadline(started, reservation.bytes)).await? {
+        reservation.grow(data.len())?;
+        if reservation.bytes > limit {
+            return Err(body_too_large(limit));
         }
         // Most bodies arrive in one frame, which needs no copy.
         if first.is_empty() && rest.is_empty() {
@@ -150,18 +155,18 @@ pub async fn read(mut body: Body, limit: usize, budget: &BodyBudget) -> Result<H
             continue;
         }
         if rest.is_empty() {
-            rest.reserve(claimed.min(MAX_EARLY).max(first.len() + data.len()));
+            rest.reserve(declared_len.min(MAX_PREALLOCATION).max(first.len() + data.len()));
             rest.extend_from_slice(&std::mem::take(&mut first));
         }
         rest.extend_from_slice(&data);
     }
     let bytes = if rest.is_empty() { first } else { rest.freeze() };
-    Ok(HeldBody { bytes, share })
+    Ok(BufferedBody { bytes, reservation })
 }
 
 /// Reads a body of any size in chunks. Only the chunks in memory are charged to the budget.
 #[derive(Debug)]
-pub struct BodyPieces {
+pub struct BodyChunks {
     body: Body,
     budget: BodyBudget,
     received: u64,
@@ -171,7 +176,7 @@ pub struct BodyPieces {
     rest: Bytes,
 }
 
-impl BodyPieces {
+impl BodyChunks {
     pub fn new(body: Body, budget: &BodyBudget) -> Self {
         let (budget, waited) = (budget.clone(), Duration::ZERO);
         Self { body, budget, received: 0, waited, rest: Bytes::new() }
@@ -179,20 +184,20 @@ impl BodyPieces {
 
     /// Returns the next chunk, or `None` after the last. Only the last may be smaller than the
     /// maximum.
-    pub async fn next(&mut self, most: usize) -> Result<Option<HeldBody>, ApiError> {
-        let mut share = self.budget.share(0)?;
+    pub async fn next(&mut self, max_len: usize) -> Result<Option<BufferedBody>, ApiError> {
+        let mut reservation = self.budget.reserve(0)?;
         let (mut first, mut more) = (Bytes::new(), BytesMut::new());
-        while share.bytes < most {
+        while reservation.bytes < max_len {
             let mut data = std::mem::take(&mut self.rest);
             if data.is_empty() {
-                let Some(came) = self.frame().await? else { break };
-                data = came;
+                let Some(frame) = self.frame().await? else { break };
+                data = frame;
             }
-            let room = most - share.bytes;
-            if data.len() > room {
-                self.rest = data.split_off(room);
+            let remaining = max_len - reservation.bytes;
+            if data.len() > remaining {
+                self.rest = data.split_off(remaining);
             }
-            share.grow(data.len())?;
+            reservation.grow(data.len())?;
             if first.is_empty() {
                 first = data;
                 continue;
@@ -203,14 +208,14 @@ impl BodyPieces {
             more.extend_from_slice(&data);
         }
         let bytes = if more.is_empty() { first } else { more.freeze() };
-        Ok((!bytes.is_empty()).then_some(HeldBody { bytes, share }))
+        Ok((!bytes.is_empty()).then_some(BufferedBody { bytes, reservation }))
     }
 
     async fn frame(&mut self) -> Result<Option<Bytes>, ApiError> {
-        let begun = Instant::now();
-        let deadline = begun + earned(self.received).saturating_sub(self.waited);
+        let started = Instant::now();
+        let deadline = started + transfer_allowance(self.received).saturating_sub(self.waited);
         let data = next_data(&mut self.body, deadline).await?;
-        self.waited += begun.elapsed();
+        self.waited += started.elapsed();
         self.received += data.as_ref().map_or(0, |data| data.len() as u64);
         Ok(data)
     }
@@ -220,7 +225,7 @@ impl BodyPieces {
 async fn next_data(body: &mut Body, deadline: Instant) -> Result<Option<Bytes>, ApiError> {
     loop {
         let frame = tokio::time::timeout_at(deadline.into(), body.frame()).await;
-        match frame.map_err(|_| too_slow())? {
+        match frame.map_err(|_| body_too_slow())? {
             None => return Ok(None),
             Some(Err(error)) => {
                 return Err(ApiError::invalid(format!("failed to read the request body: {error}")));
@@ -235,24 +240,24 @@ async fn next_data(body: &mut Body, deadline: Instant) -> Result<Option<Bytes>, 
 
 /// The deadline for the next frame after `received` bytes.
 fn deadline(started: Instant, received: usize) -> Instant {
-    started + earned(received as u64)
+    started + transfer_allowance(received as u64)
 }
 
 /// The time that a client may take to transfer `bytes`.
-pub fn earned(bytes: u64) -> Duration {
-    GRACE + Duration::from_millis(bytes.saturating_mul(1000) / MIN_PACE)
+pub fn transfer_allowance(bytes: u64) -> Duration {
+    TRANSFER_GRACE_PERIOD + Duration::from_millis(bytes.saturating_mul(1000) / MIN_TRANSFER_RATE)
 }
 
-fn too_big(limit: usize) -> ApiError {
+fn body_too_large(limit: usize) -> ApiError {
     let limit = format_size(limit as u64);
     let detail = format!("the request body is larger than the limit of {limit}");
     ApiError::new(Errno::TooBig, detail)
 }
 
-fn too_slow() -> ApiError {
-    let pace = format_size(MIN_PACE);
+fn body_too_slow() -> ApiError {
+    let rate = format_size(MIN_TRANSFER_RATE);
     let detail =
-        format!("the request body arrived more slowly than the minimum of {pace} per second");
+        format!("the request body arrived more slowly than the minimum of {rate} per second");
     ApiError::new(Errno::TimedOut, detail).with_status(StatusCode::REQUEST_TIMEOUT)
 }
 
@@ -276,9 +281,12 @@ mod tests {
     async fn a_body_is_read_whole_and_counts_to_the_budget_while_held() {
         let budget = BodyBudget::new(100);
         let held = read(pieces(&[b"one ", b"", b"two ", b"three"]), 50, &budget).await.unwrap();
-        assert_eq!((&held.bytes[..], held.share(), budget.left()), (&b"one two three"[..], 13, 87));
+        assert_eq!(
+            (&held.bytes[..], held.reserved_bytes(), budget.available()),
+            (&b"one two three"[..], 13, 87)
+        );
         drop(held);
-        assert_eq!(budget.left(), 100);
+        assert_eq!(budget.available(), 100);
         let held = read(Body::empty(), 50, &budget).await.unwrap();
         assert!(held.bytes.is_empty());
     }
@@ -291,40 +299,40 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_past_its_limit_is_refused_with_or_without_a_length() {
+    async fn a_body_past_its_limit_is_rejected_with_or_without_a_length() {
         let budget = BodyBudget::new(1000);
         let error = read(Body::from(vec![0; 11]), 10, &budget).await.unwrap_err();
         assert_eq!((error.status().as_u16(), error.error().code), (413, Errno::TooBig));
         let error = read(pieces(&[b"123456", b"78901"]), 10, &budget).await.unwrap_err();
         assert_eq!(error.status(), 413);
-        assert_eq!(budget.left(), 1000);
+        assert_eq!(budget.available(), 1000);
     }
 
     #[tokio::test]
-    async fn a_spent_budget_refuses_with_503_and_is_whole_again_afterwards() {
+    async fn an_exhausted_budget_returns_503_and_recovers() {
         let budget = BodyBudget::new(10);
         let held = read(Body::from("123456"), 10, &budget).await.unwrap();
         let error = read(Body::from("123456"), 10, &budget).await.unwrap_err();
         assert_eq!((error.status().as_u16(), error.error().code), (503, Errno::Full));
         drop(held);
-        assert_eq!(budget.left(), 10);
+        assert_eq!(budget.available(), 10);
     }
 
     #[test]
     fn no_user_holds_all_of_it() {
         let budget = BodyBudget::new(100);
-        let [alice, bob] = ["alice", "bob"].map(|name| budget.of(&Name::new(name).unwrap()));
-        let held = alice.share(50).unwrap();
-        let error = alice.share(1).unwrap_err();
+        let [alice, bob] = ["alice", "bob"].map(|name| budget.for_user(&Name::new(name).unwrap()));
+        let held = alice.reserve(50).unwrap();
+        let error = alice.reserve(1).unwrap_err();
         assert_eq!((error.status().as_u16(), error.error().code), (429, Errno::Quota));
-        let others = bob.share(25).unwrap();
-        assert_eq!(bob.share(1).unwrap_err().error().code, Errno::Quota);
+        let others = bob.reserve(25).unwrap();
+        assert_eq!(bob.reserve(1).unwrap_err().error().code, Errno::Quota);
         drop((held, others));
-        assert_eq!(alice.share(50).unwrap().bytes, 50);
+        assert_eq!(alice.reserve(50).unwrap().bytes, 50);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_that_stops_coming_is_given_up() {
+    async fn a_stalled_body_times_out() {
         let silent =
             Body::new(StreamBody::new(stream::pending::<Result<Frame<Bytes>, Infallible>>()));
         let error = read(silent, 10, &BodyBudget::new(10)).await.unwrap_err();
@@ -334,18 +342,18 @@ mod tests {
     #[tokio::test]
     async fn pieces_of_a_body_count_to_the_budget_only_while_held() {
         let budget = BodyBudget::new(10);
-        let mut body = BodyPieces::new(pieces(&[b"0123", b"", b"456789ab", b"cdef"]), &budget);
+        let mut body = BodyChunks::new(pieces(&[b"0123", b"", b"456789ab", b"cdef"]), &budget);
         let one = body.next(6).await.unwrap().unwrap();
-        assert_eq!((&one.bytes[..], budget.left()), (&b"012345"[..], 4));
-        let refused = body.next(6).await.unwrap_err();
-        assert_eq!(refused.error().code, Errno::Full);
+        assert_eq!((&one.bytes[..], budget.available()), (&b"012345"[..], 4));
+        let rejected = body.next(6).await.unwrap_err();
+        assert_eq!(rejected.error().code, Errno::Full);
         drop(one);
-        assert_eq!(budget.left(), 10);
+        assert_eq!(budget.available(), 10);
 
-        let mut body = BodyPieces::new(pieces(&[b"0123", b"456789ab", b"cdef"]), &budget);
+        let mut body = BodyChunks::new(pieces(&[b"0123", b"456789ab", b"cdef"]), &budget);
         let mut got = Vec::new();
         while let Some(held) = body.next(6).await.unwrap() {
-            assert!(held.share() == held.bytes.len() && held.share() <= 6);
+            assert!(held.reserved_bytes() == held.bytes.len() && held.reserved_bytes() <= 6);
             got.push(held.bytes.to_vec());
         }
         assert_eq!(got, [&b"012345"[..], b"6789ab", b"cdef"]);
@@ -353,20 +361,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_in_pieces_that_stops_coming_is_given_up() {
+    async fn a_stalled_chunked_body_times_out() {
         let silent =
             Body::new(StreamBody::new(stream::pending::<Result<Frame<Bytes>, Infallible>>()));
-        let error = BodyPieces::new(silent, &BodyBudget::new(10)).next(5).await.unwrap_err();
+        let error = BodyChunks::new(silent, &BodyBudget::new(10)).next(5).await.unwrap_err();
         assert_eq!(error.status(), 408);
     }
 
     #[test]
-    fn bytes_earn_time() {
+    fn received_bytes_extend_the_deadline() {
         let start = Instant::now();
-        assert_eq!(deadline(start, 0), start + GRACE);
+        assert_eq!(deadline(start, 0), start + TRANSFER_GRACE_PERIOD);
         assert_eq!(
-            deadline(start, 10 * MIN_PACE as usize),
-            start + GRACE + Duration::from_secs(10)
+            deadline(start, 10 * MIN_TRANSFER_RATE as usize),
+            start + TRANSFER_GRACE_PERIOD + Duration::from_secs(10)
         );
     }
 }

@@ -13,15 +13,15 @@ use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
 
-const MOST: usize = 64 << 10;
-const PATIENCE: Duration = Duration::from_millis(200);
+const MAX_DRAIN_BYTES: usize = 64 << 10;
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The rest of a request's body that its handler did not read.
 #[derive(Clone, Default)]
 pub struct UnreadBody(Arc<Mutex<Option<Incoming>>>);
 
 /// Wraps a body, and hands its unread remainder to [`UnreadBody`] on drop.
-struct BodyTap {
+struct TrackedBody {
     body: Option<Incoming>,
     ended: bool,
     unread: UnreadBody,
@@ -29,23 +29,23 @@ struct BodyTap {
 
 impl UnreadBody {
     /// Returns the body for the handler, and a handle to what the handler leaves unread.
-    pub fn of(body: Incoming) -> (Body, Self) {
+    pub fn track(body: Incoming) -> (Body, Self) {
         let unread = Self::default();
         if body.is_end_stream() {
             return (Body::new(body), unread);
         }
-        let given = BodyTap { body: Some(body), ended: false, unread: unread.clone() };
-        (Body::new(given), unread)
+        let tracked = TrackedBody { body: Some(body), ended: false, unread: unread.clone() };
+        (Body::new(tracked), unread)
     }
 
-    pub fn is_some(&self) -> bool {
+    pub fn has_remainder(&self) -> bool {
         self.0.lock().is_some()
     }
 
     /// Discards the remainder. Returns false if it is too large, arrives too slowly or fails.
-    pub async fn read_away(&self) -> bool {
+    pub async fn drain(&self) -> bool {
         let Some(mut body) = self.0.lock().take() else { return true };
-        if body.size_hint().lower() > MOST as u64 {
+        if body.size_hint().lower() > MAX_DRAIN_BYTES as u64 {
             return false;
         }
         let mut read = 0;
@@ -53,17 +53,17 @@ impl UnreadBody {
             while let Some(frame) = body.frame().await {
                 let Ok(frame) = frame else { return false };
                 read += frame.data_ref().map_or(0, Bytes::len);
-                if read > MOST {
+                if read > MAX_DRAIN_BYTES {
                     return false;
                 }
             }
             true
         };
-        tokio::time::timeout(PATIENCE, reading).await.unwrap_or(false)
+        tokio::time::timeout(DRAIN_TIMEOUT, reading).await.unwrap_or(false)
     }
 }
 
-impl hyper::body::Body for BodyTap {
+impl hyper::body::Body for TrackedBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -86,7 +86,7 @@ impl hyper::body::Body for BodyTap {
     }
 }
 
-impl Drop for BodyTap {
+impl Drop for TrackedBody {
     fn drop(&mut self) {
         if !self.is_end_stream() {
             *self.unread.0.lock() = self.body.take();

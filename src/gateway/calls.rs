@@ -25,31 +25,37 @@ pub async fn list(
     principal: RequestPrincipal,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let CallsFilter { most, user, recorded, live_after } = request::listed(query.as_deref())?;
-    user.as_ref().map_or(Ok(()), |user| principal.check(user))?;
+    let CallsFilter { limit, parse_user_filter: user, recorded, live_after } =
+        request::parse_calls_filter(query.as_deref())?;
+    user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
     let records = &gateway.handles.records;
     if let Some(recorded) = recorded {
         let list = ListRows {
-            user: user.as_ref().or(principal.only()).map(Name::to_string).unwrap_or_default(),
+            user: user
+                .as_ref()
+                .or(principal.user_filter())
+                .map(Name::to_string)
+                .unwrap_or_default(),
             name: recorded.function,
-            phases: recorded.phases,
+            phases: recorded.parse_phases,
             schedules: false,
             after: recorded.after,
-            most: u32::try_from(most).unwrap_or(MAX_ROWS).min(MAX_ROWS),
+            limit: u32::try_from(limit).unwrap_or(MAX_ROWS).min(MAX_ROWS),
         };
-        let most = list.most as usize;
-        let mut rows = records.recorded_calls(list).await?;
+        let limit = list.limit as usize;
+        let mut rows = records.list_roots(list).await?;
         // Hide the calls of a removed user of the same name.
-        let since_us = principal.only().map_or(0, |_| principal.since_ms * 1000);
+        let since_us = principal.user_filter().map_or(0, |_| principal.since_ms * 1000);
         rows.retain(|row| row.requested_us >= since_us);
-        let last = rows.last().filter(|_| rows.len() == most);
-        let next = last.map(|row| request::cursor_text((row.requested_us, row.call)));
+        let last = rows.last().filter(|_| rows.len() == limit);
+        let next = last.map(|row| request::format_cursor((row.requested_us, row.call)));
         let calls = rows.iter().map(SummaryView::from).collect();
         return state::json(StatusCode::OK, &CallsView { calls, next });
     }
-    let calls = records.living(user.as_ref().or(principal.only()), live_after, most).await?;
-    let last = calls.last().filter(|_| calls.len() == most);
-    let position = last.map(|call| request::cursor_text((call.since_us, call.call)));
+    let calls =
+        records.list_active(user.as_ref().or(principal.user_filter()), live_after, limit).await?;
+    let last = calls.last().filter(|_| calls.len() == limit);
+    let position = last.map(|call| request::format_cursor((call.since_us, call.call)));
     let next = position.map(|position| format!("{LIVE_CURSOR}{position}"));
     let calls = calls.iter().map(SummaryView::from).collect();
     state::json(StatusCode::OK, &CallsView { calls, next })
@@ -61,7 +67,7 @@ pub async fn show(
     CallPath(call): CallPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let wait = request::wait(query.as_deref())?;
+    let wait = request::parse_wait(query.as_deref())?;
     let records = &gateway.handles.records;
     let record = match wait.is_zero() {
         true => records.record(call).await?,
@@ -76,7 +82,7 @@ pub async fn retry(
     CallPath(call): CallPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     let call = gateway.handles.invoker.retry(call).await?;
     state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() })
 }
@@ -87,7 +93,7 @@ pub async fn cancel(
     CallPath(call): CallPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     let ended = gateway.handles.records.cancel(call).await?.as_ref().map(CallView::from);
     state::json(StatusCode::OK, &CancelledView { cancelled: call.to_string(), ended })
 }
@@ -98,9 +104,13 @@ pub async fn output(
     CallPath(call): CallPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let failed = request::flag(query.as_deref(), "failed")?;
+    let include_failed = request::parse_flag(query.as_deref(), "failed")?;
     let records = &gateway.handles.records;
-    let output = if failed { records.last_output(call).await } else { records.output(call).await };
+    let output = if include_failed {
+        records.output_of_any_result(call).await
+    } else {
+        records.output(call).await
+    };
     Ok(state::bytes(output?))
 }
 
@@ -112,8 +122,8 @@ pub async fn logs(
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
     let records = &gateway.handles.records;
-    if request::flag(query.as_deref(), "follow")? {
-        return Ok(jobs::followed(LogFollower::of(records, call).await?));
+    if request::parse_flag(query.as_deref(), "follow")? {
+        return Ok(jobs::stream_log(LogFollower::open(records, call).await?));
     }
     Ok(state::bytes(records.log(call).await?))
 }
@@ -125,9 +135,10 @@ pub async fn stdin(
     CallPath(call): CallPath,
     request: Request,
 ) -> HandlerResult {
-    let (head, sent) = request.into_parts();
-    let (at, last) = request::stdin(head.uri.query())?;
-    let sent = body::read(sent, INLINE_MAX, &gateway.budget.of(&principal.name)).await?;
-    let at = gateway.handles.records.type_into(call, at, sent.bytes.clone(), last).await?;
-    state::json(StatusCode::OK, &StdinView { at })
+    let (head, input) = request.into_parts();
+    let (offset, is_last) = request::parse_stdin_query(head.uri.query())?;
+    let input = body::read(input, INLINE_MAX, &gateway.budget.for_user(&principal.name)).await?;
+    let offset =
+        gateway.handles.records.write_stdin(call, offset, input.bytes.clone(), is_last).await?;
+    state::json(StatusCode::OK, &StdinView { at: offset })
 }

@@ -15,30 +15,30 @@ use crate::api::certs::{CertView, CertsView, RotatedView};
 use crate::certs::{self, RotateError, RotationKind};
 use crate::errno::Errno;
 use crate::gateway::query;
-use crate::net::AuthorityHandover;
+use crate::net::CaBundle;
 use crate::wire::members::ClusterMember;
 
 /// Timeout for committing a rotation. Nodes renew their certificates asynchronously.
-const ROTATE: Duration = Duration::from_secs(20);
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// `GET /v1/certs`
 pub async fn list(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     let handles = &gateway.handles;
-    let shown = certs::shown(&handles.net).map_err(failed)?;
+    let presented = certs::presented_certificates(&handles.net).map_err(internal_error)?;
     let membership = handles.consensus.membership();
-    let live = |member: &ClusterMember| {
+    let is_live = |member: &ClusterMember| {
         let members = handles.consensus.members();
         members.iter().any(|view| view.node == member.node && view.session.is_some())
     };
     let view = |member: &ClusterMember| {
-        let shown = shown.iter().find(|shown| shown.name.node == member.node);
-        CertView::new(member, live(member), shown)
+        let presented = presented.iter().find(|presented| presented.name.node == member.node);
+        CertView::new(member, is_live(member), presented)
     };
-    let authority = membership.authority();
+    let authority = membership.ca();
     let view = CertsView {
         generation: authority.map_or(0, |authority| authority.generation),
         replacing: authority.is_some_and(|authority| authority.previous.is_some()),
@@ -48,15 +48,17 @@ pub async fn list(
 }
 
 /// `GET /v1/certs/ca`: returns the currently trusted CA certificates in PEM.
-pub async fn authority(
+pub async fn ca_certificates(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     let handles = &gateway.handles;
-    let pem = match handles.consensus.membership().authority() {
-        Some(now) => {
-            AuthorityHandover::of(&now.cert_pem, now.previous.as_deref()).map_err(failed)?.trusted
+    let pem = match handles.consensus.membership().ca() {
+        Some(current) => {
+            CaBundle::new(&current.cert_pem, current.previous.as_deref())
+                .map_err(internal_error)?
+                .trusted
         }
         None => handles.net.identity().borrow().ca_pem.clone(),
     };
@@ -69,31 +71,31 @@ pub async fn rotate(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let mut what = RotationKind::Keys;
+    let mut kind = RotationKind::Keys;
     for (name, value) in query::parse(query.as_deref())? {
-        let asked = match name.as_str() {
+        let requested = match name.as_str() {
             "authority" => RotationKind::Authority,
             "finish" => RotationKind::Finish,
-            _ => return Err(query::unknown(&name, "authority, finish")),
+            _ => return Err(query::unknown_parameter(&name, "authority, finish")),
         };
-        if query::switch(&name, &value)? {
-            what = asked;
+        if query::parse_bool(&name, &value)? {
+            kind = requested;
         }
     }
     let handles = &gateway.handles;
-    let deadline = Instant::now() + ROTATE;
-    let rotated = certs::rotate(&handles.consensus, &handles.net, what, deadline).await;
+    let deadline = Instant::now() + ROTATION_TIMEOUT;
+    let rotated = certs::rotate(&handles.consensus, &handles.net, kind, deadline).await;
     let generation = rotated.map_err(|error| match error {
         RotateError::Propose(error) => ApiError::from(error),
-        RotateError::NoAuthority => ApiError::new(Errno::Unavailable, error.to_string()),
-        RotateError::UnderWay(_) | RotateError::NotUnderWay | RotateError::Refused(_) => {
+        RotateError::NoCaKey => ApiError::new(Errno::Unavailable, error.to_string()),
+        RotateError::InProgress(_) | RotateError::NotInProgress | RotateError::Rejected(_) => {
             ApiError::invalid(error.to_string()).with_status(StatusCode::CONFLICT)
         }
-        RotateError::Identity(_) | RotateError::Net(_) => failed(error),
+        RotateError::Identity(_) | RotateError::Net(_) => internal_error(error),
     })?;
     state::json(StatusCode::OK, &RotatedView { generation })
 }
 
-fn failed(error: impl std::fmt::Display) -> ApiError {
+fn internal_error(error: impl std::fmt::Display) -> ApiError {
     ApiError::new(Errno::Failed, error.to_string())
 }

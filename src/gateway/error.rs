@@ -35,7 +35,7 @@ use crate::id::{CallId, IdError};
 use crate::instance::ModuleError;
 
 /// The default `Retry-After`, which is longer than a typical leader election.
-const RETRY_SECONDS: u32 = 1;
+const DEFAULT_RETRY_SECONDS: u32 = 1;
 
 /// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub struct ApiError {
     call: Option<CallId>,
     allow: Option<Box<str>>,
     retry_after: Option<u32>,
-    closes: bool,
+    closes_connection: bool,
 }
 
 impl ApiError {
@@ -65,13 +65,13 @@ impl ApiError {
     }
 
     /// Attaches the id of the call that the request created.
-    pub fn of_call(mut self, call: CallId) -> Self {
+    pub fn with_call(mut self, call: CallId) -> Self {
         self.call = Some(call);
         self
     }
 
     /// A 405 error; `allow` is the value of the `Allow` header.
-    pub fn method(allow: &str) -> Self {
+    pub fn method_not_allowed(allow: &str) -> Self {
         let detail = format!("method not allowed for this path; use {allow}");
         let mut error = Self::new(Errno::NoSys, detail).with_status(StatusCode::METHOD_NOT_ALLOWED);
         error.allow = Some(allow.into());
@@ -87,13 +87,13 @@ impl ApiError {
 
     /// The value of `Retry-After`, if the error is retryable.
     pub fn retry_seconds(&self) -> Option<u32> {
-        let worth = worth_retrying(self.error.code) && self.status != StatusCode::FORBIDDEN;
-        self.retry_after.or(worth.then_some(RETRY_SECONDS))
+        let retryable = is_retryable(self.error.code) && self.status != StatusCode::FORBIDDEN;
+        self.retry_after.or(retryable.then_some(DEFAULT_RETRY_SECONDS))
     }
 
     /// Closes the connection after the response.
-    pub fn closing(mut self) -> Self {
-        self.closes = true;
+    pub fn with_connection_close(mut self) -> Self {
+        self.closes_connection = true;
         self
     }
 
@@ -136,7 +136,7 @@ pub fn status_of(code: Errno) -> StatusCode {
     }
 }
 
-fn worth_retrying(code: Errno) -> bool {
+fn is_retryable(code: Errno) -> bool {
     matches!(code, Errno::Full | Errno::Again | Errno::Unavailable | Errno::Quota)
 }
 
@@ -148,7 +148,7 @@ impl From<CallError> for ApiError {
             call: None,
             allow: None,
             retry_after: None,
-            closes: false,
+            closes_connection: false,
         }
     }
 }
@@ -173,17 +173,17 @@ impl From<BlobError> for ApiError {
     fn from(error: BlobError) -> Self {
         let code = match error {
             BlobError::NotFound(..) => Errno::NoEnt,
-            BlobError::TooFewCopies { .. } => Errno::Unavailable,
-            BlobError::TooBig(_) => Errno::TooBig,
+            BlobError::TooFewReplicas { .. } => Errno::Unavailable,
+            BlobError::TooLarge(_) => Errno::TooBig,
             BlobError::Full(_) => Errno::Full,
-            BlobError::Unavailable(_) | BlobError::NotElsewhere { .. } => Errno::Unavailable,
+            BlobError::Unavailable(_) | BlobError::UnderReplicated { .. } => Errno::Unavailable,
             BlobError::Bucket(_) | BlobError::Io(_) => Errno::Io,
             BlobError::TimedOut(_) => Errno::TimedOut,
         };
-        let told = Self::new(code, error.to_string());
+        let api_error = Self::new(code, error.to_string());
         match error {
-            BlobError::Full(_) => told.with_status(StatusCode::INSUFFICIENT_STORAGE),
-            _ => told,
+            BlobError::Full(_) => api_error.with_status(StatusCode::INSUFFICIENT_STORAGE),
+            _ => api_error,
         }
     }
 }
@@ -214,7 +214,7 @@ impl IntoResponse for ApiError {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"faasm\""));
         }
         // Unauthenticated clients, and those over a connection limit, may not keep the connection.
-        if self.closes || self.status == StatusCode::UNAUTHORIZED {
+        if self.closes_connection || self.status == StatusCode::UNAUTHORIZED {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
         if let Some(Ok(call)) = self.call.map(|call| HeaderValue::try_from(call.to_string())) {
@@ -235,7 +235,7 @@ mod tests {
         for code in Errno::ALL {
             let status = status_of(*code);
             assert!(status.is_client_error() || status.is_server_error(), "{code}: {status}");
-            let retry = if worth_retrying(*code) { ", Retry-After" } else { "" };
+            let retry = if is_retryable(*code) { ", Retry-After" } else { "" };
             let cell = format!("| `{code}` | {}{retry} |", status.as_u16());
             assert!(table.contains(&cell), "the table lacks {cell}");
         }
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn an_error_is_json_with_code_detail_and_call() {
-        let error = ApiError::new(Errno::Failed, "it \"trapped\"").of_call(CallId(1));
+        let error = ApiError::new(Errno::Failed, "it \"trapped\"").with_call(CallId(1));
         let body: ErrorBody = serde_json::from_str(&error.body()).unwrap();
         assert_eq!(body.error.code, "FAASM_EFAILED");
         assert_eq!(body.error.detail, "it \"trapped\"");
@@ -255,13 +255,13 @@ mod tests {
     }
 
     #[test]
-    fn what_may_pass_soon_says_when_to_try_again() {
+    fn errors_set_retry_after_and_allow() {
         let response = ApiError::from(ProposeError::NoQuorum("x".into())).into_response();
         assert_eq!(
             (response.status().as_u16(), &response.headers()[RETRY_AFTER]),
-            (503, &HeaderValue::from(RETRY_SECONDS))
+            (503, &HeaderValue::from(DEFAULT_RETRY_SECONDS))
         );
-        let response = ApiError::method("GET, PUT").into_response();
+        let response = ApiError::method_not_allowed("GET, PUT").into_response();
         assert_eq!(
             (response.status().as_u16(), &response.headers()[ALLOW]),
             (405, &HeaderValue::from_static("GET, PUT"))

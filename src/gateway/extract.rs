@@ -36,7 +36,7 @@ impl<S: Send + Sync> FromRequestParts<S> for FunctionPath {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let params = params(parts, state).await?;
         let key = FunctionKey::new(&param(&params, "user"), &param(&params, "name"))?;
-        RequestPrincipal::from_request_parts(parts, state).await?.check(&key.user)?;
+        RequestPrincipal::from_request_parts(parts, state).await?.authorize(&key.user)?;
         Ok(Self(key))
     }
 }
@@ -63,8 +63,8 @@ impl FromRequestParts<Arc<GatewayState>> for CallPath {
     ) -> Result<Self, ApiError> {
         let call = call_id(parts, gateway).await?;
         let principal = RequestPrincipal::from_request_parts(parts, gateway).await?;
-        if let Some(user) = principal.only() {
-            gateway.handles.records.owned_by(call, user, principal.since_ms).await?;
+        if let Some(user) = principal.user_filter() {
+            gateway.handles.records.check_owner(call, user, principal.since_ms).await?;
         }
         Ok(Self(call))
     }
@@ -141,7 +141,7 @@ mod tests {
             );
         let mut request = Request::get(path).body(Body::empty()).unwrap();
         let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-        let caller = RequestPrincipal { name, role, quotas, since_ms: 0, token: None };
+        let caller = RequestPrincipal { name, role, quotas, since_ms: 0, bearer_token_hash: None };
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         let response = router.oneshot(request).await.unwrap();
         let status = response.status().as_u16();
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_no_id_is_refused_as_json() {
+    async fn invalid_ids_get_json_errors() {
         let long = format!("/f/alice/{}", "x".repeat(1000));
         for path in ["/f/a%2Fb/c", "/f/..%2F/c", "/f/%ff/c", "/c/zz", &long] {
             let (status, body) = ask(path).await;

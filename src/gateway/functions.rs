@@ -19,20 +19,20 @@ use crate::errno::Errno;
 use crate::id::{BlobHash, FunctionKey};
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
-use crate::wire::module::{MAX_MODULE, UnfitModule, check_program};
+use crate::wire::module::{InvalidModule, MAX_MODULE, check_program};
 
 /// Sized for 128 MiB of code on a slow machine.
-const COMPILE: Duration = Duration::from_secs(300);
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Timeout for storing a module durably on a majority of its replicas.
-const STORE: Duration = Duration::from_secs(60);
+const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often an upload checks whether its node was removed; well within the time for which a
 /// removed node keeps serving.
-const REMOVAL_POLL: Duration = Duration::from_millis(100);
+const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Much longer than a leader election.
-const PROPOSE: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
 /// unresponsive node is no longer waited for.
-const SPREAD: Duration = Duration::from_secs(15);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// `GET /v1/functions`: lists the caller's functions, or all functions for an admin.
 pub async fn list(
@@ -40,9 +40,9 @@ pub async fn list(
     principal: RequestPrincipal,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let user = request::user(query.as_deref())?;
-    user.as_ref().map_or(Ok(()), |user| principal.check(user))?;
-    let user = user.or(principal.only().cloned());
+    let user = request::parse_user_filter(query.as_deref())?;
+    user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
+    let user = user.or(principal.user_filter().cloned());
     let functions = gateway.handles.consensus.functions(user.as_ref().map(|user| user.as_str()));
     let functions = functions.iter().map(|(key, entry)| FunctionView::new(key, entry)).collect();
     state::json(StatusCode::OK, &FunctionsView { functions })
@@ -54,20 +54,20 @@ pub async fn show(
     FunctionPath(key): FunctionPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
-    let entry = gateway.handles.consensus.function(&key).ok_or_else(|| missing(&key))?;
+    request::require_empty_query(query.as_deref())?;
+    let entry = gateway.handles.consensus.function(&key).ok_or_else(|| function_not_found(&key))?;
     state::json(StatusCode::OK, &FunctionView::new(&key, &entry))
 }
 
 /// Returns once this node has been removed from the cluster, and so can no longer store a module.
 /// Nothing has been registered at that point, so the client can safely repeat its upload.
-async fn removed(gateway: &GatewayState) -> ApiError {
+async fn wait_for_node_removal(gateway: &GatewayState) -> ApiError {
     let (node, consensus, net) =
         (gateway.handles.node, &gateway.handles.consensus, &gateway.handles.net);
     while !consensus.membership().was_removed(node)
         && (consensus.session_is_live() || !net.was_removed())
     {
-        tokio::time::sleep(REMOVAL_POLL).await;
+        tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
     }
     let detail = format!("node {node} was removed from the cluster; upload through another node");
     ApiError::new(Errno::Unavailable, detail)
@@ -83,32 +83,34 @@ pub async fn put(
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
     let (limits, options) = upload::parse(head.uri.query())?;
-    let mut settings = upload::settings(&head.headers)?;
+    let mut settings = upload::parse_settings(&head.headers)?;
     settings.stdout_is_output |= upload::wants_stdout(head.uri.query())?;
-    settings.threads = upload::threads(head.uri.query())?.unwrap_or(settings.threads);
+    settings.threads = upload::parse_threads(head.uri.query())?.unwrap_or(settings.threads);
     let handles = &gateway.handles;
     let allowed =
-        || handles.functions.network_rules(&handles.calls.node.registry.network(&key.user));
+        || handles.functions.network_rules(&handles.calls.node.consensus.network_policy(&key.user));
     upload::check_network(&key.user, &settings.network, allowed)?;
     upload::check_pins(&options.pin, || handles.consensus.members())?;
-    let budget = gateway.budget.of(&principal.name);
+    let budget = gateway.budget.for_user(&principal.name);
     if body.size_hint().lower() > MAX_MODULE as u64 {
-        return Err(upload::unfit(UnfitModule::TooLarge));
+        return Err(upload::invalid_module_error(InvalidModule::TooLarge));
     }
-    let held = body::read(body, gateway.options.body_bytes.min(MAX_MODULE), &budget).await?;
-    let wasm = held.bytes.clone();
+    let buffered = body::read(body, gateway.options.body_bytes.min(MAX_MODULE), &budget).await?;
+    let wasm = buffered.bytes.clone();
     upload::check_module(&wasm)?;
     let size = wasm.len() as u64;
-    let hash = inspect(wasm.clone(), handles.net.runtime()).await?;
+    let hash = validate_and_hash(wasm.clone(), handles.net.runtime()).await?;
     let store = async {
         let compiling = handles.functions.compile(hash, wasm.clone());
-        tokio::time::timeout(COMPILE, compiling).await.map_err(|_| slow_compile())??;
-        handles.blobs.put(wasm, Instant::now() + STORE).await?;
+        tokio::time::timeout(COMPILE_TIMEOUT, compiling)
+            .await
+            .map_err(|_| compile_timeout_error())??;
+        handles.blobs.put(wasm, Instant::now() + STORE_TIMEOUT).await?;
         Ok::<_, ApiError>(())
     };
     tokio::select! {
         biased;
-        error = removed(&gateway) => return Err(error),
+        error = wait_for_node_removal(&gateway) => return Err(error),
         stored = store => stored?,
     }
     let mut entry = FunctionEntry {
@@ -120,20 +122,20 @@ pub async fn put(
         options,
         settings: Arc::new(settings),
     };
-    let (user, name, sent) = (key.user.to_string(), key.name.to_string(), entry.clone());
+    let (user, name, proposed) = (key.user.to_string(), key.name.to_string(), entry.clone());
     let command = match *entry.settings == FunctionSettings::default() {
-        true => ConsensusCommand::PutFunction { user, name, entry: sent },
+        true => ConsensusCommand::PutFunction { user, name, entry: proposed },
         false => {
             let settings = entry.settings.to_json();
-            ConsensusCommand::PutFunctionWith(Box::new(FunctionPut {
+            ConsensusCommand::PutFunctionWithSettings(Box::new(FunctionPut {
                 user,
                 name,
-                entry: sent,
+                entry: proposed,
                 settings,
             }))
         }
     };
-    entry.version = change(&gateway, &key, command).await?;
+    entry.version = commit_change(&gateway, &key, command).await?;
     tracing::info!(function = %key, hash = %hash, version = entry.version, "function uploaded");
     state::json(StatusCode::OK, &FunctionView::new(&key, &entry))
 }
@@ -144,30 +146,31 @@ pub async fn delete(
     FunctionPath(key): FunctionPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     let (user, name) = (key.user.to_string(), key.name.to_string());
-    change(&gateway, &key, ConsensusCommand::DeleteFunction { user, name }).await?;
+    commit_change(&gateway, &key, ConsensusCommand::DeleteFunction { user, name }).await?;
     tracing::info!(function = %key, "function deleted");
     state::json(StatusCode::OK, &DeletedView { deleted: key.to_string() })
 }
 
 /// Commits a registry change and waits until every live node has applied it. Returns its log index.
-async fn change(
+async fn commit_change(
     gateway: &GatewayState,
     key: &FunctionKey,
     command: ConsensusCommand,
 ) -> Result<u64, ApiError> {
     let consensus = &gateway.handles.consensus;
-    let applied = consensus.propose(command, Instant::now() + PROPOSE).await?;
+    let applied = consensus.propose(command, Instant::now() + PROPOSAL_TIMEOUT).await?;
     match applied.response {
         CommandResponse::Done | CommandResponse::Joined(_) | CommandResponse::Lock(_) => {}
-        CommandResponse::NotFound => return Err(missing(key)),
-        CommandResponse::Refused(why) => return Err(ApiError::invalid(why)),
-        CommandResponse::OverQuota(why) => {
-            return Err(ApiError::new(Errno::Quota, why).with_status(StatusCode::FORBIDDEN));
+        CommandResponse::NotFound => return Err(function_not_found(key)),
+        CommandResponse::Rejected(reason) => return Err(ApiError::invalid(reason)),
+        CommandResponse::OverQuota(reason) => {
+            return Err(ApiError::new(Errno::Quota, reason).with_status(StatusCode::FORBIDDEN));
         }
     }
-    let everywhere = consensus.wait_applied_everywhere(applied.index, Instant::now() + SPREAD);
+    let everywhere =
+        consensus.wait_applied_everywhere(applied.index, Instant::now() + PROPAGATION_TIMEOUT);
     everywhere.await.map_err(|error| {
         let detail = format!(
             "the change to {key} was committed, but not every node has applied it yet: {error}"
@@ -178,20 +181,25 @@ async fn change(
 }
 
 /// Validates and hashes a module on the blocking pool, so that no control thread is stalled.
-async fn inspect(bytes: Bytes, control: &tokio::runtime::Handle) -> Result<BlobHash, ApiError> {
-    let work = move || check_program(&bytes).map(|()| BlobHash::of(&bytes)).map_err(upload::unfit);
+async fn validate_and_hash(
+    bytes: Bytes,
+    control: &tokio::runtime::Handle,
+) -> Result<BlobHash, ApiError> {
+    let work = move || {
+        check_program(&bytes).map(|()| BlobHash::of(&bytes)).map_err(upload::invalid_module_error)
+    };
     let failed =
         |error| ApiError::new(Errno::Failed, format!("failed to validate the module: {error}"));
     control.spawn_blocking(work).await.map_err(failed)?
 }
 
-fn missing(key: &FunctionKey) -> ApiError {
+fn function_not_found(key: &FunctionKey) -> ApiError {
     let detail =
         format!("function {key} not found; list functions with `faasm functions {}`", key.user);
     ApiError::new(Errno::NoEnt, detail)
 }
 
-fn slow_compile() -> ApiError {
-    let detail = format!("the module did not compile within {} s", COMPILE.as_secs());
+fn compile_timeout_error() -> ApiError {
+    let detail = format!("the module did not compile within {} s", COMPILE_TIMEOUT.as_secs());
     ApiError::new(Errno::TimedOut, detail)
 }

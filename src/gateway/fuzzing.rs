@@ -20,31 +20,31 @@ use super::access::UserDirectory;
 use super::body::{self, BodyBudget};
 use super::error::ApiError;
 use super::extract::FunctionPath;
-use super::middleware::{AdmittedRoutes, MAX_HEAD};
+use super::middleware::{AdmittedRoutes, MAX_HEAD_BYTES};
 use super::request::{self, InvocationRequest};
 use super::upload;
 use super::user_limits::ConnectionUser;
 use crate::config::GatewayOptions;
 use crate::id::CallId;
 
-const BODY: usize = 64 << 10;
+const MAX_BODY_BYTES: usize = 64 << 10;
 
 /// The gateway's request parsers behind its admission control.
 pub struct GatewayReaders {
-    front: Arc<AdmittedRoutes>,
+    routes: Arc<AdmittedRoutes>,
     budget: BodyBudget,
 }
 
 impl Default for GatewayReaders {
     fn default() -> Self {
-        let budget = BodyBudget::new(16 * BODY);
+        let budget = BodyBudget::new(16 * MAX_BODY_BYTES);
         let options = GatewayOptions { requests: 16, ..GatewayOptions::default() };
-        let front = AdmittedRoutes::new(
+        let routes = AdmittedRoutes::new(
             router(&budget),
             Arc::new(UserDirectory::new(tokio::sync::watch::channel(Arc::default()).1, true)),
             &options,
         );
-        Self { front, budget }
+        Self { routes, budget }
     }
 }
 
@@ -53,14 +53,14 @@ impl GatewayReaders {
     /// response bytes. Needs a runtime with timers.
     pub async fn serve(&self, bytes: &[u8]) -> Vec<u8> {
         let (mut client, server) = tokio::io::duplex(bytes.len().max(1));
-        let front = self.front.clone();
-        let place = Arc::new(ConnectionUser::default());
+        let routes = self.routes.clone();
+        let connection_user = Arc::new(ConnectionUser::default());
         let service = service_fn(move |request: http::Request<Incoming>| {
-            let front = front.clone();
-            let connection = place.clone();
+            let routes = routes.clone();
+            let connection = connection_user.clone();
             async move {
-                let answer = front.handle(&connection, request.map(Body::new)).await;
-                Ok::<Response, Infallible>(answer)
+                let response = routes.handle(&connection, request.map(Body::new)).await;
+                Ok::<Response, Infallible>(response)
             }
         });
         let connection = http1::Builder::new()
@@ -68,22 +68,22 @@ impl GatewayReaders {
             // Otherwise hyper would not respond to requests that precede the half-close.
             .half_close(true)
             .max_headers(100)
-            .max_header_size(MAX_HEAD)
+            .max_header_size(MAX_HEAD_BYTES)
             .serve_connection(TokioIo::new(server), service);
-        let talk = async {
-            let mut answer = Vec::new();
+        let exchange = async {
+            let mut response = Vec::new();
             // The server may close the connection at any point.
             let _ = client.write_all(bytes).await;
             let _ = client.shutdown().await;
-            let _ = client.read_to_end(&mut answer).await;
-            answer
+            let _ = client.read_to_end(&mut response).await;
+            response
         };
-        tokio::join!(async { drop(connection.await) }, talk).1
+        tokio::join!(async { drop(connection.await) }, exchange).1
     }
 
     /// Bytes still reserved from the body budget.
-    pub fn held(&self) -> usize {
-        16 * BODY - self.budget.left()
+    pub fn reserved_bytes(&self) -> usize {
+        16 * MAX_BODY_BYTES - self.budget.available()
     }
 }
 
@@ -92,32 +92,34 @@ fn router(budget: &BodyBudget) -> Router {
         let budget = budget.clone();
         move |body: Body| {
             let budget = budget.clone();
-            async move { body::read(body, BODY, &budget).await }
+            async move { body::read(body, MAX_BODY_BYTES, &budget).await }
         }
     };
-    let (reads, takes) = (read.clone(), read);
+    let (read_input, read_module) = (read.clone(), read);
     let put = move |FunctionPath(_): FunctionPath, RawQuery(query): RawQuery, request: Request| async move {
         upload::parse(query.as_deref())?;
-        upload::check_module(&takes(request.into_body()).await?.bytes)
+        upload::check_module(&read_module(request.into_body()).await?.bytes)
     };
     let invoke = move |FunctionPath(key): FunctionPath,
                        RawQuery(query): RawQuery,
                        headers: HeaderMap,
                        r: Request| async move {
         InvocationRequest::parse(key, query.as_deref(), &headers)?;
-        Ok::<_, ApiError>(reads(r.into_body()).await?.bytes)
+        Ok::<_, ApiError>(read_input(r.into_body()).await?.bytes)
     };
     let show = |FunctionPath(_): FunctionPath, RawQuery(q): RawQuery| async move {
-        request::nothing(q.as_deref())
+        request::require_empty_query(q.as_deref())
     };
     let call = |Path(id): Path<String>, RawQuery(query): RawQuery| async move {
         id.parse::<CallId>()?;
-        request::wait(query.as_deref()).map(drop)
+        request::parse_wait(query.as_deref()).map(drop)
     };
-    let calls =
-        |RawQuery(query): RawQuery| async move { request::listed(query.as_deref()).map(drop) };
-    let functions =
-        |RawQuery(query): RawQuery| async move { request::user(query.as_deref()).map(drop) };
+    let calls = |RawQuery(query): RawQuery| async move {
+        request::parse_calls_filter(query.as_deref()).map(drop)
+    };
+    let functions = |RawQuery(query): RawQuery| async move {
+        request::parse_user_filter(query.as_deref()).map(drop)
+    };
     Router::new()
         .route("/v1/functions/{user}/{name}/invoke", post(invoke))
         .route("/v1/functions/{user}/{name}", get(show).put(put))

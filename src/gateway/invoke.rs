@@ -31,15 +31,16 @@ pub async fn invoke(
     let (head, body) = request.into_parts();
     let InvocationRequest { mut invoke, detached, stream, fail_status, due_ms } =
         InvocationRequest::parse(key, head.uri.query(), &head.headers)?;
-    in_service(&gateway)?;
+    check_not_draining(&gateway)?;
     check_pins(&invoke.pin, || gateway.handles.consensus.members())?;
     if let Some(job) = &invoke.job {
         let hosts: Vec<_> = job.hosts.iter().map(|host| host.node).collect();
         check_pins(&hosts, || gateway.handles.consensus.members())?;
     }
-    let mut held =
-        body::read(body, gateway.options.body_bytes, &gateway.budget.of(&principal.name)).await?;
-    invoke.input = std::mem::take(&mut held.bytes);
+    let mut buffered =
+        body::read(body, gateway.options.body_bytes, &gateway.budget.for_user(&principal.name))
+            .await?;
+    invoke.input = std::mem::take(&mut buffered.bytes);
     if invoke.trace == 0 {
         // Generated here, so that the span below carries it too.
         invoke.trace = rand::random();
@@ -59,32 +60,32 @@ pub async fn invoke(
     }
     if stream {
         let streamed = gateway.handles.invoker.stream(invoke).instrument(span).await?;
-        return Ok(jobs::streamed(streamed));
+        return Ok(jobs::stream_output(streamed));
     }
     // Awaited, not spawned, so that a client disconnect drops this future and cancels the call.
     let finished = gateway.handles.invoker.invoke(invoke).instrument(span).await?;
-    let is_bad = fail_status && finished.result != Ok(0);
-    let mut response = finish(finished)?;
-    if is_bad {
+    let report_as_502 = fail_status && finished.result != Ok(0);
+    let mut response = call_response(finished)?;
+    if report_as_502 {
         *response.status_mut() = StatusCode::BAD_GATEWAY;
     }
     Ok(response)
 }
 
 /// A draining node rejects new calls, which would be lost when it is removed.
-fn in_service(gateway: &GatewayState) -> Result<(), ApiError> {
-    let me = gateway.handles.node;
-    match gateway.handles.consensus.membership().get(me) {
+fn check_not_draining(gateway: &GatewayState) -> Result<(), ApiError> {
+    let node = gateway.handles.node;
+    match gateway.handles.consensus.membership().get(node) {
         Some(member) if member.draining => Err(ApiError::new(
             Errno::Unavailable,
-            format!("node {me} is draining; send the request to another node"),
+            format!("node {node} is draining; send the request to another node"),
         )),
         _ => Ok(()),
     }
 }
 
-fn finish(finished: FinishedCall) -> HandlerResult {
-    let result = finished.result.map_err(|error| ApiError::from(error).of_call(finished.call))?;
+fn call_response(finished: FinishedCall) -> HandlerResult {
+    let result = finished.result.map_err(|error| ApiError::from(error).with_call(finished.call))?;
     let mut response = state::bytes(finished.output).into_response();
     let headers = response.headers_mut();
     headers.insert(HeaderName::from_static(CALL_HEADER), state::id_header(finished.call));
@@ -109,7 +110,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_result_of_any_value_is_200_with_the_output() {
-        let response = finish(finished(Ok(255))).unwrap();
+        let response = call_response(finished(Ok(255))).unwrap();
         assert_eq!(response.status(), 200);
         let headers = response.headers();
         assert_eq!(headers[RESULT_HEADER], "255");
@@ -123,7 +124,7 @@ mod tests {
     #[test]
     fn a_call_that_failed_has_the_status_of_its_code_and_its_id() {
         let failed = CallError::new(Errno::Limit, "too much memory");
-        let error = finish(finished(Err(failed))).unwrap_err();
+        let error = call_response(finished(Err(failed))).unwrap_err();
         assert_eq!((error.status().as_u16(), error.error().code), (422, Errno::Limit));
         assert!(error.body().contains(&CallId(u128::MAX).to_string()));
     }

@@ -26,7 +26,7 @@ impl<S> WriteDeadline<S> {
         self.stream
     }
 
-    fn check<T>(
+    fn apply_timeout<T>(
         &mut self,
         cx: &mut Context<'_>,
         result: Poll<io::Result<T>>,
@@ -64,7 +64,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteDeadline<S> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.check(cx, result)
+        self.apply_timeout(cx, result)
     }
 
     fn poll_write_vectored(
@@ -73,7 +73,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteDeadline<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write_vectored(cx, slices);
-        self.check(cx, result)
+        self.apply_timeout(cx, result)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -82,12 +82,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WriteDeadline<S> {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let result = Pin::new(&mut self.stream).poll_flush(cx);
-        self.check(cx, result)
+        self.apply_timeout(cx, result)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let result = Pin::new(&mut self.stream).poll_shutdown(cx);
-        self.check(cx, result)
+        self.apply_timeout(cx, result)
     }
 }
 
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_write_that_nobody_takes_fails_in_time() {
+    async fn a_blocked_write_times_out() {
         let (ours, _theirs) = tokio::io::duplex(4);
         let mut ours = WriteDeadline::new(ours, Duration::from_secs(30));
         let started = tokio::time::Instant::now();
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_taken_piece_starts_the_time_anew() {
+    async fn progress_resets_the_timeout() {
         let (ours, mut theirs) = tokio::io::duplex(1);
         let mut ours = WriteDeadline::new(ours, Duration::from_secs(30));
         let reader = tokio::spawn(async move {

@@ -29,68 +29,77 @@ pub struct JobParameters {
 
 impl JobParameters {
     /// Consumes a query parameter. Returns false if it is not a job parameter.
-    pub fn takes(&mut self, name: &str, value: &str) -> Result<bool, ApiError> {
+    pub fn parse_parameter(&mut self, name: &str, value: &str) -> Result<bool, ApiError> {
         match name {
             "mpi" => {
-                let ranks =
-                    value.parse().map_err(|_| query::bad(name, "expected a number of ranks"))?;
+                let ranks = value
+                    .parse()
+                    .map_err(|_| query::invalid_parameter(name, "expected a number of ranks"))?;
                 self.ranks = Some(ranks);
             }
             "map_by" => {
-                let map_by = value.parse().map_err(|why: String| query::bad(name, why))?;
+                let map_by = value
+                    .parse()
+                    .map_err(|reason: String| query::invalid_parameter(name, reason))?;
                 self.map_by = Some(map_by);
             }
             "hosts" => {
                 let hosts: Result<Vec<HostSpec>, String> =
                     value.split(',').map(str::parse).collect();
-                self.hosts = hosts.map_err(|why| query::bad(name, why))?;
+                self.hosts = hosts.map_err(|reason| query::invalid_parameter(name, reason))?;
                 if self.hosts.len() > MAX_HOSTS {
-                    return Err(query::bad(name, format!("at most {MAX_HOSTS} hosts are allowed")));
+                    return Err(query::invalid_parameter(
+                        name,
+                        format!("at most {MAX_HOSTS} hosts are allowed"),
+                    ));
                 }
             }
-            "tag_output" => self.tag_output = query::switch(name, value)?,
-            "stdin" => self.stdin = query::switch(name, value)?,
+            "tag_output" => self.tag_output = query::parse_bool(name, value)?,
+            "stdin" => self.stdin = query::parse_bool(name, value)?,
             _ => return Ok(false),
         }
         Ok(true)
     }
 
     /// Builds the job specification; `None` if the invocation is not an MPI job.
-    pub fn spec(self, invoke: &InvokeRequest) -> Result<Option<JobSpec>, ApiError> {
+    pub fn into_spec(self, invoke: &InvokeRequest) -> Result<Option<JobSpec>, ApiError> {
         let Some(ranks) = self.ranks else {
-            let (placed, talks) =
+            let (has_placement, has_io_options) =
                 (self.map_by.is_some() || !self.hosts.is_empty(), self.tag_output || self.stdin);
-            return match placed || talks {
+            return match has_placement || has_io_options {
                 true => Err(ApiError::invalid("map_by, hosts, tag_output and stdin require mpi=N")),
                 false => Ok(None),
             };
         };
         if invoke.policy.is_some() || !invoke.pin.is_empty() {
-            return Err(query::bad("mpi", "use map_by and hosts instead of policy and node"));
+            return Err(query::invalid_parameter(
+                "mpi",
+                "use map_by and hosts instead of policy and node",
+            ));
         }
         let Self { hosts, tag_output, stdin, .. } = self;
         let map_by = self.map_by.unwrap_or_default();
         let job = JobSpec { ranks, map_by, hosts, tag_output, stdin };
-        job.check().map_err(|why| query::bad("mpi", why))?;
+        job.validate().map_err(|reason| query::invalid_parameter("mpi", reason))?;
         Ok(Some(job))
     }
 }
 
 /// Streams what a running call writes. The result is in the call record once the body ends. A
 /// client that disconnects earlier cancels the call.
-pub fn streamed(call: StreamedCall) -> Response {
+pub fn stream_output(call: StreamedCall) -> Response {
     let id = state::id_header(call.call());
     let body = Body::from_stream(stream::unfold(call, |mut call| async move {
         Some((Ok::<_, Infallible>(call.next().await?), call))
     }));
-    let mut response = plain(body);
+    let mut response = text_response(body);
     response.headers_mut().insert(HeaderName::from_static(CALL_HEADER), id);
     response
 }
 
 /// Streams a call's log from the beginning, following it as it grows.
-pub fn followed(follower: LogFollower) -> Response {
-    plain(Body::from_stream(stream::unfold(follower, |mut follower| async move {
+pub fn stream_log(follower: LogFollower) -> Response {
+    text_response(Body::from_stream(stream::unfold(follower, |mut follower| async move {
         match follower.next().await {
             Ok(Some(part)) => Some((Ok(part), follower)),
             Ok(None) => None,
@@ -99,9 +108,9 @@ pub fn followed(follower: LogFollower) -> Response {
     })))
 }
 
-fn plain(body: Body) -> Response {
-    let kind = HeaderValue::from_static("text/plain; charset=utf-8");
-    ([(CONTENT_TYPE, kind)], body).into_response()
+fn text_response(body: Body) -> Response {
+    let content_type = HeaderValue::from_static("text/plain; charset=utf-8");
+    ([(CONTENT_TYPE, content_type)], body).into_response()
 }
 
 #[cfg(test)]
@@ -118,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_takes_all_it_names() {
+    fn all_job_parameters_are_parsed() {
         let job = parse("mpi=8&map_by=node&hosts=n1,n2:4&tag_output&stdin&stream&arg=x").unwrap();
         let hosts = vec![
             HostSpec { node: NodeId(1), slots: None },
@@ -127,11 +136,11 @@ mod tests {
         let expected =
             JobSpec { ranks: 8, map_by: RankMapping::Node, hosts, tag_output: true, stdin: true };
         assert_eq!(job, Some(expected));
-        assert_eq!(parse("mpi=1").unwrap(), Some(JobSpec::of(1)));
+        assert_eq!(parse("mpi=1").unwrap(), Some(JobSpec::with_ranks(1)));
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
+    fn invalid_job_parameters_are_rejected() {
         for query in [
             "mpi=0",
             "mpi=x",

@@ -20,50 +20,50 @@ use crate::clock::now_ms;
 use crate::consensus::membership::members::MemberTable;
 use crate::errno::Errno;
 use crate::id::NodeId;
-use crate::net::{Admission, CertificateAuthority, authority_hash};
+use crate::net::{CertificateAuthority, SigningRequest, ca_hash};
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::members::{ClusterAuthority, JoinToken, MemberCommand, TokenHash};
+use crate::wire::members::{ClusterCa, JoinToken, MemberCommand, TokenHash};
 
-const MAX_BODY: usize = 64 << 10;
+const MAX_BODY_BYTES: usize = 64 << 10;
 /// Much longer than a leader election.
-const PROPOSE: Duration = Duration::from_secs(10);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the session of a stopped node to expire.
-const ENDS: Duration = Duration::from_secs(8);
-const LOOK: Duration = Duration::from_millis(100);
+const SESSION_EXPIRY_TIMEOUT: Duration = Duration::from_secs(8);
+const SESSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for every live node to apply a change.
-const SPREAD: Duration = Duration::from_secs(15);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for other nodes to report which blobs they hold.
-const COUNT: Duration = Duration::from_secs(5);
-const MAX_TOKEN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
+const BLOB_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 const TOKEN_PREFIX: &str = "faasm_join";
 
 /// `POST /v1/nodes/join`: admits a node. The join token in the body is the only credential.
 pub async fn join(State(gateway): State<Arc<GatewayState>>, request: Request) -> HandlerResult {
-    let asked: JoinRequest = read_json(&gateway, request).await?;
-    let admission = Admission::parse(&asked.request_pem)
+    let params: JoinRequest = read_json(&gateway, request).await?;
+    let admission = SigningRequest::parse(&params.request_pem)
         .map_err(|error| ApiError::invalid(error.to_string()))?;
-    let (quic, http) = (address("quic", &asked.quic)?, address("http", &asked.http)?);
-    let replaces = asked.replaces.as_deref().map(str::parse::<NodeId>).transpose()?;
+    let (quic, http) = (parse_address("quic", &params.quic)?, parse_address("http", &params.http)?);
+    let replaces = params.replaces.as_deref().map(str::parse::<NodeId>).transpose()?;
     if let Some(node) = replaces {
-        let how = "or specify the node whose disk was lost";
+        let alternative = "or specify the node whose disk was lost";
         // The node may have stopped a moment ago.
-        let until = Instant::now() + ENDS;
-        while must_be_down(&gateway, node, how).is_err() && Instant::now() < until {
-            tokio::time::sleep(LOOK).await;
+        let deadline = Instant::now() + SESSION_EXPIRY_TIMEOUT;
+        while check_removable(&gateway, node, alternative).is_err() && Instant::now() < deadline {
+            tokio::time::sleep(SESSION_POLL_INTERVAL).await;
         }
-        must_be_down(&gateway, node, how)?;
+        check_removable(&gateway, node, alternative)?;
     }
     let membership = gateway.handles.consensus.membership();
-    let authority = authority(&membership)?;
+    let authority = require_ca(&membership)?;
     let join = MemberCommand::Join {
-        token: token_hash(&asked.token),
+        token: token_hash(&params.token),
         key: admission.key(),
         quic: quic.to_string(),
         http: http.to_string(),
         replaces,
         now_ms: now_ms(),
     };
-    let node = match change(&gateway, join).await? {
+    let node = match commit_change(&gateway, join).await? {
         CommandResponse::Joined(node) => node,
         other => {
             return Err(ApiError::new(
@@ -74,25 +74,25 @@ pub async fn join(State(gateway): State<Arc<GatewayState>>, request: Request) ->
     };
     let ca = CertificateAuthority::from_pem(authority.cert_pem.clone(), &authority.key_pem)
         .map_err(|error| ApiError::new(Errno::Failed, error.to_string()))?
-        .of_generation(authority.generation);
+        .with_generation(authority.generation);
     let mut addrs: Vec<IpAddr> = vec![quic.ip(), http.ip()];
     addrs.dedup();
     let cert_pem = admission
         .sign(&ca, node, &addrs)
         .map_err(|error| ApiError::new(Errno::Failed, error.to_string()))?;
     tracing::info!(%node, %quic, %http, "node joined");
-    state::json(StatusCode::OK, &answer(&gateway, node, &authority, cert_pem, ca.cluster()))
+    state::json(StatusCode::OK, &join_response(&gateway, node, &authority, cert_pem, ca.cluster()))
 }
 
-fn answer(
+fn join_response(
     gateway: &GatewayState,
     node: NodeId,
-    authority: &ClusterAuthority,
+    authority: &ClusterCa,
     cert_pem: String,
     cluster: crate::id::ClusterId,
 ) -> JoinAnswer {
     let membership = gateway.handles.consensus.membership();
-    let place = |member: &crate::wire::members::ClusterMember| MemberPlaceView {
+    let member_view = |member: &crate::wire::members::ClusterMember| MemberPlaceView {
         id: member.node.0,
         quic: member.quic.clone(),
         http: member.http.clone(),
@@ -101,59 +101,59 @@ fn answer(
         node: node.to_string(),
         cluster: cluster.to_string(),
         name: gateway.handles.cluster.to_string(),
-        ca_pem: trusted(authority),
+        ca_pem: trusted_ca_pem(authority),
         cert_pem,
-        founders: membership.founders().iter().map(|founder| founder.0).collect(),
-        members: membership.all().values().map(place).collect(),
+        founders: membership.initial_members().iter().map(|founder| founder.0).collect(),
+        members: membership.all().values().map(member_view).collect(),
     }
 }
 
 /// The currently trusted CA certificates, in PEM.
-fn trusted(authority: &ClusterAuthority) -> String {
+fn trusted_ca_pem(authority: &ClusterCa) -> String {
     let previous = authority.previous.as_deref().unwrap_or_default();
     format!("{}{previous}", authority.cert_pem)
 }
 
 /// `POST /v1/nodes/tokens`: creates a join token.
-pub async fn make_token(
+pub async fn create_token(
     State(gateway): State<Arc<GatewayState>>,
     request: Request,
 ) -> HandlerResult {
-    let asked: TokenRequest = read_json(&gateway, request).await?;
-    let age = Duration::from_secs(asked.expires_s);
-    if age.is_zero() || age > MAX_TOKEN_AGE {
-        let most = MAX_TOKEN_AGE.as_secs();
-        return Err(ApiError::invalid(format!("expires_s must be between 1 and {most} seconds")));
+    let params: TokenRequest = read_json(&gateway, request).await?;
+    let lifetime = Duration::from_secs(params.expires_s);
+    if lifetime.is_zero() || lifetime > MAX_TOKEN_LIFETIME {
+        let max = MAX_TOKEN_LIFETIME.as_secs();
+        return Err(ApiError::invalid(format!("expires_s must be between 1 and {max} seconds")));
     }
-    let authority = authority(&gateway.handles.consensus.membership())?;
-    let ca = authority_hash(&authority.cert_pem)
+    let authority = require_ca(&gateway.handles.consensus.membership())?;
+    let ca = ca_hash(&authority.cert_pem)
         .map_err(|error| ApiError::new(Errno::Failed, error.to_string()))?;
     let secret: [u8; 32] = rand::random();
     let secret: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let token = format!("{TOKEN_PREFIX}_{secret}_{ca}");
-    let expires_ms = now_ms() + asked.expires_s * 1000;
+    let expires_ms = now_ms() + params.expires_s * 1000;
     let hash = token_hash(&token);
-    let put = MemberCommand::PutJoinToken(JoinToken { hash, expires_ms, uses: asked.uses });
-    change(&gateway, put).await?;
-    let view = NewTokenView { token, name: hash.name(), expires_ms, uses: asked.uses };
+    let put = MemberCommand::PutJoinToken(JoinToken { hash, expires_ms, uses: params.uses });
+    commit_change(&gateway, put).await?;
+    let view = NewTokenView { token, name: hash.short_id(), expires_ms, uses: params.uses };
     state::json(StatusCode::OK, &view)
 }
 
 /// `GET /v1/nodes/tokens`
-pub async fn tokens(
+pub async fn list_tokens(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     let now = now_ms();
     let membership = gateway.handles.consensus.membership();
-    let open = membership.join_tokens().iter().filter(|token| token.expires_ms > now);
+    let unexpired = membership.join_tokens().iter().filter(|token| token.expires_ms > now);
     let view = |token: &JoinToken| TokenView {
-        name: token.hash.name(),
+        name: token.hash.short_id(),
         expires_ms: token.expires_ms,
         uses: token.uses,
     };
-    state::json(StatusCode::OK, &TokensView { tokens: open.map(view).collect() })
+    state::json(StatusCode::OK, &TokensView { tokens: unexpired.map(view).collect() })
 }
 
 /// `DELETE /v1/nodes/tokens/{name}`: revokes a join token.
@@ -161,7 +161,7 @@ pub async fn revoke_token(
     State(gateway): State<Arc<GatewayState>>,
     axum::extract::Path(name): axum::extract::Path<String>,
 ) -> HandlerResult {
-    change(&gateway, MemberCommand::RemoveJoinToken(name.clone())).await?;
+    commit_change(&gateway, MemberCommand::RemoveJoinToken(name.clone())).await?;
     state::json(StatusCode::OK, &RevokedView { revoked: name })
 }
 
@@ -183,14 +183,14 @@ pub async fn undrain(
 
 async fn set_draining(gateway: &GatewayState, node: NodeId, draining: bool) -> HandlerResult {
     let members = gateway.handles.consensus.members();
-    let stays = |member: &&crate::consensus::MemberView| {
+    let remains_active = |member: &&crate::consensus::MemberView| {
         member.node != node && !member.draining && member.session.is_some()
     };
-    if draining && !members.iter().any(|member| stays(&member)) {
+    if draining && !members.iter().any(|member| remains_active(&member)) {
         let detail = format!("cannot drain node {node}: no other node is up and accepting calls");
         return Err(ApiError::invalid(detail));
     }
-    change(gateway, MemberCommand::SetDraining { node, draining }).await?;
+    commit_change(gateway, MemberCommand::SetDraining { node, draining }).await?;
     let state = if draining { "draining" } else { "active" };
     tracing::info!(%node, state, "node state changed");
     let view = ChangedView { node: node.to_string(), state: state.to_owned() };
@@ -204,75 +204,82 @@ pub async fn remove(
     NodePath(node): NodePath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let force = request::flag(query.as_deref(), "force")?;
+    let force = request::parse_flag(query.as_deref(), "force")?;
     if !force {
-        must_be_down(
+        check_removable(
             &gateway,
             node,
             "or force its removal, which terminates the calls running on it",
         )?;
     }
-    change(&gateway, MemberCommand::Remove { node }).await?;
+    commit_change(&gateway, MemberCommand::Remove { node }).await?;
     tracing::info!(%node, "node removed");
     let view = ChangedView { node: node.to_string(), state: "removed".to_owned() };
     state::json(StatusCode::OK, &view)
 }
 
 /// Fails if the node is up and not draining. `alternative` is a second remedy for the message.
-fn must_be_down(gateway: &GatewayState, node: NodeId, or: &str) -> Result<(), ApiError> {
+fn check_removable(
+    gateway: &GatewayState,
+    node: NodeId,
+    alternative: &str,
+) -> Result<(), ApiError> {
     let members = gateway.handles.consensus.members();
     let member = members.iter().find(|member| member.node == node);
     if member.is_none_or(|member| member.session.is_none() || member.draining) {
         return Ok(());
     }
-    let detail = format!("node {node} is up; drain it first (`faasm nodes drain {node}`), {or}");
+    let detail =
+        format!("node {node} is up; drain it first (`faasm nodes drain {node}`), {alternative}");
     Err(ApiError::new(Errno::Again, detail).with_status(StatusCode::CONFLICT))
 }
 
 /// `GET /v1/nodes/self`
-pub async fn this(
+pub async fn show_self(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     let handles = &gateway.handles;
     let members = handles.consensus.members();
     let me = members.iter().find(|member| member.node == handles.node);
     let draining = me.is_none_or(|member| member.draining);
-    let wanting = match draining {
-        true => handles.blobs.under_replicated(Instant::now() + COUNT).await?.blobs,
+    let under_replicated = match draining {
+        true => handles.blobs.under_replicated(Instant::now() + BLOB_COUNT_TIMEOUT).await?.blobs,
         false => 0,
     };
     let view = SelfView {
         node: handles.node.to_string(),
         draining,
         voter: me.is_some_and(|member| member.voter),
-        calls: handles.records.living_here(),
-        blobs: wanting,
+        calls: handles.records.active_call_count(),
+        blobs: under_replicated,
         results: 0,
-        shards: if draining { handles.consensus.shards().kept_by(handles.node) } else { 0 },
+        shards: if draining { handles.consensus.shards().in_sync_count(handles.node) } else { 0 },
     };
     state::json(StatusCode::OK, &view)
 }
 
 /// Commits a membership change and waits until every live node has applied it.
-async fn change(
+async fn commit_change(
     gateway: &GatewayState,
     command: MemberCommand,
 ) -> Result<CommandResponse, ApiError> {
     let consensus = &gateway.handles.consensus;
-    let applied =
-        consensus.propose(ConsensusCommand::Member(command), Instant::now() + PROPOSE).await?;
+    let applied = consensus
+        .propose(ConsensusCommand::Member(command), Instant::now() + PROPOSAL_TIMEOUT)
+        .await?;
     match applied.response {
         CommandResponse::NotFound => {
             return Err(ApiError::new(Errno::NoEnt, "no such node or join token"));
         }
-        CommandResponse::Refused(why) | CommandResponse::OverQuota(why) => {
-            return Err(ApiError::invalid(why));
+        CommandResponse::Rejected(reason) | CommandResponse::OverQuota(reason) => {
+            return Err(ApiError::invalid(reason));
         }
         CommandResponse::Done | CommandResponse::Joined(_) | CommandResponse::Lock(_) => {}
     }
-    let everywhere = consensus.wait_applied_everywhere(applied.index, Instant::now() + SPREAD);
+    let everywhere =
+        consensus.wait_applied_everywhere(applied.index, Instant::now() + PROPAGATION_TIMEOUT);
     everywhere.await.map_err(|error| {
         let detail =
             format!("the change was committed, but not every node has applied it yet: {error}");
@@ -281,8 +288,8 @@ async fn change(
     Ok(applied.response)
 }
 
-fn authority(membership: &MemberTable) -> Result<ClusterAuthority, ApiError> {
-    membership.authority().cloned().ok_or_else(|| {
+fn require_ca(membership: &MemberTable) -> Result<ClusterCa, ApiError> {
+    membership.ca().cloned().ok_or_else(|| {
         let detail = "nodes cannot join because the cluster has no CA signing key; the first \
              node needs `ca-key.pem` next to its certificate when the cluster is created";
         ApiError::new(Errno::Unavailable, detail)
@@ -293,11 +300,12 @@ fn token_hash(token: &str) -> TokenHash {
     TokenHash::of(token.trim())
 }
 
-fn address(what: &str, text: &str) -> Result<SocketAddr, ApiError> {
-    let bad = |why: &str| ApiError::invalid(format!("{what}: `{text}` {why}"));
-    let address: SocketAddr = text.parse().map_err(|_| bad("is not a valid IP:PORT address"))?;
+fn parse_address(field: &str, text: &str) -> Result<SocketAddr, ApiError> {
+    let invalid = |reason: &str| ApiError::invalid(format!("{field}: `{text}` {reason}"));
+    let address: SocketAddr =
+        text.parse().map_err(|_| invalid("is not a valid IP:PORT address"))?;
     if address.port() == 0 || address.ip().is_unspecified() {
-        return Err(bad(
+        return Err(invalid(
             "is not a reachable address; specify the address at which other nodes can reach \
              this node",
         ));
@@ -309,8 +317,8 @@ async fn read_json<T: DeserializeOwned>(
     gateway: &GatewayState,
     request: Request,
 ) -> Result<T, ApiError> {
-    let held = body::read(request.into_body(), MAX_BODY, &gateway.budget).await?;
-    let bytes = if held.bytes.is_empty() { b"{}" } else { &held.bytes[..] };
+    let buffered = body::read(request.into_body(), MAX_BODY_BYTES, &gateway.budget).await?;
+    let bytes = if buffered.bytes.is_empty() { b"{}" } else { &buffered.bytes[..] };
     serde_json::from_slice(bytes)
         .map_err(|error| ApiError::invalid(format!("invalid request body: {error}")))
 }

@@ -5,26 +5,29 @@ use std::time::Instant;
 use metrics::{Counter, Gauge, Histogram};
 
 pub const REQUESTS: &str = "faasm_http_requests_total";
-pub const SECONDS: &str = "faasm_http_request_seconds";
-pub const UNDER_WAY: &str = "faasm_http_requests_under_way";
+pub const REQUEST_SECONDS: &str = "faasm_http_request_seconds";
+pub const REQUESTS_IN_FLIGHT: &str = "faasm_http_requests_under_way";
 pub const CONNECTIONS: &str = "faasm_http_connections";
-pub const REFUSED: &str = "faasm_http_connections_refused_total";
-pub const ABANDONED: &str = "faasm_http_requests_abandoned_total";
-pub const JOB_FILES: &str = "faasm_job_files_received_bytes_total";
+pub const CONNECTIONS_REJECTED: &str = "faasm_http_connections_refused_total";
+pub const REQUESTS_ABANDONED: &str = "faasm_http_requests_abandoned_total";
+pub const JOB_FILE_BYTES: &str = "faasm_job_files_received_bytes_total";
 
 /// Registers the metrics' descriptions.
 pub fn describe() {
     metrics::describe_counter!(REQUESTS, "HTTP requests completed, by route and status class");
     metrics::describe_histogram!(
-        SECONDS,
+        REQUEST_SECONDS,
         "Time from receiving a request head to the response, in seconds"
     );
-    metrics::describe_gauge!(UNDER_WAY, "HTTP requests in flight");
+    metrics::describe_gauge!(REQUESTS_IN_FLIGHT, "HTTP requests in flight");
     metrics::describe_gauge!(CONNECTIONS, "Open HTTP connections");
-    metrics::describe_counter!(REFUSED, "HTTP connections rejected at a connection limit");
-    metrics::describe_counter!(JOB_FILES, "Bytes of files uploaded on demand to running jobs");
     metrics::describe_counter!(
-        ABANDONED,
+        CONNECTIONS_REJECTED,
+        "HTTP connections rejected at a connection limit"
+    );
+    metrics::describe_counter!(JOB_FILE_BYTES, "Bytes of files uploaded on demand to running jobs");
+    metrics::describe_counter!(
+        REQUESTS_ABANDONED,
         "HTTP requests whose client disconnected before the response"
     );
 }
@@ -39,7 +42,7 @@ pub enum RouteKind {
     State,
     Nodes,
     /// Health, readiness and metrics, which are exempt from the request limits.
-    Watch,
+    Monitoring,
     Other,
 }
 
@@ -50,11 +53,11 @@ impl RouteKind {
         (Self::Calls, "calls"),
         (Self::State, "state"),
         (Self::Nodes, "nodes"),
-        (Self::Watch, "watch"),
+        (Self::Monitoring, "watch"),
         (Self::Other, "other"),
     ];
 
-    pub fn of(path: &str) -> Self {
+    pub fn from_path(path: &str) -> Self {
         match path.strip_prefix("/v1/") {
             Some(rest) if rest.starts_with("functions") => match rest.ends_with("/invoke") {
                 true => Self::Invoke,
@@ -64,7 +67,7 @@ impl RouteKind {
             Some(rest) if rest.starts_with("state/") => Self::State,
             Some("locks" | "shards") => Self::State,
             Some("nodes" | "nodes/usage") => Self::Nodes,
-            None if matches!(path, "/healthz" | "/readyz" | "/metrics") => Self::Watch,
+            None if matches!(path, "/healthz" | "/readyz" | "/metrics") => Self::Monitoring,
             _ => Self::Other,
         }
     }
@@ -73,44 +76,44 @@ impl RouteKind {
 pub struct HttpMetrics {
     routes: Vec<RouteMetrics>,
     abandoned: Counter,
-    under_way: Gauge,
+    in_flight: Gauge,
     pub connections: Gauge,
-    pub refused: Counter,
+    pub rejected_connections: Counter,
 }
 
-const CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
+const STATUS_CLASSES: [&str; 4] = ["2xx", "3xx", "4xx", "5xx"];
 
-/// The index of a status in [`CLASSES`].
-fn class(status: u16) -> Option<usize> {
-    usize::from(status / 100).checked_sub(2).filter(|class| *class < CLASSES.len())
+/// The index of a status in [`STATUS_CLASSES`].
+fn status_class_index(status: u16) -> Option<usize> {
+    usize::from(status / 100).checked_sub(2).filter(|class| *class < STATUS_CLASSES.len())
 }
 
 struct RouteMetrics {
     seconds: Histogram,
-    /// Indexed by [`class`].
-    classes: [Counter; CLASSES.len()],
+    /// Indexed by [`status_class_index`].
+    classes: [Counter; STATUS_CLASSES.len()],
 }
 
 impl HttpMetrics {
     /// Looks up the handles in the currently installed recorder.
     pub fn new() -> Self {
-        let of = |name: &'static str| RouteMetrics {
-            seconds: metrics::histogram!(SECONDS, "route" => name),
-            classes: CLASSES
+        let route_metrics = |name: &'static str| RouteMetrics {
+            seconds: metrics::histogram!(REQUEST_SECONDS, "route" => name),
+            classes: STATUS_CLASSES
                 .map(|class| metrics::counter!(REQUESTS, "route" => name, "status" => class)),
         };
         Self {
-            routes: RouteKind::ALL.iter().map(|(_, name)| of(name)).collect(),
-            abandoned: metrics::counter!(ABANDONED),
-            under_way: metrics::gauge!(UNDER_WAY),
+            routes: RouteKind::ALL.iter().map(|(_, name)| route_metrics(name)).collect(),
+            abandoned: metrics::counter!(REQUESTS_ABANDONED),
+            in_flight: metrics::gauge!(REQUESTS_IN_FLIGHT),
             connections: metrics::gauge!(CONNECTIONS),
-            refused: metrics::counter!(REFUSED),
+            rejected_connections: metrics::counter!(CONNECTIONS_REJECTED),
         }
     }
 
     /// Starts timing a request. The caller reports the status to the returned guard.
     pub fn begin(&self, route: RouteKind) -> TimedRequest<'_> {
-        self.under_way.increment(1.0);
+        self.in_flight.increment(1.0);
         TimedRequest { metrics: self, route, started: Instant::now(), status: 0 }
     }
 }
@@ -130,17 +133,17 @@ pub struct TimedRequest<'a> {
 }
 
 impl TimedRequest<'_> {
-    pub fn answered(mut self, status: u16) {
+    pub fn complete(mut self, status: u16) {
         self.status = status;
     }
 }
 
 impl Drop for TimedRequest<'_> {
     fn drop(&mut self) {
-        self.metrics.under_way.decrement(1.0);
+        self.metrics.in_flight.decrement(1.0);
         let index = RouteKind::ALL.iter().position(|(route, _)| *route == self.route);
         let Some(route) = index.and_then(|index| self.metrics.routes.get(index)) else { return };
-        match class(self.status).and_then(|class| route.classes.get(class)) {
+        match status_class_index(self.status).and_then(|class| route.classes.get(class)) {
             None => self.metrics.abandoned.increment(1),
             Some(counter) => {
                 counter.increment(1);
@@ -164,13 +167,13 @@ mod tests {
             ("/v1/state/a/b", RouteKind::State),
             ("/v1/state/a/healthz/invoke", RouteKind::State),
             ("/v1/nodes", RouteKind::Nodes),
-            ("/healthz", RouteKind::Watch),
-            ("/metrics", RouteKind::Watch),
+            ("/healthz", RouteKind::Monitoring),
+            ("/metrics", RouteKind::Monitoring),
             ("/", RouteKind::Other),
             ("/v1/else", RouteKind::Other),
         ];
         for (path, route) in cases {
-            assert_eq!(RouteKind::of(path), route, "{path}");
+            assert_eq!(RouteKind::from_path(path), route, "{path}");
         }
     }
 
@@ -180,10 +183,10 @@ mod tests {
         let handle = recorder.handle();
         metrics::with_local_recorder(&recorder, || {
             let metrics = HttpMetrics::new();
-            metrics.begin(RouteKind::Invoke).answered(200);
-            metrics.begin(RouteKind::State).answered(304);
-            metrics.begin(RouteKind::Calls).answered(404);
-            metrics.begin(RouteKind::Nodes).answered(503);
+            metrics.begin(RouteKind::Invoke).complete(200);
+            metrics.begin(RouteKind::State).complete(304);
+            metrics.begin(RouteKind::Calls).complete(404);
+            metrics.begin(RouteKind::Nodes).complete(503);
             drop(metrics.begin(RouteKind::Invoke));
         });
         let text = handle.render();

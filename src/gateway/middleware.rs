@@ -15,23 +15,23 @@ use tower::Service;
 use super::access::{RequestCaller, UserDirectory};
 use super::error::ApiError;
 use super::metrics::{HttpMetrics, RouteKind};
-use super::user_limits::{ConnectionUser, LimitRefusal, UserLimits, UserRequestPlace};
+use super::user_limits::{ConnectionUser, LimitRejection, UserLimits, UserRequestPermit};
 use crate::api::MAX_URI;
 use crate::config::GatewayOptions;
 use crate::errno::Errno;
 
 /// Maximum total size of header names and values.
-pub const MAX_HEADERS: usize = 16 << 10;
+pub const MAX_HEADER_BYTES: usize = 16 << 10;
 /// Maximum size of a request head. Beyond it, hyper sends a bare 431 and closes the connection.
-pub const MAX_HEAD: usize = 64 << 10;
+pub const MAX_HEAD_BYTES: usize = 64 << 10;
 
 /// The router, wrapped in authentication and admission control.
 pub struct AdmittedRoutes {
     router: Router,
     directory: Arc<UserDirectory>,
-    pub lanes: UserLimits,
-    requests: usize,
-    under_way: AtomicUsize,
+    pub user_limits: UserLimits,
+    max_requests: usize,
+    in_flight: AtomicUsize,
     pub metrics: HttpMetrics,
 }
 
@@ -44,9 +44,9 @@ impl AdmittedRoutes {
         Arc::new(Self {
             router,
             directory,
-            lanes: UserLimits::new(options),
-            requests: options.requests,
-            under_way: AtomicUsize::new(0),
+            user_limits: UserLimits::new(options),
+            max_requests: options.requests,
+            in_flight: AtomicUsize::new(0),
             metrics: HttpMetrics::new(),
         })
     }
@@ -57,16 +57,16 @@ impl AdmittedRoutes {
         connection: &ConnectionUser,
         mut request: Request<Body>,
     ) -> Response {
-        let route = RouteKind::of(request.uri().path());
+        let route = RouteKind::from_path(request.uri().path());
         let timed = self.metrics.begin(route);
         let mut response = match self.admit(route, connection, &mut request) {
-            Err(refused) => {
-                if !refused.after.is_zero() {
-                    tokio::time::sleep(refused.after).await;
+            Err(rejection) => {
+                if !rejection.delay.is_zero() {
+                    tokio::time::sleep(rejection.delay).await;
                 }
-                refused.error.into_response()
+                rejection.error.into_response()
             }
-            Ok(_places) => match self.router.clone().call(request).await {
+            Ok(_permits) => match self.router.clone().call(request).await {
                 Ok(response) => response,
                 Err(never) => match never {},
             },
@@ -74,7 +74,7 @@ impl AdmittedRoutes {
         // Outputs, values and files share the web UI's origin, so a browser must not run them as
         // code.
         response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-        timed.answered(response.status().as_u16());
+        timed.complete(response.status().as_u16());
         response
     }
 
@@ -84,50 +84,50 @@ impl AdmittedRoutes {
         route: RouteKind,
         connection: &ConnectionUser,
         request: &mut Request<Body>,
-    ) -> Result<(RequestPlace<'_>, Option<UserRequestPlace>), LimitRefusal> {
-        let now = |error| LimitRefusal { error, after: Duration::ZERO };
-        check_head(request).map_err(now)?;
-        let place = RequestPlace { under_way: &self.under_way };
-        let before = self.under_way.fetch_add(1, Ordering::Relaxed);
+    ) -> Result<(NodeRequestPermit<'_>, Option<UserRequestPermit>), LimitRejection> {
+        let reject_now = |error| LimitRejection { error, delay: Duration::ZERO };
+        check_head(request).map_err(reject_now)?;
+        let node_permit = NodeRequestPermit { in_flight: &self.in_flight };
+        let already_in_flight = self.in_flight.fetch_add(1, Ordering::Relaxed);
         // HTTP/1.0 needs no `Host`. A browser always sends one, so this cannot be DNS rebinding.
         if request.version() == http::Version::HTTP_10 {
             let localhost = http::HeaderValue::from_static("localhost");
             request.headers_mut().entry(http::header::HOST).or_insert(localhost);
         }
-        let caller = self.directory.caller(request.headers());
-        let mut lane = None;
-        if route != RouteKind::Watch {
-            if before >= self.requests {
-                return Err(now(self.full()));
+        let caller = self.directory.authenticate(request.headers());
+        let mut user_permit = None;
+        if route != RouteKind::Monitoring {
+            if already_in_flight >= self.max_requests {
+                return Err(reject_now(self.at_capacity_error()));
             }
             if let Ok(principal) = &caller {
                 let at = Instant::now();
-                connection.used_by(&self.lanes, &principal.name, at)?;
-                lane = Some(self.lanes.enter(principal, at)?);
+                connection.assign_to(&self.user_limits, &principal.name, at)?;
+                user_permit = Some(self.user_limits.admit_request(principal, at)?);
             }
         }
         request.extensions_mut().insert(RequestCaller(caller));
-        Ok((place, lane))
+        Ok((node_permit, user_permit))
     }
 
-    fn full(&self) -> ApiError {
+    fn at_capacity_error(&self) -> ApiError {
         let detail = format!(
             "this node has reached its limit on requests in flight ({}); retry, or use another \
              node",
-            self.requests
+            self.max_requests
         );
         ApiError::new(Errno::Full, detail)
     }
 }
 
 /// Counts a request against the node's limit until it is dropped.
-struct RequestPlace<'a> {
-    under_way: &'a AtomicUsize,
+struct NodeRequestPermit<'a> {
+    in_flight: &'a AtomicUsize,
 }
 
-impl Drop for RequestPlace<'_> {
+impl Drop for NodeRequestPermit<'_> {
     fn drop(&mut self) {
-        self.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -149,8 +149,9 @@ fn check_head(request: &Request<Body>) -> Result<(), ApiError> {
         return Err(ApiError::new(Errno::TooBig, detail).with_status(StatusCode::URI_TOO_LONG));
     }
     let length = header_bytes(request.headers());
-    if length > MAX_HEADERS {
-        let detail = format!("the headers are {length} bytes long, but the limit is {MAX_HEADERS}");
+    if length > MAX_HEADER_BYTES {
+        let detail =
+            format!("the headers are {length} bytes long, but the limit is {MAX_HEADER_BYTES}");
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
         return Err(ApiError::new(Errno::TooBig, detail).with_status(status));
     }
@@ -174,13 +175,13 @@ mod tests {
         Request::get(uri).body(Body::empty()).unwrap()
     }
 
-    fn front(router: Router, requests: usize) -> Arc<AdmittedRoutes> {
+    fn admitted_routes(router: Router, requests: usize) -> Arc<AdmittedRoutes> {
         let options = GatewayOptions { requests, requests_per_user: 100, ..Default::default() };
         AdmittedRoutes::new(router, Arc::new(UserDirectory::unguarded()), &options)
     }
 
-    async fn ask(front: &Arc<AdmittedRoutes>, request: Request<Body>) -> Response {
-        front.clone().handle(&ConnectionUser::default(), request).await
+    async fn ask(routes: &Arc<AdmittedRoutes>, request: Request<Body>) -> Response {
+        routes.clone().handle(&ConnectionUser::default(), request).await
     }
 
     async fn code(response: Response) -> (u16, String) {
@@ -200,37 +201,37 @@ mod tests {
         };
         let router =
             Router::new().route("/v1/nodes", get(hold)).route("/healthz", get(|| async {}));
-        let front = front(router, 1);
-        let held = front.clone();
+        let routes = admitted_routes(router, 1);
+        let held = routes.clone();
         let first = tokio::spawn(async move { ask(&held, request("/v1/nodes")).await });
         entered.notified().await;
-        let refused = ask(&front, request("/v1/nodes")).await;
-        assert_eq!(refused.headers()["retry-after"], "1");
-        assert_eq!(code(refused).await, (503, "FAASM_EFULL".to_owned()));
-        assert_eq!(ask(&front, request("/healthz")).await.status(), 200);
+        let rejection = ask(&routes, request("/v1/nodes")).await;
+        assert_eq!(rejection.headers()["retry-after"], "1");
+        assert_eq!(code(rejection).await, (503, "FAASM_EFULL".to_owned()));
+        assert_eq!(ask(&routes, request("/healthz")).await.status(), 200);
         release.notify_one();
         assert_eq!(first.await.unwrap().status(), 200);
-        assert_eq!(front.under_way.load(Ordering::Relaxed), 0);
+        assert_eq!(routes.in_flight.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test]
-    async fn a_dropped_request_gives_its_place_back() {
+    async fn a_dropped_request_releases_its_permit() {
         let router = Router::new().route("/v1/nodes", get(std::future::pending::<()>));
-        let front = front(router, 1);
-        let handling = ask(&front, request("/v1/nodes"));
+        let routes = admitted_routes(router, 1);
+        let handling = ask(&routes, request("/v1/nodes"));
         let gone = tokio::time::timeout(std::time::Duration::ZERO, handling).await;
         assert!(gone.is_err());
-        assert_eq!(front.under_way.load(Ordering::Relaxed), 0);
+        assert_eq!(routes.in_flight.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test]
-    async fn long_heads_are_refused() {
-        let front = front(Router::new(), 1);
+    async fn long_heads_are_rejected() {
+        let routes = admitted_routes(Router::new(), 1);
         let long = request(&format!("/{}", "x".repeat(MAX_URI)));
-        let response = ask(&front, long).await;
+        let response = ask(&routes, long).await;
         assert_eq!(code(response).await, (414, "FAASM_ETOOBIG".to_owned()));
         let mut wide = request("/");
-        wide.headers_mut().insert("x", "y".repeat(MAX_HEADERS).parse().unwrap());
-        assert_eq!(code(ask(&front, wide).await).await, (431, "FAASM_ETOOBIG".to_owned()));
+        wide.headers_mut().insert("x", "y".repeat(MAX_HEADER_BYTES).parse().unwrap());
+        assert_eq!(code(ask(&routes, wide).await).await, (431, "FAASM_ETOOBIG".to_owned()));
     }
 }

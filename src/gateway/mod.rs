@@ -70,7 +70,7 @@ use crate::telemetry;
 use middleware::AdmittedRoutes;
 
 /// How often histogram samples are aggregated, so that they do not pile up between scrapes.
-const UPKEEP: Duration = Duration::from_secs(5);
+const METRICS_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
@@ -121,8 +121,8 @@ impl GatewayServer {
     }
 
     /// Announces the shutdown: from now on, each response closes its connection.
-    pub fn begin_to_stop(&self) {
-        self.server.begin_to_stop();
+    pub fn begin_shutdown(&self) {
+        self.server.begin_shutdown();
     }
 
     /// Stops accepting connections, and gives in-flight requests `grace` to complete.
@@ -136,35 +136,42 @@ impl GatewayServer {
 pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let GatewaySetup { address, handles, options, identity } = setup;
     let loopback = address.ip().is_loopback();
-    let tls = protection(address, &options, &identity)?;
+    let tls = tls_for_address(address, &options, &identity)?;
     let listener =
         TcpListener::bind(address).await.map_err(|error| ServeError::Listen(address, error))?;
     let recorder = telemetry::init_metrics();
     metrics::describe();
     let control = handles.net.runtime().clone();
-    let upkeep = control.spawn(keep_up(recorder.clone()));
+    let upkeep = control.spawn(run_metrics_upkeep(recorder.clone()));
     let (users, calls) = (handles.consensus.watch_users(), handles.call_service());
-    let copies = handles.state.local().clone();
+    let local_tier = handles.state.local().clone();
     let consensus = handles.consensus.clone();
     let directory = UserDirectory::new(users.clone(), loopback)
-        .allowing_hosts(options.allowed_hosts.clone())
-        .knowing(move || consensus.session_is_live());
+        .with_allowed_hosts(options.allowed_hosts.clone())
+        .with_freshness_check(move || consensus.session_is_live());
     let directory = Arc::new(directory);
-    let bounds =
-        ConnectionLimits { all: options.connections, address: options.address_connections() };
+    let connection_limits = ConnectionLimits {
+        total: options.connections,
+        per_address: options.max_connections_per_address(),
+    };
     let router =
         routes::router(GatewayState::new(handles, options.clone(), recorder, directory.clone()));
-    let front = AdmittedRoutes::new(router, directory, &options);
-    let leavers = control.spawn(user_removal::follow(users, front.clone(), calls, copies));
-    let limits = (bounds, ConnectionTimeouts::default());
-    let server = HttpServer::start(listener, front, limits, tls.clone(), control)
+    let admitted_routes = AdmittedRoutes::new(router, directory, &options);
+    let user_watcher = control.spawn(user_removal::apply_user_changes(
+        users,
+        admitted_routes.clone(),
+        calls,
+        local_tier,
+    ));
+    let limits = (connection_limits, ConnectionTimeouts::default());
+    let server = HttpServer::start(listener, admitted_routes, limits, tls.clone(), control)
         .map_err(|error| ServeError::Listen(address, error))?;
-    Ok(GatewayServer { server, tls, tasks: [upkeep, leavers] })
+    Ok(GatewayServer { server, tls, tasks: [upkeep, user_watcher] })
 }
 
 /// Checks that clients could authenticate on `address`. `has_admin` is whether the cluster has an
 /// admin token, or will get one at bootstrap.
-pub fn check(address: SocketAddr, has_admin: bool) -> Result<(), ServeError> {
+pub fn check_address(address: SocketAddr, has_admin: bool) -> Result<(), ServeError> {
     match has_admin || address.ip().is_loopback() {
         true => Ok(()),
         false => Err(ServeError::NoAdmin(address)),
@@ -172,7 +179,7 @@ pub fn check(address: SocketAddr, has_admin: bool) -> Result<(), ServeError> {
 }
 
 /// Returns the TLS configuration for `address`. TLS is optional only on loopback.
-fn protection(
+fn tls_for_address(
     address: SocketAddr,
     options: &GatewayOptions,
     identity: &NodeIdentity,
@@ -183,8 +190,8 @@ fn protection(
     Ok(Some(ClientTls::new(identity)?))
 }
 
-async fn keep_up(recorder: metrics_exporter_prometheus::PrometheusHandle) {
-    let mut ticks = tokio::time::interval(UPKEEP);
+async fn run_metrics_upkeep(recorder: metrics_exporter_prometheus::PrometheusHandle) {
+    let mut ticks = tokio::time::interval(METRICS_UPKEEP_INTERVAL);
     loop {
         ticks.tick().await;
         recorder.run_upkeep();
@@ -198,20 +205,20 @@ mod tests {
     use crate::net::CertificateAuthority;
 
     #[test]
-    fn off_loopback_there_is_tls_and_an_admin_or_no_gateway() {
+    fn a_public_address_requires_tls_and_an_admin() {
         let ca = CertificateAuthority::create(ClusterId::random()).unwrap();
         let identity = ca.issue(NodeId(1), &[]).unwrap();
         let (outside, inside) = ("0.0.0.0:0".parse().unwrap(), "127.0.0.1:0".parse().unwrap());
         let (plain, tls) =
             (GatewayOptions::default(), GatewayOptions { tls: true, ..Default::default() });
-        assert!(protection(outside, &plain, &identity).unwrap().is_some());
-        assert!(protection(inside, &plain, &identity).unwrap().is_none());
-        assert!(protection(inside, &tls, &identity).unwrap().is_some());
-        assert!(check(inside, false).is_ok() && check(outside, true).is_ok());
-        let text = check(outside, false).unwrap_err().to_string();
+        assert!(tls_for_address(outside, &plain, &identity).unwrap().is_some());
+        assert!(tls_for_address(inside, &plain, &identity).unwrap().is_none());
+        assert!(tls_for_address(inside, &tls, &identity).unwrap().is_some());
+        assert!(check_address(inside, false).is_ok() && check_address(outside, true).is_ok());
+        let text = check_address(outside, false).unwrap_err().to_string();
         assert!(text.contains("0.0.0.0:0") && text.contains("admin_token_hash"), "{text}");
         let none = NodeIdentity { cert_pem: String::new(), ..identity };
-        let text = protection(outside, &plain, &none).err().unwrap().to_string();
+        let text = tls_for_address(outside, &plain, &none).err().unwrap().to_string();
         assert!(text.contains("faasm cert"), "{text}");
     }
 }

@@ -17,7 +17,7 @@ use crate::errno::Errno;
 use crate::id::Name;
 use crate::wire::monitor::{SpanQuery, SpanSubject};
 
-const DEFAULT_SPANS: u32 = 1000;
+const DEFAULT_SPAN_LIMIT: u32 = 1000;
 /// Roughly the number of spans that fit in one message between nodes.
 const MAX_SPANS: u32 = 5000;
 
@@ -28,7 +28,8 @@ pub async fn tree(
     mut head: Parts,
 ) -> HandlerResult {
     let call = extract::call_id(&mut head, &()).await?;
-    let view = spans(&gateway, &principal, SpanSubject::Tree(call), head.uri.query()).await?;
+    let view =
+        collect_spans(&gateway, &principal, SpanSubject::Tree(call), head.uri.query()).await?;
     if view.spans.is_empty() && view.silent.is_empty() {
         let detail = format!(
             "no spans found for call {call}: it has not started, its spans were evicted by \
@@ -45,7 +46,7 @@ pub async fn jobs(
     principal: RequestPrincipal,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let view = spans(&gateway, &principal, SpanSubject::Jobs, query.as_deref()).await?;
+    let view = collect_spans(&gateway, &principal, SpanSubject::Jobs, query.as_deref()).await?;
     state::json(StatusCode::OK, &view)
 }
 
@@ -54,9 +55,9 @@ pub async fn usage(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
-    let answers = gateway.handles.monitor.usage().await.into_iter();
-    let mut usage: BTreeMap<_, _> = answers.map(|(node, used)| (node.to_string(), used)).collect();
+    request::require_empty_query(query.as_deref())?;
+    let replies = gateway.handles.monitor.usage().await.into_iter();
+    let mut usage: BTreeMap<_, _> = replies.map(|(node, used)| (node.to_string(), used)).collect();
     let members = nodes::members(&gateway);
     let nodes = members.nodes.into_iter();
     let nodes = nodes.map(|member| NodeUsageView { usage: usage.remove(&member.node), member });
@@ -70,7 +71,7 @@ pub async fn usage(
 }
 
 /// Collects the spans of `subject` that the caller may see.
-async fn spans(
+async fn collect_spans(
     gateway: &GatewayState,
     principal: &RequestPrincipal,
     subject: SpanSubject,
@@ -78,24 +79,26 @@ async fn spans(
 ) -> Result<SpansView, ApiError> {
     let query = SpanQuery {
         subject,
-        user: principal.only().map(Name::to_string),
-        since_us: principal.only().map_or(0, |_| principal.since_ms * 1000),
-        most: limit(parameters)?,
+        user: principal.user_filter().map(Name::to_string),
+        since_us: principal.user_filter().map_or(0, |_| principal.since_ms * 1000),
+        limit: parse_limit(parameters)?,
     };
     let spans = gateway.handles.monitor.spans(query).await;
-    Ok(SpansView::new(spans.found, &spans.silent, now_us()))
+    Ok(SpansView::new(spans.found, &spans.unresponsive, now_us()))
 }
 
-fn limit(parameters: Option<&str>) -> Result<u32, ApiError> {
-    let mut most = DEFAULT_SPANS;
+fn parse_limit(parameters: Option<&str>) -> Result<u32, ApiError> {
+    let mut max = DEFAULT_SPAN_LIMIT;
     for (name, value) in query::parse(parameters)? {
         match name.as_str() {
-            "limit" => most = value.parse().unwrap_or(0),
-            _ => return Err(query::unknown(&name, "limit")),
+            "limit" => max = value.parse().unwrap_or(0),
+            _ => return Err(query::unknown_parameter(&name, "limit")),
         }
     }
-    match (1..=MAX_SPANS).contains(&most) {
-        true => Ok(most),
-        false => Err(query::bad("limit", format!("must be between 1 and {MAX_SPANS}"))),
+    match (1..=MAX_SPANS).contains(&max) {
+        true => Ok(max),
+        false => {
+            Err(query::invalid_parameter("limit", format!("must be between 1 and {MAX_SPANS}")))
+        }
     }
 }

@@ -16,7 +16,7 @@ pub async fn list(
     State(gateway): State<Arc<GatewayState>>,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     state::json(StatusCode::OK, &members(&gateway))
 }
 
@@ -45,8 +45,8 @@ pub async fn ready(State(gateway): State<Arc<GatewayState>>) -> HandlerResult {
 
 /// `GET /metrics`, in the Prometheus text format.
 pub async fn metrics(State(gateway): State<Arc<GatewayState>>) -> HandlerResult {
-    let kind = "text/plain; version=0.0.4; charset=utf-8";
-    Ok(([(CONTENT_TYPE, kind)], gateway.recorder.render()).into_response())
+    let content_type = "text/plain; version=0.0.4; charset=utf-8";
+    Ok(([(CONTENT_TYPE, content_type)], gateway.recorder.render()).into_response())
 }
 
 fn ready_view(gateway: &GatewayState) -> ReadyView {
@@ -54,7 +54,7 @@ fn ready_view(gateway: &GatewayState) -> ReadyView {
     ReadyView {
         node: handles.node.to_string(),
         incarnation: handles.incarnation.to_string(),
-        ready: handles.scheduler.accepting() && handles.catch_up.is_done(&handles.consensus),
+        ready: handles.scheduler.is_accepting() && handles.catch_up.is_done(&handles.consensus),
         leader: handles.consensus.status().leader.map(|node| node.to_string()),
     }
 }

@@ -22,22 +22,22 @@ pub fn parse(query: Option<&str>) -> Result<Vec<(String, String)>, ApiError> {
 }
 
 /// The error for a parameter that the route does not accept.
-pub fn unknown(name: &str, allowed: &str) -> ApiError {
+pub fn unknown_parameter(name: &str, allowed: &str) -> ApiError {
     let name: String = name.chars().take(40).collect();
     ApiError::invalid(format!("unknown query parameter `{name}`; allowed parameters: {allowed}"))
 }
 
 /// The error for an invalid parameter value.
-pub fn bad(name: &str, why: impl std::fmt::Display) -> ApiError {
-    ApiError::invalid(format!("query parameter {name}: {why}"))
+pub fn invalid_parameter(name: &str, reason: impl std::fmt::Display) -> ApiError {
+    ApiError::invalid(format!("query parameter {name}: {reason}"))
 }
 
 /// Parses a boolean parameter, such as `?async`, `?async=true` or `?async=1`.
-pub fn switch(name: &str, value: &str) -> Result<bool, ApiError> {
+pub fn parse_bool(name: &str, value: &str) -> Result<bool, ApiError> {
     match value.trim().to_ascii_lowercase().as_str() {
         "" | "1" | "true" | "yes" | "on" => Ok(true),
         "0" | "false" | "no" | "off" => Ok(false),
-        _ => Err(bad(name, "expected true or false")),
+        _ => Err(invalid_parameter(name, "expected true or false")),
     }
 }
 
@@ -81,6 +81,6 @@ mod tests {
         }
         let many = "a&".repeat(MAX_PARAMETERS + 1);
         assert_eq!(parse(Some(&many)).unwrap_err().status(), 400);
-        assert!(switch("async", "maybe").is_err());
+        assert!(parse_bool("async", "maybe").is_err());
     }
 }

@@ -49,9 +49,9 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/calls/{id}/files/{*path}", User, files::jobs::get),
         row("PUT", "/v1/calls/{id}/files/{*path}", User, files::jobs::put),
         row("DELETE", "/v1/calls/{id}/files/{*path}", User, files::jobs::delete),
-        row("GET", "/v1/calls/{id}/wanted", User, files::late::wanted),
-        row("PUT", "/v1/calls/{id}/wanted/{part}", User, files::late::put),
-        row("POST", "/v1/calls/{id}/wanted/{part}", User, files::late::offer),
+        row("GET", "/v1/calls/{id}/wanted", User, files::lazy_upload::wanted),
+        row("PUT", "/v1/calls/{id}/wanted/{part}", User, files::lazy_upload::put),
+        row("POST", "/v1/calls/{id}/wanted/{part}", User, files::lazy_upload::offer),
         row("GET", "/v1/calls/{id}/tree", User, monitor::tree),
         row("GET", "/v1/jobs", User, monitor::jobs),
         row("GET", "/v1/state/{user}", User, values::list),
@@ -73,33 +73,33 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("PUT", "/v1/users/{user}", Admin, users::add),
         row("PATCH", "/v1/users/{user}", Admin, users::set),
         row("DELETE", "/v1/users/{user}", Admin, users::remove),
-        row("POST", "/v1/users/{user}/tokens", Admin, users::give_token),
+        row("POST", "/v1/users/{user}/tokens", Admin, users::create_token),
         row("DELETE", "/v1/users/{user}/tokens", Admin, users::revoke_all),
         row("DELETE", "/v1/users/{user}/tokens/{token}", Admin, users::revoke),
         row("GET", "/v1/nodes", User, nodes::list),
         row("GET", "/v1/nodes/usage", User, monitor::usage),
         row("POST", "/v1/nodes/join", Open, join::join),
-        row("GET", "/v1/nodes/self", Admin, join::this),
-        row("GET", "/v1/nodes/tokens", Admin, join::tokens),
-        row("POST", "/v1/nodes/tokens", Admin, join::make_token),
+        row("GET", "/v1/nodes/self", Admin, join::show_self),
+        row("GET", "/v1/nodes/tokens", Admin, join::list_tokens),
+        row("POST", "/v1/nodes/tokens", Admin, join::create_token),
         row("DELETE", "/v1/nodes/tokens/{name}", Admin, join::revoke_token),
         row("DELETE", "/v1/nodes/{id}", Admin, join::remove),
         row("PUT", "/v1/nodes/{id}/drain", Admin, join::drain),
         row("DELETE", "/v1/nodes/{id}/drain", Admin, join::undrain),
         row("GET", "/v1/certs", Admin, certs::list),
-        row("GET", "/v1/certs/ca", Open, certs::authority),
+        row("GET", "/v1/certs/ca", Open, certs::ca_certificates),
         row("POST", "/v1/certs/rotate", Admin, certs::rotate),
         row("GET", "/metrics", Admin, nodes::metrics),
         row("GET", "/healthz", Open, nodes::health),
         row("GET", "/readyz", Open, nodes::ready),
-        row("GET", "/v1/openapi.json", Open, description),
+        row("GET", "/v1/openapi.json", Open, openapi_document),
         row("GET", "/", Open, page::index),
         row("GET", "/page/{file}", Open, page::file),
     ]
 }
 
 /// `GET /v1/openapi.json`: the OpenAPI document for the route table.
-async fn description() -> HandlerResult {
+async fn openapi_document() -> HandlerResult {
     static DOCUMENT: LazyLock<serde_json::Value> = LazyLock::new(|| {
         openapi::document(table().iter().map(|row| (row.method, row.path, row.access)))
     });
@@ -141,24 +141,24 @@ pub(super) fn build<S: Clone + Send + Sync + 'static>(
         let handler = handler.route_layer(from_fn_with_state((directory.clone(), access), guard));
         match paths.iter_mut().find(|(known, ..)| *known == path) {
             Some((_, allow, methods)) => {
-                *allow = format!("{allow}, {}", allowed(method));
+                *allow = format!("{allow}, {}", allow_header_value(method));
                 *methods = std::mem::take(methods).merge(handler);
             }
-            None => paths.push((path, allowed(method).to_owned(), handler)),
+            None => paths.push((path, allow_header_value(method).to_owned(), handler)),
         }
     }
     let mut router = Router::new();
     for (path, allow, methods) in paths {
-        let other = move || async move { ApiError::method(&allow) };
-        router = router.route(path, methods.fallback(other));
+        let reject_method = move || async move { ApiError::method_not_allowed(&allow) };
+        router = router.route(path, methods.fallback(reject_method));
     }
     let users = from_fn_with_state((directory, RouteAccess::User), guard);
-    let lost: MethodRouter = any(not_found);
-    router.fallback_service(lost.layer(users))
+    let fallback: MethodRouter = any(not_found);
+    router.fallback_service(fallback.layer(users))
 }
 
 /// Formats a method for the `Allow` header. GET implies HEAD.
-fn allowed(method: &str) -> &str {
+fn allow_header_value(method: &str) -> &str {
     if method == "GET" { "GET, HEAD" } else { method }
 }
 
@@ -196,7 +196,7 @@ mod tests {
         let mut request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
         let known = role.map(|role| {
             let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-            RequestPrincipal { name, role, quotas, since_ms: 0, token: None }
+            RequestPrincipal { name, role, quotas, since_ms: 0, bearer_token_hash: None }
         });
         let caller = known.ok_or_else(|| unauthorized("the request has no token"));
         request.extensions_mut().insert(RequestCaller(caller));
@@ -255,10 +255,12 @@ mod tests {
             let bytes = response.into_body().collect().await.unwrap().to_bytes();
             serde_json::from_slice(&bytes).unwrap()
         };
-        let lost = ask(Some(UserRole::User), "GET", "/v2/nodes").await;
-        assert_eq!(lost.status(), 404);
-        let lost = body(lost).await;
-        assert!(lost.error.code == "FAASM_ENOENT" && lost.error.detail.contains("/v2/nodes"));
+        let fallback = ask(Some(UserRole::User), "GET", "/v2/nodes").await;
+        assert_eq!(fallback.status(), 404);
+        let fallback = body(fallback).await;
+        assert!(
+            fallback.error.code == "FAASM_ENOENT" && fallback.error.detail.contains("/v2/nodes")
+        );
         assert_eq!(status(None, "GET", "/v2/nodes").await, 401);
         let wrong = ask(Some(UserRole::User), "POST", "/v1/users/x").await;
         assert_eq!(wrong.status(), 405);
@@ -298,7 +300,13 @@ mod tests {
         let mut request = Request::get("/wait").body(Body::empty()).unwrap();
         let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
         let token = Some(crate::wire::members::TokenHash::of("x"));
-        let caller = RequestPrincipal { name, role: UserRole::User, quotas, since_ms: 0, token };
+        let caller = RequestPrincipal {
+            name,
+            role: UserRole::User,
+            quotas,
+            since_ms: 0,
+            bearer_token_hash: token,
+        };
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         let response = router.oneshot(request).await.unwrap();
         assert_eq!(response.status(), 401);

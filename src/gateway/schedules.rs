@@ -17,7 +17,7 @@ use crate::id::{FunctionKey, Name};
 use crate::records::schedules::{self, ScheduleRule, ScheduleSummary};
 
 /// The number of due times in the response to a `PUT`: enough to notice a mistaken rule.
-const UPCOMING: usize = 3;
+const UPCOMING_TIMES: usize = 3;
 
 /// `GET /v1/schedules`: lists a page of the caller's schedules, or of all schedules for an admin.
 pub async fn list(
@@ -25,12 +25,13 @@ pub async fn list(
     principal: RequestPrincipal,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let SchedulesFilter { most, user, after } = request::schedules(query.as_deref())?;
-    user.as_ref().map_or(Ok(()), |user| principal.check(user))?;
-    let user = user.as_ref().or(principal.only());
-    let page = schedules::list(&gateway.handles.records, user, after, most).await?;
-    let schedules = page.schedules.iter().map(view).collect();
-    let next = page.next.map(request::cursor_text);
+    let SchedulesFilter { limit, parse_user_filter: user, after } =
+        request::parse_schedules_filter(query.as_deref())?;
+    user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
+    let user = user.as_ref().or(principal.user_filter());
+    let page = schedules::list(&gateway.handles.records, user, after, limit).await?;
+    let schedules = page.schedules.iter().map(schedule_view).collect();
+    let next = page.next.map(request::format_cursor);
     state::json(StatusCode::OK, &SchedulesView { schedules, next })
 }
 
@@ -42,7 +43,7 @@ pub async fn put(
     FunctionPath(schedule): FunctionPath,
     request: Request,
 ) -> HandlerResult {
-    let (head, sent) = request.into_parts();
+    let (head, input) = request.into_parts();
     let (mut cron, mut zone, mut function) = (None, String::new(), None);
     for (name, value) in query::parse(head.uri.query())? {
         match name.as_str() {
@@ -52,12 +53,13 @@ pub async fn put(
             _ => {}
         }
     }
-    let missing = |name| query::bad(name, "a value is required");
+    let missing = |name| query::invalid_parameter(name, "a value is required");
     let cron = cron.ok_or_else(|| missing("cron"))?;
     let function = function.ok_or_else(|| missing("function"))?;
-    let own = ["cron", "zone", "function"];
+    let schedule_parameters = ["cron", "zone", "function"];
     let parts = head.uri.query().unwrap_or_default().split('&');
-    let others = parts.filter(|part| !own.contains(&part.split('=').next().unwrap_or_default()));
+    let others = parts
+        .filter(|part| !schedule_parameters.contains(&part.split('=').next().unwrap_or_default()));
     let others = others.collect::<Vec<_>>().join("&");
     let key = FunctionKey { user: schedule.user.clone(), name: function };
     let parsed = InvocationRequest::parse(key, Some(&others), &head.headers)?;
@@ -67,14 +69,14 @@ pub async fn put(
         || parsed.due_ms.is_some()
         || parsed.invoke.job.is_some()
     {
-        let why =
+        let reason =
             "a schedule accepts only cron, zone, function, timeout, arg, env, policy and node";
-        return Err(ApiError::invalid(why));
+        return Err(ApiError::invalid(reason));
     }
     let mut invoke = parsed.invoke;
     let limit = gateway.options.body_bytes;
-    let mut held = body::read(sent, limit, &gateway.budget.of(&principal.name)).await?;
-    invoke.input = std::mem::take(&mut held.bytes);
+    let mut buffered = body::read(input, limit, &gateway.budget.for_user(&principal.name)).await?;
+    invoke.input = std::mem::take(&mut buffered.bytes);
     let rule = ScheduleRule::new(cron, zone);
     let function = invoke.key.name.to_string();
     let next_ms =
@@ -82,8 +84,8 @@ pub async fn put(
     let (user, name) = (schedule.user.to_string(), schedule.name.to_string());
     // The rule was already evaluated successfully, so this stops only if it has no later time.
     let times = std::iter::successors(Some(next_ms), |at| rule.next(*at).ok().flatten());
-    let upcoming_ms = times.take(UPCOMING).collect();
-    let added = view(&ScheduleSummary { user, name, function, rule, next_ms });
+    let upcoming_ms = times.take(UPCOMING_TIMES).collect();
+    let added = schedule_view(&ScheduleSummary { user, name, function, rule, next_ms });
     state::json(StatusCode::OK, &ScheduleView { upcoming_ms, ..added })
 }
 
@@ -93,7 +95,7 @@ pub async fn delete(
     FunctionPath(schedule): FunctionPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     if !schedules::remove(&gateway.handles.records, &schedule.user, &schedule.name).await? {
         let detail =
             format!("schedule {schedule} not found; list schedules with `faasm schedule ls`");
@@ -102,14 +104,14 @@ pub async fn delete(
     state::json(StatusCode::OK, &DeletedView { deleted: schedule.to_string() })
 }
 
-fn view(of: &ScheduleSummary) -> ScheduleView {
-    let zone = if of.rule.zone.is_empty() { "UTC" } else { &of.rule.zone };
+fn schedule_view(summary: &ScheduleSummary) -> ScheduleView {
+    let zone = if summary.rule.zone.is_empty() { "UTC" } else { &summary.rule.zone };
     ScheduleView {
-        schedule: format!("{}/{}", of.user, of.name),
-        function: format!("{}/{}", of.user, of.function),
-        cron: of.rule.cron.clone(),
+        schedule: format!("{}/{}", summary.user, summary.name),
+        function: format!("{}/{}", summary.user, summary.function),
+        cron: summary.rule.cron.clone(),
         zone: zone.to_owned(),
-        next_ms: of.next_ms,
+        next_ms: summary.next_ms,
         upcoming_ms: Vec::new(),
     }
 }

@@ -13,12 +13,12 @@ use crate::gateway::body::BodyBudget;
 /// Short enough for a test to wait out, long enough not to strike a loaded machine by chance.
 const SHORT: Duration = Duration::from_millis(300);
 
-async fn start(router: Router, connections: usize, patience: ConnectionTimeouts) -> HttpServer {
+async fn start(router: Router, connections: usize, timeouts: ConnectionTimeouts) -> HttpServer {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let options = GatewayOptions { requests: 100, ..Default::default() };
-    let front = AdmittedRoutes::new(router, Arc::new(UserDirectory::unguarded()), &options);
-    let bounds = ConnectionLimits { all: connections, address: connections };
-    HttpServer::start(listener, front, (bounds, patience), None, Handle::current()).unwrap()
+    let routes = AdmittedRoutes::new(router, Arc::new(UserDirectory::unguarded()), &options);
+    let bounds = ConnectionLimits { total: connections, per_address: connections };
+    HttpServer::start(listener, routes, (bounds, timeouts), None, Handle::current()).unwrap()
 }
 
 async fn connect(server: &HttpServer) -> TcpStream {
@@ -108,9 +108,9 @@ async fn one_connection_too_many_is_told_so_as_json() {
 
 #[tokio::test]
 async fn a_head_that_does_not_come_is_a_408_and_an_idle_connection_just_closes() {
-    let patience = ConnectionTimeouts { head: SHORT, ..ConnectionTimeouts::default() };
+    let timeouts = ConnectionTimeouts { head: SHORT, ..ConnectionTimeouts::default() };
     let router = Router::new().route("/", get(|| async { "yes" }));
-    let server = start(router, 10, patience).await;
+    let server = start(router, 10, timeouts).await;
     let answer = exchange(&mut connect(&server).await, "GET / HTTP/1.1\r\nhos").await;
     assert!(answer.starts_with("HTTP/1.1 408 ") && answer.contains("FAASM_ETIMEDOUT"), "{answer}");
     let answer = exchange(&mut connect(&server).await, "").await;
@@ -119,13 +119,13 @@ async fn a_head_that_does_not_come_is_a_408_and_an_idle_connection_just_closes()
 }
 
 #[tokio::test]
-async fn a_refused_upload_still_reads_its_error() {
+async fn a_rejected_upload_still_reads_its_error() {
     const SENT: usize = 8 << 20;
-    let refuse = |request: axum::extract::Request| async move {
+    let reject = |request: axum::extract::Request| async move {
         let error = body::read(request.into_body(), 10, &BodyBudget::new(100)).await;
         error.map(|_| ())
     };
-    let router = Router::new().route("/", post(refuse));
+    let router = Router::new().route("/", post(reject));
     let server = start(router, 10, ConnectionTimeouts::default()).await;
     let mut client = connect(&server).await;
     let head = format!("POST / HTTP/1.1\r\nhost: x\r\ncontent-length: {SENT}\r\n\r\n");
@@ -137,9 +137,9 @@ async fn a_refused_upload_still_reads_its_error() {
 }
 
 #[tokio::test]
-async fn an_answer_before_the_end_of_a_body_leaves_the_connection_in_order() {
-    let refuse = || async { http::StatusCode::PRECONDITION_FAILED };
-    let router = Router::new().route("/", post(refuse));
+async fn an_early_response_drains_the_body_or_closes_the_connection() {
+    let reject = || async { http::StatusCode::PRECONDITION_FAILED };
+    let router = Router::new().route("/", post(reject));
     let server = start(router, 10, ConnectionTimeouts::default()).await;
     let head = |len: usize, more: &str| {
         format!("POST / HTTP/1.1\r\nhost: x\r\n{more}content-length: {len}\r\n\r\n")
@@ -152,8 +152,8 @@ async fn an_answer_before_the_end_of_a_body_leaves_the_connection_in_order() {
     let answer = exchange(&mut client, &head(0, "connection: close\r\n")).await;
     assert_eq!(answer.matches("HTTP/1.1 412").count(), 2, "{answer}");
     // Of a long one, or one that its client holds back, the answer says what happens.
-    for refused in [head(10 << 20, ""), head(10, "expect: 100-continue\r\n")] {
-        let answer = exchange(&mut connect(&server).await, &refused).await;
+    for rejected in [head(10 << 20, ""), head(10, "expect: 100-continue\r\n")] {
+        let answer = exchange(&mut connect(&server).await, &rejected).await;
         assert!(answer.starts_with("HTTP/1.1 412"), "{answer}");
         assert!(answer.contains("connection: close"), "{answer}");
     }
@@ -161,9 +161,10 @@ async fn an_answer_before_the_end_of_a_body_leaves_the_connection_in_order() {
 }
 
 #[tokio::test]
-async fn a_head_past_all_limits_is_refused() {
+async fn a_head_past_all_limits_is_rejected() {
     let server = start(Router::new(), 10, ConnectionTimeouts::default()).await;
-    let head = format!("GET / HTTP/1.1\r\nhost: x\r\nx: {}\r\n\r\n", "y".repeat(MAX_HEAD + 1000));
+    let head =
+        format!("GET / HTTP/1.1\r\nhost: x\r\nx: {}\r\n\r\n", "y".repeat(MAX_HEAD_BYTES + 1000));
     let answer = exchange(&mut connect(&server).await, &head).await;
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
     server.stop(Duration::from_secs(5)).await;
@@ -220,7 +221,7 @@ async fn stopping_lets_requests_end_and_answers_for_those_that_do_not() {
 }
 
 #[tokio::test]
-async fn stopping_closes_idle_connections_while_requests_are_under_way() {
+async fn stopping_closes_idle_connections_while_requests_are_in_flight() {
     let router = Router::new()
         .route("/", get(async || "yes"))
         .route("/never", get(std::future::pending::<()>));
@@ -239,7 +240,7 @@ async fn stopping_closes_idle_connections_while_requests_are_under_way() {
 
 /// Sends one request per connection until the server stops listening. Returns the number of
 /// responses, or the error of an established connection.
-fn ask_until_refused(address: SocketAddr) -> io::Result<usize> {
+fn request_until_closed(address: SocketAddr) -> io::Result<usize> {
     for answered in 0.. {
         let mut stream = match std::net::TcpStream::connect(address) {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(answered),
@@ -264,8 +265,9 @@ async fn stopping_resets_no_connection_that_a_client_could_make() {
         let router = Router::new().route("/", get(async || "done"));
         let server = start(router, 1000, ConnectionTimeouts::default()).await;
         let address = server.local_addr();
-        clients
-            .extend((0..CLIENTS).map(|_| std::thread::spawn(move || ask_until_refused(address))));
+        clients.extend(
+            (0..CLIENTS).map(|_| std::thread::spawn(move || request_until_closed(address))),
+        );
         servers.push(server);
     }
     let stop = servers.into_iter().map(|server| tokio::spawn(server.stop(SHORT * 10)));
@@ -285,7 +287,7 @@ async fn before_it_stops_each_answer_closes_its_connection_and_the_next_one_is_s
     kept.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     let mut first = [0; 12];
     kept.read_exact(&mut first).await.unwrap();
-    server.begin_to_stop();
+    server.begin_shutdown();
     for stream in [&mut kept, &mut connect(&server).await] {
         let answer = exchange(stream, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await;
         assert!(answer.contains("connection: close") && answer.ends_with("done"), "{answer}");

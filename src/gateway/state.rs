@@ -45,14 +45,14 @@ pub fn json<T: Serialize>(status: StatusCode, value: &T) -> HandlerResult {
     let body = serde_json::to_string(value).map_err(|error| {
         ApiError::new(Errno::Failed, format!("failed to serialize the response: {error}"))
     })?;
-    let kind = HeaderValue::from_static("application/json");
-    Ok((status, [(CONTENT_TYPE, kind)], body).into_response())
+    let content_type = HeaderValue::from_static("application/json");
+    Ok((status, [(CONTENT_TYPE, content_type)], body).into_response())
 }
 
 /// A binary response.
 pub fn bytes(bytes: bytes::Bytes) -> Response {
-    let kind = HeaderValue::from_static("application/octet-stream");
-    ([(CONTENT_TYPE, kind)], bytes).into_response()
+    let content_type = HeaderValue::from_static("application/octet-stream");
+    ([(CONTENT_TYPE, content_type)], bytes).into_response()
 }
 
 /// Formats an id as a header value without an intermediate `String`.
@@ -61,7 +61,7 @@ pub fn id_header(id: impl std::fmt::Display) -> HeaderValue {
     let mut rest = &mut buffer[..];
     let written = write!(rest, "{id}");
     debug_assert!(written.is_ok(), "ids have at most 32 characters");
-    let left = rest.len();
-    let used = buffer.len() - left;
+    let unused = rest.len();
+    let used = buffer.len() - unused;
     HeaderValue::from_bytes(&buffer[..used]).unwrap_or(HeaderValue::from_static(""))
 }

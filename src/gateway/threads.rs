@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 /// There is one thread per two cores, up to this limit, because they share the node's call tree.
-const MOST_THREADS: usize = 8;
+const MAX_THREADS: usize = 8;
 
 /// The connection threads, which exit when this is dropped.
 pub struct HttpThreads {
@@ -27,13 +27,13 @@ struct HttpThread {
     runtime: Handle,
     /// Each connection holds a clone, so the reference count measures the load.
     connections: Arc<()>,
-    _in_use: oneshot::Sender<()>,
+    _shutdown: oneshot::Sender<()>,
 }
 
 impl HttpThreads {
     pub fn start(control: Handle) -> io::Result<Self> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let threads = (0..(cores / 2).clamp(1, MOST_THREADS)).map(|_| HttpThread::start());
+        let threads = (0..(cores / 2).clamp(1, MAX_THREADS)).map(|_| HttpThread::start());
         let threads: Vec<HttpThread> = threads.collect::<io::Result<_>>()?;
         for thread in &threads {
             crate::telemetry::allocator::release_periodically(&thread.runtime, &control);
@@ -46,43 +46,44 @@ impl HttpThreads {
     pub fn serve<F: Future<Output = ()> + Send + 'static>(
         &self,
         stream: TcpStream,
-        among: &mut JoinSet<()>,
+        tasks: &mut JoinSet<()>,
         serve: impl FnOnce(TcpStream) -> F,
     ) -> io::Result<()> {
-        let least = self.threads.iter().min_by_key(|thread| Arc::strong_count(&thread.connections));
-        let thread = least.ok_or(io::ErrorKind::NotFound)?;
+        let least_loaded =
+            self.threads.iter().min_by_key(|thread| Arc::strong_count(&thread.connections));
+        let thread = least_loaded.ok_or(io::ErrorKind::NotFound)?;
         let stream = stream.into_std()?;
         let stream = {
-            let _waits_there = thread.runtime.enter();
+            let _io_context = thread.runtime.enter();
             TcpStream::from_std(stream)?
         };
-        let (control, counted) = (self.control.clone(), thread.connections.clone());
+        let (control, load) = (self.control.clone(), thread.connections.clone());
         let mut served = Box::pin(serve(stream));
-        let within = poll_fn(move |cx| {
-            let (_within, _counted) = (control.enter(), &counted);
+        let task = poll_fn(move |cx| {
+            let (_context, _load) = (control.enter(), &load);
             served.as_mut().poll(cx)
         });
-        among.spawn_on(within, &thread.runtime);
+        tasks.spawn_on(task, &thread.runtime);
         Ok(())
     }
 }
 
 impl HttpThread {
     fn start() -> io::Result<Self> {
-        let (in_use, unused) = oneshot::channel();
-        let (tell, told) = std::sync::mpsc::sync_channel(1);
+        let (shutdown, on_shutdown) = oneshot::channel();
+        let (sender, receiver) = std::sync::mpsc::sync_channel(1);
         // The runtime is built on its own thread, because after an error it could not be dropped
         // inside another runtime.
         std::thread::Builder::new().name("faasm-http".into()).spawn(move || {
             match Builder::new_current_thread().enable_io().build() {
                 Ok(runtime) => {
-                    let _ = tell.send(Ok(runtime.handle().clone()));
-                    let _ = runtime.block_on(unused);
+                    let _ = sender.send(Ok(runtime.handle().clone()));
+                    let _ = runtime.block_on(on_shutdown);
                 }
-                Err(error) => drop(tell.send(Err(error))),
+                Err(error) => drop(sender.send(Err(error))),
             }
         })?;
-        let handle = told.recv().map_err(io::Error::other)??;
-        Ok(Self { runtime: handle, connections: Arc::default(), _in_use: in_use })
+        let handle = receiver.recv().map_err(io::Error::other)??;
+        Ok(Self { runtime: handle, connections: Arc::default(), _shutdown: shutdown })
     }
 }

@@ -22,9 +22,9 @@ use tokio_rustls::server::TlsStream;
 use crate::net::NodeIdentity;
 
 /// Each handshake takes about a millisecond of CPU time. Further ones are queued.
-const HANDSHAKES: usize = 64;
+const MAX_CONCURRENT_HANDSHAKES: usize = 64;
 /// Includes the time spent queued behind other handshakes.
-pub const HANDSHAKE: Duration = Duration::from_secs(10);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
@@ -36,39 +36,40 @@ pub struct UnusableIdentity(String);
 #[derive(Clone)]
 pub struct ClientTls {
     acceptor: TlsAcceptor,
-    certificate: Arc<ShownCertificate>,
+    certificate: Arc<CertificateResolver>,
     handshakes: Arc<Semaphore>,
 }
 
 /// The certificate currently presented to clients.
-struct ShownCertificate(ArcSwap<CertifiedKey>);
+struct CertificateResolver(ArcSwap<CertifiedKey>);
 
-impl fmt::Debug for ShownCertificate {
+impl fmt::Debug for CertificateResolver {
     /// Omits the private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Certificate").finish_non_exhaustive()
     }
 }
 
-impl ResolvesServerCert for ShownCertificate {
+impl ResolvesServerCert for CertificateResolver {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.0.load_full())
     }
 }
 
 /// The outcome of accepting a connection on a TLS address.
-pub enum ConnectionStart {
+pub enum TlsAcceptOutcome {
     Tls(Box<TlsStream<TcpStream>>),
     /// The client does not speak TLS; most likely it sent plain HTTP.
     Plain(TcpStream),
     /// The handshake failed or timed out.
-    Lost,
+    Failed,
 }
 
 impl ClientTls {
     /// Configures TLS 1.2 and 1.3.
     pub fn new(identity: &NodeIdentity) -> Result<Self, UnusableIdentity> {
-        let certificate = Arc::new(ShownCertificate(ArcSwap::from_pointee(certified(identity)?)));
+        let certificate =
+            Arc::new(CertificateResolver(ArcSwap::from_pointee(load_certified_key(identity)?)));
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -77,48 +78,54 @@ impl ClientTls {
             .with_cert_resolver(certificate.clone());
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        Ok(Self { acceptor, certificate, handshakes: Arc::new(Semaphore::new(HANDSHAKES)) })
+        Ok(Self {
+            acceptor,
+            certificate,
+            handshakes: Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES)),
+        })
     }
 
     /// Replaces the certificate for future handshakes. Open connections are unaffected.
     pub fn set_identity(&self, identity: &NodeIdentity) -> Result<(), UnusableIdentity> {
-        self.certificate.0.store(Arc::new(certified(identity)?));
+        self.certificate.0.store(Arc::new(load_certified_key(identity)?));
         Ok(())
     }
 
     /// Performs the TLS handshake.
-    pub async fn begin(&self, stream: TcpStream) -> ConnectionStart {
-        let shake = async {
+    pub async fn accept(&self, stream: TcpStream) -> TlsAcceptOutcome {
+        let handshake = async {
             let mut first = [0];
             match stream.peek(&mut first).await {
                 Ok(1) if first == [HANDSHAKE_RECORD] => {}
-                Ok(1) => return ConnectionStart::Plain(stream),
-                _ => return ConnectionStart::Lost,
+                Ok(1) => return TlsAcceptOutcome::Plain(stream),
+                _ => return TlsAcceptOutcome::Failed,
             }
             // The semaphore is never closed.
-            let Ok(_turn) = self.handshakes.acquire().await else { return ConnectionStart::Lost };
+            let Ok(_permit) = self.handshakes.acquire().await else {
+                return TlsAcceptOutcome::Failed;
+            };
             match self.acceptor.accept(stream).await {
-                Ok(stream) => ConnectionStart::Tls(Box::new(stream)),
+                Ok(stream) => TlsAcceptOutcome::Tls(Box::new(stream)),
                 Err(error) => {
                     tracing::debug!(%error, "TLS handshake failed");
-                    ConnectionStart::Lost
+                    TlsAcceptOutcome::Failed
                 }
             }
         };
-        tokio::time::timeout(HANDSHAKE, shake).await.unwrap_or(ConnectionStart::Lost)
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(TlsAcceptOutcome::Failed)
     }
 }
 
-fn certified(identity: &NodeIdentity) -> Result<CertifiedKey, UnusableIdentity> {
-    let bad = |error: &dyn fmt::Display| UnusableIdentity(error.to_string());
+fn load_certified_key(identity: &NodeIdentity) -> Result<CertifiedKey, UnusableIdentity> {
+    let unusable = |error: &dyn fmt::Display| UnusableIdentity(error.to_string());
     let chain: Vec<CertificateDer<'static>> =
         CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes())
             .collect::<Result<_, _>>()
-            .map_err(|error| bad(&error))?;
-    let key =
-        PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(|error| bad(&error))?;
+            .map_err(|error| unusable(&error))?;
+    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
+        .map_err(|error| unusable(&error))?;
     let provider = rustls::crypto::ring::default_provider();
-    CertifiedKey::from_der(chain, key, &provider).map_err(|error| bad(&error))
+    CertifiedKey::from_der(chain, key, &provider).map_err(|error| unusable(&error))
 }
 
 /// A client's connection, encrypted or not.

@@ -41,16 +41,16 @@ async fn server(tls: ClientTls) -> (std::net::SocketAddr, Arc<AtomicUsize>) {
         while let Ok((stream, _)) = listener.accept().await {
             let (tls, seen) = (tls.clone(), seen.clone());
             tokio::spawn(async move {
-                match tls.begin(stream).await {
-                    ConnectionStart::Tls(stream) => {
+                match tls.accept(stream).await {
+                    TlsAcceptOutcome::Tls(stream) => {
                         let mut stream = ClientStream::Tls(stream);
                         while let Ok(byte) = stream.read_u8().await {
                             stream.write_u8(byte).await.unwrap();
                             stream.flush().await.unwrap();
                         }
                     }
-                    ConnectionStart::Plain(_) => drop(seen.fetch_add(1, Ordering::AcqRel)),
-                    ConnectionStart::Lost => {}
+                    TlsAcceptOutcome::Plain(_) => drop(seen.fetch_add(1, Ordering::AcqRel)),
+                    TlsAcceptOutcome::Failed => {}
                 }
             });
         }
@@ -71,7 +71,7 @@ async fn connect(address: std::net::SocketAddr, ca_pem: &str) -> io::Result<TlsT
 }
 
 #[tokio::test]
-async fn clients_of_the_authority_connect_by_address_and_others_refuse_the_node() {
+async fn clients_of_the_authority_connect_by_address_and_others_reject_the_node() {
     let ca = authority();
     let (address, _) = server(ClientTls::new(&issue(&ca)).unwrap()).await;
     connect(address, ca.cert_pem()).await.unwrap();
@@ -96,7 +96,7 @@ async fn a_new_certificate_is_shown_from_then_on_and_open_connections_stay() {
 }
 
 #[tokio::test]
-async fn what_is_no_tls_is_told_apart() {
+async fn plain_http_is_detected() {
     let (address, plain) = server(ClientTls::new(&issue(&authority())).unwrap()).await;
     let mut client = TcpStream::connect(address).await.unwrap();
     client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
@@ -107,12 +107,12 @@ async fn what_is_no_tls_is_told_apart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_says_nothing_is_given_up() {
+async fn a_silent_client_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (stream, _) = listener.accept().await.unwrap();
     let tls = ClientTls::new(&issue(&authority())).unwrap();
     let begun = tokio::time::Instant::now();
-    assert!(matches!(tls.begin(stream).await, ConnectionStart::Lost));
-    assert_eq!(begun.elapsed(), HANDSHAKE);
+    assert!(matches!(tls.accept(stream).await, TlsAcceptOutcome::Failed));
+    assert_eq!(begun.elapsed(), HANDSHAKE_TIMEOUT);
 }

@@ -13,46 +13,47 @@ use crate::gateway::query;
 use crate::id::{Name, NodeId};
 use crate::instance::network::rules::NetworkRule;
 use crate::wire::function::{FunctionLimits, FunctionSettings, PlacementPolicy, UploadOptions};
-use crate::wire::module::{UnfitModule, check_format};
+use crate::wire::module::{InvalidModule, check_format};
 
 /// Linear memory, in bytes. The minimum is one WebAssembly page.
-const MEMORY: RangeInclusive<u64> = (64 << 10)..=FunctionLimits::MAX_MEMORY;
+const MEMORY_RANGE: RangeInclusive<u64> = (64 << 10)..=FunctionLimits::MAX_MEMORY;
 /// Longer work should be split into calls, which can be rescheduled.
-const RUN_MS: RangeInclusive<u64> = 1..=(24 * 3_600_000);
+const RUN_TIME_RANGE_MS: RangeInclusive<u64> = 1..=(24 * 3_600_000);
 /// Output is kept in memory until it is fetched.
-const OUTPUT: RangeInclusive<u64> = 0..=(1 << 30);
+const OUTPUT_RANGE: RangeInclusive<u64> = 0..=(1 << 30);
 /// The log is kept in memory with the call record.
-const LOG: RangeInclusive<u64> = 0..=(64 << 20);
+const LOG_RANGE: RangeInclusive<u64> = 0..=(64 << 20);
 /// Instances of one function on one node.
-const INSTANCES: RangeInclusive<u64> = 1..=100_000;
+const INSTANCES_RANGE: RangeInclusive<u64> = 1..=100_000;
 /// Concurrent threads of one call.
-const THREADS: RangeInclusive<u64> = 1..=FunctionSettings::MAX_THREADS as u64;
+const THREADS_RANGE: RangeInclusive<u64> = 1..=FunctionSettings::MAX_THREADS as u64;
 /// Attempts after the first. Bounded, so that a call that crashes its node eventually fails.
-const RETRIES: RangeInclusive<u64> = 0..=100;
-const MAX_PINS: usize = 64;
+const RETRIES_RANGE: RangeInclusive<u64> = 0..=100;
+const MAX_PINNED_NODES: usize = 64;
 
-const ALLOWED: &str = "memory, run_time, output, log, instances, threads, policy, retries, pin";
+const ALLOWED_PARAMETERS: &str =
+    "memory, run_time, output, log, instances, threads, policy, retries, pin";
 
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), ApiError> {
     let (mut limits, mut options) = (FunctionLimits::default(), UploadOptions::default());
     for (name, value) in query::parse(query)? {
         match name.as_str() {
-            "memory" => limits.memory = size(&name, &value, &MEMORY)?,
+            "memory" => limits.memory = parse_bounded_size(&name, &value, &MEMORY_RANGE)?,
             "output" if is_stdout(&value) => {}
             "output" => {
                 let rest: Vec<_> = value.split(',').filter(|part| !is_stdout(part)).collect();
-                limits.output = size(&name, &rest.join(","), &OUTPUT)?;
+                limits.output = parse_bounded_size(&name, &rest.join(","), &OUTPUT_RANGE)?;
             }
-            "log" => limits.log = size(&name, &value, &LOG)?,
-            "run_time" => limits.run_ms = run_time(&value)?,
-            "instances" => limits.instances = count(&name, &value, &INSTANCES)?,
+            "log" => limits.log = parse_bounded_size(&name, &value, &LOG_RANGE)?,
+            "run_time" => limits.run_ms = parse_run_time(&value)?,
+            "instances" => limits.instances = parse_bounded_count(&name, &value, &INSTANCES_RANGE)?,
             // Part of the function's settings, and parsed separately.
             "threads" => {}
-            "retries" => options.retries = count(&name, &value, &RETRIES)?,
-            "policy" => options.policy = policy(&value)?,
-            "pin" => options.pin = pins(&name, &value)?,
-            _ => return Err(query::unknown(&name, ALLOWED)),
+            "retries" => options.retries = parse_bounded_count(&name, &value, &RETRIES_RANGE)?,
+            "policy" => options.policy = parse_policy(&value)?,
+            "pin" => options.pin = parse_pins(&name, &value)?,
+            _ => return Err(query::unknown_parameter(&name, ALLOWED_PARAMETERS)),
         }
     }
     Ok((limits, options))
@@ -60,25 +61,29 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
 
 /// Parses the function's settings. They are sent in a header because they may contain secrets, and
 /// query strings are logged.
-pub fn settings(headers: &HeaderMap) -> Result<FunctionSettings, ApiError> {
+pub fn parse_settings(headers: &HeaderMap) -> Result<FunctionSettings, ApiError> {
     let Some(text) = headers.get(SETTINGS_HEADER) else { return Ok(FunctionSettings::default()) };
     let text = std::str::from_utf8(text.as_bytes()).map_err(|_| "not valid UTF-8".to_owned());
     let settings = text.and_then(FunctionSettings::from_json);
-    settings.map_err(|why| ApiError::invalid(format!("invalid {SETTINGS_HEADER} header: {why}")))
+    settings
+        .map_err(|reason| ApiError::invalid(format!("invalid {SETTINGS_HEADER} header: {reason}")))
 }
 
-pub fn policy(value: &str) -> Result<PlacementPolicy, ApiError> {
-    value.parse().map_err(|why| query::bad("policy", why))
+pub fn parse_policy(value: &str) -> Result<PlacementPolicy, ApiError> {
+    value.parse().map_err(|reason| query::invalid_parameter("policy", reason))
 }
 
 /// Parses a list of nodes: `n1,n2` or `1,2`.
-pub fn pins(name: &str, value: &str) -> Result<Vec<NodeId>, ApiError> {
+pub fn parse_pins(name: &str, value: &str) -> Result<Vec<NodeId>, ApiError> {
     let nodes: Result<Vec<NodeId>, _> = value.split(',').map(str::parse).collect();
-    let mut nodes = nodes.map_err(|why| query::bad(name, why))?;
+    let mut nodes = nodes.map_err(|reason| query::invalid_parameter(name, reason))?;
     nodes.sort_unstable();
     nodes.dedup();
-    if nodes.len() > MAX_PINS {
-        return Err(query::bad(name, format!("at most {MAX_PINS} nodes are allowed")));
+    if nodes.len() > MAX_PINNED_NODES {
+        return Err(query::invalid_parameter(
+            name,
+            format!("at most {MAX_PINNED_NODES} nodes are allowed"),
+        ));
     }
     Ok(nodes)
 }
@@ -92,8 +97,8 @@ pub fn check_pins(
         return Ok(());
     }
     let members = members();
-    let stranger = |pin: &&NodeId| !members.iter().any(|member| member.node == **pin);
-    match pins.iter().find(stranger) {
+    let is_unknown = |pin: &&NodeId| !members.iter().any(|member| member.node == **pin);
+    match pins.iter().find(is_unknown) {
         None => Ok(()),
         Some(pin) => {
             let known: Vec<String> = members.iter().map(|m| m.node.to_string()).collect();
@@ -115,10 +120,11 @@ pub fn check_network(
     if rules.is_empty() {
         return Ok(());
     }
-    let asked = NetworkRule::parse_all(rules).map_err(|why| query::bad("net", why))?;
+    let requested =
+        NetworkRule::parse_all(rules).map_err(|reason| query::invalid_parameter("net", reason))?;
     let Some(allowed) = allowed() else { return Ok(()) };
-    let free = |rule: &NetworkRule| allowed.iter().any(|own| own.covers(rule));
-    match asked.iter().zip(rules).find(|(rule, _)| !free(rule)) {
+    let is_allowed = |rule: &NetworkRule| allowed.iter().any(|permitted| permitted.covers(rule));
+    match requested.iter().zip(rules).find(|(rule, _)| !is_allowed(rule)) {
         None => Ok(()),
         Some((_, text)) => {
             let quoted = shlex::try_quote(text).unwrap_or_default();
@@ -134,12 +140,12 @@ pub fn check_network(
 
 /// Cheaply rejects anything that is not a binary WebAssembly module.
 pub fn check_module(bytes: &[u8]) -> Result<(), ApiError> {
-    check_format(bytes).map_err(unfit)
+    check_format(bytes).map_err(invalid_module_error)
 }
 
-pub fn unfit(why: UnfitModule) -> ApiError {
-    let code = if why == UnfitModule::TooLarge { Errno::TooBig } else { Errno::Inval };
-    ApiError::new(code, format!("the body {why}"))
+pub fn invalid_module_error(reason: InvalidModule) -> ApiError {
+    let code = if reason == InvalidModule::TooLarge { Errno::TooBig } else { Errno::Inval };
+    ApiError::new(code, format!("the body {reason}"))
 }
 
 /// Whether the query has `output=stdout`.
@@ -149,42 +155,59 @@ pub fn wants_stdout(query: Option<&str>) -> Result<bool, ApiError> {
 }
 
 /// Parses the last `threads` parameter, if any.
-pub fn threads(query: Option<&str>) -> Result<Option<u32>, ApiError> {
-    let given = query::parse(query)?.into_iter().rfind(|(name, _)| name == "threads");
-    given.map(|(name, value)| count(&name, &value, &THREADS)).transpose()
+pub fn parse_threads(query: Option<&str>) -> Result<Option<u32>, ApiError> {
+    let parameter = query::parse(query)?.into_iter().rfind(|(name, _)| name == "threads");
+    parameter.map(|(name, value)| parse_bounded_count(&name, &value, &THREADS_RANGE)).transpose()
 }
 
 fn is_stdout(value: &str) -> bool {
     value.trim().eq_ignore_ascii_case("stdout")
 }
 
-fn size(name: &str, value: &str, range: &RangeInclusive<u64>) -> Result<u64, ApiError> {
-    let size = parse_size(value).map_err(|why| query::bad(name, why))?;
-    within(name, size, range, format_size)
+fn parse_bounded_size(
+    name: &str,
+    value: &str,
+    range: &RangeInclusive<u64>,
+) -> Result<u64, ApiError> {
+    let size = parse_size(value).map_err(|reason| query::invalid_parameter(name, reason))?;
+    check_range(name, size, range, format_size)
 }
 
-fn run_time(value: &str) -> Result<u64, ApiError> {
-    let time = parse_duration(value).map_err(|why| query::bad("run_time", why))?;
-    within("run_time", u64::try_from(time.as_millis()).unwrap_or(u64::MAX), &RUN_MS, format_millis)
+fn parse_run_time(value: &str) -> Result<u64, ApiError> {
+    let time =
+        parse_duration(value).map_err(|reason| query::invalid_parameter("run_time", reason))?;
+    check_range(
+        "run_time",
+        u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
+        &RUN_TIME_RANGE_MS,
+        format_millis,
+    )
 }
 
-fn count(name: &str, value: &str, range: &RangeInclusive<u64>) -> Result<u32, ApiError> {
-    let bad = || query::bad(name, format!("`{value}` is not a whole number"));
+fn parse_bounded_count(
+    name: &str,
+    value: &str,
+    range: &RangeInclusive<u64>,
+) -> Result<u32, ApiError> {
+    let bad = || query::invalid_parameter(name, format!("`{value}` is not a whole number"));
     let count = value.parse::<u32>().map_err(|_| bad())?;
-    within(name, u64::from(count), range, |count| count.to_string()).map(|_| count)
+    check_range(name, u64::from(count), range, |count| count.to_string()).map(|_| count)
 }
 
-fn within(
+fn check_range(
     name: &str,
     value: u64,
     range: &RangeInclusive<u64>,
-    show: fn(u64) -> String,
+    display: fn(u64) -> String,
 ) -> Result<u64, ApiError> {
     if range.contains(&value) {
         return Ok(value);
     }
-    let (least, most) = (show(*range.start()), show(*range.end()));
-    Err(query::bad(name, format!("{} is outside the range {least} to {most}", show(value))))
+    let (min, max) = (display(*range.start()), display(*range.end()));
+    Err(query::invalid_parameter(
+        name,
+        format!("{} is outside the range {min} to {max}", display(value)),
+    ))
 }
 
 #[cfg(test)]
@@ -212,14 +235,14 @@ mod tests {
     #[test]
     fn defaults_are_within_their_own_ranges() {
         let limits = FunctionLimits::default();
-        assert!(MEMORY.contains(&limits.memory));
-        assert!(OUTPUT.contains(&limits.output) && LOG.contains(&limits.log));
-        assert!(RUN_MS.contains(&limits.run_ms));
-        assert!(INSTANCES.contains(&u64::from(limits.instances)));
+        assert!(MEMORY_RANGE.contains(&limits.memory));
+        assert!(OUTPUT_RANGE.contains(&limits.output) && LOG_RANGE.contains(&limits.log));
+        assert!(RUN_TIME_RANGE_MS.contains(&limits.run_ms));
+        assert!(INSTANCES_RANGE.contains(&u64::from(limits.instances)));
     }
 
     #[test]
-    fn pins_name_nodes_that_there_are() {
+    fn pins_must_name_members() {
         let member = |id| MemberView {
             keys: Vec::new(),
             draining: false,
@@ -239,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn functions_name_what_their_user_may() {
+    fn network_rules_must_be_allowed_for_the_user() {
         let alice = Name::new("alice").unwrap();
         let check = |rules: &[&str], allowed: Option<&[&str]>| {
             let rules: Vec<String> = rules.iter().map(|rule| (*rule).to_owned()).collect();
@@ -262,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_allowed_names_the_parameter_and_what_is() {
+    fn errors_name_the_parameter_and_its_range() {
         let cases = [
             ("memory=5GiB", "64KiB to 4GiB"),
             ("memory=1", "64KiB to 4GiB"),

@@ -10,172 +10,179 @@ use parking_lot::Mutex;
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
-use super::rate::{RefusalQueue, RequestRate};
+use super::rate::{RequestRateLimiter, RetryScheduler};
 use crate::config::GatewayOptions;
 use crate::errno::Errno;
 use crate::id::Name;
 
 /// Under a flood, rejections are delayed by up to this long, to slow down clients that ignore
 /// `Retry-After`.
-const LONGEST_REFUSAL: Duration = Duration::from_secs(1);
+const MAX_REJECTION_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct UserLimits {
-    requests: usize,
-    connections: usize,
-    users: DashMap<Name, Arc<UserLimit>>,
+    max_requests: usize,
+    max_connections: usize,
+    users: DashMap<Name, Arc<GatewayUserUsage>>,
 }
 
 /// One user's current usage.
 #[derive(Debug)]
-struct UserLimit {
-    under_way: AtomicUsize,
+struct GatewayUserUsage {
+    in_flight: AtomicUsize,
     connections: AtomicUsize,
-    pace: Mutex<RequestRate>,
-    refusals: RefusalQueue,
+    rate_limiter: Mutex<RequestRateLimiter>,
+    retries: RetryScheduler,
 }
 
 #[derive(Debug)]
-pub struct LimitRefusal {
+pub struct LimitRejection {
     pub error: ApiError,
     /// How long to delay the error response.
-    pub after: Duration,
+    pub delay: Duration,
 }
 
 impl UserLimits {
     pub fn new(options: &GatewayOptions) -> Self {
         Self {
-            requests: options.user_requests(),
-            connections: options.user_connections(),
+            max_requests: options.max_requests_per_user(),
+            max_connections: options.max_connections_per_user(),
             users: DashMap::new(),
         }
     }
 
     /// Admits a request, unless its user is at the rate limit or the in-flight limit.
-    pub fn enter(
+    pub fn admit_request(
         &self,
         principal: &RequestPrincipal,
         now: Instant,
-    ) -> Result<UserRequestPlace, LimitRefusal> {
-        let lane = self.lane(&principal.name);
+    ) -> Result<UserRequestPermit, LimitRejection> {
+        let usage = self.usage(&principal.name);
         let rate = principal.quotas.requests;
         if rate > 0
-            && let Err(wait) = lane.pace.lock().take(rate, now)
+            && let Err(wait) = usage.rate_limiter.lock().try_acquire(rate, now)
         {
             let detail = format!(
                 "user {} has reached the request rate quota ({rate} per second on each node)",
                 principal.name
             );
-            return Err(lane.refusal(detail, wait, now));
+            return Err(usage.reject(detail, wait, now));
         }
-        if !within(&lane.under_way, self.requests) {
+        if !try_increment(&usage.in_flight, self.max_requests) {
             let detail = format!(
                 "user {} has reached the limit on requests in flight on this node ({}); wait for \
                  some to complete, or use another node",
-                principal.name, self.requests
+                principal.name, self.max_requests
             );
-            return Err(lane.refusal(detail, Duration::ZERO, now));
+            return Err(usage.reject(detail, Duration::ZERO, now));
         }
-        Ok(UserRequestPlace(lane))
+        Ok(UserRequestPermit(usage))
     }
 
     /// Counts a connection against a user's limit.
-    fn attach(&self, name: &Name, now: Instant) -> Result<UserConnectionPlace, LimitRefusal> {
-        let lane = self.lane(name);
-        if !within(&lane.connections, self.connections) {
+    fn admit_connection(
+        &self,
+        name: &Name,
+        now: Instant,
+    ) -> Result<UserConnectionPermit, LimitRejection> {
+        let usage = self.usage(name);
+        if !try_increment(&usage.connections, self.max_connections) {
             let detail = format!(
                 "user {name} has reached the limit on connections to this node ({}); use fewer \
                  connections, or use another node",
-                self.connections
+                self.max_connections
             );
             // Not delayed, because the connection would count against the node's limit meanwhile.
-            let LimitRefusal { error, .. } = lane.refusal(detail, Duration::ZERO, now);
-            return Err(LimitRefusal { error: error.closing(), after: Duration::ZERO });
+            let LimitRejection { error, .. } = usage.reject(detail, Duration::ZERO, now);
+            return Err(LimitRejection {
+                error: error.with_connection_close(),
+                delay: Duration::ZERO,
+            });
         }
-        Ok(UserConnectionPlace { name: name.clone(), lane })
+        Ok(UserConnectionPermit { name: name.clone(), usage })
     }
 
-    fn lane(&self, name: &Name) -> Arc<UserLimit> {
+    fn usage(&self, name: &Name) -> Arc<GatewayUserUsage> {
         if let Some(known) = self.users.get(name) {
             return known.clone();
         }
         // The map is bounded: only authenticated users reach this point.
-        self.users.entry(name.clone()).or_insert_with(UserLimit::new).clone()
+        self.users.entry(name.clone()).or_insert_with(GatewayUserUsage::new).clone()
     }
 
     /// Drops the state of a removed user.
-    pub fn forget(&self, name: &Name) {
+    pub fn remove_user(&self, name: &Name) {
         self.users.remove(name);
     }
 }
 
-impl UserLimit {
+impl GatewayUserUsage {
     fn new() -> Arc<Self> {
         Arc::new(Self {
-            under_way: AtomicUsize::new(0),
+            in_flight: AtomicUsize::new(0),
             connections: AtomicUsize::new(0),
-            pace: Mutex::default(),
-            refusals: RefusalQueue::default(),
+            rate_limiter: Mutex::default(),
+            retries: RetryScheduler::default(),
         })
     }
 
     /// Builds a rejection whose `Retry-After` is at least `retry`.
-    fn refusal(&self, detail: String, retry: Duration, now: Instant) -> LimitRefusal {
-        let wait = self.refusals.next(now);
+    fn reject(&self, detail: String, retry: Duration, now: Instant) -> LimitRejection {
+        let wait = self.retries.schedule_retry(now);
         let error = ApiError::new(Errno::Quota, detail).retry_after(retry.max(wait));
-        LimitRefusal { error, after: wait.min(LONGEST_REFUSAL) }
+        LimitRejection { error, delay: wait.min(MAX_REJECTION_DELAY) }
     }
 }
 
 /// Counts a request against its user's limit until it is dropped.
 #[derive(Debug)]
-pub struct UserRequestPlace(Arc<UserLimit>);
+pub struct UserRequestPermit(Arc<GatewayUserUsage>);
 
-impl Drop for UserRequestPlace {
+impl Drop for UserRequestPermit {
     fn drop(&mut self) {
-        self.0.under_way.fetch_sub(1, Ordering::AcqRel);
+        self.0.in_flight.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
 /// Counts a connection against its user's limit until it is dropped.
 #[derive(Debug)]
-struct UserConnectionPlace {
+struct UserConnectionPermit {
     name: Name,
-    lane: Arc<UserLimit>,
+    usage: Arc<GatewayUserUsage>,
 }
 
-impl Drop for UserConnectionPlace {
+impl Drop for UserConnectionPermit {
     fn drop(&mut self) {
-        self.lane.connections.fetch_sub(1, Ordering::AcqRel);
+        self.usage.connections.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
 /// Attributes a connection to the user of its latest request.
 #[derive(Debug, Default)]
 pub struct ConnectionUser {
-    place: Mutex<Option<UserConnectionPlace>>,
+    permit: Mutex<Option<UserConnectionPermit>>,
 }
 
 impl ConnectionUser {
     /// Charges the connection to `name`, releasing the previous user's permit.
-    pub fn used_by(
+    pub fn assign_to(
         &self,
-        lanes: &UserLimits,
+        limits: &UserLimits,
         name: &Name,
         now: Instant,
-    ) -> Result<(), LimitRefusal> {
-        let mut place = self.place.lock();
-        if place.as_ref().is_none_or(|place| place.name != *name) {
-            *place = None;
-            *place = Some(lanes.attach(name, now)?);
+    ) -> Result<(), LimitRejection> {
+        let mut permit = self.permit.lock();
+        if permit.as_ref().is_none_or(|permit| permit.name != *name) {
+            *permit = None;
+            *permit = Some(limits.admit_connection(name, now)?);
         }
         Ok(())
     }
 }
 
-fn within(count: &AtomicUsize, most: usize) -> bool {
-    let more = |n| (n < most).then_some(n + 1);
-    count.try_update(Ordering::AcqRel, Ordering::Acquire, more).is_ok()
+fn try_increment(count: &AtomicUsize, max: usize) -> bool {
+    let increment = |n| (n < max).then_some(n + 1);
+    count.try_update(Ordering::AcqRel, Ordering::Acquire, increment).is_ok()
 }
 
 #[cfg(test)]
@@ -192,71 +199,72 @@ mod tests {
             role: UserRole::User,
             quotas,
             since_ms: 0,
-            token: None,
+            bearer_token_hash: None,
         }
     }
 
-    fn lanes(requests: usize, connections: usize) -> UserLimits {
-        UserLimits { requests, connections, users: DashMap::new() }
+    fn user_limits(requests: usize, connections: usize) -> UserLimits {
+        UserLimits { max_requests: requests, max_connections: connections, users: DashMap::new() }
     }
 
     #[test]
     fn one_user_has_its_share_and_the_others_have_theirs() {
-        let (lanes, now) = (lanes(2, 10), Instant::now());
+        let (limits, now) = (user_limits(2, 10), Instant::now());
         let (alice, bob) = (user("alice", 0), user("bob", 0));
-        let first = lanes.enter(&alice, now).unwrap();
-        let _second = lanes.enter(&alice, now).unwrap();
-        let refused = lanes.enter(&alice, now).unwrap_err();
-        assert_eq!((refused.error.status().as_u16(), refused.after), (429, Duration::ZERO));
-        assert!(lanes.enter(&bob, now).is_ok());
+        let first = limits.admit_request(&alice, now).unwrap();
+        let _second = limits.admit_request(&alice, now).unwrap();
+        let rejected = limits.admit_request(&alice, now).unwrap_err();
+        assert_eq!((rejected.error.status().as_u16(), rejected.delay), (429, Duration::ZERO));
+        assert!(limits.admit_request(&bob, now).is_ok());
         drop(first);
-        assert!(lanes.enter(&alice, now).is_ok());
+        assert!(limits.admit_request(&alice, now).is_ok());
     }
 
     #[test]
     fn a_rate_has_a_burst_of_a_second_and_tells_when_to_come_again() {
-        let (lanes, now) = (lanes(100, 10), Instant::now());
+        let (limits, now) = (user_limits(100, 10), Instant::now());
         let alice = user("alice", 4);
-        let taken = |at| (0..10).filter(|_| lanes.enter(&alice, at).is_ok()).count();
+        let taken = |at| (0..10).filter(|_| limits.admit_request(&alice, at).is_ok()).count();
         assert_eq!(taken(now), 4);
         assert_eq!(taken(now + Duration::from_millis(250)), 1);
         assert_eq!(taken(now + Duration::from_millis(760)), 2);
         assert_eq!(taken(now + Duration::from_secs(100)), 4);
         let slow = user("slow", 1);
-        assert!(lanes.enter(&slow, now).is_ok());
-        let wait = lanes.users.get("slow").unwrap().pace.lock().take(1, now).unwrap_err();
+        assert!(limits.admit_request(&slow, now).is_ok());
+        let wait =
+            limits.users.get("slow").unwrap().rate_limiter.lock().try_acquire(1, now).unwrap_err();
         assert_eq!(wait, Duration::from_secs(1));
     }
 
     #[test]
-    fn the_more_are_refused_the_later_they_are_told_to_come() {
-        let (lanes, now) = (lanes(0, 10), Instant::now());
+    fn retry_after_grows_with_the_number_of_rejections() {
+        let (limits, now) = (user_limits(0, 10), Instant::now());
         let alice = user("alice", 0);
-        let refused: Vec<LimitRefusal> =
-            (0..2_000).map(|_| lanes.enter(&alice, now).unwrap_err()).collect();
-        let told = |refusal: &LimitRefusal| {
-            let response = refusal.error.clone().into_response();
+        let rejected: Vec<LimitRejection> =
+            (0..2_000).map(|_| limits.admit_request(&alice, now).unwrap_err()).collect();
+        let retry_after = |rejection: &LimitRejection| {
+            let response = rejection.error.clone().into_response();
             response.headers()["retry-after"].to_str().unwrap().parse::<u64>().unwrap()
         };
-        assert_eq!((told(&refused[0]), refused[0].after), (1, Duration::ZERO));
-        assert!((5..=8).contains(&told(&refused[1_999])), "{:?}", refused[1_999]);
-        assert_eq!(refused[1_999].after, LONGEST_REFUSAL);
+        assert_eq!((retry_after(&rejected[0]), rejected[0].delay), (1, Duration::ZERO));
+        assert!((5..=8).contains(&retry_after(&rejected[1_999])), "{:?}", rejected[1_999]);
+        assert_eq!(rejected[1_999].delay, MAX_REJECTION_DELAY);
     }
 
     #[test]
-    fn a_connection_counts_to_whom_it_serves() {
-        let lanes = lanes(10, 1);
+    fn a_connection_is_charged_to_its_latest_user() {
+        let limits = user_limits(10, 1);
         let (alice, bob) = (Name::new("alice").unwrap(), Name::new("bob").unwrap());
         let (one, two) = (ConnectionUser::default(), ConnectionUser::default());
         let now = Instant::now();
-        one.used_by(&lanes, &alice, now).unwrap();
-        one.used_by(&lanes, &alice, now).unwrap();
-        let refused = two.used_by(&lanes, &alice, now).unwrap_err().error.into_response();
-        assert_eq!(refused.status(), 429);
-        assert_eq!(refused.headers()["connection"], "close");
-        one.used_by(&lanes, &bob, now).unwrap();
-        two.used_by(&lanes, &alice, now).unwrap();
+        one.assign_to(&limits, &alice, now).unwrap();
+        one.assign_to(&limits, &alice, now).unwrap();
+        let rejected = two.assign_to(&limits, &alice, now).unwrap_err().error.into_response();
+        assert_eq!(rejected.status(), 429);
+        assert_eq!(rejected.headers()["connection"], "close");
+        one.assign_to(&limits, &bob, now).unwrap();
+        two.assign_to(&limits, &alice, now).unwrap();
         drop(two);
-        ConnectionUser::default().used_by(&lanes, &alice, now).unwrap();
+        ConnectionUser::default().assign_to(&limits, &alice, now).unwrap();
     }
 }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::error::ApiError;
 use crate::config::units::{parse_duration, parse_size};
-use crate::consensus::membership::users::MAX_LABEL;
+use crate::consensus::membership::users::MAX_LABEL_BYTES;
 use crate::gateway::query;
 use crate::instance::network::rules::NetworkRule;
 use crate::wire::users::{UserQuotas, UserRole, UserSettings};
 
-const ALLOWED: &str = "role, functions, bytes, running, requests, net";
-const MAX_RULES: usize = 100;
+const ALLOWED_PARAMETERS: &str = "role, functions, bytes, running, requests, net";
+const MAX_NETWORK_RULES: usize = 100;
 
 /// A partial update of a user. Fields that are `None` stay unchanged.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -44,22 +44,28 @@ pub struct TokenQuery {
     pub expires: Option<Duration>,
 }
 
-pub fn changed(query: Option<&str>) -> Result<UserChange, ApiError> {
-    let mut asked = UserChange::default();
+pub fn parse_change(query: Option<&str>) -> Result<UserChange, ApiError> {
+    let mut parsed = UserChange::default();
     for (name, value) in query::parse(query)? {
         match name.as_str() {
-            "role" => asked.role = Some(value.parse().map_err(|why| query::bad("role", why))?),
-            "functions" => asked.functions = Some(count(&name, &value)?),
-            "running" => asked.running = Some(count(&name, &value)?),
-            "requests" => asked.requests = Some(count(&name, &value)?),
-            "net" => asked.network = Some(network(&value)?),
-            "bytes" => {
-                asked.bytes = Some(parse_size(&value).map_err(|why| query::bad("bytes", why))?);
+            "role" => {
+                parsed.role =
+                    Some(value.parse().map_err(|reason| query::invalid_parameter("role", reason))?)
             }
-            _ => return Err(query::unknown(&name, ALLOWED)),
+            "functions" => parsed.functions = Some(parse_count(&name, &value)?),
+            "running" => parsed.running = Some(parse_count(&name, &value)?),
+            "requests" => parsed.requests = Some(parse_count(&name, &value)?),
+            "net" => parsed.network = Some(network(&value)?),
+            "bytes" => {
+                parsed.bytes = Some(
+                    parse_size(&value)
+                        .map_err(|reason| query::invalid_parameter("bytes", reason))?,
+                );
+            }
+            _ => return Err(query::unknown_parameter(&name, ALLOWED_PARAMETERS)),
         }
     }
-    Ok(asked)
+    Ok(parsed)
 }
 
 /// Parses network rules: `a.org:443,*:80`, `none` or `default`.
@@ -70,46 +76,52 @@ fn network(value: &str) -> Result<Option<Vec<String>>, ApiError> {
         _ => {}
     }
     let rules: Vec<String> = value.split(',').map(|rule| rule.trim().to_owned()).collect();
-    if rules.len() > MAX_RULES {
-        return Err(query::bad("net", format!("at most {MAX_RULES} rules are allowed")));
-    }
-    NetworkRule::parse_all(&rules).map_err(|why| query::bad("net", why))?;
-    let settings = UserSettings { network: Some(rules) };
-    match settings.to_json().len() > UserSettings::MAX {
-        true => Err(query::bad(
+    if rules.len() > MAX_NETWORK_RULES {
+        return Err(query::invalid_parameter(
             "net",
-            format!("the rules exceed the limit of {} bytes", UserSettings::MAX),
+            format!("at most {MAX_NETWORK_RULES} rules are allowed"),
+        ));
+    }
+    NetworkRule::parse_all(&rules).map_err(|reason| query::invalid_parameter("net", reason))?;
+    let settings = UserSettings { network: Some(rules) };
+    match settings.to_json().len() > UserSettings::MAX_JSON_BYTES {
+        true => Err(query::invalid_parameter(
+            "net",
+            format!("the rules exceed the limit of {} bytes", UserSettings::MAX_JSON_BYTES),
         )),
         false => Ok(settings.network),
     }
 }
 
-pub fn token(query: Option<&str>) -> Result<TokenQuery, ApiError> {
-    let mut asked = TokenQuery::default();
+pub fn parse_token_options(query: Option<&str>) -> Result<TokenQuery, ApiError> {
+    let mut parsed = TokenQuery::default();
     for (name, value) in query::parse(query)? {
         match name.as_str() {
-            "label" if value.len() <= MAX_LABEL && !value.contains(char::is_control) => {
-                asked.label = value;
+            "label" if value.len() <= MAX_LABEL_BYTES && !value.contains(char::is_control) => {
+                parsed.label = value;
             }
             "label" => {
-                let why = format!("must be printable text of at most {MAX_LABEL} bytes");
-                return Err(query::bad("label", why));
+                let reason = format!("must be printable text of at most {MAX_LABEL_BYTES} bytes");
+                return Err(query::invalid_parameter("label", reason));
             }
             "expires" => {
-                let after = parse_duration(&value).map_err(|why| query::bad("expires", why))?;
-                if after.is_zero() {
-                    return Err(query::bad("expires", "must be greater than zero"));
+                let lifetime = parse_duration(&value)
+                    .map_err(|reason| query::invalid_parameter("expires", reason))?;
+                if lifetime.is_zero() {
+                    return Err(query::invalid_parameter("expires", "must be greater than zero"));
                 }
-                asked.expires = Some(after);
+                parsed.expires = Some(lifetime);
             }
-            _ => return Err(query::unknown(&name, "label, expires")),
+            _ => return Err(query::unknown_parameter(&name, "label, expires")),
         }
     }
-    Ok(asked)
+    Ok(parsed)
 }
 
-fn count(name: &str, value: &str) -> Result<u32, ApiError> {
-    value.parse().map_err(|_| query::bad(name, format!("`{value}` is not a whole number")))
+fn parse_count(name: &str, value: &str) -> Result<u32, ApiError> {
+    value
+        .parse()
+        .map_err(|_| query::invalid_parameter(name, format!("`{value}` is not a whole number")))
 }
 
 #[cfg(test)]
@@ -119,45 +131,45 @@ mod tests {
     #[test]
     fn what_is_named_changes_and_the_rest_stays() {
         let old = UserQuotas { functions: 1, bytes: 2, running: 3, requests: 4 };
-        let asked = changed(Some("role=admin&bytes=1MiB&requests=0")).unwrap();
-        assert_eq!(asked.role, Some(UserRole::Admin));
+        let parsed = parse_change(Some("role=admin&bytes=1MiB&requests=0")).unwrap();
+        assert_eq!(parsed.role, Some(UserRole::Admin));
         let expected = UserQuotas { functions: 1, bytes: 1 << 20, running: 3, requests: 0 };
-        assert_eq!(asked.quotas(old), expected);
-        assert_eq!(changed(None).unwrap().quotas(old), old);
+        assert_eq!(parsed.quotas(old), expected);
+        assert_eq!(parse_change(None).unwrap().quotas(old), old);
     }
 
     #[test]
     fn tokens_have_a_label_and_an_end() {
-        let asked = token(Some("label=ci%20job&expires=30m")).unwrap();
+        let parsed = parse_token_options(Some("label=ci%20job&expires=30m")).unwrap();
         let expires = Some(Duration::from_secs(1800));
-        assert_eq!(asked, TokenQuery { label: "ci job".into(), expires });
-        let month = token(Some("expires=30d")).unwrap().expires;
+        assert_eq!(parsed, TokenQuery { label: "ci job".into(), expires });
+        let month = parse_token_options(Some("expires=30d")).unwrap().expires;
         assert_eq!(month, Some(Duration::from_secs(30 * 86_400)));
-        assert_eq!(token(None).unwrap(), TokenQuery::default());
+        assert_eq!(parse_token_options(None).unwrap(), TokenQuery::default());
     }
 
     #[test]
     fn rules_replace_those_before_them() {
-        let network = |query| changed(Some(query)).unwrap().network;
+        let network = |query| parse_change(Some(query)).unwrap().network;
         let rules = vec!["*:443".to_owned(), "[::1]:80/udp".to_owned()];
         assert_eq!(network("net=%2a%3a443,%5b::1%5d:80/udp"), Some(Some(rules)));
         assert_eq!(network("net=none"), Some(Some(Vec::new())));
         assert_eq!(network("net=default"), Some(None));
         assert_eq!(network("role=user"), None);
-        let many = format!("net={}", ["a.org:1"; MAX_RULES + 1].join(","));
+        let many = format!("net={}", ["a.org:1"; MAX_NETWORK_RULES + 1].join(","));
         for query in ["net=", "net=a.org", "net=*:1,", &many] {
-            assert_eq!(changed(Some(query)).unwrap_err().status(), 400, "{query}");
+            assert_eq!(parse_change(Some(query)).unwrap_err().status(), 400, "{query}");
         }
     }
 
     #[test]
-    fn what_is_wrong_is_refused() {
+    fn invalid_parameters_are_rejected() {
         for query in ["role=root", "functions=-1", "bytes=x", "requests=1.5", "name=x"] {
-            assert_eq!(changed(Some(query)).unwrap_err().status(), 400, "{query}");
+            assert_eq!(parse_change(Some(query)).unwrap_err().status(), 400, "{query}");
         }
-        let long = format!("label={}", "x".repeat(MAX_LABEL + 1));
+        let long = format!("label={}", "x".repeat(MAX_LABEL_BYTES + 1));
         for query in ["expires=0s", "expires=x", "label=%0a", "role=user", &long] {
-            assert_eq!(token(Some(query)).unwrap_err().status(), 400, "{query}");
+            assert_eq!(parse_token_options(Some(query)).unwrap_err().status(), 400, "{query}");
         }
     }
 }

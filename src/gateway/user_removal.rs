@@ -14,52 +14,52 @@ use crate::state::local::LocalTier;
 
 /// Delays between repeated cleanups after a removal, which catch calls that were in transit between
 /// nodes.
-const LOOKS: [Duration; 3] =
+const CLEANUP_DELAYS: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_secs(1), Duration::from_secs(3)];
 
 /// Applies each change of the user table until the channel closes.
-pub async fn follow(
+pub async fn apply_user_changes(
     mut users: watch::Receiver<Arc<UserTable>>,
-    front: Arc<AdmittedRoutes>,
+    routes: Arc<AdmittedRoutes>,
     service: CallService,
-    copies: LocalTier,
+    local_tier: LocalTier,
 ) {
-    let mut before = users.borrow_and_update().clone();
+    let mut previous = users.borrow_and_update().clone();
     while users.changed().await.is_ok() {
-        let now = users.borrow_and_update().clone();
+        let current = users.borrow_and_update().clone();
         service.calls.accounts.update_quotas();
-        for name in removed(&before, &now) {
-            service.records.end_user(&name);
-            front.lanes.forget(&name);
-            copies.forget_user(&name);
-            let again = look_again(users.clone(), name, service.clone(), copies.clone());
-            service.calls.node.spawn(again);
+        for name in removed_users(&previous, &current) {
+            service.records.remove_user(&name);
+            routes.user_limits.remove_user(&name);
+            local_tier.forget_user(&name);
+            let cleanup = repeat_cleanup(users.clone(), name, service.clone(), local_tier.clone());
+            service.calls.node.spawn(cleanup);
         }
-        before = now;
+        previous = current;
     }
 }
 
 /// Repeats the cleanup. Stops if a new user of the same name exists, whose calls must survive.
-async fn look_again(
+async fn repeat_cleanup(
     users: watch::Receiver<Arc<UserTable>>,
     name: Name,
     service: CallService,
-    copies: LocalTier,
+    local_tier: LocalTier,
 ) {
-    for pause in LOOKS {
-        tokio::time::sleep(pause).await;
+    for delay in CLEANUP_DELAYS {
+        tokio::time::sleep(delay).await;
         if users.borrow().get(name.as_str()).is_some() {
             return;
         }
-        service.records.end_user(&name);
-        copies.forget_user(&name);
+        service.records.remove_user(&name);
+        local_tier.forget_user(&name);
     }
 }
 
 /// Returns the removed users, including those that were since recreated under the same name.
-fn removed(before: &UserTable, now: &UserTable) -> Vec<Name> {
-    let gone = before.all().iter().filter(|(name, user)| {
-        now.get(name.as_str()).is_none_or(|other| other.created_ms != user.created_ms)
+fn removed_users(previous: &UserTable, current: &UserTable) -> Vec<Name> {
+    let gone = previous.all().iter().filter(|(name, user)| {
+        current.get(name.as_str()).is_none_or(|other| other.created_ms != user.created_ms)
     });
     gone.map(|(name, _)| name.clone()).collect()
 }

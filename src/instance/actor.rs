@@ -13,52 +13,52 @@ use crossbeam_queue::ArrayQueue;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, MessagingErr, SupervisionEvent};
 use tokio::runtime::Handle;
 
-use super::carrier::{CarriedGuests, GuestCarriers};
+use super::run_next::{QueuedGuests, RunNextExecutor};
 
 /// An actor costs 7 µs and 9 KiB, which pays off if it runs many calls. With more live calls than
 /// this, nearly all are blocked, and actors would account for a sixth of their memory.
-const MOST_ACTORS: usize = 256;
+const MAX_ACTORS: usize = 256;
 
 /// The pool of actors that run instances.
 pub struct InstanceActors {
-    idle: ArrayQueue<ActorRef<CarriedGuests>>,
-    hired: AtomicUsize,
-    pub carriers: Arc<GuestCarriers>,
-    guest: Handle,
+    idle: ArrayQueue<ActorRef<QueuedGuests>>,
+    spawned: AtomicUsize,
+    pub executor: Arc<RunNextExecutor>,
+    guest_runtime: Handle,
     supervisor: std::sync::OnceLock<ActorCell>,
 }
 
 impl InstanceActors {
     /// Starts the supervisor on the guest runtime. Actors are spawned on demand.
-    pub fn start(guest: Handle) -> Result<Arc<Self>, ractor::SpawnErr> {
-        let crew = Arc::new_cyclic(|crew: &Weak<Self>| {
-            let crew = crew.clone();
+    pub fn start(guest_runtime: Handle) -> Result<Arc<Self>, ractor::SpawnErr> {
+        let pool = Arc::new_cyclic(|pool: &Weak<Self>| {
+            let pool = pool.clone();
             let assign = move |guests| {
-                if let Some(crew) = crew.upgrade() {
-                    crew.assign(guests);
+                if let Some(pool) = pool.upgrade() {
+                    pool.assign(guests);
                 }
             };
             Self {
-                idle: ArrayQueue::new(MOST_ACTORS),
-                hired: AtomicUsize::new(0),
-                carriers: GuestCarriers::new(guest.clone(), Box::new(assign)),
-                guest,
+                idle: ArrayQueue::new(MAX_ACTORS),
+                spawned: AtomicUsize::new(0),
+                executor: RunNextExecutor::new(guest_runtime.clone(), Box::new(assign)),
+                guest_runtime,
                 supervisor: std::sync::OnceLock::new(),
             }
         });
-        let _guest = crew.guest.enter();
+        let _guest = pool.guest_runtime.enter();
         let (supervisor, _) = ractor::ActorRuntime::spawn_instant(
             None,
-            InstanceSupervisor { crew: crew.clone() },
+            InstanceSupervisor { pool: pool.clone() },
             (),
         )?;
         // This cannot fail: nothing else sets the cell.
-        let _ = crew.supervisor.set(supervisor.get_cell());
-        Ok(crew.clone())
+        let _ = pool.supervisor.set(supervisor.get_cell());
+        Ok(pool.clone())
     }
 
     /// Hands guests to an idle actor, a new actor or, if the pool is full, a plain task.
-    fn assign(self: &Arc<Self>, mut task: CarriedGuests) {
+    fn assign(self: &Arc<Self>, mut task: QueuedGuests) {
         while let Some(actor) = self.idle.pop() {
             match actor.cast(task) {
                 Ok(()) => return,
@@ -68,11 +68,11 @@ impl InstanceActors {
                 Err(_) => return,
             }
         }
-        let one_more = |hired| (hired < MOST_ACTORS).then_some(hired + 1);
-        if self.hired.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
-            let carriers = self.carriers.clone();
-            self.guest.spawn(async move { carriers.carry(task).await });
-        } else if let Some(actor) = self.hire() {
+        let increment = |spawned| (spawned < MAX_ACTORS).then_some(spawned + 1);
+        if self.spawned.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).is_err() {
+            let executor = self.executor.clone();
+            self.guest_runtime.spawn(async move { executor.run(task).await });
+        } else if let Some(actor) = self.spawn_actor() {
             // On failure the task is dropped, which notifies its caller.
             let _ = actor.cast(task);
         }
@@ -84,12 +84,12 @@ impl InstanceActors {
         self.idle.len()
     }
 
-    fn hire(self: &Arc<Self>) -> Option<ActorRef<CarriedGuests>> {
+    fn spawn_actor(self: &Arc<Self>) -> Option<ActorRef<QueuedGuests>> {
         let supervisor = self.supervisor.get()?.clone();
-        let _guest = self.guest.enter();
-        let handler = InstanceActor { crew: self.clone() };
-        let hired = ractor::ActorRuntime::spawn_linked_instant(None, handler, (), supervisor);
-        match hired {
+        let _guest = self.guest_runtime.enter();
+        let handler = InstanceActor { pool: self.clone() };
+        let spawned = ractor::ActorRuntime::spawn_linked_instant(None, handler, (), supervisor);
+        match spawned {
             Ok((actor, _)) => Some(actor),
             Err(error) => {
                 tracing::error!(%error, "failed to spawn an instance actor");
@@ -102,11 +102,11 @@ impl InstanceActors {
 /// Runs calls one after another, each in its own instance. While a call is blocked, the actor also
 /// runs the calls that it chained, until they block or yield.
 struct InstanceActor {
-    crew: Arc<InstanceActors>,
+    pool: Arc<InstanceActors>,
 }
 
 impl Actor for InstanceActor {
-    type Msg = CarriedGuests;
+    type Msg = QueuedGuests;
     type State = ();
     type Arguments = ();
 
@@ -120,16 +120,16 @@ impl Actor for InstanceActor {
         task: Self::Msg,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        self.crew.carriers.carry(task).await;
+        self.pool.executor.run(task).await;
         // The queue has capacity for every actor.
-        let _ = self.crew.idle.push(myself);
+        let _ = self.pool.idle.push(myself);
         Ok(())
     }
 }
 
 /// Replaces instance actors that failed.
 struct InstanceSupervisor {
-    crew: Arc<InstanceActors>,
+    pool: Arc<InstanceActors>,
 }
 
 impl Actor for InstanceSupervisor {
@@ -149,8 +149,8 @@ impl Actor for InstanceSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         if let SupervisionEvent::ActorFailed(actor, error) = event {
             tracing::error!(actor = %actor.get_id(), %error, "instance actor failed");
-            if let Some(fresh) = self.crew.hire() {
-                let _ = self.crew.idle.push(fresh);
+            if let Some(fresh) = self.pool.spawn_actor() {
+                let _ = self.pool.idle.push(fresh);
             }
         }
         Ok(())
@@ -167,22 +167,23 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn more_guests_than_actors_wait_at_once_and_one_that_panics_ends_alone() {
-        let (actors, guests) = (InstanceActors::start(Handle::current()).unwrap(), 2 * MOST_ACTORS);
-        let (all_wait, (tell, mut ended)) = (Arc::new(Barrier::new(guests)), mpsc::channel(guests));
+    async fn guests_can_outnumber_actors_and_a_panic_affects_only_one() {
+        let (actors, guests) = (InstanceActors::start(Handle::current()).unwrap(), 2 * MAX_ACTORS);
+        let (barrier, (sender, mut ended)) =
+            (Arc::new(Barrier::new(guests)), mpsc::channel(guests));
         for guest in 0..guests {
-            let (all_wait, tell) = (all_wait.clone(), tell.clone());
-            actors.carriers.start(Box::pin(async move {
-                all_wait.wait().await;
+            let (barrier, sender) = (barrier.clone(), sender.clone());
+            actors.executor.start(Box::pin(async move {
+                barrier.wait().await;
                 assert!(guest + 1 < guests, "simulated bug");
-                tell.send(()).await.unwrap();
+                sender.send(()).await.unwrap();
             }));
         }
-        drop(tell);
+        drop(sender);
         let mut count = 0;
         while timeout(Duration::from_secs(60), ended.recv()).await.unwrap().is_some() {
             count += 1;
         }
-        assert_eq!((count, actors.hired.load(Ordering::Relaxed)), (guests - 1, MOST_ACTORS));
+        assert_eq!((count, actors.spawned.load(Ordering::Relaxed)), (guests - 1, MAX_ACTORS));
     }
 }

@@ -10,53 +10,53 @@ use bytes::Bytes;
 use crate::id::BlobHash;
 
 /// Compiled code is roughly ten times the size of its module.
-const MAX_ARTIFACT: u64 = 2 << 30;
+const MAX_ARTIFACT_BYTES: u64 = 2 << 30;
 /// The oldest artifacts are evicted above this size; they can be compiled again.
-const MAX_DISK: u64 = 8 << 30;
-const ENDING: &str = "cwasm";
+const MAX_DISK_BYTES: u64 = 8 << 30;
+const EXTENSION: &str = "cwasm";
 
 /// The directory that holds the artifacts of one engine.
-pub struct ArtifactFolder {
+pub struct ArtifactDirectory {
     dir: PathBuf,
     engine: u64,
-    parts: AtomicU64,
+    next_part: AtomicU64,
 }
 
-impl ArtifactFolder {
+impl ArtifactDirectory {
     /// Creates the directory and removes partial files left by an earlier process.
     pub fn open(dir: PathBuf, engine: u64) -> io::Result<Self> {
         fs::create_dir_all(&dir)?;
         for entry in fs::read_dir(&dir)?.flatten() {
-            if entry.path().extension().is_some_and(|ending| ending == "part") {
+            if entry.path().extension().is_some_and(|extension| extension == "part") {
                 fs::remove_file(entry.path())?;
             }
         }
-        Ok(Self { dir, engine, parts: AtomicU64::new(0) })
+        Ok(Self { dir, engine, next_part: AtomicU64::new(0) })
     }
 
     /// Reads a module's artifact without verifying it.
     pub fn read(&self, wasm: &BlobHash) -> Option<Bytes> {
         let file = fs::File::open(self.path(wasm)).ok()?;
         let mut bytes = Vec::new();
-        let read = file.take(MAX_ARTIFACT).read_to_end(&mut bytes);
+        let read = file.take(MAX_ARTIFACT_BYTES).read_to_end(&mut bytes);
         read.is_ok().then(|| Bytes::from(bytes))
     }
 
     /// Stores a module's artifact. A failure, such as a full disk, only means that the module is
     /// compiled again later.
     pub fn write(&self, wasm: &BlobHash, bytes: &[u8]) {
-        let part = self.parts.fetch_add(1, Ordering::Relaxed);
+        let part = self.next_part.fetch_add(1, Ordering::Relaxed);
         let part = self.dir.join(format!("{}.part", part));
         let written = fs::write(&part, bytes).and_then(|()| fs::rename(&part, self.path(wasm)));
         if let Err(error) = written {
             tracing::warn!(%wasm, %error, "failed to write the compiled module to disk");
             let _ = fs::remove_file(&part);
         }
-        trim(&self.dir, MAX_DISK);
+        trim(&self.dir, MAX_DISK_BYTES);
     }
 
     fn path(&self, wasm: &BlobHash) -> PathBuf {
-        self.dir.join(format!("{wasm}-{:016x}.{ENDING}", self.engine))
+        self.dir.join(format!("{wasm}-{:016x}.{EXTENSION}", self.engine))
     }
 }
 
@@ -65,10 +65,10 @@ fn trim(dir: &Path, limit: u64) {
     let Ok(listing) = fs::read_dir(dir) else { return };
     let mut files: Vec<_> = listing
         .flatten()
-        .filter(|entry| entry.path().extension().is_some_and(|ending| ending == ENDING))
+        .filter(|entry| entry.path().extension().is_some_and(|extension| extension == EXTENSION))
         .filter_map(|entry| {
-            let about = entry.metadata().ok()?;
-            Some((about.modified().ok()?, about.len(), entry.path()))
+            let metadata = entry.metadata().ok()?;
+            Some((metadata.modified().ok()?, metadata.len(), entry.path()))
         })
         .collect();
     files.sort();
@@ -91,17 +91,17 @@ mod tests {
     fn artifacts_are_kept_per_engine() {
         let dir = tempfile::tempdir().unwrap();
         let wasm = BlobHash::of(b"wasm");
-        let one = ArtifactFolder::open(dir.path().into(), 1).unwrap();
+        let one = ArtifactDirectory::open(dir.path().into(), 1).unwrap();
         one.write(&wasm, b"code");
         assert_eq!(one.read(&wasm).unwrap(), "code");
-        assert_eq!(ArtifactFolder::open(dir.path().into(), 2).unwrap().read(&wasm), None);
+        assert_eq!(ArtifactDirectory::open(dir.path().into(), 2).unwrap().read(&wasm), None);
     }
 
     #[test]
     fn half_written_files_are_removed_and_the_disk_is_bounded() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("7.part"), b"x").unwrap();
-        let artifacts = ArtifactFolder::open(dir.path().into(), 1).unwrap();
+        let artifacts = ArtifactDirectory::open(dir.path().into(), 1).unwrap();
         assert!(!dir.path().join("7.part").exists());
         for n in 0..4u8 {
             artifacts.write(&BlobHash([n; 32]), &[0; 10]);

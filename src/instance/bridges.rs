@@ -11,25 +11,25 @@ use wasmparser::{
 
 /// The name of the function that a trapping stub stands in for. The linker generates stubs for
 /// mismatches between files, and the compiler for mismatches within a file.
-fn meant_by(name: &str) -> Option<&str> {
+fn stub_target(name: &str) -> Option<&str> {
     let within_file = || Some(name.strip_prefix(".L")?.rsplit_once("_bitcast_invalid")?.0);
     name.strip_prefix("signature_mismatch:").or_else(within_file)
 }
 
 /// Replaces the stubs with bridges. Returns `None` if there are none or the module cannot be
 /// parsed.
-pub fn bridged(wasm: &[u8]) -> Option<Vec<u8>> {
-    let about = ModuleNotes::of(wasm).ok()?;
-    let bridges: HashMap<u32, Function> = about
-        .traps
+pub fn add_bridges(wasm: &[u8]) -> Option<Vec<u8>> {
+    let info = ModuleFunctions::parse(wasm).ok()?;
+    let bridges: HashMap<u32, Function> = info
+        .stubs
         .iter()
-        .filter_map(|(trap, name)| Some((*trap, about.bridge(*trap, *about.exports.get(name)?)?)))
+        .filter_map(|(stub, name)| Some((*stub, info.bridge(*stub, *info.exports.get(name)?)?)))
         .collect();
     if bridges.is_empty() {
         return None;
     }
     let (mut module, mut code) = (Module::new(), CodeSection::new());
-    let mut function = about.imported;
+    let mut function = info.imported;
     for payload in Parser::new(0).parse_all(wasm) {
         match payload.ok()? {
             Payload::CodeSectionStart { .. } => {}
@@ -39,7 +39,7 @@ pub fn bridged(wasm: &[u8]) -> Option<Vec<u8>> {
                     None => code.raw(wasm.get(body.range())?),
                 };
                 function += 1;
-                if function as usize == about.functions.len() {
+                if function as usize == info.functions.len() {
                     module.section(&code);
                 }
             }
@@ -54,55 +54,55 @@ pub fn bridged(wasm: &[u8]) -> Option<Vec<u8>> {
 }
 
 #[derive(Default)]
-struct ModuleNotes<'a> {
+struct ModuleFunctions<'a> {
     types: Vec<FuncType>,
     /// The type index of each function, imports first.
     functions: Vec<u32>,
     imported: u32,
     exports: HashMap<&'a str, u32>,
     /// Each stub's index and the name of its intended target.
-    traps: Vec<(u32, &'a str)>,
+    stubs: Vec<(u32, &'a str)>,
 }
 
-impl<'a> ModuleNotes<'a> {
-    fn of(wasm: &'a [u8]) -> wasmparser::Result<Self> {
-        let mut about = Self::default();
+impl<'a> ModuleFunctions<'a> {
+    fn parse(wasm: &'a [u8]) -> wasmparser::Result<Self> {
+        let mut info = Self::default();
         for payload in Parser::new(0).parse_all(wasm) {
             match payload? {
                 Payload::TypeSection(types) => {
-                    about.types =
+                    info.types =
                         types.into_iter_err_on_gc_types().collect::<wasmparser::Result<_>>()?;
                 }
                 Payload::ImportSection(imports) => {
                     for import in imports.into_imports() {
-                        if let TypeRef::Func(of) = import?.ty {
-                            about.functions.push(of);
-                            about.imported += 1;
+                        if let TypeRef::Func(ty) = import?.ty {
+                            info.functions.push(ty);
+                            info.imported += 1;
                         }
                     }
                 }
                 Payload::FunctionSection(functions) => {
-                    for of in functions {
-                        about.functions.push(of?);
+                    for ty in functions {
+                        info.functions.push(ty?);
                     }
                 }
                 Payload::ExportSection(exports) => {
                     for export in exports {
                         let export = export?;
                         if export.kind == ExternalKind::Func {
-                            about.exports.insert(export.name, export.index);
+                            info.exports.insert(export.name, export.index);
                         }
                     }
                 }
                 Payload::CustomSection(custom) => {
                     if let KnownCustom::Name(names) = custom.as_known() {
-                        about.read_names(names)?;
+                        info.read_names(names)?;
                     }
                 }
                 _ => {}
             }
         }
-        Ok(about)
+        Ok(info)
     }
 
     fn read_names(&mut self, names: NameSectionReader<'a>) -> wasmparser::Result<()> {
@@ -110,8 +110,8 @@ impl<'a> ModuleNotes<'a> {
             let Name::Function(functions) = part? else { continue };
             for naming in functions {
                 let naming = naming?;
-                if let Some(meant) = meant_by(naming.name) {
-                    self.traps.push((naming.index, meant));
+                if let Some(target) = stub_target(naming.name) {
+                    self.stubs.push((naming.index, target));
                 }
             }
         }
@@ -125,25 +125,25 @@ impl<'a> ModuleNotes<'a> {
     /// Builds a function with the type of `from` that calls `to`. Returns `None` if native code
     /// would not work either, as with an integer in place of a float.
     fn bridge(&self, from: u32, to: u32) -> Option<Function> {
-        let (given, taken) = (self.type_of(from)?, self.type_of(to)?);
+        let (caller, callee) = (self.type_of(from)?, self.type_of(to)?);
         let mut body = Function::new([]);
-        for (at, as_type) in (0u32..).zip(taken.params()) {
-            match given.params().get(at as usize) {
-                Some(of_type) => {
-                    body.instruction(&Instruction::LocalGet(at));
-                    convert(&mut body, *of_type, *as_type)?;
+        for (index, to_type) in (0u32..).zip(callee.params()) {
+            match caller.params().get(index as usize) {
+                Some(from_type) => {
+                    body.instruction(&Instruction::LocalGet(index));
+                    convert(&mut body, *from_type, *to_type)?;
                 }
-                None => zero(&mut body, *as_type)?,
+                None => zero(&mut body, *to_type)?,
             }
         }
         body.instruction(&Instruction::Call(to));
-        match (taken.results(), given.results()) {
+        match (callee.results(), caller.results()) {
             ([], []) => {}
-            ([], [as_type]) => zero(&mut body, *as_type)?,
+            ([], [to_type]) => zero(&mut body, *to_type)?,
             ([_], []) => {
                 body.instruction(&Instruction::Drop);
             }
-            ([of_type], [as_type]) => convert(&mut body, *of_type, *as_type)?,
+            ([from_type], [to_type]) => convert(&mut body, *from_type, *to_type)?,
             _ => return None,
         }
         body.instruction(&Instruction::End);
@@ -162,8 +162,8 @@ fn convert(body: &mut Function, from: ValType, to: ValType) -> Option<()> {
 }
 
 /// Supplies zero for a missing argument or result.
-fn zero(body: &mut Function, of: ValType) -> Option<()> {
-    match of {
+fn zero(body: &mut Function, ty: ValType) -> Option<()> {
+    match ty {
         ValType::I32 => body.instruction(&Instruction::I32Const(0)),
         ValType::I64 => body.instruction(&Instruction::I64Const(0)),
         _ => return None,
@@ -176,7 +176,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn integers_are_converted_and_what_else_differs_still_traps() {
+    fn integers_are_converted_and_other_mismatches_still_trap() {
         let text = r#"(module
             (func $stub (@name "signature_mismatch:time") (param i32 i32) (result i32) unreachable)
             (func $other (@name "signature_mismatch:real") (result i32) unreachable)
@@ -197,11 +197,11 @@ mod tests {
             function.call(&mut store, ()).ok()
         };
         assert_eq!(call(&plain, "calls"), None);
-        let bridged = bridged(&plain).unwrap();
+        let bridged = add_bridges(&plain).unwrap();
         assert_eq!((call(&bridged, "calls"), call(&bridged, "fails")), (Some(-2), None));
         assert_eq!((call(&plain, "within"), call(&bridged, "within")), (None, Some(5)));
-        assert!(super::bridged(&bridged).is_some_and(|again| again == bridged));
-        assert!(super::bridged(&wat::parse_str("(module)").unwrap()).is_none());
-        assert!(super::bridged(b"nothing").is_none());
+        assert!(super::add_bridges(&bridged).is_some_and(|again| again == bridged));
+        assert!(super::add_bridges(&wat::parse_str("(module)").unwrap()).is_none());
+        assert!(super::add_bridges(b"nothing").is_none());
     }
 }

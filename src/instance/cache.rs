@@ -17,7 +17,7 @@ pub trait CacheValue {
     /// Records a use at logical time `clock`.
     fn touch(&self, clock: u64);
     /// The logical time of the last use.
-    fn used(&self) -> u64;
+    fn last_used(&self) -> u64;
 }
 
 impl CacheValue for ReadyModule {
@@ -27,8 +27,8 @@ impl CacheValue for ReadyModule {
     fn touch(&self, clock: u64) {
         ReadyModule::touch(self, clock);
     }
-    fn used(&self) -> u64 {
-        ReadyModule::used(self)
+    fn last_used(&self) -> u64 {
+        ReadyModule::last_used(self)
     }
 }
 
@@ -53,7 +53,7 @@ impl<T: CacheValue> SizedCache<T> {
     }
 
     /// Does not count as a use.
-    pub fn has(&self, key: &BlobHash) -> bool {
+    pub fn contains(&self, key: &BlobHash) -> bool {
         self.entries.read().contains_key(key)
     }
 
@@ -65,7 +65,7 @@ impl<T: CacheValue> SizedCache<T> {
         entries.insert(key, entry);
         let mut total: usize = entries.values().map(|e| e.size()).sum();
         while total > self.limit && entries.len() > 1 {
-            let oldest = entries.iter().min_by_key(|(_, e)| e.used()).map(|(key, _)| *key);
+            let oldest = entries.iter().min_by_key(|(_, e)| e.last_used()).map(|(key, _)| *key);
             let Some(dropped) = oldest.and_then(|key| entries.remove(&key)) else { break };
             total -= dropped.size();
         }
@@ -75,7 +75,7 @@ impl<T: CacheValue> SizedCache<T> {
     /// The keys, most recently used first.
     pub fn keys(&self) -> Vec<BlobHash> {
         let entries = self.entries.read();
-        let mut keys: Vec<_> = entries.iter().map(|(key, e)| (e.used(), *key)).collect();
+        let mut keys: Vec<_> = entries.iter().map(|(key, e)| (e.last_used(), *key)).collect();
         keys.sort_by(|a, b| b.cmp(a));
         keys.into_iter().map(|(_, key)| key).collect()
     }
@@ -98,7 +98,7 @@ mod tests {
         fn touch(&self, clock: u64) {
             self.1.store(clock, Ordering::Relaxed);
         }
-        fn used(&self) -> u64 {
+        fn last_used(&self) -> u64 {
             self.1.load(Ordering::Relaxed)
         }
     }
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_recently_used_goes_first() {
+    fn the_least_recently_used_entry_is_evicted_first() {
         let key = |n| BlobHash([n; 32]);
         let cache = SizedCache::new(30);
         for n in 1..=3 {
@@ -117,7 +117,7 @@ mod tests {
         assert!(cache.get(&key(1)).is_some());
         assert_eq!(cache.put(key(4), entry(10)), 30);
         assert_eq!(cache.keys(), [key(4), key(1), key(3)]);
-        assert!(!cache.has(&key(2)));
+        assert!(!cache.contains(&key(2)));
         assert_eq!(cache.put(key(5), entry(100)), 100);
         assert_eq!(cache.keys(), [key(5)]);
     }

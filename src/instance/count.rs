@@ -17,24 +17,24 @@ use crate::telemetry::allocator;
 /// The interval between epoch increments, which is a guest's time slice.
 pub const TICK: Duration = Duration::from_millis(1);
 /// Ticks without an instance before the ticker parks. Unparking it costs a call a few microseconds.
-const LINGER: u32 = 100;
+const IDLE_TICKS: u32 = 100;
 
 /// Mappings are reserved for this many instances at a time. The pool may have used a few more slots
 /// than there are live instances.
-const STEP: usize = 128;
+const RESERVATION_STEP: usize = 128;
 
 /// Counts live instances against the capacity.
 pub struct InstanceCount {
     live: AtomicUsize,
     /// Adjusted by increments: if it were set, two instances that complete concurrently could each
     /// publish a stale count.
-    shown: Gauge,
+    gauge: Gauge,
     capacity: usize,
     /// The peak number of live instances, rounded up to [`RESERVATION_STEP`]. The mappings of their
     /// pool slots are never released.
-    lived: AtomicUsize,
+    reserved: AtomicUsize,
     /// The kernel's limit on mappings, which instances share with the windows of values.
-    maps: usize,
+    max_map_count: usize,
     windows: Arc<MappingQuota>,
     parked: AtomicBool,
     stop: AtomicBool,
@@ -45,11 +45,11 @@ impl InstanceCount {
     pub fn new(capacity: usize, maps: usize) -> Arc<Self> {
         Arc::new(Self {
             live: AtomicUsize::new(0),
-            shown: metrics::gauge!(INSTANCES),
+            gauge: metrics::gauge!(INSTANCES),
             capacity,
-            lived: AtomicUsize::new(STEP),
-            maps,
-            windows: MappingQuota::new(engine::windows(STEP, maps)),
+            reserved: AtomicUsize::new(RESERVATION_STEP),
+            max_map_count: maps,
+            windows: MappingQuota::new(engine::max_windows(RESERVATION_STEP, maps)),
             parked: AtomicBool::new(false),
             stop: AtomicBool::new(false),
             ticker: Mutex::new(None),
@@ -71,25 +71,25 @@ impl InstanceCount {
 
     /// Shrinks the window quota to leave mappings for `live` instances. Returns `false` if windows
     /// already use too many.
-    fn make_room(&self, live: usize) -> bool {
-        let live = live.next_multiple_of(STEP);
-        let fits = self.windows.shrink(engine::windows(live, self.maps));
+    fn reserve_mappings(&self, live: usize) -> bool {
+        let live = live.next_multiple_of(RESERVATION_STEP);
+        let fits = self.windows.shrink(engine::max_windows(live, self.max_map_count));
         if fits {
-            self.lived.fetch_max(live, Ordering::Relaxed);
+            self.reserved.fetch_max(live, Ordering::Relaxed);
         }
         fits
     }
 
     /// Counts a new instance. Returns `false` if the node is at capacity.
-    pub fn enter(&self) -> bool {
+    pub fn try_acquire(&self) -> bool {
         let live = self.live.fetch_add(1, Ordering::SeqCst) + 1;
         if live > self.capacity
-            || (live > self.lived.load(Ordering::Relaxed) && !self.make_room(live))
+            || (live > self.reserved.load(Ordering::Relaxed) && !self.reserve_mappings(live))
         {
             self.live.fetch_sub(1, Ordering::SeqCst);
             return false;
         }
-        self.shown.increment(1.0);
+        self.gauge.increment(1.0);
         if self.parked.load(Ordering::SeqCst)
             && self.parked.swap(false, Ordering::SeqCst)
             && let Some(ticker) = &*self.ticker.lock()
@@ -99,10 +99,10 @@ impl InstanceCount {
         true
     }
 
-    pub fn leave(&self) {
+    pub fn release(&self) {
         let previous = self.live.fetch_sub(1, Ordering::SeqCst);
         debug_assert!(previous > 0, "released an instance that was not counted");
-        self.shown.decrement(1.0);
+        self.gauge.decrement(1.0);
     }
 }
 
@@ -140,7 +140,7 @@ fn tick(engines: &[Engine], count: &InstanceCount) {
         engines.iter().for_each(Engine::increment_epoch);
         idle = if count.live() == 0 { idle + 1 } else { 0 };
         allocator::note_activity();
-        if idle < LINGER {
+        if idle < IDLE_TICKS {
             continue;
         }
         // `try_acquire` updates the count and then reads `parked`. This side does the reverse, so
@@ -162,25 +162,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_end_at_the_capacity() {
+    fn instances_are_limited_to_the_capacity() {
         let count = InstanceCount::new(1, 65_530);
-        assert!(count.enter());
-        assert!(!count.enter());
+        assert!(count.try_acquire());
+        assert!(!count.try_acquire());
         assert_eq!(count.live(), 1);
-        count.leave();
-        assert!(count.enter());
+        count.release();
+        assert!(count.try_acquire());
     }
 
     #[test]
-    fn windows_are_many_while_instances_are_few() {
+    fn windows_and_instances_share_the_mapping_limit() {
         let count = InstanceCount::new(10_000, 65_530);
-        let taken: Vec<_> = std::iter::from_fn(|| count.windows().take("alice")).collect();
+        let taken: Vec<_> = std::iter::from_fn(|| count.windows().try_acquire("alice")).collect();
         assert!(taken.len() > 5_000, "{}", taken.len());
-        let live = (0..10_000).take_while(|_| count.enter()).count();
+        let live = (0..10_000).take_while(|_| count.try_acquire()).count();
         assert!((7_000..10_000).contains(&live), "{live}: the windows need what is left");
         drop(taken);
-        assert!((live..10_000).all(|_| count.enter()));
-        assert!(count.windows().take("alice").is_some());
+        assert!((live..10_000).all(|_| count.try_acquire()));
+        assert!(count.windows().try_acquire("alice").is_some());
     }
 
     #[test]
@@ -189,9 +189,9 @@ mod tests {
         let count = InstanceCount::new(1, 65_530);
         let _ticker = EpochTicker::start(vec![engine], count.clone()).unwrap();
         wait_until("the ticker parks", || count.parked.load(Ordering::SeqCst));
-        assert!(count.enter());
+        assert!(count.try_acquire());
         assert!(!count.parked.load(Ordering::SeqCst));
-        count.leave();
+        count.release();
         wait_until("the ticker parks again", || count.parked.load(Ordering::SeqCst));
     }
 

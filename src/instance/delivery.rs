@@ -5,41 +5,41 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::count::InstanceCount;
-use super::job::{FunctionJob, JobOutcome};
+use super::task::{CallTask, TaskOutcome};
 use crate::clock::now_us;
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallTimes;
 
 /// An admitted task and the guard that delivers its outcome.
-pub struct JobTask {
+pub struct RunningTask {
     /// Its `done` callback has been moved into `delivery`.
-    pub job: FunctionJob,
+    pub task: CallTask,
     pub delivery: OutcomeDelivery,
 }
 
-impl JobTask {
+impl RunningTask {
     /// The caller must already have counted the instance in `count`.
-    pub fn new(mut job: FunctionJob, count: Arc<InstanceCount>) -> Self {
-        let done = std::mem::replace(&mut job.done, Box::new(drop));
-        Self { job, delivery: OutcomeDelivery { done: Some(done), count: Some(count) } }
+    pub fn new(mut task: CallTask, count: Arc<InstanceCount>) -> Self {
+        let done = std::mem::replace(&mut task.done, Box::new(drop));
+        Self { task, delivery: OutcomeDelivery { done: Some(done), count: Some(count) } }
     }
 }
 
 /// Delivers exactly one outcome, which is `FAASM_EFAILED` if this is dropped first. The instance
 /// count is decremented just before the delivery.
 pub struct OutcomeDelivery {
-    done: Option<Box<dyn FnOnce(JobOutcome) + Send>>,
+    done: Option<Box<dyn FnOnce(TaskOutcome) + Send>>,
     count: Option<Arc<InstanceCount>>,
 }
 
 impl OutcomeDelivery {
-    pub fn deliver(mut self, outcome: JobOutcome) {
+    pub fn deliver(mut self, outcome: TaskOutcome) {
         self.send(outcome);
     }
 
-    fn send(&mut self, outcome: JobOutcome) {
+    fn send(&mut self, outcome: TaskOutcome) {
         if let Some(count) = self.count.take() {
-            count.leave();
+            count.release();
         }
         if let Some(done) = self.done.take() {
             done(outcome);
@@ -57,10 +57,10 @@ impl Drop for OutcomeDelivery {
 }
 
 /// The outcome of a call that did not run.
-pub fn failure(error: CallError) -> JobOutcome {
+pub fn failure(error: CallError) -> TaskOutcome {
     let now = now_us();
     let times = CallTimes { accepted_us: 0, started_us: now, ended_us: now };
-    JobOutcome { result: Err(error), output: Bytes::new(), log: Bytes::new(), times }
+    TaskOutcome { result: Err(error), output: Bytes::new(), log: Bytes::new(), times }
 }
 
 #[cfg(test)]
@@ -68,15 +68,15 @@ mod tests {
     use super::*;
     use std::sync::mpsc;
 
-    fn delivery(count: &Arc<InstanceCount>) -> (OutcomeDelivery, mpsc::Receiver<JobOutcome>) {
+    fn delivery(count: &Arc<InstanceCount>) -> (OutcomeDelivery, mpsc::Receiver<TaskOutcome>) {
         let (send, receive) = mpsc::channel();
         let done = Box::new(move |outcome| send.send(outcome).unwrap());
-        assert!(count.enter());
+        assert!(count.try_acquire());
         (OutcomeDelivery { done: Some(done), count: Some(count.clone()) }, receive)
     }
 
     #[test]
-    fn a_dropped_promise_delivers_failed_once_and_frees_the_place() {
+    fn dropping_delivers_one_failure_and_releases_the_instance() {
         let count = InstanceCount::new(1, 65_530);
         let (delivery, outcomes) = delivery(&count);
         drop(delivery);
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kept_promise_delivers_just_its_outcome() {
+    fn an_explicit_outcome_is_delivered_exactly_once() {
         let count = InstanceCount::new(1, 65_530);
         let (delivery, outcomes) = delivery(&count);
         let mut outcome = failure(CallError::new(Errno::Full, "x"));

@@ -12,15 +12,15 @@ pub struct TrustedArtifact(Bytes);
 impl TrustedArtifact {
     /// Accepts `bytes` if they hash to `expected`. `expected` must come from a compilation in this
     /// process or from the hashes recorded through Raft, never from the sender of the bytes.
-    pub fn check(bytes: Bytes, expected: BlobHash) -> Option<Self> {
+    pub fn verify(bytes: Bytes, expected: BlobHash) -> Option<Self> {
         (BlobHash::of(&bytes) == expected).then_some(Self(bytes))
     }
 
     /// Serializes a module that this process compiled. A trailing byte records whether it may run
     /// in the warm pool.
-    pub fn of(module: &Module, stays_clean: bool) -> wasmtime::Result<Self> {
+    pub fn from_module(module: &Module, allows_warm_pool: bool) -> wasmtime::Result<Self> {
         let mut code = module.serialize()?;
-        code.push(stays_clean.into());
+        code.push(allows_warm_pool.into());
         Ok(Self(code.into()))
     }
 
@@ -28,7 +28,7 @@ impl TrustedArtifact {
         &self.0
     }
 
-    pub fn stays_clean(&self) -> bool {
+    pub fn allows_warm_pool(&self) -> bool {
         self.0.last() == Some(&1)
     }
 
@@ -47,9 +47,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_bytes_than_expected_are_not_trusted() {
+    fn bytes_with_the_wrong_hash_are_not_trusted() {
         let bytes = Bytes::from_static(b"native code");
-        assert!(TrustedArtifact::check(bytes.clone(), BlobHash::of(&bytes)).is_some());
-        assert!(TrustedArtifact::check(bytes, BlobHash::of(b"other")).is_none());
+        assert!(TrustedArtifact::verify(bytes.clone(), BlobHash::of(&bytes)).is_some());
+        assert!(TrustedArtifact::verify(bytes, BlobHash::of(b"other")).is_none());
     }
 }

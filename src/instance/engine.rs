@@ -7,28 +7,28 @@ use wasmtime::{
     Config, Enabled, Engine, InstanceAllocationStrategy, OptLevel, PoolingAllocationConfig,
 };
 
-use super::libraries::MAX_ALL;
+use super::libraries::MAX_NODE_LIBRARIES;
 use crate::wire::function::FunctionLimits;
 
 /// Bytes of fiber stack reserved for host calls, in addition to the guest's stack. A debug build
 /// needs most of it to print a panic. Untouched pages cost only address space.
 const STACK_MARGIN: usize = 256 << 10;
 /// The host page size that the warm pool requires, in bytes.
-pub const SMALL_PAGE: usize = 4096;
+pub const WARM_PAGE_SIZE: usize = 4096;
 /// The most pages that a free slot of the warm pool keeps resident: about what a small function
 /// touches.
-pub const KEPT_PAGES: usize = 32;
+pub const MAX_RESIDENT_PAGES: usize = 32;
 /// The size of the warm pool, whose resident pages total at most 128 MiB. Further instances use the
 /// cold pool.
 pub const WARM_SLOTS: usize = 1_024;
 /// Bytes of its table that a free slot of the cold pool keeps resident.
-const KEEP_TABLE: usize = 16 << 10;
+const RESIDENT_TABLE_BYTES: usize = 16 << 10;
 /// The maximum size of a function table. A large C++ program has about 20,000 elements.
-pub const TABLE_ELEMENTS: usize = 1 << 16;
+pub const MAX_TABLE_ELEMENTS: usize = 1 << 16;
 /// The maximum table size in the warm pool: one page, which is cleared by overwriting it. For a
 /// larger table, wasmtime would scan for dirty pages and miss those that the kernel is swapping out
 /// or migrating.
-pub const WARM_TABLE: usize = SMALL_PAGE / size_of::<usize>();
+pub const MAX_WARM_TABLE_ELEMENTS: usize = WARM_PAGE_SIZE / size_of::<usize>();
 /// Stacks in addition to one per instance. A host call that calls back into its guest (for
 /// `malloc`) needs a second stack for a few microseconds.
 const SPARE_STACKS: u32 = 256;
@@ -41,21 +41,22 @@ const MAX_THROWING: u32 = 512;
 const MAPS_PER_INSTANCE: usize = 6;
 /// Mappings reserved for the rest of the process: code, heaps, threads and regions mapped by
 /// guests.
-const MAPS_SPARE: usize = 4_000;
+const SPARE_MAPS: usize = 4_000;
 /// The Linux default, which is assumed if `vm.max_map_count` cannot be read.
-const MAPS_DEFAULT: usize = 65_530;
+const DEFAULT_MAX_MAP_COUNT: usize = 65_530;
 
 /// Limits the configured number of instances to what `vm.max_map_count` allows, but not below one.
-pub fn capacity(wanted: usize, max_map_count: usize) -> usize {
-    wanted.min(max_map_count.saturating_sub(MAPS_SPARE) / MAPS_PER_INSTANCE).max(1)
+pub fn capacity(configured: usize, max_map_count: usize) -> usize {
+    configured.min(max_map_count.saturating_sub(SPARE_MAPS) / MAPS_PER_INSTANCE).max(1)
 }
 
 /// The number of value windows that may be mapped alongside `instances`. Each window takes two
 /// mappings, because it splits the memory that contains it. Half of the spare mappings stay
 /// reserved, and the cap ensures that thousands of instances can always start.
-pub fn windows(instances: usize, max_map_count: usize) -> usize {
-    let left = max_map_count.saturating_sub(instances * MAPS_PER_INSTANCE + MAPS_SPARE / 2) / 2;
-    left.min(max_map_count / MAPS_PER_INSTANCE)
+pub fn max_windows(instances: usize, max_map_count: usize) -> usize {
+    let available =
+        max_map_count.saturating_sub(instances * MAPS_PER_INSTANCE + SPARE_MAPS / 2) / 2;
+    available.min(max_map_count / MAPS_PER_INSTANCE)
 }
 
 /// The kernel's limit on mappings of one process.
@@ -63,7 +64,7 @@ pub fn max_map_count() -> usize {
     std::fs::read_to_string("/proc/sys/vm/max_map_count")
         .ok()
         .and_then(|text| text.trim().parse().ok())
-        .unwrap_or(MAPS_DEFAULT)
+        .unwrap_or(DEFAULT_MAX_MAP_COUNT)
 }
 
 /// Determines what the free slots of an engine's pool keep resident.
@@ -76,8 +77,9 @@ pub enum PoolKind {
     Cold,
 }
 
-pub fn has_warm() -> bool {
-    PoolingAllocationConfig::is_pagemap_scan_available() && rustix::param::page_size() == SMALL_PAGE
+pub fn supports_warm_pool() -> bool {
+    PoolingAllocationConfig::is_pagemap_scan_available()
+        && rustix::param::page_size() == WARM_PAGE_SIZE
 }
 
 /// Builds an engine whose pool holds this many instances.
@@ -89,23 +91,23 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
         PoolKind::Cold => count.min(MAX_THROWING),
     };
     let mut pool = PoolingAllocationConfig::new();
-    pool.total_core_instances(count.saturating_add(MAX_ALL + SPARE_LIBRARIES))
+    pool.total_core_instances(count.saturating_add(MAX_NODE_LIBRARIES + SPARE_LIBRARIES))
         // Each GC heap occupies a memory slot.
         .total_memories(count.saturating_add(throwing))
         .total_gc_heaps(throwing)
         .total_tables(count)
         .total_stacks(count.saturating_add(SPARE_STACKS))
         .max_memory_size(usize::try_from(FunctionLimits::MAX_MEMORY).unwrap_or(usize::MAX))
-        .table_elements(TABLE_ELEMENTS);
+        .table_elements(MAX_TABLE_ELEMENTS);
     // Tables are cleared by overwriting them.
     match kind {
         PoolKind::Warm => pool
-            .table_elements(WARM_TABLE)
-            .table_keep_resident(SMALL_PAGE)
+            .table_elements(MAX_WARM_TABLE_ELEMENTS)
+            .table_keep_resident(WARM_PAGE_SIZE)
             // One page more than `cleaning` leaves, so that wasmtime never finds too many.
-            .linear_memory_keep_resident((KEPT_PAGES + 1) * SMALL_PAGE)
+            .linear_memory_keep_resident((MAX_RESIDENT_PAGES + 1) * WARM_PAGE_SIZE)
             .pagemap_scan(Enabled::Yes),
-        PoolKind::Cold => pool.table_keep_resident(KEEP_TABLE),
+        PoolKind::Cold => pool.table_keep_resident(RESIDENT_TABLE_BYTES),
     };
 
     Engine::new(config().allocation_strategy(InstanceAllocationStrategy::Pooling(pool)))
@@ -141,14 +143,14 @@ fn config() -> Config {
 
 /// The version of the transformations applied before compilation. Increment it when they change, so
 /// that artifacts from older nodes are not reused.
-const CHANGES: u32 = 4;
+const TRANSFORM_VERSION: u32 = 4;
 
 /// Identifies the artifacts that this engine produces and accepts. It is equal on nodes with the
 /// same build and CPU.
 pub fn fingerprint(engine: &Engine) -> u64 {
     let mut hasher = xxhash_rust::xxh3::Xxh3::new();
     engine.precompile_compatibility_hash().hash(&mut hasher);
-    CHANGES.hash(&mut hasher);
+    TRANSFORM_VERSION.hash(&mut hasher);
     hasher.finish()
 }
 
@@ -167,10 +169,10 @@ mod tests {
 
     #[test]
     fn windows_leave_mappings_to_instances_and_to_the_rest() {
-        assert_eq!(windows(12_000, 262_144), 43_690);
-        assert_eq!(windows(64, 65_530), 10_921);
-        assert_eq!(windows(capacity(12_000, 65_530), 65_530), 1_000);
-        assert_eq!(windows(12_000, 0), 0);
+        assert_eq!(max_windows(12_000, 262_144), 43_690);
+        assert_eq!(max_windows(64, 65_530), 10_921);
+        assert_eq!(max_windows(capacity(12_000, 65_530), 65_530), 1_000);
+        assert_eq!(max_windows(12_000, 0), 0);
     }
 
     #[test]
@@ -197,21 +199,21 @@ mod tests {
 
     #[test]
     fn the_next_instance_has_an_empty_table() {
-        for (kind, size) in [(PoolKind::Cold, 9_999), (PoolKind::Warm, WARM_TABLE)] {
+        for (kind, size) in [(PoolKind::Cold, 9_999), (PoolKind::Warm, MAX_WARM_TABLE_ELEMENTS)] {
             let engine = build(kind, 1).unwrap();
-            let make = |text: &str| {
+            let instantiate = |text: &str| {
                 let mut store = Store::new(&engine, ());
                 store.set_epoch_deadline(u64::MAX);
                 let module = Module::new(&engine, text).unwrap();
-                let made = Instance::new(&mut store, &module, &[]).unwrap();
-                (store, made)
+                let instance = Instance::new(&mut store, &module, &[]).unwrap();
+                (store, instance)
             };
-            make(&format!(
+            instantiate(&format!(
                 "(module (table {size} funcref) (elem declare func $fill) (start $fill) (func $fill
                     (table.fill (i32.const 0) (ref.func $fill) (i32.const {size}))))"
             ));
             let (mut store, empty) =
-                make(&format!(r#"(module (table (export "t") {size} funcref))"#));
+                instantiate(&format!(r#"(module (table (export "t") {size} funcref))"#));
             let table = empty.get_table(&mut store, "t").unwrap();
             for at in 0..size as u64 {
                 assert!(matches!(table.get(&mut store, at), Some(Ref::Func(None))), "{at}");
@@ -221,7 +223,7 @@ mod tests {
 
     /// A GC heap would occupy a slot that `cleaning` cannot reach.
     #[test]
-    fn the_warm_pool_has_no_room_for_heaps_of_the_host() {
+    fn the_warm_pool_has_no_gc_heaps() {
         let engine = build(PoolKind::Warm, 1).unwrap();
         for part in ["(tag $t) (func (throw $t))", "(table 1 externref)"] {
             let module = Module::new(&engine, format!("(module {part})")).unwrap();

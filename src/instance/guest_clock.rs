@@ -10,12 +10,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use crate::clock;
 
 /// A clock that was advanced runs slower by one part in this many until the real time catches up.
-const SLOWER: u64 = 100;
+const SLEW_DIVISOR: u64 = 100;
 /// Timestamps that are further ahead than this are ignored, so that a node whose clock is badly
 /// wrong does not affect others.
-const MOST_AHEAD: u64 = 60_000_000_000;
+const MAX_AHEAD_NS: u64 = 60_000_000_000;
 /// The initial value of a user's monotonic clock, which allows for skew between machines.
-const BEGINNING: Duration = Duration::from_secs(60);
+const INITIAL_MONOTONIC: Duration = Duration::from_secs(60);
 /// A reference instant in this process, and its Unix time.
 static START: LazyLock<(Instant, Duration)> = LazyLock::new(|| {
     (Instant::now(), SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
@@ -26,18 +26,18 @@ static START: LazyLock<(Instant, Duration)> = LazyLock::new(|| {
 pub struct GuestClock {
     /// The offset of the slowed clock, which reads this plus the time reduced by one part in
     /// [`SLEW_DIVISOR`].
-    slow: AtomicU64,
+    slewed_offset: AtomicU64,
 }
 
 impl GuestClock {
     /// The timestamp to send with a message, for the receiver's [`Self::observe`].
-    pub fn told(&self) -> u64 {
+    pub fn timestamp(&self) -> u64 {
         self.at(steady())
     }
 
     /// Advances the clock to the timestamp of a received message.
-    pub fn hear(&self, told: u64) {
-        self.hear_at(told, steady());
+    pub fn observe(&self, timestamp: u64) {
+        self.observe_at(timestamp, steady());
     }
 
     /// Unix time that is unaffected by steps of the system clock.
@@ -52,12 +52,12 @@ impl GuestClock {
     }
 
     fn at(&self, now: u64) -> u64 {
-        now.max(self.slow.load(Ordering::Acquire).saturating_add(now - now / SLOWER))
+        now.max(self.slewed_offset.load(Ordering::Acquire).saturating_add(now - now / SLEW_DIVISOR))
     }
 
-    fn hear_at(&self, told: u64, now: u64) {
-        if told > now && told - now <= MOST_AHEAD {
-            self.slow.fetch_max(told - (now - now / SLOWER), Ordering::AcqRel);
+    fn observe_at(&self, timestamp: u64, now: u64) {
+        if timestamp > now && timestamp - now <= MAX_AHEAD_NS {
+            self.slewed_offset.fetch_max(timestamp - (now - now / SLEW_DIVISOR), Ordering::AcqRel);
         }
     }
 }
@@ -73,19 +73,19 @@ fn steady() -> u64 {
 pub struct UserClock {
     node: Arc<GuestClock>,
     /// The Unix time at which the monotonic clock reads zero.
-    since: Duration,
+    origin: Duration,
 }
 
 impl UserClock {
     /// `created_ms` is the Unix time at which the user was created. Counting from it avoids
     /// revealing a machine's uptime.
     pub fn new(node: Arc<GuestClock>, created_ms: u64) -> Self {
-        Self { node, since: Duration::from_millis(created_ms).saturating_sub(BEGINNING) }
+        Self { node, origin: Duration::from_millis(created_ms).saturating_sub(INITIAL_MONOTONIC) }
     }
 
     /// Nanoseconds since shortly before the user was created.
     pub fn monotonic(&self) -> u64 {
-        let since = u64::try_from(self.since.as_nanos()).unwrap_or(u64::MAX);
+        let since = u64::try_from(self.origin.as_nanos()).unwrap_or(u64::MAX);
         self.node.monotonic().saturating_sub(since)
     }
 
@@ -102,30 +102,30 @@ mod tests {
     const HOUR: u64 = 3_600_000_000_000;
 
     #[test]
-    fn who_hears_a_later_time_shows_no_earlier_one_and_goes_on() {
+    fn a_later_timestamp_advances_the_clock_without_stalling_it() {
         let clock = GuestClock::default();
         assert_eq!(clock.at(HOUR), HOUR);
-        clock.hear_at(HOUR + 5_000_000, HOUR);
+        clock.observe_at(HOUR + 5_000_000, HOUR);
         let mut last = 0;
         for step in 0..1_000 {
             let now = HOUR + step * 1_000_000;
-            let shown = clock.at(now);
+            let reading = clock.at(now);
             assert!(
-                shown > last && shown >= HOUR + 5_000_000,
+                reading > last && reading >= HOUR + 5_000_000,
                 "the clock went backwards or stalled at step {step}"
             );
-            last = shown;
+            last = reading;
         }
         // The clock has caught up after 100 times the offset.
         assert_eq!(clock.at(HOUR + 600_000_000), HOUR + 600_000_000);
     }
 
     #[test]
-    fn an_earlier_time_and_one_that_is_far_off_change_nothing() {
+    fn earlier_and_implausible_timestamps_are_ignored() {
         let clock = GuestClock::default();
-        clock.hear_at(HOUR - 1, HOUR);
-        clock.hear_at(HOUR + MOST_AHEAD + 1, HOUR);
-        clock.hear_at(u64::MAX, HOUR);
+        clock.observe_at(HOUR - 1, HOUR);
+        clock.observe_at(HOUR + MAX_AHEAD_NS + 1, HOUR);
+        clock.observe_at(u64::MAX, HOUR);
         assert_eq!(clock.at(HOUR), HOUR);
     }
 
@@ -134,7 +134,10 @@ mod tests {
         let node = Arc::new(GuestClock::default());
         let created = Duration::from_nanos(steady()).as_millis() as u64 - 5_000;
         let clock = UserClock::new(node, created);
-        let shown = Duration::from_nanos(clock.monotonic());
-        assert!((Duration::from_secs(64)..Duration::from_secs(80)).contains(&shown), "{shown:?}");
+        let reading = Duration::from_nanos(clock.monotonic());
+        assert!(
+            (Duration::from_secs(64)..Duration::from_secs(80)).contains(&reading),
+            "{reading:?}"
+        );
     }
 }

@@ -15,28 +15,28 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use wasmtime::{Engine, Extern, Linker, Module, StoreContextMut};
 
-use super::artifact::ArtifactFolder;
+use super::artifact::ArtifactDirectory;
 use super::cache::SizedCache;
 use super::deserialize::TrustedArtifact;
-use super::libraries::{self, LibraryNeeds};
+use super::libraries::{self, LibraryRequirements};
 use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
 use super::state::InstanceState;
 use super::threads::rewrite;
-use super::{ModuleError, ModuleSource, bridges, engine, pruning, warmth};
+use super::{ModuleError, ModuleSource, bridges, engine, pool_selection, pruning};
 use crate::id::BlobHash;
-use crate::wire::module::{MAX_MODULE, UnfitModule};
+use crate::wire::module::{InvalidModule, MAX_MODULE};
 
-const FETCH: Duration = Duration::from_secs(60);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The most locally compiled artifacts that are remembered, at about 100 bytes each. Forgotten ones
 /// are compiled again.
-const MAX_TRUSTED: usize = 100_000;
+const MAX_TRUSTED_ARTIFACTS: usize = 100_000;
 /// Each module takes at least this fraction of the compile budget, however small it is.
-const LEAST_PART: usize = 32;
+const MAX_CONCURRENT_COMPILES: usize = 32;
 
 type LoadedModule = Result<Arc<ReadyModule>, ModuleError>;
-type CompilerPermits = Box<dyn Fn() -> Result<ThreadPool, ThreadPoolBuildError> + Send + Sync>;
+type CompilerPoolFactory = Box<dyn Fn() -> Result<ThreadPool, ThreadPoolBuildError> + Send + Sync>;
 
 pub struct WarmPool {
     /// Accepts the same artifacts as the cold pool's engine.
@@ -53,16 +53,16 @@ pub struct ModuleLoader {
     linker: Linker<InstanceState>,
     threaded: Option<Linker<InstanceState>>,
     cache: SizedCache<ReadyModule>,
-    artifacts: ArtifactFolder,
+    artifacts: ArtifactDirectory,
     /// The hashes of the artifacts that this process compiled, by module. They are trusted.
-    own: Mutex<HashMap<BlobHash, BlobHash>>,
-    flights: Mutex<HashMap<BlobHash, Shared<BoxFuture<'static, LoadedModule>>>>,
+    compiled_here: Mutex<HashMap<BlobHash, BlobHash>>,
+    in_flight: Mutex<HashMap<BlobHash, Shared<BoxFuture<'static, LoadedModule>>>>,
     source: Arc<dyn ModuleSource>,
-    compilers: CompilerPermits,
+    compilers: CompilerPoolFactory,
     /// Limits the total size, in bytes, of the modules that are being compiled.
     compiling: Semaphore,
     control: Handle,
-    meters: Arc<FunctionMetrics>,
+    metrics: Arc<FunctionMetrics>,
 }
 
 pub struct ModuleLoaderSetup {
@@ -77,11 +77,11 @@ pub struct ModuleLoaderSetup {
     /// The size of the in-memory module cache, in bytes.
     pub cache: usize,
     /// Creates the thread pool for one compilation.
-    pub compilers: CompilerPermits,
+    pub compilers: CompilerPoolFactory,
     pub source: Arc<dyn ModuleSource>,
     /// The runtime on which modules are fetched.
     pub control: Handle,
-    pub meters: Arc<FunctionMetrics>,
+    pub metrics: Arc<FunctionMetrics>,
 }
 
 impl ModuleLoader {
@@ -89,30 +89,30 @@ impl ModuleLoader {
     pub fn open(setup: ModuleLoaderSetup) -> std::io::Result<Arc<Self>> {
         let fingerprint = engine::fingerprint(&setup.engine);
         Ok(Arc::new(Self {
-            artifacts: ArtifactFolder::open(setup.dir, fingerprint)?,
+            artifacts: ArtifactDirectory::open(setup.dir, fingerprint)?,
             fingerprint,
             engine: setup.engine,
             warm: setup.warm,
             linker: setup.linker,
             threaded: setup.threaded,
             cache: SizedCache::new(setup.cache),
-            own: Mutex::default(),
-            flights: Mutex::default(),
+            compiled_here: Mutex::default(),
+            in_flight: Mutex::default(),
             source: setup.source,
             compilers: setup.compilers,
             compiling: Semaphore::new(2 * MAX_MODULE),
             control: setup.control,
-            meters: setup.meters,
+            metrics: setup.metrics,
         }))
     }
 
     /// Returns the module if it is in memory.
-    pub fn ready(&self, wasm: &BlobHash) -> Option<Arc<ReadyModule>> {
+    pub fn cached(&self, wasm: &BlobHash) -> Option<Arc<ReadyModule>> {
         self.cache.get(wasm)
     }
 
     /// Looks up an import that the host provides.
-    pub fn offered(
+    pub fn host_import(
         &self,
         store: StoreContextMut<'_, InstanceState>,
         module: &str,
@@ -127,8 +127,8 @@ impl ModuleLoader {
     }
 
     /// Whether the module is in memory.
-    pub fn has(&self, wasm: &BlobHash) -> bool {
-        self.cache.has(wasm)
+    pub fn is_cached(&self, wasm: &BlobHash) -> bool {
+        self.cache.contains(wasm)
     }
 
     /// The modules in memory, most recently used first.
@@ -143,8 +143,8 @@ impl ModuleLoader {
         wasm: BlobHash,
         bytes: Option<Bytes>,
     ) -> impl Future<Output = LoadedModule> + Send + 'static {
-        let mut flights = self.flights.lock();
-        flights.entry(wasm).or_insert_with(|| self.clone().start(wasm, bytes)).clone()
+        let mut in_flight = self.in_flight.lock();
+        in_flight.entry(wasm).or_insert_with(|| self.clone().start(wasm, bytes)).clone()
     }
 
     fn start(
@@ -155,10 +155,10 @@ impl ModuleLoader {
         let control = self.control.clone();
         let task = control.spawn(async move {
             // Remove the entry even if this task panics, so that the next call retries.
-            let _landing = FlightGuard { modules: &self, wasm };
+            let _guard = InFlightLoadGuard { modules: &self, wasm };
             let loaded = self.fetch(wasm, bytes).await;
             if let Ok(ready) = &loaded {
-                self.meters.cached(self.cache.put(wasm, ready.clone()));
+                self.metrics.set_cache_bytes(self.cache.put(wasm, ready.clone()));
             }
             loaded
         });
@@ -173,21 +173,21 @@ impl ModuleLoader {
         if let Some(ready) = self.cache.get(&wasm) {
             return Ok(ready);
         }
-        if let Some(ready) = self.trusted(wasm).await {
+        if let Some(ready) = self.load_trusted(wasm).await {
             return Ok(ready);
         }
         let bytes = match bytes {
             Some(bytes) => bytes,
-            None => self.blob(wasm).await.map_err(ModuleError::Unavailable)?,
+            None => self.fetch_blob(wasm).await.map_err(ModuleError::Unavailable)?,
         };
-        self.compile_apart(wasm, bytes).await
+        self.compile_in_pool(wasm, bytes).await
     }
 
     /// Compiles on dedicated threads, so that a slow compilation does not starve the others.
-    async fn compile_apart(self: &Arc<Self>, wasm: BlobHash, bytes: Bytes) -> LoadedModule {
-        let part = bytes.len().clamp(2 * MAX_MODULE / LEAST_PART, MAX_MODULE);
-        let part = u32::try_from(part).unwrap_or(u32::MAX);
-        let _turn = self.compiling.acquire_many(part).await;
+    async fn compile_in_pool(self: &Arc<Self>, wasm: BlobHash, bytes: Bytes) -> LoadedModule {
+        let weight = bytes.len().clamp(2 * MAX_MODULE / MAX_CONCURRENT_COMPILES, MAX_MODULE);
+        let weight = u32::try_from(weight).unwrap_or(u32::MAX);
+        let _permit = self.compiling.acquire_many(weight).await;
         let threads = (self.compilers)().map_err(|error| {
             ModuleError::Unavailable(format!("failed to start the compiler threads: {error}"))
         })?;
@@ -201,42 +201,43 @@ impl ModuleLoader {
     }
 
     /// Loads the artifact that this process compiled or that the cluster recorded, if there is one.
-    async fn trusted(self: &Arc<Self>, wasm: BlobHash) -> Option<Arc<ReadyModule>> {
-        let own = self.own.lock().get(&wasm).copied();
-        let expected = own.or_else(|| self.source.recorded(&wasm, self.fingerprint))?;
+    async fn load_trusted(self: &Arc<Self>, wasm: BlobHash) -> Option<Arc<ReadyModule>> {
+        let compiled_here = self.compiled_here.lock().get(&wasm).copied();
+        let expected =
+            compiled_here.or_else(|| self.source.recorded_artifact(&wasm, self.fingerprint))?;
         let this = self.clone();
-        let found = self.control.spawn_blocking(move || this.take_from_disk(wasm, expected));
+        let found = self.control.spawn_blocking(move || this.load_from_disk(wasm, expected));
         let found = found.await.ok()?;
         if found.is_some() {
             return found;
         }
         let bytes = self
-            .blob(expected)
+            .fetch_blob(expected)
             .await
             .inspect_err(
                 |error| tracing::info!(%wasm, %error, "failed to fetch the compiled module"),
             )
             .ok()?;
         let this = self.clone();
-        let taken = move || this.take_from_cluster(wasm, expected, bytes);
-        self.control.spawn_blocking(taken).await.ok()?
+        let load = move || this.load_downloaded(wasm, expected, bytes);
+        self.control.spawn_blocking(load).await.ok()?
     }
 
-    fn take_from_disk(&self, wasm: BlobHash, expected: BlobHash) -> Option<Arc<ReadyModule>> {
-        let Some(trusted) = TrustedArtifact::check(self.artifacts.read(&wasm)?, expected) else {
+    fn load_from_disk(&self, wasm: BlobHash, expected: BlobHash) -> Option<Arc<ReadyModule>> {
+        let Some(trusted) = TrustedArtifact::verify(self.artifacts.read(&wasm)?, expected) else {
             tracing::warn!(%wasm, "ignoring a compiled module on disk that has the wrong hash");
             return None;
         };
         self.load_artifact(wasm, &trusted)
     }
 
-    fn take_from_cluster(
+    fn load_downloaded(
         &self,
         wasm: BlobHash,
         expected: BlobHash,
         bytes: Bytes,
     ) -> Option<Arc<ReadyModule>> {
-        let trusted = TrustedArtifact::check(bytes.clone(), expected)?;
+        let trusted = TrustedArtifact::verify(bytes.clone(), expected)?;
         let ready = self.load_artifact(wasm, &trusted)?;
         self.artifacts.write(&wasm, &bytes);
         Some(ready)
@@ -247,21 +248,21 @@ impl ModuleLoader {
         let module = module.inspect_err(
             |error| tracing::warn!(%wasm, %error, "failed to load the recorded compiled module"),
         );
-        self.ready_from(&module.ok()?, trusted).ok()
+        self.link(&module.ok()?, trusted).ok()
     }
 
     /// Links the module for each pool in which it may run.
-    fn ready_from(&self, module: &Module, artifact: &TrustedArtifact) -> LoadedModule {
+    fn link(&self, module: &Module, artifact: &TrustedArtifact) -> LoadedModule {
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
         if shared_memory(module).is_some() {
-            let threaded = self.threaded.as_ref().ok_or_else(threads_are_off)?;
+            let threaded = self.threaded.as_ref().ok_or_else(threads_disabled)?;
             let module = artifact.load(threaded.engine()).map_err(invalid)?;
             return ReadyModule::new(threaded, &module).map(Arc::new);
         }
         let mut ready = ReadyModule::new(&self.linker, module)?;
-        if let Some(pool) = self.warm.as_ref().filter(|_| artifact.stays_clean()) {
+        if let Some(pool) = self.warm.as_ref().filter(|_| artifact.allows_warm_pool()) {
             let module = artifact.load(&pool.engine).map_err(invalid)?;
-            let module = Arc::new(ReadyModule::new(&pool.linker, &module)?.cleaned());
+            let module = Arc::new(ReadyModule::new(&pool.linker, &module)?.with_cleaning());
             ready.size += module.size;
             ready.warm = Some(WarmModule { module, free: pool.free.clone() });
         }
@@ -270,70 +271,74 @@ impl ModuleLoader {
 
     fn compile(&self, wasm: BlobHash, bytes: &[u8]) -> LoadedModule {
         if bytes.len() > MAX_MODULE {
-            let text = format!("it {}", UnfitModule::TooLarge);
+            let text = format!("it {}", InvalidModule::TooLarge);
             return Err(ModuleError::Invalid(text));
         }
         if BlobHash::of(bytes) != wasm {
             return Err(ModuleError::Unavailable("its content does not match its hash".into()));
         }
-        let begun = Instant::now();
+        let start = Instant::now();
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
-        let is_library = LibraryNeeds::of(bytes).is_ok();
-        let changed = if is_library { libraries::bound(bytes) } else { bridges::bridged(bytes) };
+        let is_library = LibraryRequirements::parse(bytes).is_ok();
+        let changed = if is_library {
+            libraries::bind_self_imports(bytes)
+        } else {
+            bridges::add_bridges(bytes)
+        };
         let bytes = changed.as_deref().unwrap_or(bytes);
-        let pruned = if is_library { None } else { pruning::pruned(bytes) };
+        let pruned = if is_library { None } else { pruning::prune(bytes) };
         let bytes = pruned.as_deref().unwrap_or(bytes);
         let threaded = rewrite::for_threads(bytes).map_err(invalid)?;
         if threaded.is_some() && self.threaded.is_none() {
-            return Err(threads_are_off());
+            return Err(threads_disabled());
         }
         let bytes = threaded.as_deref().unwrap_or(bytes);
         let module = Module::from_binary(&self.engine, bytes).map_err(invalid)?;
-        let stays_clean = !is_library && warmth::stays_clean(bytes);
-        let trusted = TrustedArtifact::of(&module, stays_clean).map_err(invalid)?;
-        let ready = self.ready_from(&module, &trusted)?;
+        let allows_warm_pool = !is_library && pool_selection::is_warm_pool_eligible(bytes);
+        let trusted = TrustedArtifact::from_module(&module, allows_warm_pool).map_err(invalid)?;
+        let ready = self.link(&module, &trusted)?;
         let artifact = trusted.bytes().clone();
-        self.meters.compiled(begun.elapsed());
+        self.metrics.record_compilation(start.elapsed());
         self.trust(wasm, BlobHash::of(&artifact));
         self.artifacts.write(&wasm, &artifact);
         // Only uploaded modules are recorded in the cluster, because functions can create any
         // number of libraries.
         if !is_library {
-            self.source.clone().record(wasm, self.fingerprint, artifact);
+            self.source.clone().record_artifact(wasm, self.fingerprint, artifact);
         }
         Ok(ready)
     }
 
     fn trust(&self, wasm: BlobHash, artifact: BlobHash) {
-        let mut own = self.own.lock();
-        if own.len() >= MAX_TRUSTED {
-            own.clear();
+        let mut compiled_here = self.compiled_here.lock();
+        if compiled_here.len() >= MAX_TRUSTED_ARTIFACTS {
+            compiled_here.clear();
         }
-        own.insert(wasm, artifact);
+        compiled_here.insert(wasm, artifact);
     }
 
-    async fn blob(&self, hash: BlobHash) -> Result<Bytes, String> {
-        match tokio::time::timeout(FETCH, self.source.blob(hash)).await {
+    async fn fetch_blob(&self, hash: BlobHash) -> Result<Bytes, String> {
+        match tokio::time::timeout(FETCH_TIMEOUT, self.source.fetch_blob(hash)).await {
             Ok(fetched) => fetched,
-            Err(_) => Err(format!("the download timed out after {} s", FETCH.as_secs())),
+            Err(_) => Err(format!("the download timed out after {} s", FETCH_TIMEOUT.as_secs())),
         }
     }
 }
 
-fn threads_are_off() -> ModuleError {
-    let why = "it uses threads, which are disabled by the setting function.threads; build it \
+fn threads_disabled() -> ModuleError {
+    let reason = "it uses threads, which are disabled by the setting function.threads; build it \
                without -pthread and -fopenmp";
-    ModuleError::Invalid(why.to_owned())
+    ModuleError::Invalid(reason.to_owned())
 }
 
 /// Removes a module from `in_flight` when dropped.
-struct FlightGuard<'a> {
+struct InFlightLoadGuard<'a> {
     modules: &'a ModuleLoader,
     wasm: BlobHash,
 }
 
-impl Drop for FlightGuard<'_> {
+impl Drop for InFlightLoadGuard<'_> {
     fn drop(&mut self) {
-        self.modules.flights.lock().remove(&self.wasm);
+        self.modules.in_flight.lock().remove(&self.wasm);
     }
 }

@@ -4,42 +4,42 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::job::CallControl;
+use super::task::CallControl;
 
 #[derive(Debug)]
 pub struct GuestLog {
     /// Holds the bytes, so that they can be read while the call runs.
     control: Arc<CallControl>,
-    most: usize,
-    room: usize,
+    max_retained: usize,
+    remaining: usize,
 }
 
 impl GuestLog {
     /// Creates a log that accepts `limit` bytes but retains only the first `max_retained`. The rest
     /// is only streamed to readers.
-    pub fn new(control: Arc<CallControl>, most: u64, limit: u64) -> Self {
+    pub fn new(control: Arc<CallControl>, max_retained: u64, limit: u64) -> Self {
         let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
-        Self { control, most: size(most), room: size(limit) }
+        Self { control, max_retained: size(max_retained), remaining: size(limit) }
     }
 
     /// The number of bytes that can still be written.
-    pub fn room(&self) -> usize {
-        self.room
+    pub fn remaining(&self) -> usize {
+        self.remaining
     }
 
     /// Appends as much of `text` as fits. Returns `false` if it was truncated.
     pub fn append(&mut self, text: &[u8]) -> bool {
-        let mut bytes = self.control.printed.lock();
-        let fits = text.len().min(self.room);
-        let kept = fits.min(self.most - bytes.len());
+        let mut bytes = self.control.log_text.lock();
+        let fits = text.len().min(self.remaining);
+        let kept = fits.min(self.max_retained - bytes.len());
         bytes.extend_from_slice(&text[..kept]);
-        self.room -= fits;
+        self.remaining -= fits;
         fits == text.len()
     }
 
     /// Takes the retained bytes, leaving the log empty.
     pub fn take(&mut self) -> Bytes {
-        Bytes::from(std::mem::take(&mut *self.control.printed.lock()))
+        Bytes::from(std::mem::take(&mut *self.control.log_text.lock()))
     }
 }
 
@@ -53,10 +53,10 @@ mod tests {
         assert!(log.append(b"abc"));
         assert!(!log.append(b"def"));
         assert!(!log.append(b"g"));
-        assert_eq!(log.control.printed(1, 3), "bcd");
+        assert_eq!(log.control.log_text(1, 3), "bcd");
         assert_eq!(log.take(), "abcde");
         let mut log = GuestLog::new(CallControl::new(), 2, 5);
         assert!(log.append(b"a") && log.append(b"bcd") && !log.append(b"ef"));
-        assert_eq!((log.room(), log.take()), (0, Bytes::from("ab")));
+        assert_eq!((log.remaining(), log.take()), (0, Bytes::from("ab")));
     }
 }

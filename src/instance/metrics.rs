@@ -29,11 +29,11 @@ pub const NETWORK_SOCKETS: &str = "faasm_network_sockets";
 /// Bytes that functions sent and received, by `direction`: `sent` or `received`.
 pub const NETWORK_BYTES: &str = "faasm_network_bytes_total";
 /// Connections and name lookups denied by network rules.
-pub const NETWORK_REFUSED: &str = "faasm_network_refused_total";
+pub const NETWORK_DENIED: &str = "faasm_network_refused_total";
 
 /// One in this many instantiations is timed, because recording a sample costs a tenth of an
 /// instantiation.
-const SAMPLE: u32 = 64;
+const SAMPLE_INTERVAL: u32 = 64;
 
 /// Metric handles, which are looked up once.
 pub struct FunctionMetrics {
@@ -43,7 +43,7 @@ pub struct FunctionMetrics {
     compile: Histogram,
     cache: Gauge,
     instantiate: Histogram,
-    turn: AtomicU32,
+    sample_counter: AtomicU32,
 }
 
 impl FunctionMetrics {
@@ -62,21 +62,21 @@ impl FunctionMetrics {
             compile: histogram!(COMPILE),
             cache: gauge!(CACHE),
             instantiate: histogram!(INSTANTIATE),
-            turn: AtomicU32::new(0),
+            sample_counter: AtomicU32::new(0),
         }
     }
 
     /// Counts a started call. Returns whether its instantiation should be timed.
     pub fn started(&self) -> bool {
         self.started.increment(1);
-        self.turn.fetch_add(1, Ordering::Relaxed).is_multiple_of(SAMPLE)
+        self.sample_counter.fetch_add(1, Ordering::Relaxed).is_multiple_of(SAMPLE_INTERVAL)
     }
 
-    pub fn instantiated(&self, took: Duration) {
-        self.instantiate.record(took.as_secs_f64());
+    pub fn record_instantiation(&self, elapsed: Duration) {
+        self.instantiate.record(elapsed.as_secs_f64());
     }
 
-    pub fn ended(&self, result: &Result<u8, CallError>) {
+    pub fn record_result(&self, result: &Result<u8, CallError>) {
         match result {
             Ok(_) => self.ok.increment(1),
             Err(error) => {
@@ -86,11 +86,11 @@ impl FunctionMetrics {
         }
     }
 
-    pub fn compiled(&self, took: Duration) {
-        self.compile.record(took.as_secs_f64());
+    pub fn record_compilation(&self, elapsed: Duration) {
+        self.compile.record(elapsed.as_secs_f64());
     }
 
-    pub fn cached(&self, bytes: usize) {
+    pub fn set_cache_bytes(&self, bytes: usize) {
         self.cache.set(bytes as f64);
     }
 }

@@ -29,18 +29,14 @@ mod actor;
 mod artifact;
 mod bridges;
 mod cache;
-mod carrier;
 mod count;
 mod delivery;
 mod deserialize;
-mod ending;
 mod engine;
 mod exports;
 pub mod files;
 pub mod guest_clock;
 pub mod host;
-pub mod job;
-mod left;
 pub(crate) mod libraries;
 mod loader;
 mod log;
@@ -48,40 +44,44 @@ pub mod memory;
 pub mod metrics;
 mod module;
 pub mod network;
+mod outputs;
 mod patch;
+mod pool_selection;
 mod pruning;
 pub mod ranks;
 mod resources;
+mod run_next;
 mod runner;
 mod setup;
 mod state;
+pub mod task;
+mod termination;
 #[cfg(test)]
 mod tests;
 mod threads;
-mod turns;
+mod time_slicing;
 pub mod views;
-mod warmth;
 mod wasm_instance;
 
 use std::sync::Arc;
 
 use tracing::Instrument;
 
-pub use carrier::{ReceiveUntil, do_not_linger, offer_woken, others_wait};
-pub use ending::GuestStop;
-pub use job::{
-    CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, JobOutcome,
-};
-pub use ranks::{RankNews, RankSpace, SeatedRank};
+pub use ranks::{AttachedRank, RankEvent, RankProvider};
 pub use resources::CallResources;
+pub use run_next::{ReceiveUntil, has_waiting_guests, offer_woken, skip_busy_poll};
 pub use setup::{FunctionSetup, FunctionStartError};
-pub use state::{InstanceState, VARIABLE};
+pub use state::{ENV_ARG_PREFIX, InstanceState};
+pub use task::{
+    CallControl, CallDescription, CallHost, CallTask, ChainTarget, TaskOutcome, TerminationReason,
+};
+pub use termination::GuestStop;
 pub use threads::GuestThread;
 
 use crate::errno::{CallError, Errno};
 use crate::id::BlobHash;
 use crate::plural::counted;
-use delivery::{JobTask, failure};
+use delivery::{RunningTask, failure};
 use network::NetworkPolicy;
 use network::rules::NetworkRule;
 
@@ -105,26 +105,26 @@ pub struct Functions {
 impl Functions {
     /// Starts a task without blocking. `task.done` always receives exactly one [`TaskOutcome`]; at
     /// [`Functions::capacity`] it receives `FAASM_EFULL` immediately.
-    pub fn run(&self, job: FunctionJob) {
+    pub fn run(&self, task: CallTask) {
         let runner = &self.inner.runner;
-        if !runner.count.enter() {
+        if !runner.count.try_acquire() {
             let detail = format!(
                 "this node is already running {} and cannot map memory for more; raise \
                  vm.max_map_count with sysctl",
                 counted(runner.count.live(), "instance")
             );
-            (job.done)(failure(CallError::new(Errno::Full, detail)));
+            (task.done)(failure(CallError::new(Errno::Full, detail)));
             return;
         }
-        let span = job.span.clone();
-        let running = Box::new(JobTask::new(job, runner.count.clone()));
-        runner.carriers.start(Box::pin(runner.clone().run(running).instrument(span)));
+        let span = task.span.clone();
+        let running = Box::new(RunningTask::new(task, runner.count.clone()));
+        runner.executor.start(Box::pin(runner.clone().run(running).instrument(span)));
     }
 
     /// Sets the function with which an idle worker polls the network. Only the first call has an
     /// effect.
-    pub fn receive_by(&self, receive: ReceiveUntil) {
-        self.inner.crew.carriers.receive_by(receive);
+    pub fn set_network_poller(&self, receive: ReceiveUntil) {
+        self.inner.actors.executor.set_network_poller(receive);
     }
 
     /// Validates and compiles a module, and stores the artifact. Unknown imports are accepted.
@@ -134,19 +134,19 @@ impl Functions {
     }
 
     /// Whether the compiled module is in this node's memory.
-    pub fn has(&self, wasm: &BlobHash) -> bool {
-        self.inner.runner.modules.has(wasm)
+    pub fn has_module(&self, wasm: &BlobHash) -> bool {
+        self.inner.runner.modules.is_cached(wasm)
     }
 
     /// The first 8 bytes (big-endian) of the hashes of the modules in memory, most recently used
     /// first.
-    pub fn modules(&self, most: usize) -> Vec<u64> {
+    pub fn cached_modules(&self, max: usize) -> Vec<u64> {
         let keys = self.inner.runner.modules.keys();
         let prefix = |hash: BlobHash| {
             let [a, b, c, d, e, f, g, h, ..] = hash.0;
             u64::from_be_bytes([a, b, c, d, e, f, g, h])
         };
-        keys.into_iter().take(most).map(prefix).collect()
+        keys.into_iter().take(max).map(prefix).collect()
     }
 
     /// The number of live instances.
@@ -179,12 +179,12 @@ impl Functions {
 /// Provides modules and records their compiled artifacts. The node implements it with consensus and
 /// the blob store.
 pub trait ModuleSource: Send + Sync + 'static {
-    fn blob(
+    fn fetch_blob(
         &self,
         hash: BlobHash,
     ) -> futures_util::future::BoxFuture<'static, Result<bytes::Bytes, String>>;
     /// The artifact hash recorded through Raft for a module and engine.
-    fn recorded(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash>;
+    fn recorded_artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash>;
     /// Stores an artifact and records its hash through Raft, in the background.
-    fn record(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: bytes::Bytes);
+    fn record_artifact(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: bytes::Bytes);
 }

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
-use super::ending::unknown_import;
-use super::memory::cleaning::FirstPages;
+use super::memory::reset::InitialPages;
 use super::state::InstanceState;
+use super::termination::unknown_import;
 use super::{ModuleError, exports};
 use crate::errno::CallError;
 
@@ -33,7 +33,7 @@ pub struct ModuleExports {
     pub flush: Option<ModuleExport>,
     /// `_faasm_begins_in_pwd`: the libc starts in the working directory, and so passes absolute
     /// paths.
-    pub names_whole_paths: bool,
+    pub uses_absolute_paths: bool,
 }
 
 /// A module linked for the warm pool.
@@ -59,12 +59,12 @@ pub struct ReadyModule {
     pub module: Module,
     pub exports: ModuleExports,
     /// The initial memory contents, in the warm pool, where instances must clean their memory.
-    pub first: Option<FirstPages>,
+    pub initial_pages: Option<InitialPages>,
     /// The same module in the warm pool, if it is eligible.
     pub warm: Option<WarmModule>,
     /// Bytes of its code and data in memory.
     pub size: usize,
-    used: AtomicU64,
+    last_used: AtomicU64,
 }
 
 impl ReadyModule {
@@ -74,30 +74,30 @@ impl ReadyModule {
         let range = module.image_range();
         let size = (range.end as usize).saturating_sub(range.start as usize);
         let exports = ModuleExports::of(module);
-        let imports = match unknown_value(module) {
+        let imports = match unsupported_import(module) {
             Some(error) => ModuleImports::Unknown(error),
             None => resolve(linker, module).map_err(|error| {
                 ModuleError::Invalid(format!("failed to link its imports: {error:#}"))
             })?,
         };
-        let (first, warm, used) = (None, None, AtomicU64::new(0));
-        Ok(Self { imports, module: module.clone(), exports, first, warm, size, used })
+        let (initial_pages, warm, last_used) = (None, None, AtomicU64::new(0));
+        Ok(Self { imports, module: module.clone(), exports, initial_pages, warm, size, last_used })
     }
 
     /// Makes instances clean their memory, as the warm pool requires.
-    pub fn cleaned(mut self) -> Self {
+    pub fn with_cleaning(mut self) -> Self {
         if let Some(ExternType::Memory(memory)) = self.module.get_export("memory") {
             let bytes = memory.minimum().saturating_mul(memory.page_size());
-            let first = FirstPages::new(usize::try_from(bytes).unwrap_or(usize::MAX));
-            self.size += first.size();
-            self.first = Some(first);
+            let initial_pages = InitialPages::new(usize::try_from(bytes).unwrap_or(usize::MAX));
+            self.size += initial_pages.size();
+            self.initial_pages = Some(initial_pages);
         }
         self
     }
 
     /// Selects the module for a new instance: the warm pool's, with a permit, if that pool has a
     /// free slot.
-    pub fn next(self: Arc<Self>) -> (Arc<Self>, Option<OwnedSemaphorePermit>) {
+    pub fn select_pool(self: Arc<Self>) -> (Arc<Self>, Option<OwnedSemaphorePermit>) {
         let slot = self.warm.as_ref().and_then(|warm| {
             Some((warm.module.clone(), warm.free.clone().try_acquire_owned().ok()?))
         });
@@ -109,11 +109,11 @@ impl ReadyModule {
 
     /// Records a use at the cache's logical time `clock`.
     pub fn touch(&self, clock: u64) {
-        self.used.store(clock, Ordering::Relaxed);
+        self.last_used.store(clock, Ordering::Relaxed);
     }
 
-    pub fn used(&self) -> u64 {
-        self.used.load(Ordering::Relaxed)
+    pub fn last_used(&self) -> u64 {
+        self.last_used.load(Ordering::Relaxed)
     }
 }
 
@@ -133,12 +133,12 @@ fn resolve(linker: &Linker<InstanceState>, module: &Module) -> wasmtime::Result<
 
 /// The error for the first import that is neither a function nor a shared memory. The host provides
 /// no other kinds.
-fn unknown_value(module: &Module) -> Option<CallError> {
-    let is_offered = |of: ExternType| match of {
+fn unsupported_import(module: &Module) -> Option<CallError> {
+    let is_supported = |ty: ExternType| match ty {
         ExternType::Memory(memory) => memory.is_shared(),
         other => other.func().is_some(),
     };
-    let unknown = module.imports().find(|import| !is_offered(import.ty()))?;
+    let unknown = module.imports().find(|import| !is_supported(import.ty()))?;
     Some(unknown_import(unknown.module(), unknown.name()))
 }
 
@@ -167,7 +167,7 @@ impl ModuleExports {
             memory,
             thread_start: function(exports::THREAD_START),
             flush: function(exports::FLUSH),
-            names_whole_paths: module.get_export(exports::BEGINS_IN_PWD).is_some(),
+            uses_absolute_paths: module.get_export(exports::BEGINS_IN_PWD).is_some(),
         }
     }
 }

@@ -21,39 +21,40 @@ use super::exports;
 use super::patch::ModulePatch;
 
 /// A program with fewer removable exports is left unchanged.
-const FEW_EXPORTS: usize = 8;
+const MIN_REMOVABLE_EXPORTS: usize = 8;
 
 /// Removes unreachable code. Returns `None` if there is little to remove, or if the program can
 /// load libraries, is invalid or uses an unsupported construct.
-pub fn pruned(wasm: &[u8]) -> Option<Vec<u8>> {
-    let program = ProgramGraph::of(wasm).ok()?;
-    if program.exports.iter().filter(|export| !is_wanted(export)).count() < FEW_EXPORTS {
+pub fn prune(wasm: &[u8]) -> Option<Vec<u8>> {
+    let program = ProgramGraph::parse(wasm).ok()?;
+    if program.exports.iter().filter(|export| !is_required(export)).count() < MIN_REMOVABLE_EXPORTS
+    {
         return None;
     }
     // Validate first, so that pruning cannot hide an error in removed code.
     Validator::new().validate_all(wasm).ok()?;
-    let reached = program.reached().ok()?;
-    let uses_names = |(import, reached): (&FunctionImport<'_>, &bool)| {
-        *reached && import.module == "faasm" && import.name.starts_with("library_")
+    let reachable = program.reachable().ok()?;
+    let uses_names = |(import, reachable): (&FunctionImport<'_>, &bool)| {
+        *reachable && import.module == "faasm" && import.name.starts_with("library_")
     };
-    if program.imports.iter().zip(&reached.functions).any(uses_names) {
+    if program.imports.iter().zip(&reachable.functions).any(uses_names) {
         return None;
     }
-    let pruned = PrunedProgram::new(wasm, program, reached).write().ok()?;
+    let pruned = PrunedProgram::new(wasm, program, reachable).write().ok()?;
     // The result is invalid if a constant refers to a removed global, or if only a removed export
     // declared a function.
     Validator::new().validate_all(&pruned).is_ok().then_some(pruned)
 }
 
-fn is_wanted(export: &Export<'_>) -> bool {
-    let may_go = matches!(export.kind, ExternalKind::Func | ExternalKind::Global);
-    !may_go || exports::ALL.contains(&export.name)
+fn is_required(export: &Export<'_>) -> bool {
+    let is_removable = matches!(export.kind, ExternalKind::Func | ExternalKind::Global);
+    !is_removable || exports::ALL.contains(&export.name)
 }
 
 struct FunctionImport<'a> {
     module: &'a str,
     name: &'a str,
-    of_type: u32,
+    type_index: u32,
 }
 
 /// A program's functions and the references to them.
@@ -66,17 +67,17 @@ struct ProgramGraph<'a> {
     /// The offset of each global.
     globals: Vec<usize>,
     /// The start function and the functions in tables, as the offset and value of each index.
-    listed: Vec<(usize, u32)>,
+    roots: Vec<(usize, u32)>,
 }
 
-struct ReachedParts {
+struct ReachableParts {
     functions: Vec<bool>,
     /// The length of the prefix of the globals that must be kept.
     globals: usize,
 }
 
 impl<'a> ProgramGraph<'a> {
-    fn of(wasm: &'a [u8]) -> Result<Self> {
+    fn parse(wasm: &'a [u8]) -> Result<Self> {
         let mut graph = Self::default();
         for payload in Parser::new(0).parse_all(wasm) {
             graph.add(payload?)?;
@@ -102,23 +103,23 @@ impl<'a> ProgramGraph<'a> {
             }
             Payload::GlobalSection(globals) => {
                 for global in globals.into_iter_with_offsets() {
-                    let (at, global) = global?;
+                    let (offset, global) = global?;
                     let is_reference = matches!(global.ty.content_type, ValType::Ref(_));
                     ensure!(!is_reference, "a global may refer to a function");
-                    self.globals.push(at);
+                    self.globals.push(offset);
                 }
             }
             Payload::ExportSection(exports) => {
                 self.exports = exports.into_iter().collect::<wasmparser::Result<_>>()?;
             }
-            Payload::StartSection { func, range } => self.listed.push((range.start, func)),
+            Payload::StartSection { func, range } => self.roots.push((range.start, func)),
             Payload::ElementSection(elements) => {
                 for element in elements {
                     let ElementItems::Functions(functions) = element?.items else {
                         bail!("an element segment uses expressions");
                     };
                     for function in functions.into_iter_with_offsets() {
-                        self.listed.push(function?);
+                        self.roots.push(function?);
                     }
                 }
             }
@@ -131,7 +132,9 @@ impl<'a> ProgramGraph<'a> {
     fn add_import(&mut self, import: Import<'a>) -> Result<()> {
         let Import { module, name, ty } = import;
         match ty {
-            TypeRef::Func(of_type) => self.imports.push(FunctionImport { module, name, of_type }),
+            TypeRef::Func(type_index) => {
+                self.imports.push(FunctionImport { module, name, type_index })
+            }
             TypeRef::Memory(_) => self.memories.push(import),
             _ => bail!("unsupported kind of import"),
         }
@@ -139,35 +142,35 @@ impl<'a> ProgramGraph<'a> {
     }
 
     /// Computes what is reachable. The program must be valid.
-    fn reached(&self) -> Result<ReachedParts> {
+    fn reachable(&self) -> Result<ReachableParts> {
         let mut functions = vec![false; self.imports.len() + self.bodies.len()];
-        let wanted = |kind| {
-            let wanted = self.exports.iter().filter(move |it| it.kind == kind && is_wanted(it));
-            wanted.map(|export| export.index)
+        let required = |kind| {
+            let required = self.exports.iter().filter(move |it| it.kind == kind && is_required(it));
+            required.map(|export| export.index)
         };
-        let listed = self.listed.iter().map(|(_, function)| *function);
-        let mut next: Vec<u32> = wanted(ExternalKind::Func).chain(listed).collect();
-        let mut last_global = wanted(ExternalKind::Global).max();
-        while let Some(function) = next.pop() {
+        let roots = self.roots.iter().map(|(_, function)| *function);
+        let mut worklist: Vec<u32> = required(ExternalKind::Func).chain(roots).collect();
+        let mut last_global = required(ExternalKind::Global).max();
+        while let Some(function) = worklist.pop() {
             let function = function as usize;
             if std::mem::replace(&mut functions[function], true) {
                 continue;
             }
-            let Some(own) = function.checked_sub(self.imports.len()) else { continue };
-            for operator in self.bodies[own].get_operators_reader()? {
+            let Some(body_index) = function.checked_sub(self.imports.len()) else { continue };
+            for operator in self.bodies[body_index].get_operators_reader()? {
                 match operator? {
                     Operator::GlobalGet { global_index } | Operator::GlobalSet { global_index } => {
                         last_global = last_global.max(Some(global_index));
                     }
-                    other => next.extend(named_function(&other)),
+                    other => worklist.extend(referenced_function(&other)),
                 }
             }
         }
-        Ok(ReachedParts { functions, globals: last_global.map_or(0, |last| last as usize + 1) })
+        Ok(ReachableParts { functions, globals: last_global.map_or(0, |last| last as usize + 1) })
     }
 }
 
-fn named_function(operator: &Operator<'_>) -> Option<u32> {
+fn referenced_function(operator: &Operator<'_>) -> Option<u32> {
     match *operator {
         Operator::Call { function_index }
         | Operator::ReturnCall { function_index }
@@ -180,29 +183,29 @@ fn named_function(operator: &Operator<'_>) -> Option<u32> {
 struct PrunedProgram<'a> {
     wasm: &'a [u8],
     program: ProgramGraph<'a>,
-    reached: ReachedParts,
+    reachable: ReachableParts,
     /// The new index of each retained import.
-    numbers: Vec<u32>,
+    import_indices: Vec<u32>,
 }
 
 impl<'a> PrunedProgram<'a> {
-    fn new(wasm: &'a [u8], program: ProgramGraph<'a>, reached: ReachedParts) -> Self {
-        let imports = reached.functions.iter().take(program.imports.len());
+    fn new(wasm: &'a [u8], program: ProgramGraph<'a>, reachable: ReachableParts) -> Self {
+        let imports = reachable.functions.iter().take(program.imports.len());
         let count_before = |count: &mut u32, stays: &bool| {
             Some(std::mem::replace(count, *count + u32::from(*stays)))
         };
-        let numbers = imports.scan(0, count_before).collect();
-        Self { wasm, program, reached, numbers }
+        let import_indices = imports.scan(0, count_before).collect();
+        Self { wasm, program, reachable, import_indices }
     }
 
-    fn number(&self, function: u32) -> u32 {
-        self.numbers.get(function as usize).copied().unwrap_or(function)
+    fn new_index(&self, function: u32) -> u32 {
+        self.import_indices.get(function as usize).copied().unwrap_or(function)
     }
 
     /// The retained imports, or the removed ones.
-    fn imports(&self, stay: bool) -> impl Iterator<Item = &FunctionImport<'a>> {
-        let all = self.program.imports.iter().zip(&self.reached.functions);
-        all.filter(move |(_, reached)| **reached == stay).map(|(import, _)| import)
+    fn imports(&self, retained: bool) -> impl Iterator<Item = &FunctionImport<'a>> {
+        let all = self.program.imports.iter().zip(&self.reachable.functions);
+        all.filter(move |(_, reachable)| **reachable == retained).map(|(import, _)| import)
     }
 
     fn write(&self) -> Result<Vec<u8>> {
@@ -226,20 +229,20 @@ impl<'a> PrunedProgram<'a> {
         let mut patch = ModulePatch::new(self.wasm, range.clone());
         match section {
             Payload::FunctionSection(_) => {
-                let gone = u32::try_from(self.imports(false).count())?;
-                let before = patch.raise(range.start, gone)?;
-                self.imports(false).for_each(|import| import.of_type.encode(before));
+                let removed = u32::try_from(self.imports(false).count())?;
+                let before = patch.increase(range.start, removed)?;
+                self.imports(false).for_each(|import| import.type_index.encode(before));
             }
             Payload::GlobalSection(_) => {
-                if let Some(first_gone) = self.program.globals.get(self.reached.globals) {
-                    patch.set(range.start, u32::try_from(self.reached.globals)?)?;
-                    patch.replace(*first_gone..range.end)?;
+                if let Some(first_removed) = self.program.globals.get(self.reachable.globals) {
+                    patch.set(range.start, u32::try_from(self.reachable.globals)?)?;
+                    patch.replace(*first_removed..range.end)?;
                 }
             }
             _ => {
-                let within = self.program.listed.iter().filter(|(at, _)| range.contains(at));
-                for (at, function) in within {
-                    patch.set(*at, self.number(*function))?;
+                let within = self.program.roots.iter().filter(|(offset, _)| range.contains(offset));
+                for (offset, function) in within {
+                    patch.set(*offset, self.new_index(*function))?;
                 }
             }
         }
@@ -260,7 +263,7 @@ impl<'a> PrunedProgram<'a> {
             section.import(import.module, import.name, memory);
         }
         for import in self.imports(true) {
-            section.import(import.module, import.name, EntityType::Function(import.of_type));
+            section.import(import.module, import.name, EntityType::Function(import.type_index));
         }
         section
     }
@@ -268,10 +271,11 @@ impl<'a> PrunedProgram<'a> {
     fn export_section(&self) -> ExportSection {
         use wasm_encoder::ExportKind as Kind;
         let mut section = ExportSection::new();
-        for Export { name, kind, index } in self.program.exports.iter().filter(|it| is_wanted(it)) {
+        for Export { name, kind, index } in self.program.exports.iter().filter(|it| is_required(it))
+        {
             match kind {
                 ExternalKind::Func | ExternalKind::FuncExact => {
-                    section.export(name, Kind::Func, self.number(*index))
+                    section.export(name, Kind::Func, self.new_index(*index))
                 }
                 ExternalKind::Table => section.export(name, Kind::Table, *index),
                 ExternalKind::Memory => section.export(name, Kind::Memory, *index),
@@ -289,10 +293,11 @@ impl<'a> PrunedProgram<'a> {
         for _ in self.imports(false) {
             section.function(&traps);
         }
-        let reached = self.reached.functions.get(self.program.imports.len()..);
-        let reached = reached.ok_or_else(|| format_err!("the reachability table is too short"))?;
-        for (body, reached) in self.program.bodies.iter().zip(reached) {
-            match reached {
+        let reachable = self.reachable.functions.get(self.program.imports.len()..);
+        let reachable =
+            reachable.ok_or_else(|| format_err!("the reachability table is too short"))?;
+        for (body, reachable) in self.program.bodies.iter().zip(reachable) {
+            match reachable {
                 true => section.raw(&self.body(body)?),
                 false => section.function(&traps),
             };
@@ -303,10 +308,10 @@ impl<'a> PrunedProgram<'a> {
     fn body(&self, body: &FunctionBody<'a>) -> Result<Vec<u8>> {
         let mut patch = ModulePatch::new(self.wasm, body.range());
         for operator in body.get_operators_reader()?.into_iter_with_offsets() {
-            let (operator, at) = operator?;
-            if let Some(function) = named_function(&operator) {
+            let (operator, offset) = operator?;
+            if let Some(function) = referenced_function(&operator) {
                 // The index follows the one-byte opcode.
-                patch.set(at + 1, self.number(function))?;
+                patch.set(offset + 1, self.new_index(function))?;
             }
         }
         patch.finish()
@@ -321,7 +326,7 @@ mod tests {
 
     /// A program with the given imports and parts, and enough unused exports to be pruned.
     fn program(imports: &str, parts: &str) -> Vec<u8> {
-        let unwanted: String = (0..FEW_EXPORTS)
+        let unwanted: String = (0..MIN_REMOVABLE_EXPORTS)
             .map(|n| format!(r#"(func (export "f{n}") (result i32) (call $unused))"#))
             .collect();
         let unused = r#"(import "host" "unused" (func $unused (result i32)))"#;
@@ -340,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_reached_by_calls_tables_and_the_start_stays_and_the_rest_goes() {
+    fn only_code_reachable_from_calls_tables_and_start_is_kept() {
         let wasm = program(
             r#"(import "host" "one" (func $one (result i32)))
                (import "host" "unused" (func (result i32)))
@@ -354,9 +359,9 @@ mod tests {
                    (i32.add (global.get $sum)
                        (i32.add (call $inner) (call_indirect (result i32) (i32.const 0)))))"#,
         );
-        let left = pruned(&wasm).unwrap();
+        let left = prune(&wasm).unwrap();
         assert_eq!((run(&wasm).unwrap(), run(&left).unwrap()), (111, 111));
-        let graph = ProgramGraph::of(&left).unwrap();
+        let graph = ProgramGraph::parse(&left).unwrap();
         let imports: Vec<_> = graph.imports.iter().map(|import| import.name).collect();
         assert_eq!(imports, ["one", "ten", "hundred"]);
         assert_eq!((graph.exports.len(), graph.globals.len()), (1, 1));
@@ -373,22 +378,22 @@ mod tests {
             let frames = error.downcast_ref::<WasmBacktrace>().unwrap().frames().iter();
             frames.map(|it| (it.func_index(), it.func_name().map(String::from))).collect::<Vec<_>>()
         };
-        assert_eq!(frames(&pruned(&wasm).unwrap()), frames(&wasm));
+        assert_eq!(frames(&prune(&wasm).unwrap()), frames(&wasm));
         assert_eq!(frames(&wasm)[0].1.as_deref(), Some("deep"));
     }
 
     #[test]
     fn a_program_keeps_its_exports_only_if_it_can_look_names_up() {
         let find = r#"(import "faasm" "library_find" (func $find))"#;
-        assert_eq!(pruned(&program(find, r#"(func (export "_start") (call $find))"#)), None);
-        assert!(pruned(&program(find, r#"(func (export "_start"))"#)).is_some());
+        assert_eq!(prune(&program(find, r#"(func (export "_start") (call $find))"#)), None);
+        assert!(prune(&program(find, r#"(func (export "_start"))"#)).is_some());
     }
 
     #[test]
-    fn pruning_neither_mends_a_program_nor_breaks_one() {
-        assert_eq!(pruned(&program("", r#"(func (export "wrong") (result i32))"#)), None);
+    fn pruning_does_not_change_whether_a_program_is_valid() {
+        assert_eq!(prune(&program("", r#"(func (export "wrong") (result i32))"#)), None);
         let declared_by_export =
             r#"(func $f (export "f")) (func (export "_start") (drop (ref.func $f)))"#;
-        assert_eq!(pruned(&program("", declared_by_export)), None);
+        assert_eq!(prune(&program("", declared_by_export)), None);
     }
 }

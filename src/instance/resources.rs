@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::files::RankFolder;
+use super::files::PrivateRankFiles;
 use super::host::mappings::ProgramBreak;
 use super::host::wasi::WasiState;
-use super::left::LeftByInstance;
 use super::log::GuestLog;
-use super::memory::budget::MemoryGrowth;
+use super::memory::budget::MemoryAccount;
 use super::memory::handle::MemoryHandle;
 use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
+use super::outputs::InstanceOutputs;
 use super::views::ValueViews;
 
 pub struct CallResources {
@@ -22,12 +22,12 @@ pub struct CallResources {
     pub stdin: Bytes,
     /// Bytes that a rank has received from the job's stdin since it started; `None` if no more can
     /// arrive.
-    pub typed: Option<u64>,
+    pub stdin_received: Option<u64>,
     /// The last output written.
     pub output: Bytes,
     /// stdout and stderr.
     pub log: GuestLog,
-    pub growth: MemoryGrowth,
+    pub memory_account: MemoryAccount,
     /// What is mapped above the initial memory.
     pub regions: InstanceRegions,
     /// Set when the guest first uses `brk`.
@@ -35,37 +35,41 @@ pub struct CallResources {
     /// The values that the call has mapped.
     pub views: ValueViews,
     /// Whether the guest's libc has initialized its heap, so that the host may grow the memory.
-    pub primed: bool,
+    pub is_heap_initialized: bool,
     /// The handle through which other threads access the memory. It is created on first use.
-    pub door: Option<Arc<MemoryHandle>>,
+    pub memory_handle: Option<Arc<MemoryHandle>>,
     /// The MPI implementation's state, if the call is a rank.
     pub mpi: Option<Box<dyn Any + Send + Sync>>,
     pub wasi: WasiState,
     /// A rank's private files, which are returned with its output, and the size limit for them.
-    pub folder: Option<(RankFolder, u64)>,
+    pub rank_files: Option<(PrivateRankFiles, u64)>,
     pub network: GuestNetwork,
     /// The handle and output of the child whose output is being read in chunks.
-    pub fetched: Option<(u32, Bytes)>,
+    pub child_output: Option<(u32, Bytes)>,
     /// Children whose failure has already been logged.
-    pub(super) failed: BTreeSet<u32>,
+    pub(super) logged_failures: BTreeSet<u32>,
 }
 
 impl CallResources {
-    pub(super) fn take_left(&mut self) -> LeftByInstance {
-        LeftByInstance {
-            output: self.wasi.printed.take().map_or(std::mem::take(&mut self.output), Into::into),
+    pub(super) fn take_outputs(&mut self) -> InstanceOutputs {
+        InstanceOutputs {
+            output: self
+                .wasi
+                .captured_stdout
+                .take()
+                .map_or(std::mem::take(&mut self.output), Into::into),
             log: self.log.take(),
-            unsent: self.wasi.take_unsent(),
+            unflushed: self.wasi.take_unflushed(),
             locks: Some(std::mem::take(&mut self.wasi.locks)).filter(|held| !held.is_empty()),
-            folder: self.folder.take(),
+            rank_files: self.rank_files.take(),
         }
     }
 
     /// Waits for copies by other threads to finish, then unmaps the regions. This must be called
     /// before the memory is freed.
-    pub(super) fn leave_memory(&mut self) {
-        if let Some(door) = self.door.take() {
-            door.close();
+    pub(super) fn detach_memory(&mut self) {
+        if let Some(handle) = self.memory_handle.take() {
+            handle.close();
         }
         self.regions.release_all();
     }

@@ -8,19 +8,19 @@ use std::time::Instant;
 use tokio::runtime::Handle;
 
 use super::ModuleError;
-use super::carrier::GuestCarriers;
 use super::count::InstanceCount;
-use super::delivery::JobTask;
-use super::files::{self, FileSource, FileSpace, InstanceFiles, PathManner, RankFolder};
-use super::job::{CallControl, FunctionJob, JobOutcome};
-use super::left::LeftByInstance;
+use super::delivery::RunningTask;
+use super::files::{self, FileNamespace, FileSource, InstanceFiles, PathMode, PrivateRankFiles};
 use super::loader::ModuleLoader;
 use super::metrics::FunctionMetrics;
 use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
+use super::outputs::InstanceOutputs;
+use super::run_next::RunNextExecutor;
 use super::state::InstanceState;
+use super::task::{CallControl, CallTask, TaskOutcome};
 use super::threads::ThreadedInstance;
-use super::turns::LongCallTurns;
+use super::time_slicing::LongCallGate;
 use super::wasm_instance::WasmInstance;
 use crate::budget::ByteBudget;
 use crate::clock::now_us;
@@ -31,7 +31,7 @@ use crate::wire::calls::CallTimes;
 
 /// An instance with more memory than this is dropped on the control runtime's blocking threads,
 /// because returning a gibibyte to the kernel takes about 50 ms.
-const LARGE: u64 = 8 << 20;
+const LARGE_MEMORY_BYTES: u64 = 8 << 20;
 
 /// The services that all instances share.
 pub struct InstanceRunner {
@@ -40,20 +40,20 @@ pub struct InstanceRunner {
     pub control: Handle,
     /// The runtime that guests run on.
     pub workers: Handle,
-    pub carriers: Arc<GuestCarriers>,
-    pub gate: Arc<LongCallTurns>,
+    pub executor: Arc<RunNextExecutor>,
+    pub gate: Arc<LongCallGate>,
     /// The node's budget for guest memory.
     pub budget: Arc<ByteBudget>,
     /// The node's budget for the number of loaded libraries.
     pub libraries: Arc<ByteBudget>,
     pub count: Arc<InstanceCount>,
-    pub meters: Arc<FunctionMetrics>,
+    pub metrics: Arc<FunctionMetrics>,
     pub network: Arc<NodeNetwork>,
 }
 
 /// The instances of a call, which must outlive its future so that they can be torn down.
 #[derive(Default)]
-struct MadeForCall {
+struct CallInstances {
     instance: Option<WasmInstance>,
     threads: Option<ThreadedInstance>,
 }
@@ -64,7 +64,7 @@ impl InstanceRunner {
     ///
     /// Guest workers have no timers, so the future is polled in the context of the control runtime.
     /// That includes the delivery of the outcome, which may start other calls.
-    pub async fn run(self: Arc<Self>, running: Box<JobTask>) {
+    pub async fn run(self: Arc<Self>, running: Box<RunningTask>) {
         let mut run = std::pin::pin!(self.run_to_outcome(running));
         std::future::poll_fn(|cx| {
             let _timers = self.control.enter();
@@ -73,57 +73,60 @@ impl InstanceRunner {
         .await;
     }
 
-    async fn run_to_outcome(&self, mut running: Box<JobTask>) {
-        let job = &mut running.job;
-        let control = job.control.clone();
-        let mut made = MadeForCall::default();
+    async fn run_to_outcome(&self, mut running: Box<RunningTask>) {
+        let task = &mut running.task;
+        let control = task.control.clone();
+        let mut instances = CallInstances::default();
         // Boxed to keep a blocked call small: every enclosing future would reserve space for this
         // one, some of them twice.
-        let guest = Box::pin(self.drive(job, &mut made));
-        let mut result = self.watch(&control, guest).await;
+        let guest = Box::pin(self.execute(task, &mut instances));
+        let mut result = self.poll_until_terminated(&control, guest).await;
         // Free the pool slot before reporting the outcome.
-        let mut left = match (made.instance, made.threads) {
-            (Some(cell), _) => self.take_down(cell).await,
+        let mut outputs = match (instances.instance, instances.threads) {
+            (Some(wasm_instance), _) => self.tear_down(wasm_instance).await,
             (_, Some(threads)) => {
-                Box::pin(self.end_threads(threads)).await.unwrap_or_else(|error| {
+                Box::pin(self.tear_down_threads(threads)).await.unwrap_or_else(|error| {
                     result = Err(error);
-                    LeftByInstance::default()
+                    InstanceOutputs::default()
                 })
             }
-            (None, None) => LeftByInstance::default(),
+            (None, None) => InstanceOutputs::default(),
         };
-        if let Err(error) = left.keep(&job.host, &self.control).await {
+        if let Err(error) = outputs.persist(&task.host, &self.control).await {
             result = result.and(Err(error));
         }
-        let LeftByInstance { output, log, .. } = left;
+        let InstanceOutputs { output, log, .. } = outputs;
         let ended_us = now_us();
         let started_us = match control.started_us() {
             0 => ended_us,
             started => started,
         };
-        self.meters.ended(&result);
+        self.metrics.record_result(&result);
         let times = CallTimes { accepted_us: 0, started_us, ended_us };
         // Likewise, release what the call's children left behind.
-        let JobTask { job, delivery } = *running;
-        drop(job);
-        delivery.deliver(JobOutcome { result, output, log, times });
+        let RunningTask { task, delivery } = *running;
+        drop(task);
+        delivery.deliver(TaskOutcome { result, output, log, times });
     }
 
     /// Drops an instance and returns its outputs.
-    async fn take_down(&self, mut cell: WasmInstance) -> LeftByInstance {
-        let left = cell.take_left();
-        if cell.memory() <= LARGE {
-            drop(cell);
-        } else if let Err(error) = self.control.spawn_blocking(move || drop(cell)).await {
+    async fn tear_down(&self, mut wasm_instance: WasmInstance) -> InstanceOutputs {
+        let outputs = wasm_instance.take_outputs();
+        if wasm_instance.private_memory() <= LARGE_MEMORY_BYTES {
+            drop(wasm_instance);
+        } else if let Err(error) = self.control.spawn_blocking(move || drop(wasm_instance)).await {
             tracing::error!(%error, "failed to tear down a large instance");
         }
-        left
+        outputs
     }
 
     /// Stops and drops the threads of a call, and returns its outputs.
-    async fn end_threads(&self, threads: ThreadedInstance) -> Result<LeftByInstance, CallError> {
+    async fn tear_down_threads(
+        &self,
+        threads: ThreadedInstance,
+    ) -> Result<InstanceOutputs, CallError> {
         threads.stop().await;
-        if threads.weight() <= LARGE {
+        if threads.teardown_cost() <= LARGE_MEMORY_BYTES {
             return Ok(threads.finish());
         }
         self.control.spawn_blocking(move || threads.finish()).await.map_err(|error| {
@@ -131,76 +134,89 @@ impl InstanceRunner {
         })
     }
 
-    async fn drive(&self, job: &mut FunctionJob, made: &mut MadeForCall) -> Result<u8, CallError> {
-        let module = self.module(job.call.entry.wasm).await?;
-        job.control.set_started_us(now_us());
-        job.host.started();
-        let timed = self.meters.started().then(Instant::now);
-        let manner = match (module.exports.names_whole_paths, job.rank.is_some()) {
-            (true, _) => PathManner::Whole,
-            (false, true) => PathManner::Either,
-            (false, false) => PathManner::Confined,
+    async fn execute(
+        &self,
+        task: &mut CallTask,
+        instances: &mut CallInstances,
+    ) -> Result<u8, CallError> {
+        let module = self.load_module(task.call.entry.wasm).await?;
+        task.control.set_started_us(now_us());
+        task.host.on_started();
+        let timed = self.metrics.started().then(Instant::now);
+        let path_mode = match (module.exports.uses_absolute_paths, task.rank.is_some()) {
+            (true, _) => PathMode::Absolute,
+            (false, true) => PathMode::Ambiguous,
+            (false, false) => PathMode::Confined,
         };
         // Rare paths are boxed, so that they do not enlarge this future.
-        let state = match job.rank.is_some() {
-            true => Box::pin(self.rank(job, manner)).await?,
-            false => self.function(job, manner),
+        let state = match task.rank.is_some() {
+            true => Box::pin(self.rank_state(task, path_mode)).await?,
+            false => self.function_state(task, path_mode),
         };
         if let ModuleImports::Threaded(_, memory) = &module.imports {
             let started = ThreadedInstance::start(self, (module.clone(), memory.clone()), state)?;
-            return Box::pin(made.threads.insert(started).run()).await;
+            return Box::pin(instances.threads.insert(started).run()).await;
         }
-        let (module, warm) = module.next();
-        let cell = made.instance.insert(WasmInstance::new(module.clone(), warm, state));
-        let instance = cell.instantiate().await?;
-        if let Some(begun) = timed {
-            self.meters.instantiated(begun.elapsed());
+        let (module, warm) = module.select_pool();
+        let wasm_instance =
+            instances.instance.insert(WasmInstance::new(module.clone(), warm, state));
+        let instance = wasm_instance.instantiate().await?;
+        if let Some(start) = timed {
+            self.metrics.record_instantiation(start.elapsed());
         }
-        cell.run(&module, instance, job.call.start).await
+        wasm_instance.run(&module, instance, task.call.start).await
     }
 
-    fn function(&self, job: &mut FunctionJob, manner: PathManner) -> InstanceState {
-        let files = InstanceFiles::Unused(FileSource {
-            trees: job.files.take(),
-            user: job.call.key.user.clone(),
-            directory: job.call.entry.settings.directory.clone(),
+    fn function_state(&self, task: &mut CallTask, path_mode: PathMode) -> InstanceState {
+        let files = InstanceFiles::Unmounted(FileSource {
+            trees: task.files.take(),
+            user: task.call.key.user.clone(),
+            working_directory: task.call.entry.settings.directory.clone(),
             budget: self.budget.clone(),
-            manner,
+            path_mode,
         });
-        InstanceState::new(job, self, files, Vec::new())
+        InstanceState::new(task, self, files, Vec::new())
     }
 
     /// A rank mounts its job's shared file tree. Without one, it gets a private copy of the files
     /// in its input, and returns them with its output.
-    async fn rank(
+    async fn rank_state(
         &self,
-        job: &mut FunctionJob,
-        manner: PathManner,
+        task: &mut CallTask,
+        path_mode: PathMode,
     ) -> Result<InstanceState, CallError> {
         let failed = |error: FileError| {
-            let why = format!("failed to set up the job's files: {error}");
-            CallError::new(Errno::Failed, why)
+            let detail = format!("failed to set up the job's files: {error}");
+            CallError::new(Errno::Failed, detail)
         };
-        if let Some(tree) = job.job_tree.take() {
-            let how = (manner, &self.budget);
-            let found = files::shared(&mut Arc::make_mut(&mut job.call).input, tree, how)
-                .await
-                .map_err(failed)?;
-            if let Some((space, given)) = found {
-                return Ok(InstanceState::new(job, self, InstanceFiles::Ready(space), given));
+        if let Some(tree) = task.job_tree.take() {
+            let options = (path_mode, &self.budget);
+            let mounted =
+                files::mount_shared(&mut Arc::make_mut(&mut task.call).input, tree, options)
+                    .await
+                    .map_err(failed)?;
+            if let Some((namespace, environment)) = mounted {
+                return Ok(InstanceState::new(
+                    task,
+                    self,
+                    InstanceFiles::Mounted(namespace),
+                    environment,
+                ));
             }
         }
-        let (folder, given) = RankFolder::of(&mut Arc::make_mut(&mut job.call).input, &self.budget)
-            .await
-            .map_err(failed)?;
-        let files = InstanceFiles::Ready(FileSpace::new(folder.folder.clone(), manner));
-        let mut state = InstanceState::new(job, self, files, given);
-        state.folder = Some((folder, state.limits.output));
+        let (rank_files, environment) =
+            PrivateRankFiles::from_input(&mut Arc::make_mut(&mut task.call).input, &self.budget)
+                .await
+                .map_err(failed)?;
+        let files =
+            InstanceFiles::Mounted(FileNamespace::new(rank_files.directory.clone(), path_mode));
+        let mut state = InstanceState::new(task, self, files, environment);
+        state.rank_files = Some((rank_files, state.limits.output));
         Ok(state)
     }
 
-    async fn module(&self, wasm: BlobHash) -> Result<Arc<ReadyModule>, CallError> {
-        if let Some(ready) = self.modules.ready(&wasm) {
+    async fn load_module(&self, wasm: BlobHash) -> Result<Arc<ReadyModule>, CallError> {
+        if let Some(ready) = self.modules.cached(&wasm) {
             return Ok(ready);
         }
         let loaded = self.modules.load(wasm, None).await;
@@ -212,14 +228,14 @@ impl InstanceRunner {
 
     /// Polls a guest until it completes or `control` terminates it. The future is dropped before
     /// this returns.
-    async fn watch(
+    async fn poll_until_terminated(
         &self,
         control: &CallControl,
         mut guest: Pin<Box<impl Future<Output = Result<u8, CallError>>>>,
     ) -> Result<u8, CallError> {
-        std::future::poll_fn(move |cx| match control.poll_ended(cx) {
+        std::future::poll_fn(move |cx| match control.poll_terminated(cx) {
             Some(reason) => Poll::Ready(Err(control.error(reason))),
-            None => control.runs(|| guest.as_mut().poll(cx)),
+            None => control.time_poll(|| guest.as_mut().poll(cx)),
         })
         .await
     }

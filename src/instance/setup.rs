@@ -10,13 +10,13 @@ use wasmtime::{Engine, Linker};
 use super::actor::InstanceActors;
 use super::count::{EpochTicker, InstanceCount};
 use super::engine::{self, PoolKind};
-use super::libraries::MAX_ALL;
+use super::libraries::MAX_NODE_LIBRARIES;
 use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
 use super::runner::InstanceRunner;
 use super::state::InstanceState;
-use super::turns::LongCallTurns;
+use super::time_slicing::LongCallGate;
 use super::{Functions, ModuleSource, threads};
 use crate::budget::ByteBudget;
 use crate::busy_poll::BusyPoll;
@@ -31,7 +31,7 @@ const GUEST_NICE: i32 = 5;
 const COMPILER_NICE: i32 = 10;
 /// The number of polls between a worker's checks of the global queue, which other runtimes fill. It
 /// is small because one poll can take a millisecond, but not 1, which would starve the local queue.
-const QUEUE_INTERVAL: u32 = 2;
+const GLOBAL_QUEUE_INTERVAL: u32 = 2;
 /// Stack of a compiler thread, in bytes: Cranelift recurses deeply on generated code.
 const COMPILER_STACK: usize = 8 << 20;
 
@@ -57,7 +57,7 @@ pub enum FunctionStartError {
     #[error("failed to start a thread: {0}")]
     Thread(#[source] std::io::Error),
     #[error("failed to open the compiled module directory {dir}: {error}")]
-    Folder { dir: PathBuf, error: std::io::Error },
+    Directory { dir: PathBuf, error: std::io::Error },
     #[error("invalid setting function.network: {0}")]
     Network(String),
     #[error("failed to determine the machine's memory size: {0}")]
@@ -69,7 +69,7 @@ pub enum FunctionStartError {
 /// The running component.
 pub struct RunningFunctions {
     pub runner: Arc<InstanceRunner>,
-    pub crew: Arc<InstanceActors>,
+    pub actors: Arc<InstanceActors>,
     /// The number of threads that run guests.
     pub workers: usize,
     _ticker: EpochTicker,
@@ -126,10 +126,10 @@ impl Functions {
         let threaded = threaded.transpose().map_err(failed)?;
         let others = threaded.iter().map(Linker::engine).chain([&engine]);
         let engines = warm.iter().map(|pool| &pool.engine).chain(others).cloned().collect();
-        let meters = Arc::new(FunctionMetrics::register());
+        let metrics = Arc::new(FunctionMetrics::register());
         let network = NodeNetwork::new(&options).map_err(FunctionStartError::Network)?;
         let count = InstanceCount::new(instances, engine::max_map_count());
-        let folder = |error| FunctionStartError::Folder { dir: dir.clone(), error };
+        let directory_error = |error| FunctionStartError::Directory { dir: dir.clone(), error };
         let modules = ModuleLoader::open(ModuleLoaderSetup {
             engine: engine.clone(),
             linker: linker(&engine).map_err(failed)?,
@@ -137,38 +137,38 @@ impl Functions {
             warm,
             dir: dir.clone(),
             cache: options.module_cache,
-            compilers: Box::new(move || compilers(workers)),
+            compilers: Box::new(move || compiler_pool(workers)),
             source,
             control: control.clone(),
-            meters: meters.clone(),
+            metrics: metrics.clone(),
         })
-        .map_err(folder)?;
+        .map_err(directory_error)?;
         let ticker =
             EpochTicker::start(engines, count.clone()).map_err(FunctionStartError::Thread)?;
         let guests = guest_runtime(workers).map_err(FunctionStartError::Thread)?;
         crate::telemetry::allocator::release_periodically(guests.handle(), &control);
-        let crew = InstanceActors::start(guests.handle().clone())?;
+        let actors = InstanceActors::start(guests.handle().clone())?;
         let runner = Arc::new(InstanceRunner {
-            carriers: crew.carriers.clone(),
+            executor: actors.executor.clone(),
             modules,
             control,
             workers: guests.handle().clone(),
-            gate: LongCallTurns::new(workers),
+            gate: LongCallGate::new(workers),
             budget: ByteBudget::new(memory_budget(&options)?),
-            libraries: ByteBudget::new(MAX_ALL.into()),
+            libraries: ByteBudget::new(MAX_NODE_LIBRARIES.into()),
             count,
-            meters,
+            metrics,
             network,
         });
         let running =
-            RunningFunctions { runner, crew, workers, _ticker: ticker, guests: Some(guests) };
+            RunningFunctions { runner, actors, workers, _ticker: ticker, guests: Some(guests) };
         Ok(Self { inner: Arc::new(running) })
     }
 }
 
 /// Builds the warm pool's engine, if this machine supports it.
 fn warm_engine(instances: usize) -> Option<Engine> {
-    if !engine::has_warm() {
+    if !engine::supports_warm_pool() {
         tracing::warn!(
             "the warm pool requires PAGEMAP_SCAN (Linux 6.7); instances will start more slowly"
         );
@@ -210,23 +210,23 @@ fn guest_runtime(workers: usize) -> std::io::Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(workers)
         .thread_name("faasm-guest")
-        .global_queue_interval(QUEUE_INTERVAL)
-        .on_thread_start(|| give_way(GUEST_NICE))
+        .global_queue_interval(GLOBAL_QUEUE_INTERVAL)
+        .on_thread_start(|| lower_priority(GUEST_NICE))
         .build()
 }
 
-fn compilers(workers: usize) -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> {
+fn compiler_pool(workers: usize) -> Result<rayon::ThreadPool, rayon::ThreadPoolBuildError> {
     rayon::ThreadPoolBuilder::new()
         .num_threads(workers)
         .thread_name(|n| format!("faasm-compile-{n}"))
         .stack_size(COMPILER_STACK)
-        .start_handler(|_| give_way(COMPILER_NICE))
+        .start_handler(|_| lower_priority(COMPILER_NICE))
         .panic_handler(|_| tracing::error!("a compiler thread panicked"))
         .build()
 }
 
 /// Lowers this thread's priority. A failure is only logged.
-fn give_way(nice: i32) {
+fn lower_priority(nice: i32) {
     if let Err(error) = rustix::process::setpriority_process(None, nice) {
         tracing::warn!(%error, "failed to lower a thread's priority");
     }

@@ -10,20 +10,20 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use wasmtime::{Memory, StoreContextMut, UpdateDeadline};
 
-use super::ending::GuestStop;
 use super::files::InstanceFiles;
 use super::guest_clock::UserClock;
-use super::job::{CallControl, CallDescription, CallHost, FunctionJob};
 use super::libraries::LoadedLibraries;
 use super::log::GuestLog;
-use super::memory::budget::MemoryGrowth;
+use super::memory::budget::MemoryAccount;
 use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
-use super::ranks::SeatedRank;
+use super::ranks::AttachedRank;
 use super::resources::CallResources;
 use super::runner::InstanceRunner;
+use super::task::{CallControl, CallDescription, CallHost, CallTask};
+use super::termination::GuestStop;
 use super::threads::GuestThread;
-use super::turns::{ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, WorkerClaim};
+use super::time_slicing::{LongCallGate, LongCallPermit, SliceAction, SliceCounter, WorkerClaim};
 use super::views::ValueViews;
 use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
@@ -44,7 +44,7 @@ pub struct InstanceState {
     pub memory: Option<Memory>,
     pub libraries: LoadedLibraries,
     /// The current nesting depth of callbacks into the guest.
-    pub callbacks: u32,
+    pub callback_depth: u32,
     /// With threads, the permits for the stacks that callbacks have needed.
     pub(super) callback_stacks: Vec<MappingPermit>,
     /// Initialized on first use.
@@ -57,78 +57,81 @@ pub struct InstanceState {
     pub thread: Option<GuestThread>,
     resources: Option<Box<CallResources>>,
     /// The number of the job's ranks on this node; 1 for an ordinary function.
-    ranks_here: u32,
-    pace: ComputePace,
+    local_ranks: u32,
+    slices: SliceCounter,
     /// Created when the call becomes long-running.
-    turns: Option<(Arc<LongCallPermit>, WorkerClaim)>,
-    gate: Arc<LongCallTurns>,
+    long_running: Option<(Arc<LongCallPermit>, WorkerClaim)>,
+    gate: Arc<LongCallGate>,
 }
 
 /// Marks an entry in a call's arguments as an environment variable. A real argument never contains
 /// it.
-pub const VARIABLE: char = '\0';
+pub const ENV_ARG_PREFIX: char = '\0';
 
 impl InstanceState {
     /// Creates the state of a call that is about to start. `environment` holds the variables set by
     /// its job.
     pub fn new(
-        job: &mut FunctionJob,
-        shared: &InstanceRunner,
+        task: &mut CallTask,
+        runner: &InstanceRunner,
         files: InstanceFiles,
-        mut given: Vec<String>,
+        mut environment: Vec<String>,
     ) -> Self {
-        let call = &job.call;
-        given.extend(
-            call.args.iter().filter_map(|text| text.strip_prefix(VARIABLE)).map(str::to_owned),
+        let call = &task.call;
+        environment.extend(
+            call.args
+                .iter()
+                .filter_map(|text| text.strip_prefix(ENV_ARG_PREFIX))
+                .map(str::to_owned),
         );
         let mut limits = call.entry.limits.clone();
-        let places = shared.count.windows().clone();
-        let kept = if job.rank.is_some() { limits.rank_log() } else { limits.log };
-        if job.rank.is_some() {
+        let mappings = runner.count.windows().clone();
+        let retained = if task.rank.is_some() { limits.rank_log() } else { limits.log };
+        if task.rank.is_some() {
             // A client that follows the job receives the whole log.
-            limits.log = limits.log.max(FunctionLimits::RANK_PRINTS);
+            limits.log = limits.log.max(FunctionLimits::MIN_RANK_STREAM);
         }
-        let (mpi, ranks_here) = job.rank.take().map(SeatedRank::apart).unzip();
+        let (mpi, local_ranks) = task.rank.take().map(AttachedRank::split).unzip();
         let resources = CallResources {
-            typed: mpi.is_some().then_some(0),
+            stdin_received: mpi.is_some().then_some(0),
             stdin: call.input.clone(),
             output: Bytes::new(),
-            log: GuestLog::new(job.control.clone(), kept, limits.log),
-            growth: MemoryGrowth::new(limits.memory, shared.budget.clone()),
+            log: GuestLog::new(task.control.clone(), retained, limits.log),
+            memory_account: MemoryAccount::new(limits.memory, runner.budget.clone()),
             regions: InstanceRegions::default(),
             program_break: None,
-            views: ValueViews::new(job.state.take(), call.call, call.key.user.clone(), places),
-            primed: false,
-            door: None,
+            views: ValueViews::new(task.state.take(), call.call, call.key.user.clone(), mappings),
+            is_heap_initialized: false,
+            memory_handle: None,
             mpi,
-            wasi: WasiState::new(files, call.entry.settings.clone(), given),
-            folder: None,
+            wasi: WasiState::new(files, call.entry.settings.clone(), environment),
+            rank_files: None,
             network: GuestNetwork::new(
-                shared.network.clone(),
+                runner.network.clone(),
                 call.entry.clone(),
                 call.key.user.clone(),
             ),
-            fetched: None,
-            failed: BTreeSet::new(),
+            child_output: None,
+            logged_failures: BTreeSet::new(),
         };
         Self {
-            host: job.host.clone(),
+            host: task.host.clone(),
             call: call.clone(),
-            control: job.control.clone(),
+            control: task.control.clone(),
             limits,
             memory: None,
-            libraries: LoadedLibraries::new(shared.modules.clone(), shared.libraries.clone()),
-            callbacks: 0,
+            libraries: LoadedLibraries::new(runner.modules.clone(), runner.libraries.clone()),
+            callback_depth: 0,
             callback_stacks: Vec::new(),
             clock: OnceLock::new(),
-            workers: shared.workers.clone(),
-            control_runtime: shared.control.clone(),
+            workers: runner.workers.clone(),
+            control_runtime: runner.control.clone(),
             thread: None,
             resources: Some(Box::new(resources)),
-            ranks_here: ranks_here.unwrap_or(1),
-            pace: ComputePace::default(),
-            turns: None,
-            gate: shared.gate.clone(),
+            local_ranks: local_ranks.unwrap_or(1),
+            slices: SliceCounter::default(),
+            long_running: None,
+            gate: runner.gate.clone(),
         }
     }
 
@@ -141,16 +144,16 @@ impl InstanceState {
             limits: self.limits.clone(),
             memory: None,
             libraries: self.libraries.sibling(),
-            callbacks: 0,
+            callback_depth: 0,
             callback_stacks: Vec::new(),
             clock: OnceLock::new(),
             workers: self.workers.clone(),
             control_runtime: self.control_runtime.clone(),
             thread: None,
             resources: None,
-            ranks_here: self.ranks_here,
-            pace: ComputePace::default(),
-            turns: None,
+            local_ranks: self.local_ranks,
+            slices: SliceCounter::default(),
+            long_running: None,
             gate: self.gate.clone(),
         }
     }
@@ -158,20 +161,22 @@ impl InstanceState {
     /// The number of threads that the function may run in parallel: the value set for its job or at
     /// upload, or else its share of the node's workers.
     pub(super) fn thread_count(&self) -> u32 {
-        let of_job = self.wasi.given.iter().rev().find_map(|text| {
+        let job_threads = self.wasi.job_environment.iter().rev().find_map(|text| {
             text.strip_prefix(FunctionSettings::THREADS_VARIABLE)?.strip_prefix('=')?.parse().ok()
         });
         let workers = u32::try_from(self.gate.workers()).unwrap_or(u32::MAX);
-        let count =
-            match of_job.filter(|_| self.mpi.is_some()).unwrap_or(self.wasi.settings.threads) {
-                0 => workers / self.ranks_here.max(1),
-                given => given,
-            };
+        let count = match job_threads
+            .filter(|_| self.mpi.is_some())
+            .unwrap_or(self.wasi.settings.threads)
+        {
+            0 => workers / self.local_ranks.max(1),
+            configured => configured,
+        };
         count.clamp(1, FunctionSettings::MAX_THREADS)
     }
 
     /// Acquires the call's resources, unless this thread already holds them.
-    pub fn hold(&mut self) -> impl Future<Output = ()> {
+    pub fn acquire_resources(&mut self) -> impl Future<Output = ()> {
         std::future::poll_fn(|context| {
             if let (None, Some(thread)) = (&self.resources, &self.thread) {
                 self.resources = Some(std::task::ready!(thread.poll_resources(context.waker())));
@@ -182,42 +187,42 @@ impl InstanceState {
 
     /// Releases the resources to the call's other threads. Does nothing if the module has no
     /// threads.
-    pub fn release(&mut self) {
+    pub fn release_resources(&mut self) {
         if let Some(thread) = &self.thread
             && let Some(resources) = self.resources.take()
         {
-            thread.give(resources);
+            thread.release_resources(resources);
         }
     }
 
     /// The rank's MPI state and the guest runtime, if the call is a rank without threads.
-    pub fn lone_rank(&mut self) -> Option<(&mut (dyn Any + Send + Sync), &Handle)> {
+    pub fn single_threaded_rank(&mut self) -> Option<(&mut (dyn Any + Send + Sync), &Handle)> {
         let resources = self.resources.as_mut().filter(|_| self.thread.is_none())?;
         Some((resources.mpi.as_deref_mut()?, &self.workers))
     }
 
     /// The arguments of `main`, after the function's name.
     pub fn args(&self) -> impl Iterator<Item = &str> {
-        self.call.args.iter().map(String::as_str).filter(|text| !text.starts_with(VARIABLE))
+        self.call.args.iter().map(String::as_str).filter(|text| !text.starts_with(ENV_ARG_PREFIX))
     }
 
     /// The guest is about to block. A long-running call gives up its permit and its claim on a
     /// worker.
     pub fn begin_wait(&mut self) {
-        if let Some((permit, claim)) = &mut self.turns {
+        if let Some((permit, claim)) = &mut self.long_running {
             permit.release();
             claim.set(0);
         }
     }
 
     pub fn end_wait(&mut self) {
-        self.pace.waited();
+        self.slices.reset();
     }
 
     /// Appends to the log. Exceeding the log limit terminates the call.
     pub fn write_log(&mut self, text: &[u8]) -> Result<(), GuestStop> {
-        let room = self.log.room();
-        self.host.wrote(text.get(..room).unwrap_or(text));
+        let remaining = self.log.remaining();
+        self.host.on_log_write(text.get(..remaining).unwrap_or(text));
         if self.log.append(text) {
             return Ok(());
         }
@@ -230,40 +235,44 @@ impl InstanceState {
     }
 
     /// Logs a child's failure once, if the line fits.
-    pub fn note_failure(&mut self, child: u32) {
-        let (Some(call), Ok(why)) = (self.host.child_id(child), self.host.error_text(child)) else {
+    pub fn log_child_failure(&mut self, child: u32) {
+        let (Some(call), Ok(reason)) = (self.host.child_id(child), self.host.error_text(child))
+        else {
             return;
         };
-        let line = format!("faasm: the chained call {call} failed: {why}\n");
-        if !why.is_empty() && line.len() <= self.log.room() && self.failed.insert(child) {
-            self.note(&line);
+        let line = format!("faasm: the chained call {call} failed: {reason}\n");
+        if !reason.is_empty()
+            && line.len() <= self.log.remaining()
+            && self.logged_failures.insert(child)
+        {
+            self.log_host_message(&line);
         }
     }
 
     /// Appends a line from the host to the log, if it fits.
-    pub fn note(&mut self, line: &str) {
-        if line.len() <= self.log.room() {
-            self.host.wrote(line.as_bytes());
+    pub fn log_host_message(&mut self, line: &str) {
+        if line.len() <= self.log.remaining() {
+            self.host.on_log_write(line.as_bytes());
             self.log.append(line.as_bytes());
         }
     }
 
     /// The epoch callback, which yields at the end of each time slice.
-    pub fn slice_ended(cx: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
+    pub fn on_slice_end(cx: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
         let mut cx = cx;
         let state = cx.data_mut();
-        match state.pace.slice_ended() {
-            SliceVerdict::Yield => {
+        match state.slices.on_slice_end() {
+            SliceAction::Yield => {
                 return Ok(UpdateDeadline::YieldCustom(1, Box::pin(yield_now())));
             }
-            SliceVerdict::BecomesLong => state.host.long_running(),
-            SliceVerdict::Queue => {}
+            SliceAction::BecomeLongRunning => state.host.on_long_running(),
+            SliceAction::WaitForPermit => {}
         }
         let (permit, claim) = state
-            .turns
+            .long_running
             .get_or_insert_with(|| (Arc::default(), WorkerClaim::new(state.gate.clone(), 0)));
         claim.set(1);
-        let next = permit.clone().next(state.gate.clone());
+        let next = permit.clone().requeue(state.gate.clone());
         Ok(UpdateDeadline::YieldCustom(1, Box::pin(next)))
     }
 }
@@ -288,6 +297,6 @@ impl DerefMut for InstanceState {
 
 impl Drop for InstanceState {
     fn drop(&mut self) {
-        self.release();
+        self.release_resources();
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
 use crate::quota::{MappingPermit, MappingQuota};
-use crate::state::access::{StateHost, StateSpace, ValueCopy, ValuePart};
+use crate::state::access::{CachedValueHandle, StateHost, StateProvider, ValuePart};
 
 /// The limit per instance. Each window uses some of the process's mappings, which the kernel
 /// limits.
@@ -17,22 +17,22 @@ const MAX_POINTERS: usize = 4_096;
 
 /// The most ranges per window that are remembered as fetched. Others are looked up in the cached
 /// value.
-const MAX_FILLED: usize = 32;
+const MAX_FETCHED_RANGES: usize = 32;
 
 /// A mapped window of a value.
 struct ValueView {
-    value: Arc<dyn ValueCopy>,
+    value: Arc<dyn CachedValueHandle>,
     /// Aligned to WebAssembly pages.
     window: ValuePart,
     address: u32,
     /// The unreleased pointers, as address, thread and length.
     pointers: BTreeSet<(u32, u32, u64)>,
     /// Set when there were too many pointers to track, so that the window is never unmapped.
-    stays: bool,
+    is_permanent: bool,
     /// The ranges that have been fetched. They are valid until the cached value's invalidation
     /// count changes.
-    filled: Vec<ValuePart>,
-    epoch: u64,
+    fetched: Vec<ValuePart>,
+    invalidation_count: u64,
 }
 
 /// An instance's access to the state, and its mapped windows.
@@ -40,32 +40,32 @@ pub struct ValueViews {
     /// The calling thread. A window that one thread releases stays mapped for others that hold the
     /// same pointer.
     pub thread: u32,
-    space: Option<Arc<dyn StateSpace>>,
+    provider: Option<Arc<dyn StateProvider>>,
     call: CallId,
     user: Name,
     host: Option<Arc<dyn StateHost>>,
     by_key: HashMap<Box<str>, Vec<ValueView>>,
     windows: usize,
-    places: Arc<MappingQuota>,
+    mappings: Arc<MappingQuota>,
 }
 
 impl ValueViews {
     pub fn new(
-        space: Option<Arc<dyn StateSpace>>,
+        provider: Option<Arc<dyn StateProvider>>,
         call: CallId,
         user: Name,
-        places: Arc<MappingQuota>,
+        mappings: Arc<MappingQuota>,
     ) -> Self {
         let by_key = HashMap::new();
-        Self { thread: 0, space, call, user, host: None, by_key, windows: 0, places }
+        Self { thread: 0, provider, call, user, host: None, by_key, windows: 0, mappings }
     }
 
     /// Opens the call's access to the state on first use. Fails with `FAASM_ENOSYS` if state is
     /// unavailable.
     pub fn host(&mut self) -> Result<&Arc<dyn StateHost>, Errno> {
         if self.host.is_none() {
-            let space = self.space.as_ref().ok_or(Errno::NoSys)?;
-            self.host = Some(space.open(self.call, &self.user));
+            let provider = self.provider.as_ref().ok_or(Errno::NoSys)?;
+            self.host = Some(provider.open(self.call, &self.user));
         }
         self.host.as_ref().ok_or(Errno::NoSys)
     }
@@ -74,7 +74,7 @@ impl ValueViews {
     /// applies if the range is mapped and fetched, the cached value is current, and the call holds
     /// no global lock.
     pub fn find(&mut self, key: &str, part: Option<ValuePart>) -> Option<(u32, u64)> {
-        if !self.host.as_ref()?.is_plain() {
+        if !self.host.as_ref()?.has_no_global_locks() {
             return None;
         }
         let views = self.by_key.get_mut(key)?;
@@ -90,7 +90,7 @@ impl ValueViews {
     pub fn pointer(
         &mut self,
         key: &str,
-        value: &dyn ValueCopy,
+        value: &dyn CachedValueHandle,
         part: ValuePart,
     ) -> Option<(u32, bool)> {
         let thread = self.thread;
@@ -98,17 +98,22 @@ impl ValueViews {
     }
 
     /// Marks `part` as fetched and returns a pointer to it.
-    pub fn mapped(&mut self, key: &str, value: &dyn ValueCopy, part: ValuePart) -> Option<u32> {
+    pub fn pointer_after_fetch(
+        &mut self,
+        key: &str,
+        value: &dyn CachedValueHandle,
+        part: ValuePart,
+    ) -> Option<u32> {
         let thread = self.thread;
         let view = self.view(key, value, part)?;
-        view.fill(part);
+        view.mark_fetched(part);
         Some(view.pointer(part, thread)?.0)
     }
 
     fn view(
         &mut self,
         key: &str,
-        value: &dyn ValueCopy,
+        value: &dyn CachedValueHandle,
         part: ValuePart,
     ) -> Option<&mut ValueView> {
         let same = |view: &&mut ValueView| {
@@ -119,21 +124,32 @@ impl ValueViews {
 
     /// Reserves the mappings for another window. Returns `None` if the call or its user is at the
     /// limit.
-    pub fn place(&self) -> Option<MappingPermit> {
-        (self.windows < MAX_WINDOWS).then(|| self.places.take(self.user.as_str())).flatten()
+    pub fn reserve_mapping(&self) -> Option<MappingPermit> {
+        (self.windows < MAX_WINDOWS)
+            .then(|| self.mappings.try_acquire(self.user.as_str()))
+            .flatten()
     }
 
     /// Registers a new window and returns a pointer to `part` within it.
     pub fn add(
         &mut self,
         key: &str,
-        value: Arc<dyn ValueCopy>,
+        value: Arc<dyn CachedValueHandle>,
         window: ValuePart,
         address: u32,
         part: ValuePart,
     ) -> Option<u32> {
-        let (pointers, filled, epoch) = (BTreeSet::new(), Vec::new(), value.epoch());
-        let mut view = ValueView { value, window, address, pointers, stays: false, filled, epoch };
+        let (pointers, fetched, invalidation_count) =
+            (BTreeSet::new(), Vec::new(), value.invalidation_count());
+        let mut view = ValueView {
+            value,
+            window,
+            address,
+            pointers,
+            is_permanent: false,
+            fetched,
+            invalidation_count,
+        };
         let pointer = view.pointer(part, self.thread).map(|(pointer, _)| pointer);
         self.by_key.entry(key.into()).or_default().push(view);
         self.windows += 1;
@@ -145,23 +161,23 @@ impl ValueViews {
     pub fn release(&mut self, pointer: u32) -> Result<Option<u32>, Errno> {
         let thread = self.thread;
         let found = self.by_key.iter_mut().find_map(|(key, views)| {
-            let given = |view: &ValueView| {
+            let entry = |view: &ValueView| {
                 let of =
                     |from, to| view.pointers.range((pointer, from, 0)..=(pointer, to, u64::MAX));
                 of(thread, thread).next().or_else(|| of(0, u32::MAX).next()).copied()
             };
             let mut all = views.iter().enumerate();
-            let (at, given) = all.find_map(|(at, view)| Some((at, given(view)?)))?;
-            Some((key.clone(), at, given))
+            let (index, entry) = all.find_map(|(index, view)| Some((index, entry(view)?)))?;
+            Some((key.clone(), index, entry))
         });
-        let (key, at, given) = found.ok_or(Errno::Inval)?;
+        let (key, index, entry) = found.ok_or(Errno::Inval)?;
         let views = self.by_key.get_mut(&key).expect("the key was found above");
-        let view = &mut views[at];
-        view.pointers.remove(&given);
-        if !view.pointers.is_empty() || view.stays {
+        let view = &mut views[index];
+        view.pointers.remove(&entry);
+        if !view.pointers.is_empty() || view.is_permanent {
             return Ok(None);
         }
-        let view = views.swap_remove(at);
+        let view = views.swap_remove(index);
         if views.is_empty() {
             self.by_key.remove(&key);
         }
@@ -173,22 +189,23 @@ impl ValueViews {
 impl ValueView {
     fn covers(&self, part: ValuePart, size: u64) -> bool {
         self.value.is_current()
-            && self.value.epoch() == self.epoch
+            && self.value.invalidation_count() == self.invalidation_count
             && part.end().is_ok_and(|end| end <= size)
-            && self.filled.iter().any(|filled| contains(*filled, part))
+            && self.fetched.iter().any(|fetched| contains(*fetched, part))
     }
 
     /// Marks `part` as fetched.
-    fn fill(&mut self, part: ValuePart) {
-        let epoch = self.value.epoch();
-        if std::mem::replace(&mut self.epoch, epoch) != epoch {
-            self.filled.clear();
+    fn mark_fetched(&mut self, part: ValuePart) {
+        let invalidation_count = self.value.invalidation_count();
+        if std::mem::replace(&mut self.invalidation_count, invalidation_count) != invalidation_count
+        {
+            self.fetched.clear();
         }
-        if !self.filled.iter().any(|filled| contains(*filled, part)) {
-            if self.filled.len() >= MAX_FILLED {
-                self.filled.remove(0);
+        if !self.fetched.iter().any(|fetched| contains(*fetched, part)) {
+            if self.fetched.len() >= MAX_FETCHED_RANGES {
+                self.fetched.remove(0);
             }
-            self.filled.push(part);
+            self.fetched.push(part);
         }
     }
 
@@ -197,7 +214,7 @@ impl ValueView {
         let delta = u32::try_from(part.off - self.window.off).ok()?;
         let pointer = self.address.checked_add(delta)?;
         if self.pointers.len() >= MAX_POINTERS {
-            self.stays = true;
+            self.is_permanent = true;
             return Some((pointer, false));
         }
         Some((pointer, self.pointers.insert((pointer, thread, part.len))))

@@ -8,12 +8,12 @@ use wasmtime::{
     Extern, Func, Instance, ModuleExport, Ref, Store, Trap, UpdateDeadline, WasmParams, WasmResults,
 };
 
-use super::ending::{GuestStop, c_stack_overflow, exit, stopped};
 use super::exports;
-use super::left::LeftByInstance;
-use super::memory::cleaning;
+use super::memory::reset;
 use super::module::{ModuleImports, ReadyModule};
+use super::outputs::InstanceOutputs;
 use super::state::InstanceState;
+use super::termination::{GuestStop, c_stack_overflow, result_from_error, result_from_exit_code};
 use super::threads::GuestThread;
 use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
@@ -38,8 +38,8 @@ impl WasmInstance {
         state: InstanceState,
     ) -> Self {
         let mut store = Store::new(module.module.engine(), state);
-        store.limiter(|state| &mut state.growth);
-        store.epoch_deadline_callback(InstanceState::slice_ended);
+        store.limiter(|state| &mut state.memory_account);
+        store.epoch_deadline_callback(InstanceState::on_slice_end);
         store.set_epoch_deadline(1);
         Self { module, store, _warm: warm, is_thread: false }
     }
@@ -53,10 +53,10 @@ impl WasmInstance {
         Self { module, store, _warm: None, is_thread: true }
     }
 
-    pub fn becomes(&mut self, thread: GuestThread) {
+    pub fn assign_thread(&mut self, thread: GuestThread) {
         let state = self.store.data_mut();
         state.thread = Some(thread);
-        state.release();
+        state.release_resources();
     }
 
     /// Instantiates the module for a thread, or reuses the instance of an earlier thread.
@@ -69,7 +69,7 @@ impl WasmInstance {
         let (ModuleImports::Threaded(linker, _), Some(thread)) =
             (&self.module.imports, &state.thread)
         else {
-            return Err(refuse(Errno::Failed, "the module does not use threads".into()));
+            return Err(guest_error(Errno::Failed, "the module does not use threads".into()));
         };
         let memory = Extern::SharedMemory(thread.group.memory.clone());
         let imports = self.module.module.imports().map(|import| match import.ty().memory() {
@@ -77,12 +77,12 @@ impl WasmInstance {
             None => linker.get(&mut self.store, import.module(), import.name()),
         });
         let imports = imports.collect::<wasmtime::Result<Vec<_>>>()?;
-        let made = Instance::new_async(&mut self.store, &self.module.module, &imports).await;
+        let result = Instance::new_async(&mut self.store, &self.module.module, &imports).await;
         // Any failure terminates the call, because this store cannot be reused for another thread.
         let instance =
-            made.map_err(|error| match error.is::<Trap>() || error.is::<GuestStop>() {
+            result.map_err(|error| match error.is::<Trap>() || error.is::<GuestStop>() {
                 true => error,
-                false => refuse(Errno::Failed, format!("failed to start a thread: {error:#}")),
+                false => guest_error(Errno::Failed, format!("failed to start a thread: {error:#}")),
             })?;
         self.store.data_mut().libraries.program = Some(instance);
         Ok(instance)
@@ -92,15 +92,15 @@ impl WasmInstance {
     pub async fn run_thread(&mut self, id: u32, argument: i32) -> wasmtime::Result<()> {
         let instance = self.instantiate_thread().await?;
         let start = self.module.exports.thread_start.ok_or_else(|| {
-            refuse(Errno::Failed, "the module does not export `wasi_thread_start`".into())
+            guest_error(Errno::Failed, "the module does not export `wasi_thread_start`".into())
         })?;
-        let start = self.function(instance, &start)?;
-        let ended = self.call::<(u32, i32), ()>(start, (id, argument)).await;
+        let start = self.exported_function(instance, &start)?;
+        let result = self.call::<(u32, i32), ()>(start, (id, argument)).await;
         // The thread may have exited inside a callback from a host call.
         let state = self.store.data_mut();
-        state.release();
-        (state.thread, state.callbacks) = (None, 0);
-        ended
+        state.release_resources();
+        (state.thread, state.callback_depth) = (None, 0);
+        result
     }
 
     /// Instantiates the module. Dropping the future leaves the instance partly initialized.
@@ -115,8 +115,8 @@ impl WasmInstance {
                 ));
             }
         };
-        let made = pre.instantiate_async(&mut self.store).await;
-        let instance = made.map_err(|error| self.failed(&error))?;
+        let result = pre.instantiate_async(&mut self.store).await;
+        let instance = result.map_err(|error| self.instantiation_error(&error))?;
         self.store.data_mut().libraries.program = Some(instance);
         if let Some(memory) = &self.module.exports.memory {
             let memory = instance.get_module_export(&mut self.store, memory);
@@ -132,28 +132,28 @@ impl WasmInstance {
         instance: Instance,
         start: CallEntry,
     ) -> Result<u8, CallError> {
-        match self.enter(module, instance, start).await {
-            Ok(code) => exit(code),
-            Err(error) => stopped(&error, self.store.data().growth.refused()),
+        match self.run_entry(module, instance, start).await {
+            Ok(code) => result_from_exit_code(code),
+            Err(error) => result_from_error(&error, self.store.data().memory_account.last_denial()),
         }
     }
 
     /// Runs the call's main thread and returns its exit code.
-    pub async fn enter(
+    pub async fn run_entry(
         &mut self,
         module: &ReadyModule,
         instance: Instance,
         start: CallEntry,
     ) -> wasmtime::Result<i32> {
-        let ended = match start {
-            CallEntry::Main => self.main(module, instance).await,
-            CallEntry::Table(index) => self.table_entry(module, instance, index).await,
+        let result = match start {
+            CallEntry::Main => self.run_main(module, instance).await,
+            CallEntry::Table(index) => self.run_table_entry(module, instance, index).await,
         };
-        match ended {
+        match result {
             Err(error) if self.c_stack_overflowed(&error, instance) => {
                 Err(wasmtime::Error::new(GuestStop::Fail(c_stack_overflow())))
             }
-            ended => ended,
+            result => result,
         }
     }
 
@@ -166,23 +166,23 @@ impl WasmInstance {
         }
         let pointer = instance.get_global(&mut self.store, exports::STACK_POINTER);
         let state = self.store.data();
-        let own = state.memory.map(|memory| memory.data_size(&self.store));
-        let size = own.or_else(|| Some(state.thread.as_ref()?.group.memory.data_size()));
+        let unshared = state.memory.map(|memory| memory.data_size(&self.store));
+        let size = unshared.or_else(|| Some(state.thread.as_ref()?.group.memory.data_size()));
         let (Some(pointer), Some(size)) = (pointer, size) else { return false };
         pointer.get(&mut self.store).i32().unwrap_or(0).cast_unsigned() as usize > size
     }
 
-    pub fn take_left(&mut self) -> LeftByInstance {
-        self.store.data_mut().take_left()
+    pub fn take_outputs(&mut self) -> InstanceOutputs {
+        self.store.data_mut().take_outputs()
     }
 
     /// Bytes of memory that dropping this instance may have to clear.
-    pub fn memory(&self) -> u64 {
-        self.store.data().growth.private()
+    pub fn private_memory(&self) -> u64 {
+        self.store.data().memory_account.private()
     }
 
-    fn failed(&self, error: &wasmtime::Error) -> CallError {
-        match stopped(error, self.store.data().growth.refused()) {
+    fn instantiation_error(&self, error: &wasmtime::Error) -> CallError {
+        match result_from_error(error, self.store.data().memory_account.last_denial()) {
             Err(error) => error,
             Ok(code) => {
                 let detail = format!("the function exited with code {code} during instantiation");
@@ -191,21 +191,25 @@ impl WasmInstance {
         }
     }
 
-    async fn main(&mut self, module: &ReadyModule, instance: Instance) -> wasmtime::Result<i32> {
+    async fn run_main(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+    ) -> wasmtime::Result<i32> {
         let exports = &module.exports;
         if let Some(start) = &exports.start {
-            let start = self.function(instance, start)?;
+            let start = self.exported_function(instance, start)?;
             self.call::<(), ()>(start, ()).await?;
             return Ok(0);
         }
         let Some(main) = &exports.main else {
-            return Err(refuse(
+            return Err(guest_error(
                 Errno::Failed,
                 "the module exports neither `_start` nor `main`; link it as a command".into(),
             ));
         };
-        self.construct(module, instance).await?;
-        let main = self.function(instance, main)?;
+        self.run_constructors(module, instance).await?;
+        let main = self.exported_function(instance, main)?;
         let code = if main.typed::<(), i32>(&self.store).is_ok() {
             self.call::<(), i32>(main, ()).await?
         } else {
@@ -216,7 +220,7 @@ impl WasmInstance {
         Ok(code)
     }
 
-    async fn table_entry(
+    async fn run_table_entry(
         &mut self,
         module: &ReadyModule,
         instance: Instance,
@@ -224,9 +228,9 @@ impl WasmInstance {
     ) -> wasmtime::Result<i32> {
         // Looked up before any guest code runs: only the module's initial table counts.
         let entry = self.initial_entry(module, instance, index)?;
-        self.construct(module, instance).await?;
+        self.run_constructors(module, instance).await?;
         if let Some(zygote) = &module.exports.zygote {
-            let zygote = self.function(instance, zygote)?;
+            let zygote = self.exported_function(instance, zygote)?;
             if zygote.typed::<(), i32>(&self.store).is_ok() {
                 self.call::<(), i32>(zygote, ()).await?;
             } else {
@@ -244,7 +248,8 @@ impl WasmInstance {
         instance: Instance,
         index: u32,
     ) -> wasmtime::Result<Func> {
-        let invalid = |why: &str| refuse(Errno::Inval, format!("function pointer {index} {why}"));
+        let invalid =
+            |reason: &str| guest_error(Errno::Inval, format!("function pointer {index} {reason}"));
         let export = module.exports.table.as_ref().ok_or_else(|| {
             invalid("cannot be called: the module does not export its function table")
         })?;
@@ -261,7 +266,7 @@ impl WasmInstance {
     }
 
     /// Runs the constructors of a module that is not entered by `_start`.
-    async fn construct(
+    async fn run_constructors(
         &mut self,
         module: &ReadyModule,
         instance: Instance,
@@ -271,25 +276,29 @@ impl WasmInstance {
         else {
             return Ok(());
         };
-        let constructors = self.function(instance, constructors)?;
+        let constructors = self.exported_function(instance, constructors)?;
         self.call::<(), ()>(constructors, ()).await
     }
 
     /// Flushes the guest's stdio buffers to the log.
     async fn flush(&mut self, module: &ReadyModule, instance: Instance) -> wasmtime::Result<()> {
         let Some(flush) = &module.exports.flush else { return Ok(()) };
-        let flush = self.function(instance, flush)?;
+        let flush = self.exported_function(instance, flush)?;
         if flush.typed::<i32, i32>(&self.store).is_ok() {
             self.call::<i32, i32>(flush, 0).await?;
         }
         Ok(())
     }
 
-    fn function(&mut self, instance: Instance, export: &ModuleExport) -> wasmtime::Result<Func> {
+    fn exported_function(
+        &mut self,
+        instance: Instance,
+        export: &ModuleExport,
+    ) -> wasmtime::Result<Func> {
         let found = instance.get_module_export(&mut self.store, export);
-        found
-            .and_then(|export| export.into_func())
-            .ok_or_else(|| refuse(Errno::Failed, "the module's export is not a function".into()))
+        found.and_then(|export| export.into_func()).ok_or_else(|| {
+            guest_error(Errno::Failed, "the module's export is not a function".into())
+        })
     }
 
     async fn call<P, R>(&mut self, function: Func, params: P) -> wasmtime::Result<R>
@@ -298,7 +307,10 @@ impl WasmInstance {
         R: WasmResults + Sync,
     {
         let function = function.typed::<P, R>(&self.store).map_err(|error| {
-            refuse(Errno::Failed, format!("the module's entry point has the wrong type: {error}"))
+            guest_error(
+                Errno::Failed,
+                format!("the module's entry point has the wrong type: {error}"),
+            )
         })?;
         function.call_async(&mut self.store, params).await
     }
@@ -310,9 +322,11 @@ impl Drop for WasmInstance {
             return;
         }
         let state = self.store.data_mut();
-        state.leave_memory();
-        let (Some(memory), Some(first)) = (state.memory, &self.module.first) else { return };
-        if let Err(error) = cleaning::clean(memory.data_mut(&mut self.store), first) {
+        state.detach_memory();
+        let (Some(memory), Some(initial_pages)) = (state.memory, &self.module.initial_pages) else {
+            return;
+        };
+        if let Err(error) = reset::reset_memory(memory.data_mut(&mut self.store), initial_pages) {
             // Continuing would expose one user's memory to another.
             tracing::error!(%error, "failed to clean an instance's memory; aborting");
             std::process::abort();
@@ -320,6 +334,6 @@ impl Drop for WasmInstance {
     }
 }
 
-fn refuse(code: Errno, detail: String) -> wasmtime::Error {
+fn guest_error(code: Errno, detail: String) -> wasmtime::Error {
     wasmtime::Error::new(GuestStop::Fail(CallError::new(code, detail)))
 }

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::ending::{AfterRankEnd, EndTally, where_waited};
-use super::room::ReservedRoom;
+use super::gang::GangReservation;
+use super::outcome::{JobAction, OutcomeTally, summarize_waits};
 use super::run::JobRun;
 use super::tree::JobFiles;
 use crate::calls::Calls;
-use crate::calls::completion::{CallEnd, Completion};
+use crate::calls::completion::{CallOutcome, Completion};
 use crate::calls::live::LiveCall;
 use crate::calls::role::{CallRole, JobCall};
 use crate::calls::tree::CancelScope;
@@ -22,25 +22,25 @@ use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::files::{FileError, JobResults};
 use crate::id::{Attempt, CallId};
-use crate::instance::{CallControl, EndReason, JobOutcome};
+use crate::instance::{CallControl, TaskOutcome, TerminationReason};
 use crate::plural::counted;
 use crate::wire::bundle;
 use crate::wire::calls::{CallEntry, CallTimes, PayloadKind};
-use crate::wire::mpi::RankSeat;
+use crate::wire::mpi::RankAssignment;
 
 /// How long ranks may take to terminate by themselves after a failure or the deadline.
-const BY_THEMSELVES: Duration = Duration::from_millis(500);
+const RANK_EXIT_GRACE: Duration = Duration::from_millis(500);
 /// How much later than other nodes the launcher may learn the cause of a failure. Each node takes
 /// up to 3 s to detect a lost peer.
-const WHY: Duration = Duration::from_secs(3);
+const FAILURE_CAUSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long collecting the ranks' output and files may take. It may start after the job's deadline.
-const GATHERING: Duration = Duration::from_secs(120);
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a job's files are kept if they do not all fit in its output.
-const KEPT: Duration = Duration::from_secs(600);
+const OMITTED_FILES_RETENTION: Duration = Duration::from_secs(600);
 /// The maximum number of omitted files that the log lists. The output lists more.
-const NAMED: usize = 10;
+const MAX_LISTED_FILES: usize = 10;
 /// How long aborted ranks may take to terminate.
-const ENDING: Duration = Duration::from_secs(4);
+const RANK_ABORT_TIMEOUT: Duration = Duration::from_secs(4);
 
 struct StartedRank {
     rank: u32,
@@ -49,7 +49,7 @@ struct StartedRank {
 }
 
 impl StartedRank {
-    async fn wait(&self) -> (u32, Arc<CallEnd>) {
+    async fn wait(&self) -> (u32, Arc<CallOutcome>) {
         (self.rank, self.completion.wait().await)
     }
 }
@@ -60,22 +60,22 @@ pub(super) struct JobLauncher {
     run: Arc<JobRun>,
     live: Arc<LiveCall>,
     /// The job's result and output, once known.
-    end: Option<(Result<u8, CallError>, Bytes)>,
+    outcome: Option<(Result<u8, CallError>, Bytes)>,
 }
 
 impl Drop for JobLauncher {
     fn drop(&mut self) {
-        let (result, output) = self.end.take().unwrap_or_else(|| {
+        let (result, output) = self.outcome.take().unwrap_or_else(|| {
             let detail = "internal error while launching the job; see the node's log";
             (Err(CallError::new(Errno::Failed, detail)), Bytes::new())
         });
         let Self { calls, run, live, .. } = self;
-        *run.standing.lock() = None;
+        *run.queue_entry.lock() = None;
         let log = run.output.close();
         let started_us = live.control.started_us();
         let times = CallTimes { accepted_us: 0, started_us, ended_us: clock::now_us() };
         run.jobs.launched.lock().remove(&live.spec.call);
-        calls.finish(live, JobOutcome { result, output, log, times });
+        calls.finish(live, TaskOutcome { result, output, log, times });
     }
 }
 
@@ -83,170 +83,174 @@ impl JobLauncher {
     pub fn start(run: Arc<JobRun>, live: Arc<LiveCall>) {
         let calls = run.jobs.calls.clone();
         run.jobs.launched.lock().insert(live.spec.call, run.clone());
-        let mut launcher = Self { calls: calls.clone(), run, live, end: None };
+        let mut launcher = Self { calls: calls.clone(), run, live, outcome: None };
         calls.node.spawn(async move {
-            launcher.end = Some(launcher.tries().await);
+            launcher.outcome = Some(launcher.run_attempts().await);
             drop(launcher);
         });
     }
 
     /// Runs the job, and retries it with fresh ranks if a node is lost and the function has
     /// retries. Returns its result and its output, which is collected even if ranks failed.
-    async fn tries(&self) -> (Result<u8, CallError>, Bytes) {
+    async fn run_attempts(&self) -> (Result<u8, CallError>, Bytes) {
         let Self { run, live, .. } = self;
         // The attempt number includes the fencing token, so that these ranks and files are distinct
         // from those of another coordinator.
-        let mut epoch = live.attempt.0;
+        let mut attempt = live.attempt.0;
         loop {
-            let files = match JobFiles::give(&live.spec, run, epoch).await {
+            let files = match JobFiles::create(&live.spec, run, attempt).await {
                 Ok(files) => files,
                 Err(error) => return (Err(error), Bytes::new()),
             };
-            let room = tokio::select! {
+            let reservation = tokio::select! {
                 biased;
-                reason = ended(&live.control) => return (Err(gave_up(run, reason)), Bytes::new()),
-                room = ReservedRoom::wait_for(run, &live.spec) => room,
+                reason = wait_for_abort(&live.control) => return (Err(queued_abort_error(run, reason)), Bytes::new()),
+                reservation = GangReservation::acquire(run, &live.spec) => reservation,
             };
-            *run.standing.lock() = None;
-            run.begins(epoch, &room.nodes);
+            *run.queue_entry.lock() = None;
+            run.begin_attempt(attempt, &reservation.nodes);
             live.ranks_started();
-            let ranks = self.start_ranks(epoch, &room);
-            let stopped = self.watch_ranks(&ranks).await;
-            drop(room);
-            let late = || run.tally(|tally| tally.is_late());
-            if let Some(reason) = stopped.or_else(|| late().then_some(EndReason::TimedOut)) {
-                let error = Err(stopped_error(reason, &ranks));
-                return self.left_by(&ranks, files, error).await;
+            let ranks = self.start_ranks(attempt, &reservation);
+            let abort_reason = self.watch_ranks(&ranks).await;
+            drop(reservation);
+            let is_timed_out = || run.with_tally(|tally| tally.is_timed_out());
+            if let Some(reason) =
+                abort_reason.or_else(|| is_timed_out().then_some(TerminationReason::TimedOut))
+            {
+                let error = Err(abort_error(reason, &ranks));
+                return self.collect_results(&ranks, files, error).await;
             }
-            let lost = run.tally(|tally| tally.lost_a_node());
-            let says = run.tally(|tally| tally.says());
-            let has_retries = Attempt(epoch).tries() < live.spec.entry.options.retries;
+            let lost = run.with_tally(|tally| tally.has_lost_node());
+            let failure = run.with_tally(|tally| tally.failure_message());
+            let has_retries = Attempt(attempt).tries() < live.spec.entry.options.retries;
             // Stdin that rank 0 has consumed cannot be replayed.
             let may_retry = lost
                 && has_retries
-                && run.typed.lock().is_whole()
-                && live.control.ended().is_none();
-            if may_retry && live.spec.record_retry(Attempt(epoch + 1)).await {
-                epoch += 1;
-                run.output.says(&format!("{says}; retrying the job"));
+                && run.stdin.lock().is_replayable()
+                && live.control.termination_reason().is_none();
+            if may_retry && live.spec.record_retry(Attempt(attempt + 1)).await {
+                attempt += 1;
+                run.output.write_notice(&format!("{failure}; retrying the job"));
                 continue;
             }
-            if !says.is_empty() {
-                run.output.says(&says);
-                run.says(says);
+            if !failure.is_empty() {
+                run.output.write_notice(&failure);
+                run.set_status(failure);
             }
-            let result = run.tally(|tally| tally.result());
-            return self.left_by(&ranks, files, result).await;
+            let result = run.with_tally(|tally| tally.result());
+            return self.collect_results(&ranks, files, result).await;
         }
     }
 
     /// Collects the output and files of the ranks, including aborted ones. If they cannot be
     /// fetched, a job that succeeded fails.
-    async fn left_by(
+    async fn collect_results(
         &self,
         ranks: &[StartedRank],
         files: Option<JobFiles>,
         mut result: Result<u8, CallError>,
     ) -> (Result<u8, CallError>, Bytes) {
         let Self { calls, run, live, .. } = self;
-        let until = clock::now() + GATHERING;
+        let deadline = clock::now() + COLLECT_TIMEOUT;
         let mut output = Bytes::new();
         // The job's output is that of rank 0.
         if let Some(StartedRank { call, completion, .. }) = ranks.first()
-            && let Some(ended) = completion.ended()
+            && let Some(outcome) = completion.outcome()
         {
-            match calls.payloads.get(*call, PayloadKind::Output, &ended.output, until).await {
+            match calls.payloads.get(*call, PayloadKind::Output, &outcome.output, deadline).await {
                 Ok(bytes) => output = bytes,
                 Err(error) => result = result.and(Err(error)),
             }
         }
         let Some(files) = files else { return (result, output) };
         // A larger output would be evicted from the payload store before anyone could request it.
-        let most = live.spec.entry.limits.output.min(calls.payloads.capacity());
-        let left = tokio::time::timeout_at(clock::at(until), files.results(output, most)).await;
-        match left.unwrap_or(Err(FileError::Unavailable)) {
-            Ok(JobResults { output, left_out, .. }) => {
-                if !left_out.is_empty() {
-                    run.output.says(&says_left(&left_out));
+        let max_bytes = live.spec.entry.limits.output.min(calls.payloads.capacity());
+        let results =
+            tokio::time::timeout_at(clock::at(deadline), files.results(output, max_bytes)).await;
+        match results.unwrap_or(Err(FileError::Unavailable)) {
+            Ok(JobResults { output, omitted, .. }) => {
+                if !omitted.is_empty() {
+                    run.output.write_notice(&omitted_files_message(&omitted));
                     // Keep the files, so that the client can fetch them individually.
                     calls.node.spawn(async move {
-                        tokio::time::sleep(KEPT).await;
+                        tokio::time::sleep(OMITTED_FILES_RETENTION).await;
                         drop(files);
                     });
                 }
                 (result, output)
             }
             Err(error) => {
-                let why = format!("failed to collect the files that the ranks wrote: {error}");
-                run.output.says(&why);
-                (result.and(Err(CallError::new(Errno::Unavailable, why))), Bytes::new())
+                let reason = format!("failed to collect the files that the ranks wrote: {error}");
+                run.output.write_notice(&reason);
+                (result.and(Err(CallError::new(Errno::Unavailable, reason))), Bytes::new())
             }
         }
     }
 
     /// Creates a call for each rank, on the node that has reserved its permit.
-    fn start_ranks(&self, epoch: u32, room: &ReservedRoom<'_>) -> Vec<StartedRank> {
+    fn start_ranks(&self, attempt: u32, reservation: &GangReservation<'_>) -> Vec<StartedRank> {
         let job = &self.live.spec;
         // The input's files are in the job's tree. Only rank 0 gets its stdin.
         let inputs = [true, false].map(|is_first| bundle::without_files(&job.input, is_first));
         let start = |rank| {
-            let call = CallId(self.calls.node.draw());
+            let call = CallId(self.calls.node.random_u128());
             let input = inputs[usize::from(rank > 0)].clone();
             let mut spec = self.live.child_spec(call, job.function(), CallEntry::Main, input);
             Arc::make_mut(&mut spec.description).args.clone_from(&job.args);
-            let seat = RankSeat { world: job.call, epoch, rank, nodes: room.nodes.clone() };
-            spec.role = CallRole::Rank(seat, room.ticket);
+            let assignment =
+                RankAssignment { world: job.call, attempt, rank, nodes: reservation.nodes.clone() };
+            spec.role = CallRole::Rank(assignment, reservation.ticket);
             let pending =
-                self.calls.make(Arc::new(spec), Attempt(0), None, Some(self.live.clone()));
+                self.calls.create(Arc::new(spec), Attempt(0), None, Some(self.live.clone()));
             StartedRank { rank, call, completion: pending.completion }
         };
-        (0..self.run.gang.ranks).map(start).collect()
+        (0..self.run.spec.ranks).map(start).collect()
     }
 
     /// Waits until all ranks have terminated. After a failure or an abort of the job, ranks that do
     /// not terminate by themselves are cancelled. Returns the reason if the job was aborted.
-    async fn watch_ranks(&self, ranks: &[StartedRank]) -> Option<EndReason> {
+    async fn watch_ranks(&self, ranks: &[StartedRank]) -> Option<TerminationReason> {
         let Self { calls, run, live, .. } = self;
         let mut waits: FuturesUnordered<_> = ranks.iter().map(StartedRank::wait).collect();
-        let (mut stopped, mut until, mut cancelled) = (None, None, false);
+        let (mut abort_reason, mut deadline, mut cancelled) = (None, None, false);
         loop {
-            let late = async {
-                match until {
-                    Some(until) => tokio::time::sleep_until(clock::at(until)).await,
+            let timer = async {
+                match deadline {
+                    Some(deadline) => tokio::time::sleep_until(clock::at(deadline)).await,
                     None => std::future::pending().await,
                 }
             };
             let cancel = tokio::select! {
                 biased;
-                reason = ended(&live.control), if stopped.is_none() => {
-                    stopped = Some(reason);
+                reason = wait_for_abort(&live.control), if abort_reason.is_none() => {
+                    abort_reason = Some(reason);
                     // Within this time, ranks time out by themselves and report where they were.
-                    let soon = clock::now() + BY_THEMSELVES;
-                    until = Some(until.map_or(soon, |until| soon.min(until)));
-                    reason != EndReason::TimedOut
+                    let soon = clock::now() + RANK_EXIT_GRACE;
+                    deadline = Some(deadline.map_or(soon, |deadline| soon.min(deadline)));
+                    reason != TerminationReason::TimedOut
                 }
                 next = waits.next() => {
-                    let Some((rank, outcome)) = next else { return stopped };
-                    let (action, is_cause_known) = self.rank_ended(rank, &outcome);
-                    if action == AfterRankEnd::End && !cancelled {
-                        let grace = if is_cause_known { BY_THEMSELVES } else { WHY };
+                    let Some((rank, outcome)) = next else { return abort_reason };
+                    let (action, is_cause_known) = self.on_rank_finished(rank, &outcome);
+                    if action == JobAction::Terminate && !cancelled {
+                        let grace = if is_cause_known { RANK_EXIT_GRACE } else { FAILURE_CAUSE_TIMEOUT };
                         let latest = clock::now() + grace;
-                        until = Some(until.map_or(latest, |until| latest.min(until)));
+                        deadline = Some(deadline.map_or(latest, |deadline| latest.min(deadline)));
                     }
                     false
                 }
-                () = late => {
+                () = timer => {
                     if cancelled {
                         tracing::warn!(job = %live.spec.call, "ranks did not terminate in time");
-                        return stopped;
+                        return abort_reason;
                     }
                     true
                 }
             };
             if cancel && !cancelled {
                 cancelled = true;
-                until = Some(clock::now() + ENDING);
-                run.tally(EndTally::ends);
+                deadline = Some(clock::now() + RANK_ABORT_TIMEOUT);
+                run.with_tally(OutcomeTally::begin_abort);
                 calls.cancel_here(CancelScope::Children(live.id()));
             }
         }
@@ -254,52 +258,54 @@ impl JobLauncher {
 
     /// Records a rank's outcome. Returns what to do next, and whether the cause of a failure is
     /// known.
-    fn rank_ended(&self, rank: u32, ended: &CallEnd) -> (AfterRankEnd, bool) {
+    fn on_rank_finished(&self, rank: u32, outcome: &CallOutcome) -> (JobAction, bool) {
         let run = &self.run;
-        run.output.ended(rank);
-        let (end, tolerant) = (ended.rank.as_ref(), run.is_tolerant());
-        run.tally(|tally| (tally.ended(rank, &ended.result, end, tolerant), tally.knows_why()))
+        run.output.finish_rank(rank);
+        let (report, tolerant) = (outcome.rank.as_ref(), run.is_tolerant());
+        run.with_tally(|tally| {
+            (tally.add_outcome(rank, &outcome.result, report, tolerant), tally.is_cause_known())
+        })
     }
 }
 
 /// The error of a job that was aborted in the queue. A timeout says what the job was waiting for.
-fn gave_up(run: &JobRun, reason: EndReason) -> CallError {
+fn queued_abort_error(run: &JobRun, reason: TerminationReason) -> CallError {
     let error = reason.error();
     match reason {
-        EndReason::TimedOut => CallError::new(
+        TerminationReason::TimedOut => CallError::new(
             error.code,
-            format!("the job timed out before starting ({})", run.note()),
+            format!("the job timed out before starting ({})", run.status()),
         ),
         _ => error,
     }
 }
 
 /// The log line about files that did not fit in the output.
-fn says_left(left_out: &[String]) -> String {
-    let named: Vec<_> = left_out.iter().take(NAMED).map(String::as_str).collect();
-    let more = match left_out.len() - named.len() {
+fn omitted_files_message(omitted: &[String]) -> String {
+    let listed: Vec<_> = omitted.iter().take(MAX_LISTED_FILES).map(String::as_str).collect();
+    let more = match omitted.len() - listed.len() {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    let minutes = KEPT.as_secs() / 60;
-    let (files, names) = (counted(left_out.len(), "file"), named.join(", "));
+    let minutes = OMITTED_FILES_RETENTION.as_secs() / 60;
+    let (files, names) = (counted(omitted.len(), "file"), listed.join(", "));
     format!(
         "the output is full; {files} left out can be fetched for {minutes} minutes: {names}{more}"
     )
 }
 
 /// The error of a job that was aborted or timed out, with where its ranks were waiting.
-fn stopped_error(reason: EndReason, ranks: &[StartedRank]) -> CallError {
+fn abort_error(reason: TerminationReason, ranks: &[StartedRank]) -> CallError {
     let mut error = reason.error();
     let outcomes: Vec<_> =
-        ranks.iter().filter_map(|rank| Some((rank.rank, rank.completion.ended()?))).collect();
-    let ends =
+        ranks.iter().filter_map(|rank| Some((rank.rank, rank.completion.outcome()?))).collect();
+    let errors =
         outcomes.iter().filter_map(|(rank, outcome)| Some((*rank, outcome.result.as_ref().err()?)));
-    error.detail.push_str(&where_waited(ends));
+    error.detail.push_str(&summarize_waits(errors));
     error
 }
 
 /// Waits until a call is aborted.
-async fn ended(control: &CallControl) -> EndReason {
-    poll_fn(|cx| control.poll_ended(cx).map_or(Poll::Pending, Poll::Ready)).await
+async fn wait_for_abort(control: &CallControl) -> TerminationReason {
+    poll_fn(|cx| control.poll_terminated(cx).map_or(Poll::Pending, Poll::Ready)).await
 }

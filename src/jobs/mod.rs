@@ -6,21 +6,21 @@
 //! |---|---|
 //! | [`plan`] | The mapping of ranks to nodes; pure |
 //! | [`queue`] | The order of jobs that wait for capacity; pure |
-//! | `room`, [`reservations`] | Reservation of permits, on the launcher and on each node |
+//! | `gang`, [`reservations`] | Reservation of permits, on the launcher and on each node |
 //! | `run`, `launch` | A job on its launcher: starting, retrying and aborting ranks |
 //! | `ranks` | A rank on its node, and its messages to the launcher |
-//! | `ending` | The job's outcome, from those of its ranks; pure |
+//! | `outcome` | The job's outcome, from those of its ranks; pure |
 //! | `tree` | The file tree that all ranks share |
 //! | [`output`], [`stdin`] | The merged output of the ranks, and streamed input |
 
-mod ending;
+mod gang;
 mod launch;
+mod outcome;
 pub mod output;
 pub mod plan;
 pub mod queue;
 mod ranks;
 pub mod reservations;
-mod room;
 mod run;
 pub mod stdin;
 mod tree;
@@ -33,16 +33,16 @@ use parking_lot::Mutex;
 
 use crate::calls::Calls;
 use crate::calls::accounts::CallPermit;
-use crate::calls::ports::ASK_TIME;
+use crate::calls::ports::CALL_REQUEST_TIMEOUT;
 use crate::calls::role::{CallRole, JobPort, RankCall};
 use crate::calls::spec::CallSpec;
 use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::id::{CallId, NodeId};
-use crate::instance::{FunctionJob, RankSpace};
+use crate::instance::{CallTask, RankProvider};
 use crate::wire::calls::{CallMessage, CallReply, CallRequest};
 use crate::wire::jobs::{JobMessage, JobRequest};
-use crate::wire::mpi::RankSeat;
+use crate::wire::mpi::RankAssignment;
 
 pub use plan::{HostSpec, JobSpec, RankMapping};
 use queue::JobQueue;
@@ -54,36 +54,36 @@ pub use run::JobRun;
 pub struct Jobs {
     calls: Arc<Calls>,
     /// `None` on a node without MPI.
-    worlds: Option<Arc<dyn RankSpace>>,
+    worlds: Option<Arc<dyn RankProvider>>,
     queue: Arc<JobQueue>,
     launched: Mutex<HashMap<CallId, Arc<JobRun>>>,
     reservations: Mutex<Reservations>,
     /// Ranks with output to flush at the next tick.
-    writers: Mutex<Vec<Weak<LocalRank>>>,
+    unflushed: Mutex<Vec<Weak<LocalRank>>>,
 }
 
 impl Jobs {
     /// Creates the job manager and registers it with `calls`.
-    pub fn new(calls: Arc<Calls>, worlds: Option<Arc<dyn RankSpace>>) -> Arc<Self> {
-        let (queue, launched, reservations, writers) = Default::default();
-        let jobs = Arc::new(Self { calls, worlds, queue, launched, reservations, writers });
+    pub fn new(calls: Arc<Calls>, worlds: Option<Arc<dyn RankProvider>>) -> Arc<Self> {
+        let (queue, launched, reservations, unflushed) = Default::default();
+        let jobs = Arc::new(Self { calls, worlds, queue, launched, reservations, unflushed });
         jobs.calls.set_jobs(Arc::<Self>::downgrade(&jobs));
         jobs
     }
 
     /// Validates and enqueues a job, and returns the role of its call.
-    pub fn role(self: &Arc<Self>, spec: &CallSpec, job: JobSpec) -> Result<CallRole, CallError> {
-        job.check().map_err(|why| CallError::new(Errno::Inval, why))?;
-        let Some(place) = self.queue.join(&spec.key.user, spec.call) else {
+    pub fn enqueue(self: &Arc<Self>, spec: &CallSpec, job: JobSpec) -> Result<CallRole, CallError> {
+        job.validate().map_err(|reason| CallError::new(Errno::Inval, reason))?;
+        let Some(entry) = self.queue.join(&spec.key.user, spec.call) else {
             let detail = format!(
                 "the job queue on this node is full ({} jobs per user, {} in total); wait for \
                  queued jobs to start",
-                queue::PER_USER,
-                queue::PER_NODE
+                queue::MAX_JOBS_PER_USER,
+                queue::MAX_JOBS_PER_NODE
             );
             return Err(CallError::new(Errno::Full, detail));
         };
-        Ok(CallRole::Job(JobRun::new(self.clone(), spec, job, place)))
+        Ok(CallRole::Job(JobRun::new(self.clone(), spec, job, entry)))
     }
 
     /// Returns a job that this node has launched and that has not completed.
@@ -93,15 +93,15 @@ impl Jobs {
 
     /// Writes bytes to a job's stdin at `offset`. Returns the offset for the next write, which is
     /// short of the end if the buffer is full.
-    pub async fn type_into(
+    pub async fn write_stdin(
         &self,
         (job, launcher): (CallId, NodeId),
-        at: u64,
+        offset: u64,
         bytes: Bytes,
-        last: bool,
+        is_last: bool,
     ) -> Result<u64, CallError> {
-        match self.ask(launcher, job, JobRequest::Type(at, last), bytes).await {
-            Some((CallReply::Taken(next), _)) => Ok(next),
+        match self.request(launcher, job, JobRequest::WriteStdin(offset, is_last), bytes).await {
+            Some((CallReply::AcceptedUpTo(next), _)) => Ok(next),
             _ => Err(CallError::new(
                 Errno::Inval,
                 "failed to write to stdin: the call is not an MPI job, or has completed",
@@ -110,17 +110,17 @@ impl Jobs {
     }
 
     /// Handles a message about a job. Messages about a rank count only if they come from its node.
-    pub fn told(&self, from: NodeId, job: CallId, message: JobMessage, body: &[u8]) {
-        let run = |rank| self.launched(job).filter(|run| run.is_on(rank, from));
+    pub fn on_message(&self, from: NodeId, job: CallId, message: JobMessage, body: &[u8]) {
+        let run = |rank| self.launched(job).filter(|run| run.runs_rank_on(rank, from));
         match message {
-            JobMessage::Printed(rank) => _ = run(rank).inspect(|run| run.output.wrote(rank, body)),
-            JobMessage::Tolerates(rank) => _ = run(rank).inspect(|run| run.tolerates()),
+            JobMessage::Printed(rank) => _ = run(rank).inspect(|run| run.output.write(rank, body)),
+            JobMessage::ToleratesFailures(rank) => _ = run(rank).inspect(|run| run.set_tolerant()),
             JobMessage::Release(ticket) => self.reservations.lock().release((from, job, ticket)),
         }
     }
 
     /// Handles a request about a job.
-    pub fn answer(
+    pub fn on_request(
         &self,
         from: NodeId,
         job: CallId,
@@ -128,20 +128,22 @@ impl Jobs {
         body: &[u8],
     ) -> (CallReply, Bytes) {
         let reply = match (request, self.launched(job)) {
-            (JobRequest::Reserve(asked), _) => {
-                self.reservations.lock().reserve(&self.calls, (from, job, asked.ticket), &asked)
+            (JobRequest::Reserve(reservation), _) => self.reservations.lock().reserve(
+                &self.calls,
+                (from, job, reservation.ticket),
+                &reservation,
+            ),
+            (JobRequest::WriteStdin(offset, is_last), Some(run)) => {
+                CallReply::AcceptedUpTo(run.stdin.lock().write(offset, body, is_last))
             }
-            (JobRequest::Type(at, last), Some(run)) => {
-                CallReply::Taken(run.typed.lock().wrote(at, body, last))
+            (JobRequest::ReadStdin(offset), Some(run)) if run.runs_rank_on(0, from) => {
+                let (chunk, is_eof) = run.stdin.lock().read(offset);
+                return (CallReply::Data(is_eof), chunk);
             }
-            (JobRequest::Typed(at), Some(run)) if run.is_on(0, from) => {
-                let (part, over) = run.typed.lock().read(at);
-                return (CallReply::Text(over), part);
-            }
-            (JobRequest::Type(..) | JobRequest::Typed(_), _) => CallReply::Unknown,
+            (JobRequest::WriteStdin(..) | JobRequest::ReadStdin(_), _) => CallReply::Unknown,
             // Changes to the files of a completed job are never read.
-            (JobRequest::Writes, run) => {
-                run.inspect(|run| run.gets_files());
+            (JobRequest::WillWriteFiles, run) => {
+                run.inspect(|run| run.set_has_files());
                 CallReply::Done
             }
         };
@@ -150,28 +152,28 @@ impl Jobs {
 
     /// Flushes the output of ranks, and releases expired reservations.
     pub fn tick(&self) {
-        let writers = std::mem::take(&mut *self.writers.lock());
-        writers.iter().filter_map(Weak::upgrade).for_each(|rank| rank.pass_on());
+        let unflushed = std::mem::take(&mut *self.unflushed.lock());
+        unflushed.iter().filter_map(Weak::upgrade).for_each(|rank| rank.flush());
         self.reservations.lock().trim(clock::now());
     }
 
     /// Releases the reservations of a node whose connection has closed.
-    pub fn node_lost(&self, node: NodeId) {
-        self.reservations.lock().lost(node);
+    pub fn on_node_lost(&self, node: NodeId) {
+        self.reservations.lock().release_node(node);
     }
 
     /// Sends a message to a node, which may be this one. Returns whether it was sent.
-    fn tell(&self, to: NodeId, job: CallId, message: JobMessage, body: &[u8]) -> bool {
+    fn notify(&self, to: NodeId, job: CallId, message: JobMessage, body: &[u8]) -> bool {
         let node = &self.calls.node;
         if to == node.me {
-            self.told(to, job, message, body);
+            self.on_message(to, job, message, body);
             return true;
         }
         node.net.send(to, &CallMessage::Job(job, message), Bytes::copy_from_slice(body)).is_ok()
     }
 
     /// Sends a request to a node, which may be this one. Returns `None` if it fails or times out.
-    async fn ask(
+    async fn request(
         &self,
         to: NodeId,
         job: CallId,
@@ -180,41 +182,50 @@ impl Jobs {
     ) -> Option<(CallReply, Bytes)> {
         let node = &self.calls.node;
         if to == node.me {
-            return Some(self.answer(to, job, request, &body));
+            return Some(self.on_request(to, job, request, &body));
         }
         node.net
-            .request(to, CallRequest::Job(job, request), body, clock::now() + ASK_TIME)
+            .request(to, CallRequest::Job(job, request), body, clock::now() + CALL_REQUEST_TIMEOUT)
             .await
             .ok()
     }
 }
 
 impl JobPort for Jobs {
-    fn chained(self: Arc<Self>, spec: &CallSpec, ranks: u32) -> Result<CallRole, CallError> {
-        self.role(spec, JobSpec::of(ranks))
+    fn chained_job_role(
+        self: Arc<Self>,
+        spec: &CallSpec,
+        ranks: u32,
+    ) -> Result<CallRole, CallError> {
+        self.enqueue(spec, JobSpec::with_ranks(ranks))
     }
 
-    fn reserved(&self, by: NodeId, seat: &RankSeat, ticket: u64) -> Result<CallPermit, CallError> {
-        self.reservations.lock().take((by, seat.world, ticket)).ok_or_else(|| {
+    fn take_reserved_permit(
+        &self,
+        launcher: NodeId,
+        assignment: &RankAssignment,
+        ticket: u64,
+    ) -> Result<CallPermit, CallError> {
+        self.reservations.lock().take((launcher, assignment.world, ticket)).ok_or_else(|| {
             let detail = "the rank's reservation has expired, or its launcher was lost";
             CallError::new(Errno::Full, detail)
         })
     }
 
-    fn seat(
+    fn attach_rank(
         self: Arc<Self>,
         launcher: NodeId,
-        seat: &RankSeat,
-        instance: &mut FunctionJob,
+        assignment: &RankAssignment,
+        task: &mut CallTask,
     ) -> Result<Arc<dyn RankCall>, CallError> {
         if let Some(worlds) = &self.worlds {
-            instance.rank = Some(worlds.seat(seat, &instance.control)?);
+            task.rank = Some(worlds.attach_rank(assignment, &task.control)?);
         }
-        if let Some(files) = &instance.files {
-            let mount = files.of_job(&instance.call.key.user, seat.world, seat.epoch);
-            self.announce_changes(&mount, seat.world, launcher);
-            instance.job_tree = Some(mount);
+        if let Some(files) = &task.files {
+            let mount = files.job_tree(&task.call.key.user, assignment.world, assignment.attempt);
+            self.announce_changes(&mount, assignment.world, launcher);
+            task.job_tree = Some(mount);
         }
-        Ok(LocalRank::new(self, launcher, seat))
+        Ok(LocalRank::new(self, launcher, assignment))
     }
 }

@@ -18,17 +18,17 @@ use crate::clock;
 use crate::plural::counted;
 
 /// Longer lines are split, in bytes.
-const LINE: usize = 8 << 10;
+const MAX_LINE_BYTES: usize = 8 << 10;
 /// The size limit of a job's log.
-const MOST: u64 = 64 << 20;
+const MAX_LOG_BYTES: u64 = 64 << 20;
 /// The limit of the output beyond the log that is buffered for followers.
-const AHEAD: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
+const MAX_OVERFLOW_BYTES: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// Memory is reserved from the budget in steps of this many bytes.
-const STEP: usize = 1 << 20;
+const RESERVATION_STEP: usize = 1 << 20;
 /// How long an unterminated line waits for its newline while no other rank writes.
-const SILENCE: Duration = Duration::from_millis(100);
+const PARTIAL_LINE_DELAY: Duration = Duration::from_millis(100);
 /// The same delay, if showing the line would interrupt another rank's.
-const LONG_SILENCE: Duration = Duration::from_secs(1);
+const INTERRUPTING_LINE_DELAY: Duration = Duration::from_secs(1);
 
 /// Merges the output of ranks line by line, so that no line mixes two ranks.
 #[derive(Debug, Default)]
@@ -38,9 +38,9 @@ pub struct LineMerger {
     /// Set if the last emitted line is unterminated.
     open: Option<OpenLine>,
     /// The rank that wrote last, and when.
-    last: Option<(u32, Instant)>,
+    last_write: Option<(u32, Instant)>,
     /// When any other rank last wrote.
-    other: Option<Instant>,
+    last_other_write: Option<Instant>,
 }
 
 /// The start of a line that has not been emitted.
@@ -54,9 +54,9 @@ struct PartialLine {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum OpenLine {
     /// This rank may continue it.
-    Of(u32),
+    Active(u32),
     /// Its rank has terminated.
-    Left,
+    Abandoned,
 }
 
 impl LineMerger {
@@ -66,31 +66,32 @@ impl LineMerger {
     }
 
     /// Adds a rank's output, and appends the lines that it completes to `into`.
-    pub fn wrote(&mut self, rank: u32, text: &[u8], now: Instant, into: &mut Vec<u8>) {
+    pub fn write(&mut self, rank: u32, text: &[u8], now: Instant, into: &mut Vec<u8>) {
         if text.is_empty() {
             return;
         }
-        if let Some((_, at)) = self.last.filter(|(last, _)| *last != rank) {
-            self.other = Some(at);
+        if let Some((_, at)) = self.last_write.filter(|(last, _)| *last != rank) {
+            self.last_other_write = Some(at);
         }
-        self.last = Some((rank, now));
+        self.last_write = Some((rank, now));
         let mut text = text;
-        if self.open == Some(OpenLine::Of(rank)) {
+        if self.open == Some(OpenLine::Active(rank)) {
             let end = text.iter().position(|byte| *byte == b'\n').map(|at| at + 1);
-            let (rest, behind) = text.split_at(end.unwrap_or(text.len()));
+            let (rest, remainder) = text.split_at(end.unwrap_or(text.len()));
             into.extend_from_slice(rest);
             if end.is_none() {
                 return;
             }
-            (self.open, text) = (None, behind);
+            (self.open, text) = (None, remainder);
         }
-        let was = self.partial.remove(&rank);
-        let (mut line, mut since) = was.map_or((Vec::new(), now), |was| (was.text, was.since));
+        let previous = self.partial.remove(&rank);
+        let (mut line, mut since) =
+            previous.map_or((Vec::new(), now), |previous| (previous.text, previous.since));
         for part in text.split_inclusive(|byte| *byte == b'\n') {
-            for piece in part.chunks(LINE) {
-                line.extend_from_slice(piece);
-                if line.ends_with(b"\n") || line.len() >= LINE {
-                    self.put(&line, rank, into);
+            for chunk in part.chunks(MAX_LINE_BYTES) {
+                line.extend_from_slice(chunk);
+                if line.ends_with(b"\n") || line.len() >= MAX_LINE_BYTES {
+                    self.emit(&line, rank, into);
                     if self.tag && !line.ends_with(b"\n") {
                         into.push(b'\n');
                     }
@@ -106,13 +107,13 @@ impl LineMerger {
 
     /// Emits the partial line of a terminated rank. It stays unterminated unless more output
     /// follows.
-    pub fn ended(&mut self, rank: u32, into: &mut Vec<u8>) {
+    pub fn finish_rank(&mut self, rank: u32, into: &mut Vec<u8>) {
         if let Some(line) = self.partial.remove(&rank) {
-            self.put(&line.text, rank, into);
-            self.open = Some(OpenLine::Of(rank));
+            self.emit(&line.text, rank, into);
+            self.open = Some(OpenLine::Active(rank));
         }
-        if self.open == Some(OpenLine::Of(rank)) {
-            self.open = Some(OpenLine::Left);
+        if self.open == Some(OpenLine::Active(rank)) {
+            self.open = Some(OpenLine::Abandoned);
             // Consumers of tagged output expect whole lines.
             if self.tag {
                 self.end_line(into);
@@ -128,34 +129,35 @@ impl LineMerger {
     }
 
     /// The rank whose partial line is shown next, and when.
-    fn next(&self) -> Option<(u32, Instant)> {
+    fn next_partial(&self) -> Option<(u32, Instant)> {
         let due = |(rank, line): (&u32, &PartialLine)| {
-            let breaks = matches!(self.open, Some(OpenLine::Of(_)));
-            let own = line.since + if breaks { LONG_SILENCE } else { SILENCE };
-            let others = match self.last {
+            let breaks = matches!(self.open, Some(OpenLine::Active(_)));
+            let own =
+                line.since + if breaks { INTERRUPTING_LINE_DELAY } else { PARTIAL_LINE_DELAY };
+            let others = match self.last_write {
                 Some((last, at)) if last != *rank => Some(at),
-                _ => self.other,
+                _ => self.last_other_write,
             };
-            (others.map_or(own, |at| own.max(at + SILENCE)), line.since, *rank)
+            (others.map_or(own, |at| own.max(at + PARTIAL_LINE_DELAY)), line.since, *rank)
         };
         self.partial.iter().map(due).min().map(|(at, _, rank)| (rank, at))
     }
 
     /// When the next partial line is due to be shown.
     pub fn due(&self) -> Option<Instant> {
-        self.next().map(|(_, at)| at)
+        self.next_partial().map(|(_, at)| at)
     }
 
     /// Appends a partial line to `into`, if one is due.
-    pub fn show(&mut self, now: Instant, into: &mut Vec<u8>) {
-        let Some((rank, _)) = self.next().filter(|(_, at)| *at <= now) else { return };
+    pub fn flush_due(&mut self, now: Instant, into: &mut Vec<u8>) {
+        let Some((rank, _)) = self.next_partial().filter(|(_, at)| *at <= now) else { return };
         if let Some(line) = self.partial.remove(&rank) {
-            self.put(&line.text, rank, into);
-            self.open = Some(OpenLine::Of(rank));
+            self.emit(&line.text, rank, into);
+            self.open = Some(OpenLine::Active(rank));
         }
     }
 
-    fn put(&mut self, line: &[u8], rank: u32, into: &mut Vec<u8>) {
+    fn emit(&mut self, line: &[u8], rank: u32, into: &mut Vec<u8>) {
         self.end_line(into);
         if self.tag {
             into.extend_from_slice(format!("[{rank}] ").as_bytes());
@@ -166,57 +168,58 @@ impl LineMerger {
 
 /// The output of one job.
 pub struct JobOutput {
-    text: Mutex<RankText>,
-    more: Notify,
+    text: Mutex<OutputBuffers>,
+    changed: Notify,
     budget: Arc<OutputBudget>,
     user: Arc<UserAccount>,
-    most: usize,
+    max_log_bytes: usize,
 }
 
 #[derive(Default)]
-struct RankText {
+struct OutputBuffers {
     merger: LineMerger,
     /// The start of the output, which becomes the job's log.
-    kept: Vec<u8>,
+    log: Vec<u8>,
     /// Output beyond the log, buffered for followers.
-    late: VecDeque<u8>,
+    overflow: VecDeque<u8>,
     /// The offset of `overflow` in the whole output.
-    late_from: usize,
+    overflow_offset: usize,
     /// The highest offset that a follower has reached.
-    read: usize,
-    followed: bool,
+    read_offset: usize,
+    has_follower: bool,
     /// Bytes dropped since the last notice.
-    lost: usize,
+    dropped: usize,
     shares: Vec<OutputShare>,
-    full: bool,
-    over: bool,
+    is_log_full: bool,
+    is_closed: bool,
 }
 
 impl JobOutput {
-    /// The log holds `bytes_per_rank` for each rank, up to [`MOST`] in total.
+    /// The log holds `bytes_per_rank` for each rank, up to [`MAX_LOG_BYTES`] in total.
     pub fn new(
         tag: bool,
         ranks: u32,
-        each: u64,
+        bytes_per_rank: u64,
         budget: Arc<OutputBudget>,
         user: Arc<UserAccount>,
     ) -> Self {
-        let most = each.saturating_mul(u64::from(ranks)).min(MOST);
-        let most = usize::try_from(most).unwrap_or(usize::MAX);
-        let text = Mutex::new(RankText { merger: LineMerger::new(tag), ..RankText::default() });
-        Self { text, more: Notify::new(), budget, user, most }
+        let max_bytes = bytes_per_rank.saturating_mul(u64::from(ranks)).min(MAX_LOG_BYTES);
+        let max_bytes = usize::try_from(max_bytes).unwrap_or(usize::MAX);
+        let text =
+            Mutex::new(OutputBuffers { merger: LineMerger::new(tag), ..OutputBuffers::default() });
+        Self { text, changed: Notify::new(), budget, user, max_log_bytes: max_bytes }
     }
 
-    pub fn wrote(&self, rank: u32, text: &[u8]) {
-        self.add(|merger, into| merger.wrote(rank, text, clock::now(), into));
+    pub fn write(&self, rank: u32, text: &[u8]) {
+        self.add(|merger, into| merger.write(rank, text, clock::now(), into));
     }
 
-    pub fn ended(&self, rank: u32) {
-        self.add(|merger, into| merger.ended(rank, into));
+    pub fn finish_rank(&self, rank: u32) {
+        self.add(|merger, into| merger.finish_rank(rank, into));
     }
 
     /// Adds a line from the runtime itself.
-    pub fn says(&self, line: &str) {
+    pub fn write_notice(&self, line: &str) {
         self.add(|merger, into| {
             merger.end_line(into);
             into.extend_from_slice(format!("faasm: {line}\n").as_bytes());
@@ -225,52 +228,56 @@ impl JobOutput {
 
     fn add(&self, write: impl FnOnce(&mut LineMerger, &mut Vec<u8>)) {
         let mut lines = Vec::new();
-        let is_news = {
+        let has_changed = {
             let mut text = self.text.lock();
-            if text.over {
+            if text.is_closed {
                 return;
             }
             write(&mut text.merger, &mut lines);
-            self.keep(&mut text, &lines);
+            self.store(&mut text, &lines);
             !lines.is_empty() || text.merger.due().is_some()
         };
-        if is_news {
-            self.more.notify_waiters();
+        if has_changed {
+            self.changed.notify_waiters();
         }
     }
 
-    fn keep(&self, text: &mut RankText, lines: &[u8]) {
+    fn store(&self, text: &mut OutputBuffers, lines: &[u8]) {
         if lines.is_empty() {
             return;
         }
-        if !text.full {
-            let len = text.kept.len() + lines.len();
-            if len <= self.most && self.afford(text, len) {
-                return text.kept.extend_from_slice(lines);
+        if !text.is_log_full {
+            let len = text.log.len() + lines.len();
+            if len <= self.max_log_bytes && self.try_reserve(text, len) {
+                return text.log.extend_from_slice(lines);
             }
-            (text.full, text.late_from) = (true, text.kept.len());
+            (text.is_log_full, text.overflow_offset) = (true, text.log.len());
         }
         // Free capacity by dropping what a follower has already read.
-        if text.late.len() + lines.len() > AHEAD {
-            let read = text.read.saturating_sub(text.late_from).min(text.late.len());
-            text.late.drain(..read);
-            text.late_from += read;
+        if text.overflow.len() + lines.len() > MAX_OVERFLOW_BYTES {
+            let read =
+                text.read_offset.saturating_sub(text.overflow_offset).min(text.overflow.len());
+            text.overflow.drain(..read);
+            text.overflow_offset += read;
         }
-        let note = missing(text.lost);
-        let len = text.late.len() + note.len() + lines.len();
-        if !text.followed || len > AHEAD || !self.afford(text, text.kept.len() + len) {
-            text.lost += lines.len();
+        let note = dropped_notice(text.dropped);
+        let len = text.overflow.len() + note.len() + lines.len();
+        if !text.has_follower
+            || len > MAX_OVERFLOW_BYTES
+            || !self.try_reserve(text, text.log.len() + len)
+        {
+            text.dropped += lines.len();
             return;
         }
-        text.lost = 0;
-        text.late.extend(note.as_bytes());
-        text.late.extend(lines);
+        text.dropped = 0;
+        text.overflow.extend(note.as_bytes());
+        text.overflow.extend(lines);
     }
 
     /// Grows the memory reservation to `bytes`. Returns `false` if the budget is exhausted.
-    fn afford(&self, text: &mut RankText, bytes: usize) -> bool {
-        while bytes > text.shares.len() * STEP {
-            match self.budget.take(&self.user, STEP) {
+    fn try_reserve(&self, text: &mut OutputBuffers, bytes: usize) -> bool {
+        while bytes > text.shares.len() * RESERVATION_STEP {
+            match self.budget.reserve(&self.user, RESERVATION_STEP) {
                 Ok(share) => text.shares.push(share),
                 Err(_) => return false,
             }
@@ -282,78 +289,81 @@ impl JobOutput {
     pub fn close(&self) -> Bytes {
         let all = {
             let mut text = self.text.lock();
-            if !text.over && text.lost > 0 {
-                let note = missing(std::mem::take(&mut text.lost));
-                text.late.extend(note.as_bytes());
+            if !text.is_closed && text.dropped > 0 {
+                let note = dropped_notice(std::mem::take(&mut text.dropped));
+                text.overflow.extend(note.as_bytes());
             }
-            text.over = true;
-            let mut all = text.kept.clone();
-            if text.full {
-                let had = all.len();
-                let last = format!("faasm: output after these {had} bytes is not kept\n");
+            text.is_closed = true;
+            let mut all = text.log.clone();
+            if text.is_log_full {
+                let log_len = all.len();
+                let last = format!("faasm: output after these {log_len} bytes is not kept\n");
                 all.extend_from_slice(last.as_bytes());
             }
             all.into()
         };
-        self.more.notify_waiters();
+        self.changed.notify_waiters();
         all
     }
 
     /// Reads at most `max_bytes` from offset `from`. Also returns whether this is the end of the
     /// output.
-    pub fn read(&self, from: usize, most: usize) -> (Bytes, bool) {
+    pub fn read(&self, from: usize, max_bytes: usize) -> (Bytes, bool) {
         let mut text = self.text.lock();
-        if !text.over {
+        if !text.is_closed {
             let mut lines = Vec::new();
-            text.merger.show(clock::now(), &mut lines);
-            self.keep(&mut text, &lines);
+            text.merger.flush_due(clock::now(), &mut lines);
+            self.store(&mut text, &lines);
         }
-        text.followed = true;
-        text.read = text.read.max(from.min(text.late_from + text.late.len()));
-        if from < text.kept.len() || !text.full {
-            let rest = text.kept.get(from..).unwrap_or_default();
-            let part = rest.get(..most).unwrap_or(rest);
-            let over = text.over && part.len() == rest.len() && text.late.is_empty();
-            return (Bytes::copy_from_slice(part), over);
+        text.has_follower = true;
+        text.read_offset =
+            text.read_offset.max(from.min(text.overflow_offset + text.overflow.len()));
+        if from < text.log.len() || !text.is_log_full {
+            let rest = text.log.get(from..).unwrap_or_default();
+            let part = rest.get(..max_bytes).unwrap_or(rest);
+            let is_eof = text.is_closed && part.len() == rest.len() && text.overflow.is_empty();
+            return (Bytes::copy_from_slice(part), is_eof);
         }
-        let Some(skipped) = from.checked_sub(text.late_from) else {
+        let Some(skipped) = from.checked_sub(text.overflow_offset) else {
             let note = "faasm: a faster follower of this job has consumed the remaining output\n";
             return (Bytes::from_static(note.as_bytes()), true);
         };
-        let rest = text.late.len().saturating_sub(skipped);
-        let part = part_of(&text.late, skipped, rest.min(most));
-        let over = text.over && part.len() == rest;
-        (part, over)
+        let rest = text.overflow.len().saturating_sub(skipped);
+        let part = copy_range(&text.overflow, skipped, rest.min(max_bytes));
+        let is_eof = text.is_closed && part.len() == rest;
+        (part, is_eof)
     }
 
-    /// Like [`Self::read`], but waits for data or the end of the output.
-    pub async fn next(&self, from: usize, most: usize) -> (Bytes, bool) {
+    /// Like [`Self::read_offset`], but waits for data or the end of the output.
+    pub async fn wait_and_read(&self, from: usize, max_bytes: usize) -> (Bytes, bool) {
         loop {
-            let mut more = std::pin::pin!(self.more.notified());
-            more.as_mut().enable();
-            let (part, over) = self.read(from, most);
-            if over || !part.is_empty() {
-                return (part, over);
+            let mut changed = std::pin::pin!(self.changed.notified());
+            changed.as_mut().enable();
+            let (part, is_eof) = self.read(from, max_bytes);
+            if is_eof || !part.is_empty() {
+                return (part, is_eof);
             }
             let due = self.text.lock().merger.due();
             match due {
                 // Check again after new output, or when a partial line is due.
-                Some(due) => drop(tokio::time::timeout_at(clock::at(due), more).await),
-                None => more.await,
+                Some(due) => drop(tokio::time::timeout_at(clock::at(due), changed).await),
+                None => changed.await,
             }
         }
     }
 }
 
 /// The notice that replaces dropped bytes; empty if there are none.
-fn missing(lost: usize) -> String {
-    match lost {
+fn dropped_notice(dropped: usize) -> String {
+    match dropped {
         0 => String::new(),
-        lost => format!("faasm: dropped {} that no client read in time\n", counted(lost, "byte")),
+        dropped => {
+            format!("faasm: dropped {} that no client read in time\n", counted(dropped, "byte"))
+        }
     }
 }
 
-fn part_of(bytes: &VecDeque<u8>, from: usize, len: usize) -> Bytes {
+fn copy_range(bytes: &VecDeque<u8>, from: usize, len: usize) -> Bytes {
     let (first, second) = bytes.as_slices();
     let mut part = Vec::with_capacity(len);
     let rest = first.get(from..).unwrap_or_default();
@@ -369,9 +379,9 @@ mod tests {
     use super::*;
     use crate::id::Name;
 
-    fn output(tag: bool, each: u64, budget: usize) -> JobOutput {
+    fn output(tag: bool, bytes_per_rank: u64, budget: usize) -> JobOutput {
         let user = UserAccount::new(Name::new("a").unwrap(), 1, 0);
-        JobOutput::new(tag, 2, each, OutputBudget::new(budget), user)
+        JobOutput::new(tag, 2, bytes_per_rank, OutputBudget::new(budget), user)
     }
 
     fn all(output: &JobOutput) -> String {
@@ -381,76 +391,76 @@ mod tests {
     #[test]
     fn lines_of_ranks_are_whole_and_tagged_if_asked() {
         let tagged = output(true, 1000, 8 << 20);
-        tagged.wrote(0, b"he");
-        tagged.wrote(1, b"one\ntwo\nthr");
-        tagged.wrote(0, b"llo\n");
-        tagged.ended(1);
+        tagged.write(0, b"he");
+        tagged.write(1, b"one\ntwo\nthr");
+        tagged.write(0, b"llo\n");
+        tagged.finish_rank(1);
         assert_eq!(all(&tagged), "[1] one\n[1] two\n[0] hello\n[1] thr\n");
         let plain = output(false, 1000, 8 << 20);
-        plain.wrote(0, b"a");
-        plain.wrote(1, b"b\n");
-        plain.wrote(0, b"c\n");
+        plain.write(0, b"a");
+        plain.write(1, b"b\n");
+        plain.write(0, b"c\n");
         assert_eq!(all(&plain), "b\nac\n");
     }
 
     #[test]
-    fn a_line_without_an_end_is_passed_on_in_pieces() {
+    fn a_very_long_line_is_split() {
         let plain = output(false, 1 << 20, 8 << 20);
-        plain.wrote(0, &vec![b'x'; 3 * LINE + 1]);
-        assert!(plain.read(0, usize::MAX).0.len() >= 3 * LINE);
-        plain.ended(0);
-        assert_eq!(all(&plain).len(), 3 * LINE + 1, "nothing is added");
+        plain.write(0, &vec![b'x'; 3 * MAX_LINE_BYTES + 1]);
+        assert!(plain.read(0, usize::MAX).0.len() >= 3 * MAX_LINE_BYTES);
+        plain.finish_rank(0);
+        assert_eq!(all(&plain).len(), 3 * MAX_LINE_BYTES + 1, "nothing is added");
     }
 
     #[test]
-    fn a_line_without_an_end_is_shown_in_a_moment_of_silence() {
+    fn a_partial_line_is_shown_when_other_ranks_are_quiet() {
         let start = clock::now();
         let at = |ms| start + Duration::from_millis(ms);
         let (mut merger, mut seen) = (LineMerger::default(), Vec::new());
-        merger.wrote(0, b"Steps? ", at(0), &mut seen);
-        merger.wrote(1, b"ready\n", at(50), &mut seen);
-        merger.show(at(149), &mut seen);
+        merger.write(0, b"Steps? ", at(0), &mut seen);
+        merger.write(1, b"ready\n", at(50), &mut seen);
+        merger.flush_due(at(149), &mut seen);
         assert_eq!((&seen[..], merger.due()), (&b"ready\n"[..], Some(at(150))));
-        merger.show(at(150), &mut seen);
-        merger.wrote(0, b".", at(160), &mut seen);
-        merger.wrote(0, b".", at(161), &mut seen);
+        merger.flush_due(at(150), &mut seen);
+        merger.write(0, b".", at(160), &mut seen);
+        merger.write(0, b".", at(161), &mut seen);
         assert_eq!((seen, merger.due()), (b"ready\nSteps? ..".to_vec(), None));
         // Whole lines of others end it; parts of their lines do after a longer while.
         let mut seen = Vec::new();
-        merger.wrote(1, b"one\nt", at(200), &mut seen);
-        merger.wrote(0, b"done", at(210), &mut seen);
-        merger.show(at(400), &mut seen);
-        merger.show(at(500), &mut seen);
+        merger.write(1, b"one\nt", at(200), &mut seen);
+        merger.write(0, b"done", at(210), &mut seen);
+        merger.flush_due(at(400), &mut seen);
+        merger.flush_due(at(500), &mut seen);
         assert_eq!(seen, b"\none\nt");
-        merger.show(at(1200), &mut seen);
+        merger.flush_due(at(1200), &mut seen);
         assert_eq!((&seen[..], merger.due()), (&b"\none\nt"[..], Some(at(1210))));
-        merger.ended(1, &mut seen);
-        merger.ended(0, &mut seen);
+        merger.finish_rank(1, &mut seen);
+        merger.finish_rank(0, &mut seen);
         assert_eq!(seen, b"\none\nt\ndone");
     }
 
     #[test]
-    fn a_bar_that_moves_all_the_time_is_seen() {
+    fn a_continuous_progress_bar_is_shown() {
         let start = clock::now();
         let (mut merger, mut seen) = (LineMerger::new(true), Vec::new());
         for ms in (0..300).step_by(30) {
             let now = start + Duration::from_millis(ms);
-            merger.wrote(2, format!("\r{ms}").as_bytes(), now, &mut seen);
-            merger.show(now, &mut seen);
+            merger.write(2, format!("\r{ms}").as_bytes(), now, &mut seen);
+            merger.flush_due(now, &mut seen);
         }
-        merger.ended(2, &mut seen);
+        merger.finish_rank(2, &mut seen);
         assert_eq!(seen, b"[2] \r0\r30\r60\r90\r120\r150\r180\r210\r240\r270\n");
     }
 
     #[test]
-    fn who_follows_gets_more_than_is_kept() {
+    fn a_follower_gets_output_beyond_the_log() {
         let output = output(false, 1000, 8 << 20);
         let line = [b'x'; 99].into_iter().chain([b'\n']).collect::<Vec<u8>>();
         let (mut text, mut written) = (Vec::new(), 0);
         assert!(output.read(0, 1).0.is_empty());
-        while written < 3 * AHEAD {
+        while written < 3 * MAX_OVERFLOW_BYTES {
             for _ in 0..3_000 {
-                output.wrote(0, &line);
+                output.write(0, &line);
                 written += line.len();
             }
             while let (part, false) = output.read(text.len(), 1 << 20)
@@ -465,47 +475,47 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_reads_is_missing_and_the_job_says_so() {
+    fn unread_output_is_replaced_by_a_notice() {
         let output = output(false, 5, 8 << 20);
-        output.wrote(0, b"0123456789\n");
-        let (none, over) = output.read(0, 100);
-        assert!(none.is_empty() && !over);
-        output.wrote(1, b"seen\n");
+        output.write(0, b"0123456789\n");
+        let (none, is_eof) = output.read(0, 100);
+        assert!(none.is_empty() && !is_eof);
+        output.write(1, b"seen\n");
         output.close();
-        let (text, over) = output.read(0, 100);
+        let (text, is_eof) = output.read(0, 100);
         let note = "faasm: dropped 11 bytes that no client read in time\nseen\n";
-        assert_eq!((&text[..], over), (note.as_bytes(), true));
+        assert_eq!((&text[..], is_eof), (note.as_bytes(), true));
     }
 
     #[test]
     fn what_is_kept_is_bounded_by_the_job_and_by_the_users_budget() {
         for full in [output(false, 10, 8 << 20), output(false, 1 << 20, 4)] {
-            (0..100).for_each(|_| full.wrote(0, b"some line\n"));
+            (0..100).for_each(|_| full.write(0, b"some line\n"));
             let text = all(&full);
             assert!(text.len() < 100 && text.ends_with("is not kept\n"), "{text}");
         }
     }
 
     #[tokio::test]
-    async fn who_follows_gets_all_in_order_and_hears_of_the_end() {
+    async fn a_follower_gets_all_output_in_order_and_then_eof() {
         let output = Arc::new(output(false, 1000, 8 << 20));
         let follower = tokio::spawn({
             let output = output.clone();
             async move {
-                let (mut text, mut over) = (Vec::new(), false);
-                while !over {
-                    let (part, end) = output.next(text.len(), 3).await;
+                let (mut text, mut is_eof) = (Vec::new(), false);
+                while !is_eof {
+                    let (part, end) = output.wait_and_read(text.len(), 3).await;
                     text.extend_from_slice(&part);
-                    over = end;
+                    is_eof = end;
                 }
                 text
             }
         });
-        output.wrote(0, b"first\n");
+        output.write(0, b"first\n");
         tokio::task::yield_now().await;
-        output.wrote(1, b"second\n");
+        output.write(1, b"second\n");
         output.close();
-        output.wrote(1, b"too late\n");
+        output.write(1, b"too late\n");
         assert_eq!(follower.await.unwrap(), b"first\nsecond\n");
     }
 }

@@ -53,12 +53,12 @@ impl std::str::FromStr for HostSpec {
             Some((node, slots)) => (node, Some(slots)),
             None => (s, None),
         };
-        let wrong =
+        let invalid =
             || format!("invalid host `{s}`; use a node such as n2, or n2:4 to limit its ranks");
-        let node = node.trim().parse().map_err(|_| wrong())?;
+        let node = node.trim().parse().map_err(|_| invalid())?;
         let slots = slots.map(|slots| slots.trim().parse().ok().filter(|slots| *slots > 0));
         match slots {
-            Some(None) => Err(wrong()),
+            Some(None) => Err(invalid()),
             Some(slots) => Ok(Self { node, slots }),
             None => Ok(Self { node, slots: None }),
         }
@@ -89,7 +89,7 @@ pub struct JobSpec {
 
 impl JobSpec {
     /// A job with default options.
-    pub fn of(ranks: u32) -> Self {
+    pub fn with_ranks(ranks: u32) -> Self {
         Self {
             ranks,
             map_by: RankMapping::Slot,
@@ -100,12 +100,13 @@ impl JobSpec {
     }
 
     /// Rejects a job that could not run with any amount of capacity.
-    pub fn check(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), String> {
         if !(1..=MAX_RANKS).contains(&self.ranks) {
             return Err(format!("a job must have 1 to {MAX_RANKS} ranks, not {}", self.ranks));
         }
-        let named = |host: &HostSpec| self.hosts.iter().filter(|h| h.node == host.node).count();
-        if let Some(host) = self.hosts.iter().find(|host| named(host) > 1) {
+        let occurrences =
+            |host: &HostSpec| self.hosts.iter().filter(|h| h.node == host.node).count();
+        if let Some(host) = self.hosts.iter().find(|host| occurrences(host) > 1) {
             return Err(format!("node {} is listed more than once in the hosts", host.node));
         }
         let slots: Option<u64> = self.hosts.iter().map(|h| h.slots.map(u64::from)).sum();
@@ -121,7 +122,7 @@ impl JobSpec {
 
 /// The capacity of a candidate node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HostRoom {
+pub struct HostCapacity {
     pub node: NodeId,
     /// The number of ranks that it can admit.
     pub free: u32,
@@ -129,9 +130,9 @@ pub struct HostRoom {
     pub cores: u32,
 }
 
-impl From<crate::scheduler::NodeRoom> for HostRoom {
-    fn from(room: crate::scheduler::NodeRoom) -> Self {
-        Self { node: room.node, free: room.free, cores: room.cores }
+impl From<crate::scheduler::NodeCapacity> for HostCapacity {
+    fn from(host: crate::scheduler::NodeCapacity) -> Self {
+        Self { node: host.node, free: host.free, cores: host.cores }
     }
 }
 
@@ -152,24 +153,24 @@ pub struct GangTooLarge {
 pub fn plan(
     ranks: u32,
     map_by: RankMapping,
-    rooms: &[HostRoom],
+    hosts: &[HostCapacity],
 ) -> Result<Vec<NodeId>, GangTooLarge> {
-    let free: u64 = rooms.iter().map(|room| u64::from(room.free)).sum();
+    let free: u64 = hosts.iter().map(|host| u64::from(host.free)).sum();
     if free < u64::from(ranks) {
-        return Err(GangTooLarge { free, nodes: rooms.len() });
+        return Err(GangTooLarge { free, nodes: hosts.len() });
     }
     Ok(match map_by {
-        RankMapping::Node => around(ranks, rooms),
+        RankMapping::Node => round_robin(ranks, hosts),
         RankMapping::Slot => {
-            let counts = counts(ranks, rooms);
-            let of = |(room, count): (&HostRoom, u32)| vec![room.node; count as usize];
-            rooms.iter().zip(counts).flat_map(of).collect()
+            let counts = ranks_per_host(ranks, hosts);
+            let of = |(host, count): (&HostCapacity, u32)| vec![host.node; count as usize];
+            hosts.iter().zip(counts).flat_map(of).collect()
         }
     })
 }
 
-fn around(ranks: u32, rooms: &[HostRoom]) -> Vec<NodeId> {
-    let mut left: Vec<_> = rooms.iter().map(|room| (room.node, room.free)).collect();
+fn round_robin(ranks: u32, hosts: &[HostCapacity]) -> Vec<NodeId> {
+    let mut left: Vec<_> = hosts.iter().map(|host| (host.node, host.free)).collect();
     let mut nodes = Vec::with_capacity(ranks as usize);
     while nodes.len() < ranks as usize && !left.is_empty() {
         left.retain(|(_, free)| *free > 0);
@@ -183,26 +184,26 @@ fn around(ranks: u32, rooms: &[HostRoom]) -> Vec<NodeId> {
     nodes
 }
 
-fn counts(ranks: u32, rooms: &[HostRoom]) -> Vec<u32> {
+fn ranks_per_host(ranks: u32, hosts: &[HostCapacity]) -> Vec<u32> {
     let mut left = ranks;
-    let mut counts: Vec<u32> = Vec::with_capacity(rooms.len());
-    for room in rooms {
-        let count = room.cores.max(1).min(room.free).min(left);
+    let mut counts: Vec<u32> = Vec::with_capacity(hosts.len());
+    for host in hosts {
+        let count = host.cores.max(1).min(host.free).min(left);
         counts.push(count);
         left -= count;
     }
     while left > 0 {
-        let open = |(at, room): (usize, &HostRoom)| {
-            counts.get(at).is_some_and(|count| *count < room.free).then_some(at)
+        let open = |(at, host): (usize, &HostCapacity)| {
+            counts.get(at).is_some_and(|count| *count < host.free).then_some(at)
         };
-        let open: Vec<usize> = rooms.iter().enumerate().filter_map(open).collect();
+        let open: Vec<usize> = hosts.iter().enumerate().filter_map(open).collect();
         if open.is_empty() {
             break;
         }
         let share = left.div_ceil(open.len() as u32);
         for at in open {
-            let (count, room) = (&mut counts[at], &rooms[at]);
-            let more = share.min(room.free - *count).min(left);
+            let (count, host) = (&mut counts[at], &hosts[at]);
+            let more = share.min(host.free - *count).min(left);
             *count += more;
             left -= more;
         }
@@ -214,14 +215,14 @@ fn counts(ranks: u32, rooms: &[HostRoom]) -> Vec<u32> {
 mod tests {
     use super::*;
 
-    fn rooms(list: &[(u64, u32, u32)]) -> Vec<HostRoom> {
+    fn host_list(list: &[(u64, u32, u32)]) -> Vec<HostCapacity> {
         list.iter()
-            .map(|(n, free, cores)| HostRoom { node: NodeId(*n), free: *free, cores: *cores })
+            .map(|(n, free, cores)| HostCapacity { node: NodeId(*n), free: *free, cores: *cores })
             .collect()
     }
 
     fn planned(ranks: u32, by: RankMapping, list: &[(u64, u32, u32)]) -> Vec<u64> {
-        plan(ranks, by, &rooms(list)).unwrap().iter().map(|node| node.0).collect()
+        plan(ranks, by, &host_list(list)).unwrap().iter().map(|node| node.0).collect()
     }
 
     #[test]
@@ -232,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn more_ranks_than_cores_are_spread_as_far_as_there_is_room() {
+    fn excess_ranks_are_spread_within_capacity() {
         let nodes = [(1, 100, 2), (2, 3, 2), (3, 100, 2)];
         let plan = planned(17, RankMapping::Slot, &nodes);
         let count = |node| plan.iter().filter(|n| **n == node).count();
@@ -243,14 +244,14 @@ mod tests {
     }
 
     #[test]
-    fn by_node_each_rank_goes_to_the_next_with_room() {
+    fn by_node_each_rank_goes_to_the_next_node_with_capacity() {
         let nodes = [(1, 1, 2), (2, 9, 2), (3, 2, 2)];
         assert_eq!(planned(6, RankMapping::Node, &nodes), [1, 2, 3, 2, 3, 2]);
     }
 
     #[test]
     fn it_is_all_or_nothing() {
-        let nodes = rooms(&[(1, 2, 2), (2, 2, 2)]);
+        let nodes = host_list(&[(1, 2, 2), (2, 2, 2)]);
         for by in [RankMapping::Slot, RankMapping::Node] {
             assert_eq!(plan(5, by, &nodes), Err(GangTooLarge { free: 4, nodes: 2 }));
             assert_eq!(plan(4, by, &nodes).unwrap().len(), 4);
@@ -259,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn no_node_is_given_more_than_it_has_room_for() {
+    fn no_node_exceeds_its_capacity() {
         for ranks in 0..60 {
             let list = [(1, 7, 2), (2, 0, 4), (3, 20, 1), (4, 33, 8)];
             for by in [RankMapping::Slot, RankMapping::Node] {
@@ -281,11 +282,11 @@ mod tests {
         }
         let gang = |ranks, hosts: &[&str]| JobSpec {
             hosts: hosts.iter().map(|host| host.parse().unwrap()).collect(),
-            ..JobSpec::of(ranks)
+            ..JobSpec::with_ranks(ranks)
         };
-        assert!(gang(0, &[]).check().is_err() && gang(MAX_RANKS + 1, &[]).check().is_err());
-        assert!(gang(5, &["n1:4"]).check().is_err() && gang(4, &["n1:4"]).check().is_ok());
-        assert!(gang(5, &["n1:4", "n2"]).check().is_ok());
-        assert!(gang(2, &["n1", "n1:4"]).check().is_err());
+        assert!(gang(0, &[]).validate().is_err() && gang(MAX_RANKS + 1, &[]).validate().is_err());
+        assert!(gang(5, &["n1:4"]).validate().is_err() && gang(4, &["n1:4"]).validate().is_ok());
+        assert!(gang(5, &["n1:4", "n2"]).validate().is_ok());
+        assert!(gang(2, &["n1", "n1:4"]).validate().is_err());
     }
 }

@@ -11,109 +11,115 @@ use super::Jobs;
 use crate::backoff::Backoff;
 use crate::calls::role::RankCall;
 use crate::id::{CallId, NodeId};
-use crate::instance::RankNews;
+use crate::instance::RankEvent;
 use crate::wire::calls::{CallReply, INLINE_MAX};
-use crate::wire::jobs::{JobMessage, JobRequest, RankEnd, SentTraffic};
-use crate::wire::mpi::RankSeat;
+use crate::wire::jobs::{JobMessage, JobRequest, RankExitReport, SentTraffic};
+use crate::wire::mpi::RankAssignment;
 
 /// Output is flushed at the next tick, or at once when this many bytes are buffered.
-const SOON: usize = 32 << 10;
+const FLUSH_THRESHOLD: usize = 32 << 10;
 /// Further output is dropped. With this backlog, the launcher is effectively lost.
-const MOST_UNSENT: usize = 64 << 20;
+const MAX_UNSENT_BYTES: usize = 64 << 20;
 /// The initial and maximum interval at which rank 0 polls for stdin.
-const POLL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+const STDIN_POLL_BACKOFF: (Duration, Duration) =
+    (Duration::from_millis(1), Duration::from_millis(50));
 
 pub(super) struct LocalRank {
     jobs: Arc<Jobs>,
     launcher: NodeId,
     job: CallId,
-    epoch: u32,
+    attempt: u32,
     rank: u32,
     /// The final report, as far as it is known.
-    end: Mutex<RankEnd>,
+    report: Mutex<RankExitReport>,
     unsent: Mutex<Vec<u8>>,
 }
 
 impl LocalRank {
-    pub fn new(jobs: Arc<Jobs>, launcher: NodeId, seat: &RankSeat) -> Arc<Self> {
-        let RankSeat { world: job, epoch, rank, .. } = *seat;
-        let (end, unsent) = Default::default();
-        Arc::new(Self { jobs, launcher, job, epoch, rank, end, unsent })
+    pub fn new(jobs: Arc<Jobs>, launcher: NodeId, assignment: &RankAssignment) -> Arc<Self> {
+        let RankAssignment { world: job, attempt, rank, .. } = *assignment;
+        let (report, unsent) = Default::default();
+        Arc::new(Self { jobs, launcher, job, attempt, rank, report, unsent })
     }
 
     /// Sends the buffered output to the launcher. What cannot be sent is retried at the next tick.
-    pub fn pass_on(self: &Arc<Self>) {
+    pub fn flush(self: &Arc<Self>) {
         // The lock is held while sending, to preserve the order.
         let mut unsent = self.unsent.lock();
         let message = JobMessage::Printed(self.rank);
-        let is_sent = |part: &&[u8]| self.jobs.tell(self.launcher, self.job, message, part);
+        let is_sent = |chunk: &&[u8]| self.jobs.notify(self.launcher, self.job, message, chunk);
         let sent: usize = unsent.chunks(INLINE_MAX).take_while(is_sent).map(<[u8]>::len).sum();
         unsent.drain(..sent);
         if !unsent.is_empty() {
-            self.jobs.writers.lock().push(Arc::downgrade(self));
+            self.jobs.unflushed.lock().push(Arc::downgrade(self));
         }
     }
 }
 
 impl RankCall for LocalRank {
-    fn wrote(self: Arc<Self>, text: &[u8]) {
+    fn write_output(self: Arc<Self>, text: &[u8]) {
         let mut unsent = self.unsent.lock();
-        let before = unsent.len();
-        if before >= MOST_UNSENT {
+        let buffered = unsent.len();
+        if buffered >= MAX_UNSENT_BYTES {
             return;
         }
         unsent.extend_from_slice(text);
         drop(unsent);
-        if before + text.len() >= SOON {
-            self.pass_on();
-        } else if before == 0 && !text.is_empty() {
-            self.jobs.writers.lock().push(Arc::downgrade(&self));
+        if buffered + text.len() >= FLUSH_THRESHOLD {
+            self.flush();
+        } else if buffered == 0 && !text.is_empty() {
+            self.jobs.unflushed.lock().push(Arc::downgrade(&self));
         }
     }
 
-    fn stdin(&self, at: u64) -> BoxFuture<'_, Bytes> {
+    fn read_stdin(&self, offset: u64) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             if self.rank != 0 {
                 return Bytes::new();
             }
-            let mut backoff = Backoff::new(POLL.0, POLL.1);
+            let mut backoff = Backoff::new(STDIN_POLL_BACKOFF.0, STDIN_POLL_BACKOFF.1);
             loop {
-                let request = JobRequest::Typed(at);
-                match self.jobs.ask(self.launcher, self.job, request, Bytes::new()).await {
-                    Some((CallReply::Text(false), part)) if part.is_empty() => {}
-                    Some((_, part)) => return part,
+                let request = JobRequest::ReadStdin(offset);
+                match self.jobs.request(self.launcher, self.job, request, Bytes::new()).await {
+                    Some((CallReply::Data(false), chunk)) if chunk.is_empty() => {}
+                    Some((_, chunk)) => return chunk,
                     // Retry. If the launcher is lost, this rank will be aborted.
                     None => {}
                 }
-                tokio::time::sleep(backoff.pause()).await;
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         })
     }
 
-    fn news(&self, news: RankNews) {
-        match news {
-            RankNews::Begun => self.end.lock().begun = true,
-            RankNews::Finalized => self.end.lock().finalized = true,
-            RankNews::Deals => self.end.lock().dealt = true,
-            RankNews::Tolerates => {
-                self.jobs.tell(self.launcher, self.job, JobMessage::Tolerates(self.rank), &[]);
+    fn on_event(&self, event: RankEvent) {
+        match event {
+            RankEvent::Initialized => self.report.lock().initialized = true,
+            RankEvent::Finalized => self.report.lock().finalized = true,
+            RankEvent::HandledFailure => self.report.lock().handled_failures = true,
+            RankEvent::ToleratesFailures => {
+                self.jobs.notify(
+                    self.launcher,
+                    self.job,
+                    JobMessage::ToleratesFailures(self.rank),
+                    &[],
+                );
             }
         }
     }
 
-    fn waits_in(&self) -> Option<&'static str> {
-        self.jobs.worlds.as_ref()?.waits_in(self.job, self.epoch, self.rank)
+    fn blocked_in(&self) -> Option<&'static str> {
+        self.jobs.worlds.as_ref()?.blocked_in(self.job, self.attempt, self.rank)
     }
 
-    fn sent(&self) -> Vec<SentTraffic> {
+    fn sent_traffic(&self) -> Vec<SentTraffic> {
         let worlds = self.jobs.worlds.as_ref();
-        worlds.map(|all| all.sent(self.job, self.epoch, self.rank)).unwrap_or_default()
+        worlds.map(|all| all.sent_traffic(self.job, self.attempt, self.rank)).unwrap_or_default()
     }
 
-    fn end(self: Arc<Self>) -> RankEnd {
-        self.pass_on();
-        let sent = self.sent();
-        let aborted = self.jobs.worlds.as_ref().and_then(|all| all.aborted(self.job, self.epoch));
-        RankEnd { sent, aborted, ..self.end.lock().clone() }
+    fn finish(self: Arc<Self>) -> RankExitReport {
+        self.flush();
+        let sent = self.sent_traffic();
+        let aborted = self.jobs.worlds.as_ref().and_then(|all| all.aborted(self.job, self.attempt));
+        RankExitReport { sent, aborted, ..self.report.lock().clone() }
     }
 }

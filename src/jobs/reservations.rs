@@ -12,46 +12,46 @@ use crate::wire::calls::CallReply;
 use crate::wire::jobs::ReserveRanks;
 use crate::wire::mpi::MAX_RANKS;
 
-pub const KEPT: Duration = Duration::from_secs(10);
-const MOST: usize = 1024;
+pub const RESERVATION_TTL: Duration = Duration::from_secs(10);
+const MAX_RESERVATIONS: usize = 1024;
 
 /// The launcher, the job, and the ticket.
 type ReservationKey = (NodeId, CallId, u64);
 
 #[derive(Default)]
 pub struct Reservations {
-    kept: HashMap<ReservationKey, (Instant, Vec<CallPermit>)>,
+    by_key: HashMap<ReservationKey, (Instant, Vec<CallPermit>)>,
 }
 
 impl Reservations {
     /// Adds a reservation, and releases any earlier one with the same key.
-    fn keep(&mut self, key: ReservationKey, until: Instant, places: Vec<CallPermit>) {
-        self.kept.insert(key, (until, places));
+    fn insert(&mut self, key: ReservationKey, expires_at: Instant, permits: Vec<CallPermit>) {
+        self.by_key.insert(key, (expires_at, permits));
     }
 
     /// Takes one permit for a rank that has arrived.
     pub fn take(&mut self, key: ReservationKey) -> Option<CallPermit> {
-        let (_, places) = self.kept.get_mut(&key)?;
-        let place = places.pop();
-        if places.is_empty() {
-            self.kept.remove(&key);
+        let (_, permits) = self.by_key.get_mut(&key)?;
+        let permit = permits.pop();
+        if permits.is_empty() {
+            self.by_key.remove(&key);
         }
-        place
+        permit
     }
 
     /// Releases the unused permits of a reservation.
     pub fn release(&mut self, key: ReservationKey) {
-        self.kept.remove(&key);
+        self.by_key.remove(&key);
     }
 
     /// Releases expired reservations.
     pub fn trim(&mut self, now: Instant) {
-        self.kept.retain(|_, (until, _)| now < *until);
+        self.by_key.retain(|_, (expires_at, _)| now < *expires_at);
     }
 
     /// Releases all reservations of a launcher.
-    pub fn lost(&mut self, node: NodeId) {
-        self.kept.retain(|(from, ..), _| *from != node);
+    pub fn release_node(&mut self, node: NodeId) {
+        self.by_key.retain(|(from, ..), _| *from != node);
     }
 
     /// Reserves permits for all the requested ranks, or for none.
@@ -59,23 +59,24 @@ impl Reservations {
         &mut self,
         calls: &Calls,
         key: ReservationKey,
-        asked: &ReserveRanks,
+        request: &ReserveRanks,
     ) -> CallReply {
-        let takes = calls.node.scheduler.takes_calls() && self.kept.len() < MOST;
-        let function = FunctionKey::new(&asked.user, &asked.name).ok().filter(|_| takes);
-        let Some(function) = function else { return CallReply::NoRoom(0) };
+        let is_accepting =
+            calls.node.scheduler.accepts_remote_calls() && self.by_key.len() < MAX_RESERVATIONS;
+        let function = FunctionKey::new(&request.user, &request.name).ok().filter(|_| is_accepting);
+        let Some(function) = function else { return CallReply::InsufficientCapacity(0) };
         let user = calls.accounts.user(&function.user);
-        let book = calls.accounts.function(&function).map(|known| known.book).unwrap_or_default();
+        let usage = calls.accounts.function(&function).map(|known| known.usage).unwrap_or_default();
         let next = || {
-            let mut permit = calls.accounts.permit_here(&user)?;
-            permit.count_instance(&book, asked.instances).then_some(permit)
+            let mut permit = calls.accounts.try_local_permit(&user)?;
+            permit.count_instance(&usage, request.instances).then_some(permit)
         };
-        let places: Vec<_> =
-            std::iter::from_fn(next).take(asked.ranks.min(MAX_RANKS) as usize).collect();
-        if places.len() < asked.ranks as usize {
-            return CallReply::NoRoom(places.len() as u32);
+        let permits: Vec<_> =
+            std::iter::from_fn(next).take(request.ranks.min(MAX_RANKS) as usize).collect();
+        if permits.len() < request.ranks as usize {
+            return CallReply::InsufficientCapacity(permits.len() as u32);
         }
-        self.keep(key, clock::now() + KEPT, places);
+        self.insert(key, clock::now() + RESERVATION_TTL, permits);
         CallReply::Done
     }
 }
@@ -85,17 +86,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_came_for_is_given_back_in_time_and_with_its_launcher() {
+    fn reservations_expire_and_are_released_with_their_launcher() {
         let now = Instant::now();
-        let mut places = Reservations::default();
+        let mut reservations = Reservations::default();
         let (a, b) = ((NodeId(1), CallId(1), 0), (NodeId(2), CallId(1), 0));
-        places.keep(a, now + KEPT, Vec::new());
-        places.keep(b, now + 2 * KEPT, Vec::new());
-        places.trim(now + KEPT);
-        assert!(!places.kept.contains_key(&a) && places.kept.contains_key(&b));
-        places.lost(NodeId(1));
-        assert!(!places.kept.is_empty());
-        places.lost(NodeId(2));
-        assert!(places.kept.is_empty());
+        reservations.insert(a, now + RESERVATION_TTL, Vec::new());
+        reservations.insert(b, now + 2 * RESERVATION_TTL, Vec::new());
+        reservations.trim(now + RESERVATION_TTL);
+        assert!(!reservations.by_key.contains_key(&a) && reservations.by_key.contains_key(&b));
+        reservations.release_node(NodeId(1));
+        assert!(!reservations.by_key.is_empty());
+        reservations.release_node(NodeId(2));
+        assert!(reservations.by_key.is_empty());
     }
 }

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-use super::ending::EndTally;
 use super::launch::JobLauncher;
+use super::outcome::OutcomeTally;
 use super::output::JobOutput;
-use super::queue::QueuePlace;
+use super::queue::JobQueueEntry;
 use super::stdin::JobStdin;
 use super::{JobSpec, Jobs};
 use crate::calls::live::LiveCall;
@@ -21,83 +21,84 @@ use crate::wire::jobs::JobRecord;
 
 pub struct JobRun {
     pub(super) jobs: Arc<Jobs>,
-    pub gang: JobSpec,
+    pub spec: JobSpec,
     pub output: JobOutput,
-    pub typed: Mutex<JobStdin>,
+    pub stdin: Mutex<JobStdin>,
     /// Set while the job is queued.
-    pub(super) standing: Mutex<Option<QueuePlace>>,
+    pub(super) queue_entry: Mutex<Option<JobQueueEntry>>,
     /// Whether some rank handles errors itself, so that the job survives the failure of another.
-    tolerates: AtomicBool,
+    is_tolerant: AtomicBool,
     /// Whether the job's file tree may be non-empty.
     has_files: AtomicBool,
-    now: Mutex<JobPhase>,
+    progress: Mutex<JobProgress>,
 }
 
 #[derive(Default)]
-struct JobPhase {
-    epoch: u32,
-    note: String,
+struct JobProgress {
+    attempt: u32,
+    status: String,
     nodes: Arc<[NodeId]>,
-    tally: Option<EndTally>,
+    tally: Option<OutcomeTally>,
 }
 
 impl JobRun {
     pub(super) fn new(
         jobs: Arc<Jobs>,
         spec: &CallSpec,
-        gang: JobSpec,
-        place: QueuePlace,
+        job: JobSpec,
+        entry: JobQueueEntry,
     ) -> Arc<Self> {
         let budget = jobs.calls.accounts.budget.clone();
-        let each = spec.entry.limits.rank_log();
-        let output = JobOutput::new(gang.tag_output, gang.ranks, each, budget, spec.user.clone());
+        let bytes_per_rank = spec.entry.limits.rank_log();
+        let output =
+            JobOutput::new(job.tag_output, job.ranks, bytes_per_rank, budget, spec.user.clone());
         Arc::new(Self {
             jobs,
-            typed: Mutex::new(JobStdin::new(gang.stdin)),
-            gang,
+            stdin: Mutex::new(JobStdin::new(job.stdin)),
+            spec: job,
             output,
-            standing: Mutex::new(Some(place)),
-            tolerates: AtomicBool::new(false),
+            queue_entry: Mutex::new(Some(entry)),
+            is_tolerant: AtomicBool::new(false),
             has_files: AtomicBool::new(false),
-            now: Mutex::default(),
+            progress: Mutex::default(),
         })
     }
 
     /// Sets the status line: what the job is waiting for, or why it failed.
-    pub(super) fn says(&self, note: impl Into<String>) {
-        self.now.lock().note = note.into();
+    pub(super) fn set_status(&self, status: impl Into<String>) {
+        self.progress.lock().status = status.into();
     }
 
     /// Starts an attempt whose ranks run on `nodes`.
-    pub(super) fn begins(&self, epoch: u32, nodes: &[NodeId]) {
-        self.tolerates.store(false, Ordering::Release);
-        let mut now = self.now.lock();
-        now.epoch = epoch;
-        now.note.clear();
-        now.nodes = nodes.into();
-        now.tally = Some(EndTally::new(nodes));
+    pub(super) fn begin_attempt(&self, attempt: u32, nodes: &[NodeId]) {
+        self.is_tolerant.store(false, Ordering::Release);
+        let mut progress = self.progress.lock();
+        progress.attempt = attempt;
+        progress.status.clear();
+        progress.nodes = nodes.into();
+        progress.tally = Some(OutcomeTally::new(nodes));
     }
 
     /// Accesses the rank outcomes of the current attempt, which must have begun.
-    pub(super) fn tally<T>(&self, access: impl FnOnce(&mut EndTally) -> T) -> T {
-        access(self.now.lock().tally.as_mut().expect("an attempt has begun"))
+    pub(super) fn with_tally<T>(&self, access: impl FnOnce(&mut OutcomeTally) -> T) -> T {
+        access(self.progress.lock().tally.as_mut().expect("an attempt has begun"))
     }
 
     /// Whether `rank` runs on `node`, and so whether that node's messages about it count.
-    pub(super) fn is_on(&self, rank: u32, node: NodeId) -> bool {
-        self.now.lock().nodes.get(rank as usize) == Some(&node)
+    pub(super) fn runs_rank_on(&self, rank: u32, node: NodeId) -> bool {
+        self.progress.lock().nodes.get(rank as usize) == Some(&node)
     }
 
-    pub(super) fn tolerates(&self) {
-        self.tolerates.store(true, Ordering::Release);
+    pub(super) fn set_tolerant(&self) {
+        self.is_tolerant.store(true, Ordering::Release);
     }
 
     pub(super) fn is_tolerant(&self) -> bool {
-        self.tolerates.load(Ordering::Acquire)
+        self.is_tolerant.load(Ordering::Acquire)
     }
 
     /// Records that the job's file tree may be modified.
-    pub(super) fn gets_files(&self) {
+    pub(super) fn set_has_files(&self) {
         self.has_files.store(true, Ordering::Release);
     }
 
@@ -112,27 +113,28 @@ impl JobCall for JobRun {
     }
 
     fn record(&self) -> JobRecord {
-        let now = self.now.lock();
+        let progress = self.progress.lock();
         let mut nodes = BTreeMap::new();
-        for node in now.nodes.iter() {
+        for node in progress.nodes.iter() {
             *nodes.entry(*node).or_insert(0) += 1;
         }
-        let (traffic, by_node) = now.tally.as_ref().map(EndTally::traffic).unwrap_or_default();
+        let (traffic, by_node) =
+            progress.tally.as_ref().map(OutcomeTally::traffic).unwrap_or_default();
         JobRecord {
-            ranks: self.gang.ranks,
-            epoch: now.epoch,
-            note: now.note.clone(),
+            ranks: self.spec.ranks,
+            attempt: progress.attempt,
+            note: progress.status.clone(),
             nodes: nodes.into_iter().collect(),
             traffic,
             by_node,
         }
     }
 
-    fn note(&self) -> String {
-        let now = self.now.lock();
-        match now.note.is_empty() {
-            true => counted(self.gang.ranks, "rank"),
-            false => now.note.clone(),
+    fn status(&self) -> String {
+        let progress = self.progress.lock();
+        match progress.status.is_empty() {
+            true => counted(self.spec.ranks, "rank"),
+            false => progress.status.clone(),
         }
     }
 }

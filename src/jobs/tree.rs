@@ -12,44 +12,46 @@ use super::{JobRun, Jobs};
 use crate::calls::role::JobCall;
 use crate::calls::spec::CallSpec;
 use crate::errno::{CallError, Errno};
-use crate::files::{FileError, FileTrees, JobFolder, JobInput, JobResults, TreeListing, TreeMount};
+use crate::files::{
+    FileError, FileTrees, JobDirectory, JobInput, JobResults, TreeListing, TreeMount,
+};
 use crate::id::{CallId, Name, NodeId};
 use crate::wire::bundle::MAGIC;
 use crate::wire::calls::CallReply;
-use crate::wire::jobs::{JobRequest, wrote};
+use crate::wire::jobs::{JobRequest, note_written_files};
 
 /// How many times a node tries to notify the launcher.
-const ASKED: u32 = 3;
-const PAUSE: Duration = Duration::from_millis(100);
+const MAX_NOTIFY_ATTEMPTS: u32 = 3;
+const NOTIFY_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// How long files are kept that the client did not request and that are not in the output.
-const KEPT: Duration = Duration::from_secs(600);
+const UNREQUESTED_FILES_RETENTION: Duration = Duration::from_secs(600);
 
-/// The files of one attempt of a job. They are deleted when this is dropped, or after [`KEPT`].
+/// The files of one attempt of a job. They are deleted when this is dropped, or after [`UNREQUESTED_FILES_RETENTION`].
 pub struct JobFiles {
-    folder: JobFolder,
+    directory: JobDirectory,
     /// The files that were submitted with the job.
-    given: TreeListing,
-    tells_all: bool,
+    inputs: TreeListing,
+    files_requested: bool,
     trees: Arc<dyn FileTrees>,
     user: Name,
     job: CallId,
-    epoch: u32,
+    attempt: u32,
     run: Arc<JobRun>,
     /// Whether the client may still fetch the files after the job has completed.
-    stay: AtomicBool,
+    retain: AtomicBool,
 }
 
 impl Drop for JobFiles {
     fn drop(&mut self) {
-        let (trees, user, job) = (self.trees.clone(), self.user.clone(), (self.job, self.epoch));
+        let (trees, user, job) = (self.trees.clone(), self.user.clone(), (self.job, self.attempt));
         let had_files = self.run.has_files();
-        match *self.stay.get_mut() {
+        match *self.retain.get_mut() {
             true => self.run.jobs.calls.node.spawn(async move {
-                tokio::time::sleep(KEPT).await;
-                trees.forget_job(&user, job, had_files);
+                tokio::time::sleep(UNREQUESTED_FILES_RETENTION).await;
+                trees.delete_job_tree(&user, job, had_files);
             }),
-            false => trees.forget_job(&user, job, had_files),
+            false => trees.delete_job_tree(&user, job, had_files),
         }
     }
 }
@@ -57,49 +59,61 @@ impl Drop for JobFiles {
 impl JobFiles {
     /// Creates the tree of an attempt, with the files from the job's input. Returns `None` on a
     /// node without file storage.
-    pub(super) async fn give(
+    pub(super) async fn create(
         spec: &CallSpec,
         run: &Arc<JobRun>,
-        epoch: u32,
+        attempt: u32,
     ) -> Result<Option<JobFiles>, CallError> {
         let Some(trees) = run.jobs.calls.node.files.clone() else { return Ok(None) };
-        let bad = |why: &str| CallError::new(Errno::Inval, format!("invalid job files: {why}"));
-        let input = JobInput::of(&spec.input).map_err(bad)?;
+        let invalid =
+            |reason: &str| CallError::new(Errno::Inval, format!("invalid job files: {reason}"));
+        let input = JobInput::parse(&spec.input).map_err(invalid)?;
         let (user, job) = (spec.key.user.clone(), spec.call);
-        let (mount, run) = (trees.of_job(&user, job, epoch), run.clone());
-        let folder = match input.is_plain() {
-            true => Ok(JobFolder::alone(mount)),
+        let (mount, run) = (trees.job_tree(&user, job, attempt), run.clone());
+        let directory = match input.is_plain() {
+            true => Ok(JobDirectory::at_root(mount)),
             false => {
-                run.gets_files();
-                input.put(mount).await
+                run.set_has_files();
+                input.populate(mount).await
             }
         };
-        let folder = folder.map_err(|error| {
+        let directory = directory.map_err(|error| {
             let code = match error {
                 FileError::Quota => Errno::Quota,
-                FileError::Full => Errno::Full,
+                FileError::NoSpace => Errno::Full,
                 FileError::Unavailable => Errno::Unavailable,
                 _ => Errno::Inval,
             };
             CallError::new(code, format!("failed to store the job's files: {error}"))
         })?;
-        let (given, tells_all) = (folder.list(), input.tells_all);
-        let stay = AtomicBool::new(false);
-        Ok(Some(JobFiles { folder, given, tells_all, trees, user, job, epoch, run, stay }))
+        let (inputs, files_requested) = (directory.list(), input.wants_full_results);
+        let retain = AtomicBool::new(false);
+        Ok(Some(JobFiles {
+            directory,
+            inputs,
+            files_requested,
+            trees,
+            user,
+            job,
+            attempt,
+            run,
+            retain,
+        }))
     }
 
     /// Builds the job's output from rank 0's output and the files that the ranks wrote. If the
     /// client did not request the files, the job's record says how many there are.
-    pub async fn results(&self, output: Bytes, most: u64) -> Result<JobResults, FileError> {
+    pub async fn results(&self, output: Bytes, max_bytes: u64) -> Result<JobResults, FileError> {
         if self.run.has_files() {
-            self.folder.mount.refresh().await?;
+            self.directory.mount.refresh().await?;
         }
-        let left = self.folder.results(&self.given, (output, self.tells_all), most).await?;
-        if left.written > 0 && !self.tells_all {
-            self.run.says(wrote(&self.run.record().note, left.written));
-            self.stay.store(!left.output.starts_with(MAGIC), Ordering::Relaxed);
+        let results =
+            self.directory.results(&self.inputs, (output, self.files_requested), max_bytes).await?;
+        if results.written > 0 && !self.files_requested {
+            self.run.set_status(note_written_files(&self.run.record().note, results.written));
+            self.retain.store(!results.output.starts_with(MAGIC), Ordering::Relaxed);
         }
-        Ok(left)
+        Ok(results)
     }
 }
 
@@ -108,14 +122,17 @@ impl Jobs {
     /// files.
     pub fn announce_changes(self: &Arc<Self>, mount: &TreeMount, job: CallId, launcher: NodeId) {
         let jobs = Arc::downgrade(self);
-        mount.first_change.is_told_by(Arc::new(move || {
+        mount.first_change.set_hook(Arc::new(move || {
             let jobs = jobs.upgrade();
             Box::pin(async move {
                 let jobs = jobs.ok_or(FileError::Unavailable)?;
-                for _ in 0..ASKED {
-                    match jobs.ask(launcher, job, JobRequest::Writes, Bytes::new()).await {
+                for _ in 0..MAX_NOTIFY_ATTEMPTS {
+                    match jobs
+                        .request(launcher, job, JobRequest::WillWriteFiles, Bytes::new())
+                        .await
+                    {
                         Some((CallReply::Done, _)) => return Ok(()),
-                        _ => tokio::time::sleep(PAUSE).await,
+                        _ => tokio::time::sleep(NOTIFY_RETRY_DELAY).await,
                     }
                 }
                 // The launcher is unreachable, so the job is lost as well.

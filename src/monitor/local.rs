@@ -9,39 +9,47 @@ use tokio::sync::{Semaphore, watch};
 
 use super::log::SpanLog;
 use super::select;
-use super::span::LivingCalls;
+use super::span::ActiveSpanSource;
 use crate::id::NodeId;
 use crate::net::{Inbound, Peer, Replier};
 use crate::wire::monitor::{MonitorRequest, NodeUsage, SpanQuery, SpanSet};
 use crate::wire::{MalformedMessage, decode};
 
-const WAITING: usize = 256;
+const MAX_QUEUED_SEARCHES: usize = 256;
 /// After this time in the queue, the requester is about to time out.
-const WAIT: Duration = Duration::from_millis(1500);
+const QUEUE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// This node's spans and usage. Cheap to clone.
 #[derive(Clone)]
 pub struct LocalMonitor {
     me: NodeId,
-    ended: Arc<SpanLog>,
-    living: Arc<dyn LivingCalls>,
+    finished: Arc<SpanLog>,
+    active: Arc<dyn ActiveSpanSource>,
     usage: watch::Receiver<NodeUsage>,
     queue: Arc<Semaphore>,
     /// Allows one search at a time, so that monitoring uses at most one core.
-    turn: Arc<Semaphore>,
+    search_permit: Arc<Semaphore>,
     runtime: Handle,
 }
 
 impl LocalMonitor {
     pub fn new(
         me: NodeId,
-        ended: Arc<SpanLog>,
-        living: Arc<dyn LivingCalls>,
+        finished: Arc<SpanLog>,
+        active: Arc<dyn ActiveSpanSource>,
         usage: watch::Receiver<NodeUsage>,
         runtime: Handle,
     ) -> Self {
-        let queue = Arc::new(Semaphore::new(WAITING));
-        Self { me, ended, living, usage, queue, turn: Arc::new(Semaphore::new(1)), runtime }
+        let queue = Arc::new(Semaphore::new(MAX_QUEUED_SEARCHES));
+        Self {
+            me,
+            finished,
+            active,
+            usage,
+            queue,
+            search_permit: Arc::new(Semaphore::new(1)),
+            runtime,
+        }
     }
 
     pub fn usage(&self) -> NodeUsage {
@@ -51,18 +59,21 @@ impl LocalMonitor {
     /// Returns the local spans that match a query, or `None` if the node is overloaded with
     /// queries.
     pub async fn spans(&self, query: SpanQuery) -> Option<SpanSet> {
-        let _place = self.queue.try_acquire().ok()?;
-        let turn = tokio::time::timeout(WAIT, self.turn.clone().acquire_owned()).await.ok()?;
+        let _queue_permit = self.queue.try_acquire().ok()?;
+        let permit =
+            tokio::time::timeout(QUEUE_TIMEOUT, self.search_permit.clone().acquire_owned())
+                .await
+                .ok()?;
         let this = self.clone();
         // A search takes milliseconds, which is too long to block the control runtime.
         let search = self.runtime.spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             // Read active calls first, so that a call that finishes in between is found twice
             // instead of missed.
-            let living = this.living.spans(&query);
-            let blocks = this.ended.blocks(query.user.as_deref());
-            let ended = blocks.iter().flat_map(|block| &block.spans);
-            select::answer(this.me, &query, ended.chain(&living))
+            let active = this.active.spans(&query);
+            let blocks = this.finished.blocks(query.user.as_deref());
+            let finished = blocks.iter().flat_map(|block| &block.spans);
+            select::evaluate(this.me, &query, finished.chain(&active))
         });
         search.await.ok()
     }

@@ -14,7 +14,7 @@ use super::span::{CallSpan, SpanRole};
 use crate::id::Name;
 
 /// Small enough that dropping a block takes only a few microseconds.
-const BLOCK: usize = 64;
+const SPANS_PER_BLOCK: usize = 64;
 
 /// Spans in order of completion.
 #[derive(Clone, Default)]
@@ -37,8 +37,8 @@ impl SpanQueue {
         open.spans.push(span);
         open.bytes += bytes;
         self.bytes += bytes;
-        if self.open.spans.len() == BLOCK {
-            let next = SpanBlock { spans: Vec::with_capacity(BLOCK), bytes: 0 };
+        if self.open.spans.len() == SPANS_PER_BLOCK {
+            let next = SpanBlock { spans: Vec::with_capacity(SPANS_PER_BLOCK), bytes: 0 };
             self.full.push_back(std::mem::replace(&mut self.open, Arc::new(next)));
         }
     }
@@ -56,7 +56,7 @@ impl SpanQueue {
 
 /// The number of calls that have finished since the node started.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct EndCounts {
+pub(super) struct FinishedCallCounts {
     pub all: u64,
     pub failed: u64,
 }
@@ -65,7 +65,7 @@ pub(super) struct EndCounts {
 struct SpanQueues {
     users: BTreeMap<Name, [SpanQueue; 2]>,
     bytes: usize,
-    counts: EndCounts,
+    counts: FinishedCallCounts,
 }
 
 impl SpanQueues {
@@ -112,8 +112,8 @@ impl SpanLog {
     /// Returns a snapshot of the blocks of one user, or of all users.
     pub(super) fn blocks(&self, user: Option<&str>) -> Vec<Arc<SpanBlock>> {
         let queues = self.queues.lock();
-        let wanted = |name: &Name| user.is_none_or(|user| user == name.as_str());
-        let users = queues.users.iter().filter(|(name, _)| wanted(name));
+        let is_selected = |name: &Name| user.is_none_or(|user| user == name.as_str());
+        let users = queues.users.iter().filter(|(name, _)| is_selected(name));
         let mut blocks = Vec::new();
         for queue in users.flat_map(|(_, queues)| queues) {
             blocks.extend(queue.full.iter().cloned());
@@ -122,7 +122,7 @@ impl SpanLog {
         blocks
     }
 
-    pub(super) fn counts(&self) -> EndCounts {
+    pub(super) fn counts(&self) -> FinishedCallCounts {
         self.queues.lock().counts
     }
 

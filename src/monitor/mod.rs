@@ -31,7 +31,7 @@ use tokio::task::AbortHandle;
 
 use self::local::LocalMonitor;
 pub use self::log::SpanLog;
-pub use self::span::{CallSpan, LivingCalls, SpanRole};
+pub use self::span::{ActiveSpanSource, CallSpan, SpanRole};
 use self::usage::UsageSampler;
 use crate::id::NodeId;
 use crate::net::{Net, ServiceId};
@@ -40,7 +40,7 @@ use crate::wire::decode;
 use crate::wire::monitor::{MonitorRequest, NodeUsage, SpanQuery, SpanSet, SpanSubject};
 
 /// How long to wait for a peer. A partial result is more useful than a late one.
-const ASK_TIME: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct MonitorSetup {
     pub me: NodeId,
@@ -50,9 +50,9 @@ pub struct MonitorSetup {
     /// Provides the number of running and queued calls.
     pub scheduler: Scheduler,
     /// The spans of finished calls.
-    pub ended: Arc<SpanLog>,
+    pub finished: Arc<SpanLog>,
     /// The spans of queued and running calls.
-    pub living: Arc<dyn LivingCalls>,
+    pub active: Arc<dyn ActiveSpanSource>,
 }
 
 /// The merged result of a span query.
@@ -60,7 +60,7 @@ pub struct MonitorSetup {
 pub struct ClusterSpans {
     pub found: SpanSet,
     /// The nodes that did not respond.
-    pub silent: Vec<NodeId>,
+    pub unresponsive: Vec<NodeId>,
 }
 
 /// A handle to the monitor. Cheap to clone.
@@ -69,26 +69,27 @@ pub struct Monitor {
     me: NodeId,
     net: Net,
     local: LocalMonitor,
-    ended: Arc<SpanLog>,
+    finished: Arc<SpanLog>,
     sampler: AbortHandle,
 }
 
 impl Monitor {
     /// Starts sampling on the control runtime, and registers the service for peers.
     pub fn start(setup: MonitorSetup) -> anyhow::Result<Self> {
-        let MonitorSetup { me, dir, net, scheduler, ended, living } = setup;
-        let sampler = UsageSampler::new(dir, scheduler, ended.clone())?;
+        let MonitorSetup { me, dir, net, scheduler, finished, active } = setup;
+        let sampler = UsageSampler::new(dir, scheduler, finished.clone())?;
         let runtime = net.runtime();
-        let local = LocalMonitor::new(me, ended.clone(), living, sampler.watch(), runtime.clone());
+        let local =
+            LocalMonitor::new(me, finished.clone(), active, sampler.watch(), runtime.clone());
         net.register(ServiceId::Monitor, Arc::new(local.clone()));
         let sampler = runtime.spawn(sampler.run(runtime.clone())).abort_handle();
-        Ok(Self { me, net, local, ended, sampler })
+        Ok(Self { me, net, local, finished, sampler })
     }
 
     /// Stops sampling, and waits up to `grace` for queued spans to be exported.
     pub async fn stop(&self, grace: Duration) {
         self.sampler.abort();
-        if let Some(exporter) = self.ended.exporter() {
+        if let Some(exporter) = self.finished.exporter() {
             exporter.stop(grace).await;
         }
     }
@@ -107,35 +108,36 @@ impl Monitor {
 
     /// Returns the usage of each node that responds.
     pub async fn usage(&self) -> Vec<(NodeId, NodeUsage)> {
-        let answers = self.ask_peers(&MonitorRequest::Usage).await.into_iter();
-        let others = answers.filter_map(|(node, head)| Some((node, decode("usage", &head?).ok()?)));
+        let responses = self.query_peers(&MonitorRequest::Usage).await.into_iter();
+        let others =
+            responses.filter_map(|(node, head)| Some((node, decode("usage", &head?).ok()?)));
         others.chain([(self.me, self.local.usage())]).collect()
     }
 
     async fn collect(&self, query: &SpanQuery) -> ClusterSpans {
         let request = MonitorRequest::Spans(query.clone());
-        let (own, answers) =
-            tokio::join!(self.local.spans(query.clone()), self.ask_peers(&request));
+        let (own, responses) =
+            tokio::join!(self.local.spans(query.clone()), self.query_peers(&request));
         let read = |head: Bytes| decode::<SpanSet>("spans", &head).ok();
-        let others = answers.into_iter().map(|(node, head)| (node, head.and_then(read)));
+        let others = responses.into_iter().map(|(node, head)| (node, head.and_then(read)));
         let mut parts = Vec::new();
-        let mut silent = Vec::new();
+        let mut unresponsive = Vec::new();
         for (node, part) in others.chain([(self.me, own)]) {
             match part {
                 Some(part) => parts.push(part),
-                None => silent.push(node),
+                None => unresponsive.push(node),
             }
         }
-        ClusterSpans { found: select::merge(query, parts), silent }
+        ClusterSpans { found: select::merge(query, parts), unresponsive }
     }
 
-    async fn ask_peers(&self, request: &MonitorRequest) -> Vec<(NodeId, Option<Bytes>)> {
-        let deadline = Instant::now() + ASK_TIME;
+    async fn query_peers(&self, request: &MonitorRequest) -> Vec<(NodeId, Option<Bytes>)> {
+        let deadline = Instant::now() + PEER_TIMEOUT;
         let peers: Vec<NodeId> = self.net.peers().borrow().keys().copied().collect();
-        let ask = |node: NodeId| async move {
+        let query_peer = |node: NodeId| async move {
             let reply = self.net.request(node, ServiceId::Monitor, request, Bytes::new(), deadline);
             (node, reply.await.ok().map(|reply| reply.head))
         };
-        join_all(peers.into_iter().map(ask)).await
+        join_all(peers.into_iter().map(query_peer)).await
     }
 }

@@ -4,30 +4,30 @@ use std::collections::BTreeMap;
 
 use super::span::{CallSpan, RankSpan};
 use crate::id::NodeId;
-use crate::wire::MAX_HEAD;
+use crate::wire::MAX_ARCHIVE_BYTES;
 use crate::wire::calls::CallTimes;
 use crate::wire::jobs::JobTraffic;
 use crate::wire::monitor::{SpanQuery, SpanRow, SpanSet, SpanSubject, TrafficMatrix};
 
 /// The limit for the rows in one node's response. The rest of the message is reserved for a full
 /// traffic matrix.
-const ROW_BYTES: usize = MAX_HEAD - (160 << 10);
+const MAX_ROW_BYTES: usize = MAX_ARCHIVE_BYTES - (160 << 10);
 
 /// Evaluates a query over one node's spans. A call that has just finished may occur in them twice.
-pub fn answer<'a>(
+pub fn evaluate<'a>(
     me: NodeId,
     query: &SpanQuery,
     spans: impl Iterator<Item = &'a CallSpan>,
 ) -> SpanSet {
-    let mut found: Vec<_> = spans.filter(|span| is_asked_for(query, span)).collect();
+    let mut found: Vec<_> = spans.filter(|span| is_match(query, span)).collect();
     found.sort_unstable_by_key(|span| (span.call, span.times.accepted_us, span.result.is_none()));
     found.dedup_by_key(|span| (span.call, span.times.accepted_us));
     found.sort_by_key(|span| order(query, span.depth, span.times));
     let mut bytes = 0;
-    let rows = found.iter().take(query.most as usize).map(|span| span.row(me));
+    let rows = found.iter().take(query.limit as usize).map(|span| span.row(me));
     let rows = rows.take_while(|row| {
         bytes += row_bytes(row);
-        bytes <= ROW_BYTES
+        bytes <= MAX_ROW_BYTES
     });
     SpanSet {
         rows: rows.collect(),
@@ -45,12 +45,12 @@ pub fn merge(query: &SpanQuery, parts: Vec<SpanSet>) -> SpanSet {
         matrices.extend(part.traffic);
     }
     all.rows.sort_by_key(|row| order(query, row.depth, row.times));
-    all.rows.truncate(query.most as usize);
+    all.rows.truncate(query.limit as usize);
     SpanSet { traffic: sum(matrices), ..all }
 }
 
-fn is_asked_for(query: &SpanQuery, span: &CallSpan) -> bool {
-    query.fits(span.call, span.root, span.job_ranks().is_some())
+fn is_match(query: &SpanQuery, span: &CallSpan) -> bool {
+    query.matches(span.call, span.root, span.job_ranks().is_some())
         && query.user.as_deref().is_none_or(|user| user == span.key.user.as_str())
         && span.times.accepted_us >= query.since_us
 }
@@ -68,30 +68,30 @@ fn row_bytes(row: &SpanRow) -> usize {
     let error = row.result.as_ref().and_then(|result| result.as_ref().err());
     size_of::<rkyv::Archived<SpanRow>>()
         + row.function.len()
-        + row.waits_in.as_ref().map_or(0, String::len)
+        + row.blocked_in.as_ref().map_or(0, String::len)
         + error.map_or(0, |error| error.detail.len())
 }
 
 fn matrix_of(rank: &RankSpan) -> TrafficMatrix {
-    let from = u64::from(rank.rank - rank.rank % TrafficMatrix::group(rank.ranks));
+    let from = u64::from(rank.rank - rank.rank % TrafficMatrix::group_size(rank.ranks));
     let cells = rank.sent.iter().map(|sent| JobTraffic {
         from,
         to: sent.to.into(),
         messages: sent.messages,
         bytes: sent.bytes,
     });
-    TrafficMatrix { epoch: rank.epoch, ranks: rank.ranks, cells: cells.collect() }
+    TrafficMatrix { attempt: rank.attempt, ranks: rank.ranks, cells: cells.collect() }
 }
 
 /// Sums the matrices that belong to the job's latest attempt.
 fn sum(parts: Vec<TrafficMatrix>) -> Option<TrafficMatrix> {
-    let (epoch, ranks) = parts.iter().map(|part| (part.epoch, part.ranks)).max()?;
+    let (epoch, ranks) = parts.iter().map(|part| (part.attempt, part.ranks)).max()?;
     let mut cells = BTreeMap::new();
-    for cell in parts.into_iter().filter(|part| part.epoch == epoch).flat_map(|part| part.cells) {
+    for cell in parts.into_iter().filter(|part| part.attempt == epoch).flat_map(|part| part.cells) {
         let empty = JobTraffic { messages: 0, bytes: 0, ..cell };
         let sum = cells.entry((cell.from, cell.to)).or_insert(empty);
         sum.messages = sum.messages.saturating_add(cell.messages);
         sum.bytes = sum.bytes.saturating_add(cell.bytes);
     }
-    Some(TrafficMatrix { epoch, ranks, cells: cells.into_values().collect() })
+    Some(TrafficMatrix { attempt: epoch, ranks, cells: cells.into_values().collect() })
 }

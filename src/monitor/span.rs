@@ -8,14 +8,14 @@ use crate::id::{Attempt, CallId, FunctionKey, NodeId};
 use crate::wire::calls::{CallEntry, CallTimes};
 use crate::wire::jobs::SentTraffic;
 use crate::wire::monitor::{SpanQuery, SpanRow, TrafficMatrix};
-use crate::wire::mpi::RankSeat;
+use crate::wire::mpi::RankAssignment;
 
 /// Error details in a row are truncated to this length; the call's record has the full text.
-const ROW_DETAIL: usize = 200;
+const MAX_ROW_DETAIL_CHARS: usize = 200;
 
 /// A source of spans for calls that have not finished.
-pub trait LivingCalls: Send + Sync {
-    /// Returns the partial spans of the calls on this node that [match](SpanQuery::fits) a query.
+pub trait ActiveSpanSource: Send + Sync {
+    /// Returns the partial spans of the calls on this node that [match](SpanQuery::matches) a query.
     fn spans(&self, query: &SpanQuery) -> Vec<CallSpan>;
 }
 
@@ -54,17 +54,21 @@ pub enum SpanRole {
 pub struct RankSpan {
     pub(super) rank: u32,
     pub(super) ranks: u32,
-    pub(super) epoch: u32,
-    /// By [groups](TrafficMatrix::group) of receivers, so that it does not grow with the job.
+    pub(super) attempt: u32,
+    /// By [groups](TrafficMatrix::group_size) of receivers, so that it does not grow with the job.
     pub(super) sent: Vec<SentTraffic>,
     waits_in: Option<&'static str>,
 }
 
 impl SpanRole {
     /// Describes a rank with its traffic and the MPI function in which it is blocked.
-    pub fn rank(seat: &RankSeat, sent: &[SentTraffic], waits_in: Option<&'static str>) -> Self {
-        let ranks = u32::try_from(seat.nodes.len()).unwrap_or(u32::MAX);
-        let group = TrafficMatrix::group(ranks);
+    pub fn rank(
+        assignment: &RankAssignment,
+        sent: &[SentTraffic],
+        waits_in: Option<&'static str>,
+    ) -> Self {
+        let ranks = u32::try_from(assignment.nodes.len()).unwrap_or(u32::MAX);
+        let group = TrafficMatrix::group_size(ranks);
         let mut sums = BTreeMap::new();
         for one in sent {
             let to = one.to - one.to % group;
@@ -73,7 +77,13 @@ impl SpanRole {
             sum.bytes += one.bytes;
         }
         let sent = sums.into_values().collect();
-        Self::Rank(Box::new(RankSpan { rank: seat.rank, ranks, epoch: seat.epoch, sent, waits_in }))
+        Self::Rank(Box::new(RankSpan {
+            rank: assignment.rank,
+            ranks,
+            attempt: assignment.attempt,
+            sent,
+            waits_in,
+        }))
     }
 }
 
@@ -110,21 +120,24 @@ impl CallSpan {
     /// Converts the span to its wire format.
     pub(super) fn row(&self, node: NodeId) -> SpanRow {
         let shortened = |error: &CallError| {
-            CallError::new(error.code, error.detail.chars().take(ROW_DETAIL).collect::<String>())
+            CallError::new(
+                error.code,
+                error.detail.chars().take(MAX_ROW_DETAIL_CHARS).collect::<String>(),
+            )
         };
         SpanRow {
             call: self.call,
             root: self.root,
             parent: self.parent,
             depth: self.depth,
-            tries: self.rank().map_or(self.attempt.tries(), |rank| rank.epoch),
+            prior_attempts: self.rank().map_or(self.attempt.tries(), |rank| rank.attempt),
             function: self.function(),
             node,
             times: self.times,
             result: self.result.as_ref().map(|result| result.as_ref().copied().map_err(shortened)),
             ranks: self.job_ranks(),
             rank: self.rank().map(|rank| rank.rank),
-            waits_in: self.rank().and_then(|rank| rank.waits_in).map(str::to_owned),
+            blocked_in: self.rank().and_then(|rank| rank.waits_in).map(str::to_owned),
         }
     }
 }

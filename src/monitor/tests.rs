@@ -5,8 +5,8 @@ use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, FunctionKey};
 use crate::wire::calls::{CallEntry, CallTimes};
 use crate::wire::jobs::SentTraffic;
-use crate::wire::mpi::RankSeat;
-use crate::wire::{MAX_HEAD, encode};
+use crate::wire::mpi::RankAssignment;
+use crate::wire::{MAX_ARCHIVE_BYTES, encode};
 
 const ROOT: CallId = CallId(0);
 
@@ -30,18 +30,23 @@ fn span(user: &str, call: u32, depth: u32) -> CallSpan {
 
 /// A rank that has sent one byte to each rank.
 fn rank(rank: u32, ranks: u32, epoch: u32) -> CallSpan {
-    let seat = RankSeat { world: ROOT, epoch, rank, nodes: vec![NodeId(1); ranks as usize] };
+    let assignment = RankAssignment {
+        world: ROOT,
+        attempt: epoch,
+        rank,
+        nodes: vec![NodeId(1); ranks as usize],
+    };
     let sent: Vec<_> = (0..ranks).map(|to| SentTraffic { to, messages: 1, bytes: 1 }).collect();
-    let role = SpanRole::rank(&seat, &sent, None);
+    let role = SpanRole::rank(&assignment, &sent, None);
     CallSpan { role, ..span("alice", 1 + epoch * ranks + rank, 1) }
 }
 
-fn tree(most: u32) -> SpanQuery {
-    SpanQuery { subject: SpanSubject::Tree(ROOT), user: None, since_us: 0, most }
+fn tree(max: u32) -> SpanQuery {
+    SpanQuery { subject: SpanSubject::Tree(ROOT), user: None, since_us: 0, limit: max }
 }
 
 fn answer(query: &SpanQuery, spans: &[CallSpan]) -> SpanSet {
-    select::answer(NodeId(1), query, spans.iter())
+    select::evaluate(NodeId(1), query, spans.iter())
 }
 
 fn calls(set: &SpanSet) -> Vec<u128> {
@@ -63,8 +68,8 @@ fn a_flood_displaces_only_its_own_oldest_spans() {
 
 #[test]
 fn a_call_that_ends_during_a_search_is_found_once_with_its_end() {
-    let living = CallSpan { result: None, ..span("alice", 0, 0) };
-    let found = answer(&tree(9), &[living, span("alice", 0, 0)]);
+    let active = CallSpan { result: None, ..span("alice", 0, 0) };
+    let found = answer(&tree(9), &[active, span("alice", 0, 0)]);
     assert_eq!((found.total, &found.rows[0].result), (1, &Some(Ok(0))));
 }
 
@@ -100,6 +105,9 @@ fn the_largest_answer_fits_into_a_message() {
         let failed = |call| CallSpan { result: result.clone(), ..span("alice", call, 1) };
         let ranks = (0..64).map(|at| rank(at, 64, 0));
         let spans: Vec<_> = ranks.chain((100..10_000).map(failed)).collect();
-        assert!((MAX_HEAD / 2..=MAX_HEAD).contains(&encode(&answer(&tree(9999), &spans)).len()));
+        assert!(
+            (MAX_ARCHIVE_BYTES / 2..=MAX_ARCHIVE_BYTES)
+                .contains(&encode(&answer(&tree(9999), &spans)).len())
+        );
     }
 }

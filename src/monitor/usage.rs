@@ -8,35 +8,35 @@ use sysinfo::System;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::log::{EndCounts, SpanLog};
+use super::log::{FinishedCallCounts, SpanLog};
 use super::metrics as names;
 use crate::scheduler::Scheduler;
 use crate::wire::monitor::NodeUsage;
 
-const PERIOD: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of samples that are kept, so that the web UI can draw a graph as soon as it opens.
-const HISTORY: usize = 60;
+const HISTORY_SAMPLES: usize = 60;
 
 pub struct UsageSampler {
     dir: PathBuf,
     scheduler: Scheduler,
-    ended: Arc<SpanLog>,
+    finished: Arc<SpanLog>,
     system: System,
     started: Instant,
-    last: (Instant, EndCounts),
+    last: (Instant, FinishedCallCounts),
     usage: watch::Sender<NodeUsage>,
 }
 
 impl UsageSampler {
-    pub fn new(dir: PathBuf, scheduler: Scheduler, ended: Arc<SpanLog>) -> anyhow::Result<Self> {
+    pub fn new(dir: PathBuf, scheduler: Scheduler, finished: Arc<SpanLog>) -> anyhow::Result<Self> {
         let usage = watch::Sender::new(NodeUsage {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cores: std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32),
             ..NodeUsage::default()
         });
         let started = Instant::now();
-        let last = (started, ended.counts());
-        Ok(Self { dir, scheduler, ended, system: System::new()?, started, last, usage })
+        let last = (started, finished.counts());
+        Ok(Self { dir, scheduler, finished, system: System::new()?, started, last, usage })
     }
 
     /// Subscribes to the latest sample.
@@ -48,7 +48,7 @@ impl UsageSampler {
         // A disk that hangs must not hold up the control runtime.
         while let Ok(sampler) = runtime.spawn_blocking(move || self.sample()).await {
             self = sampler;
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
     }
 
@@ -80,13 +80,13 @@ impl UsageSampler {
     }
 
     fn read_calls(&mut self, usage: &mut NodeUsage) {
-        let room = self.scheduler.room();
-        usage.live = room.live;
-        usage.running = room.running;
-        usage.queued = u32::try_from(self.scheduler.waiting()).unwrap_or(u32::MAX);
-        let counts = self.ended.counts();
+        let load = self.scheduler.capacity();
+        usage.live = load.live;
+        usage.running = load.running;
+        usage.queued = u32::try_from(self.scheduler.queue_len()).unwrap_or(u32::MAX);
+        let counts = self.finished.counts();
         let (then, before) = std::mem::replace(&mut self.last, (Instant::now(), counts));
-        let seconds = then.elapsed().max(PERIOD).as_secs_f64();
+        let seconds = then.elapsed().max(SAMPLE_INTERVAL).as_secs_f64();
         let rate = |calls: u64| (calls as f64 / seconds).round() as u32;
         push(&mut usage.calls_per_s, rate(counts.all - before.all));
         push(&mut usage.failed_per_s, rate(counts.failed - before.failed));
@@ -94,7 +94,7 @@ impl UsageSampler {
 }
 
 fn push<T>(history: &mut Vec<T>, sample: T) {
-    if history.len() == HISTORY {
+    if history.len() == HISTORY_SAMPLES {
         history.remove(0);
     }
     history.push(sample);

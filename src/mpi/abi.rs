@@ -39,7 +39,7 @@ pub enum HandleKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbiParameter {
     pub name: &'static str,
-    pub pass: PassingMode,
+    pub mode: PassingMode,
     /// Set if the parameter is a handle that is passed by value.
     pub handle: Option<HandleKind>,
 }
@@ -49,7 +49,7 @@ pub struct AbiFunction {
     /// The name, including any `_c` suffix.
     pub name: &'static str,
     /// The name without the `_c` suffix.
-    pub base: &'static str,
+    pub base_name: &'static str,
     /// Whether this is the large-count variant, whose counts and count arrays are `MPI_Count`.
     pub large: bool,
     pub result: PassingMode,
@@ -58,7 +58,7 @@ pub struct AbiFunction {
 
 impl AbiFunction {
     /// Returns the index of the first parameter that is a handle of this kind.
-    pub fn first(&self, kind: HandleKind) -> Option<usize> {
+    pub fn first_handle_index(&self, kind: HandleKind) -> Option<usize> {
         self.parameters.iter().position(|parameter| parameter.handle == Some(kind))
     }
 }
@@ -67,48 +67,50 @@ impl AbiFunction {
 pub fn functions() -> &'static [AbiFunction] {
     static ALL: OnceLock<Vec<AbiFunction>> = OnceLock::new();
     ALL.get_or_init(|| {
-        let all: Vec<AbiFunction> = TABLES.iter().flat_map(|table| rows(table)).collect();
+        let all: Vec<AbiFunction> = TABLES.iter().flat_map(|table| parse_table(table)).collect();
         let names: std::collections::HashSet<_> = all.iter().map(|f| f.name).collect();
         let large = |name: &str| name.strip_suffix("_c").is_some_and(|base| names.contains(base));
         let mut all = all.clone();
         for function in &mut all {
             function.large = large(function.name);
             if function.large {
-                function.base = &function.name[..function.name.len() - 2];
+                function.base_name = &function.name[..function.name.len() - 2];
             }
         }
         all
     })
 }
 
-fn rows(table: &'static str) -> impl Iterator<Item = AbiFunction> {
+fn parse_table(table: &'static str) -> impl Iterator<Item = AbiFunction> {
     let lines = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).skip(1);
     lines.map(|line| {
         let columns: Vec<_> = line.split('\t').collect();
         let [name, result, parameters] = columns[..] else {
             panic!("a row of the built-in function table should have three columns: {line}");
         };
-        let result = type_of(result).0;
+        let result = parse_type(result).0;
         let parameters = parameters.split(';').map(str::trim);
-        let parameters =
-            parameters.filter(|text| !text.is_empty() && *text != "void").map(parameter).collect();
-        AbiFunction { name, base: name, large: false, result, parameters }
+        let parameters = parameters
+            .filter(|text| !text.is_empty() && *text != "void")
+            .map(parse_parameter)
+            .collect();
+        AbiFunction { name, base_name: name, large: false, result, parameters }
     })
 }
 
-fn parameter(text: &'static str) -> AbiParameter {
+fn parse_parameter(text: &'static str) -> AbiParameter {
     let array = text.contains('[');
     let before = text.split_once('[').map_or(text, |(before, _)| before).trim_end();
     let split = before.rfind([' ', '*']).map_or(0, |at| at + 1);
     let (kind, name) = before.split_at(split);
     let (pass, handle) = match array || text == "..." {
         true => (PassingMode::Address, None),
-        false => type_of(kind.trim()),
+        false => parse_type(kind.trim()),
     };
-    AbiParameter { name, pass, handle }
+    AbiParameter { name, mode: pass, handle }
 }
 
-fn type_of(text: &str) -> (PassingMode, Option<HandleKind>) {
+fn parse_type(text: &str) -> (PassingMode, Option<HandleKind>) {
     let text = text.strip_prefix("const ").unwrap_or(text);
     let handle = match text {
         "MPI_Comm" => HandleKind::Comm,
@@ -136,7 +138,7 @@ fn type_of(text: &str) -> (PassingMode, Option<HandleKind>) {
 mod tests {
     use super::*;
 
-    fn of(name: &str) -> &'static AbiFunction {
+    fn function_named(name: &str) -> &'static AbiFunction {
         functions()
             .iter()
             .find(|function| function.name == name)
@@ -145,7 +147,8 @@ mod tests {
 
     #[test]
     fn parameters_are_passed_as_c_passes_them_on_wasm() {
-        let pass = |name| of(name).parameters.iter().map(|p| p.pass).collect::<Vec<_>>();
+        let pass =
+            |name| function_named(name).parameters.iter().map(|p| p.mode).collect::<Vec<_>>();
         use PassingMode::{Address, Aint, Int, Long};
         assert_eq!(pass("MPI_Send"), [Address, Int, Int, Int, Int, Int]);
         assert_eq!(pass("MPI_Send_c"), [Address, Long, Int, Int, Int, Int]);
@@ -153,16 +156,16 @@ mod tests {
         assert_eq!(pass("MPI_Pcontrol"), [Int, Address]);
         let alltoallw = [Address; 4].into_iter().chain([Address; 4]).chain([Int]);
         assert_eq!(pass("MPI_Alltoallw"), alltoallw.collect::<Vec<_>>());
-        assert_eq!(of("MPI_Wtime").result, PassingMode::Double);
-        assert_eq!(of("MPI_Send").parameters[2].handle, Some(HandleKind::Datatype));
-        assert_eq!(of("MPI_Send").first(HandleKind::Comm), Some(5));
+        assert_eq!(function_named("MPI_Wtime").result, PassingMode::Double);
+        assert_eq!(function_named("MPI_Send").parameters[2].handle, Some(HandleKind::Datatype));
+        assert_eq!(function_named("MPI_Send").first_handle_index(HandleKind::Comm), Some(5));
     }
 
     #[test]
-    fn large_counts_are_known_by_the_name_without() {
-        assert!(of("MPI_Send_c").large);
-        assert_eq!(of("MPI_Send_c").base, "MPI_Send");
-        assert!(!of("MPI_Send").large);
+    fn large_count_variants_share_the_base_name() {
+        assert!(function_named("MPI_Send_c").large);
+        assert_eq!(function_named("MPI_Send_c").base_name, "MPI_Send");
+        assert!(!function_named("MPI_Send").large);
         assert_eq!(functions().len(), 664 + 7);
     }
 }

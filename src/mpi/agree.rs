@@ -17,19 +17,19 @@ use tokio::task::AbortHandle;
 
 use super::comm::Communicator;
 use super::constants as c;
-use super::contexts::AGREEMENTS;
+use super::context_ids::AGREEMENTS;
 use super::engine::{
-    Envelope, MatchPattern, RankEndpoint, RankRequest, SendCompletion, SendPayload, SendTarget,
+    Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, SendCompletion, SendPayload,
 };
 use super::error::{MpiError, Result, error};
 
 /// The message kinds, in the low two bits of the tag: a contribution, a decision, and a new
 /// coordinator's query for an earlier decision.
-const GIVEN: i32 = 0;
-const DECIDED: i32 = 1;
-const ASKED: i32 = 2;
+const CONTRIBUTION: i32 = 0;
+const DECISION: i32 = 1;
+const QUERY: i32 = 2;
 /// The size limit of a message, which is mostly a list of ranks.
-const LONGEST: u64 = 64 << 10;
+const MAX_MESSAGE_BYTES: u64 = 64 << 10;
 
 /// A rank's contribution, or the decision.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -55,132 +55,137 @@ impl Drop for PastAgreements {
 }
 
 /// One rank's state in one agreement.
-struct AgreementPart {
+struct AgreementParticipant {
     endpoint: Arc<RankEndpoint>,
     comm: Arc<Communicator>,
-    number: u32,
+    sequence: u32,
 }
 
 /// Runs an agreement. Every surviving rank of the communicator must call this.
 pub async fn agree(
     endpoint: Arc<RankEndpoint>,
     comm: Arc<Communicator>,
-    mine: AgreedValue,
+    proposal: AgreedValue,
 ) -> Result<AgreedValue> {
     if comm.remote.is_some() {
         return error(c::MPI_ERR_COMM, "agreement is not supported on intercommunicators");
     }
-    let number = {
+    let sequence = {
         let mut past = comm.agreements.0.lock();
         past.0 = (past.0 + 1) & 0x0fff_ffff;
         past.0
     };
-    let part = AgreementPart { endpoint, comm, number };
-    let value = part.run(mine).await?;
-    let (endpoint, comm) = (part.endpoint.clone(), part.comm.clone());
-    let answers = endpoint.spawn(part.answer(value.clone()));
+    let participant = AgreementParticipant { endpoint, comm, sequence };
+    let value = participant.run(proposal).await?;
+    let (endpoint, comm) = (participant.endpoint.clone(), participant.comm.clone());
+    let responder = endpoint.spawn(participant.serve_decision(value.clone()));
     // Every participant in this agreement has completed the previous one.
-    if let Some(before) = comm.agreements.0.lock().1.replace(answers) {
-        before.abort();
+    if let Some(previous) = comm.agreements.0.lock().1.replace(responder) {
+        previous.abort();
     }
     Ok(value)
 }
 
-impl AgreementPart {
-    async fn run(&self, mine: AgreedValue) -> Result<AgreedValue> {
+impl AgreementParticipant {
+    async fn run(&self, proposal: AgreedValue) -> Result<AgreedValue> {
         let mut lost: Vec<u32> = Vec::new();
         loop {
-            let failed = self.endpoint.failed();
-            let gone = |rank: u32| lost.contains(&rank) || failed.contains(&self.world_rank(rank));
-            let first = (0..self.comm.rank).find(|rank| !gone(*rank)).unwrap_or(self.comm.rank);
-            if first == self.comm.rank {
-                return self.coordinate(mine, &lost).await;
+            let failed = self.endpoint.failed_ranks();
+            let has_failed =
+                |rank: u32| lost.contains(&rank) || failed.contains(&self.world_rank(rank));
+            let coordinator =
+                (0..self.comm.rank).find(|rank| !has_failed(*rank)).unwrap_or(self.comm.rank);
+            if coordinator == self.comm.rank {
+                return self.coordinate(proposal, &lost).await;
             }
-            self.send(first, GIVEN, &AgreedValue { context: 0, ..mine.clone() });
-            match self.receive(first, DECIDED).await {
+            self.send(coordinator, CONTRIBUTION, &AgreedValue { context: 0, ..proposal.clone() });
+            match self.receive(coordinator, DECISION).await {
                 Ok(value) => return Ok(value),
-                Err(_) => lost.push(first),
+                Err(_) => lost.push(coordinator),
             }
         }
     }
 
-    async fn coordinate(&self, mine: AgreedValue, lost: &[u32]) -> Result<AgreedValue> {
+    async fn coordinate(&self, proposal: AgreedValue, lost: &[u32]) -> Result<AgreedValue> {
         let size = self.comm.group.size();
-        let (mut value, mut decided) = (mine, None);
+        let (mut value, mut decided) = (proposal, None);
         let others: Vec<u32> = (0..size).filter(|rank| *rank != self.comm.rank).collect();
-        let mut told = Vec::new();
+        let mut contributors = Vec::new();
         // An earlier coordinator may have sent its decision to some ranks before it failed.
         if self.comm.rank > 0 {
-            others.iter().for_each(|rank| self.send(*rank, ASKED, &AgreedValue::default()));
+            others.iter().for_each(|rank| self.send(*rank, QUERY, &AgreedValue::default()));
         }
         for rank in others {
             let world = self.world_rank(rank);
-            let given = match lost.contains(&rank) || self.endpoint.failed().contains(&world) {
-                true => None,
-                false => self.receive(rank, GIVEN).await.ok(),
-            };
-            let Some(given) = given else {
+            let contribution =
+                match lost.contains(&rank) || self.endpoint.failed_ranks().contains(&world) {
+                    true => None,
+                    false => self.receive(rank, CONTRIBUTION).await.ok(),
+                };
+            let Some(contribution) = contribution else {
                 value.failed.push(world);
                 continue;
             };
-            told.push(rank);
+            contributors.push(rank);
             // A contribution has no context, so this is an earlier coordinator's decision.
-            if given.context != 0 {
-                decided = Some(given);
+            if contribution.context != 0 {
+                decided = Some(contribution);
                 continue;
             }
-            value.flag &= given.flag;
-            value.failed.extend(given.failed);
+            value.flag &= contribution.flag;
+            value.failed.extend(contribution.failed);
         }
         value.failed.sort_unstable();
         value.failed.dedup();
         let value = decided.unwrap_or(value);
-        told.into_iter().for_each(|rank| self.send(rank, DECIDED, &value));
+        contributors.into_iter().for_each(|rank| self.send(rank, DECISION, &value));
         Ok(value)
     }
 
     /// Sends the decision to ranks that missed it because the coordinator failed: those that send
     /// their contribution here, and new coordinators that query this rank.
-    async fn answer(self, value: AgreedValue) {
+    async fn serve_decision(self, value: AgreedValue) {
         let size = self.comm.group.size();
         let others = (0..size).filter(|rank| *rank != self.comm.rank);
-        let asked = others.flat_map(|rank| [(rank, GIVEN, DECIDED), (rank, ASKED, GIVEN)]);
-        let asked: Vec<_> = asked
-            .map(|(rank, step, answer)| {
-                let request =
-                    self.endpoint.receive(self.pattern(rank, step), SendTarget::Host(LONGEST));
-                (rank, answer, PostedGuard { endpoint: self.endpoint.clone(), request })
+        let queries =
+            others.flat_map(|rank| [(rank, CONTRIBUTION, DECISION), (rank, QUERY, CONTRIBUTION)]);
+        let queries: Vec<_> = queries
+            .map(|(rank, kind, reply_kind)| {
+                let request = self
+                    .endpoint
+                    .receive(self.pattern(rank, kind), ReceiveTarget::Host(MAX_MESSAGE_BYTES));
+                (rank, reply_kind, PostedGuard { endpoint: self.endpoint.clone(), request })
             })
             .collect();
-        let answers = asked.iter().map(|(rank, answer, posted)| async {
+        let replies = queries.iter().map(|(rank, reply_kind, posted)| async {
             if posted.request.done().await.error == c::MPI_SUCCESS {
-                self.send(*rank, *answer, &value);
+                self.send(*rank, *reply_kind, &value);
             }
         });
-        futures_util::future::join_all(answers).await;
+        futures_util::future::join_all(replies).await;
     }
 
     fn world_rank(&self, rank: u32) -> u32 {
         self.comm.group.world_rank(rank).expect("participants are members of the group")
     }
 
-    fn pattern(&self, rank: u32, step: i32) -> MatchPattern {
+    fn pattern(&self, rank: u32, kind: i32) -> MatchPattern {
         MatchPattern {
             context: self.comm.context | AGREEMENTS,
             source: Some(rank),
             world_source: self.comm.group.world_rank(rank),
-            tag: Some(self.tag(step)),
+            tag: Some(self.tag(kind)),
         }
     }
 
-    fn tag(&self, step: i32) -> i32 {
-        (self.number << 2).cast_signed() | step
+    fn tag(&self, kind: i32) -> i32 {
+        (self.sequence << 2).cast_signed() | kind
     }
 
-    fn send(&self, rank: u32, step: i32, value: &AgreedValue) {
+    fn send(&self, rank: u32, kind: i32, value: &AgreedValue) {
         let to = self.world_rank(rank);
         let context = self.comm.context | AGREEMENTS;
-        let envelope = Envelope { context, source: self.comm.rank, tag: self.tag(step) };
+        let envelope = Envelope { context, source: self.comm.rank, tag: self.tag(kind) };
         self.endpoint.send(
             to,
             envelope,
@@ -189,8 +194,9 @@ impl AgreementPart {
         );
     }
 
-    async fn receive(&self, rank: u32, step: i32) -> Result<AgreedValue> {
-        let request = self.endpoint.receive(self.pattern(rank, step), SendTarget::Host(LONGEST));
+    async fn receive(&self, rank: u32, kind: i32) -> Result<AgreedValue> {
+        let request =
+            self.endpoint.receive(self.pattern(rank, kind), ReceiveTarget::Host(MAX_MESSAGE_BYTES));
         let posted = PostedGuard { endpoint: self.endpoint.clone(), request };
         let status = posted.request.done().await;
         match (status.error, posted.request.take_bytes().and_then(|bytes| decode(&bytes))) {
@@ -252,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_get_the_flags_of_all() {
+    async fn the_decision_combines_all_flags() {
         for size in [1, 2, 7] {
             let members = members(size);
             for _ in 0..3 {
@@ -269,27 +275,27 @@ mod tests {
 
     /// The coordinator fails after sending its decision to only one rank.
     #[tokio::test]
-    async fn all_get_what_was_decided_by_one_that_failed() {
+    async fn the_decision_of_a_failed_coordinator_is_adopted() {
         let members = members(4);
-        members.iter().for_each(|(endpoint, _)| endpoint.survives_failures(true));
+        members.iter().for_each(|(endpoint, _)| endpoint.set_fault_tolerant(true));
         let decided = AgreedValue { flag: 77, context: 1 << 42, failed: vec![] };
         let part = |rank: usize| {
             let (endpoint, comm) = &members[rank];
-            AgreementPart { endpoint: endpoint.clone(), comm: comm.clone(), number: 1 }
+            AgreementParticipant { endpoint: endpoint.clone(), comm: comm.clone(), sequence: 1 }
         };
-        part(0).send(2, DECIDED, &decided);
+        part(0).send(2, DECISION, &decided);
         let agreed = |rank: usize| {
             let (endpoint, comm) = &members[rank];
             agree(endpoint.clone(), comm.clone(), mine(u32::try_from(rank).unwrap()))
         };
         assert_eq!(agreed(2).await.unwrap(), decided);
-        members[0].0.leave(false);
+        members[0].0.exit(false);
         let (one, three) = tokio::join!(agreed(1), agreed(3));
         assert_eq!((one.unwrap(), three.unwrap()), (decided.clone(), decided));
     }
 
     #[test]
-    fn a_value_is_what_was_sent() {
+    fn encoding_round_trips() {
         let value = AgreedValue { flag: -5, context: 1 << 41, failed: vec![3, 9] };
         assert_eq!(decode(&encode(&value)), Some(value));
         assert_eq!(decode(&[0; 13]), None);

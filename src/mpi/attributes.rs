@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The first keyval that a program can create. Lower ones are predefined.
-const FIRST: i32 = 0x1001;
+const FIRST_KEYVAL: i32 = 0x1001;
 /// The maximum number of live keys per rank.
-const MOST_KEYS: usize = 1 << 16;
+const MAX_KEYS: usize = 1 << 16;
 /// The maximum number of attributes per object.
-pub const MOST_ATTRIBUTES: usize = 1 << 16;
+pub const MAX_ATTRIBUTES: usize = 1 << 16;
 
 /// The kind of object that a key applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct AttributeKey {
     /// Called when the attribute is deleted.
     pub delete: u32,
     /// The `extra_state` argument of both callbacks.
-    pub extra: u32,
+    pub extra_state: u32,
 }
 
 /// The attributes of one object, in the order in which they were set.
@@ -44,7 +44,7 @@ impl AttributeValues {
     /// Sets an attribute and moves it to the end of the order. Returns `false` at the limit.
     pub fn set(&mut self, key: Arc<AttributeKey>, value: u32) -> bool {
         self.remove(key.number);
-        if self.0.len() >= MOST_ATTRIBUTES {
+        if self.0.len() >= MAX_ATTRIBUTES {
             return false;
         }
         self.0.push((key, value));
@@ -80,14 +80,14 @@ struct KnownKey {
 }
 
 impl KnownKey {
-    fn lives(&self) -> bool {
+    fn is_live(&self) -> bool {
         !self.freed || Arc::strong_count(&self.key) > 1
     }
 }
 
 impl Default for AttributeKeys {
     fn default() -> Self {
-        Self { next: FIRST, known: BTreeMap::new() }
+        Self { next: FIRST_KEYVAL, known: BTreeMap::new() }
     }
 }
 
@@ -98,17 +98,17 @@ impl AttributeKeys {
         owner: AttributeOwner,
         copy: u32,
         delete: u32,
-        extra: u32,
+        extra_state: u32,
     ) -> Option<i32> {
-        if self.known.len() >= MOST_KEYS {
-            self.known.retain(|_, known| known.lives());
+        if self.known.len() >= MAX_KEYS {
+            self.known.retain(|_, known| known.is_live());
         }
-        if self.known.len() >= MOST_KEYS || self.next == i32::MAX {
+        if self.known.len() >= MAX_KEYS || self.next == i32::MAX {
             return None;
         }
         let number = self.next;
         self.next += 1;
-        let key = Arc::new(AttributeKey { number, owner, copy, delete, extra });
+        let key = Arc::new(AttributeKey { number, owner, copy, delete, extra_state });
         self.known.insert(number, KnownKey { key, freed: false });
         Some(number)
     }
@@ -116,7 +116,7 @@ impl AttributeKeys {
     /// Returns the key, if it is valid for this kind of object.
     pub fn find(&self, owner: AttributeOwner, number: i32) -> Option<Arc<AttributeKey>> {
         let known = self.known.get(&number)?;
-        (known.key.owner == owner && known.lives()).then(|| known.key.clone())
+        (known.key.owner == owner && known.is_live()).then(|| known.key.clone())
     }
 
     /// Frees a key, and returns `false` if the keyval is invalid. Keyvals are never reused, so
@@ -124,13 +124,13 @@ impl AttributeKeys {
     /// it.
     pub fn free(&mut self, owner: AttributeOwner, number: i32) -> bool {
         let Some(known) = self.known.get_mut(&number) else {
-            return (FIRST..self.next).contains(&number);
+            return (FIRST_KEYVAL..self.next).contains(&number);
         };
         if known.key.owner != owner {
             return false;
         }
         known.freed = true;
-        if !known.lives() {
+        if !known.is_live() {
             self.known.remove(&number);
         }
         true
@@ -160,11 +160,11 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_limited_and_dead_ones_make_room() {
+    fn keys_are_limited_and_unused_freed_keys_do_not_count() {
         let mut keys = AttributeKeys::default();
         let first = keys.create(AttributeOwner::Type, 0, 0, 0).unwrap();
         let held = keys.find(AttributeOwner::Type, first).unwrap();
-        (1..MOST_KEYS).for_each(|_| assert!(keys.create(AttributeOwner::Type, 0, 0, 0).is_some()));
+        (1..MAX_KEYS).for_each(|_| assert!(keys.create(AttributeOwner::Type, 0, 0, 0).is_some()));
         assert_eq!(keys.create(AttributeOwner::Type, 0, 0, 0), None);
         assert!(keys.free(AttributeOwner::Type, first));
         assert_eq!(keys.create(AttributeOwner::Type, 0, 0, 0), None);
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_one_set_is_last() {
+    fn setting_an_attribute_moves_it_to_the_end() {
         let mut keys = AttributeKeys::default();
         let mut key = || {
             let number = keys.create(AttributeOwner::Comm, 0, 0, 0).unwrap();

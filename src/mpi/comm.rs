@@ -40,9 +40,9 @@ pub struct Communicator {
     pub session: i32,
     pub topology: Option<Arc<Topology>>,
     /// Set in the placeholder that `MPI_Comm_idup` returns, and filled when the call completes.
-    pub becomes: Option<Arc<OnceLock<Arc<Communicator>>>>,
+    pub resolved: Option<Arc<OnceLock<Arc<Communicator>>>>,
     /// The number of collectives started. All ranks start them in the same order.
-    begun: AtomicU32,
+    collectives_started: AtomicU32,
     /// Which nodes the ranks are on. Computed on first use.
     pub layout: OnceLock<GroupLayout>,
     pub agreements: PastAgreements,
@@ -87,15 +87,15 @@ impl Communicator {
             remote,
             session: 0,
             topology: None,
-            becomes: None,
-            begun: AtomicU32::new(0),
+            resolved: None,
+            collectives_started: AtomicU32::new(0),
             layout: OnceLock::new(),
             agreements: PastAgreements::default(),
             state: Mutex::new(state),
         }
     }
 
-    pub fn laid_out(mut self, topology: Topology) -> Self {
+    pub fn with_topology(mut self, topology: Topology) -> Self {
         self.topology = Some(Arc::new(topology));
         self
     }
@@ -105,13 +105,13 @@ impl Communicator {
         self.remote.as_ref().unwrap_or(&self.group)
     }
 
-    pub fn collective(&self) -> u64 {
+    pub fn collective_context(&self) -> u64 {
         self.context + 1
     }
 
     /// Starts a collective and returns the tag for its messages.
-    pub fn begin(&self) -> i32 {
-        (self.begun.fetch_add(1, Ordering::Relaxed) & 0x3fff_ffff).cast_signed()
+    pub fn next_collective_tag(&self) -> i32 {
+        (self.collectives_started.fetch_add(1, Ordering::Relaxed) & 0x3fff_ffff).cast_signed()
     }
 
     /// Returns this rank's neighbours, if the communicator has a topology.
@@ -129,7 +129,7 @@ impl Communicator {
             _ => GroupComparison::Unequal,
         };
         match groups {
-            GroupComparison::Same => CommComparison::Congruent,
+            GroupComparison::Identical => CommComparison::Congruent,
             GroupComparison::Similar => CommComparison::Similar,
             GroupComparison::Unequal => CommComparison::Unequal,
         }

@@ -17,7 +17,7 @@ use wasmtime::{Caller, FuncType, Linker, Val, ValType};
 
 use super::abi::{self, AbiFunction, PassingMode};
 use super::api;
-use super::api::p2p::{ShortPath, short_path};
+use super::api::p2p::{FastPath, find_fast_path};
 use super::context::{CallArguments, CallContext};
 use super::engine::{RankRequest, RequestStatus};
 use super::error::{MpiError, Result};
@@ -61,14 +61,14 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     let tables = api::TABLES.iter().chain(api::env::TABLES);
     let handlers: HashMap<_, _> = tables.flat_map(|table| table.iter()).copied().collect();
     for function in abi::functions() {
-        let import = MpiImport { function, handler: handlers.get(function.base).copied() };
+        let import = MpiImport { function, handler: handlers.get(function.base_name).copied() };
         for name in [function.name.to_owned(), format!("P{}", function.name)] {
             match import.handler {
                 Some(MpiHandler::Time(time)) => {
                     linker.func_wrap("env", &name, time)?;
                 }
-                _ if import.is_narrow() => import.link_narrow(linker, &name)?,
-                _ => import.link_any(linker, &name)?,
+                _ if import.is_all_i32() => import.link_typed(linker, &name)?,
+                _ => import.link_dynamic(linker, &name)?,
             }
         }
     }
@@ -97,28 +97,28 @@ struct MpiImport {
 }
 
 /// The outcome of trying to complete a call synchronously.
-enum BegunCall {
+enum CallProgress {
     /// The call has completed with this return value.
     Done(i32),
     /// The error must be passed to the error handler.
     Failed(MpiError),
     /// The call has started this request and must wait for it.
-    Waits(Arc<RankRequest>),
+    Pending(Arc<RankRequest>),
     /// The handler has not run, because it may block or because user-defined operations may be
     /// queued.
-    Not,
+    NotStarted,
 }
 
 impl MpiImport {
     /// Whether all parameters and the result have 32 bits, as they do in nearly all functions. Such
     /// an import is linked with static types, which is faster.
-    fn is_narrow(&self) -> bool {
+    fn is_all_i32(&self) -> bool {
         let mut parameters = self.function.parameters.iter();
-        parameters.all(|p| value_type(p.pass).is_i32()) && value_type(self.function.result).is_i32()
+        parameters.all(|p| value_type(p.mode).is_i32()) && value_type(self.function.result).is_i32()
     }
 
-    fn link_narrow(self, linker: &mut Linker<InstanceState>, name: &str) -> wasmtime::Result<()> {
-        let short = short_path(self.function.name);
+    fn link_typed(self, linker: &mut Linker<InstanceState>, name: &str) -> wasmtime::Result<()> {
+        let fast_path = find_fast_path(self.function.name);
         macro_rules! link {
             ($($n:literal => ($($value:ident)*),)*) => {
                 match self.function.parameters.len() {
@@ -126,10 +126,10 @@ impl MpiImport {
                         "env",
                         name,
                         move |caller, ($($value,)*): ($(narrow!($value),)*)| {
-                            self.serve(short, caller, &[$($value),*])
+                            self.dispatch_typed(fast_path, caller, &[$($value),*])
                         },
                     ),)*
-                    _ => return self.link_any(linker, name),
+                    _ => return self.link_dynamic(linker, name),
                 }
             };
         }
@@ -156,18 +156,18 @@ impl MpiImport {
         Ok(())
     }
 
-    fn link_any(self, linker: &mut Linker<InstanceState>, name: &str) -> wasmtime::Result<()> {
-        let types = self.function.parameters.iter().map(|parameter| value_type(parameter.pass));
-        let of = FuncType::new(linker.engine(), types, [value_type(self.function.result)]);
-        linker.func_new_async("env", name, of, move |caller, given, results| {
-            let values = given.iter().map(|value| match value {
+    fn link_dynamic(self, linker: &mut Linker<InstanceState>, name: &str) -> wasmtime::Result<()> {
+        let types = self.function.parameters.iter().map(|parameter| value_type(parameter.mode));
+        let signature = FuncType::new(linker.engine(), types, [value_type(self.function.result)]);
+        linker.func_new_async("env", name, signature, move |caller, arguments, results| {
+            let values = arguments.iter().map(|value| match value {
                 Val::I32(value) => i64::from(*value),
                 Val::I64(value) => *value,
                 _ => 0,
             });
             let args = self.args(values);
             Box::new(async move {
-                let code = Pin::from(self.begin(caller, args)).await?;
+                let code = Pin::from(self.dispatch(caller, args)).await?;
                 if let Some(result) = results.first_mut() {
                     *result = Val::I32(code);
                 }
@@ -177,137 +177,139 @@ impl MpiImport {
         Ok(())
     }
 
-    fn args(&self, given: impl Iterator<Item = i64>) -> CallArguments {
-        CallArguments::new(self.function.name, self.function.large, given)
+    fn args(&self, arguments: impl Iterator<Item = i64>) -> CallArguments {
+        CallArguments::new(self.function.name, self.function.large, arguments)
     }
 
     /// The entry point of a statically typed import.
-    fn serve<'a>(
+    fn dispatch_typed<'a>(
         self,
-        short: Option<ShortPath>,
+        fast_path: Option<FastPath>,
         mut caller: Caller<'a, InstanceState>,
-        given: &[i32],
+        arguments: &[i32],
     ) -> ImportFuture<'a> {
-        if short.is_some_and(|short| short(&mut caller, given)) {
+        if fast_path.is_some_and(|fast_path| fast_path(&mut caller, arguments)) {
             return Box::new(Succeeded);
         }
-        let args = self.args(given.iter().map(|value| i64::from(*value)));
-        self.begin(caller, args)
+        let args = self.args(arguments.iter().map(|value| i64::from(*value)));
+        self.dispatch(caller, args)
     }
 
     /// Runs a call, synchronously if it does not need to wait.
-    fn begin(self, caller: Caller<'_, InstanceState>, args: CallArguments) -> ImportFuture<'_> {
+    fn dispatch(self, caller: Caller<'_, InstanceState>, args: CallArguments) -> ImportFuture<'_> {
         let mut cx = match CallContext::begin(caller, self.function.name) {
             Ok(cx) => cx,
-            Err(error) => return Box::new(std::future::ready(Err(ended(error)))),
+            Err(error) => return Box::new(std::future::ready(Err(into_trap(error)))),
         };
-        match self.at_once(&mut cx, &args) {
-            BegunCall::Done(code) => {
+        match self.try_complete(&mut cx, &args) {
+            CallProgress::Done(code) => {
                 cx.end();
                 if code == 0 { Box::new(Succeeded) } else { Box::new(std::future::ready(Ok(code))) }
             }
-            BegunCall::Failed(error) => Box::new(self.fail(cx, args, error)),
-            BegunCall::Waits(request) => Box::new(self.finish(cx, args, Some(request))),
-            BegunCall::Not => Box::new(self.finish(cx, args, None)),
+            CallProgress::Failed(error) => Box::new(self.handle_error(cx, args, error)),
+            CallProgress::Pending(request) => {
+                Box::new(self.complete_async(cx, args, Some(request)))
+            }
+            CallProgress::NotStarted => Box::new(self.complete_async(cx, args, None)),
         }
     }
 
-    fn at_once(&self, cx: &mut CallContext<'_>, args: &CallArguments) -> BegunCall {
+    fn try_complete(&self, cx: &mut CallContext<'_>, args: &CallArguments) -> CallProgress {
         if cx.rank().coll.queue.is_used() {
-            return BegunCall::Not;
+            return CallProgress::NotStarted;
         }
         match self.handler {
-            Some(MpiHandler::Wait(_)) => BegunCall::Not,
+            Some(MpiHandler::Wait(_)) => CallProgress::NotStarted,
             Some(MpiHandler::Request(begin, end)) => {
-                let begun = self.may(cx).and_then(|()| begin(cx, args));
-                match begun.map(|request| (cx.spin(request.done()), request)) {
+                let started = self.check_allowed(cx).and_then(|()| begin(cx, args));
+                match started.map(|request| (cx.busy_poll(request.done()), request)) {
                     Ok((Some(status), _)) => match end(cx, args, &status) {
-                        Ok(()) => BegunCall::Done(0),
-                        Err(error) => BegunCall::Failed(error),
+                        Ok(()) => CallProgress::Done(0),
+                        Err(error) => CallProgress::Failed(error),
                     },
-                    Ok((None, request)) => BegunCall::Waits(request),
-                    Err(error) => BegunCall::Failed(error),
+                    Ok((None, request)) => CallProgress::Pending(request),
+                    Err(error) => CallProgress::Failed(error),
                 }
             }
-            _ => self.call(cx, args),
+            _ => self.call_nonblocking(cx, args),
         }
     }
 
-    fn may(&self, cx: &mut CallContext<'_>) -> Result<()> {
-        api::env::may_call(cx, self.function)
+    fn check_allowed(&self, cx: &mut CallContext<'_>) -> Result<()> {
+        api::env::check_callable(cx, self.function)
     }
 
     /// Runs a handler that cannot block.
-    fn call(&self, cx: &mut CallContext<'_>, args: &CallArguments) -> BegunCall {
-        let done = match self.handler {
-            Some(MpiHandler::Now(call)) => self.may(cx).and_then(|()| call(cx, args)),
+    fn call_nonblocking(&self, cx: &mut CallContext<'_>, args: &CallArguments) -> CallProgress {
+        let result = match self.handler {
+            Some(MpiHandler::Now(call)) => self.check_allowed(cx).and_then(|()| call(cx, args)),
             #[allow(clippy::cast_possible_truncation, reason = "such results have 32 bits")]
-            Some(MpiHandler::Value(call)) => return BegunCall::Done(call(cx, args) as i32),
+            Some(MpiHandler::Value(call)) => return CallProgress::Done(call(cx, args) as i32),
             Some(MpiHandler::Wait(_) | MpiHandler::Request(..) | MpiHandler::Time(_)) => {
-                return BegunCall::Not;
+                return CallProgress::NotStarted;
             }
             None => Err(MpiError::unsupported(self.function.name)),
         };
-        match done {
-            Ok(()) => BegunCall::Done(0),
-            Err(error) => BegunCall::Failed(error),
+        match result {
+            Ok(()) => CallProgress::Done(0),
+            Err(error) => CallProgress::Failed(error),
         }
     }
 
     /// Completes a call that may block. `pending` is its request, if it has already started one.
-    async fn finish(
+    async fn complete_async(
         self,
         mut cx: CallContext<'_>,
         args: CallArguments,
-        begun: Option<Arc<RankRequest>>,
+        pending: Option<Arc<RankRequest>>,
     ) -> wasmtime::Result<i32> {
-        if begun.is_none() && cx.rank().coll.queue.is_used() {
-            Box::pin(api::coll::serve(&mut cx)).await;
+        if pending.is_none() && cx.rank().coll.queue.is_used() {
+            Box::pin(api::coll::apply_queued_ops(&mut cx)).await;
         }
-        let done = match (self.handler, begun) {
+        let result = match (self.handler, pending) {
             (Some(MpiHandler::Request(_, end)), Some(request)) => {
-                let status = ended_request(&mut cx, &request).await;
+                let status = wait_for_request(&mut cx, &request).await;
                 end(&mut cx, &args, &status).map(|()| 0)
             }
             (Some(MpiHandler::Request(begin, end)), None) => {
-                match self.may(&mut cx).and_then(|()| begin(&mut cx, &args)) {
+                match self.check_allowed(&mut cx).and_then(|()| begin(&mut cx, &args)) {
                     Ok(request) => {
-                        let status = ended_request(&mut cx, &request).await;
+                        let status = wait_for_request(&mut cx, &request).await;
                         end(&mut cx, &args, &status).map(|()| 0)
                     }
                     Err(error) => Err(error),
                 }
             }
-            (Some(MpiHandler::Wait(call)), _) => match self.may(&mut cx) {
+            (Some(MpiHandler::Wait(call)), _) => match self.check_allowed(&mut cx) {
                 Ok(()) => call(&mut cx, &args).await.map(|()| 0),
                 Err(error) => Err(error),
             },
-            _ => match self.call(&mut cx, &args) {
-                BegunCall::Done(code) => Ok(code),
-                BegunCall::Failed(error) => Err(error),
-                BegunCall::Not | BegunCall::Waits(_) => {
+            _ => match self.call_nonblocking(&mut cx, &args) {
+                CallProgress::Done(code) => Ok(code),
+                CallProgress::Failed(error) => Err(error),
+                CallProgress::NotStarted | CallProgress::Pending(_) => {
                     unreachable!("the other arms cover every handler that can block")
                 }
             },
         };
-        match cx.rank().coll.ended.take().map_or(done, Err) {
+        match cx.rank().coll.fatal_error.take().map_or(result, Err) {
             Ok(code) => {
                 cx.end();
                 Ok(code)
             }
-            Err(error) => Box::pin(self.fail(cx, args, error)).await,
+            Err(error) => Box::pin(self.handle_error(cx, args, error)).await,
         }
     }
 
     /// Passes an error to the error handler, and returns the call's error code.
-    async fn fail(
+    async fn handle_error(
         self,
         mut cx: CallContext<'_>,
         args: CallArguments,
         error: MpiError,
     ) -> wasmtime::Result<i32> {
         let code = match error {
-            MpiError::End(error) => Err(error),
+            MpiError::Terminate(error) => Err(error),
             error => api::env::raise(&mut cx, self.function, &args, error).await,
         };
         cx.end();
@@ -315,9 +317,9 @@ impl MpiImport {
     }
 }
 
-async fn ended_request(cx: &mut CallContext<'_>, request: &Arc<RankRequest>) -> RequestStatus {
+async fn wait_for_request(cx: &mut CallContext<'_>, request: &Arc<RankRequest>) -> RequestStatus {
     let endpoint = cx.rank().endpoint.clone();
-    cx.wait(endpoint.received(request)).await
+    cx.wait(endpoint.wait_for_receive(request)).await
 }
 
 fn value_type(pass: PassingMode) -> ValType {
@@ -328,10 +330,10 @@ fn value_type(pass: PassingMode) -> ValType {
     }
 }
 
-fn ended(error: MpiError) -> wasmtime::Error {
+fn into_trap(error: MpiError) -> wasmtime::Error {
     match error {
-        MpiError::End(error) => error,
-        MpiError::Mpi(_, why) => wasmtime::Error::msg(why),
+        MpiError::Terminate(error) => error,
+        MpiError::Mpi(_, reason) => wasmtime::Error::msg(reason),
         MpiError::Code(code) => wasmtime::Error::msg(format!("MPI error {code}")),
     }
 }

@@ -9,17 +9,17 @@ use crate::instance::host::wasi::environment;
 /// Replaces the two WASI environment imports with versions that know about ranks.
 pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     linker.allow_shadowing(true);
-    environment::add(linker, names)?;
+    environment::add(linker, variables)?;
     linker.allow_shadowing(false);
     Ok(())
 }
 
 /// Returns the variables as `NAME=value`.
-fn names(state: &InstanceState) -> Vec<String> {
+fn variables(state: &InstanceState) -> Vec<String> {
     let rank = state.mpi.as_ref().and_then(|mpi| mpi.downcast_ref::<MpiRank>());
     let Some(endpoint) = rank.map(|rank| &rank.endpoint) else { return Vec::new() };
     let (rank, size) = (endpoint.rank(), endpoint.size());
-    let mut names = vec![
+    let mut entries = vec![
         format!("HOSTNAME={}", endpoint.node_name()),
         format!("OMPI_COMM_WORLD_RANK={rank}"),
         format!("OMPI_COMM_WORLD_SIZE={size}"),
@@ -27,6 +27,6 @@ fn names(state: &InstanceState) -> Vec<String> {
         format!("PMI_SIZE={size}"),
     ];
     // A program that has threads queries the thread count instead.
-    names.extend(state.thread.is_none().then(|| "OMP_NUM_THREADS=1".to_owned()));
-    names
+    entries.extend(state.thread.is_none().then(|| "OMP_NUM_THREADS=1".to_owned()));
+    entries
 }

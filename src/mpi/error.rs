@@ -11,29 +11,29 @@ pub enum MpiError {
     /// An error code that a callback returned, which reaches the error handler unchanged.
     Code(i32),
     /// The rank terminates because of a trap, an exit or an abort.
-    End(wasmtime::Error),
+    Terminate(wasmtime::Error),
 }
 
 pub type Result<T> = std::result::Result<T, MpiError>;
 
 /// Returns `Err` with an error of this class.
-pub fn error<T>(class: i32, why: impl Into<String>) -> Result<T> {
-    Err(MpiError::Mpi(class, why.into()))
+pub fn error<T>(class: i32, reason: impl Into<String>) -> Result<T> {
+    Err(MpiError::Mpi(class, reason.into()))
 }
 
 impl MpiError {
-    pub fn new(class: i32, why: impl Into<String>) -> Self {
-        Self::Mpi(class, why.into())
+    pub fn new(class: i32, reason: impl Into<String>) -> Self {
+        Self::Mpi(class, reason.into())
     }
 
     /// Returns an `MPI_ERR_ARG` error.
-    pub fn arg(why: impl Into<String>) -> Self {
-        Self::Mpi(c::MPI_ERR_ARG, why.into())
+    pub fn arg(reason: impl Into<String>) -> Self {
+        Self::Mpi(c::MPI_ERR_ARG, reason.into())
     }
 
     /// Returns an `MPI_ERR_UNSUPPORTED_OPERATION` error.
-    pub fn unsupported(what: &str) -> Self {
-        Self::Mpi(c::MPI_ERR_UNSUPPORTED_OPERATION, format!("{what} is not supported"))
+    pub fn unsupported(feature: &str) -> Self {
+        Self::Mpi(c::MPI_ERR_UNSUPPORTED_OPERATION, format!("{feature} is not supported"))
     }
 
     /// Returns the error class or code, or `None` if the rank terminates.
@@ -41,13 +41,13 @@ impl MpiError {
         match self {
             Self::Mpi(class, _) => Some(*class),
             Self::Code(code) => Some(*code),
-            Self::End(_) => None,
+            Self::Terminate(_) => None,
         }
     }
 }
 
 impl From<wasmtime::Error> for MpiError {
     fn from(error: wasmtime::Error) -> Self {
-        Self::End(error)
+        Self::Terminate(error)
     }
 }

@@ -7,7 +7,7 @@ use super::constants as c;
 use super::error::{Result, error};
 
 /// Groups of at least this size build a hash index for rank lookups.
-const INDEXED: usize = 16;
+const MIN_INDEXED_SIZE: usize = 16;
 
 /// An immutable, ordered set of processes. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ impl Eq for ProcessGroup {}
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupComparison {
     /// The same members in the same order.
-    Same,
+    Identical,
     /// The same members in a different order.
     Similar,
     Unequal,
@@ -41,11 +41,11 @@ pub enum GroupComparison {
 impl ProcessGroup {
     /// Creates a group of these world ranks, in this order.
     pub fn new(members: Vec<u32>) -> Self {
-        Self::of_session(members, 0)
+        Self::in_session(members, 0)
     }
 
     /// Creates a group that derives from the session with this handle.
-    pub fn of_session(members: Vec<u32>, session: i32) -> Self {
+    pub fn in_session(members: Vec<u32>, session: i32) -> Self {
         Self(Arc::new(GroupMembers { list: members, session, index: OnceLock::new() }))
     }
 
@@ -55,8 +55,8 @@ impl ProcessGroup {
     }
 
     /// Creates a group in the same session as this one.
-    fn like(&self, members: Vec<u32>) -> Self {
-        Self::of_session(members, self.0.session)
+    fn derive(&self, members: Vec<u32>) -> Self {
+        Self::in_session(members, self.0.session)
     }
 
     pub fn size(&self) -> u32 {
@@ -75,7 +75,7 @@ impl ProcessGroup {
         if list.get(world_rank as usize) == Some(&world_rank) {
             return Some(world_rank);
         }
-        if list.len() < INDEXED {
+        if list.len() < MIN_INDEXED_SIZE {
             let at = list.iter().position(|member| *member == world_rank)?;
             return u32::try_from(at).ok();
         }
@@ -88,18 +88,20 @@ impl ProcessGroup {
         &self.0.list
     }
 
-    pub fn within(&self, other: &Self) -> bool {
+    pub fn is_subset_of(&self, other: &Self) -> bool {
         self.members().iter().all(|member| other.rank_of(*member).is_some())
     }
 
-    pub fn apart(&self, other: &Self) -> bool {
+    pub fn is_disjoint_from(&self, other: &Self) -> bool {
         !self.members().iter().any(|member| other.rank_of(*member).is_some())
     }
 
     pub fn compare(&self, other: &Self) -> GroupComparison {
         match self == other {
-            true => GroupComparison::Same,
-            false if self.size() == other.size() && self.within(other) => GroupComparison::Similar,
+            true => GroupComparison::Identical,
+            false if self.size() == other.size() && self.is_subset_of(other) => {
+                GroupComparison::Similar
+            }
             false => GroupComparison::Unequal,
         }
     }
@@ -107,19 +109,19 @@ impl ProcessGroup {
     /// Returns the members of `self`, followed by the remaining members of `other`.
     pub fn union(&self, other: &Self) -> Self {
         let more = other.members().iter().filter(|member| self.rank_of(**member).is_none());
-        self.like(self.members().iter().chain(more).copied().collect())
+        self.derive(self.members().iter().chain(more).copied().collect())
     }
 
     /// Returns the members that are also in `other`, in the order of `self`.
     pub fn intersection(&self, other: &Self) -> Self {
         let both = self.members().iter().filter(|member| other.rank_of(**member).is_some());
-        self.like(both.copied().collect())
+        self.derive(both.copied().collect())
     }
 
     /// Returns the members that are not in `other`, in the order of `self`.
     pub fn difference(&self, other: &Self) -> Self {
         let rest = self.members().iter().filter(|member| other.rank_of(**member).is_none());
-        self.like(rest.copied().collect())
+        self.derive(rest.copied().collect())
     }
 
     /// `MPI_Group_incl`: returns the members with these ranks, in the given order. The ranks must
@@ -133,7 +135,7 @@ impl ProcessGroup {
                 false => error(c::MPI_ERR_RANK, format!("rank {rank} is listed more than once")),
             }
         });
-        Ok(self.like(members.collect::<Result<_>>()?))
+        Ok(self.derive(members.collect::<Result<_>>()?))
     }
 
     /// `MPI_Group_excl`: returns all members except those with these ranks.
@@ -142,17 +144,17 @@ impl ProcessGroup {
     }
 
     /// Expands `[first, last, stride]` triplets into ranks.
-    pub fn ranks_of(&self, ranges: &[[i64; 3]]) -> Result<Vec<i64>> {
+    pub fn expand_ranges(&self, ranges: &[[i64; 3]]) -> Result<Vec<i64>> {
         let mut ranks = Vec::new();
         for &[first, last, stride] in ranges {
             if stride == 0 {
                 return error(c::MPI_ERR_ARG, "the stride of a rank range must not be 0");
             }
             if (last - first) * stride.signum() < 0 {
-                let why = format!(
+                let reason = format!(
                     "invalid rank range: stride {stride} does not lead from {first} to {last}"
                 );
-                return error(c::MPI_ERR_ARG, why);
+                return error(c::MPI_ERR_ARG, reason);
             }
             let mut rank = first;
             while (last - rank) * stride.signum() >= 0 {
@@ -183,18 +185,18 @@ impl ProcessGroup {
 mod tests {
     use super::*;
 
-    fn numbers(seed: &mut u64) -> u32 {
+    fn next_random(seed: &mut u64) -> u32 {
         *seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         u32::try_from(*seed >> 40).unwrap()
     }
 
     /// A group of members below 24, in any order.
-    fn any(seed: &mut u64) -> Vec<u32> {
+    fn random_members(seed: &mut u64) -> Vec<u32> {
         let mut all: Vec<u32> = (0..24).collect();
         for at in (1..all.len()).rev() {
-            all.swap(at, numbers(seed) as usize % (at + 1));
+            all.swap(at, next_random(seed) as usize % (at + 1));
         }
-        all.truncate(numbers(seed) as usize % 25);
+        all.truncate(next_random(seed) as usize % 25);
         all
     }
 
@@ -202,7 +204,7 @@ mod tests {
     fn set_operations_do_what_a_naive_model_does() {
         let mut seed = 7;
         for _ in 0..2000 {
-            let (a, b) = (any(&mut seed), any(&mut seed));
+            let (a, b) = (random_members(&mut seed), random_members(&mut seed));
             let (one, other) = (ProcessGroup::new(a.clone()), ProcessGroup::new(b.clone()));
             let both: Vec<u32> = a.iter().copied().filter(|x| b.contains(x)).collect();
             let rest: Vec<u32> = a.iter().copied().filter(|x| !b.contains(x)).collect();
@@ -211,8 +213,8 @@ mod tests {
             assert_eq!(one.intersection(&other).members(), both);
             assert_eq!(one.difference(&other).members(), rest);
             assert_eq!(one.union(&other).members(), all);
-            assert_eq!(one.apart(&other), both.is_empty());
-            assert_eq!(one.within(&other), rest.is_empty());
+            assert_eq!(one.is_disjoint_from(&other), both.is_empty());
+            assert_eq!(one.is_subset_of(&other), rest.is_empty());
             for world in 0..30 {
                 let at = a.iter().position(|x| *x == world).map(|at| u32::try_from(at).unwrap());
                 assert_eq!(one.rank_of(world), at);
@@ -221,14 +223,15 @@ mod tests {
             sorted_a.sort_unstable();
             sorted_b.sort_unstable();
             let alike = match (a == b, sorted_a == sorted_b) {
-                (true, _) => GroupComparison::Same,
+                (true, _) => GroupComparison::Identical,
                 (_, true) => GroupComparison::Similar,
                 _ => GroupComparison::Unequal,
             };
             assert_eq!(one.compare(&other), alike);
             let mut turned = a.clone();
             turned.reverse();
-            let alike = if a == turned { GroupComparison::Same } else { GroupComparison::Similar };
+            let alike =
+                if a == turned { GroupComparison::Identical } else { GroupComparison::Similar };
             assert_eq!(one.compare(&ProcessGroup::new(turned)), alike);
         }
     }
@@ -248,7 +251,8 @@ mod tests {
     #[test]
     fn ranges_count_up_and_down_and_must_not_overlap() {
         let group = ProcessGroup::new((0..10).collect());
-        let ranks = |ranges: &[[i64; 3]]| group.ranks_of(ranges).map_err(|e| e.class().unwrap());
+        let ranks =
+            |ranges: &[[i64; 3]]| group.expand_ranges(ranges).map_err(|e| e.class().unwrap());
         assert_eq!(ranks(&[[0, 9, 4], [7, 5, -1]]), Ok(vec![0, 4, 8, 7, 6, 5]));
         assert_eq!(ranks(&[[3, 3, -7]]), Ok(vec![3]));
         // The last computed rank counts, not the limit.

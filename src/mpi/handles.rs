@@ -4,11 +4,11 @@
 //! so that a stale or mistyped handle is an error instead of a reference to another object.
 
 /// Added to the slot index. Lower values are the standard's predefined handles.
-const FIRST: u32 = 0x1001;
-const PLACE_BITS: u32 = 20;
-const USE_BITS: u32 = 7;
+const FIRST_HANDLE: u32 = 0x1001;
+const INDEX_BITS: u32 = 20;
+const GENERATION_BITS: u32 = 7;
 /// The maximum number of live objects of one kind.
-pub const MAX_HANDLES: usize = (1 << PLACE_BITS) - FIRST as usize - 1;
+pub const MAX_HANDLES: usize = (1 << INDEX_BITS) - FIRST_HANDLE as usize - 1;
 
 /// The objects of one kind, by handle.
 #[derive(Debug)]
@@ -28,62 +28,63 @@ impl<T> HandleTable<T> {
 
     /// Adds an object and returns its handle, or `None` if the table is full.
     pub fn insert(&mut self, object: T) -> Option<i32> {
-        let place = match self.free.pop() {
-            Some(place) => place,
+        let index = match self.free.pop() {
+            Some(index) => index,
             None if self.slots.len() >= MAX_HANDLES => return None,
             None => {
                 self.slots.push((0, None));
                 u32::try_from(self.slots.len() - 1).ok()?
             }
         };
-        let slot = &mut self.slots[place as usize];
+        let slot = &mut self.slots[index as usize];
         debug_assert!(slot.1.is_none(), "a free slot must be empty");
         slot.1 = Some(object);
-        Some(self.number(place))
+        Some(self.encode_handle(index))
     }
 
     pub fn get(&self, handle: i32) -> Option<&T> {
-        let place = self.place(handle)?;
-        self.slots.get(place)?.1.as_ref()
+        let index = self.slot_index(handle)?;
+        self.slots.get(index)?.1.as_ref()
     }
 
     pub fn get_mut(&mut self, handle: i32) -> Option<&mut T> {
-        let place = self.place(handle)?;
-        self.slots.get_mut(place)?.1.as_mut()
+        let index = self.slot_index(handle)?;
+        self.slots.get_mut(index)?.1.as_mut()
     }
 
     /// Removes an object and invalidates its handle.
     pub fn remove(&mut self, handle: i32) -> Option<T> {
-        let place = self.place(handle)?;
-        let slot = self.slots.get_mut(place)?;
+        let index = self.slot_index(handle)?;
+        let slot = self.slots.get_mut(index)?;
         let object = slot.1.take()?;
-        slot.0 = (slot.0 + 1) & ((1 << USE_BITS) - 1);
-        self.free.push(u32::try_from(place).ok()?);
+        slot.0 = (slot.0 + 1) & ((1 << GENERATION_BITS) - 1);
+        self.free.push(u32::try_from(index).ok()?);
         Some(object)
     }
 
     /// Iterates over the handles and their objects.
     pub fn iter(&self) -> impl Iterator<Item = (i32, &T)> {
         let all = self.slots.iter().enumerate();
-        all.filter_map(|(place, (_, object))| {
-            Some((self.number(u32::try_from(place).ok()?), object.as_ref()?))
+        all.filter_map(|(index, (_, object))| {
+            Some((self.encode_handle(u32::try_from(index).ok()?), object.as_ref()?))
         })
     }
 
-    fn number(&self, place: u32) -> i32 {
-        let uses = self.slots[place as usize].0;
-        let number =
-            (self.kind << (PLACE_BITS + USE_BITS)) | (uses << PLACE_BITS) | (place + FIRST);
+    fn encode_handle(&self, index: u32) -> i32 {
+        let generation = self.slots[index as usize].0;
+        let number = (self.kind << (INDEX_BITS + GENERATION_BITS))
+            | (generation << INDEX_BITS)
+            | (index + FIRST_HANDLE);
         number.cast_signed()
     }
 
-    fn place(&self, handle: i32) -> Option<usize> {
+    fn slot_index(&self, handle: i32) -> Option<usize> {
         let handle = handle.cast_unsigned();
-        let place = (handle & ((1 << PLACE_BITS) - 1)).checked_sub(FIRST)?;
-        let uses = (handle >> PLACE_BITS) & ((1 << USE_BITS) - 1);
-        let kind = handle >> (PLACE_BITS + USE_BITS);
-        let slot = self.slots.get(place as usize)?;
-        (kind == self.kind && uses == slot.0).then_some(place as usize)
+        let index = (handle & ((1 << INDEX_BITS) - 1)).checked_sub(FIRST_HANDLE)?;
+        let generation = (handle >> INDEX_BITS) & ((1 << GENERATION_BITS) - 1);
+        let kind = handle >> (INDEX_BITS + GENERATION_BITS);
+        let slot = self.slots.get(index as usize)?;
+        (kind == self.kind && generation == slot.0).then_some(index as usize)
     }
 }
 

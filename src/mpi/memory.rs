@@ -26,9 +26,9 @@ impl RankMemory {
     /// Fills `into` from address `at`.
     pub fn read(&self, at: u64, into: &mut [u8]) -> Result<()> {
         let mut at = at;
-        for piece in into.chunks_mut(MAX_PIN) {
-            self.0.pin(at, piece.len()).map_err(outside)?.read(piece);
-            at += piece.len() as u64;
+        for chunk in into.chunks_mut(MAX_PIN) {
+            self.0.pin(at, chunk.len()).map_err(buffer_error)?.read(chunk);
+            at += chunk.len() as u64;
         }
         Ok(())
     }
@@ -36,8 +36,8 @@ impl RankMemory {
     /// Appends `len` bytes from address `at` to a vector, which avoids zeroing them first.
     pub fn append_to(&self, at: u64, len: u64, into: &mut Vec<u8>) -> Result<()> {
         for done in (0..len).step_by(MAX_PIN) {
-            let piece = usize::try_from(len - done).unwrap_or(MAX_PIN).min(MAX_PIN);
-            self.0.pin(at.saturating_add(done), piece).map_err(outside)?.append_to(into);
+            let chunk = usize::try_from(len - done).unwrap_or(MAX_PIN).min(MAX_PIN);
+            self.0.pin(at.saturating_add(done), chunk).map_err(buffer_error)?.append_to(into);
         }
         Ok(())
     }
@@ -45,9 +45,9 @@ impl RankMemory {
     /// Writes `bytes` to address `at`.
     pub fn write(&self, at: u64, bytes: &[u8]) -> Result<()> {
         let mut at = at;
-        for piece in bytes.chunks(MAX_PIN) {
-            self.0.pin(at, piece.len()).map_err(outside)?.write(piece);
-            at += piece.len() as u64;
+        for chunk in bytes.chunks(MAX_PIN) {
+            self.0.pin(at, chunk.len()).map_err(buffer_error)?.write(chunk);
+            at += chunk.len() as u64;
         }
         Ok(())
     }
@@ -56,19 +56,19 @@ impl RankMemory {
     pub fn copy(&self, at: u64, from: &RankMemory, from_at: u64, len: u64) -> Result<()> {
         let mut done = 0;
         while done < len {
-            let piece = usize::try_from(len - done).unwrap_or(MAX_PIN).min(MAX_PIN);
-            let target = self.0.pin(at.wrapping_add(done), piece).map_err(outside)?;
-            let source = from.0.pin(from_at.wrapping_add(done), piece).map_err(outside)?;
+            let chunk = usize::try_from(len - done).unwrap_or(MAX_PIN).min(MAX_PIN);
+            let target = self.0.pin(at.wrapping_add(done), chunk).map_err(buffer_error)?;
+            let source = from.0.pin(from_at.wrapping_add(done), chunk).map_err(buffer_error)?;
             target.copy(&source);
-            done += piece as u64;
+            done += chunk as u64;
         }
         Ok(())
     }
 
     pub fn read_vec(&self, at: u64, len: usize) -> Result<Vec<u8>> {
         // Check the bounds before allocating.
-        let end = at.checked_add(len as u64).ok_or_else(|| outside(PinError::OutOfBounds))?;
-        self.0.pin(end, 0).map_err(outside)?;
+        let end = at.checked_add(len as u64).ok_or_else(|| buffer_error(PinError::OutOfBounds))?;
+        self.0.pin(end, 0).map_err(buffer_error)?;
         let mut bytes = vec![0; len];
         self.read(at, &mut bytes)?;
         Ok(bytes)
@@ -83,7 +83,7 @@ impl RankMemory {
 
     /// Writes an `int`, a handle, an `MPI_Aint` or a pointer.
     pub fn write_i32(&self, at: u32, value: i32) -> Result<()> {
-        self.write(place(at)?, &value.to_le_bytes())
+        self.write(non_null(at)?, &value.to_le_bytes())
     }
 
     /// Reads an `MPI_Count`.
@@ -95,14 +95,14 @@ impl RankMemory {
 
     /// Writes an `MPI_Count`.
     pub fn write_i64(&self, at: u32, value: i64) -> Result<()> {
-        self.write(place(at)?, &value.to_le_bytes())
+        self.write(non_null(at)?, &value.to_le_bytes())
     }
 
     /// Reads an array of `int`, handles or `MPI_Aint`; of `MPI_Count` when `wide`.
     pub fn read_array(&self, at: u32, count: usize, wide: bool) -> Result<Vec<i64>> {
         let size = if wide { 8 } else { 4 };
-        let len = count.checked_mul(size).ok_or_else(|| outside(PinError::OutOfBounds))?;
-        let at = if count > 0 { place(at)? } else { 0 };
+        let len = count.checked_mul(size).ok_or_else(|| buffer_error(PinError::OutOfBounds))?;
+        let at = if count > 0 { non_null(at)? } else { 0 };
         let bytes = self.read_vec(at, len)?;
         let value = |bytes: &[u8]| match *bytes {
             [a, b, c, d] => i64::from(i32::from_le_bytes([a, b, c, d])),
@@ -123,10 +123,10 @@ impl RankMemory {
     }
 
     /// Reads a C string without its NUL. Returns `None` if it exceeds `max_len` bytes.
-    pub fn read_string(&self, at: u32, most: usize) -> Result<Option<Vec<u8>>> {
+    pub fn read_string(&self, at: u32, max_len: usize) -> Result<Option<Vec<u8>>> {
         let mut bytes = Vec::new();
         let mut byte = [0];
-        while bytes.len() <= most {
+        while bytes.len() <= max_len {
             self.read(u64::from(at) + bytes.len() as u64, &mut byte)?;
             if byte[0] == 0 {
                 return Ok(Some(bytes));
@@ -137,15 +137,15 @@ impl RankMemory {
     }
 
     /// Writes a NUL-terminated string, truncated to fit `capacity` bytes.
-    pub fn write_string(&self, at: u32, text: &[u8], room: usize) -> Result<()> {
-        let mut bytes = text[..text.len().min(room.saturating_sub(1))].to_vec();
+    pub fn write_string(&self, at: u32, text: &[u8], capacity: usize) -> Result<()> {
+        let mut bytes = text[..text.len().min(capacity.saturating_sub(1))].to_vec();
         bytes.push(0);
-        self.write(place(at)?, &bytes)
+        self.write(non_null(at)?, &bytes)
     }
 }
 
 /// Rejects a null pointer. Address 0 is within a Wasm memory, so the bounds check would accept it.
-fn place(at: u32) -> Result<u64> {
+fn non_null(at: u32) -> Result<u64> {
     match at {
         0 => Err(MpiError::arg("a required pointer argument is NULL")),
         at => Ok(at.into()),
@@ -153,6 +153,6 @@ fn place(at: u32) -> Result<u64> {
 }
 
 /// Converts a failure to access a range into `MPI_ERR_BUFFER`.
-pub fn outside(error: PinError) -> MpiError {
+pub fn buffer_error(error: PinError) -> MpiError {
     MpiError::new(MPI_ERR_BUFFER, error.to_string())
 }

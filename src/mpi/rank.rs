@@ -9,17 +9,17 @@ use super::engine::RankEndpoint;
 use super::error::{MpiError, Result, error};
 use super::group::ProcessGroup;
 use super::handles::HandleTable;
-use super::polling::RankPolling;
-use super::turns::RankTurn;
+use super::handoff::HandoffPredictor;
+use super::polling::TestLoopState;
 
 /// Set in the contexts of `MPI_COMM_SELF`.
-const SELF: u64 = 1 << 60;
+const SELF_CONTEXT: u64 = 1 << 60;
 
 /// Where a program is in the MPI life cycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InitPhase {
     /// Before `MPI_Init`.
-    Before,
+    Uninitialized,
     /// Between `MPI_Init` and `MPI_Finalize`.
     Active,
     /// After `MPI_Finalize`.
@@ -30,24 +30,24 @@ pub enum InitPhase {
 pub struct MpiRank {
     pub endpoint: Arc<RankEndpoint>,
     pub phase: InitPhase,
-    pub turn: RankTurn,
-    pub polling: RankPolling,
+    pub handoff: HandoffPredictor,
+    pub polling: TestLoopState,
     /// `MPI_COMM_WORLD`.
     pub world: Arc<Communicator>,
     /// `MPI_COMM_SELF`.
-    pub itself: Arc<Communicator>,
+    pub comm_self: Arc<Communicator>,
     /// The communicators that the program created.
     pub comms: HandleTable<Arc<Communicator>>,
     pub groups: HandleTable<ProcessGroup>,
     /// Error handlers and classes, info objects and sessions.
-    pub env: api::env::EnvironmentCalls,
+    pub env: api::env::EnvironmentApiState,
     /// Requests and messages.
-    pub p2p: api::p2p::PointToPointCalls,
-    pub types: api::types::DatatypeCalls,
+    pub p2p: api::p2p::PointToPointApiState,
+    pub types: api::types::DatatypeApiState,
     /// Reduction operations and collectives in progress.
-    pub coll: api::coll::CollectiveCalls,
+    pub coll: api::coll::CollectiveApiState,
     /// Attribute keys and topologies.
-    pub comm: api::comm::CommCalls,
+    pub comm: api::comm::CommApiState,
 }
 
 impl MpiRank {
@@ -56,24 +56,28 @@ impl MpiRank {
         let world = Communicator::new(0, ProcessGroup::new((0..size).collect()), rank, None);
         world.state.lock().name = b"MPI_COMM_WORLD".to_vec();
         // Each rank's `MPI_COMM_SELF` has its own context, so that its errors affect no other rank.
-        let itself =
-            Communicator::new(SELF | u64::from(rank) << 1, ProcessGroup::new(vec![rank]), 0, None);
-        endpoint.has_members(itself.context, &[rank]);
-        itself.state.lock().name = b"MPI_COMM_SELF".to_vec();
+        let comm_self = Communicator::new(
+            SELF_CONTEXT | u64::from(rank) << 1,
+            ProcessGroup::new(vec![rank]),
+            0,
+            None,
+        );
+        endpoint.register_members(comm_self.context, &[rank]);
+        comm_self.state.lock().name = b"MPI_COMM_SELF".to_vec();
         Self {
             endpoint,
-            phase: InitPhase::Before,
-            turn: RankTurn::default(),
-            polling: RankPolling::default(),
+            phase: InitPhase::Uninitialized,
+            handoff: HandoffPredictor::default(),
+            polling: TestLoopState::default(),
             world: Arc::new(world),
-            itself: Arc::new(itself),
+            comm_self: Arc::new(comm_self),
             comms: HandleTable::new(1),
             groups: HandleTable::new(2),
-            env: api::env::EnvironmentCalls::default(),
-            p2p: api::p2p::PointToPointCalls::default(),
-            types: api::types::DatatypeCalls::default(),
-            coll: api::coll::CollectiveCalls::default(),
-            comm: api::comm::CommCalls::default(),
+            env: api::env::EnvironmentApiState::default(),
+            p2p: api::p2p::PointToPointApiState::default(),
+            types: api::types::DatatypeApiState::default(),
+            coll: api::coll::CollectiveApiState::default(),
+            comm: api::comm::CommApiState::default(),
         }
     }
 
@@ -81,12 +85,12 @@ impl MpiRank {
     pub fn comm(&self, handle: i32) -> Result<Arc<Communicator>> {
         match handle {
             c::MPI_COMM_WORLD => Ok(self.world.clone()),
-            c::MPI_COMM_SELF => Ok(self.itself.clone()),
+            c::MPI_COMM_SELF => Ok(self.comm_self.clone()),
             c::MPI_COMM_NULL => error(c::MPI_ERR_COMM, "invalid communicator MPI_COMM_NULL"),
             _ => match self.comms.get(handle) {
-                Some(comm) => match &comm.becomes {
+                Some(comm) => match &comm.resolved {
                     None => Ok(comm.clone()),
-                    Some(becomes) => becomes.get().cloned().ok_or_else(|| {
+                    Some(resolved) => resolved.get().cloned().ok_or_else(|| {
                         MpiError::new(
                             c::MPI_ERR_COMM,
                             "the communicator is still being created; wait for its request first",
@@ -100,10 +104,10 @@ impl MpiRank {
 
     /// Resolves a handle without cloning, for the fast path. Returns `None` in every case that
     /// needs [`Self::comm()`], even if the handle is valid.
-    pub fn complete_comm(&self, handle: i32) -> Option<&Communicator> {
+    pub fn borrow_comm(&self, handle: i32) -> Option<&Communicator> {
         match handle {
             c::MPI_COMM_WORLD => Some(&self.world),
-            _ => self.comms.get(handle).map(|comm| &**comm).filter(|comm| comm.becomes.is_none()),
+            _ => self.comms.get(handle).map(|comm| &**comm).filter(|comm| comm.resolved.is_none()),
         }
     }
 
@@ -132,11 +136,11 @@ impl Drop for MpiRank {
     fn drop(&mut self) {
         // A program that has neither called `MPI_Init` nor left a session open may exit at any
         // time.
-        let ended = match self.phase {
-            InitPhase::Before => !self.env.sessions.any(),
+        let is_finalized = match self.phase {
+            InitPhase::Uninitialized => !self.env.sessions.has_any(),
             InitPhase::Active => false,
             InitPhase::Finalized => true,
         };
-        self.endpoint.leave(ended);
+        self.endpoint.exit(is_finalized);
     }
 }

@@ -55,10 +55,10 @@ impl Actor for PeerActor {
     ) -> Result<(), ActorProcessingErr> {
         let (event, arrived) = match message {
             PeerMsg::Event(event) => (event, None),
-            PeerMsg::Arrived(established) => {
-                let link = state.shared.next_link();
+            PeerMsg::Connected(established) => {
+                let link = state.shared.next_link_id();
                 let incarnation = established.hello.incarnation;
-                (PeerEvent::Arrived { link, incarnation }, Some(established))
+                (PeerEvent::Connected { link, incarnation }, Some(established))
             }
             #[cfg(test)]
             PeerMsg::Panic => panic!("panic injected by a test"),
@@ -80,8 +80,10 @@ impl PeerState {
     ) {
         match effect {
             PeerEffect::Dial { attempt } => self.dial(myself.clone(), attempt),
-            PeerEffect::Wait { attempt, pause } => {
-                myself.send_after(pause, move || PeerMsg::Event(PeerEvent::Due { attempt }));
+            PeerEffect::Wait { attempt, delay } => {
+                myself.send_after(delay, move || {
+                    PeerMsg::Event(PeerEvent::BackoffElapsed { attempt })
+                });
             }
             PeerEffect::Install { link } => {
                 if let Some(established) = arrived.take() {
@@ -89,43 +91,43 @@ impl PeerState {
                 }
             }
             PeerEffect::Replace { link } => {
-                let why = "replaced by a newer connection".to_owned();
-                self.close(link, &ProtocolFault { code: CloseCode::Replaced, why });
+                let reason = "replaced by a newer connection".to_owned();
+                self.close(link, &ProtocolFault { code: CloseCode::Replaced, reason });
             }
-            PeerEffect::Discard { why } => {
+            PeerEffect::Discard { reason } => {
                 if let Some(established) = arrived.take() {
-                    tracing::info!(peer = %self.node, why, "rejected a connection from the peer");
+                    tracing::info!(peer = %self.node, reason, "rejected a connection from the peer");
                     for conn in &established.conns {
-                        conn.close(CloseCode::Refused.into(), why.as_bytes());
+                        conn.close(CloseCode::Rejected.into(), reason.as_bytes());
                     }
                 }
             }
-            PeerEffect::Down { why } => {
-                tracing::warn!(peer = %self.node, why, "lost the connection to the peer");
-                self.shared.set_down(&self.slot, &why);
+            PeerEffect::Down { reason } => {
+                tracing::warn!(peer = %self.node, reason, "lost the connection to the peer");
+                self.shared.mark_down(&self.slot, &reason);
             }
-            PeerEffect::Note { why } => {
-                if self.shared.note(self.node, &why) {
-                    tracing::warn!(peer = %self.node, why, "failed to connect to the peer");
+            PeerEffect::RecordError { reason } => {
+                if self.shared.record_error(self.node, &reason) {
+                    tracing::warn!(peer = %self.node, reason, "failed to connect to the peer");
                 }
             }
             PeerEffect::Drain { link } => match &self.serving {
                 Some((current, _)) if current.peer.link == link => current.drain(),
                 _ => {}
             },
-            PeerEffect::GiveUp => self.give_up(),
+            PeerEffect::CancelDial => self.cancel_dial(),
         }
     }
 
     fn dial(&mut self, myself: ActorRef<PeerMsg>, attempt: u64) {
-        self.give_up();
+        self.cancel_dial();
         let (node, addr) = (self.node, *self.slot.addr.lock());
         let shared = Arc::clone(&self.shared);
         let span = tracing::info_span!("dial", peer = %node, %addr, attempt);
         let task = async move {
             let message = match handshake::dial(&shared, node, addr).await {
-                Ok(established) => PeerMsg::Arrived(established),
-                Err(why) => PeerMsg::Event(PeerEvent::Failed { attempt, why }),
+                Ok(established) => PeerMsg::Connected(established),
+                Err(reason) => PeerMsg::Event(PeerEvent::DialFailed { attempt, reason }),
             };
             // If the actor has stopped, the result is no longer needed.
             let _ = myself.send_message(message);
@@ -133,7 +135,7 @@ impl PeerState {
         self.dialing = Some(self.shared.runtime.spawn(task.instrument(span)).abort_handle());
     }
 
-    fn give_up(&mut self) {
+    fn cancel_dial(&mut self) {
         if let Some(dialing) = self.dialing.take() {
             dialing.abort();
         }
@@ -143,39 +145,41 @@ impl PeerState {
         &mut self,
         myself: ActorRef<PeerMsg>,
         established: EstablishedConnection,
-        number: u64,
+        link_id: u64,
     ) {
-        let EstablishedConnection { conns, hello, shown } = established;
-        let peer = Peer { node: self.node, incarnation: hello.incarnation, link: number };
+        let EstablishedConnection { conns, hello, cert } = established;
+        let peer = Peer { node: self.node, incarnation: hello.incarnation, link: link_id };
         let protocol = hello.protocol_max.min(self.shared.hello.protocol_max);
-        let queue = self.shared.options.queue_bytes;
-        let hub = Arc::clone(&self.shared.hub);
-        let link = Arc::new(PeerLink::new((peer, protocol), conns, shown, queue, hub.clone()));
-        if let Err(why) = self.shared.set_up(&self.slot, &link) {
-            link.close(&ProtocolFault { code: CloseCode::Refused, why: why.clone() });
-            let _ = myself.send_message(PeerMsg::Event(PeerEvent::Ended { link: number, why }));
+        let queue_bytes = self.shared.options.queue_bytes;
+        let executor = Arc::clone(&self.shared.executor);
+        let link =
+            Arc::new(PeerLink::new((peer, protocol), conns, cert, queue_bytes, executor.clone()));
+        if let Err(reason) = self.shared.mark_up(&self.slot, &link) {
+            link.close(&ProtocolFault { code: CloseCode::Rejected, reason: reason.clone() });
+            let _ = myself
+                .send_message(PeerMsg::Event(PeerEvent::Disconnected { link: link_id, reason }));
             return;
         }
         let inbounds = self.shared.inbounds.lock().clone();
-        let before = self.serving.take();
-        let span = tracing::info_span!("link", peer = %self.node, link = number);
+        let previous = self.serving.take();
+        let span = tracing::info_span!("link", peer = %self.node, link = link_id);
         let served = Arc::clone(&link);
         let task = async move {
             // Deliver the previous link's messages first, to preserve their order.
-            if let Some((_, before)) = before {
-                let _ = before.await;
+            if let Some((_, previous)) = previous {
+                let _ = previous.await;
             }
             tracing::info!(incarnation = %peer.incarnation, "connected");
-            let why = serving::serve(served, inbounds, &hub).await;
-            let ended = PeerEvent::Ended { link: number, why };
+            let reason = serving::serve(served, inbounds, &executor).await;
+            let ended = PeerEvent::Disconnected { link: link_id, reason };
             let _ = myself.send_message(PeerMsg::Event(ended));
         };
         self.serving = Some((link, self.shared.runtime.spawn(task.instrument(span))));
     }
 
-    fn close(&self, number: u64, fault: &ProtocolFault) {
+    fn close(&self, link_id: u64, fault: &ProtocolFault) {
         match &self.serving {
-            Some((link, _)) if link.peer.link == number => link.close(fault),
+            Some((link, _)) if link.peer.link == link_id => link.close(fault),
             _ => {}
         }
     }
@@ -185,11 +189,11 @@ impl Drop for PeerState {
     /// Aborts the dial task and closes the link however the actor terminates, because nothing else
     /// supervises them.
     fn drop(&mut self) {
-        self.give_up();
+        self.cancel_dial();
         if let Some((link, _)) = &self.serving {
-            let why = "the connection's actor terminated".to_owned();
-            link.close(&ProtocolFault { code: CloseCode::Internal, why: why.clone() });
-            self.shared.set_down(&self.slot, &why);
+            let reason = "the connection's actor terminated".to_owned();
+            link.close(&ProtocolFault { code: CloseCode::Internal, reason: reason.clone() });
+            self.shared.mark_down(&self.slot, &reason);
         }
     }
 }

@@ -37,8 +37,8 @@ impl CertName {
     }
 
     /// Reads the node name from a certificate, which must contain exactly one.
-    pub fn of(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
-        let bad = |why: String| IdentityError::Bad { what: "certificate", why };
+    pub fn from_der(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
+        let bad = |reason: String| IdentityError::Invalid { what: "certificate", reason };
         let (_, cert) =
             x509_parser::parse_x509_certificate(der).map_err(|error| bad(error.to_string()))?;
         let names = cert.subject_alternative_name().map_err(|error| bad(error.to_string()))?;
@@ -59,8 +59,9 @@ impl CertName {
 
 /// The hash of the public key in a certificate.
 pub fn key_hash(der: &CertificateDer<'_>) -> Result<KeyHash, IdentityError> {
-    let (_, cert) = x509_parser::parse_x509_certificate(der)
-        .map_err(|error| IdentityError::Bad { what: "certificate", why: error.to_string() })?;
+    let (_, cert) = x509_parser::parse_x509_certificate(der).map_err(|error| {
+        IdentityError::Invalid { what: "certificate", reason: error.to_string() }
+    })?;
     Ok(KeyHash::of(cert.public_key().raw))
 }
 
@@ -89,7 +90,7 @@ impl CertificateStamp {
     }
 
     /// Reads a certificate's stamp. A certificate without one belongs to generation 1.
-    fn of(cert: &X509Certificate<'_>) -> Self {
+    fn from_cert(cert: &X509Certificate<'_>) -> Self {
         let mut units = cert.subject().iter_organizational_unit();
         let stamp = units.find_map(|unit| Self::parse(unit.as_str().ok()?));
         stamp.unwrap_or(Self { generation: 1, issued_ms: 0 })
@@ -98,18 +99,19 @@ impl CertificateStamp {
 
 /// The metadata of the certificate that a node presents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ShownStamp {
+pub struct PresentedCert {
     pub name: CertName,
     pub key: KeyHash,
     pub stamp: CertificateStamp,
 }
 
-impl ShownStamp {
-    pub fn of(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
-        let (_, cert) = x509_parser::parse_x509_certificate(der)
-            .map_err(|error| IdentityError::Bad { what: "certificate", why: error.to_string() })?;
+impl PresentedCert {
+    pub fn from_der(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
+        let (_, cert) = x509_parser::parse_x509_certificate(der).map_err(|error| {
+            IdentityError::Invalid { what: "certificate", reason: error.to_string() }
+        })?;
         let key = KeyHash::of(cert.public_key().raw);
-        Ok(Self { name: CertName::of(der)?, key, stamp: CertificateStamp::of(&cert) })
+        Ok(Self { name: CertName::from_der(der)?, key, stamp: CertificateStamp::from_cert(&cert) })
     }
 
     /// Whether to accept this certificate from a peer with the registered `keys`, given the
@@ -118,8 +120,8 @@ impl ShownStamp {
     /// A peer that has never had a session has no registered keys, and may present any. A
     /// certificate of a newer generation means that this node missed a rotation, so its list of
     /// registered keys is outdated.
-    pub(super) fn is_allowed(&self, keys: &[KeyHash], ours: u64) -> bool {
-        keys.is_empty() || keys.contains(&self.key) || self.stamp.generation > ours
+    pub(super) fn is_allowed(&self, keys: &[KeyHash], own_generation: u64) -> bool {
+        keys.is_empty() || keys.contains(&self.key) || self.stamp.generation > own_generation
     }
 }
 

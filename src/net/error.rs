@@ -10,7 +10,7 @@ use crate::net::certificate_metadata::CertName;
 use crate::net::identity_error::IdentityError;
 
 /// The number of characters kept of a reason that a peer sends.
-const MAX_REASON: usize = 400;
+const MAX_REASON_CHARS: usize = 400;
 
 /// An error starting the network component.
 #[derive(Debug, thiserror::Error)]
@@ -25,7 +25,7 @@ pub enum NetError {
     )]
     WrongIdentity { found: CertName, expected: CertName },
     #[error("invalid [net] settings: {0}")]
-    Options(String),
+    InvalidOptions(String),
     #[error("no tokio runtime is available: {0}")]
     Runtime(#[from] tokio::runtime::TryCurrentError),
 }
@@ -40,9 +40,9 @@ pub enum SendError {
         "the send queue for node {0} is full; messages are queued faster than the node receives \
          them"
     )]
-    Full(NodeId),
+    QueueFull(NodeId),
     #[error("a message of {0} bytes exceeds the protocol's size limit")]
-    TooBig(usize),
+    TooLarge(usize),
 }
 
 /// The reason why a request received no reply.
@@ -59,7 +59,7 @@ pub enum RequestError {
     Lost(NodeId),
     /// The peer failed or dropped the request, or sent an invalid reply.
     #[error("the request to node {0} failed: {1}")]
-    Bad(NodeId, String),
+    Failed(NodeId, String),
 }
 
 /// The QUIC application error code with which a node closes a connection. The values are part of
@@ -70,7 +70,7 @@ pub(super) enum CloseCode {
     /// This node is shutting down.
     Stopping = 1,
     /// The remote node is not accepted as a peer.
-    Refused = 2,
+    Rejected = 2,
     /// A newer connection replaced this one.
     Replaced = 3,
     /// The remote node violated the protocol.
@@ -86,9 +86,9 @@ pub(super) enum CloseCode {
 }
 
 /// Whether the peer closed the connection because this node was removed from the cluster.
-pub(super) fn says_removed(error: &ConnectionError) -> bool {
-    let gone = [CloseCode::Removed, CloseCode::Expelled].map(VarInt::from);
-    matches!(error, ConnectionError::ApplicationClosed(close) if gone.contains(&close.error_code))
+pub(super) fn indicates_removal(error: &ConnectionError) -> bool {
+    let removal_codes = [CloseCode::Removed, CloseCode::Expelled].map(VarInt::from);
+    matches!(error, ConnectionError::ApplicationClosed(close) if removal_codes.contains(&close.error_code))
 }
 
 impl From<CloseCode> for VarInt {
@@ -102,12 +102,12 @@ impl From<CloseCode> for VarInt {
 pub(super) struct ProtocolFault {
     pub code: CloseCode,
     /// A human-readable reason, which both nodes log.
-    pub why: String,
+    pub reason: String,
 }
 
 impl From<crate::wire::MalformedMessage> for ProtocolFault {
     fn from(error: crate::wire::MalformedMessage) -> Self {
-        Self { code: CloseCode::Malformed, why: error.to_string() }
+        Self { code: CloseCode::Malformed, reason: error.to_string() }
     }
 }
 
@@ -115,11 +115,11 @@ impl From<crate::wire::MalformedMessage> for ProtocolFault {
 pub(super) fn describe(other: impl Display, error: &ConnectionError) -> String {
     match error {
         ConnectionError::ApplicationClosed(close) => {
-            let reason = printable(&close.reason);
+            let reason = sanitize(&close.reason);
             let is = |code: CloseCode| close.error_code == VarInt::from(code);
             if is(CloseCode::Stopping) {
                 format!("{other} is stopping")
-            } else if is(CloseCode::Refused) || is(CloseCode::Expelled) {
+            } else if is(CloseCode::Rejected) || is(CloseCode::Expelled) {
                 format!("{other} rejected this node: {reason}")
             } else if is(CloseCode::Replaced) {
                 format!("{other} switched to a newer connection")
@@ -135,17 +135,17 @@ pub(super) fn describe(other: impl Display, error: &ConnectionError) -> String {
             }
         }
         ConnectionError::ConnectionClosed(close) => {
-            let reason = printable(&close.reason);
-            if is_tls(u64::from(close.error_code)) {
+            let reason = sanitize(&close.reason);
+            if is_tls_alert(u64::from(close.error_code)) {
                 format!("{other} rejected this node's TLS handshake: {reason}; {TLS_HINT}")
             } else {
                 format!("{other} closed the connection: {} {reason}", close.error_code)
             }
         }
-        ConnectionError::TransportError(error) if is_tls(u64::from(error.code)) => {
+        ConnectionError::TransportError(error) if is_tls_alert(u64::from(error.code)) => {
             format!(
                 "the TLS handshake with {other} failed: {}; {TLS_HINT}",
-                printable(error.reason.as_bytes())
+                sanitize(error.reason.as_bytes())
             )
         }
         ConnectionError::TimedOut => format!("{other} is not responding"),
@@ -158,7 +158,7 @@ const TLS_HINT: &str = "all nodes need certificates from the same CA, created wi
                         a node that missed a rotation must rejoin with `--replace`";
 
 /// The reason given to a removed node for closing or rejecting its connection.
-pub(super) fn removed_text(node: NodeId) -> String {
+pub(super) fn removal_reason(node: NodeId) -> String {
     format!(
         "{node} was removed from the cluster; to rejoin, start it with an empty data directory \
          and `--join`"
@@ -166,15 +166,15 @@ pub(super) fn removed_text(node: NodeId) -> String {
 }
 
 /// Whether a QUIC error code is a TLS alert (RFC 9001, section 4.8).
-fn is_tls(code: u64) -> bool {
+fn is_tls_alert(code: u64) -> bool {
     (0x100..0x200).contains(&code)
 }
 
 /// Sanitizes and truncates untrusted text for use in a log line.
-pub(super) fn printable(bytes: &[u8]) -> String {
+pub(super) fn sanitize(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes)
         .chars()
-        .take(MAX_REASON)
+        .take(MAX_REASON_CHARS)
         .map(|c| if c.is_control() { ' ' } else { c })
         .collect()
 }
@@ -187,14 +187,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reason_of_the_other_end_is_told_in_one_harmless_line() {
+    fn a_peers_close_reason_is_sanitized_to_one_line() {
         let close = |code: VarInt, reason: &'static [u8]| {
             let reason = Bytes::from_static(reason);
             let error =
                 ConnectionError::ApplicationClosed(ApplicationClose { error_code: code, reason });
             describe(NodeId(2), &error)
         };
-        assert_eq!(close(CloseCode::Refused.into(), b"no"), "n2 rejected this node: no");
+        assert_eq!(close(CloseCode::Rejected.into(), b"no"), "n2 rejected this node: no");
         assert_eq!(close(CloseCode::Stopping.into(), b""), "n2 is stopping");
         assert_eq!(
             close(VarInt::from_u32(77), b"a\nb\x1b[2J\xff"),

@@ -15,17 +15,17 @@ use bytes::{Buf, Bytes, BytesMut};
 use rkyv::util::AlignedVec;
 
 use crate::wire::calls::INLINE_MAX;
-use crate::wire::{MAX_HEAD, MalformedMessage};
+use crate::wire::{MAX_ARCHIVE_BYTES, MalformedMessage};
 
-pub(super) const HEADER: usize = 20;
+pub(super) const HEADER_LEN: usize = 20;
 /// The maximum body size: a call's inline payload, plus one chunk of a larger output.
 pub(super) const MAX_BODY: usize = INLINE_MAX + (1 << 20);
 /// The maximum size of the reason in a [`FrameKind::Failure`].
-pub(super) const MAX_FAILURE: usize = 512;
+pub(super) const MAX_FAILURE_BYTES: usize = 512;
 /// A reply with a body of at least this size is delivered before its body, which is streamed.
-const LONG_REPLY: usize = 128 << 10;
+const MIN_STREAMED_REPLY_BYTES: usize = 128 << 10;
 /// A head buffer that grew beyond this size is freed instead of reused.
-const KEEP_HEAD: usize = 64 << 10;
+const MAX_RETAINED_HEAD_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
@@ -49,7 +49,7 @@ pub(super) struct Frame<'a> {
     /// The payload, in its own allocation. Empty if it is streamed.
     pub body: Bytes,
     /// The size of a streamed body, to be read with [`FrameDecoder::take_body_chunk`]; otherwise 0.
-    pub follows: usize,
+    pub streamed_len: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,7 @@ struct FrameHeader {
     kind: FrameKind,
     head: usize,
     body: usize,
-    follows: usize,
+    streamed_len: usize,
     id: u64,
 }
 
@@ -65,16 +65,16 @@ struct FrameHeader {
 ///
 /// # Errors
 /// Returns the combined length if the head or the body exceeds its limit.
-pub(super) fn header(
+pub(super) fn encode_header(
     kind: FrameKind,
     id: u64,
     head: usize,
     body: usize,
-) -> Result<[u8; HEADER], usize> {
-    if head > MAX_HEAD || body > MAX_BODY {
+) -> Result<[u8; HEADER_LEN], usize> {
+    if head > MAX_ARCHIVE_BYTES || body > MAX_BODY {
         return Err(head.saturating_add(body));
     }
-    let mut out = [0; HEADER];
+    let mut out = [0; HEADER_LEN];
     out[0] = kind as u8;
     out[4..8].copy_from_slice(&(head as u32).to_le_bytes());
     out[8..12].copy_from_slice(&(body as u32).to_le_bytes());
@@ -82,7 +82,7 @@ pub(super) fn header(
     Ok(out)
 }
 
-fn parse_header(bytes: &[u8; HEADER]) -> Result<FrameHeader, MalformedMessage> {
+fn parse_header(bytes: &[u8; HEADER_LEN]) -> Result<FrameHeader, MalformedMessage> {
     let field = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|i| bytes[at + i])) as usize;
     let kind = match bytes[0] {
         1 => FrameKind::Message,
@@ -96,7 +96,7 @@ fn parse_header(bytes: &[u8; HEADER]) -> Result<FrameHeader, MalformedMessage> {
     }
     let (head, body) = (field(4), field(8));
     let id = u64::from_le_bytes([0, 1, 2, 3, 4, 5, 6, 7].map(|i| bytes[12 + i]));
-    let max_head = if kind == FrameKind::Failure { MAX_FAILURE } else { MAX_HEAD };
+    let max_head = if kind == FrameKind::Failure { MAX_FAILURE_BYTES } else { MAX_ARCHIVE_BYTES };
     let max_body = if kind == FrameKind::Failure { 0 } else { MAX_BODY };
     if head > max_head || body > max_body {
         return Err(malformed(format!("the frame is too large (head {head} B, body {body} B)")));
@@ -104,18 +104,19 @@ fn parse_header(bytes: &[u8; HEADER]) -> Result<FrameHeader, MalformedMessage> {
     if (id == 0) != (kind == FrameKind::Message) {
         return Err(malformed(format!("invalid request id {id} for frame kind {kind:?}")));
     }
-    let follows = if kind == FrameKind::Reply && body >= LONG_REPLY { body } else { 0 };
-    Ok(FrameHeader { kind, head, body: body - follows, follows, id })
+    let streamed_len =
+        if kind == FrameKind::Reply && body >= MIN_STREAMED_REPLY_BYTES { body } else { 0 };
+    Ok(FrameHeader { kind, head, body: body - streamed_len, streamed_len, id })
 }
 
-fn malformed(why: String) -> MalformedMessage {
-    MalformedMessage { what: "frame", why }
+fn malformed(reason: String) -> MalformedMessage {
+    MalformedMessage { what: "frame", reason }
 }
 
 /// An incremental decoder for one stream. It buffers at most one frame, and allocates only after it
 /// has validated the lengths.
 pub(super) struct FrameDecoder {
-    header: [u8; HEADER],
+    header: [u8; HEADER_LEN],
     filled: usize,
     parsed: Option<FrameHeader>,
     head: AlignedVec<16>,
@@ -123,26 +124,26 @@ pub(super) struct FrameDecoder {
     /// Whether the last frame was returned, so that the buffers must be reset before the next.
     done: bool,
     /// The bytes of the last frame's streamed body that have not arrived yet.
-    follows: usize,
+    streamed_len: usize,
 }
 
 impl FrameDecoder {
     pub(super) fn new() -> Self {
         Self {
-            header: [0; HEADER],
+            header: [0; HEADER_LEN],
             filled: 0,
             parsed: None,
             head: AlignedVec::new(),
             body: BytesMut::new(),
             done: false,
-            follows: 0,
+            streamed_len: 0,
         }
     }
 
     /// Takes the next chunk of the last frame's streamed body from the front of `input`.
-    pub(super) fn piece(&mut self, input: &mut Bytes) -> Option<Bytes> {
-        let len = self.follows.min(input.len());
-        self.follows -= len;
+    pub(super) fn take_body_chunk(&mut self, input: &mut Bytes) -> Option<Bytes> {
+        let len = self.streamed_len.min(input.len());
+        self.streamed_len -= len;
         (len > 0).then(|| input.split_to(len))
     }
 
@@ -153,12 +154,12 @@ impl FrameDecoder {
         &mut self,
         input: &mut Bytes,
     ) -> Result<Option<Frame<'_>>, MalformedMessage> {
-        self.piece(input);
-        if self.follows > 0 {
+        self.take_body_chunk(input);
+        if self.streamed_len > 0 {
             return Ok(None);
         }
         if self.done {
-            self.restart();
+            self.reset();
         }
         let header = match self.parsed {
             Some(header) => header,
@@ -167,34 +168,34 @@ impl FrameDecoder {
                 None => return Ok(None),
             },
         };
-        let wanted = (header.head - self.head.len()).min(input.len());
-        self.head.extend_from_slice(&input[..wanted]);
-        input.advance(wanted);
+        let len = (header.head - self.head.len()).min(input.len());
+        self.head.extend_from_slice(&input[..len]);
+        input.advance(len);
         // Copy the body, because a slice would keep the whole packet buffer allocated.
-        let wanted = (header.body - self.body.len()).min(input.len());
-        self.body.extend_from_slice(&input[..wanted]);
-        input.advance(wanted);
+        let len = (header.body - self.body.len()).min(input.len());
+        self.body.extend_from_slice(&input[..len]);
+        input.advance(len);
         if self.head.len() < header.head || self.body.len() < header.body {
             return Ok(None);
         }
         self.done = true;
         let body = std::mem::take(&mut self.body).freeze();
-        let FrameHeader { kind, id, follows, .. } = header;
-        self.follows = follows;
-        Ok(Some(Frame { kind, id, head: &self.head, body, follows }))
+        let FrameHeader { kind, id, streamed_len, .. } = header;
+        self.streamed_len = streamed_len;
+        Ok(Some(Frame { kind, id, head: &self.head, body, streamed_len }))
     }
 
     /// Whether the stream may end here.
     pub(super) fn is_between_frames(&self) -> bool {
-        self.follows == 0 && (self.done || self.filled == 0)
+        self.streamed_len == 0 && (self.done || self.filled == 0)
     }
 
     fn take_header(&mut self, input: &mut Bytes) -> Result<Option<FrameHeader>, MalformedMessage> {
-        let wanted = (HEADER - self.filled).min(input.len());
-        self.header[self.filled..self.filled + wanted].copy_from_slice(&input[..wanted]);
-        input.advance(wanted);
-        self.filled += wanted;
-        if self.filled < HEADER {
+        let len = (HEADER_LEN - self.filled).min(input.len());
+        self.header[self.filled..self.filled + len].copy_from_slice(&input[..len]);
+        input.advance(len);
+        self.filled += len;
+        if self.filled < HEADER_LEN {
             return Ok(None);
         }
         let header = parse_header(&self.header)?;
@@ -204,11 +205,11 @@ impl FrameDecoder {
         Ok(Some(header))
     }
 
-    fn restart(&mut self) {
+    fn reset(&mut self) {
         self.done = false;
         self.filled = 0;
         self.parsed = None;
-        if self.head.capacity() > KEEP_HEAD {
+        if self.head.capacity() > MAX_RETAINED_HEAD_BYTES {
             self.head = AlignedVec::new();
         } else {
             self.head.clear();
@@ -221,7 +222,7 @@ mod tests {
     use super::*;
 
     fn encode(kind: FrameKind, id: u64, head: &[u8], body: &[u8]) -> Vec<u8> {
-        let mut out = header(kind, id, head.len(), body.len()).unwrap().to_vec();
+        let mut out = encode_header(kind, id, head.len(), body.len()).unwrap().to_vec();
         out.extend_from_slice(head);
         out.extend_from_slice(body);
         out
@@ -234,13 +235,13 @@ mod tests {
     fn decode(bytes: &[u8], step: usize) -> Result<Vec<Owned>, MalformedMessage> {
         let mut decoder = FrameDecoder::new();
         let mut out = Vec::new();
-        for piece in bytes.chunks(step.max(1)) {
-            let mut piece = Bytes::copy_from_slice(piece);
-            while let Some(frame) = decoder.next(&mut piece)? {
+        for chunk in bytes.chunks(step.max(1)) {
+            let mut chunk = Bytes::copy_from_slice(chunk);
+            while let Some(frame) = decoder.next(&mut chunk)? {
                 assert_eq!(frame.head.as_ptr().align_offset(16), 0, "a head is not aligned");
                 out.push((frame.kind, frame.id, frame.head.to_vec(), frame.body.to_vec()));
             }
-            assert!(piece.is_empty(), "bytes were left behind");
+            assert!(chunk.is_empty(), "bytes were left behind");
         }
         if decoder.is_between_frames() { Ok(out) } else { Err(malformed("cut".to_owned())) }
     }
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_as_they_went_in_however_the_bytes_are_cut() {
+    fn frames_round_trip_with_any_chunk_size() {
         let bytes = some_frames();
         let whole = decode(&bytes, bytes.len()).unwrap();
         assert_eq!(whole.len(), 5);
@@ -268,21 +269,24 @@ mod tests {
     }
 
     #[test]
-    fn a_long_reply_is_handed_out_before_its_body() {
-        let long = encode(FrameKind::Reply, 1, b"head", &vec![9; LONG_REPLY]);
+    fn a_large_reply_is_delivered_before_its_body() {
+        let long = encode(FrameKind::Reply, 1, b"head", &vec![9; MIN_STREAMED_REPLY_BYTES]);
         let mut input = Bytes::from([long, some_frames()].concat());
         let mut decoder = FrameDecoder::new();
         let mut first = input.split_to(100);
         let frame = decoder.next(&mut first).unwrap().unwrap();
-        assert_eq!((frame.head, frame.follows), (&b"head"[..], LONG_REPLY));
-        assert_eq!(decoder.piece(&mut first).unwrap(), [9; 76][..]);
+        assert_eq!((frame.head, frame.streamed_len), (&b"head"[..], MIN_STREAMED_REPLY_BYTES));
+        assert_eq!(decoder.take_body_chunk(&mut first).unwrap(), [9; 76][..]);
         assert!(!decoder.is_between_frames());
-        assert_eq!(decoder.piece(&mut input).unwrap().len(), LONG_REPLY - 76);
+        assert_eq!(
+            decoder.take_body_chunk(&mut input).unwrap().len(),
+            MIN_STREAMED_REPLY_BYTES - 76
+        );
         assert_eq!(decoder.next(&mut input).unwrap().unwrap().kind, FrameKind::Message);
     }
 
     #[test]
-    fn every_cut_stream_is_known_to_be_cut() {
+    fn every_truncated_stream_is_detected() {
         let bytes = some_frames();
         let ends: Vec<usize> =
             (0..=bytes.len()).filter(|n| decode(&bytes[..*n], 64).is_ok()).collect();
@@ -292,14 +296,14 @@ mod tests {
     #[test]
     fn no_header_whatever_panics_or_allocates_beyond_the_limits() {
         let frame = encode(FrameKind::Request, 5, b"head", b"body");
-        for at in 0..HEADER {
+        for at in 0..HEADER_LEN {
             for value in 0..=255 {
                 let mut changed = frame.clone();
                 changed[at] = value;
                 let mut decoder = FrameDecoder::new();
                 let mut input = Bytes::from(changed);
                 while let Ok(Some(_)) = decoder.next(&mut input) {}
-                assert!(decoder.head.capacity() <= MAX_HEAD * 2);
+                assert!(decoder.head.capacity() <= MAX_ARCHIVE_BYTES * 2);
                 assert!(decoder.body.capacity() <= MAX_BODY * 2);
             }
         }
@@ -307,24 +311,29 @@ mod tests {
 
     #[test]
     fn lengths_are_checked_before_anything_is_allocated() {
-        for (head, body) in [(MAX_HEAD + 1, 0), (0, MAX_BODY + 1), (usize::MAX, usize::MAX)] {
-            assert!(header(FrameKind::Message, 0, head, body).is_err());
+        for (head, body) in
+            [(MAX_ARCHIVE_BYTES + 1, 0), (0, MAX_BODY + 1), (usize::MAX, usize::MAX)]
+        {
+            assert!(encode_header(FrameKind::Message, 0, head, body).is_err());
         }
-        let mut too_long = header(FrameKind::Message, 0, 0, 0).unwrap();
+        let mut too_long = encode_header(FrameKind::Message, 0, 0, 0).unwrap();
         too_long[4..8].copy_from_slice(&u32::MAX.to_le_bytes());
         let mut decoder = FrameDecoder::new();
         let error = decoder.next(&mut Bytes::copy_from_slice(&too_long)).unwrap_err();
-        assert!(error.why.contains("too large"), "{error}");
+        assert!(error.reason.contains("too large"), "{error}");
         assert_eq!((decoder.head.capacity(), decoder.body.capacity()), (0, 0));
     }
 
     #[test]
-    fn ids_and_kinds_that_do_not_fit_are_refused() {
+    fn mismatched_ids_and_kinds_are_rejected() {
         for (kind, id) in [(FrameKind::Message, 1), (FrameKind::Request, 0), (FrameKind::Reply, 0)]
         {
             assert!(decode(&encode(kind, id, b"", b""), 99).is_err(), "{kind:?} with id {id}");
         }
-        assert!(decode(&encode(FrameKind::Failure, 1, &[b'x'; MAX_FAILURE + 1], b""), 99).is_err());
+        assert!(
+            decode(&encode(FrameKind::Failure, 1, &[b'x'; MAX_FAILURE_BYTES + 1], b""), 99)
+                .is_err()
+        );
         assert!(decode(&encode(FrameKind::Failure, 1, b"", b"body"), 99).is_err());
     }
 }

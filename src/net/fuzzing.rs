@@ -34,7 +34,7 @@ pub fn frame(kind: u8, id: u64, head: &[u8], body: &[u8]) -> Option<Vec<u8>> {
         3 => FrameKind::Reply,
         _ => FrameKind::Failure,
     };
-    let header = frame::header(kind, id, head.len(), body.len()).ok()?;
+    let header = frame::encode_header(kind, id, head.len(), body.len()).ok()?;
     Some([&header[..], head, body].concat())
 }
 
@@ -43,13 +43,13 @@ pub fn frame(kind: u8, id: u64, head: &[u8], body: &[u8]) -> Option<Vec<u8>> {
 pub fn frames(
     bytes: &[u8],
     step: usize,
-    mut take: impl FnMut(u8, &[u8], Bytes) -> Result<(), String>,
+    mut on_frame: impl FnMut(u8, &[u8], Bytes) -> Result<(), String>,
 ) -> Result<(), String> {
     let mut decoder = FrameDecoder::new();
-    for piece in bytes.chunks(step.max(1)) {
-        let mut piece = Bytes::copy_from_slice(piece);
-        while let Some(frame) = decoder.next(&mut piece).map_err(|error| error.to_string())? {
-            take(frame.kind as u8, frame.head, frame.body)?;
+    for chunk in bytes.chunks(step.max(1)) {
+        let mut chunk = Bytes::copy_from_slice(chunk);
+        while let Some(frame) = decoder.next(&mut chunk).map_err(|error| error.to_string())? {
+            on_frame(frame.kind as u8, frame.head, frame.body)?;
         }
     }
     match decoder.is_between_frames() {

@@ -10,10 +10,12 @@ use quinn::{Connecting, Connection, Incoming, RecvStream, SendStream};
 
 use crate::id::NodeId;
 use crate::net::certificate_metadata::CertName;
-use crate::net::certificate_metadata::ShownStamp;
+use crate::net::certificate_metadata::PresentedCert;
 use crate::net::error::describe;
 use crate::net::hello::ConnectionSide;
-use crate::net::hello_exchange::{TIMEOUT, certificate, check, lost, read_hello, refuse};
+use crate::net::hello_exchange::{
+    HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
+};
 use crate::net::peer_message::EstablishedConnection;
 use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
@@ -27,7 +29,7 @@ const READY: u8 = 1;
 pub(super) struct RejectedConnection {
     /// The peer, if it was identified by its certificate or guessed from its address.
     pub node: Option<NodeId>,
-    pub why: String,
+    pub reason: String,
 }
 
 /// Connects to a peer and performs the handshake.
@@ -36,11 +38,11 @@ pub(super) async fn dial(
     node: NodeId,
     addr: SocketAddr,
 ) -> Result<EstablishedConnection, String> {
-    let dialed = tokio::time::timeout(TIMEOUT, async {
+    let dialed = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
         let connecting = connect(shared, Plane::Control, node, addr)?;
         let conn = connecting.await.map_err(|error| describe(node, &error))?;
-        let greeted = greet(shared, node, &conn).await;
-        greeted.inspect_err(|_| shared.hear_end(node, conn.close_reason().as_ref()))
+        let result = handshake_as_dialer(shared, node, &conn).await;
+        result.inspect_err(|_| shared.record_close_cause(node, conn.close_reason().as_ref()))
     });
     dialed.await.unwrap_or_else(|_| Err(format!("timed out connecting to {node} at {addr}")))
 }
@@ -54,18 +56,18 @@ fn connect(
     let name = CertName { node, cluster: shared.cluster() }.to_string();
     shared
         .endpoint(plane)
-        .connect_with(shared.tls_identity.dial(plane), addr, &name)
+        .connect_with(shared.tls_identity.dial_config(plane), addr, &name)
         .map_err(|error| format!("failed to connect to {node} at {addr}: {error}"))
 }
 
 /// Pairs the two connections, provided that the peer presented the same certificate on both.
-fn paired(
+fn pair_connections(
     control: &Connection,
     data: Connection,
-    shown: ShownStamp,
+    cert: PresentedCert,
 ) -> Result<[Connection; 2], String> {
-    if certificate(&data) != Ok(shown) {
-        return Err(refuse(
+    if peer_certificate(&data) != Ok(cert) {
+        return Err(reject(
             control,
             "the data connection presented a different certificate than the control connection"
                 .to_owned(),
@@ -74,22 +76,22 @@ fn paired(
     Ok([control.clone(), data])
 }
 
-async fn greet(
+async fn handshake_as_dialer(
     shared: &NetShared,
     node: NodeId,
     conn: &Connection,
 ) -> Result<EstablishedConnection, String> {
-    let lost = |error: &dyn Display| lost(conn, node, error);
+    let lost = |error: &dyn Display| describe_failure(conn, node, error);
     let (mut send, mut recv) = conn.open_bi().await.map_err(|error| lost(&error))?;
     send.write_all(&shared.hello.encode()).await.map_err(|error| lost(&error))?;
-    let theirs = read_hello(conn, &mut recv, &node).await?;
-    let shown = check(shared, conn, &theirs, ConnectionSide::Dials(node))?;
+    let peer_hello = read_hello(conn, &mut recv, &node).await?;
+    let cert = check_hello(shared, conn, &peer_hello, ConnectionSide::Dialer(node))?;
     let data = connect(shared, Plane::Data, node, conn.remote_address())?;
     let data = pairing::join(conn, data).await.map_err(|error| lost(&error))?;
-    let conns = paired(conn, data, shown)?;
+    let conns = pair_connections(conn, data, cert)?;
     send.write_all(&[READY]).await.map_err(|error| lost(&error))?;
     send.finish().map_err(|error| lost(&error))?;
-    Ok(EstablishedConnection { conns, hello: theirs, shown })
+    Ok(EstablishedConnection { conns, hello: peer_hello, cert })
 }
 
 /// Performs the handshake on an incoming connection. Returns `None` if the connection only proved a
@@ -101,45 +103,45 @@ pub(super) async fn accept(
 ) -> Result<Option<EstablishedConnection>, RejectedConnection> {
     let from = incoming.remote_address();
     // Until TLS has identified the peer, its address is the only hint.
-    let by_addr = |why| RejectedConnection { node: shared.peer_at(from), why };
-    let accepted = tokio::time::timeout(TIMEOUT, async {
+    let by_addr = |reason| RejectedConnection { node: shared.peer_at(from), reason };
+    let accepted = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
         if plane == Plane::Data {
             return shared.pairs.accept(incoming).await.map(|()| None).map_err(by_addr);
         }
         let conn = incoming.await.map_err(|error| by_addr(describe(from, &error)))?;
-        let shown = certificate(&conn).map_err(|why| by_addr(refuse(&conn, why)))?;
-        let node = shown.name.node;
-        let rejected = |why| RejectedConnection { node: Some(node), why };
+        let cert = peer_certificate(&conn).map_err(|reason| by_addr(reject(&conn, reason)))?;
+        let node = cert.name.node;
+        let rejected = |reason| RejectedConnection { node: Some(node), reason };
         if renew::is_renewal(&conn) {
-            renew::answer(shared, &conn, node).await.map_err(rejected)?;
+            renew::accept_renewal(shared, &conn, node).await.map_err(rejected)?;
             return Ok(None);
         }
-        let answered = answer(shared, &conn, node).await;
-        answered
-            .inspect_err(|_| shared.hear_end(node, conn.close_reason().as_ref()))
+        let result = handshake_as_acceptor(shared, &conn, node).await;
+        result
+            .inspect_err(|_| shared.record_close_cause(node, conn.close_reason().as_ref()))
             .map(Some)
             .map_err(rejected)
     });
     accepted.await.unwrap_or_else(|_| Err(by_addr(format!("the handshake with {from} timed out"))))
 }
 
-async fn answer(
+async fn handshake_as_acceptor(
     shared: &NetShared,
     conn: &Connection,
     node: NodeId,
 ) -> Result<EstablishedConnection, String> {
-    let lost = |error: &dyn Display| lost(conn, node, error);
+    let lost = |error: &dyn Display| describe_failure(conn, node, error);
     let (mut send, mut recv) = conn.accept_bi().await.map_err(|error| lost(&error))?;
-    let theirs = read_hello(conn, &mut recv, &node).await?;
-    let shown = check(shared, conn, &theirs, ConnectionSide::Accepts)?;
-    let data = shared.pairs.expect(conn)?;
+    let peer_hello = read_hello(conn, &mut recv, &node).await?;
+    let cert = check_hello(shared, conn, &peer_hello, ConnectionSide::Acceptor)?;
+    let data = shared.pairs.register(conn)?;
     send.write_all(&shared.hello.encode()).await.map_err(|error| lost(&error))?;
-    confirmed(&mut send, &mut recv).await.map_err(|error| lost(&error))?;
-    let conns = paired(conn, data.await.map_err(|error| lost(&error))?, shown)?;
-    Ok(EstablishedConnection { conns, hello: theirs, shown })
+    await_confirmation(&mut send, &mut recv).await.map_err(|error| lost(&error))?;
+    let conns = pair_connections(conn, data.await.map_err(|error| lost(&error))?, cert)?;
+    Ok(EstablishedConnection { conns, hello: peer_hello, cert })
 }
 
-async fn confirmed(send: &mut SendStream, recv: &mut RecvStream) -> Result<(), String> {
+async fn await_confirmation(send: &mut SendStream, recv: &mut RecvStream) -> Result<(), String> {
     send.finish().map_err(|error| error.to_string())?;
     let mut ready = [0];
     recv.read_exact(&mut ready).await.map_err(|error| error.to_string())?;

@@ -3,8 +3,8 @@
 
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::net::certificate_metadata::CertName;
-use crate::net::certificate_metadata::ShownStamp;
-use crate::net::error::removed_text;
+use crate::net::certificate_metadata::PresentedCert;
+use crate::net::error::removal_reason;
 use crate::wire::hello::HelloMessage;
 use crate::wire::members::KeyHash;
 
@@ -18,7 +18,7 @@ pub(super) struct KnownPeer {
 
 /// A remote node's membership, as far as this node knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum PeerStanding {
+pub(super) enum PeerMembership {
     Known(KnownPeer),
     /// A former peer.
     Removed,
@@ -30,11 +30,11 @@ pub(super) enum PeerStanding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConnectionSide {
     /// This node dialed the given node.
-    Dials(NodeId),
+    Dialer(NodeId),
     /// This node accepted the connection.
-    Accepts,
+    Acceptor,
     /// This node accepted a connection that only proves a new key.
-    Renews,
+    RenewalAcceptor,
 }
 
 /// What a remote node's hello is validated against.
@@ -42,17 +42,17 @@ pub(super) struct ExpectedPeer<'a> {
     /// This node's own hello.
     pub ours: &'a HelloMessage,
     /// The membership of the node that the remote hello names.
-    pub standing: &'a PeerStanding,
+    pub membership: &'a PeerMembership,
     pub side: ConnectionSide,
     /// The remote node's certificate, which TLS has verified.
-    pub certificate: ShownStamp,
+    pub certificate: PresentedCert,
     /// The generation of this node's own certificate.
     pub generation: u64,
 }
 
 /// The reason for rejecting a node. Both nodes log it, so the messages name each node explicitly.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum PeerRefusal {
+pub(super) enum PeerRejection {
     #[error(
         "{node} supports protocol versions {theirs_min} to {theirs_max}, but {us} supports \
          {ours_min} to {ours_max}; upgrade the older node"
@@ -77,13 +77,13 @@ pub(super) enum PeerRefusal {
     #[error(
         "expected to connect to {dialed}, but reached {answered}; check the address of {dialed}"
     )]
-    NotDialed { dialed: NodeId, answered: NodeId },
+    WrongNode { dialed: NodeId, answered: NodeId },
     #[error(
         "{node} is not a cluster member known to {us}: either it was removed, or {us} has not \
          learned of it yet; add a new node with `faasm node --join`"
     )]
     Unknown { node: NodeId, us: NodeId },
-    #[error("{}", removed_text(*node))]
+    #[error("{}", removal_reason(*node))]
     Removed { node: NodeId },
     #[error(
         "{node} presented a certificate with an unregistered key, which was either rotated out \
@@ -104,15 +104,15 @@ pub(super) enum PeerRefusal {
 }
 
 /// Validates a peer's hello. Returns the highest protocol version that both nodes support.
-pub(super) fn decide(
+pub(super) fn validate_hello(
     expected: &ExpectedPeer<'_>,
     theirs: &HelloMessage,
-) -> Result<u16, PeerRefusal> {
+) -> Result<u16, PeerRejection> {
     let ours = expected.ours;
     let (node, us) = (theirs.node, ours.node);
     let version = theirs.protocol_max.min(ours.protocol_max);
     if version < theirs.protocol_min.max(ours.protocol_min) {
-        return Err(PeerRefusal::Protocol {
+        return Err(PeerRejection::Protocol {
             node,
             theirs_min: theirs.protocol_min,
             theirs_max: theirs.protocol_max,
@@ -123,32 +123,32 @@ pub(super) fn decide(
     }
     if theirs.cluster != ours.cluster {
         let (theirs, ours) = (theirs.cluster, ours.cluster);
-        return Err(PeerRefusal::Cluster { node, theirs, us, ours });
+        return Err(PeerRejection::Cluster { node, theirs, us, ours });
     }
     let named = expected.certificate.name;
     if named != (CertName { node, cluster: theirs.cluster }) {
-        return Err(PeerRefusal::Certificate { claimed: node, named });
+        return Err(PeerRejection::Certificate { claimed: node, named });
     }
     match expected.side {
-        ConnectionSide::Dials(dialed) if dialed != node => {
-            return Err(PeerRefusal::NotDialed { dialed, answered: node });
+        ConnectionSide::Dialer(dialed) if dialed != node => {
+            return Err(PeerRejection::WrongNode { dialed, answered: node });
         }
         _ => {}
     }
-    let KnownPeer { seen, keys } = match expected.standing {
-        PeerStanding::Known(known) => known,
-        PeerStanding::Removed => return Err(PeerRefusal::Removed { node }),
-        PeerStanding::Unknown => return Err(PeerRefusal::Unknown { node, us }),
+    let KnownPeer { seen, keys } = match expected.membership {
+        PeerMembership::Known(known) => known,
+        PeerMembership::Removed => return Err(PeerRejection::Removed { node }),
+        PeerMembership::Unknown => return Err(PeerRejection::Unknown { node, us }),
     };
     if !expected.certificate.is_allowed(keys, expected.generation) {
-        return Err(PeerRefusal::Key { node });
+        return Err(PeerRejection::Key { node });
     }
-    if expected.side == ConnectionSide::Accepts && node > us {
-        return Err(PeerRefusal::Direction { node, us });
+    if expected.side == ConnectionSide::Acceptor && node > us {
+        return Err(PeerRejection::Direction { node, us });
     }
     let seen = *seen;
     if theirs.incarnation < seen {
-        return Err(PeerRefusal::Stale { node, theirs: theirs.incarnation, seen });
+        return Err(PeerRejection::Stale { node, theirs: theirs.incarnation, seen });
     }
     Ok(version)
 }
@@ -162,7 +162,7 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId(5);
     const KEY: KeyHash = KeyHash([7; 32]);
 
-    fn said_by(node: u64) -> HelloMessage {
+    fn hello_from(node: u64) -> HelloMessage {
         HelloMessage::new(CLUSTER, NodeId(node), Incarnation(4))
     }
 
@@ -172,88 +172,99 @@ mod tests {
         theirs: &HelloMessage,
         named: u64,
         dialed: Option<u64>,
-    ) -> Result<u16, PeerRefusal> {
+    ) -> Result<u16, PeerRejection> {
         let side =
-            dialed.map_or(ConnectionSide::Accepts, |node| ConnectionSide::Dials(NodeId(node)));
-        measured(theirs, named, side, &[])
+            dialed.map_or(ConnectionSide::Acceptor, |node| ConnectionSide::Dialer(NodeId(node)));
+        validate(theirs, named, side, &[])
     }
 
-    fn measured(
+    fn validate(
         theirs: &HelloMessage,
         named: u64,
         side: ConnectionSide,
         keys: &[KeyHash],
-    ) -> Result<u16, PeerRefusal> {
-        measured_at(3, theirs, named, side, keys)
+    ) -> Result<u16, PeerRejection> {
+        validate_at_generation(3, theirs, named, side, keys)
     }
 
-    fn measured_at(
+    fn validate_at_generation(
         generation: u64,
         theirs: &HelloMessage,
         named: u64,
         side: ConnectionSide,
         keys: &[KeyHash],
-    ) -> Result<u16, PeerRefusal> {
-        let standing = match theirs.node.0 {
-            1 | 3 => PeerStanding::Known(KnownPeer { seen: Incarnation(4), keys: keys.to_vec() }),
-            9 => PeerStanding::Removed,
-            _ => PeerStanding::Unknown,
+    ) -> Result<u16, PeerRejection> {
+        let membership = match theirs.node.0 {
+            1 | 3 => PeerMembership::Known(KnownPeer { seen: Incarnation(4), keys: keys.to_vec() }),
+            9 => PeerMembership::Removed,
+            _ => PeerMembership::Unknown,
         };
         let name = CertName { node: NodeId(named), cluster: CLUSTER };
-        let certificate = ShownStamp { name, key: KEY, stamp: CertificateStamp::now(3) };
-        let ours = &said_by(2);
-        let expected = ExpectedPeer { ours, standing: &standing, side, certificate, generation };
-        decide(&expected, theirs)
+        let certificate = PresentedCert { name, key: KEY, stamp: CertificateStamp::now(3) };
+        let ours = &hello_from(2);
+        let expected =
+            ExpectedPeer { ours, membership: &membership, side, certificate, generation };
+        validate_hello(&expected, theirs)
     }
 
     /// Otherwise a node that was down while the others rotated their keys could not rejoin.
     #[test]
     fn a_node_that_missed_a_rotation_takes_certificates_that_are_newer_than_its_own() {
         let keys = [KeyHash([8; 32])];
-        let taken = |ours| measured_at(ours, &said_by(1), 1, ConnectionSide::Accepts, &keys);
+        let taken =
+            |ours| validate_at_generation(ours, &hello_from(1), 1, ConnectionSide::Acceptor, &keys);
         assert_eq!(taken(2), Ok(PROTOCOL_MAX));
-        assert_eq!(taken(3), Err(PeerRefusal::Key { node: NodeId(1) }));
+        assert_eq!(taken(3), Err(PeerRejection::Key { node: NodeId(1) }));
     }
 
     #[test]
-    fn only_a_registered_key_is_taken_where_there_are_any() {
+    fn only_registered_keys_are_accepted_once_any_is_registered() {
         let other = KeyHash([8; 32]);
-        let (node, side) = (NodeId(1), ConnectionSide::Accepts);
-        assert_eq!(measured(&said_by(1), 1, side, &[other, KEY]), Ok(PROTOCOL_MAX));
-        assert_eq!(measured(&said_by(1), 1, side, &[other]), Err(PeerRefusal::Key { node }));
-        let dials = ConnectionSide::Dials(node);
-        assert_eq!(measured(&said_by(1), 1, dials, &[other]), Err(PeerRefusal::Key { node }));
+        let (node, side) = (NodeId(1), ConnectionSide::Acceptor);
+        assert_eq!(validate(&hello_from(1), 1, side, &[other, KEY]), Ok(PROTOCOL_MAX));
+        assert_eq!(validate(&hello_from(1), 1, side, &[other]), Err(PeerRejection::Key { node }));
+        let dials = ConnectionSide::Dialer(node);
+        assert_eq!(validate(&hello_from(1), 1, dials, &[other]), Err(PeerRejection::Key { node }));
     }
 
     #[test]
     fn a_new_key_is_proven_in_both_directions() {
-        assert_eq!(measured(&said_by(3), 3, ConnectionSide::Renews, &[KEY]), Ok(PROTOCOL_MAX));
-        assert_eq!(measured(&said_by(1), 1, ConnectionSide::Renews, &[KEY]), Ok(PROTOCOL_MAX));
+        assert_eq!(
+            validate(&hello_from(3), 3, ConnectionSide::RenewalAcceptor, &[KEY]),
+            Ok(PROTOCOL_MAX)
+        );
+        assert_eq!(
+            validate(&hello_from(1), 1, ConnectionSide::RenewalAcceptor, &[KEY]),
+            Ok(PROTOCOL_MAX)
+        );
     }
 
     #[test]
     fn a_node_that_was_removed_is_told_so() {
-        let refusal = at_node_2(&said_by(9), 9, None).unwrap_err();
-        assert!(refusal.to_string().starts_with("n9 was removed from the cluster"), "{refusal}");
+        let rejection = at_node_2(&hello_from(9), 9, None).unwrap_err();
+        assert!(
+            rejection.to_string().starts_with("n9 was removed from the cluster"),
+            "{rejection}"
+        );
     }
 
     #[test]
-    fn a_configured_peer_is_taken_in_its_current_or_next_life() {
-        assert_eq!(at_node_2(&said_by(1), 1, None), Ok(PROTOCOL_MAX));
-        assert_eq!(at_node_2(&said_by(3), 3, Some(3)), Ok(PROTOCOL_MAX));
-        let restarted = HelloMessage { incarnation: Incarnation(5), ..said_by(1) };
+    fn a_known_peer_is_accepted_in_its_current_or_a_later_incarnation() {
+        assert_eq!(at_node_2(&hello_from(1), 1, None), Ok(PROTOCOL_MAX));
+        assert_eq!(at_node_2(&hello_from(3), 3, Some(3)), Ok(PROTOCOL_MAX));
+        let restarted = HelloMessage { incarnation: Incarnation(5), ..hello_from(1) };
         assert_eq!(at_node_2(&restarted, 1, None), Ok(PROTOCOL_MAX));
     }
 
     #[test]
     fn the_newest_common_protocol_is_spoken() {
-        let newer = HelloMessage { protocol_min: PROTOCOL_MIN, protocol_max: 99, ..said_by(1) };
+        let newer = HelloMessage { protocol_min: PROTOCOL_MIN, protocol_max: 99, ..hello_from(1) };
         assert_eq!(at_node_2(&newer, 1, None), Ok(PROTOCOL_MAX));
-        let gap = HelloMessage { protocol_min: 98, protocol_max: 99, ..said_by(1) };
-        let refusal = at_node_2(&gap, 1, None).unwrap_err();
+        let gap = HelloMessage { protocol_min: 98, protocol_max: 99, ..hello_from(1) };
+        let rejection = at_node_2(&gap, 1, None).unwrap_err();
         let ours = format!("{PROTOCOL_MIN} to {PROTOCOL_MAX}");
         assert_eq!(
-            refusal.to_string(),
+            rejection.to_string(),
             format!(
                 "n1 supports protocol versions 98 to 99, but n2 supports {ours}; upgrade the \
                  older node"
@@ -262,34 +273,34 @@ mod tests {
     }
 
     #[test]
-    fn everyone_else_is_refused_for_the_reason_that_applies() {
+    fn everyone_else_is_rejected_for_the_reason_that_applies() {
         let (node, us) = (NodeId(1), NodeId(2));
-        let other = HelloMessage { cluster: ClusterId(6), ..said_by(1) };
+        let other = HelloMessage { cluster: ClusterId(6), ..hello_from(1) };
         assert_eq!(
             at_node_2(&other, 1, None),
-            Err(PeerRefusal::Cluster { node, theirs: ClusterId(6), us, ours: CLUSTER })
+            Err(PeerRejection::Cluster { node, theirs: ClusterId(6), us, ours: CLUSTER })
         );
         let named = CertName { node: NodeId(3), cluster: CLUSTER };
         assert_eq!(
-            at_node_2(&said_by(1), 3, None),
-            Err(PeerRefusal::Certificate { claimed: node, named })
+            at_node_2(&hello_from(1), 3, None),
+            Err(PeerRejection::Certificate { claimed: node, named })
         );
         assert_eq!(
-            at_node_2(&said_by(1), 1, Some(3)),
-            Err(PeerRefusal::NotDialed { dialed: NodeId(3), answered: node })
+            at_node_2(&hello_from(1), 1, Some(3)),
+            Err(PeerRejection::WrongNode { dialed: NodeId(3), answered: node })
         );
         assert_eq!(
-            at_node_2(&said_by(7), 7, None),
-            Err(PeerRefusal::Unknown { node: NodeId(7), us })
+            at_node_2(&hello_from(7), 7, None),
+            Err(PeerRejection::Unknown { node: NodeId(7), us })
         );
         assert_eq!(
-            at_node_2(&said_by(3), 3, None),
-            Err(PeerRefusal::Direction { node: NodeId(3), us })
+            at_node_2(&hello_from(3), 3, None),
+            Err(PeerRejection::Direction { node: NodeId(3), us })
         );
-        let old = HelloMessage { incarnation: Incarnation(3), ..said_by(1) };
+        let old = HelloMessage { incarnation: Incarnation(3), ..hello_from(1) };
         assert_eq!(
             at_node_2(&old, 1, None),
-            Err(PeerRefusal::Stale { node, theirs: Incarnation(3), seen: Incarnation(4) })
+            Err(PeerRejection::Stale { node, theirs: Incarnation(3), seen: Incarnation(4) })
         );
     }
 }

@@ -8,9 +8,9 @@ use quinn::{Connection, RecvStream};
 use rustls_pki_types::CertificateDer;
 
 use crate::id::NodeId;
-use crate::net::certificate_metadata::ShownStamp;
-use crate::net::error::{CloseCode, describe, printable};
-use crate::net::hello::{ConnectionSide, ExpectedPeer, PeerRefusal, decide};
+use crate::net::certificate_metadata::PresentedCert;
+use crate::net::error::{CloseCode, describe, sanitize};
+use crate::net::hello::{ConnectionSide, ExpectedPeer, PeerRejection, validate_hello};
 use crate::net::metrics;
 use crate::net::shared::NetShared;
 use crate::wire::MalformedMessage;
@@ -18,7 +18,7 @@ use crate::wire::hello::{HelloMessage, PREFIX_LEN};
 
 /// The time limit for the TLS handshake and the hello together. It is long enough to retransmit a
 /// lost first packet, and shorter than the idle timeout after which a peer counts as down.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn read_hello(
     conn: &Connection,
@@ -26,66 +26,70 @@ pub(super) async fn read_hello(
     from: &NodeId,
 ) -> Result<HelloMessage, String> {
     let mut prefix = [0; PREFIX_LEN];
-    recv.read_exact(&mut prefix).await.map_err(|error| lost(conn, from, &error))?;
-    let malformed = |error: MalformedMessage| refuse(conn, format!("from {from}: {error}"));
+    recv.read_exact(&mut prefix).await.map_err(|error| describe_failure(conn, from, &error))?;
+    let malformed = |error: MalformedMessage| reject(conn, format!("from {from}: {error}"));
     let mut rest = vec![0; HelloMessage::rest_len(&prefix).map_err(malformed)?];
-    recv.read_exact(&mut rest).await.map_err(|error| lost(conn, from, &error))?;
+    recv.read_exact(&mut rest).await.map_err(|error| describe_failure(conn, from, &error))?;
     HelloMessage::decode_rest(&rest).map_err(malformed)
 }
 
 /// Validates the peer's hello and returns its certificate. Closes the connection on failure.
-pub(super) fn check(
+pub(super) fn check_hello(
     shared: &NetShared,
     conn: &Connection,
     theirs: &HelloMessage,
     side: ConnectionSide,
-) -> Result<ShownStamp, String> {
-    let certificate = certificate(conn).map_err(|why| refuse(conn, why))?;
-    let standing = shared.standing(theirs.node);
+) -> Result<PresentedCert, String> {
+    let certificate = peer_certificate(conn).map_err(|reason| reject(conn, reason))?;
+    let membership = shared.membership(theirs.node);
     let expected = ExpectedPeer {
         ours: &shared.hello,
-        standing: &standing,
+        membership: &membership,
         side,
         certificate,
         generation: shared.tls_identity.generation(),
     };
-    match decide(&expected, theirs) {
+    match validate_hello(&expected, theirs) {
         Ok(version) => {
             tracing::debug!(peer = %theirs.node, version, "accepted the peer's hello");
             Ok(certificate)
         }
-        Err(refusal) => {
-            let code = match refusal {
-                PeerRefusal::Removed { .. } => CloseCode::Expelled,
-                _ => CloseCode::Refused,
+        Err(rejection) => {
+            let code = match rejection {
+                PeerRejection::Removed { .. } => CloseCode::Expelled,
+                _ => CloseCode::Rejected,
             };
-            Err(refuse_with(conn, code, refusal.to_string()))
+            Err(reject_with(conn, code, rejection.to_string()))
         }
     }
 }
 
 /// Closes the connection with the given reason, and returns the error to report on this node.
-pub(super) fn refuse(conn: &Connection, why: String) -> String {
-    refuse_with(conn, CloseCode::Refused, why)
+pub(super) fn reject(conn: &Connection, reason: String) -> String {
+    reject_with(conn, CloseCode::Rejected, reason)
 }
 
-fn refuse_with(conn: &Connection, code: CloseCode, why: String) -> String {
-    metrics::refused();
-    conn.close(code.into(), why.as_bytes());
-    format!("rejected by this node: {}", printable(why.as_bytes()))
+fn reject_with(conn: &Connection, code: CloseCode, reason: String) -> String {
+    metrics::count_rejection();
+    conn.close(code.into(), reason.as_bytes());
+    format!("rejected by this node: {}", sanitize(reason.as_bytes()))
 }
 
 /// The metadata of the peer's certificate, which TLS has verified.
-pub(super) fn certificate(conn: &Connection) -> Result<ShownStamp, String> {
+pub(super) fn peer_certificate(conn: &Connection) -> Result<PresentedCert, String> {
     let chain = conn.peer_identity().and_then(|any| any.downcast::<Vec<CertificateDer>>().ok());
     match chain.as_deref().and_then(|chain| chain.first()) {
-        Some(der) => ShownStamp::of(der).map_err(|error| error.to_string()),
+        Some(der) => PresentedCert::from_der(der).map_err(|error| error.to_string()),
         None => Err("the peer presented no certificate".to_owned()),
     }
 }
 
 /// Describes a failed handshake, preferring the connection's close reason to `error`.
-pub(super) fn lost(conn: &Connection, other: impl Display, error: &dyn Display) -> String {
+pub(super) fn describe_failure(
+    conn: &Connection,
+    other: impl Display,
+    error: &dyn Display,
+) -> String {
     match conn.close_reason() {
         Some(reason) => describe(other, &reason),
         None => format!("the handshake with {other} failed: {error}"),

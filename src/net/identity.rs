@@ -16,7 +16,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use crate::id::{ClusterId, NodeId};
-use crate::net::certificate_metadata::{CertName, CertificateStamp, ShownStamp, key_hash};
+use crate::net::certificate_metadata::{CertName, CertificateStamp, PresentedCert, key_hash};
 use crate::net::identity_error::IdentityError;
 use crate::net::pem_files::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
 use crate::wire::members::KeyHash;
@@ -45,7 +45,7 @@ impl fmt::Debug for NodeIdentity {
 impl NodeIdentity {
     /// Reads `ca.pem`, `node.pem` and `node-key.pem`.
     pub fn load(dir: &Path) -> Result<Self, IdentityError> {
-        pem_files::finish(dir)?;
+        pem_files::apply_journal(dir)?;
         let read = |name| pem_files::read(&dir.join(name));
         Ok(Self { ca_pem: read(CA_CERT)?, cert_pem: read(NODE_CERT)?, key_pem: read(NODE_KEY)? })
     }
@@ -53,13 +53,13 @@ impl NodeIdentity {
     /// Writes or overwrites the files that [`NodeIdentity::load`] reads, and creates the directory
     /// if necessary. Only the owner can read the key. The update is atomic with respect to crashes.
     pub fn save(&self, dir: &Path) -> Result<(), IdentityError> {
-        pem_files::begin(dir, [&self.key_pem, &self.cert_pem, &self.ca_pem])?;
-        pem_files::finish(dir)
+        pem_files::write_journal(dir, [&self.key_pem, &self.cert_pem, &self.ca_pem])?;
+        pem_files::apply_journal(dir)
     }
 
     /// The node and cluster that the certificate names.
     pub fn name(&self) -> Result<CertName, IdentityError> {
-        CertName::of(&self.der()?)
+        CertName::from_der(&self.der()?)
     }
 
     /// The hash of the public key in the certificate.
@@ -68,24 +68,24 @@ impl NodeIdentity {
     }
 
     /// The certificate's metadata, as peers see it.
-    pub fn shown(&self) -> Result<ShownStamp, IdentityError> {
-        ShownStamp::of(&self.der()?)
+    pub fn presented_cert(&self) -> Result<PresentedCert, IdentityError> {
+        PresentedCert::from_der(&self.der()?)
     }
 
     /// The IP addresses among the certificate's subject alternative names.
     pub fn addrs(&self) -> Result<Vec<IpAddr>, IdentityError> {
         let der = self.der()?;
-        let bad = |why: String| IdentityError::Bad { what: "node certificate", why };
+        let invalid = |reason: String| IdentityError::Invalid { what: "node certificate", reason };
         let (_, cert) =
-            x509_parser::parse_x509_certificate(&der).map_err(|e| bad(e.to_string()))?;
-        let names = cert.subject_alternative_name().map_err(|e| bad(e.to_string()))?;
+            x509_parser::parse_x509_certificate(&der).map_err(|e| invalid(e.to_string()))?;
+        let names = cert.subject_alternative_name().map_err(|e| invalid(e.to_string()))?;
         let names = names.iter().flat_map(|names| &names.value.general_names);
         Ok(names.filter_map(ip_of).collect())
     }
 
     fn der(&self) -> Result<CertificateDer<'static>, IdentityError> {
         CertificateDer::from_pem_slice(self.cert_pem.as_bytes()).map_err(|error| {
-            IdentityError::Bad { what: "node certificate", why: error.to_string() }
+            IdentityError::Invalid { what: "node certificate", reason: error.to_string() }
         })
     }
 }
@@ -102,20 +102,20 @@ impl CertificateAuthority {
     /// Creates a CA with a new key and a self-signed certificate.
     pub fn create(cluster: ClusterId) -> Result<Self, IdentityError> {
         let key = KeyPair::generate()?;
-        let cert_pem = authority_params(cluster).self_signed(&key)?.pem();
+        let cert_pem = ca_params(cluster).self_signed(&key)?.pem();
         Ok(Self { cluster, cert_pem, key, generation: 1 })
     }
 
     /// Sets the CA generation that is recorded in the certificates issued from now on.
-    pub fn of_generation(self, generation: u64) -> Self {
+    pub fn with_generation(self, generation: u64) -> Self {
         Self { generation, ..self }
     }
 
     /// Cross-signs `successor`, so that nodes that trust only this CA also trust it. Returns the
     /// certificate in PEM.
-    pub fn vouch_for(&self, successor: &Self) -> Result<String, IdentityError> {
+    pub fn cross_sign(&self, successor: &Self) -> Result<String, IdentityError> {
         let issuer = Issuer::from_ca_cert_pem(&self.cert_pem, &self.key)?;
-        Ok(authority_params(self.cluster).signed_by(&successor.key, &issuer)?.pem())
+        Ok(ca_params(self.cluster).signed_by(&successor.key, &issuer)?.pem())
     }
 
     /// Reads `ca.pem` and `ca-key.pem`.
@@ -128,10 +128,10 @@ impl CertificateAuthority {
     /// certificates, the first is used.
     pub fn from_pem(cert_pem: String, key_pem: &str) -> Result<Self, IdentityError> {
         let key = KeyPair::from_pem(key_pem)?;
-        let (cluster, certified) = cluster_of(&cert_pem)?;
+        let (cluster, certified) = parse_ca_cert(&cert_pem)?;
         if KeyHash::of(&key.subject_public_key_info()) != certified {
-            let why = "it does not match the CA certificate; the CA may have been rotated";
-            return Err(IdentityError::Bad { what: "CA key", why: why.to_owned() });
+            let reason = "it does not match the CA certificate; the CA may have been rotated";
+            return Err(IdentityError::Invalid { what: "CA key", reason: reason.to_owned() });
         }
         Ok(Self { cluster, cert_pem, key, generation: 1 })
     }
@@ -201,7 +201,7 @@ impl CertificateAuthority {
     }
 }
 
-fn authority_params(cluster: ClusterId) -> CertificateParams {
+fn ca_params(cluster: ClusterId) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = common_name(format!("{CA_NAME}{cluster}"));
     // Forbid intermediate CAs, so that a node's certificate cannot sign others.
@@ -215,8 +215,8 @@ fn authority_params(cluster: ClusterId) -> CertificateParams {
 
 fn ip_of(name: &x509_parser::extensions::GeneralName<'_>) -> Option<IpAddr> {
     let x509_parser::extensions::GeneralName::IPAddress(bytes) = name else { return None };
-    let four = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-    four.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
+    let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
 }
 
 fn common_name(name: String) -> DistinguishedName {
@@ -226,20 +226,22 @@ fn common_name(name: String) -> DistinguishedName {
 }
 
 /// The cluster id in a CA certificate.
-pub fn cluster_named(ca_pem: &str) -> Result<ClusterId, IdentityError> {
-    cluster_of(ca_pem).map(|(cluster, _)| cluster)
+pub fn ca_cluster_id(ca_pem: &str) -> Result<ClusterId, IdentityError> {
+    parse_ca_cert(ca_pem).map(|(cluster, _)| cluster)
 }
 
 /// The cluster id in a CA certificate, and the hash of its public key.
-fn cluster_of(ca_pem: &str) -> Result<(ClusterId, KeyHash), IdentityError> {
-    let bad = |why: String| IdentityError::Bad { what: "CA certificate", why };
-    let der = CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(|e| bad(e.to_string()))?;
-    let (_, cert) = x509_parser::parse_x509_certificate(&der).map_err(|e| bad(e.to_string()))?;
+fn parse_ca_cert(ca_pem: &str) -> Result<(ClusterId, KeyHash), IdentityError> {
+    let invalid = |reason: String| IdentityError::Invalid { what: "CA certificate", reason };
+    let der =
+        CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(|e| invalid(e.to_string()))?;
+    let (_, cert) =
+        x509_parser::parse_x509_certificate(&der).map_err(|e| invalid(e.to_string()))?;
     let name = cert.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
     let cluster =
         name.and_then(|name| name.strip_prefix(CA_NAME))
             .and_then(|id| id.parse().ok())
-            .ok_or_else(|| bad(format!("expected the common name `{CA_NAME}<cluster id>`")))?;
+            .ok_or_else(|| invalid(format!("expected the common name `{CA_NAME}<cluster id>`")))?;
     Ok((cluster, KeyHash::of(cert.public_key().raw)))
 }
 
@@ -285,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_signs_for_its_own_authority_only_and_is_refreshed_where_there_was_one() {
+    fn a_ca_key_must_match_its_certificate_and_is_refreshed_only_if_present() {
         let dir = tempfile::tempdir().unwrap();
         let cluster = ClusterId::random();
         let [old, new] = [(); 2].map(|()| CertificateAuthority::create(cluster).unwrap());
@@ -328,7 +330,7 @@ mod tests {
         let (old_key, new_key) = (key_ids(old.cert_pem()).0, key_ids(new.cert_pem()).0);
         assert!(old_key.is_some() && old_key != new_key);
         assert_eq!(key_ids(&new.issue(NodeId(1), &[]).unwrap().cert_pem).1, new_key);
-        assert_eq!(key_ids(&old.vouch_for(&new).unwrap()), (new_key, old_key));
+        assert_eq!(key_ids(&old.cross_sign(&new).unwrap()), (new_key, old_key));
     }
 
     #[test]
@@ -337,7 +339,7 @@ mod tests {
         let ca = CertificateAuthority::create(ClusterId::random()).unwrap();
         let [old, new] = [ca.issue(NodeId(1), &[]).unwrap(), ca.issue(NodeId(1), &[]).unwrap()];
         old.save(dir.path()).unwrap();
-        pem_files::begin(dir.path(), [&new.key_pem, &new.cert_pem, &new.ca_pem]).unwrap();
+        pem_files::write_journal(dir.path(), [&new.key_pem, &new.cert_pem, &new.ca_pem]).unwrap();
         // The crash comes after the first of the three files.
         std::fs::write(dir.path().join(NODE_KEY), &new.key_pem).unwrap();
         let loaded = NodeIdentity::load(dir.path()).unwrap();
@@ -346,17 +348,17 @@ mod tests {
     }
 
     #[test]
-    fn names_of_other_shapes_are_no_names() {
+    fn malformed_names_are_rejected() {
         let cluster = "0123456789abcdef0123456789abcdef";
         assert!(CertName::parse(&format!("n3.{cluster}.faasm")).is_some());
-        for bad in [
+        for invalid in [
             "n3.faasm".to_owned(),
             format!("n0.{cluster}.faasm"),
             format!("n3.{cluster}.example"),
             format!("n3.{cluster}.faasm.example"),
             format!("x.n3.{cluster}.faasm"),
         ] {
-            assert_eq!(CertName::parse(&bad), None, "{bad}");
+            assert_eq!(CertName::parse(&invalid), None, "{invalid}");
         }
     }
 }

@@ -4,13 +4,13 @@
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error("failed to create the key or certificate: {0}")]
-    Make(#[from] rcgen::Error),
+    Create(#[from] rcgen::Error),
     #[error("failed to access {path}: {source}")]
     File { path: String, source: std::io::Error },
     /// The directory already holds a CA. Overwriting it would lock out every node that it signed.
     #[error("{0} already exists; use that CA, or choose another directory")]
     Exists(String),
     /// A certificate or key is malformed, or was not created by faasm.
-    #[error("invalid {what}: {why}; create a new one with `faasm cert`")]
-    Bad { what: &'static str, why: String },
+    #[error("invalid {what}: {reason}; create a new one with `faasm cert`")]
+    Invalid { what: &'static str, reason: String },
 }

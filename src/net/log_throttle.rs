@@ -2,24 +2,24 @@
 
 use std::time::{Duration, Instant};
 
-const PAUSE: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Allows one log line per [`LOG_INTERVAL`], and counts the suppressed ones.
 #[derive(Debug, Default)]
 pub(super) struct LogThrottle {
     next: Option<Instant>,
-    withheld: u64,
+    suppressed: u64,
 }
 
 impl LogThrottle {
     /// If a line may be logged now, returns the number suppressed since the previous one.
-    pub(super) fn pass(&mut self, now: Instant) -> Option<u64> {
+    pub(super) fn try_log(&mut self, now: Instant) -> Option<u64> {
         if self.next.is_some_and(|next| now < next) {
-            self.withheld += 1;
+            self.suppressed += 1;
             return None;
         }
-        self.next = Some(now + PAUSE);
-        Some(std::mem::take(&mut self.withheld))
+        self.next = Some(now + LOG_INTERVAL);
+        Some(std::mem::take(&mut self.suppressed))
     }
 }
 
@@ -28,10 +28,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_passes_per_pause_and_says_how_many_did_not() {
+    fn one_line_is_logged_per_interval_with_the_suppressed_count() {
         let mut gate = LogThrottle::default();
         let start = Instant::now();
-        let at = |gate: &mut LogThrottle, ms| gate.pass(start + Duration::from_millis(ms));
+        let at = |gate: &mut LogThrottle, ms| gate.try_log(start + Duration::from_millis(ms));
         assert_eq!(at(&mut gate, 0), Some(0));
         assert_eq!(at(&mut gate, 1), None);
         assert_eq!(at(&mut gate, 999), None);

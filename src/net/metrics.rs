@@ -24,7 +24,7 @@ pub const RTT: &str = "faasm_net_rtt_seconds";
 /// Connections established, by peer.
 pub const CONNECTS: &str = "faasm_net_connects_total";
 /// Connections rejected by this node.
-pub const REFUSED: &str = "faasm_net_refused_total";
+pub const REJECTED: &str = "faasm_net_refused_total";
 
 /// Registers the metric descriptions. Call it after the recorder is installed.
 pub fn describe() {
@@ -37,7 +37,7 @@ pub fn describe() {
     describe_gauge!(PEER_UP, "Whether a peer is connected (1) or not (0)");
     describe_gauge!(RTT, "Smoothed round-trip time to a peer, in seconds");
     describe_counter!(CONNECTS, "Connections established with a peer");
-    describe_counter!(REFUSED, "Connections rejected by this node");
+    describe_counter!(REJECTED, "Connections rejected by this node");
 }
 
 /// The metric handles of one link. They are cached because a lookup costs more than sending a
@@ -47,11 +47,11 @@ pub(super) struct LinkMetrics {
     pub bytes_received: Counter,
     pub frames_received: Counter,
     pub rtt: Gauge,
-    pub lanes: Vec<LaneMetrics>,
+    pub channels: Vec<ChannelMetrics>,
 }
 
 /// The metric handles of one service on a link.
-pub(super) struct LaneMetrics {
+pub(super) struct ChannelMetrics {
     pub queue_full: Counter,
     pub queue_bytes: Gauge,
     pub pending: Gauge,
@@ -60,7 +60,7 @@ pub(super) struct LaneMetrics {
 impl LinkMetrics {
     pub(super) fn new(node: NodeId) -> Self {
         let peer = node.to_string();
-        let lane = |service: ServiceId| LaneMetrics {
+        let channel = |service: ServiceId| ChannelMetrics {
             queue_full: counter!(QUEUE_FULL, "peer" => peer.clone(), "service" => service.name()),
             queue_bytes: gauge!(QUEUE_BYTES, "peer" => peer.clone(), "service" => service.name()),
             pending: gauge!(PENDING, "peer" => peer.clone(), "service" => service.name()),
@@ -70,19 +70,19 @@ impl LinkMetrics {
             bytes_received: counter!(BYTES_RECEIVED, "peer" => peer.clone()),
             frames_received: counter!(FRAMES_RECEIVED, "peer" => peer.clone()),
             rtt: gauge!(RTT, "peer" => peer.clone()),
-            lanes: ServiceId::ALL.map(lane).into(),
+            channels: ServiceId::ALL.map(channel).into(),
         }
     }
 }
 
 /// Records whether a peer is connected, and counts each new connection.
-pub(super) fn peer_is_up(node: NodeId, up: bool) {
+pub(super) fn set_peer_up(node: NodeId, up: bool) {
     gauge!(PEER_UP, "peer" => node.to_string()).set(if up { 1.0 } else { 0.0 });
     if up {
         counter!(CONNECTS, "peer" => node.to_string()).increment(1);
     }
 }
 
-pub(super) fn refused() {
-    counter!(REFUSED).increment(1);
+pub(super) fn count_rejection() {
+    counter!(REJECTED).increment(1);
 }

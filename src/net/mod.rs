@@ -11,17 +11,16 @@
 //! connections. The supervision tree is in `supervisor.rs`.
 
 mod actor;
-mod admission;
+mod ca_rotation;
 mod certificate_metadata;
 mod error;
+mod executor;
 mod frame;
 #[doc(hidden)]
 pub mod fuzzing;
-mod handover;
 mod handshake;
 mod hello;
 mod hello_exchange;
-mod hub;
 mod identity;
 mod identity_error;
 mod link;
@@ -41,6 +40,7 @@ mod reply_body;
 mod serving;
 mod setup;
 mod shared;
+mod signing_request;
 mod slots;
 mod streams;
 mod supervisor;
@@ -61,19 +61,19 @@ use tokio::sync::watch;
 use crate::id::NodeId;
 use crate::wire::{MalformedMessage, WireEncode};
 
-pub use admission::{Admission, NewKey, authority_hash};
-pub use certificate_metadata::{CertName, CertificateStamp, ShownStamp, key_hash};
+pub use ca_rotation::CaBundle;
+pub use certificate_metadata::{CertName, CertificateStamp, PresentedCert, key_hash};
 pub use error::{NetError, RequestError, SendError};
-pub use handover::AuthorityHandover;
-pub use hub::PacketReceiver;
-pub use identity::{CertificateAuthority, NodeIdentity, cluster_named};
+pub use executor::PacketReceiver;
+pub use identity::{CertificateAuthority, NodeIdentity, ca_cluster_id};
 pub use identity_error::IdentityError;
 pub use peers::{Peer, PeerStatus, PeerTable};
 pub use reply_body::ReplyBody;
 pub use setup::NetSetup;
+pub use signing_request::{NewKey, SigningRequest, ca_hash};
 pub use slots::PeerSpec;
 
-use link::{PeerLink, with_archive};
+use link::{PeerLink, with_encoded};
 use plane::Plane;
 use setup::RunningNet;
 use shared::NetShared;
@@ -186,7 +186,7 @@ pub trait Inbound: Send + Sync + 'static {
 }
 
 fn unexpected(what: &'static str) -> MalformedMessage {
-    MalformedMessage { what, why: "not supported by this service".to_owned() }
+    MalformedMessage { what, reason: "not supported by this service".to_owned() }
 }
 
 /// Sends the reply to one request.
@@ -194,28 +194,28 @@ pub struct Replier {
     link: Arc<PeerLink>,
     service: ServiceId,
     id: u64,
-    answered: bool,
+    replied: bool,
 }
 
 impl Replier {
     /// Sends the reply without blocking. It is lost if the connection is lost. If it is too large
     /// or the queue is full, the requester receives [`RequestError::Failed`] instead.
     pub fn send<T: WireEncode>(mut self, head: &T, body: Bytes) {
-        self.answered = true;
+        self.replied = true;
         self.link.reply(self.service, self.id, head, body);
     }
 
     /// Fails the request: the requester receives [`RequestError::Failed`] with the reason,
     /// truncated to 512 bytes.
-    pub fn fail(mut self, why: &str) {
-        self.answered = true;
-        self.link.fail_request(self.service, self.id, why);
+    pub fn fail(mut self, reason: &str) {
+        self.replied = true;
+        self.link.fail_request(self.service, self.id, reason);
     }
 }
 
 impl Drop for Replier {
     fn drop(&mut self) {
-        if !self.answered {
+        if !self.replied {
             self.link.fail_request(
                 self.service,
                 self.id,
@@ -272,7 +272,7 @@ impl Net {
 
     /// A handle with which a thread that waits for a data-plane message can busy-poll the socket.
     pub fn packet_receiver(&self) -> PacketReceiver {
-        self.shared.hub.receiver()
+        self.shared.executor.receiver()
     }
 
     /// The control runtime, which has timers and I/O. Components spawn their tasks through this
@@ -284,16 +284,16 @@ impl Net {
     /// Spawns a task on the data-plane executor, typically to transfer a bulk stream. No packets
     /// are processed while the task is being polled.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.shared.hub.run(task);
+        self.shared.executor.spawn_service(task);
     }
 
     /// Changes a peer's address, for clusters whose ports the operating system assigns. The new
     /// address is dialed immediately unless the peer is connected.
     pub fn set_peer_addr(&self, node: NodeId, addr: SocketAddr) {
         if let Some(slot) = self.shared.slot(node)
-            && slot.move_to(addr)
+            && slot.set_addr(addr)
         {
-            slot.tell(peer_message::PeerMsg::Event(peer::PeerEvent::Moved));
+            slot.notify(peer_message::PeerMsg::Event(peer::PeerEvent::AddressChanged));
         }
     }
 
@@ -324,20 +324,20 @@ impl Net {
     /// revoked without closing them. Retries until the deadline. Returns the peers that have not
     /// accepted the key, each with the reason.
     pub async fn renew(&self, deadline: Instant) -> Vec<(NodeId, String)> {
-        let all = self.shared.runtime.spawn(renew::all(Arc::clone(&self.shared), deadline));
+        let task = self.shared.runtime.spawn(renew::renew_all(Arc::clone(&self.shared), deadline));
         // Joining fails only if the runtime is shutting down.
-        all.await.unwrap_or_else(|error| vec![(self.shared.me(), error.to_string())])
+        task.await.unwrap_or_else(|error| vec![(self.shared.me(), error.to_string())])
     }
 
     /// The certificate that each connected peer presented most recently.
-    pub fn shown(&self) -> Vec<ShownStamp> {
+    pub fn peer_certs(&self) -> Vec<PresentedCert> {
         let slots = self.shared.slots();
-        slots.values().filter_map(|slot| Some(slot.link.load_full()?.shown())).collect()
+        slots.values().filter_map(|slot| Some(slot.link.load_full()?.peer_cert())).collect()
     }
 
     /// The protocol version negotiated with a peer, or `None` if it is not connected.
-    pub fn protocol(&self, of: NodeId) -> Option<u16> {
-        self.shared.link(of).ok().map(|link| link.protocol)
+    pub fn protocol(&self, node: NodeId) -> Option<u16> {
+        self.shared.link(node).ok().map(|link| link.protocol)
     }
 
     /// Queues a one-way message on the service's ordered stream. Never blocks, and may be called
@@ -364,11 +364,11 @@ impl Net {
         deadline: Instant,
     ) -> Result<Reply, RequestError> {
         let ticket = self.shared.link(to)?.request(service, head, body)?;
-        let whole = async {
-            let Reply { head, body } = ticket.answer().await?;
-            Ok(Reply { head, body: body.whole().await.ok_or(RequestError::Lost(to))? })
+        let full_reply = async {
+            let Reply { head, body } = ticket.reply().await?;
+            Ok(Reply { head, body: body.read_to_end().await.ok_or(RequestError::Lost(to))? })
         };
-        self.by(deadline, to, whole).await?
+        self.with_deadline(deadline, to, full_reply).await?
     }
 
     /// Like [`Net::request`], but returns as soon as the head of the reply arrives. The caller must
@@ -382,12 +382,12 @@ impl Net {
         deadline: Instant,
     ) -> Result<Reply<ReplyBody>, RequestError> {
         let ticket = self.shared.link(to)?.request(service, head, body)?;
-        self.by(deadline, to, ticket.answer()).await?
+        self.with_deadline(deadline, to, ticket.reply()).await?
     }
 
     /// Opens a bulk stream and sends `head` (at most 64 KiB) on it. At most 256 bulk streams can be
     /// open to one peer; further calls wait until one closes or the deadline passes.
-    pub async fn bulk<T: WireEncode>(
+    pub async fn open_bulk<T: WireEncode>(
         &self,
         to: NodeId,
         service: ServiceId,
@@ -395,23 +395,23 @@ impl Net {
         deadline: Instant,
     ) -> Result<BulkStream, RequestError> {
         let link = self.shared.link(to)?;
-        let start = with_archive(head, |head| {
+        let start = with_encoded(head, |head| {
             if head.len() > streams::MAX_BULK_HEAD {
-                return Err(SendError::TooBig(head.len()));
+                return Err(SendError::TooLarge(head.len()));
             }
-            Ok(streams::bulk_start(service, head))
+            Ok(streams::encode_bulk_prefix(service, head))
         })?;
         let open = async {
             let (mut send, recv) = link.conn(Plane::Data).open_bi().await.ok()?;
             send.write_all(&start).await.ok()?;
             Some(BulkStream { send, recv })
         };
-        self.by(deadline, to, open).await?.ok_or(RequestError::Lost(to))
+        self.with_deadline(deadline, to, open).await?.ok_or(RequestError::Lost(to))
     }
 
     /// Sends an unreliable datagram. It is silently dropped if it exceeds [`MAX_DATAGRAM`] bytes or
     /// the peer is not connected.
-    pub fn datagram(&self, to: NodeId, service: ServiceId, bytes: &[u8]) {
+    pub fn send_datagram(&self, to: NodeId, service: ServiceId, bytes: &[u8]) {
         let Ok(link) = self.shared.link(to) else { return };
         if bytes.len() <= MAX_DATAGRAM {
             let datagram = [&[service as u8], bytes].concat();
@@ -443,7 +443,7 @@ impl Net {
 
     /// Applies a deadline using the control runtime's timers, because the caller's runtime may have
     /// none.
-    async fn by<F: Future>(
+    async fn with_deadline<F: Future>(
         &self,
         deadline: Instant,
         to: NodeId,

@@ -9,11 +9,11 @@ use std::task::{Context, Poll, Waker};
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 
-use crate::net::frame::HEADER;
+use crate::net::frame::HEADER_LEN;
 
 /// Bodies up to this size are copied after their head, so that many small frames form one chunk.
 /// Larger bodies are passed to the transport without copying.
-const COPY_BELOW: usize = 4 << 10;
+const MAX_COPIED_BODY_BYTES: usize = 4 << 10;
 
 /// The reason why a frame was not queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) enum OutboxState {
 }
 
 pub(super) struct OutgoingFrame<'a> {
-    pub header: &'a [u8; HEADER],
+    pub header: &'a [u8; HEADER_LEN],
     pub head: &'a [u8],
     pub body: Bytes,
 }
@@ -55,13 +55,13 @@ pub(super) struct StreamOutbox<S> {
 
 struct OutboxInner<S> {
     /// Completed chunks, which precede `tail`.
-    pieces: Vec<Bytes>,
+    chunks: Vec<Bytes>,
     /// The chunk that is being appended to.
     tail: BytesMut,
     /// Unwritten bytes, including those held by the writer or a borrower.
     bytes: usize,
     /// The bytes in `chunks` and `tail`.
-    waiting: usize,
+    queued: usize,
     closed: bool,
     /// Set while the writer is idle.
     waker: Option<Waker>,
@@ -76,10 +76,10 @@ impl<S> StreamOutbox<S> {
     /// but not yet written.
     pub(super) fn new(limit: usize) -> Self {
         let inner = OutboxInner {
-            pieces: Vec::new(),
+            chunks: Vec::new(),
             tail: BytesMut::new(),
             bytes: 0,
-            waiting: 0,
+            queued: 0,
             closed: false,
             waker: None,
             stream: None,
@@ -101,7 +101,7 @@ impl<S> StreamOutbox<S> {
         if inner.closed {
             return Err(OutboxError::Closed);
         }
-        let size = HEADER + frame.head.len() + frame.body.len();
+        let size = HEADER_LEN + frame.head.len() + frame.body.len();
         if inner.bytes + size > self.limit + reserve {
             return Err(OutboxError::Full);
         }
@@ -123,16 +123,16 @@ impl<S> StreamOutbox<S> {
 
     /// Returns a borrowed stream, after `written` bytes were written. The unwritten chunks go back
     /// to the front of the queue.
-    pub(super) fn give_back(&self, mut lent: LentStream<S>, written: usize) {
+    pub(super) fn return_stream(&self, mut lent: LentStream<S>, written: usize) {
         let mut inner = self.inner.lock();
         debug_assert!(inner.lent, "returned a stream that was not lent");
         inner.lent = false;
         inner.bytes = inner.bytes.saturating_sub(written);
-        inner.waiting += lent.batch.iter().map(Bytes::len).sum::<usize>();
-        lent.batch.append(&mut inner.pieces);
-        inner.pieces = lent.batch;
+        inner.queued += lent.batch.iter().map(Bytes::len).sum::<usize>();
+        lent.batch.append(&mut inner.chunks);
+        inner.chunks = lent.batch;
         inner.stream = Some(lent.stream);
-        if inner.waiting > 0 || inner.closed {
+        if inner.queued > 0 || inner.closed {
             let waker = inner.waker.take();
             drop(inner);
             wake(waker);
@@ -153,7 +153,7 @@ impl<S> StreamOutbox<S> {
             inner.waker = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        if inner.waiting == 0 && !inner.closed {
+        if inner.queued == 0 && !inner.closed {
             inner.waker = Some(cx.waker().clone());
             if stream.is_some() {
                 inner.stream = stream.take();
@@ -170,7 +170,7 @@ impl<S> StreamOutbox<S> {
     }
 
     /// Releases the capacity of bytes that the writer has written.
-    pub(super) fn written(&self, bytes: usize) {
+    pub(super) fn mark_written(&self, bytes: usize) {
         let mut inner = self.inner.lock();
         inner.bytes = inner.bytes.saturating_sub(bytes);
     }
@@ -194,25 +194,25 @@ impl<S> StreamOutbox<S> {
 impl<S> OutboxInner<S> {
     fn append(&mut self, frame: OutgoingFrame<'_>, size: usize) {
         self.bytes += size;
-        self.waiting += size;
+        self.queued += size;
         self.tail.extend_from_slice(frame.header);
         self.tail.extend_from_slice(frame.head);
-        if frame.body.len() <= COPY_BELOW {
+        if frame.body.len() <= MAX_COPIED_BODY_BYTES {
             self.tail.extend_from_slice(&frame.body);
         } else {
             let tail = self.tail.split().freeze();
-            self.pieces.push(tail);
-            self.pieces.push(frame.body);
+            self.chunks.push(tail);
+            self.chunks.push(frame.body);
         }
     }
 
     /// Moves all queued chunks into `batch`, and returns their size in bytes.
     fn take(&mut self, batch: &mut Vec<Bytes>) -> usize {
-        std::mem::swap(&mut self.pieces, batch);
+        std::mem::swap(&mut self.chunks, batch);
         if !self.tail.is_empty() {
             batch.push(self.tail.split().freeze());
         }
-        std::mem::take(&mut self.waiting)
+        std::mem::take(&mut self.queued)
     }
 }
 
@@ -242,7 +242,7 @@ mod tests {
     }
 
     /// An empty header.
-    const H: [u8; HEADER] = [b'h'; HEADER];
+    const H: [u8; HEADER_LEN] = [b'h'; HEADER_LEN];
 
     /// A queue whose "stream" is a name, its writer, and how often that was woken.
     struct OutboxFixture {
@@ -285,7 +285,7 @@ mod tests {
     #[test]
     fn a_batch_holds_all_frames_in_order() {
         let mut f = OutboxFixture::new(1 << 20);
-        let long = vec![b'l'; COPY_BELOW + 1];
+        let long = vec![b'l'; MAX_COPIED_BODY_BYTES + 1];
         f.push(b"one", Bytes::from_static(b"1")).unwrap();
         f.push(b"two", Bytes::from(long.clone())).unwrap();
         f.push(b"three", Bytes::new()).unwrap();
@@ -307,16 +307,16 @@ mod tests {
     }
 
     #[test]
-    fn bytes_count_until_they_are_written_and_the_reserve_is_for_those_who_may() {
-        let mut f = OutboxFixture::new(HEADER * 2);
+    fn bytes_count_until_written_and_only_the_reserve_exceeds_the_limit() {
+        let mut f = OutboxFixture::new(HEADER_LEN * 2);
         f.push(b"", Bytes::new()).unwrap();
         f.push(b"", Bytes::new()).unwrap();
         assert!(f.take().is_ready());
         assert_eq!(f.push(b"", Bytes::new()), Err(OutboxError::Full));
         let frame = OutgoingFrame { header: &H, head: b"", body: Bytes::new() };
-        assert_eq!(f.outbox.push(frame, HEADER, false), Ok(None));
-        f.outbox.written(HEADER * 2);
-        assert_eq!(f.outbox.bytes(), HEADER);
+        assert_eq!(f.outbox.push(frame, HEADER_LEN, false), Ok(None));
+        f.outbox.mark_written(HEADER_LEN * 2);
+        assert_eq!(f.outbox.bytes(), HEADER_LEN);
         assert_eq!(f.push(b"", Bytes::new()), Ok(()));
     }
 
@@ -326,7 +326,7 @@ mod tests {
         f.push(b"", Bytes::new()).unwrap();
         f.outbox.close();
         assert_eq!(f.push(b"", Bytes::new()), Err(OutboxError::Closed));
-        assert_eq!(f.take(), Poll::Ready((OutboxState::Bytes(HEADER), H.to_vec())));
+        assert_eq!(f.take(), Poll::Ready((OutboxState::Bytes(HEADER_LEN), H.to_vec())));
         assert_eq!(f.take(), Poll::Ready((OutboxState::End, Vec::new())));
     }
 
@@ -349,7 +349,7 @@ mod tests {
         assert!(f.take().is_pending());
         let lent = f.push_and_borrow(b"first").unwrap();
         assert_eq!(f.push_and_borrow(b"second"), None);
-        f.outbox.give_back(lent, 0);
+        f.outbox.return_stream(lent, 0);
         assert_eq!(f.wakes(), 1);
         let expected = [&H[..], b"first", &H, b"second"].concat();
         assert_eq!(f.take(), Poll::Ready((OutboxState::Bytes(expected.len()), expected)));
@@ -358,11 +358,11 @@ mod tests {
 
     #[test]
     fn a_borrower_that_wrote_all_leaves_the_writer_asleep() {
-        let mut f = OutboxFixture::new(HEADER);
+        let mut f = OutboxFixture::new(HEADER_LEN);
         assert!(f.take().is_pending());
         for _ in 0..3 {
             let lent = f.push_and_borrow(b"").unwrap();
-            f.outbox.give_back(LentStream { batch: Vec::new(), ..lent }, HEADER);
+            f.outbox.return_stream(LentStream { batch: Vec::new(), ..lent }, HEADER_LEN);
             assert_eq!(f.outbox.bytes(), 0);
         }
         assert_eq!(f.wakes(), 0);
@@ -375,7 +375,7 @@ mod tests {
         let lent = f.push_and_borrow(b"").unwrap();
         f.outbox.close();
         assert!(f.take().is_pending());
-        f.outbox.give_back(LentStream { batch: Vec::new(), ..lent }, HEADER);
+        f.outbox.return_stream(LentStream { batch: Vec::new(), ..lent }, HEADER_LEN);
         assert_eq!(f.take(), Poll::Ready((OutboxState::End, Vec::new())));
         assert_eq!(f.stream, Some("stream"));
     }

@@ -16,7 +16,7 @@ const LABEL: &[u8] = b"faasm data connection";
 /// Known only to the two ends of a control connection.
 type PairingSecret = [u8; 32];
 
-fn secret(control: &Connection) -> Result<PairingSecret, String> {
+fn export_secret(control: &Connection) -> Result<PairingSecret, String> {
     let mut secret = PairingSecret::default();
     let exported = control.export_keying_material(&mut secret, LABEL, &[]);
     exported
@@ -29,7 +29,7 @@ pub(super) async fn join(control: &Connection, data: Connecting) -> Result<Conne
     let lost = |error| describe(control.remote_address(), &error);
     let data = data.await.map_err(lost)?;
     let (mut send, _) = data.open_bi().await.map_err(lost)?;
-    send.write_all(&secret(control)?).await.map_err(|error| error.to_string())?;
+    send.write_all(&export_secret(control)?).await.map_err(|error| error.to_string())?;
     Ok(data)
 }
 
@@ -40,14 +40,14 @@ pub(super) struct PendingPairs(Mutex<HashMap<PairingSecret, oneshot::Sender<Conn
 
 impl PendingPairs {
     /// Registers a handshake. The receiver yields the data connection for `control`.
-    pub(super) fn expect(
+    pub(super) fn register(
         &self,
         control: &Connection,
     ) -> Result<oneshot::Receiver<Connection>, String> {
         let (sender, receiver) = oneshot::channel();
         let mut pending = self.0.lock();
-        pending.retain(|_, hello| !hello.is_closed());
-        pending.insert(secret(control)?, sender);
+        pending.retain(|_, waiter| !waiter.is_closed());
+        pending.insert(export_secret(control)?, sender);
         Ok(receiver)
     }
 
@@ -58,8 +58,8 @@ impl PendingPairs {
         let (_, mut recv) = data.accept_bi().await.map_err(|error| describe(from, &error))?;
         let mut secret = PairingSecret::default();
         recv.read_exact(&mut secret).await.map_err(|error| error.to_string())?;
-        let hello = self.0.lock().remove(&secret);
-        let taken = hello.and_then(|hello| hello.send(data).ok());
-        taken.ok_or_else(|| "no handshake is waiting for this data connection".to_owned())
+        let waiter = self.0.lock().remove(&secret);
+        let delivered = waiter.and_then(|waiter| waiter.send(data).ok());
+        delivered.ok_or_else(|| "no handshake is waiting for this data connection".to_owned())
     }
 }

@@ -11,40 +11,40 @@ use crate::id::Incarnation;
 
 /// A connection that lasted this long is redialed immediately. One that closed sooner may keep
 /// failing, so it is redialed with exponential backoff.
-const STABLE: Duration = Duration::from_secs(5);
+const MIN_STABLE_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The initial backoff. A restarting process is back within tens of milliseconds.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 /// The maximum backoff, which bounds how long a recovered node stays disconnected.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PeerEvent {
     /// The network component was opened.
     Start,
     /// The backoff after the given attempt has elapsed.
-    Due {
+    BackoffElapsed {
         attempt: u64,
     },
-    Failed {
+    DialFailed {
         attempt: u64,
-        why: String,
+        reason: String,
     },
     /// A connection in either direction completed the handshake.
-    Arrived {
+    Connected {
         link: u64,
         incarnation: Incarnation,
     },
-    Ended {
+    Disconnected {
         link: u64,
-        why: String,
+        reason: String,
     },
     /// An incoming connection that appears to be from this peer failed the handshake.
-    Refused {
-        why: String,
+    Rejected {
+        reason: String,
     },
     /// The peer's address changed.
-    Moved,
+    AddressChanged,
     /// The network component is closing.
     Stop,
 }
@@ -58,7 +58,7 @@ pub(super) enum PeerEffect {
     /// Deliver `BackoffElapsed` after the delay.
     Wait {
         attempt: u64,
-        pause: Duration,
+        delay: Duration,
     },
     /// Use the new connection, and publish that the peer is up.
     Install {
@@ -70,21 +70,21 @@ pub(super) enum PeerEffect {
     },
     /// Close the new connection.
     Discard {
-        why: String,
+        reason: String,
     },
     /// Publish that the peer is down.
     Down {
-        why: String,
+        reason: String,
     },
     /// Publish the reason why the peer is still down.
-    Note {
-        why: String,
+    RecordError {
+        reason: String,
     },
     /// Flush this link and close it.
     Drain {
         link: u64,
     },
-    GiveUp,
+    CancelDial,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,7 +121,7 @@ pub(super) struct PeerCore {
 impl PeerCore {
     /// `dials` is true if this node is the one that dials.
     pub(super) fn new(dials: bool) -> Self {
-        let backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         Self { dials, state: ConnectionState::Listening, attempts: 0, backoff }
     }
 
@@ -133,57 +133,66 @@ impl PeerCore {
         jitter: f64,
     ) -> Vec<PeerEffect> {
         match (event, self.state) {
-            (event, ConnectionState::Stopped { draining }) => self.stopped(event, draining),
+            (event, ConnectionState::Stopped { draining }) => {
+                self.handle_while_stopped(event, draining)
+            }
             (PeerEvent::Start, _) if self.dials => vec![self.dial()],
             (PeerEvent::Start, _) => Vec::new(),
-            (PeerEvent::Due { attempt }, ConnectionState::Waiting { attempt: current })
-                if attempt == current =>
-            {
+            (
+                PeerEvent::BackoffElapsed { attempt },
+                ConnectionState::Waiting { attempt: current },
+            ) if attempt == current => {
                 vec![self.dial()]
             }
-            (PeerEvent::Due { .. }, _) => Vec::new(),
-            (PeerEvent::Failed { attempt, why }, ConnectionState::Dialing { attempt: current })
-                if attempt == current =>
-            {
-                vec![PeerEffect::Note { why }, self.wait(jitter)]
-            }
-            (PeerEvent::Failed { .. }, _) => Vec::new(),
-            (PeerEvent::Arrived { link, incarnation }, _) => self.arrived(link, incarnation, now),
-            (PeerEvent::Ended { link, why }, ConnectionState::Up { link: current, since, .. })
-                if link == current =>
-            {
-                self.ended(why, now.saturating_duration_since(since), jitter)
-            }
-            (PeerEvent::Ended { .. }, _) => Vec::new(),
-            (PeerEvent::Refused { .. }, ConnectionState::Up { .. }) => Vec::new(),
-            (PeerEvent::Refused { why }, _) => vec![PeerEffect::Note { why }],
+            (PeerEvent::BackoffElapsed { .. }, _) => Vec::new(),
             (
-                PeerEvent::Moved,
+                PeerEvent::DialFailed { attempt, reason: why },
+                ConnectionState::Dialing { attempt: current },
+            ) if attempt == current => {
+                vec![PeerEffect::RecordError { reason: why }, self.back_off(jitter)]
+            }
+            (PeerEvent::DialFailed { .. }, _) => Vec::new(),
+            (PeerEvent::Connected { link, incarnation }, _) => {
+                self.on_connected(link, incarnation, now)
+            }
+            (
+                PeerEvent::Disconnected { link, reason: why },
+                ConnectionState::Up { link: current, since, .. },
+            ) if link == current => {
+                self.on_disconnected(why, now.saturating_duration_since(since), jitter)
+            }
+            (PeerEvent::Disconnected { .. }, _) => Vec::new(),
+            (PeerEvent::Rejected { .. }, ConnectionState::Up { .. }) => Vec::new(),
+            (PeerEvent::Rejected { reason: why }, _) => {
+                vec![PeerEffect::RecordError { reason: why }]
+            }
+            (
+                PeerEvent::AddressChanged,
                 ConnectionState::Waiting { .. } | ConnectionState::Dialing { .. },
             ) => {
                 self.backoff.reset();
                 vec![self.dial()]
             }
-            (PeerEvent::Moved, _) => Vec::new(),
+            (PeerEvent::AddressChanged, _) => Vec::new(),
             (PeerEvent::Stop, ConnectionState::Up { link, .. }) => {
                 self.state = ConnectionState::Stopped { draining: Some(link) };
-                vec![PeerEffect::GiveUp, PeerEffect::Drain { link }]
+                vec![PeerEffect::CancelDial, PeerEffect::Drain { link }]
             }
             (PeerEvent::Stop, _) => {
                 self.state = ConnectionState::Stopped { draining: None };
-                vec![PeerEffect::GiveUp]
+                vec![PeerEffect::CancelDial]
             }
         }
     }
 
-    fn stopped(&mut self, event: PeerEvent, draining: Option<u64>) -> Vec<PeerEffect> {
+    fn handle_while_stopped(&mut self, event: PeerEvent, draining: Option<u64>) -> Vec<PeerEffect> {
         match event {
-            PeerEvent::Arrived { .. } => {
-                vec![PeerEffect::Discard { why: "this node is stopping".to_owned() }]
+            PeerEvent::Connected { .. } => {
+                vec![PeerEffect::Discard { reason: "this node is stopping".to_owned() }]
             }
-            PeerEvent::Ended { link, why } if draining == Some(link) => {
+            PeerEvent::Disconnected { link, reason: why } if draining == Some(link) => {
                 self.state = ConnectionState::Stopped { draining: None };
-                vec![PeerEffect::Down { why }]
+                vec![PeerEffect::Down { reason: why }]
             }
             _ => Vec::new(),
         }
@@ -195,21 +204,29 @@ impl PeerCore {
         PeerEffect::Dial { attempt: self.attempts }
     }
 
-    fn wait(&mut self, jitter: f64) -> PeerEffect {
+    fn back_off(&mut self, jitter: f64) -> PeerEffect {
         self.state = ConnectionState::Waiting { attempt: self.attempts };
-        PeerEffect::Wait { attempt: self.attempts, pause: self.backoff.pause_with(jitter) }
+        PeerEffect::Wait {
+            attempt: self.attempts,
+            delay: self.backoff.next_delay_with_jitter(jitter),
+        }
     }
 
     /// A new connection replaces the current one, because the peer reconnects only if it considers
     /// the current one dead. A connection from an older incarnation is discarded: it comes from a
     /// process that should no longer be running.
-    fn arrived(&mut self, link: u64, incarnation: Incarnation, now: Instant) -> Vec<PeerEffect> {
+    fn on_connected(
+        &mut self,
+        link: u64,
+        incarnation: Incarnation,
+        now: Instant,
+    ) -> Vec<PeerEffect> {
         let mut effects = Vec::new();
         if let ConnectionState::Up { link: old, incarnation: current, .. } = self.state {
             if incarnation < current {
                 let why =
                     format!("incarnation {incarnation} is stale; {current} is already connected");
-                return vec![PeerEffect::Discard { why }];
+                return vec![PeerEffect::Discard { reason: why }];
             }
             effects.push(PeerEffect::Replace { link: old });
         }
@@ -218,17 +235,22 @@ impl PeerCore {
         effects
     }
 
-    fn ended(&mut self, why: String, lived: Duration, jitter: f64) -> Vec<PeerEffect> {
-        let down = PeerEffect::Down { why };
+    fn on_disconnected(
+        &mut self,
+        reason: String,
+        lifetime: Duration,
+        jitter: f64,
+    ) -> Vec<PeerEffect> {
+        let down = PeerEffect::Down { reason };
         if !self.dials {
             self.state = ConnectionState::Listening;
             return vec![down];
         }
-        if lived >= STABLE {
+        if lifetime >= MIN_STABLE_LIFETIME {
             self.backoff.reset();
             return vec![down, self.dial()];
         }
-        vec![down, self.wait(jitter)]
+        vec![down, self.back_off(jitter)]
     }
 }
 
@@ -236,12 +258,12 @@ impl PeerCore {
 mod tests {
     use super::*;
 
-    fn why(text: &str) -> String {
+    fn reason(text: &str) -> String {
         text.to_owned()
     }
 
     fn arrived(link: u64, incarnation: u64) -> PeerEvent {
-        PeerEvent::Arrived { link, incarnation: Incarnation(incarnation) }
+        PeerEvent::Connected { link, incarnation: Incarnation(incarnation) }
     }
 
     /// Feeds events that need no time or chance; returns the effects of the last.
@@ -265,14 +287,14 @@ mod tests {
         feed(&mut core, vec![PeerEvent::Start]);
         for (attempt, ms) in [(1, 50), (2, 100), (3, 200)] {
             assert_eq!(
-                feed(&mut core, vec![PeerEvent::Failed { attempt, why: why("no") }]),
+                feed(&mut core, vec![PeerEvent::DialFailed { attempt, reason: reason("no") }]),
                 [
-                    PeerEffect::Note { why: why("no") },
-                    PeerEffect::Wait { attempt, pause: Duration::from_millis(ms) }
+                    PeerEffect::RecordError { reason: reason("no") },
+                    PeerEffect::Wait { attempt, delay: Duration::from_millis(ms) }
                 ]
             );
             assert_eq!(
-                feed(&mut core, vec![PeerEvent::Due { attempt }]),
+                feed(&mut core, vec![PeerEvent::BackoffElapsed { attempt }]),
                 [PeerEffect::Dial { attempt: attempt + 1 }]
             );
         }
@@ -281,15 +303,21 @@ mod tests {
     #[test]
     fn events_of_an_older_attempt_or_link_change_nothing() {
         let mut core = PeerCore::new(true);
-        feed(&mut core, vec![PeerEvent::Start, PeerEvent::Moved]);
-        assert_eq!(feed(&mut core, vec![PeerEvent::Failed { attempt: 1, why: why("late") }]), []);
-        assert_eq!(feed(&mut core, vec![PeerEvent::Due { attempt: 1 }]), []);
+        feed(&mut core, vec![PeerEvent::Start, PeerEvent::AddressChanged]);
+        assert_eq!(
+            feed(&mut core, vec![PeerEvent::DialFailed { attempt: 1, reason: reason("late") }]),
+            []
+        );
+        assert_eq!(feed(&mut core, vec![PeerEvent::BackoffElapsed { attempt: 1 }]), []);
         feed(&mut core, vec![arrived(7, 1), arrived(8, 1)]);
-        assert_eq!(feed(&mut core, vec![PeerEvent::Ended { link: 7, why: why("old") }]), []);
+        assert_eq!(
+            feed(&mut core, vec![PeerEvent::Disconnected { link: 7, reason: reason("old") }]),
+            []
+        );
     }
 
     #[test]
-    fn a_newer_connection_replaces_and_an_older_life_is_sent_away() {
+    fn a_newer_connection_replaces_and_an_older_incarnation_is_discarded() {
         let mut core = PeerCore::new(false);
         assert_eq!(feed(&mut core, vec![arrived(1, 5)]), [PeerEffect::Install { link: 1 }]);
         assert_eq!(
@@ -300,8 +328,11 @@ mod tests {
             feed(&mut core, vec![arrived(3, 6)]),
             [PeerEffect::Replace { link: 2 }, PeerEffect::Install { link: 3 }]
         );
-        let expected = why("incarnation i5 is stale; i6 is already connected");
-        assert_eq!(feed(&mut core, vec![arrived(4, 5)]), [PeerEffect::Discard { why: expected }]);
+        let expected = reason("incarnation i5 is stale; i6 is already connected");
+        assert_eq!(
+            feed(&mut core, vec![arrived(4, 5)]),
+            [PeerEffect::Discard { reason: expected }]
+        );
     }
 
     #[test]
@@ -310,18 +341,18 @@ mod tests {
         let start = Instant::now();
         core.handle(PeerEvent::Start, start, 0.0);
         core.handle(arrived(1, 1), start, 0.0);
-        let ended = PeerEvent::Ended { link: 1, why: why("gone") };
+        let ended = PeerEvent::Disconnected { link: 1, reason: reason("gone") };
         assert_eq!(
-            core.handle(ended, start + STABLE, 0.0),
-            [PeerEffect::Down { why: why("gone") }, PeerEffect::Dial { attempt: 2 }]
+            core.handle(ended, start + MIN_STABLE_LIFETIME, 0.0),
+            [PeerEffect::Down { reason: reason("gone") }, PeerEffect::Dial { attempt: 2 }]
         );
         core.handle(arrived(2, 1), start, 0.0);
-        let ended = PeerEvent::Ended { link: 2, why: why("gone") };
+        let ended = PeerEvent::Disconnected { link: 2, reason: reason("gone") };
         assert_eq!(
-            core.handle(ended, start + STABLE / 2, 1.0),
+            core.handle(ended, start + MIN_STABLE_LIFETIME / 2, 1.0),
             [
-                PeerEffect::Down { why: why("gone") },
-                PeerEffect::Wait { attempt: 2, pause: Duration::from_millis(50) }
+                PeerEffect::Down { reason: reason("gone") },
+                PeerEffect::Wait { attempt: 2, delay: Duration::from_millis(50) }
             ]
         );
     }
@@ -330,28 +361,31 @@ mod tests {
     fn the_side_that_waits_only_tells_that_the_peer_is_down() {
         let mut core = PeerCore::new(false);
         feed(&mut core, vec![arrived(1, 1)]);
-        let ended = PeerEvent::Ended { link: 1, why: why("gone") };
-        assert_eq!(feed(&mut core, vec![ended]), [PeerEffect::Down { why: why("gone") }]);
-        let refused = PeerEvent::Refused { why: why("cert") };
-        assert_eq!(feed(&mut core, vec![refused]), [PeerEffect::Note { why: why("cert") }]);
+        let ended = PeerEvent::Disconnected { link: 1, reason: reason("gone") };
+        assert_eq!(feed(&mut core, vec![ended]), [PeerEffect::Down { reason: reason("gone") }]);
+        let rejected = PeerEvent::Rejected { reason: reason("cert") };
+        assert_eq!(
+            feed(&mut core, vec![rejected]),
+            [PeerEffect::RecordError { reason: reason("cert") }]
+        );
     }
 
     #[test]
-    fn a_refusal_says_nothing_of_a_live_connection() {
+    fn a_rejection_does_not_affect_an_open_connection() {
         let mut core = PeerCore::new(false);
-        let refused = PeerEvent::Refused { why: why("cert") };
-        assert_eq!(feed(&mut core, vec![arrived(1, 1), refused]), []);
+        let rejected = PeerEvent::Rejected { reason: reason("cert") };
+        assert_eq!(feed(&mut core, vec![arrived(1, 1), rejected]), []);
     }
 
     #[test]
     fn a_new_address_is_dialed_at_once() {
         let mut core = PeerCore::new(true);
-        let failed = PeerEvent::Failed { attempt: 1, why: why("no") };
+        let failed = PeerEvent::DialFailed { attempt: 1, reason: reason("no") };
         assert_eq!(
-            feed(&mut core, vec![PeerEvent::Start, failed, PeerEvent::Moved]),
+            feed(&mut core, vec![PeerEvent::Start, failed, PeerEvent::AddressChanged]),
             [PeerEffect::Dial { attempt: 2 }]
         );
-        assert_eq!(feed(&mut core, vec![arrived(1, 1), PeerEvent::Moved]), []);
+        assert_eq!(feed(&mut core, vec![arrived(1, 1), PeerEvent::AddressChanged]), []);
     }
 
     #[test]
@@ -359,13 +393,13 @@ mod tests {
         let mut core = PeerCore::new(true);
         assert_eq!(
             feed(&mut core, vec![PeerEvent::Start, arrived(1, 1), PeerEvent::Stop]),
-            [PeerEffect::GiveUp, PeerEffect::Drain { link: 1 }]
+            [PeerEffect::CancelDial, PeerEffect::Drain { link: 1 }]
         );
-        let ended = PeerEvent::Ended { link: 1, why: why("flushed") };
-        assert_eq!(feed(&mut core, vec![ended]), [PeerEffect::Down { why: why("flushed") }]);
+        let ended = PeerEvent::Disconnected { link: 1, reason: reason("flushed") };
+        assert_eq!(feed(&mut core, vec![ended]), [PeerEffect::Down { reason: reason("flushed") }]);
         assert_eq!(
             feed(&mut core, vec![arrived(2, 1)]),
-            [PeerEffect::Discard { why: why("this node is stopping") }]
+            [PeerEffect::Discard { reason: reason("this node is stopping") }]
         );
     }
 }

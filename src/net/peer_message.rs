@@ -2,14 +2,14 @@
 
 use quinn::Connection;
 
-use crate::net::certificate_metadata::ShownStamp;
+use crate::net::certificate_metadata::PresentedCert;
 use crate::net::peer::PeerEvent;
 use crate::wire::hello::HelloMessage;
 
 pub(super) enum PeerMsg {
     /// An event that is passed to the state machine unchanged.
     Event(PeerEvent),
-    Arrived(EstablishedConnection),
+    Connected(EstablishedConnection),
     /// Makes the actor panic, to test its supervision.
     #[cfg(test)]
     Panic,
@@ -22,5 +22,5 @@ pub(super) struct EstablishedConnection {
     /// The peer's hello.
     pub hello: HelloMessage,
     /// The peer's certificate.
-    pub shown: ShownStamp,
+    pub cert: PresentedCert,
 }

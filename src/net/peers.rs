@@ -28,7 +28,7 @@ pub struct PeerStatus {
 }
 
 impl PeerStatus {
-    pub(super) fn unseen() -> Self {
+    pub(super) fn never_connected() -> Self {
         Self { up: None, since: Instant::now(), rtt: None, last_error: None }
     }
 }

@@ -16,9 +16,9 @@ pub(super) const NODE_KEY: &str = "node-key.pem";
 /// The journal that holds the new contents of a node's three files while they are replaced.
 const JOURNAL: &str = "node-next.pem";
 /// The maximum size of the journal. Certificates and keys are far smaller.
-const MAX_JOURNAL: u64 = 64 << 10;
+const MAX_JOURNAL_BYTES: u64 = 64 << 10;
 /// Separates the files in the journal. It cannot occur in PEM.
-const BETWEEN: &str = "\n=== next file ===\n";
+const JOURNAL_SEPARATOR: &str = "\n=== next file ===\n";
 
 /// Reads a certificate or a key.
 pub(super) fn read(path: &Path) -> Result<String, IdentityError> {
@@ -27,20 +27,20 @@ pub(super) fn read(path: &Path) -> Result<String, IdentityError> {
 }
 
 /// Writes the node's new key, its certificate and the CA certificate to the journal.
-pub(super) fn begin(dir: &Path, texts: [&str; 3]) -> Result<(), IdentityError> {
-    write_secret(&dir.join(JOURNAL), &texts.join(BETWEEN))
+pub(super) fn write_journal(dir: &Path, texts: [&str; 3]) -> Result<(), IdentityError> {
+    write_secret(&dir.join(JOURNAL), &texts.join(JOURNAL_SEPARATOR))
 }
 
 /// Writes the three files from the journal, if there is one, and removes it. This also recovers
 /// from a crash.
-pub(super) fn finish(dir: &Path) -> Result<(), IdentityError> {
+pub(super) fn apply_journal(dir: &Path) -> Result<(), IdentityError> {
     let journal = dir.join(JOURNAL);
     if !journal.exists() {
         return Ok(());
     }
     let failed = |source| IdentityError::File { path: journal.display().to_string(), source };
-    let text = text::read(&journal, MAX_JOURNAL).map_err(failed)?;
-    let parts: Vec<&str> = text.split(BETWEEN).collect();
+    let text = text::read(&journal, MAX_JOURNAL_BYTES).map_err(failed)?;
+    let parts: Vec<&str> = text.split(JOURNAL_SEPARATOR).collect();
     let [key, cert, ca] = parts.as_slice() else {
         return Err(failed(std::io::Error::other(
             "the journal is corrupt (expected three parts); remove it",
@@ -69,14 +69,18 @@ fn write_mode(path: &Path, text: &str, mode: u32) -> Result<(), IdentityError> {
     if let Some(dir) = path.parent() {
         fs::create_dir_all(dir).map_err(failed)?;
     }
-    let fresh = path.with_extension("new");
-    match fs::remove_file(&fresh) {
+    let temp_path = path.with_extension("new");
+    match fs::remove_file(&temp_path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
         _ => {}
     }
-    let mut file =
-        OpenOptions::new().write(true).create_new(true).mode(mode).open(&fresh).map_err(failed)?;
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&temp_path)
+        .map_err(failed)?;
     file.write_all(text.as_bytes()).map_err(failed)?;
     file.sync_all().map_err(failed)?;
-    fs::rename(&fresh, path).map_err(failed)
+    fs::rename(&temp_path, path).map_err(failed)
 }

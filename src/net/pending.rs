@@ -14,7 +14,7 @@ pub(super) type RequestOutcome = Result<Reply<ReplyBody>, RequestError>;
 
 /// The reason why a request could not be registered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EntryRefused {
+pub(super) enum PendingRequestError {
     /// [`MAX_PENDING`] requests are in flight.
     Full,
     /// The link has closed.
@@ -29,31 +29,33 @@ pub(super) struct PendingRequests {
 
 #[derive(Default)]
 struct PendingInner {
-    last: u64,
+    last_id: u64,
     closed: bool,
     waiters: HashMap<u64, oneshot::Sender<RequestOutcome>>,
 }
 
 impl PendingRequests {
     /// Registers a request. Returns its id and a receiver for its outcome.
-    pub(super) fn enter(&self) -> Result<(u64, oneshot::Receiver<RequestOutcome>), EntryRefused> {
+    pub(super) fn register(
+        &self,
+    ) -> Result<(u64, oneshot::Receiver<RequestOutcome>), PendingRequestError> {
         let mut inner = self.inner.lock();
         if inner.closed {
-            return Err(EntryRefused::Closed);
+            return Err(PendingRequestError::Closed);
         }
         if inner.waiters.len() >= MAX_PENDING {
-            return Err(EntryRefused::Full);
+            return Err(PendingRequestError::Full);
         }
         let (sender, receiver) = oneshot::channel();
-        inner.last += 1;
-        let id = inner.last;
+        inner.last_id += 1;
+        let id = inner.last_id;
         inner.waiters.insert(id, sender);
         Ok((id, receiver))
     }
 
     /// Completes a request. An unknown id is ignored: the request timed out, or the peer invented
     /// the id.
-    pub(super) fn finish(&self, id: u64, result: RequestOutcome) {
+    pub(super) fn complete(&self, id: u64, result: RequestOutcome) {
         let waiter = self.inner.lock().waiters.remove(&id);
         if let Some(waiter) = waiter {
             // The requester may have just stopped waiting.
@@ -62,7 +64,7 @@ impl PendingRequests {
     }
 
     /// Abandons a request.
-    pub(super) fn forget(&self, id: u64) {
+    pub(super) fn cancel(&self, id: u64) {
         self.inner.lock().waiters.remove(&id);
     }
 
@@ -93,32 +95,32 @@ mod tests {
     #[test]
     fn an_answer_reaches_its_request_and_no_other() {
         let pending = PendingRequests::default();
-        let (first, mut first_answer) = pending.enter().unwrap();
-        let (second, mut second_answer) = pending.enter().unwrap();
+        let (first, mut first_answer) = pending.register().unwrap();
+        let (second, mut second_answer) = pending.register().unwrap();
         assert_ne!(first, second);
         let reply = Reply { head: Bytes::from_static(b"x"), body: Bytes::new().into() };
-        pending.finish(second, Ok(reply));
+        pending.complete(second, Ok(reply));
         assert!(first_answer.try_recv().is_err());
         assert_eq!(second_answer.try_recv().unwrap().unwrap().head, "x");
-        pending.finish(999, Err(RequestError::Lost(NodeId(1))));
+        pending.complete(999, Err(RequestError::Lost(NodeId(1))));
         assert_eq!(pending.len(), 1);
     }
 
     #[test]
-    fn a_lost_connection_fails_all_and_refuses_more() {
+    fn a_lost_connection_fails_all_and_rejects_more() {
         let pending = PendingRequests::default();
-        let (_, mut answer) = pending.enter().unwrap();
+        let (_, mut answer) = pending.register().unwrap();
         pending.fail_all(&RequestError::Lost(NodeId(1)));
         assert_eq!(answer.try_recv().unwrap().unwrap_err(), RequestError::Lost(NodeId(1)));
-        assert_eq!(pending.enter().unwrap_err(), EntryRefused::Closed);
+        assert_eq!(pending.register().unwrap_err(), PendingRequestError::Closed);
     }
 
     #[test]
     fn the_table_is_bounded() {
         let pending = PendingRequests::default();
-        let receivers: Vec<_> = (0..MAX_PENDING).map(|_| pending.enter().unwrap()).collect();
-        assert_eq!(pending.enter().unwrap_err(), EntryRefused::Full);
-        pending.forget(receivers[0].0);
-        assert!(pending.enter().is_ok());
+        let receivers: Vec<_> = (0..MAX_PENDING).map(|_| pending.register().unwrap()).collect();
+        assert_eq!(pending.register().unwrap_err(), PendingRequestError::Full);
+        pending.cancel(receivers[0].0);
+        assert!(pending.register().is_ok());
     }
 }

@@ -10,9 +10,9 @@ pub(super) const DATA_TAG: [u8; 4] = *b"data";
 /// The bit of a packet's first byte that marks a long header (RFC 8999, section 5).
 pub(super) const LONG_HEADER: u8 = 0x80;
 /// The offset of the destination connection id in a long header, after the version and length.
-pub(super) const LONG_ID_AT: usize = 6;
+pub(super) const LONG_HEADER_ID_OFFSET: usize = 6;
 /// The offset of the destination connection id in a short header.
-pub(super) const SHORT_ID_AT: usize = 1;
+pub(super) const SHORT_HEADER_ID_OFFSET: usize = 1;
 /// The number of random bytes in a connection id: the minimum that RFC 9000 requires of a client's
 /// initial id.
 const RANDOM_LEN: usize = 8;
@@ -31,9 +31,11 @@ impl Plane {
     pub(super) const BOTH: [Self; 2] = [Self::Control, Self::Data];
 
     /// Classifies a packet by its destination connection id.
-    pub(super) fn of(packet: &[u8]) -> Self {
+    pub(super) fn of_packet(packet: &[u8]) -> Self {
         let long = packet.first().is_some_and(|first| first & LONG_HEADER != 0);
-        let id = packet.get(if long { LONG_ID_AT } else { SHORT_ID_AT }..).unwrap_or_default();
+        let id = packet
+            .get(if long { LONG_HEADER_ID_OFFSET } else { SHORT_HEADER_ID_OFFSET }..)
+            .unwrap_or_default();
         if id.starts_with(&DATA_TAG) { Self::Data } else { Self::Control }
     }
 

@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 
 /// Smaller chunks are copied, because each would keep its whole packet buffer allocated.
-const SHORT_PIECE: usize = 512;
+const MIN_SHARED_CHUNK_BYTES: usize = 512;
 
 /// The unread part of a reply's body.
 #[derive(Debug)]
@@ -21,85 +21,85 @@ pub struct ReplyBody {
 
 #[derive(Debug)]
 enum BodySource {
-    Whole(Bytes),
-    Arriving(Arc<Mutex<ArrivedPieces>>),
+    Complete(Bytes),
+    Streaming(Arc<Mutex<ReceivedChunks>>),
 }
 
 #[derive(Debug, Default)]
-struct ArrivedPieces {
-    pieces: VecDeque<Bytes>,
+struct ReceivedChunks {
+    chunks: VecDeque<Bytes>,
     bytes: usize,
     /// Whether the feed was dropped, so that no more chunks will arrive.
-    ended: bool,
+    closed: bool,
     /// The waiting reader, and the number of bytes that it needs.
     reader: Option<(Waker, usize)>,
 }
 
 /// The producer side of a streamed [`ReplyBody`]. Dropping it early truncates the body.
-pub(super) struct BodyFeed(Arc<Mutex<ArrivedPieces>>);
+pub(super) struct BodyFeed(Arc<Mutex<ReceivedChunks>>);
 
 impl From<Bytes> for ReplyBody {
     fn from(bytes: Bytes) -> Self {
-        Self { len: bytes.len(), source: BodySource::Whole(bytes) }
+        Self { len: bytes.len(), source: BodySource::Complete(bytes) }
     }
 }
 
 impl ReplyBody {
     /// Creates a body of `len` bytes that will arrive through the feed.
-    pub(super) fn arriving(len: usize) -> (Self, BodyFeed) {
-        let arrived = Arc::<Mutex<ArrivedPieces>>::default();
-        (Self { len, source: BodySource::Arriving(arrived.clone()) }, BodyFeed(arrived))
+    pub(super) fn streaming(len: usize) -> (Self, BodyFeed) {
+        let arrived = Arc::<Mutex<ReceivedChunks>>::default();
+        (Self { len, source: BodySource::Streaming(arrived.clone()) }, BodyFeed(arrived))
     }
 
     /// Creates a body of `len` bytes that was truncated after `received`.
     #[cfg(test)]
-    pub fn broken_off(came: Bytes, len: usize) -> Self {
-        let (body, feed) = Self::arriving(len);
-        feed.add(came);
+    pub fn truncated(received: Bytes, len: usize) -> Self {
+        let (body, feed) = Self::streaming(len);
+        feed.push(received);
         body
     }
 
     /// The number of unread bytes, including those that have not arrived.
-    pub fn left(&self) -> usize {
+    pub fn remaining(&self) -> usize {
         self.len
     }
 
     /// Waits for the next `len` bytes, without a timeout while the connection is open. Returns
     /// `None` if the body is shorter or was truncated.
     pub async fn take(&mut self, len: usize) -> Option<Bytes> {
-        let left = self.len.checked_sub(len)?;
+        let remaining = self.len.checked_sub(len)?;
         let taken = match &mut self.source {
-            BodySource::Whole(bytes) => bytes.split_to(len),
-            BodySource::Arriving(arrived) => {
-                let pieces = poll_fn(|cx| arrived.lock().poll_take(len, cx.waker())).await?;
+            BodySource::Complete(bytes) => bytes.split_to(len),
+            BodySource::Streaming(arrived) => {
+                let chunks = poll_fn(|cx| arrived.lock().poll_take(len, cx.waker())).await?;
                 let mut taken = BytesMut::with_capacity(len);
-                pieces.into_iter().for_each(|piece| taken.extend_from_slice(&piece));
+                chunks.into_iter().for_each(|chunk| taken.extend_from_slice(&chunk));
                 taken.freeze()
             }
         };
-        self.len = left;
+        self.len = remaining;
         Some(taken)
     }
 
     /// Reads the rest of the body.
-    pub async fn whole(mut self) -> Option<Bytes> {
+    pub async fn read_to_end(mut self) -> Option<Bytes> {
         self.take(self.len).await
     }
 }
 
-impl ArrivedPieces {
+impl ReceivedChunks {
     fn poll_take(&mut self, len: usize, waker: &Waker) -> Poll<Option<Vec<Bytes>>> {
         if self.bytes < len {
             self.reader = Some((waker.clone(), len));
-            return if self.ended { Poll::Ready(None) } else { Poll::Pending };
+            return if self.closed { Poll::Ready(None) } else { Poll::Pending };
         }
         self.bytes -= len;
         let (mut taken, mut missing) = (Vec::new(), len);
-        while let Some(first) = self.pieces.front_mut().filter(|_| missing > 0) {
-            let piece = first.split_to(missing.min(first.len()));
-            missing -= piece.len();
-            taken.push(piece);
-            self.pieces.pop_front_if(|first| first.is_empty());
+        while let Some(first) = self.chunks.front_mut().filter(|_| missing > 0) {
+            let chunk = first.split_to(missing.min(first.len()));
+            missing -= chunk.len();
+            taken.push(chunk);
+            self.chunks.pop_front_if(|first| first.is_empty());
         }
         debug_assert_eq!(missing, 0, "the buffered chunks hold fewer bytes than were counted");
         Poll::Ready(Some(taken))
@@ -107,27 +107,31 @@ impl ArrivedPieces {
 }
 
 impl BodyFeed {
-    pub fn add(&self, piece: Bytes) {
-        let piece = if piece.len() < SHORT_PIECE { Bytes::copy_from_slice(&piece) } else { piece };
-        self.change(|arrived| {
-            arrived.bytes += piece.len();
-            arrived.pieces.push_back(piece);
+    pub fn push(&self, chunk: Bytes) {
+        let chunk = if chunk.len() < MIN_SHARED_CHUNK_BYTES {
+            Bytes::copy_from_slice(&chunk)
+        } else {
+            chunk
+        };
+        self.update(|arrived| {
+            arrived.bytes += chunk.len();
+            arrived.chunks.push_back(chunk);
         });
     }
 
-    fn change(&self, change: impl FnOnce(&mut ArrivedPieces)) {
+    fn update(&self, change: impl FnOnce(&mut ReceivedChunks)) {
         let mut arrived = self.0.lock();
         change(&mut arrived);
-        let (bytes, ended) = (arrived.bytes, arrived.ended);
-        let served = arrived.reader.take_if(|(_, wanted)| ended || *wanted <= bytes);
+        let (bytes, closed) = (arrived.bytes, arrived.closed);
+        let ready = arrived.reader.take_if(|(_, needed)| closed || *needed <= bytes);
         drop(arrived);
-        served.into_iter().for_each(|(reader, _)| reader.wake());
+        ready.into_iter().for_each(|(reader, _)| reader.wake());
     }
 }
 
 impl Drop for BodyFeed {
     fn drop(&mut self) {
-        self.change(|arrived| arrived.ended = true);
+        self.update(|arrived| arrived.closed = true);
     }
 }
 
@@ -138,23 +142,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_taken_in_other_portions_than_they_came_and_before_the_rest_is_there() {
-        let (mut body, feed) = ReplyBody::arriving(8);
-        feed.add(Bytes::from_static(b"ab"));
+    fn a_body_can_be_read_in_any_chunks_before_it_is_complete() {
+        let (mut body, feed) = ReplyBody::streaming(8);
+        feed.push(Bytes::from_static(b"ab"));
         assert_eq!(body.take(3).now_or_never(), None);
-        feed.add(Bytes::from_static(b"cde"));
+        feed.push(Bytes::from_static(b"cde"));
         assert_eq!(body.take(3).now_or_never().unwrap().unwrap(), "abc");
-        feed.add(Bytes::from_static(b"fgh"));
+        feed.push(Bytes::from_static(b"fgh"));
         drop(feed);
-        assert_eq!(body.whole().now_or_never().unwrap().unwrap(), "defgh");
+        assert_eq!(body.read_to_end().now_or_never().unwrap().unwrap(), "defgh");
     }
 
     #[tokio::test]
-    async fn who_waits_hears_that_the_rest_is_lost() {
-        let (body, feed) = ReplyBody::arriving(8);
-        let waits = tokio::spawn(body.whole());
+    async fn a_waiting_reader_learns_of_truncation() {
+        let (body, feed) = ReplyBody::streaming(8);
+        let waits = tokio::spawn(body.read_to_end());
         tokio::task::yield_now().await;
-        feed.add(Bytes::from_static(b"half"));
+        feed.push(Bytes::from_static(b"half"));
         drop(feed);
         assert_eq!(waits.await.unwrap(), None);
     }

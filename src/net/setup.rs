@@ -12,18 +12,18 @@ use crate::config::NetOptions;
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::net::certificate_metadata::CertName;
 use crate::net::error::{CloseCode, NetError, ProtocolFault};
-use crate::net::frame::{HEADER, MAX_BODY};
+use crate::net::frame::{HEADER_LEN, MAX_BODY};
 use crate::net::identity::NodeIdentity;
 use crate::net::shared::{NetParts, NetShared};
 use crate::net::slots::PeerSpec;
 use crate::net::supervisor::{NetSupervisor, NetSupervisorMessage};
 use crate::net::transport;
-use crate::wire::MAX_HEAD;
+use crate::wire::MAX_ARCHIVE_BYTES;
 use crate::wire::hello::HelloMessage;
 
 /// The minimum number of keep-alives per idle timeout. With fewer, one lost packet would look like
 /// a dead peer.
-const KEEP_ALIVES: u32 = 3;
+const MIN_KEEP_ALIVES: u32 = 3;
 
 /// The arguments of [`Net::start`](super::Net::start).
 #[derive(Debug, Clone)]
@@ -66,14 +66,14 @@ pub(super) fn check_name(identity: &NodeIdentity, expected: CertName) -> Result<
 }
 
 fn check_options(options: &NetOptions) -> Result<(), NetError> {
-    let bad = |why: String| Err(NetError::Options(why));
-    if options.keep_alive.is_zero() || options.silence < options.keep_alive * KEEP_ALIVES {
-        return bad(format!("`silence` must be at least {KEEP_ALIVES} times `keep_alive`"));
+    let invalid = |reason: String| Err(NetError::InvalidOptions(reason));
+    if options.keep_alive.is_zero() || options.silence < options.keep_alive * MIN_KEEP_ALIVES {
+        return invalid(format!("`silence` must be at least {MIN_KEEP_ALIVES} times `keep_alive`"));
     }
-    let longest = HEADER + MAX_HEAD + MAX_BODY;
-    if options.queue_bytes < longest {
-        return bad(format!(
-            "`queue_bytes` must be at least {longest}, the size of the largest message"
+    let max_frame_bytes = HEADER_LEN + MAX_ARCHIVE_BYTES + MAX_BODY;
+    if options.queue_bytes < max_frame_bytes {
+        return invalid(format!(
+            "`queue_bytes` must be at least {max_frame_bytes}, the size of the largest message"
         ));
     }
     Ok(())
@@ -111,7 +111,7 @@ impl RunningNet {
     pub(super) fn peers_changed(&self) {
         if let Some(supervisor) = &*self.supervisor.lock() {
             // A supervisor that has stopped has already closed everything.
-            let _ = supervisor.send_message(NetSupervisorMessage::Peers);
+            let _ = supervisor.send_message(NetSupervisorMessage::PeersChanged);
         }
     }
 
@@ -123,7 +123,7 @@ impl RunningNet {
             let _ = supervisor.send_message(NetSupervisorMessage::Close);
             let idle = {
                 let _timers = self.shared.runtime.enter();
-                tokio::time::timeout(grace, self.drained())
+                tokio::time::timeout(grace, self.wait_until_closed())
             };
             if idle.await.is_err() {
                 tracing::warn!(
@@ -137,7 +137,7 @@ impl RunningNet {
     }
 
     /// Waits until the last connection is closed.
-    async fn drained(&self) {
+    async fn wait_until_closed(&self) {
         let mut table = self.shared.table.subscribe();
         // The sender lives as long as `self`.
         let _ = table.wait_for(|table| table.values().all(|status| status.up.is_none())).await;
@@ -150,7 +150,7 @@ impl RunningNet {
         for link in self.shared.slots().values().filter_map(|slot| slot.link.load_full()) {
             link.close(&ProtocolFault {
                 code: CloseCode::Stopping,
-                why: "the node is stopping".to_owned(),
+                reason: "the node is stopping".to_owned(),
             });
         }
         for endpoint in &self.shared.endpoints {

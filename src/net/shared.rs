@@ -14,9 +14,9 @@ use tokio::sync::watch;
 
 use crate::config::NetOptions;
 use crate::id::{ClusterId, NodeId};
-use crate::net::error::{CloseCode, removed_text, says_removed};
-use crate::net::hello::PeerStanding;
-use crate::net::hub::DataHub;
+use crate::net::error::{CloseCode, indicates_removal, removal_reason};
+use crate::net::executor::DataPlaneExecutor;
+use crate::net::hello::PeerMembership;
 use crate::net::link::PeerLink;
 use crate::net::log_throttle::LogThrottle;
 use crate::net::pairing::PendingPairs;
@@ -40,7 +40,7 @@ pub(super) struct NetShared {
     pub addr: SocketAddr,
     /// Indexed by [`Plane`].
     pub endpoints: [Endpoint; 2],
-    pub hub: Arc<DataHub>,
+    pub executor: Arc<DataPlaneExecutor>,
     pub pairs: PendingPairs,
     pub tls_identity: TlsIdentity,
     /// The control runtime.
@@ -51,12 +51,12 @@ pub(super) struct NetShared {
     /// that a removed peer cannot connect in between.
     removed: Mutex<BTreeSet<NodeId>>,
     /// The peers that closed their last connection because this node was removed.
-    told_removed: Mutex<BTreeSet<NodeId>>,
+    removal_reporters: Mutex<BTreeSet<NodeId>>,
     /// The peer status that is published to other components.
     pub table: watch::Sender<Arc<PeerTable>>,
     pub inbounds: Mutex<ServiceReceivers>,
-    pub refusals_logged: Mutex<LogThrottle>,
-    links: AtomicU64,
+    pub rejection_log: Mutex<LogThrottle>,
+    last_link_id: AtomicU64,
 }
 
 /// The arguments of [`NetShared::new`].
@@ -72,23 +72,23 @@ impl NetShared {
     /// All peers are initially down.
     pub(super) fn new(parts: NetParts) -> Self {
         let NetParts { hello, options, bound, runtime, peers } = parts;
-        let BoundEndpoints { addr, endpoints, hub, tls_identity } = bound;
+        let BoundEndpoints { addr, endpoints, executor, tls_identity } = bound;
         let shared = Self {
             hello,
             options,
             addr,
             endpoints,
-            hub,
+            executor,
             pairs: PendingPairs::default(),
             tls_identity,
             runtime,
             slots: ArcSwap::default(),
             removed: Mutex::default(),
-            told_removed: Mutex::default(),
+            removal_reporters: Mutex::default(),
             table: watch::Sender::default(),
             inbounds: Mutex::default(),
-            refusals_logged: Mutex::default(),
-            links: AtomicU64::new(0),
+            rejection_log: Mutex::default(),
+            last_link_id: AtomicU64::new(0),
         };
         shared.set_peers(peers);
         shared
@@ -107,8 +107,8 @@ impl NetShared {
     }
 
     /// Allocates a link id that is greater than all previous ones.
-    pub(super) fn next_link(&self) -> u64 {
-        self.links.fetch_add(1, Ordering::Relaxed) + 1
+    pub(super) fn next_link_id(&self) -> u64 {
+        self.last_link_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     pub(super) fn slots(&self) -> Arc<PeerSlots> {
@@ -128,10 +128,10 @@ impl NetShared {
     /// The open link to a node.
     pub(super) fn link(&self, node: NodeId) -> Result<Arc<PeerLink>, SendError> {
         let link = self.slots.load().get(&node).and_then(|slot| slot.link.load_full());
-        link.ok_or_else(|| SendError::Down(node, self.why_down(node)))
+        link.ok_or_else(|| SendError::Down(node, self.down_reason(node)))
     }
 
-    fn why_down(&self, node: NodeId) -> String {
+    fn down_reason(&self, node: NodeId) -> String {
         if node == self.me() {
             return "a node has no connection to itself".to_owned();
         }
@@ -148,52 +148,53 @@ impl NetShared {
     /// Replaces the set of peers, ignoring this node's own entry, and notifies the peers' actors of
     /// changes. Returns whether any peer was added or removed.
     pub(super) fn set_peers(&self, specs: Vec<PeerSpec>) -> bool {
-        let wanted: BTreeMap<NodeId, PeerSpec> = specs
+        let new_specs: BTreeMap<NodeId, PeerSpec> = specs
             .into_iter()
             .filter(|spec| spec.node != self.me())
             .map(|spec| (spec.node, spec))
             .collect();
         let mut removed = self.removed.lock();
-        let before = self.slots.load_full();
+        let old_slots = self.slots.load_full();
         let slot = |(node, spec): (&NodeId, &PeerSpec)| {
-            let slot = before.get(node).map_or_else(|| PeerSlot::new(spec), Arc::clone);
+            let slot = old_slots.get(node).map_or_else(|| PeerSlot::new(spec), Arc::clone);
             (*node, slot)
         };
-        let now: PeerSlots = wanted.iter().map(slot).collect();
-        let gone: Vec<_> = before.iter().filter(|(node, _)| !now.contains_key(node)).collect();
-        let changed = !gone.is_empty() || now.len() > before.len();
-        removed.retain(|node| !now.contains_key(node));
-        removed.extend(gone.iter().map(|(node, _)| **node));
+        let new_slots: PeerSlots = new_specs.iter().map(slot).collect();
+        let departed: Vec<_> =
+            old_slots.iter().filter(|(node, _)| !new_slots.contains_key(node)).collect();
+        let changed = !departed.is_empty() || new_slots.len() > old_slots.len();
+        removed.retain(|node| !new_slots.contains_key(node));
+        removed.extend(departed.iter().map(|(node, _)| **node));
         if changed {
-            self.slots.store(Arc::new(now.clone()));
+            self.slots.store(Arc::new(new_slots.clone()));
             self.table.send_modify(|table| {
                 let table = Arc::make_mut(table);
-                table.retain(|node, _| now.contains_key(node));
-                for node in now.keys() {
-                    table.entry(*node).or_insert_with(PeerStatus::unseen);
+                table.retain(|node, _| new_slots.contains_key(node));
+                for node in new_slots.keys() {
+                    table.entry(*node).or_insert_with(PeerStatus::never_connected);
                 }
             });
         }
-        for (node, slot) in gone {
-            slot.cut(CloseCode::Removed, &removed_text(*node));
+        for (node, slot) in departed {
+            slot.disconnect(CloseCode::Removed, &removal_reason(*node));
         }
-        for (node, spec) in &wanted {
-            let Some(slot) = before.get(node) else { continue };
-            if slot.move_to(spec.addr) {
-                slot.tell(PeerMsg::Event(PeerEvent::Moved));
+        for (node, spec) in &new_specs {
+            let Some(slot) = old_slots.get(node) else { continue };
+            if slot.set_addr(spec.addr) {
+                slot.notify(PeerMsg::Event(PeerEvent::AddressChanged));
             }
-            if let Some(why) = slot.set_keys(&spec.keys, self.tls_identity.generation()) {
-                self.is_down(slot, &why);
+            if let Some(reason) = slot.set_keys(&spec.keys, self.tls_identity.generation()) {
+                self.publish_down(slot, &reason);
             }
         }
         changed
     }
 
-    pub(super) fn standing(&self, node: NodeId) -> PeerStanding {
+    pub(super) fn membership(&self, node: NodeId) -> PeerMembership {
         match self.slot(node) {
-            Some(slot) => PeerStanding::Known(slot.known()),
-            None if self.removed.lock().contains(&node) => PeerStanding::Removed,
-            None => PeerStanding::Unknown,
+            Some(slot) => PeerMembership::Known(slot.known()),
+            None if self.removed.lock().contains(&node) => PeerMembership::Removed,
+            None => PeerMembership::Unknown,
         }
     }
 
@@ -204,25 +205,25 @@ impl NetShared {
     }
 
     /// Sends a message to a peer's actor, if it has one.
-    pub(super) fn tell(&self, node: NodeId, message: PeerMsg) {
+    pub(super) fn notify(&self, node: NodeId, message: PeerMsg) {
         if let Some(slot) = self.slot(node) {
-            slot.tell(message);
+            slot.notify(message);
         }
     }
 
     /// Installs `link` as the connection to its peer. Fails if the peer was removed or its key was
     /// revoked since the handshake.
-    pub(super) fn set_up(&self, slot: &Arc<PeerSlot>, link: &Arc<PeerLink>) -> Result<(), String> {
-        let _unchanged = self.removed.lock();
+    pub(super) fn mark_up(&self, slot: &Arc<PeerSlot>, link: &Arc<PeerLink>) -> Result<(), String> {
+        let _membership_lock = self.removed.lock();
         if !self.is_current(slot) {
-            return Err(removed_text(slot.node));
+            return Err(removal_reason(slot.node));
         }
-        if !slot.allows(&link.shown(), self.tls_identity.generation()) {
+        if !slot.allows(&link.peer_cert(), self.tls_identity.generation()) {
             return Err(format!("the key of {} was revoked during the handshake", slot.node));
         }
         slot.set_link(link);
         let Peer { node, .. } = link.peer;
-        self.told_removed.lock().remove(&node);
+        self.removal_reporters.lock().remove(&node);
         self.update(node, |status| {
             status.up = Some(link.peer);
             status.since = Instant::now();
@@ -233,14 +234,14 @@ impl NetShared {
     }
 
     /// Records that the link to a peer has closed. Does nothing if the peer was already down.
-    pub(super) fn set_down(&self, slot: &Arc<PeerSlot>, why: &str) {
+    pub(super) fn mark_down(&self, slot: &Arc<PeerSlot>, reason: &str) {
         if let Some(link) = slot.clear_link() {
-            self.hear_end(slot.node, link.cause());
-            self.is_down(slot, why);
+            self.record_close_cause(slot.node, link.cause());
+            self.publish_down(slot, reason);
         }
     }
 
-    fn is_down(&self, slot: &Arc<PeerSlot>, why: &str) {
+    fn publish_down(&self, slot: &Arc<PeerSlot>, reason: &str) {
         if !self.is_current(slot) {
             return;
         }
@@ -248,19 +249,19 @@ impl NetShared {
             status.up = None;
             status.since = Instant::now();
             status.rtt = None;
-            status.last_error = Some(why.to_owned());
+            status.last_error = Some(reason.to_owned());
         });
     }
 
     /// Records why a peer is not connected. Returns whether the reason has changed.
-    pub(super) fn note(&self, node: NodeId, why: &str) -> bool {
+    pub(super) fn record_error(&self, node: NodeId, reason: &str) -> bool {
         self.table.send_if_modified(|table| {
-            let news = |status: &&PeerStatus| status.last_error.as_deref() != Some(why);
-            if table.get(&node).filter(news).is_none() {
+            let is_new = |status: &&PeerStatus| status.last_error.as_deref() != Some(reason);
+            if table.get(&node).filter(is_new).is_none() {
                 return false;
             }
             if let Some(status) = Arc::make_mut(table).get_mut(&node) {
-                status.last_error = Some(why.to_owned());
+                status.last_error = Some(reason.to_owned());
             }
             true
         })
@@ -275,22 +276,22 @@ impl NetShared {
     }
 
     /// Records whether the peer closed the connection because this node was removed.
-    pub(super) fn hear_end(&self, node: NodeId, cause: Option<&ConnectionError>) {
-        if cause.is_some_and(says_removed) && self.slot(node).is_some() {
-            self.told_removed.lock().insert(node);
+    pub(super) fn record_close_cause(&self, node: NodeId, cause: Option<&ConnectionError>) {
+        if cause.is_some_and(indicates_removal) && self.slot(node).is_some() {
+            self.removal_reporters.lock().insert(node);
         }
     }
 
     /// Whether any peer reports that this node was removed.
     pub(super) fn was_removed(&self) -> bool {
-        !self.told_removed.lock().is_empty()
+        !self.removal_reporters.lock().is_empty()
     }
 
     /// Updates round-trip times and gauges, without waking the watchers of the peer table.
     pub(super) fn refresh(&self) {
         let slots = self.slots.load_full();
         let links: Vec<_> = slots.values().filter_map(|slot| slot.link.load_full()).collect();
-        links.iter().for_each(|link| link.report());
+        links.iter().for_each(|link| link.update_gauges());
         self.table.send_if_modified(|table| {
             let table = Arc::make_mut(table);
             for link in &links {

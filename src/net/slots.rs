@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use ractor::ActorRef;
 
 use crate::id::{Incarnation, NodeId};
-use crate::net::certificate_metadata::ShownStamp;
+use crate::net::certificate_metadata::PresentedCert;
 use crate::net::error::{CloseCode, ProtocolFault};
 use crate::net::hello::KnownPeer;
 use crate::net::link::PeerLink;
@@ -66,53 +66,53 @@ impl PeerSlot {
     }
 
     /// Whether to accept this certificate from the peer, given this node's own generation.
-    pub(super) fn allows(&self, shown: &ShownStamp, ours: u64) -> bool {
-        shown.is_allowed(&self.keys.lock(), ours)
+    pub(super) fn allows(&self, cert: &PresentedCert, own_generation: u64) -> bool {
+        cert.is_allowed(&self.keys.lock(), own_generation)
     }
 
     pub(super) fn set_link(&self, link: &Arc<PeerLink>) {
         self.seen.fetch_max(link.peer.incarnation.0, Ordering::AcqRel);
         self.link.store(Some(Arc::clone(link)));
-        metrics::peer_is_up(self.node, true);
+        metrics::set_peer_up(self.node, true);
     }
 
     /// Removes and returns the link, if there is one.
     pub(super) fn clear_link(&self) -> Option<Arc<PeerLink>> {
         let link = self.link.swap(None)?;
-        metrics::peer_is_up(self.node, false);
+        metrics::set_peer_up(self.node, false);
         Some(link)
     }
 
     /// Sends the actor a message, if there is an actor.
-    pub(super) fn tell(&self, message: PeerMsg) {
+    pub(super) fn notify(&self, message: PeerMsg) {
         if let Some(actor) = self.actor.lock().clone() {
             let _ = actor.send_message(message);
         }
     }
 
     /// Sets the peer's address. Returns whether it changed.
-    pub(super) fn move_to(&self, addr: SocketAddr) -> bool {
+    pub(super) fn set_addr(&self, addr: SocketAddr) -> bool {
         std::mem::replace(&mut *self.addr.lock(), addr) != addr
     }
 
     /// Replaces the registered keys. If the link's key is no longer allowed, closes the link
     /// immediately and returns the reason.
-    pub(super) fn set_keys(&self, keys: &[KeyHash], ours: u64) -> Option<String> {
+    pub(super) fn set_keys(&self, keys: &[KeyHash], own_generation: u64) -> Option<String> {
         *self.keys.lock() = keys.to_vec();
         let link = self.link.load_full()?;
-        if link.shown().is_allowed(keys, ours) {
+        if link.peer_cert().is_allowed(keys, own_generation) {
             return None;
         }
-        let why = format!("the key that {} presented is no longer registered", self.node);
-        self.cut(CloseCode::Revoked, &why);
-        Some(why)
+        let reason = format!("the key that {} presented is no longer registered", self.node);
+        self.disconnect(CloseCode::Revoked, &reason);
+        Some(reason)
     }
 
     /// Closes the link immediately. Queued messages are dropped, and requests in flight fail.
-    pub(super) fn cut(&self, code: CloseCode, why: &str) {
+    pub(super) fn disconnect(&self, code: CloseCode, reason: &str) {
         if let Some(link) = self.clear_link() {
-            link.close(&ProtocolFault { code, why: why.to_owned() });
-            link.bury();
+            link.close(&ProtocolFault { code, reason: reason.to_owned() });
+            link.fail_pending();
         }
     }
 }

@@ -24,13 +24,13 @@ pub(super) const MAX_BULK_HEAD: usize = 64 << 10;
 /// How long a peer may take to send the head of a bulk stream it opened.
 const BULK_HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of chunks per read from a stream.
-const PIECES: usize = 32;
+const MAX_CHUNKS_PER_READ: usize = 32;
 
 /// The receivers of the services, indexed by [`ServiceId::index`].
 pub(super) type ServiceReceivers = [Option<Arc<dyn Inbound>>; ServiceId::ALL.len()];
 
 /// The outcome of a connection task that finished without a fault.
-pub(super) enum TaskEnd {
+pub(super) enum StreamTaskOutcome {
     /// The peer has opened the stream of a service.
     Opened(RecvStream),
     /// The peer has opened a bulk stream.
@@ -40,12 +40,15 @@ pub(super) enum TaskEnd {
     /// The peer has received everything that was queued for one service.
     Drained,
     /// The task finished, and no action is needed.
-    Other,
+    Finished,
 }
 
 /// Writes a service's queued frames in batches. The stream is opened for the first frame.
-pub(super) async fn write(link: &PeerLink, service: ServiceId) -> Result<TaskEnd, ProtocolFault> {
-    let outbox = &link.lane(service).outbox;
+pub(super) async fn write(
+    link: &PeerLink,
+    service: ServiceId,
+) -> Result<StreamTaskOutcome, ProtocolFault> {
+    let outbox = &link.channel(service).outbox;
     let mut batch = Vec::new();
     let mut open: Option<SendStream> = None;
     while let OutboxState::Bytes(bytes) =
@@ -55,7 +58,7 @@ pub(super) async fn write(link: &PeerLink, service: ServiceId) -> Result<TaskEnd
             Some(stream) => stream,
             None => {
                 let Ok(stream) = link.conn(service.plane()).open_uni().await else {
-                    return Ok(TaskEnd::Other);
+                    return Ok(StreamTaskOutcome::Finished);
                 };
                 batch.insert(0, Bytes::copy_from_slice(&[service as u8]));
                 // Fails only if the stream is closed, which the write below notices.
@@ -65,11 +68,13 @@ pub(super) async fn write(link: &PeerLink, service: ServiceId) -> Result<TaskEnd
         };
         match stream.write_all_chunks(&mut batch).await {
             Ok(()) => {}
-            Err(WriteError::Stopped(_)) => return Err(broken("the peer stopped a service stream")),
-            Err(_) => return Ok(TaskEnd::Other),
+            Err(WriteError::Stopped(_)) => {
+                return Err(protocol_violation("the peer stopped a service stream"));
+            }
+            Err(_) => return Ok(StreamTaskOutcome::Finished),
         }
         batch.clear();
-        outbox.written(bytes);
+        outbox.mark_written(bytes);
         link.metrics.bytes_sent.increment(bytes as u64);
     }
     if let Some(mut stream) = open {
@@ -77,7 +82,7 @@ pub(super) async fn write(link: &PeerLink, service: ServiceId) -> Result<TaskEnd
         let _ = stream.finish();
         let _ = stream.stopped().await;
     }
-    Ok(TaskEnd::Drained)
+    Ok(StreamTaskOutcome::Drained)
 }
 
 /// Reads a service stream from the peer and delivers its frames.
@@ -86,44 +91,47 @@ pub(super) async fn read(
     plane: Plane,
     inbounds: &ServiceReceivers,
     mut stream: RecvStream,
-) -> Result<TaskEnd, ProtocolFault> {
+) -> Result<StreamTaskOutcome, ProtocolFault> {
     let mut service = [0];
     match stream.read_exact(&mut service).await {
         Ok(()) => {}
         Err(ReadExactError::FinishedEarly(_)) => {
-            return Err(broken("the peer opened an empty stream"));
+            return Err(protocol_violation("the peer opened an empty stream"));
         }
-        Err(ReadExactError::ReadError(error)) => return read_failed(&error),
+        Err(ReadExactError::ReadError(error)) => return on_read_error(&error),
     }
-    let (service, inbound) = served(inbounds, service[0])?;
+    let (service, inbound) = find_receiver(inbounds, service[0])?;
     if service.plane() != plane {
-        return Err(broken(&format!(
+        return Err(protocol_violation(&format!(
             "the peer opened a stream for {} on the {} connection",
             service.name(),
             plane.name()
         )));
     }
-    if link.lane(service).reading.swap(true, Ordering::AcqRel) {
-        return Err(broken("the peer opened a second stream for one service"));
+    if link.channel(service).reading.swap(true, Ordering::AcqRel) {
+        return Err(protocol_violation("the peer opened a second stream for one service"));
     }
     let mut decoder = FrameDecoder::new();
     let mut feed: Option<BodyFeed> = None;
-    let mut pieces: [Bytes; PIECES] = Default::default();
+    let mut chunks: [Bytes; MAX_CHUNKS_PER_READ] = Default::default();
     loop {
-        let count = match stream.read_chunks(&mut pieces).await {
+        let count = match stream.read_chunks(&mut chunks).await {
             Ok(Some(count)) => count,
-            Ok(None) if decoder.is_between_frames() => return Ok(TaskEnd::Other),
-            Ok(None) => return Err(broken("the peer ended a stream in the middle of a frame")),
-            Err(error) => return read_failed(&error),
+            Ok(None) if decoder.is_between_frames() => return Ok(StreamTaskOutcome::Finished),
+            Ok(None) => {
+                return Err(protocol_violation("the peer ended a stream in the middle of a frame"));
+            }
+            Err(error) => return on_read_error(&error),
         };
-        for piece in &mut pieces[..count] {
-            let mut piece = std::mem::take(piece);
-            link.metrics.bytes_received.increment(piece.len() as u64);
+        for chunk in &mut chunks[..count] {
+            let mut chunk = std::mem::take(chunk);
+            link.metrics.bytes_received.increment(chunk.len() as u64);
             loop {
-                if let (Some(feed), Some(follows)) = (&feed, decoder.piece(&mut piece)) {
-                    feed.add(follows);
+                if let (Some(feed), Some(body_chunk)) = (&feed, decoder.take_body_chunk(&mut chunk))
+                {
+                    feed.push(body_chunk);
                 }
-                let Some(frame) = decoder.next(&mut piece)? else { break };
+                let Some(frame) = decoder.next(&mut chunk)? else { break };
                 link.metrics.frames_received.increment(1);
                 feed = deliver(link, service, inbound, frame)?;
             }
@@ -140,9 +148,9 @@ fn deliver(
     inbound: &Arc<dyn Inbound>,
     frame: Frame<'_>,
 ) -> Result<Option<BodyFeed>, MalformedMessage> {
-    let Frame { kind, id, head, body, follows } = frame;
-    let pending = &link.lane(service).pending;
-    let head_alone = || Bytes::copy_from_slice(head);
+    let Frame { kind, id, head, body, streamed_len } = frame;
+    let pending = &link.channel(service).pending;
+    let copy_head = || Bytes::copy_from_slice(head);
     match kind {
         FrameKind::Message => inbound.message(link.peer, head, body)?,
         FrameKind::Request => {
@@ -150,15 +158,17 @@ fn deliver(
                 inbound.request(link.peer, head, body, reply)?;
             }
         }
-        FrameKind::Reply if follows > 0 => {
-            let (body, feed) = ReplyBody::arriving(follows);
-            pending.finish(id, Ok(Reply { head: head_alone(), body }));
+        FrameKind::Reply if streamed_len > 0 => {
+            let (body, feed) = ReplyBody::streaming(streamed_len);
+            pending.complete(id, Ok(Reply { head: copy_head(), body }));
             return Ok(Some(feed));
         }
-        FrameKind::Reply => pending.finish(id, Ok(Reply { head: head_alone(), body: body.into() })),
+        FrameKind::Reply => {
+            pending.complete(id, Ok(Reply { head: copy_head(), body: body.into() }))
+        }
         FrameKind::Failure => {
-            let why = crate::net::error::printable(head);
-            pending.finish(id, Err(RequestError::Bad(link.peer.node, why)));
+            let reason = crate::net::error::sanitize(head);
+            pending.complete(id, Err(RequestError::Failed(link.peer.node, reason)));
         }
     }
     Ok(None)
@@ -167,16 +177,16 @@ fn deliver(
 pub(super) async fn read_datagrams(
     link: &PeerLink,
     inbounds: &ServiceReceivers,
-) -> Result<TaskEnd, ProtocolFault> {
+) -> Result<StreamTaskOutcome, ProtocolFault> {
     while let Ok(bytes) = link.conn(Plane::Control).read_datagram().await {
         let Some((service, bytes)) = bytes.split_first() else {
-            return Err(broken("the peer sent an empty datagram"));
+            return Err(protocol_violation("the peer sent an empty datagram"));
         };
-        let (_, inbound) = served(inbounds, *service)?;
+        let (_, inbound) = find_receiver(inbounds, *service)?;
         inbound.datagram(link.peer, bytes)?;
         tokio::task::coop::consume_budget().await;
     }
-    Ok(TaskEnd::Other)
+    Ok(StreamTaskOutcome::Finished)
 }
 
 /// Reads the head of a bulk stream, and passes the stream to its service.
@@ -184,19 +194,21 @@ pub(super) async fn accept_bulk(
     link: &PeerLink,
     inbounds: &ServiceReceivers,
     (send, mut recv): (SendStream, RecvStream),
-) -> Result<TaskEnd, ProtocolFault> {
+) -> Result<StreamTaskOutcome, ProtocolFault> {
     let read = tokio::time::timeout(BULK_HEAD_TIMEOUT, read_bulk_head(&mut recv)).await;
     let (service, head) = match read {
         Ok(Ok(Some(read))) => read,
-        Ok(Ok(None)) => return Ok(TaskEnd::Other),
+        Ok(Ok(None)) => return Ok(StreamTaskOutcome::Finished),
         Ok(Err(fault)) => return Err(fault),
         Err(_) => {
-            return Err(broken("the peer opened a bulk stream but did not send its head in time"));
+            return Err(protocol_violation(
+                "the peer opened a bulk stream but did not send its head in time",
+            ));
         }
     };
-    let (_, inbound) = served(inbounds, service)?;
+    let (_, inbound) = find_receiver(inbounds, service)?;
     inbound.bulk(link.peer, &head, BulkStream { send, recv })?;
-    Ok(TaskEnd::Other)
+    Ok(StreamTaskOutcome::Finished)
 }
 
 /// Reads the service id and the head. Returns `None` if the peer abandoned the stream.
@@ -208,14 +220,14 @@ async fn read_bulk_head(recv: &mut RecvStream) -> Result<Option<(u8, Vec<u8>)>, 
     let [service, len @ ..] = start;
     let len = u32::from_le_bytes(len) as usize;
     if len > MAX_BULK_HEAD {
-        return Err(broken("the peer sent a bulk stream head that is too large"));
+        return Err(protocol_violation("the peer sent a bulk stream head that is too large"));
     }
     let mut head = vec![0; len];
     Ok(recv.read_exact(&mut head).await.is_ok().then_some((service, head)))
 }
 
 /// Encodes the prefix of a bulk stream: the service id, the head's length and the head.
-pub(super) fn bulk_start(service: ServiceId, head: &[u8]) -> Vec<u8> {
+pub(super) fn encode_bulk_prefix(service: ServiceId, head: &[u8]) -> Vec<u8> {
     let mut start = Vec::with_capacity(5 + head.len());
     start.push(service as u8);
     start.extend_from_slice(&(head.len() as u32).to_le_bytes());
@@ -223,24 +235,24 @@ pub(super) fn bulk_start(service: ServiceId, head: &[u8]) -> Vec<u8> {
     start
 }
 
-fn served(
+fn find_receiver(
     inbounds: &ServiceReceivers,
     service: u8,
 ) -> Result<(ServiceId, &Arc<dyn Inbound>), ProtocolFault> {
     let known = ServiceId::ALL.into_iter().find(|known| *known as u8 == service);
-    known
-        .and_then(|known| Some((known, inbounds[known.index()].as_ref()?)))
-        .ok_or_else(|| broken(&format!("service {service} is not available on this node")))
+    known.and_then(|known| Some((known, inbounds[known.index()].as_ref()?))).ok_or_else(|| {
+        protocol_violation(&format!("service {service} is not available on this node"))
+    })
 }
 
 /// A stream reset loses messages and is a protocol violation; a lost connection is not.
-fn read_failed(error: &ReadError) -> Result<TaskEnd, ProtocolFault> {
+fn on_read_error(error: &ReadError) -> Result<StreamTaskOutcome, ProtocolFault> {
     match error {
-        ReadError::Reset(_) => Err(broken("the peer reset a service stream")),
-        _ => Ok(TaskEnd::Other),
+        ReadError::Reset(_) => Err(protocol_violation("the peer reset a service stream")),
+        _ => Ok(StreamTaskOutcome::Finished),
     }
 }
 
-fn broken(why: &str) -> ProtocolFault {
-    ProtocolFault { code: CloseCode::Malformed, why: why.to_owned() }
+fn protocol_violation(reason: &str) -> ProtocolFault {
+    ProtocolFault { code: CloseCode::Malformed, reason: reason.to_owned() }
 }

@@ -27,9 +27,9 @@ use crate::net::shared::NetShared;
 use crate::net::slots::PeerSlot;
 
 /// The delay before a failed child is restarted, which prevents a busy crash loop.
-const RESTART_PAUSE: Duration = Duration::from_millis(100);
+const RESTART_DELAY: Duration = Duration::from_millis(100);
 /// How often round-trip times and gauges are updated.
-const REFRESH: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent incoming handshakes per plane. Each costs a signature, even if
 /// the node is then rejected.
 const MAX_HANDSHAKES: usize = 64;
@@ -47,7 +47,7 @@ pub(super) enum NetSupervisorMessage {
     Start(NetChild),
     Failed(NetChild, String),
     /// Peers were added or removed.
-    Peers,
+    PeersChanged,
     /// Update round-trip times and gauges.
     Refresh,
     /// Close all connections, and accept no more.
@@ -78,7 +78,7 @@ impl Actor for NetSupervisor {
             NetSupervisorState { shared, peers: HashMap::new(), accepting: None, closing: false };
         state.peers_changed(&myself).await?;
         state.start(&myself, NetChild::Acceptor).await?;
-        myself.send_interval(REFRESH, || NetSupervisorMessage::Refresh);
+        myself.send_interval(REFRESH_INTERVAL, || NetSupervisorMessage::Refresh);
         Ok(state)
     }
 
@@ -91,13 +91,13 @@ impl Actor for NetSupervisor {
         match message {
             NetSupervisorMessage::Start(_)
             | NetSupervisorMessage::Failed(..)
-            | NetSupervisorMessage::Peers
+            | NetSupervisorMessage::PeersChanged
                 if state.closing => {}
-            NetSupervisorMessage::Peers => state.peers_changed(&myself).await?,
+            NetSupervisorMessage::PeersChanged => state.peers_changed(&myself).await?,
             NetSupervisorMessage::Start(child) => state.start(&myself, child).await?,
-            NetSupervisorMessage::Failed(child, why) => {
-                tracing::error!(?child, why, "a network task failed; restarting it");
-                myself.send_after(RESTART_PAUSE, move || NetSupervisorMessage::Start(child));
+            NetSupervisorMessage::Failed(child, reason) => {
+                tracing::error!(?child, reason, "a network task failed; restarting it");
+                myself.send_after(RESTART_DELAY, move || NetSupervisorMessage::Start(child));
             }
             NetSupervisorMessage::Refresh => state.shared.refresh(),
             NetSupervisorMessage::Close => state.close(),
@@ -111,7 +111,7 @@ impl Actor for NetSupervisor {
         event: SupervisionEvent,
         state: &mut NetSupervisorState,
     ) -> Result<(), ActorProcessingErr> {
-        let (id, why) = match event {
+        let (id, reason) = match event {
             SupervisionEvent::ActorFailed(cell, error) => (cell.get_id(), error.to_string()),
             SupervisionEvent::ActorTerminated(cell, ..) => {
                 (cell.get_id(), "the actor terminated".to_owned())
@@ -121,7 +121,7 @@ impl Actor for NetSupervisor {
         // An actor that was stopped deliberately has already been removed from the table.
         if let Some(slot) = state.peers.remove(&id) {
             slot.actor.lock().take();
-            myself.send_message(NetSupervisorMessage::Failed(NetChild::Peer(slot.node), why))?;
+            myself.send_message(NetSupervisorMessage::Failed(NetChild::Peer(slot.node), reason))?;
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ impl NetSupervisorState {
         match child {
             NetChild::Peer(node) => self.start_peer(myself, node).await,
             NetChild::Acceptor => {
-                self.accept(myself.clone());
+                self.start_accepting(myself.clone());
                 Ok(())
             }
         }
@@ -149,11 +149,11 @@ impl NetSupervisorState {
     ) -> Result<(), ActorProcessingErr> {
         let shared = Arc::clone(&self.shared);
         self.peers.retain(|_, slot| {
-            let stays = shared.is_current(slot);
-            if !stays && let Some(actor) = slot.actor.lock().take() {
+            let is_current = shared.is_current(slot);
+            if !is_current && let Some(actor) = slot.actor.lock().take() {
                 actor.stop(None);
             }
-            stays
+            is_current
         });
         for node in shared.slots().keys() {
             self.start_peer(myself, *node).await?;
@@ -178,7 +178,7 @@ impl NetSupervisorState {
         Ok(())
     }
 
-    fn accept(&mut self, myself: ActorRef<NetSupervisorMessage>) {
+    fn start_accepting(&mut self, myself: ActorRef<NetSupervisorMessage>) {
         let planes = Plane::BOTH.map(|plane| accept_all(Arc::clone(&self.shared), plane));
         let task = self.shared.runtime.spawn(futures_util::future::join_all(planes));
         self.accepting = Some(task.abort_handle());
@@ -200,7 +200,7 @@ impl NetSupervisorState {
         self.shared.tls_identity.close(&self.shared.endpoints);
         self.stop_accepting();
         for slot in self.peers.values() {
-            slot.tell(PeerMsg::Event(PeerEvent::Stop));
+            slot.notify(PeerMsg::Event(PeerEvent::Stop));
         }
     }
 
@@ -224,9 +224,9 @@ async fn accept_all(shared: Arc<NetShared>, plane: Plane) {
     while let Some(incoming) = shared.endpoint(plane).accept().await {
         match Arc::clone(&permits).try_acquire_owned() {
             Ok(permit) => {
-                let of_task = Arc::clone(&shared);
+                let task_shared = Arc::clone(&shared);
                 shared.runtime.spawn(async move {
-                    welcome(&of_task, plane, incoming).await;
+                    handle_incoming(&task_shared, plane, incoming).await;
                     drop(permit);
                 });
             }
@@ -235,24 +235,27 @@ async fn accept_all(shared: Arc<NetShared>, plane: Plane) {
     }
 }
 
-async fn welcome(shared: &NetShared, plane: Plane, incoming: Incoming) {
+async fn handle_incoming(shared: &NetShared, plane: Plane, incoming: Incoming) {
     let from = incoming.remote_address();
     match handshake::accept(shared, plane, incoming).await {
         Ok(None) => {}
         Ok(Some(established)) => {
-            shared.tell(established.hello.node, PeerMsg::Arrived(established));
+            shared.notify(established.hello.node, PeerMsg::Connected(established));
         }
         Err(rejected) => {
             let known = rejected.node.filter(|node| shared.slot(*node).is_some());
             match known {
                 // The peer's actor logs it, once.
                 Some(node) => {
-                    shared.tell(node, PeerMsg::Event(PeerEvent::Refused { why: rejected.why }));
+                    shared.notify(
+                        node,
+                        PeerMsg::Event(PeerEvent::Rejected { reason: rejected.reason }),
+                    );
                 }
                 None => {
-                    if let Some(withheld) = shared.refusals_logged.lock().pass(Instant::now()) {
-                        let why = rejected.why;
-                        tracing::warn!(%from, why, withheld, "rejected an incoming connection");
+                    if let Some(withheld) = shared.rejection_log.lock().try_log(Instant::now()) {
+                        let reason = rejected.reason;
+                        tracing::warn!(%from, reason, withheld, "rejected an incoming connection");
                     }
                 }
             }

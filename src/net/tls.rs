@@ -44,14 +44,14 @@ fn client(
 ) -> Result<QuicClientConfig, IdentityError> {
     let mut tls = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|error| unusable("TLS 1.3 configuration", error))?
+        .map_err(|error| invalid("TLS 1.3 configuration", error))?
         .with_root_certificates(roots)
         .with_client_auth_cert(chain(identity)?, key(identity)?)
-        .map_err(|error| unusable("node certificate", error))?;
+        .map_err(|error| invalid("node certificate", error))?;
     tls.alpn_protocols = vec![alpn.to_vec()];
     // No resumption: every connection proves both identities.
     tls.resumption = Resumption::disabled();
-    QuicClientConfig::try_from(tls).map_err(|error| unusable("TLS 1.3 configuration", error))
+    QuicClientConfig::try_from(tls).map_err(|error| invalid("TLS 1.3 configuration", error))
 }
 
 fn server(
@@ -60,16 +60,16 @@ fn server(
 ) -> Result<QuicServerConfig, IdentityError> {
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
         .build()
-        .map_err(|error| unusable("CA certificate", error))?;
+        .map_err(|error| invalid("CA certificate", error))?;
     let mut tls = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|error| unusable("TLS 1.3 configuration", error))?
+        .map_err(|error| invalid("TLS 1.3 configuration", error))?
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain(identity)?, key(identity)?)
-        .map_err(|error| unusable("node certificate", error))?;
+        .map_err(|error| invalid("node certificate", error))?;
     tls.alpn_protocols = vec![ALPN.to_vec(), ALPN_RENEW.to_vec()];
     tls.send_tls13_tickets = 0;
-    QuicServerConfig::try_from(tls).map_err(|error| unusable("TLS 1.3 configuration", error))
+    QuicServerConfig::try_from(tls).map_err(|error| invalid("TLS 1.3 configuration", error))
 }
 
 fn provider() -> Arc<CryptoProvider> {
@@ -79,7 +79,7 @@ fn provider() -> Arc<CryptoProvider> {
 fn roots(identity: &NodeIdentity) -> Result<RootCertStore, IdentityError> {
     let mut roots = RootCertStore::empty();
     for der in certificates("CA certificate", &identity.ca_pem)? {
-        roots.add(der).map_err(|error| unusable("CA certificate", error))?;
+        roots.add(der).map_err(|error| invalid("CA certificate", error))?;
     }
     Ok(roots)
 }
@@ -91,7 +91,7 @@ fn chain(identity: &NodeIdentity) -> Result<Vec<CertificateDer<'static>>, Identi
 /// Parses the node's private key.
 pub(super) fn key(identity: &NodeIdentity) -> Result<PrivateKeyDer<'static>, IdentityError> {
     PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
-        .map_err(|error| unusable("node key", error))
+        .map_err(|error| invalid("node key", error))
 }
 
 fn certificates(
@@ -100,9 +100,9 @@ fn certificates(
 ) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
     CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
-        .map_err(|error| unusable(what, error))
+        .map_err(|error| invalid(what, error))
 }
 
-fn unusable(what: &'static str, error: impl std::fmt::Display) -> IdentityError {
-    IdentityError::Bad { what, why: error.to_string() }
+fn invalid(what: &'static str, error: impl std::fmt::Display) -> IdentityError {
+    IdentityError::Invalid { what, reason: error.to_string() }
 }

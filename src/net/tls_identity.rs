@@ -28,12 +28,12 @@ struct CurrentIdentity {
 }
 
 /// The server configurations, and whether connections are accepted.
-struct ConnectionEntrance {
+struct AcceptorConfig {
     config: [ServerConfig; 2],
     open: bool,
 }
 
-impl ConnectionEntrance {
+impl AcceptorConfig {
     fn apply(&self, endpoints: &[Endpoint; 2]) {
         for (endpoint, config) in endpoints.iter().zip(&self.config) {
             endpoint.set_server_config(self.open.then(|| config.clone()));
@@ -45,7 +45,7 @@ impl ConnectionEntrance {
 pub(super) struct TlsIdentity {
     transport: [Arc<TransportConfig>; 2],
     current: ArcSwap<CurrentIdentity>,
-    entrance: Mutex<ConnectionEntrance>,
+    acceptor: Mutex<AcceptorConfig>,
     identity: watch::Sender<Arc<NodeIdentity>>,
 }
 
@@ -55,27 +55,27 @@ impl TlsIdentity {
         identity: NodeIdentity,
         transport: [Arc<TransportConfig>; 2],
     ) -> Result<Self, IdentityError> {
-        let (current, config) = prepare(&identity, &transport)?;
+        let (current, config) = build_configs(&identity, &transport)?;
         Ok(Self {
             transport,
             current: ArcSwap::from_pointee(current),
-            entrance: Mutex::new(ConnectionEntrance { config, open: false }),
+            acceptor: Mutex::new(AcceptorConfig { config, open: false }),
             identity: watch::Sender::new(Arc::new(identity)),
         })
     }
 
     /// Starts accepting connections.
     pub(super) fn open(&self, endpoints: &[Endpoint; 2]) {
-        let mut entrance = self.entrance.lock();
-        entrance.open = true;
-        entrance.apply(endpoints);
+        let mut acceptor = self.acceptor.lock();
+        acceptor.open = true;
+        acceptor.apply(endpoints);
     }
 
     /// Stops accepting connections.
     pub(super) fn close(&self, endpoints: &[Endpoint; 2]) {
-        let mut entrance = self.entrance.lock();
-        entrance.open = false;
-        entrance.apply(endpoints);
+        let mut acceptor = self.acceptor.lock();
+        acceptor.open = false;
+        acceptor.apply(endpoints);
     }
 
     /// Replaces the identity for new connections.
@@ -84,20 +84,20 @@ impl TlsIdentity {
         identity: NodeIdentity,
         endpoints: &[Endpoint; 2],
     ) -> Result<(), IdentityError> {
-        let (current, config) = prepare(&identity, &self.transport)?;
-        let mut entrance = self.entrance.lock();
-        entrance.config = config;
-        entrance.apply(endpoints);
+        let (current, config) = build_configs(&identity, &self.transport)?;
+        let mut acceptor = self.acceptor.lock();
+        acceptor.config = config;
+        acceptor.apply(endpoints);
         self.current.store(Arc::new(current));
         self.identity.send_replace(Arc::new(identity));
         Ok(())
     }
 
-    pub(super) fn dial(&self, plane: Plane) -> ClientConfig {
+    pub(super) fn dial_config(&self, plane: Plane) -> ClientConfig {
         self.current.load().dial[plane as usize].clone()
     }
 
-    pub(super) fn renew(&self) -> ClientConfig {
+    pub(super) fn renewal_config(&self) -> ClientConfig {
         self.current.load().renew.clone()
     }
 
@@ -112,7 +112,7 @@ impl TlsIdentity {
     }
 }
 
-fn prepare(
+fn build_configs(
     identity: &NodeIdentity,
     transport: &[Arc<TransportConfig>; 2],
 ) -> Result<(CurrentIdentity, [ServerConfig; 2]), IdentityError> {
@@ -123,13 +123,16 @@ fn prepare(
         config.initial_dst_cid_provider(Arc::new(move || plane.connection_id()));
         config
     };
-    let generation = identity.shown()?.stamp.generation;
+    let generation = identity.presented_cert()?.stamp.generation;
     let dial = Plane::BOTH.map(|plane| client(tls.dial.clone(), plane));
     let current = CurrentIdentity { dial, renew: client(tls.renew, Plane::Control), generation };
-    Ok((current, transport.each_ref().map(|transport| server(Arc::clone(&tls.server), transport))))
+    Ok((
+        current,
+        transport.each_ref().map(|transport| server_config(Arc::clone(&tls.server), transport)),
+    ))
 }
 
-fn server(crypto: Arc<QuicServerConfig>, transport: &Arc<TransportConfig>) -> ServerConfig {
+fn server_config(crypto: Arc<QuicServerConfig>, transport: &Arc<TransportConfig>) -> ServerConfig {
     let mut server = ServerConfig::with_crypto(crypto);
     // Migration is off: a node whose address changes has restarted.
     server.transport_config(Arc::clone(transport)).migration(false).max_incoming(MAX_INCOMING);

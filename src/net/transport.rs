@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 
 use crate::config::NetOptions;
 use crate::net::error::NetError;
-use crate::net::hub::DataHub;
+use crate::net::executor::DataPlaneExecutor;
 use crate::net::identity::NodeIdentity;
 use crate::net::plane::Plane;
 use crate::net::port::{self, SortingSocket};
@@ -26,12 +26,12 @@ use crate::net::{ServiceId, tls};
 const MAX_PACKET: u16 = 6_500;
 /// The maximum number of bidirectional streams that a peer may open on the data connection: its
 /// bulk streams and the handshake's stream.
-const BULK_STREAMS: u32 = 256;
+const MAX_BULK_STREAMS: u32 = 256;
 /// The receive window of one stream: the bandwidth of a fast network times the pause of a slow
 /// reader.
 const STREAM_WINDOW: u32 = 4 << 20;
 /// The window of a whole connection, which bounds the memory that a peer can occupy on this node.
-const WINDOW: u32 = 16 << 20;
+const CONNECTION_WINDOW: u32 = 16 << 20;
 /// The round-trip time assumed before the first measurement. It is far above that of a cluster, but
 /// low enough that a lost first packet is retransmitted soon.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
@@ -41,13 +41,13 @@ const INITIAL_RTT: Duration = Duration::from_millis(50);
 const INITIAL_WINDOW: u64 = 256 << 10;
 /// The number of packets received before an acknowledgement is required. Fewer acknowledgements
 /// increase throughput.
-const ACK_EVERY: u32 = 10;
+const ACK_THRESHOLD: u32 = 10;
 /// The datagram buffer in each direction. Excess datagrams are dropped, which load reports
 /// tolerate.
 const DATAGRAM_BUFFER: usize = 64 << 10;
 /// The data connection's idle timeout as a multiple of the control connection's. The control
 /// connection detects failed peers; this timeout only closes a link whose data connection is stuck.
-const DATA_PATIENCE: u32 = 5;
+const DATA_TIMEOUT_FACTOR: u32 = 5;
 
 /// The QUIC endpoints that share one port.
 pub(super) struct BoundEndpoints {
@@ -55,7 +55,7 @@ pub(super) struct BoundEndpoints {
     /// Indexed by [`Plane`].
     pub endpoints: [Endpoint; 2],
     /// Runs the data-plane endpoint.
-    pub hub: Arc<DataHub>,
+    pub executor: Arc<DataPlaneExecutor>,
     pub tls_identity: TlsIdentity,
 }
 
@@ -67,21 +67,22 @@ pub(super) fn bind(
     runtime: &Handle,
 ) -> Result<BoundEndpoints, NetError> {
     let failed = |source| NetError::Bind { addr: listen, source };
-    let transports = [transport(options, Plane::Control)?, transport(options, Plane::Data)?];
+    let transports =
+        [transport_config(options, Plane::Control)?, transport_config(options, Plane::Data)?];
     let tls_identity = TlsIdentity::new(identity.clone(), transports.map(Arc::new))?;
     let [control, data] = port::bind(listen).map_err(failed)?;
     let addr = control.local_addr().map_err(failed)?;
     let control = TokioRuntime.wrap_udp_socket(control).map_err(failed)?;
-    let hub = DataHub::start(runtime).map_err(failed)?;
-    let data = hub.wrap_udp_socket(data).map_err(failed)?;
+    let executor = DataPlaneExecutor::start(runtime).map_err(failed)?;
+    let data = executor.wrap_udp_socket(data).map_err(failed)?;
     let [control, data] = SortingSocket::pair(&[control, data]);
     let endpoint = |plane, socket: Arc<SortingSocket>, runtime: Arc<dyn Runtime>| {
         let config = endpoint_config(identity, plane)?;
         Endpoint::new_with_abstract_socket(config, None, socket, runtime).map_err(failed)
     };
     let control = endpoint(Plane::Control, control, Arc::new(TokioRuntime))?;
-    let data = endpoint(Plane::Data, data, hub.clone())?;
-    Ok(BoundEndpoints { addr, endpoints: [control, data], hub, tls_identity })
+    let data = endpoint(Plane::Data, data, executor.clone())?;
+    Ok(BoundEndpoints { addr, endpoints: [control, data], executor, tls_identity })
 }
 
 fn endpoint_config(identity: &NodeIdentity, plane: Plane) -> Result<EndpointConfig, NetError> {
@@ -93,33 +94,33 @@ fn endpoint_config(identity: &NodeIdentity, plane: Plane) -> Result<EndpointConf
     config
         .cid_generator(move || Box::new(RandomIds(plane)))
         .max_udp_payload_size(MAX_PACKET)
-        .map_err(|error| NetError::Options(error.to_string()))?;
+        .map_err(|error| NetError::InvalidOptions(error.to_string()))?;
     Ok(config)
 }
 
-fn transport(options: &NetOptions, plane: Plane) -> Result<TransportConfig, NetError> {
-    let (patience, bidi_streams) = match plane {
+fn transport_config(options: &NetOptions, plane: Plane) -> Result<TransportConfig, NetError> {
+    let (timeout_factor, bidi_streams) = match plane {
         // The only bidirectional stream is that of the hello.
         Plane::Control => (1, 1),
-        Plane::Data => (DATA_PATIENCE, BULK_STREAMS),
+        Plane::Data => (DATA_TIMEOUT_FACTOR, MAX_BULK_STREAMS),
     };
-    let silence = IdleTimeout::try_from(options.silence.saturating_mul(patience))
-        .map_err(|_| NetError::Options("`silence` is too long".to_owned()))?;
+    let idle_timeout = IdleTimeout::try_from(options.silence.saturating_mul(timeout_factor))
+        .map_err(|_| NetError::InvalidOptions("`silence` is too long".to_owned()))?;
     let mut mtu = MtuDiscoveryConfig::default();
     mtu.upper_bound(MAX_PACKET);
     let mut acks = AckFrequencyConfig::default();
-    acks.ack_eliciting_threshold(VarInt::from_u32(ACK_EVERY));
+    acks.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
     let mut congestion = CubicConfig::default();
     congestion.initial_window(INITIAL_WINDOW);
     let mut transport = TransportConfig::default();
     transport
-        .max_idle_timeout(Some(silence))
-        .keep_alive_interval(Some(options.keep_alive.saturating_mul(patience)))
+        .max_idle_timeout(Some(idle_timeout))
+        .keep_alive_interval(Some(options.keep_alive.saturating_mul(timeout_factor)))
         .max_concurrent_uni_streams(VarInt::from_u32(ServiceId::ALL.len() as u32))
         .max_concurrent_bidi_streams(VarInt::from_u32(bidi_streams))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW))
-        .receive_window(VarInt::from_u32(WINDOW))
-        .send_window(u64::from(WINDOW))
+        .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
+        .send_window(u64::from(CONNECTION_WINDOW))
         .initial_rtt(INITIAL_RTT)
         .mtu_discovery_config(Some(mtu))
         .enable_segmentation_offload(true)

@@ -8,19 +8,19 @@
 //! | child | on failure | on shutdown |
 //! |---|---|---|
 //! | [`Net`] | peers are supervised; a failed connection is redialed | 9th: flushes, notifies peers, closes |
-//! | [`Consensus`] | restarts from disk a few times; a disk failure [stops the node](Node::ends) | 6th: closes its session, syncs its log |
+//! | [`Consensus`] | restarts from disk a few times; a disk failure [stops the node](Node::wait_for_exit) | 6th: closes its session, syncs its log |
 //! | [`Blobs`] | a failed repair round is retried | 8th: stops repair |
 //! | [`Functions`] | a failed actor is replaced, and its call fails with `FAASM_EFAILED` | last, with any remaining guests |
 //! | [`Scheduler`] | restarts; its accounting survives | 5th: stops load reports |
-//! | [`State`] | a damaged replica is rebuilt; the thread restarts a few times, then [the node stops](Node::ends) | 7th: stops its thread |
+//! | [`State`] | a damaged replica is rebuilt; the thread restarts a few times, then [the node stops](Node::wait_for_exit) | 7th: stops its thread |
 //! | [`Worlds`] | has only a task that watches peers | 7th: stops that task |
 //! | [`CallService`] | restarts; its tables survive | 1st: rejects new calls, waits for running ones; 4th: stops its timer |
 //! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
 //! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
 
+mod bootstrap;
 mod data_dir;
 mod draining;
-mod founding;
 mod modules;
 mod peers;
 
@@ -70,12 +70,12 @@ const COMPILED_DIR: &str = "compiled";
 const STATE_DIR: &str = "state";
 const SPILL_DIR: &str = "spill";
 /// The file cache may use the machine's memory divided by this number.
-const FILES: u64 = 8;
+const FILE_CACHE_DIVISOR: u64 = 8;
 
 /// How often the node checks whether it was removed or a component has failed permanently.
-const LOOK: Duration = Duration::from_millis(500);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval of garbage collection for file trees.
-const SWEEP: Duration = Duration::from_secs(6 * 3600);
+const TREE_SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
 /// A running node.
 pub struct Node {
@@ -84,12 +84,12 @@ pub struct Node {
     calls: Supervised,
     gateway: GatewayServer,
     /// Tasks that track membership and certificates, and collect garbage.
-    following: Vec<AbortHandle>,
+    background_tasks: Vec<AbortHandle>,
 }
 
 /// Why a node stops without being asked to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NodeEnding {
+pub enum NodeExitReason {
     /// Consensus or the state store has failed permanently.
     Failed(String),
     /// The cluster has removed it.
@@ -111,15 +111,16 @@ impl Node {
         let (quic, http) = (address.quic, address.http);
         let dir = &config.data_dir;
         // Check this before bootstrapping, to avoid creating a cluster that nobody can log in to.
-        let new = config.cluster.founders().contains(&me) && !dir.join(RAFT_DIR).exists();
-        gateway::check(http, config.cluster.admin_token_hash.is_some() || !new)?;
+        let is_bootstrap = config.cluster.founders().contains(&me) && !dir.join(RAFT_DIR).exists();
+        gateway::check_address(http, config.cluster.admin_token_hash.is_some() || !is_bootstrap)?;
         std::fs::create_dir_all(dir)
             .with_context(|| format!("failed to create {}", dir.display()))?;
         data_dir::make_private_or_warn(dir);
-        let incarnation = crate::consensus::membership::identity::load_and_bump(dir, me, cluster)?;
+        let incarnation =
+            crate::consensus::membership::identity::next_incarnation(dir, me, cluster)?;
         let identity = NodeIdentity::load(&dir.join(TLS_DIR))?;
-        let (key, shown) = (identity.key()?, identity.clone());
-        let peers = peers::at_start(me, dir, &config.cluster);
+        let (key, gateway_identity) = (identity.key()?, identity.clone());
+        let peers = peers::initial_peers(me, dir, &config.cluster);
         let net = Net::start(NetSetup {
             me,
             incarnation,
@@ -129,7 +130,7 @@ impl Node {
             identity,
             options: config.options.net.clone(),
         })?;
-        let (handles, worlds) = components(&config, net, incarnation, http, key).await?;
+        let (handles, worlds) = start_components(&config, net, incarnation, http, key).await?;
         // These protect the data where the directory itself is shared, or is opened up later.
         for part in [RAFT_DIR, TLS_DIR, BLOBS_DIR, COMPILED_DIR, STATE_DIR, SPILL_DIR] {
             data_dir::make_private_or_warn(&dir.join(part));
@@ -139,14 +140,14 @@ impl Node {
             address: http,
             handles: handles.clone(),
             options: config.options.gateway.clone(),
-            identity: shown,
+            identity: gateway_identity,
         })
         .await?;
         handles.net.open();
         let (net, consensus) = (handles.net.clone(), handles.consensus.clone());
         let control = handles.net.runtime();
-        let certs = certs::follow(me, config.certs_dir(), net.clone(), consensus.clone());
-        let members = peers::follow(
+        let certs = certs::run_renewal(me, config.certs_dir(), net.clone(), consensus.clone());
+        let members = peers::track_membership(
             me,
             dir.clone(),
             net.clone(),
@@ -154,15 +155,15 @@ impl Node {
             DrainMode::new(handles.scheduler.clone(), handles.blobs.clone(), control.clone()),
             peers,
         );
-        let shown = show_identity(net, gateway.tls());
-        let following = vec![
+        let gateway_identity = sync_gateway_certificate(net, gateway.tls());
+        let background_tasks = vec![
             control.spawn(certs).abort_handle(),
             control.spawn(members).abort_handle(),
-            control.spawn(shown).abort_handle(),
+            control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
         ];
         tracing::info!(node = %me, %incarnation, %quic, %http, "node started");
-        Ok(Self { handles, worlds, calls, gateway, following })
+        Ok(Self { handles, worlds, calls, gateway, background_tasks })
     }
 
     pub fn handles(&self) -> &NodeHandles {
@@ -176,16 +177,16 @@ impl Node {
 
     /// Waits until the node must stop, because it was removed or a component failed permanently. By
     /// then it no longer accepts calls.
-    pub async fn ends(&self) -> NodeEnding {
-        let mut looks = tokio::time::interval(LOOK);
+    pub async fn wait_for_exit(&self) -> NodeExitReason {
+        let mut ticks = tokio::time::interval(HEALTH_CHECK_INTERVAL);
         loop {
-            looks.tick().await;
+            ticks.tick().await;
             if self.was_removed() {
-                return NodeEnding::Removed;
+                return NodeExitReason::Removed;
             }
             let failure = self.handles.consensus.failure();
-            if let Some(why) = failure.or_else(|| self.handles.state.failure()) {
-                return NodeEnding::Failed(why);
+            if let Some(reason) = failure.or_else(|| self.handles.state.failure()) {
+                return NodeExitReason::Failed(reason);
             }
         }
     }
@@ -200,8 +201,8 @@ impl Node {
     /// Rejects new calls, gives running calls `grace` to finish, and then stops all components.
     pub async fn stop(self, grace: Duration) {
         let close = Duration::from_secs(1);
-        self.following.iter().for_each(AbortHandle::abort);
-        self.gateway.begin_to_stop();
+        self.background_tasks.iter().for_each(AbortHandle::abort);
+        self.gateway.begin_shutdown();
         self.handles.call_service().drain(grace).await;
         self.gateway.stop(close).await;
         self.handles.monitor.stop(close).await;
@@ -217,35 +218,35 @@ impl Node {
 
 /// Whether a node has been started with this data directory.
 pub fn has_started(dir: &std::path::Path) -> bool {
-    crate::consensus::membership::identity::is_of_a_node(dir)
+    crate::consensus::membership::identity::has_identity(dir)
 }
 
 /// Periodically deletes the values that no file tree refers to.
 fn sweep_trees(handles: &NodeHandles) -> impl Future<Output = ()> + use<> {
     let records = handles.records.clone();
-    let knows = move |job| -> BoxFuture<'static, bool> {
+    let job_exists = move |job| -> BoxFuture<'static, bool> {
         let records = records.clone();
         Box::pin(async move {
             !matches!(records.record(job).await, Err(error) if error.code == Errno::NoEnt)
         })
     };
-    let mut sweep = TreeSweep::new(handles.files.clone(), Box::new(knows));
+    let mut sweep = TreeSweep::new(handles.files.clone(), Box::new(job_exists));
     async move {
         loop {
-            tokio::time::sleep(SWEEP).await;
-            let removed = sweep.look().await;
+            tokio::time::sleep(TREE_SWEEP_INTERVAL).await;
+            let removed = sweep.run_pass().await;
             tracing::debug!(removed, "collected garbage from file trees");
         }
     }
 }
 
 /// Keeps the gateway's TLS certificate the same as the one that the node presents to peers.
-async fn show_identity(net: Net, tls: Option<ClientTls>) {
+async fn sync_gateway_certificate(net: Net, tls: Option<ClientTls>) {
     let Some(tls) = tls else { return };
     let mut identity = net.identity();
     while identity.changed().await.is_ok() {
-        let now = identity.borrow_and_update().clone();
-        if let Err(error) = tls.set_identity(&now) {
+        let current = identity.borrow_and_update().clone();
+        if let Err(error) = tls.set_identity(&current) {
             tracing::warn!(%error, "failed to update the gateway's certificate; still using the previous one");
         }
     }
@@ -272,10 +273,10 @@ fn consensus_setup(
     let founder = config.cluster.founders().contains(&me);
     let (start, founding) = match founder {
         true => (
-            FirstStart::Founder(config.cluster.clone()),
-            Some(founding::of(&config.cluster, &config.certs_dir())),
+            FirstStart::Bootstrap(config.cluster.clone()),
+            Some(bootstrap::command(&config.cluster, &config.certs_dir())),
         ),
-        false => (FirstStart::Joiner, None),
+        false => (FirstStart::Join, None),
     };
 
     ConsensusSetup {
@@ -285,12 +286,12 @@ fn consensus_setup(
         dir: config.data_dir.join(RAFT_DIR),
         http: http.to_string(),
         key: Some(key),
-        founding,
+        bootstrap_command: founding,
         options: config.options.consensus.clone(),
     }
 }
 
-async fn components(
+async fn start_components(
     config: &NodeConfig,
     net: Net,
     incarnation: Incarnation,
@@ -322,7 +323,7 @@ async fn components(
         imports: crate::mpi::dispatch::link,
     })?;
     let packets = net.packet_receiver();
-    functions.receive_by(Box::new(move |until, done| packets.receive_until(until, done)));
+    functions.set_network_poller(Box::new(move |until, done| packets.receive_until(until, done)));
     let (loaded, session) = (functions.clone(), consensus.clone());
     let scheduler = Scheduler::start(SchedulerSetup {
         me,
@@ -330,7 +331,7 @@ async fn components(
         workers: functions.workers(),
         capacity: functions.capacity(),
         net: net.clone(),
-        modules: Arc::new(move || loaded.modules(MAX_MODULES)),
+        modules: Arc::new(move || loaded.cached_modules(MAX_MODULES)),
         accepting: Arc::new(move || session.session_is_live()),
     })
     .await?;
@@ -343,8 +344,10 @@ async fn components(
         consensus: consensus.clone(),
     })
     .await?;
-    let files =
-        StateTrees::new(state.clone(), ByteBudget::new(memory::total_or_default() / FILES))?;
+    let files = StateTrees::new(
+        state.clone(),
+        ByteBudget::new(memory::total_or_default() / FILE_CACHE_DIVISOR),
+    )?;
     let worlds = Worlds::start(me, &net, functions.workers());
     let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me, &control)?;
     let spans = SpanLog::new(options.monitor.span_bytes, exporter);
@@ -356,9 +359,9 @@ async fn components(
         options: options.calls.clone(),
         scheduler: scheduler.clone(),
         net: Arc::new(net.clone()),
-        registry: Arc::new(consensus.clone()),
+        consensus: Arc::new(consensus.clone()),
         instances: Arc::new(functions.clone()),
-        state: Some(state.space()),
+        state: Some(state.provider()),
         files: Some(files.clone()),
         spans: Some(spans.clone()),
         spill: Some(spill),
@@ -372,8 +375,8 @@ async fn components(
         dir: dir.clone(),
         net: net.clone(),
         scheduler: scheduler.clone(),
-        ended: spans,
-        living: calls.clone(),
+        finished: spans,
+        active: calls.clone(),
     })?;
     let cluster = Arc::from(config.cluster.name.as_str());
     let handles = NodeHandles {

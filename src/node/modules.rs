@@ -13,9 +13,9 @@ use crate::instance::ModuleSource;
 use crate::wire::consensus::ConsensusCommand;
 
 /// The time limit for fetching a module from another node.
-const FETCH_TIME: Duration = Duration::from_secs(30);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit for storing and registering an artifact in the background.
-const RECORD_TIME: Duration = Duration::from_secs(60);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct RegistryModules {
     consensus: Consensus,
@@ -31,22 +31,22 @@ impl RegistryModules {
 }
 
 impl ModuleSource for RegistryModules {
-    fn blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
         let blobs = self.blobs.clone();
         Box::pin(async move {
-            let got = blobs.get(hash, Instant::now() + FETCH_TIME).await;
+            let got = blobs.get(hash, Instant::now() + FETCH_TIMEOUT).await;
             got.map_err(|error| error.to_string())
         })
     }
 
-    fn recorded(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
+    fn recorded_artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
         self.consensus.artifact(wasm, engine)
     }
 
-    fn record(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: Bytes) {
+    fn record_artifact(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: Bytes) {
         let control = self.control.clone();
         control.spawn(async move {
-            let deadline = Instant::now() + RECORD_TIME;
+            let deadline = Instant::now() + RECORD_TIMEOUT;
             let stored = match self.blobs.put(artifact, deadline).await {
                 Ok(hash) => hash,
                 Err(error) => {

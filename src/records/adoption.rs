@@ -15,13 +15,13 @@ use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallRequest;
 use crate::wire::records::{CallRow, RowOp, RowPhase};
 
-const MOST: usize = 1_000;
-const AT_ONCE: usize = 16;
+const MAX_ROWS_PER_ROUND: usize = 1_000;
+const MAX_CONCURRENT_ADOPTIONS: usize = 16;
 /// How long nodes may take to terminate earlier attempts. After that, the call waits for the next
 /// round.
-const CLEAR_TIME: Duration = Duration::from_secs(3);
+const FENCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long after its request a row without a coordinator may stay in `Preparing`, in milliseconds.
-const PREPARING_MS: u64 = 120_000;
+const PREPARE_TIMEOUT_MS: u64 = 120_000;
 
 pub struct Adopter {
     invoker: Arc<Invoker>,
@@ -35,15 +35,15 @@ impl Adopter {
     }
 
     /// Starts a round of adoptions in the background, unless one is in progress.
-    pub fn look(&self) {
+    pub fn start_round(&self) {
         let node = &self.invoker.records.calls.node;
         let round = self.round.clone().try_acquire_owned().ok();
-        let Some(round) = round.filter(|_| node.scheduler.accepting()) else { return };
+        let Some(round) = round.filter(|_| node.scheduler.is_accepting()) else { return };
         let invoker = self.invoker.clone();
         node.spawn(async move {
             let invoker = &invoker;
-            let deserted = futures_util::stream::iter(invoker.records.rows.0.deserted(MOST).await);
-            let adopted = deserted.for_each_concurrent(AT_ONCE, |row| async move {
+            let unassigned = futures_util::stream::iter(invoker.records.rows.0.unassigned(MAX_ROWS_PER_ROUND).await);
+            let adopted = unassigned.for_each_concurrent(MAX_CONCURRENT_ADOPTIONS, |row| async move {
                 if let Err(error) = adopt(invoker, &row).await {
                     tracing::debug!(call = %row.call, %error, "failed to adopt a call; will retry");
                 }
@@ -58,33 +58,35 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     let rows = &invoker.records.rows;
     if row.phase == RowPhase::Preparing {
         // The call was never acknowledged, so it can be deleted.
-        if row.session != 0 || clock::now_ms() > row.requested_us / 1000 + PREPARING_MS {
-            rows.change(row, RowOp::Withdraw { term: row.term }).await?;
+        if row.session != 0 || clock::now_ms() > row.requested_us / 1000 + PREPARE_TIMEOUT_MS {
+            rows.change(row, RowOp::Withdraw { fencing_token: row.fencing_token }).await?;
         }
         return Ok(());
     }
-    let (order, input) = rows.order(row).await?;
+    let (stored_spec, input) = rows.read_spec(row).await?;
     if !row.schedule.is_empty() {
-        return schedules::fire(&invoker.records, row, order, &input).await;
+        return schedules::fire(&invoker.records, row, stored_spec, &input).await;
     }
     let was_lost = row.phase == RowPhase::Running;
-    let tries = row.tries + u32::from(was_lost);
-    if tries > 0 {
-        clear_everywhere(invoker, row).await?;
+    let prior_attempts = row.prior_attempts + u32::from(was_lost);
+    if prior_attempts > 0 {
+        fence_on_all_nodes(invoker, row).await?;
     }
-    let admitted = if was_lost && (tries > order.retries || !order.is_repeatable()) {
+    let admitted = if was_lost
+        && (prior_attempts > stored_spec.retries || !stored_spec.is_retryable())
+    {
         let detail = format!(
             "the call's coordinator {} was lost; upload the function with --retries to retry \
              such calls",
-            row.home
+            row.coordinator
         );
         Err(CallError::new(Errno::HostLost, detail))
     } else {
-        let next = CallRow { term: row.term + 1, tries, ..row.clone() };
-        order.request(row, input).and_then(|request| invoker.admit(request, Some(&next)))
+        let next = CallRow { fencing_token: row.fencing_token + 1, prior_attempts, ..row.clone() };
+        stored_spec.into_request(row, input).and_then(|request| invoker.admit(request, Some(&next)))
     };
     match admitted {
-        Ok(call) => call.take().await,
+        Ok(call) => call.take_over().await,
         Err(error) => match error.code {
             // Transient errors: this node or another one tries again in a later round.
             Errno::Unavailable | Errno::NoMem | Errno::Full | Errno::Quota => return Err(error),
@@ -95,16 +97,19 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
 }
 
 /// Has every node with a session confirm that it has terminated and fenced the earlier attempts.
-async fn clear_everywhere(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
+async fn fence_on_all_nodes(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     let calls = &invoker.records.calls;
     let node = &calls.node;
-    let until = clock::now() + CLEAR_TIME;
-    let is_clear_here = calls.clear(row.call, row.term);
-    let others = node.registry.sessions().into_keys().filter(|other| *other != node.me);
-    let request = || CallRequest::Clear(row.call, row.term);
-    let asked: Vec<_> = others.map(|other| node.insist(other, request, until)).collect();
-    let answers = join_all(asked).await;
-    if !answers.contains(&false) && (is_clear_here || calls.clear(row.call, row.term)) {
+    let deadline = clock::now() + FENCE_TIMEOUT;
+    let is_fenced_here = calls.fence(row.call, row.fencing_token);
+    let others = node.consensus.sessions().into_keys().filter(|other| *other != node.me);
+    let request = || CallRequest::FenceTree(row.call, row.fencing_token);
+    let requests: Vec<_> =
+        others.map(|other| node.poll_until_done(other, request, deadline)).collect();
+    let confirmations = join_all(requests).await;
+    if !confirmations.contains(&false)
+        && (is_fenced_here || calls.fence(row.call, row.fencing_token))
+    {
         return Ok(());
     }
     let detail = "a node has not confirmed that it terminated the call's earlier attempts";

@@ -8,10 +8,10 @@ use std::sync::Weak;
 use futures_util::future::BoxFuture;
 
 use super::Records;
-use super::accepted::persist;
+use super::durable::retry_while_coordinator;
 use crate::calls::spec::AttemptLog;
 use crate::id::Attempt;
-use crate::wire::records::{CallRow, RowAnswer, RowOp};
+use crate::wire::records::{CallRow, RowOp, RowResponse};
 
 /// The attempt log of a durable call under one fencing token.
 pub(super) struct RowAttemptLog {
@@ -24,11 +24,14 @@ impl AttemptLog for RowAttemptLog {
         Box::pin(async move {
             let Some(records) = self.records.upgrade() else { return false };
             let row = &self.row;
-            let op = RowOp::Retry { term: row.term, tries: attempt.tries() };
-            let answer = persist(&records, row, || records.rows.change(row, op.clone())).await;
+            let op =
+                RowOp::Retry { fencing_token: row.fencing_token, prior_attempts: attempt.tries() };
+            let response =
+                retry_while_coordinator(&records, row, || records.rows.change(row, op.clone()))
+                    .await;
             // A successor reads the row only after this session has ended, so it sees the write.
-            matches!(answer, Some(Ok(RowAnswer::Done(_))))
-                && records.calls.node.registry.own_session() == Some(row.session)
+            matches!(response, Some(Ok(RowResponse::Done(_))))
+                && records.calls.node.consensus.own_session() == Some(row.session)
         })
     }
 }

@@ -33,8 +33,8 @@ pub struct ScheduleRule {
 /// Why a rule cannot be evaluated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    #[error("invalid cron expression `{cron}`: {why}")]
-    Expression { cron: String, why: String },
+    #[error("invalid cron expression `{cron}`: {reason}")]
+    Expression { cron: String, reason: String },
     /// The zone is not in this node's time zone database.
     #[error("unknown time zone `{0}` on this node; use an IANA name such as Europe/Berlin")]
     Zone(String),
@@ -99,8 +99,8 @@ impl ScheduleRule {
         }
     }
 
-    fn invalid(&self, why: impl std::fmt::Display) -> RuleError {
-        RuleError::Expression { cron: self.cron.clone(), why: why.to_string() }
+    fn invalid(&self, reason: impl std::fmt::Display) -> RuleError {
+        RuleError::Expression { cron: self.cron.clone(), reason: reason.to_string() }
     }
 }
 

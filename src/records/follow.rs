@@ -14,7 +14,7 @@ use crate::jobs::JobRun;
 use crate::wire::calls::{CallReply, CallRequest, INLINE_MAX, PayloadKind};
 
 /// The initial and maximum polling interval while a call prints nothing.
-const POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
 
 /// Reads a call's log in chunks. If the call is retried, the next attempt's log follows.
 pub struct LogFollower {
@@ -22,11 +22,11 @@ pub struct LogFollower {
     call: CallId,
     attempt: Attempt,
     /// The number of bytes read from the log of `attempt`.
-    at: usize,
-    source: FollowedLog,
+    offset: usize,
+    source: LogSource,
 }
 
-enum FollowedLog {
+enum LogSource {
     /// A job that was launched here.
     Job(Arc<JobRun>),
     /// The node that runs the call.
@@ -34,72 +34,78 @@ enum FollowedLog {
     /// The call's record, which says where the call runs or has the rest of the log.
     Record,
     /// The whole log has been read.
-    Over,
+    Finished,
 }
 
 impl LogFollower {
     /// Starts to follow a call. Fails with `FAASM_ENOENT` if no node knows it.
-    pub async fn of(records: &Arc<Records>, call: CallId) -> Result<Self, CallError> {
+    pub async fn open(records: &Arc<Records>, call: CallId) -> Result<Self, CallError> {
         records.record(call).await?;
         Ok(Self::new(records.clone(), call))
     }
 
     fn new(records: Arc<Records>, call: CallId) -> Self {
-        let source = records.jobs.launched(call).map_or(FollowedLog::Record, FollowedLog::Job);
-        Self { records, call, attempt: Attempt(0), at: 0, source }
+        let source = records.jobs.launched(call).map_or(LogSource::Record, LogSource::Job);
+        Self { records, call, attempt: Attempt(0), offset: 0, source }
     }
 
     /// Returns the next chunk, or `None` at the end of the log.
     pub async fn next(&mut self) -> Result<Option<Bytes>, CallError> {
-        let mut backoff = Backoff::new(POLL.0, POLL.1);
+        let mut backoff = Backoff::new(POLL_BACKOFF.0, POLL_BACKOFF.1);
         loop {
-            let (part, over) = match &self.source {
-                FollowedLog::Over => return Ok(None),
-                FollowedLog::Job(run) => run.output.next(self.at, INLINE_MAX).await,
-                FollowedLog::Node(node) => match self.ask(*node).await {
-                    Some((CallReply::Text(over), part)) => (part, over),
-                    _ => self.look_up().await?,
+            let (chunk, is_eof) = match &self.source {
+                LogSource::Finished => return Ok(None),
+                LogSource::Job(run) => run.output.wait_and_read(self.offset, INLINE_MAX).await,
+                LogSource::Node(node) => match self.read_from_node(*node).await {
+                    Some((CallReply::Data(is_eof), chunk)) => (chunk, is_eof),
+                    _ => self.read_from_record().await?,
                 },
-                FollowedLog::Record => self.look_up().await?,
+                LogSource::Record => self.read_from_record().await?,
             };
-            if over {
-                self.source = FollowedLog::Over;
+            if is_eof {
+                self.source = LogSource::Finished;
             }
-            if !part.is_empty() {
-                self.at += part.len();
-                return Ok(Some(part));
+            if !chunk.is_empty() {
+                self.offset += chunk.len();
+                return Ok(Some(chunk));
             }
             match self.records.root(self.call) {
-                _ if over => {}
-                Some(root) => _ = tokio::time::timeout(backoff.pause(), root.settled.wait()).await,
-                None => tokio::time::sleep(backoff.pause()).await,
+                _ if is_eof => {}
+                Some(root) => {
+                    _ = tokio::time::timeout(backoff.next_delay(), root.settled.wait()).await
+                }
+                None => tokio::time::sleep(backoff.next_delay()).await,
             }
         }
     }
 
-    async fn ask(&self, node: NodeId) -> Option<(CallReply, Bytes)> {
-        let Self { ref records, call, attempt, at, .. } = *self;
+    async fn read_from_node(&self, node: NodeId) -> Option<(CallReply, Bytes)> {
+        let Self { ref records, call, attempt, offset, .. } = *self;
         match node == records.calls.node.me {
-            true => Some(records.printed_here(call, attempt, at as u64)),
+            true => Some(records.read_local_log(call, attempt, offset as u64)),
             false => {
-                records.calls.node.ask(node, CallRequest::Follow(call, attempt, at as u64)).await
+                records
+                    .calls
+                    .node
+                    .request(node, CallRequest::Follow(call, attempt, offset as u64))
+                    .await
             }
         }
     }
 
     /// Finds out where the call runs, or returns the rest of its log if it has completed.
-    async fn look_up(&mut self) -> Result<(Bytes, bool), CallError> {
-        let stored = self.records.stored(self.call).await?;
+    async fn read_from_record(&mut self) -> Result<(Bytes, bool), CallError> {
+        let stored = self.records.find_record(self.call).await?;
         if stored.record.attempt > self.attempt {
             self.attempt = stored.record.attempt;
-            self.at = 0;
+            self.offset = 0;
         }
-        self.source = stored.record.node.map_or(FollowedLog::Record, FollowedLog::Node);
-        if !stored.has_ended() {
+        self.source = stored.record.node.map_or(LogSource::Record, LogSource::Node);
+        if !stored.is_complete() {
             return Ok((Bytes::new(), false));
         }
         let log = self.records.payload(&stored, PayloadKind::Log).await?;
-        Ok((log.slice(self.at.min(log.len())..), true))
+        Ok((log.slice(self.offset.min(log.len())..), true))
     }
 }
 
@@ -120,11 +126,11 @@ impl StreamedCall {
 
     /// Returns the next chunk of the log, or `None` once the call's outcome is recorded.
     pub async fn next(&mut self) -> Option<Bytes> {
-        let part = self.follower.next().await.ok().flatten();
-        if part.is_none() {
+        let chunk = self.follower.next().await.ok().flatten();
+        if chunk.is_none() {
             self.root.settled.wait().await;
         }
-        part
+        chunk
     }
 }
 
@@ -138,15 +144,15 @@ impl Drop for StreamedCall {
 
 impl Records {
     /// Reads the log of an attempt on this node, starting at offset `from`.
-    pub fn printed_here(&self, call: CallId, attempt: Attempt, from: u64) -> (CallReply, Bytes) {
+    pub fn read_local_log(&self, call: CallId, attempt: Attempt, from: u64) -> (CallReply, Bytes) {
         let from = usize::try_from(from).unwrap_or(usize::MAX);
         let Some(live) = self.calls.live(call).filter(|live| live.attempt == attempt) else {
             return (CallReply::Unknown, Bytes::new());
         };
-        let (part, over) = match self.jobs.launched(call) {
+        let (chunk, is_eof) = match self.jobs.launched(call) {
             Some(run) => run.output.read(from, INLINE_MAX),
-            None => (live.control.printed(from, INLINE_MAX), false),
+            None => (live.control.log_text(from, INLINE_MAX), false),
         };
-        (CallReply::Text(over), part)
+        (CallReply::Data(is_eof), chunk)
     }
 }

@@ -8,25 +8,25 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Records;
-use super::accepted::AdmittedCall;
 use super::attempt_log::RowAttemptLog;
+use super::call_store::FIRST_FENCING_TOKEN;
+use super::durable::AdmittedCall;
+use super::encoding::StoredSpec;
 use super::follow::StreamedCall;
-use super::ledger::FIRST_TERM;
 use super::request::{FinishedCall, InvokeRequest};
 use super::root::{RootCall, RunningRoot};
-use super::row_bytes::CallOrder;
-use crate::calls::completion::CallEnd;
-use crate::calls::ports::no_session;
+use crate::calls::completion::CallOutcome;
+use crate::calls::ports::no_session_error;
 use crate::calls::spec::CallSpec;
 use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::id::CallId;
-use crate::instance::EndReason;
+use crate::instance::TerminationReason;
 use crate::wire::calls::PayloadKind;
 use crate::wire::records::{CallRow, RowPhase};
 
 /// How long after a call's deadline its outcome may take to be recorded and read.
-const RECORDED: Duration = Duration::from_secs(5);
+const RECORDING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Creates root calls, with this node as their coordinator.
 pub struct Invoker {
@@ -41,7 +41,7 @@ pub struct Invoker {
 struct AwaitedRoot {
     running: Arc<RunningRoot>,
     /// Whether a drop means that the client has disconnected, which cancels the call.
-    cancels: bool,
+    cancel_on_drop: bool,
 }
 
 impl Drop for AwaitedRoot {
@@ -51,10 +51,10 @@ impl Drop for AwaitedRoot {
         }
         let calls = &self.running.records.calls;
         let running = self.running.clone();
-        if self.cancels {
+        if self.cancel_on_drop {
             calls.cancel_tree(running.root.spec.call);
         }
-        calls.node.spawn(async move { drop(running.remember().await) });
+        calls.node.spawn(async move { drop(running.wait_and_publish().await) });
     }
 }
 
@@ -70,23 +70,23 @@ impl Invoker {
         if request.idempotency.is_some() {
             return Box::pin(self.invoke_keyed(request)).await;
         }
-        let awaited = self.begin_plain(request).await?;
-        let end = awaited.running.remember().await;
-        self.finished(&awaited.running.root.spec, &end).await
+        let awaited = self.start_non_durable(request).await?;
+        let outcome = awaited.running.wait_and_publish().await;
+        self.fetch_result(&awaited.running.root.spec, &outcome).await
     }
 
     /// Creates a non-durable call whose log is streamed while it runs.
     pub async fn stream(&self, request: InvokeRequest) -> Result<StreamedCall, CallError> {
-        let mut awaited = self.begin_plain(request).await?;
-        awaited.cancels = false;
+        let mut awaited = self.start_non_durable(request).await?;
+        awaited.cancel_on_drop = false;
         let root = awaited.running.root.clone();
-        self.records.copies.publish(root.record(&self.records.calls).into());
+        self.records.in_memory.publish(root.record(&self.records.calls).into());
         Ok(StreamedCall::new(self.records.clone(), root))
     }
 
     /// Creates a durable call, and returns once its row is committed.
     pub async fn submit(&self, request: InvokeRequest) -> Result<CallId, CallError> {
-        Ok(self.accept(request).await?.0.spec.call)
+        Ok(self.create_durable(request).await?.0.spec.call)
     }
 
     /// Creates a durable call that starts at `due_ms`, in milliseconds since 1970.
@@ -96,22 +96,22 @@ impl Invoker {
         due_ms: u64,
     ) -> Result<CallId, CallError> {
         let input = request.input.clone();
-        let (row, order) = self.waiting_row(request, due_ms)?;
-        let known = self.records.rows.add(&row, &order.encode(&input)).await?;
-        same_function(known.as_ref(), &row).map(|()| row.call)
+        let (row, stored_spec) = self.waiting_row(request, due_ms)?;
+        let existing = self.records.rows.add(&row, &stored_spec.encode(&input)).await?;
+        check_same_function(existing.as_ref(), &row).map(|()| row.call)
     }
 
     /// Submits a failed durable call again, as a new call.
     pub async fn retry(&self, call: CallId) -> Result<CallId, CallError> {
         let (code, detail) = match self.records.rows.get(call).await? {
-            Some((row, _)) if row.phase == RowPhase::Failed && row.order > 0 => {
-                let (order, input) = self.records.rows.order(&row).await?;
-                if order.is_repeatable() {
-                    return self.submit(order.request(&row, input)?).await;
+            Some((row, _)) if row.phase == RowPhase::Failed && row.spec_len > 0 => {
+                let (stored_spec, input) = self.records.rows.read_spec(&row).await?;
+                if stored_spec.is_retryable() {
+                    return self.submit(stored_spec.into_request(&row, input)?).await;
                 }
                 (Errno::Inval, "cannot retry a job with streamed stdin; use `faasm mpirun`")
             }
-            Some((row, _)) if row.is_over() => (
+            Some((row, _)) if row.is_completed() => (
                 Errno::Inval,
                 "cannot retry a call that succeeded; only failed calls keep their input",
             ),
@@ -125,32 +125,34 @@ impl Invoker {
         Err(CallError::new(code, detail))
     }
 
-    async fn begin_plain(&self, request: InvokeRequest) -> Result<AwaitedRoot, CallError> {
+    async fn start_non_durable(&self, request: InvokeRequest) -> Result<AwaitedRoot, CallError> {
         let calls = &self.records.calls;
-        let _entering = calls.accounts.enter()?;
+        let _admission = calls.accounts.begin_admission()?;
         let spec = request.into_spec(&self.records, None, 0)?;
-        let permit = calls.accounts.permit(&spec)?;
-        let row = self.row_of(&spec)?;
+        let permit = calls.accounts.acquire_permit(&spec)?;
+        let row = self.new_row(&spec)?;
         let mut running =
-            RunningRoot::begin(self.records.clone(), RootCall::new(spec, row), permit);
-        let taken = running.pending.taken();
-        let awaited = AwaitedRoot { running: Arc::new(running), cancels: true };
-        taken.await.inspect_err(|_| awaited.running.settle(None))?;
+            RunningRoot::start(self.records.clone(), RootCall::new(spec, row), permit);
+        let admitted = running.pending.wait_admitted();
+        let awaited = AwaitedRoot { running: Arc::new(running), cancel_on_drop: true };
+        admitted.await.inspect_err(|_| awaited.running.settle(None))?;
         Ok(awaited)
     }
 
     /// Waits for the outcome of the call with this idempotency key, whichever request created it.
     async fn invoke_keyed(&self, request: InvokeRequest) -> Result<FinishedCall, CallError> {
-        let (root, is_new) = self.accept(request).await?;
+        let (root, is_new) = self.create_durable(request).await?;
         let call = root.spec.call;
         let deadline = root.spec.tree.deadline;
-        let until = clock::at(deadline + RECORDED);
-        if is_new && let Ok(Some(end)) = tokio::time::timeout_at(until, root.settled.wait()).await {
-            return self.finished(&root.spec, end).await;
+        let until = clock::at(deadline + RECORDING_TIMEOUT);
+        if is_new
+            && let Ok(Some(outcome)) = tokio::time::timeout_at(until, root.settled.wait()).await
+        {
+            return self.fetch_result(&root.spec, outcome).await;
         }
         // Release the input, and a job's queue entry.
         drop(root);
-        let stored = self.records.wait_stored(call, clock::left(deadline)).await?;
+        let stored = self.records.wait_for_record(call, clock::remaining(deadline)).await?;
         let Some(result) = stored.record.result.clone() else {
             return Err(CallError::new(Errno::TimedOut, "the call with this key is still running"));
         };
@@ -158,30 +160,38 @@ impl Invoker {
             Ok(_) => self.records.payload(&stored, PayloadKind::Output).await?,
             Err(_) => Bytes::new(),
         };
-        let node = stored.record.node.unwrap_or(stored.record.home);
+        let node = stored.record.node.unwrap_or(stored.record.coordinator);
         Ok(FinishedCall { call, node, result, output })
     }
 
-    async fn finished(&self, spec: &CallSpec, end: &CallEnd) -> Result<FinishedCall, CallError> {
+    async fn fetch_result(
+        &self,
+        spec: &CallSpec,
+        outcome: &CallOutcome,
+    ) -> Result<FinishedCall, CallError> {
         let call = spec.call;
-        let until = spec.tree.deadline.max(clock::now() + RECORDED / 2);
-        let output = self.records.calls.payloads.get(call, PayloadKind::Output, &end.output, until);
-        let len = end.output.to_wire().0.len();
-        let output = self.records.for_client(&spec.key.user, call, len, output).await?;
-        Ok(FinishedCall { call, node: end.node, result: end.result.clone(), output })
+        let until = spec.tree.deadline.max(clock::now() + RECORDING_TIMEOUT / 2);
+        let output =
+            self.records.calls.payloads.get(call, PayloadKind::Output, &outcome.output, until);
+        let len = outcome.output.to_wire().0.len();
+        let output = self.records.charge_to_user(&spec.key.user, call, len, output).await?;
+        Ok(FinishedCall { call, node: outcome.node, result: outcome.result.clone(), output })
     }
 
     /// Creates a durable call, which continues if the client disconnects. The flag is `false` if an
     /// earlier request created it.
-    async fn accept(&self, request: InvokeRequest) -> Result<(Arc<RootCall>, bool), CallError> {
+    async fn create_durable(
+        &self,
+        request: InvokeRequest,
+    ) -> Result<(Arc<RootCall>, bool), CallError> {
         let (job, timeout) = (request.job.clone(), request.timeout);
         let admitted = self.admit(request, None)?;
         let root = admitted.root.clone();
-        let order = CallOrder::of(&root.spec, job, timeout).encode(&root.spec.input);
-        let (client, answer) = oneshot::channel();
-        self.records.calls.node.spawn(admitted.accept(order, client));
-        let known = answer.await.map_err(|_| EndReason::Stopping.error())??;
-        same_function(known.as_ref(), &root.row).map(|()| (root, known.is_none()))
+        let stored_spec = StoredSpec::from_spec(&root.spec, job, timeout).encode(&root.spec.input);
+        let (client, response) = oneshot::channel();
+        self.records.calls.node.spawn(admitted.create(stored_spec, client));
+        let existing = response.await.map_err(|_| TerminationReason::Stopping.error())??;
+        check_same_function(existing.as_ref(), &root.row).map(|()| (root, existing.is_none()))
     }
 
     /// Runs admission control for a new durable call, or an adopted one whose new row is `next`.
@@ -192,22 +202,28 @@ impl Invoker {
     ) -> Result<AdmittedCall, CallError> {
         let records = self.records.clone();
         let accounts = &records.calls.accounts;
-        let entering = accounts.enter()?;
-        let repeatable = request.job.as_ref().is_none_or(|job| !job.stdin);
-        let term = next.map_or(FIRST_TERM, |row| row.term);
-        let mut spec = request.into_spec(&records, next.map(|row| row.call), term)?;
+        let admission = accounts.begin_admission()?;
+        let is_retryable = request.job.as_ref().is_none_or(|job| !job.stdin);
+        let fencing_token = next.map_or(FIRST_FENCING_TOKEN, |row| row.fencing_token);
+        let mut spec = request.into_spec(&records, next.map(|row| row.call), fencing_token)?;
         accounts.check_queue(&spec.user)?;
-        let permit = accounts.permit(&spec)?;
-        let mut row = self.row_of(&spec)?;
+        let permit = accounts.acquire_permit(&spec)?;
+        let mut row = self.new_row(&spec)?;
         if let Some(next) = next {
             row.requested_us = next.requested_us;
-            row.tries = next.tries;
+            row.prior_attempts = next.prior_attempts;
         }
         if spec.entry.options.retries > 0 {
             let log = RowAttemptLog { records: Arc::downgrade(&records), row: row.clone() };
             spec.attempt_log = Some(Arc::new(log));
         }
-        Ok(AdmittedCall { records, root: RootCall::new(spec, row), permit, entering, repeatable })
+        Ok(AdmittedCall {
+            records,
+            root: RootCall::new(spec, row),
+            permit,
+            admission,
+            is_retryable,
+        })
     }
 
     /// Builds the row and stored spec of a call that has no coordinator until it is due.
@@ -215,15 +231,15 @@ impl Invoker {
         &self,
         request: InvokeRequest,
         due_ms: u64,
-    ) -> Result<(CallRow, CallOrder), CallError> {
-        let _entering = self.records.calls.accounts.enter()?;
+    ) -> Result<(CallRow, StoredSpec), CallError> {
+        let _admission = self.records.calls.accounts.begin_admission()?;
         let (job, timeout) = (request.job.clone(), request.timeout);
-        let spec = request.into_spec(&self.records, None, FIRST_TERM)?;
-        let row = CallRow { phase: RowPhase::Waiting, session: 0, due_ms, ..self.row_of(&spec)? };
-        Ok((row, CallOrder::of(&spec, job, timeout)))
+        let spec = request.into_spec(&self.records, None, FIRST_FENCING_TOKEN)?;
+        let row = CallRow { phase: RowPhase::Waiting, session: 0, due_ms, ..self.new_row(&spec)? };
+        Ok((row, StoredSpec::from_spec(&spec, job, timeout)))
     }
 
-    fn row_of(&self, spec: &CallSpec) -> Result<CallRow, CallError> {
+    fn new_row(&self, spec: &CallSpec) -> Result<CallRow, CallError> {
         let now = clock::now_us();
         let next = |last: u64| now.max(last.saturating_add(1));
         let last = self.requested_us.update(Ordering::AcqRel, Ordering::Acquire, next);
@@ -234,28 +250,36 @@ impl Invoker {
             schedule: String::new(),
             requested_us: next(last),
             phase: RowPhase::Running,
-            term: spec.tree.term,
-            tries: 0,
-            home: spec.tree.home,
-            session: self.records.calls.node.registry.own_session().ok_or_else(no_session)?,
+            fencing_token: spec.tree.fencing_token,
+            prior_attempts: 0,
+            coordinator: spec.tree.coordinator,
+            session: self
+                .records
+                .calls
+                .node
+                .consensus
+                .own_session()
+                .ok_or_else(no_session_error)?,
             due_ms: 0,
             ended_ms: 0,
-            keep_ms: spec.entry.settings.keep_ms(),
+            retention_ms: spec.entry.settings.retention_ms(),
             code: 0,
-            node: spec.tree.home,
-            order: 0,
-            end: 0,
+            node: spec.tree.coordinator,
+            spec_len: 0,
+            outcome_len: 0,
         })
     }
 }
 
 /// Rejects an idempotency key that was used for another function, which is a mistake rather than a
 /// repeated request.
-fn same_function(known: Option<&CallRow>, new: &CallRow) -> Result<(), CallError> {
-    let Some(known) = known.filter(|known| known.name != new.name) else { return Ok(()) };
+fn check_same_function(existing: Option<&CallRow>, new: &CallRow) -> Result<(), CallError> {
+    let Some(existing) = existing.filter(|existing| existing.name != new.name) else {
+        return Ok(());
+    };
     let detail = format!(
         "this Idempotency-Key was already used for a call to {}; use a different key for {}",
-        known.name, new.name
+        existing.name, new.name
     );
     Err(CallError::new(Errno::Exist, detail))
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Records;
-use super::ledger::deadline_for;
-use super::row_bytes::decode_end;
+use super::call_store::deadline_for;
+use super::encoding::decode_outcome;
 use super::stored::StoredRecord;
 use crate::backoff::Backoff;
 use crate::calls::MAX_DEADLINE;
@@ -19,64 +19,64 @@ use crate::wire::calls::{CallRecord, CallReply, CallRequest, INLINE_MAX, Payload
 use crate::wire::records::CallRow;
 
 /// How long to wait for one node before also asking the others.
-const SOON: Duration = Duration::from_millis(500);
+const HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// The initial and maximum polling interval while waiting for a call on another node.
-const POLL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
+const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
 impl Records {
     /// Returns the record of a call from whichever node has it. Fails with `FAASM_ENOENT` if none
     /// does.
     pub async fn record(&self, call: CallId) -> Result<CallRecord, CallError> {
-        self.stored(call).await.map(|stored| stored.record)
+        self.find_record(call).await.map(|stored| stored.record)
     }
 
     /// Waits at most `timeout` for a call to complete, and returns its record at that time.
-    pub async fn wait(&self, call: CallId, wait: Duration) -> Result<CallRecord, CallError> {
-        self.wait_stored(call, wait).await.map(|stored| stored.record)
+    pub async fn wait(&self, call: CallId, timeout: Duration) -> Result<CallRecord, CallError> {
+        self.wait_for_record(call, timeout).await.map(|stored| stored.record)
     }
 
     /// Returns the output of a completed call, or its error if it failed.
     pub async fn output(&self, call: CallId) -> Result<Bytes, CallError> {
-        let stored = self.stored(call).await?;
+        let stored = self.find_record(call).await?;
         stored.record.result.clone().transpose()?;
         self.payload(&stored, PayloadKind::Output).await
     }
 
     /// Returns the output of a completed call, even if it failed.
-    pub async fn last_output(&self, call: CallId) -> Result<Bytes, CallError> {
-        self.payload(&self.stored(call).await?, PayloadKind::Output).await
+    pub async fn output_of_any_result(&self, call: CallId) -> Result<Bytes, CallError> {
+        self.payload(&self.find_record(call).await?, PayloadKind::Output).await
     }
 
     /// Returns the log of a completed call.
     pub async fn log(&self, call: CallId) -> Result<Bytes, CallError> {
-        self.payload(&self.stored(call).await?, PayloadKind::Log).await
+        self.payload(&self.find_record(call).await?, PayloadKind::Log).await
     }
 
     /// Checks that a call belongs to `user`. Another user's call is treated like one that does not
     /// exist, with the same error and after querying the same nodes, so that its existence does not
     /// leak. The same applies to calls from before `since_ms` (milliseconds since 1970), which
     /// belonged to an earlier user of the same name.
-    pub async fn owned_by(
+    pub async fn check_owner(
         &self,
         call: CallId,
         user: &Name,
         since_ms: u64,
     ) -> Result<(), CallError> {
-        let mine = |stored: &StoredRecord| {
+        let is_own = |stored: &StoredRecord| {
             stored.record.user == user.as_str() && stored.record.requested_us / 1000 >= since_ms
         };
-        if self.lookup_here(call).as_ref().is_some_and(mine) {
+        if self.lookup_here(call).as_ref().is_some_and(is_own) {
             return Ok(());
         }
         let row = self.rows.get(call).await;
-        if matches!(&row, Ok(Some((row, _))) if mine(&StoredRecord::of_row(row))) {
+        if matches!(&row, Ok(Some((row, _))) if is_own(&StoredRecord::from_row(row))) {
             return Ok(());
         }
-        let (answered, found) = self.ask_others(call).await;
-        if found.iter().any(mine) {
+        let (responded, found) = self.lookup_on_peers(call).await;
+        if found.iter().any(is_own) {
             return Ok(());
         }
-        Err(row.err().map_or_else(|| self.not_found(call, &answered), CallError::from))
+        Err(row.err().map_or_else(|| self.not_found(call, &responded), CallError::from))
     }
 
     /// Looks up a call without contacting other nodes.
@@ -86,44 +86,48 @@ impl Records {
             return (!root.may_be_outdated(&self.calls)).then(|| root.record(&self.calls).into());
         }
         if let Some(live) = self.calls.live(call).filter(|live| live.spec.tree.depth > 0) {
-            return Some(StoredRecord::of_living_child(node, &live));
+            return Some(StoredRecord::from_live_child(node, &live));
         }
-        self.copies.get(call).or_else(|| {
-            let end =
-                self.calls.recent.lock().get(call, node.options.record_age, clock::now())?.clone();
-            Some(StoredRecord::of_ended_child(node, &end))
+        self.in_memory.get(call).or_else(|| {
+            let outcome = self
+                .calls
+                .recent_outcomes
+                .lock()
+                .get(call, node.options.record_age, clock::now())?
+                .clone();
+            Some(StoredRecord::from_completed_child(node, &outcome))
         })
     }
 
     /// Whether a row has a coordinator whose session is not known to have ended.
-    pub(super) fn has_home(&self, row: &CallRow) -> bool {
-        row.session != 0 && !self.calls.node.registry.session_is_over(row.home, row.session)
+    pub(super) fn has_coordinator(&self, row: &CallRow) -> bool {
+        row.session != 0 && !self.calls.node.consensus.session_is_over(row.coordinator, row.session)
     }
 
-    pub(super) async fn wait_stored(
+    pub(super) async fn wait_for_record(
         &self,
         call: CallId,
-        wait: Duration,
+        timeout: Duration,
     ) -> Result<StoredRecord, CallError> {
-        let until = clock::now() + wait.min(MAX_DEADLINE);
-        let mut backoff = Backoff::new(POLL.0, POLL.1);
+        let deadline = clock::now() + timeout.min(MAX_DEADLINE);
+        let mut backoff = Backoff::new(POLL_BACKOFF.0, POLL_BACKOFF.1);
         loop {
             if let Some(root) = self.root(call) {
                 // The record shows whether the call completed or the wait timed out.
-                let _ = tokio::time::timeout_at(clock::at(until), root.settled.wait()).await;
+                let _ = tokio::time::timeout_at(clock::at(deadline), root.settled.wait()).await;
             }
-            let found = self.stored(call).await;
+            let found = self.find_record(call).await;
             let is_final = match &found {
-                Ok(stored) => stored.has_ended(),
+                Ok(stored) => stored.is_complete(),
                 // The shard of its row may be failing over.
                 Err(error) => {
-                    error.code != Errno::Unavailable || !self.calls.node.registry.session_is_live()
+                    error.code != Errno::Unavailable || !self.calls.node.consensus.session_is_live()
                 }
             };
-            if is_final || clock::now() >= until {
+            if is_final || clock::now() >= deadline {
                 return found;
             }
-            tokio::time::sleep(backoff.pause().min(clock::left(until))).await;
+            tokio::time::sleep(backoff.next_delay().min(clock::remaining(deadline))).await;
         }
     }
 
@@ -133,32 +137,34 @@ impl Records {
         stored: &StoredRecord,
         kind: PayloadKind,
     ) -> Result<Bytes, CallError> {
-        if !stored.has_ended() {
+        if !stored.is_complete() {
             return Err(CallError::new(Errno::Again, "the call has not completed; wait for it"));
         }
         let call = stored.record.call;
         let user = Name::new(&stored.record.user);
         let user = user.map_err(|error| CallError::new(Errno::NoEnt, error.to_string()))?;
-        let (place, inline) = match kind {
+        let (reference, inline) = match kind {
             PayloadKind::Output => (stored.record.output, &stored.output),
             PayloadKind::Log => (stored.record.log, &stored.log),
         };
         let bytes = async {
-            match place {
+            match reference {
                 PayloadRef::Inline(_) => Ok(inline.clone()),
-                PayloadRef::At(at) => {
-                    let until = deadline_for(at.len);
-                    self.calls.payloads.get(call, kind, &CallPayload::At(at), until).await
+                PayloadRef::Remote(at) => {
+                    let deadline = deadline_for(at.len);
+                    self.calls.payloads.get(call, kind, &CallPayload::Stored(at), deadline).await
                 }
-                PayloadRef::Recorded(at) => Ok(self.rows.read_end(call, at.from, at.len).await?),
+                PayloadRef::Recorded(at) => {
+                    Ok(self.rows.read_outcome(call, at.offset, at.len).await?)
+                }
             }
         };
-        self.for_client(&user, call, place.len(), bytes).await
+        self.charge_to_user(&user, call, reference.len(), bytes).await
     }
 
     /// Counts a large payload against the user's memory budget until the client has read it, which
     /// may never happen. Small payloads are bounded by the number of connections.
-    pub(super) async fn for_client(
+    pub(super) async fn charge_to_user(
         &self,
         user: &Name,
         call: CallId,
@@ -169,97 +175,105 @@ impl Records {
             return bytes.await;
         }
         let accounts = &self.calls.accounts;
-        let share = accounts.budget.take(&accounts.user(user), len as usize).map_err(|error| {
-            let detail = format!("{}; {call} has completed, so request it again", error.detail);
-            CallError::new(error.code, detail)
-        })?;
-        Ok(share.around(bytes.await?))
+        let share =
+            accounts.budget.reserve(&accounts.user(user), len as usize).map_err(|error| {
+                let detail = format!("{}; {call} has completed, so request it again", error.detail);
+                CallError::new(error.code, detail)
+            })?;
+        Ok(share.attach_to(bytes.await?))
     }
 
     /// Returns the record of a call with its inline payloads: from the row of a durable call, or
     /// else from whichever node has it in memory.
-    pub(super) async fn stored(&self, call: CallId) -> Result<StoredRecord, CallError> {
+    pub(super) async fn find_record(&self, call: CallId) -> Result<StoredRecord, CallError> {
         let node = &self.calls.node;
         // A coordinator whose session has ended does not know the outcome of its call.
         let is_lost = |stored: &StoredRecord| {
-            let CallRecord { home, home_session, .. } = stored.record;
-            !stored.has_ended() && node.registry.session_is_over(home, home_session)
+            let CallRecord { coordinator, coordinator_session, .. } = stored.record;
+            !stored.is_complete()
+                && node.consensus.session_is_over(coordinator, coordinator_session)
         };
         if let Some(stored) = self.lookup_here(call)
-            && (stored.has_ended() || (stored.record.home == node.me && !is_lost(&stored)))
+            && (stored.is_complete() || (stored.record.coordinator == node.me && !is_lost(&stored)))
         {
             return Ok(stored);
         }
-        let mut accepted = pin!(self.accepted_call(call));
-        let (accepted, (answered, mut found)) =
-            match tokio::time::timeout(SOON, &mut accepted).await {
+        let mut durable = pin!(self.durable_record(call));
+        let (durable, (responded, mut found)) =
+            match tokio::time::timeout(HEDGE_DELAY, &mut durable).await {
                 Ok(Ok(Some(stored))) => return Ok(stored),
-                Ok(accepted) => (accepted, self.ask_others(call).await),
+                Ok(durable) => (durable, self.lookup_on_peers(call).await),
                 // The call store is slow, and other nodes may have the record.
-                Err(_) => futures_util::join!(accepted, self.ask_others(call)),
+                Err(_) => futures_util::join!(durable, self.lookup_on_peers(call)),
             };
         found.extend(self.lookup_here(call));
-        match (accepted, found.into_iter().max_by_key(|stored| stored.record.phase as u8)) {
+        match (durable, found.into_iter().max_by_key(|stored| stored.record.phase as u8)) {
             (Ok(Some(stored)), _) => Ok(stored),
             (_, Some(stored)) if !is_lost(&stored) => Ok(stored),
             // It may be a durable call, which only its row can declare lost.
             (Err(error), _) => Err(error),
-            (Ok(None), Some(stored)) => Ok(stored.lost()),
-            (Ok(None), None) => Err(self.not_found(call, &answered)),
+            (Ok(None), Some(stored)) => Ok(stored.into_lost()),
+            (Ok(None), None) => Err(self.not_found(call, &responded)),
         }
     }
 
     /// Returns the record of a durable call, or `None` if it has no row.
-    async fn accepted_call(&self, call: CallId) -> Result<Option<StoredRecord>, CallError> {
-        let Some((row, end)) = self.rows.get(call).await? else { return Ok(None) };
-        if row.is_over() {
-            return decode_end(&end).map(Some);
+    async fn durable_record(&self, call: CallId) -> Result<Option<StoredRecord>, CallError> {
+        let Some((row, outcome)) = self.rows.get(call).await? else { return Ok(None) };
+        if row.is_completed() {
+            return decode_outcome(&outcome).map(Some);
         }
         // Only the coordinator knows whether the call has started, and where.
         let node = &self.calls.node;
-        let known = if self.has_home(&row) && row.home != node.me {
-            let asked = tokio::time::timeout(SOON, node.ask(row.home, CallRequest::Lookup(call)));
-            asked.await.ok().flatten().and_then(|(reply, body)| record_in(reply, body))
+        let known = if self.has_coordinator(&row) && row.coordinator != node.me {
+            let response = tokio::time::timeout(
+                HEDGE_DELAY,
+                node.request(row.coordinator, CallRequest::Lookup(call)),
+            );
+            response.await.ok().flatten().and_then(|(reply, body)| parse_record_reply(reply, body))
         } else {
             self.lookup_here(call)
         };
-        let current = known.filter(|it| it.record.home_session == row.session && !it.has_ended());
-        Ok(Some(current.unwrap_or_else(|| StoredRecord::of_row(&row))))
+        let current =
+            known.filter(|it| it.record.coordinator_session == row.session && !it.is_complete());
+        Ok(Some(current.unwrap_or_else(|| StoredRecord::from_row(&row))))
     }
 
     /// Returns the nodes that responded, and the records that they have of a call.
-    async fn ask_others(&self, call: CallId) -> (Vec<NodeId>, Vec<StoredRecord>) {
-        let answers = self.calls.node.ask_all(&CallRequest::Lookup(call)).await;
-        let answered = answers.iter().map(|(node, ..)| *node).collect();
-        let found = answers.into_iter().filter_map(|(_, reply, body)| record_in(reply, body));
-        (answered, found.filter(|stored| stored.record.call == call).collect())
+    async fn lookup_on_peers(&self, call: CallId) -> (Vec<NodeId>, Vec<StoredRecord>) {
+        let replies = self.calls.node.request_all(&CallRequest::Lookup(call)).await;
+        let responded = replies.iter().map(|(node, ..)| *node).collect();
+        let found =
+            replies.into_iter().filter_map(|(_, reply, body)| parse_record_reply(reply, body));
+        (responded, found.filter(|stored| stored.record.call == call).collect())
     }
 
     /// The error for a call that no node knows. It is `FAASM_ENOENT` only if all nodes that would
     /// hold the record have responded.
-    fn not_found(&self, call: CallId, answered: &[NodeId]) -> CallError {
+    fn not_found(&self, call: CallId, responded: &[NodeId]) -> CallError {
         let node = &self.calls.node;
-        if !node.registry.session_is_live() {
+        if !node.consensus.session_is_live() {
             return CallError::new(
                 Errno::Unavailable,
                 "failed to look up the call: this node has no session with a majority of the \
                  cluster; try again, or use another node",
             );
         }
-        let is_silent = |other: &NodeId| *other != node.me && !answered.contains(other);
-        let Some(silent) = self.copies.keepers(call).into_iter().find(is_silent) else {
+        let is_unresponsive = |other: &NodeId| *other != node.me && !responded.contains(other);
+        let Some(unresponsive) = self.in_memory.holders(call).into_iter().find(is_unresponsive)
+        else {
             let detail = "call not found: the id is wrong, or the record has expired";
             return CallError::new(Errno::NoEnt, detail);
         };
         let detail = format!(
-            "failed to look up the call: node {silent}, which would hold its record, is not \
+            "failed to look up the call: node {unresponsive}, which would hold its record, is not \
              responding; try again"
         );
         CallError::new(Errno::Unavailable, detail)
     }
 }
 
-fn record_in(reply: CallReply, body: Bytes) -> Option<StoredRecord> {
+fn parse_record_reply(reply: CallReply, body: Bytes) -> Option<StoredRecord> {
     match reply {
         CallReply::Record(record) => StoredRecord::from_wire(*record, body),
         _ => None,

@@ -27,28 +27,28 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `request`, `invoker` | [`Invoker`] creates root calls for clients |
-//! | `root`, `accepted`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
+//! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `cron` | Calls that have lost their coordinator, or are due |
 //! | `removed_users` | Deletion of a removed user's calls |
 //! | `lookup`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
-//! | `stored`, `table`, `copies` | Records, and their storage in memory |
-//! | `ledger`, `row_bytes` | The call store's client and encoding; [`crate::state::values::row_rules`] defines each request |
+//! | `stored`, `table`, `in_memory` | Records, and their storage in memory |
+//! | `call_store`, `encoding` | The call store's client and encoding; [`crate::state::values::row_rules`] defines each request |
 
-mod accepted;
 mod adoption;
 mod attempt_log;
-mod copies;
+mod call_store;
 mod cron;
+mod durable;
+mod encoding;
 pub mod follow;
+mod in_memory;
 mod invoker;
-mod ledger;
 mod listing;
 mod lookup;
 mod removed_users;
 mod request;
 mod retries;
 mod root;
-mod row_bytes;
 pub mod schedules;
 mod stored;
 mod table;
@@ -59,25 +59,25 @@ use bytes::Bytes;
 use dashmap::DashMap;
 
 pub use adoption::Adopter;
-pub use copies::RecordCopies;
+pub use call_store::{CallStore, CallStoreError};
+pub use in_memory::InMemoryRecords;
 pub use invoker::Invoker;
-pub use ledger::{CallLedger, LedgerError};
 pub use request::{FinishedCall, InvokeRequest};
 pub use stored::StoredRecord;
 
 use crate::calls::Calls;
 use crate::errno::{CallError, Errno};
 use crate::id::CallId;
-use crate::instance::EndReason;
+use crate::instance::TerminationReason;
 use crate::jobs::Jobs;
 use crate::wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
-use ledger::RowClient;
+use call_store::RowClient;
 use root::RootCall;
 
 /// Looks up, lists and cancels calls anywhere in the cluster.
 pub struct Records {
     /// The records of non-durable calls.
-    pub copies: RecordCopies,
+    pub in_memory: InMemoryRecords,
     calls: Arc<Calls>,
     jobs: Arc<Jobs>,
     rows: RowClient,
@@ -86,9 +86,9 @@ pub struct Records {
 }
 
 impl Records {
-    pub fn new(calls: Arc<Calls>, jobs: Arc<Jobs>, ledger: Arc<dyn CallLedger>) -> Arc<Self> {
-        let copies = RecordCopies::new(calls.node.clone());
-        Arc::new(Self { copies, calls, jobs, rows: RowClient(ledger), roots: DashMap::new() })
+    pub fn new(calls: Arc<Calls>, jobs: Arc<Jobs>, store: Arc<dyn CallStore>) -> Arc<Self> {
+        let in_memory = InMemoryRecords::new(calls.node.clone());
+        Arc::new(Self { in_memory, calls, jobs, rows: RowClient(store), roots: DashMap::new() })
     }
 
     /// Cancels a call and its descendants. If the call had already completed, returns its record,
@@ -100,8 +100,8 @@ impl Records {
         let record = match self.record(call).await {
             Ok(record) if record.phase == CallPhase::Done => record,
             _ => {
-                let answers = self.calls.node.ask_all(&CallRequest::Cancel(call)).await;
-                if answers.iter().any(|(_, reply, _)| *reply == CallReply::Done) {
+                let replies = self.calls.node.request_all(&CallRequest::Cancel(call)).await;
+                if replies.iter().any(|(_, reply, _)| *reply == CallReply::Done) {
                     return Ok(None);
                 }
                 self.record(call).await?
@@ -115,26 +115,28 @@ impl Records {
             return Ok(Some(record));
         }
         if let Some((row, _)) = self.rows.get(call).await?
-            && (row.is_over()
-                || (!self.has_home(&row)
-                    && self.rows.fail(&row, EndReason::Cancelled.error()).await?))
+            && (row.is_completed()
+                || (!self.has_coordinator(&row)
+                    && self.rows.fail(&row, TerminationReason::Cancelled.error()).await?))
         {
             return Ok(None);
         }
-        let home = record.home;
-        let detail = format!("failed to cancel: coordinator {home} is not responding; try again");
+        let coordinator = record.coordinator;
+        let detail =
+            format!("failed to cancel: coordinator {coordinator} is not responding; try again");
         Err(CallError::new(Errno::Unavailable, detail))
     }
 
     /// Cancels a call that this node coordinates, originated or runs. Returns `false` for any other
     /// call.
     pub fn cancel_here(&self, call: CallId) -> bool {
-        let is_home = self.root(call).inspect(|root| root.cancel()).is_some();
+        let is_coordinator = self.root(call).inspect(|root| root.cancel()).is_some();
         let depth = self.calls.read(|tree| {
-            let spec = tree.live(call).map(|live| &live.spec).or_else(|| Some(tree.made(call)?.0));
+            let spec =
+                tree.live(call).map(|live| &live.spec).or_else(|| Some(tree.originated(call)?.0));
             spec.map(|spec| spec.tree.depth)
         });
-        match (depth, is_home) {
+        match (depth, is_coordinator) {
             (None, false) => return false,
             (None | Some(0), _) => self.calls.cancel_tree(call),
             (Some(_), _) => self.calls.cancel_branch(call),
@@ -142,20 +144,20 @@ impl Records {
         true
     }
 
-    /// Writes to the stdin of a job on any launcher; see [`Jobs::type_into`].
-    pub async fn type_into(
+    /// Writes to the stdin of a job on any launcher; see [`Jobs::write_stdin`].
+    pub async fn write_stdin(
         &self,
         job: CallId,
-        at: u64,
+        offset: u64,
         bytes: Bytes,
-        last: bool,
+        is_last: bool,
     ) -> Result<u64, CallError> {
-        let launcher = self.record(job).await?.home;
-        self.jobs.type_into((job, launcher), at, bytes, last).await
+        let launcher = self.record(job).await?.coordinator;
+        self.jobs.write_stdin((job, launcher), offset, bytes, is_last).await
     }
 
     /// The number of calls that are queued or running on this node, or that it coordinates.
-    pub fn living_here(&self) -> usize {
+    pub fn active_call_count(&self) -> usize {
         let roots: Vec<CallId> = self.roots.iter().map(|root| *root.key()).collect();
         self.calls.read(|tree| {
             tree.hosted().len() + roots.iter().filter(|root| tree.live(**root).is_none()).count()

@@ -12,17 +12,17 @@ const CONCURRENT_DELETES: usize = 32;
 
 impl Records {
     /// Cancels the calls of a removed user, and deletes its records and schedules on this node.
-    pub fn end_user(&self, user: &Name) {
+    pub fn remove_user(&self, user: &Name) {
         self.calls.cancel_here(CancelScope::User(user.clone()));
-        self.calls.recent.lock().forget_user(user);
-        self.copies.forget_user(user);
+        self.calls.recent_outcomes.lock().remove_user(user);
+        self.in_memory.remove_user(user);
         // There may be a new user of the same name by now.
-        let since_ms = self.calls.node.registry.user_since(user);
-        self.rows.0.forget_user(user, if since_ms == 0 { u64::MAX } else { since_ms * 1000 });
+        let since_ms = self.calls.node.consensus.user_created_ms(user);
+        self.rows.0.delete_user(user, if since_ms == 0 { u64::MAX } else { since_ms * 1000 });
     }
 
     /// Deletes, on all shards, the schedules and delayed calls that a user requested before
-    /// `before_us`. [`Self::end_user`] misses those on a shard that has no primary at that moment,
+    /// `before_us`. [`Self::remove_user`] misses those on a shard that has no primary at that moment,
     /// and unlike the records of completed calls they do not expire.
     pub async fn delete_pending(&self, user: &Name, before_us: u64) -> Result<(), CallError> {
         for schedules in [true, false] {
@@ -32,7 +32,7 @@ impl Records {
                 phases: vec![RowPhase::Waiting],
                 schedules,
                 after: Some((before_us, CallId(0))),
-                most: MAX_ROWS,
+                limit: MAX_ROWS,
             };
             loop {
                 let rows = self.rows.list(list.clone()).await?;
@@ -40,7 +40,10 @@ impl Records {
                     break;
                 }
                 let deletes = stream::iter(rows).map(|row| async move {
-                    self.rows.change(&row, RowOp::Withdraw { term: row.term }).await.map(drop)
+                    self.rows
+                        .change(&row, RowOp::Withdraw { fencing_token: row.fencing_token })
+                        .await
+                        .map(drop)
                 });
                 deletes.buffer_unordered(CONCURRENT_DELETES).try_collect::<()>().await?;
             }

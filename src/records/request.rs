@@ -59,36 +59,38 @@ impl InvokeRequest {
         self,
         records: &Records,
         call: Option<CallId>,
-        term: u32,
+        fencing_token: u32,
     ) -> Result<CallSpec, CallError> {
         let node = &records.calls.node;
         let accounts = &records.calls.accounts;
-        let LocalFunction { key, entry, book } = accounts.function(&self.key)?;
+        let LocalFunction { key, entry, usage } = accounts.function(&self.key)?;
         let call = call.unwrap_or_else(|| match &self.idempotency {
-            None => CallId(node.draw()),
-            Some(name) => keyed_id(key.user.as_str(), node.registry.user_since(&key.user), name),
+            None => CallId(node.random_u128()),
+            Some(name) => {
+                keyed_id(key.user.as_str(), node.consensus.user_created_ms(&key.user), name)
+            }
         });
         let timeout = self.timeout.unwrap_or_else(|| default_deadline(&entry.limits));
         let tree = TreeSpec {
             root: call,
-            home: node.me,
-            term,
+            coordinator: node.me,
+            fencing_token,
             deadline: clock::now() + timeout.min(MAX_DEADLINE),
             depth: 0,
-            trace: if self.trace == 0 { node.draw() } else { self.trace },
+            trace: if self.trace == 0 { node.random_u128() } else { self.trace },
             caller_span: self.caller_span,
         };
         let user = accounts.user(&key.user);
         let Self { args, input, .. } = self;
         let description = CallDescription { call, key, entry, start: CallEntry::Main, args, input };
-        let mut spec = CallSpec::new(description, book, user, tree);
+        let mut spec = CallSpec::new(description, usage, user, tree);
         spec.needs.policy = self.policy.unwrap_or(spec.needs.policy);
-        spec.needs.pin = allowed(&spec.needs.pin, self.pin)?;
+        spec.needs.pin = intersect_pins(&spec.needs.pin, self.pin)?;
         check_pin(node, &spec.needs.pin)?;
-        spec.share = Some(accounts.budget.take(&spec.user, spec.input.len())?);
+        spec.share = Some(accounts.budget.reserve(&spec.user, spec.input.len())?);
         if let Some(job) = self.job {
             check_pin(node, &job.hosts.iter().map(|host| host.node).collect::<Vec<_>>())?;
-            spec.role = records.jobs.role(&spec, job)?;
+            spec.role = records.jobs.enqueue(&spec, job)?;
         }
         Ok(spec)
     }
@@ -99,19 +101,21 @@ fn check_pin(node: &CallPorts, pin: &[NodeId]) -> Result<(), CallError> {
         return Ok(());
     }
     let connected = node.connected();
-    let sessions = node.registry.sessions();
-    let staying = node.registry.keepers();
-    let drains = |one| sessions.contains_key(one) && !staying.contains(one);
-    if pin.iter().any(|one| (*one == node.me || connected.contains_key(one)) && !drains(one)) {
+    let sessions = node.consensus.sessions();
+    let not_draining = node.consensus.record_holders();
+    let is_draining = |pinned| sessions.contains_key(pinned) && !not_draining.contains(pinned);
+    if pin.iter().any(|pinned| {
+        (*pinned == node.me || connected.contains_key(pinned)) && !is_draining(pinned)
+    }) {
         return Ok(());
     }
-    let named = pin.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-    let detail = format!("all nodes that the call is pinned to are down or draining: {named}");
+    let names = pin.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+    let detail = format!("all nodes that the call is pinned to are down or draining: {names}");
     Err(CallError::new(Errno::Unavailable, detail))
 }
 
 /// The nodes that both the function and the request allow; empty means all.
-fn allowed(function: &[NodeId], request: Vec<NodeId>) -> Result<Vec<NodeId>, CallError> {
+fn intersect_pins(function: &[NodeId], request: Vec<NodeId>) -> Result<Vec<NodeId>, CallError> {
     if request.is_empty() {
         return Ok(function.to_vec());
     }
@@ -120,9 +124,10 @@ fn allowed(function: &[NodeId], request: Vec<NodeId>) -> Result<Vec<NodeId>, Cal
     if !both.is_empty() {
         return Ok(both);
     }
-    let only = function.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
-    let detail =
-        format!("the function is pinned to {only} (`--pin`) and cannot run on the requested nodes");
+    let pinned = function.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ");
+    let detail = format!(
+        "the function is pinned to {pinned} (`--pin`) and cannot run on the requested nodes"
+    );
     Err(CallError::new(Errno::Inval, detail))
 }
 

@@ -1,43 +1,51 @@
 //! Decides whether and when a durable call is retried. Pure.
 
-use crate::calls::completion::CallEnd;
+use crate::calls::completion::CallOutcome;
 use crate::errno::Errno;
 use crate::wire::function::{FunctionSettings, RetryCause};
 
 /// Limits the exponent of the backoff.
-const DOUBLINGS: u32 = 20;
-const LONGEST_PAUSE: u64 = 3_600_000;
+const MAX_BACKOFF_DOUBLINGS: u32 = 20;
+const MAX_BACKOFF_MS: u64 = 3_600_000;
 /// The delay for a call that no node had capacity for.
-const NO_ROOM_AGAIN: u64 = 200;
+const NO_CAPACITY_DELAY_MS: u64 = 200;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct NextTry {
-    pub pause_ms: u64,
+pub(super) struct ScheduledRetry {
+    pub delay_ms: u64,
     /// The number of attempts before the next one.
-    pub tries: u32,
+    pub prior_attempts: u32,
 }
 
 /// Decides what follows an attempt with this many prior attempts. Returns `None` if the outcome is
 /// final.
-pub(super) fn after(
-    end: &CallEnd,
-    tries: u32,
+pub(super) fn next_retry(
+    outcome: &CallOutcome,
+    prior_attempts: u32,
     retries: u32,
     settings: &FunctionSettings,
-) -> Option<NextTry> {
-    let cause = match end.result.as_ref().map_err(|error| error.code) {
+) -> Option<ScheduledRetry> {
+    let cause = match outcome.result.as_ref().map_err(|error| error.code) {
         Ok(0) | Err(Errno::Cancelled) => return None,
         // An acknowledged call is never rejected, and an attempt that only waited uses no retry.
-        Err(Errno::HostLost | Errno::Full | Errno::Quota) if end.never_began => {
-            return Some(NextTry { pause_ms: NO_ROOM_AGAIN, tries });
+        Err(Errno::HostLost | Errno::Full | Errno::Quota) if outcome.never_started => {
+            return Some(ScheduledRetry { delay_ms: NO_CAPACITY_DELAY_MS, prior_attempts });
         }
-        _ if tries >= retries => return None,
-        Err(Errno::HostLost) => return Some(NextTry { pause_ms: 0, tries: tries + 1 }),
+        _ if prior_attempts >= retries => return None,
+        Err(Errno::HostLost) => {
+            return Some(ScheduledRetry { delay_ms: 0, prior_attempts: prior_attempts + 1 });
+        }
         Err(Errno::TimedOut) => RetryCause::Timeout,
         _ => RetryCause::Failure,
     };
-    let pause_ms = settings.backoff_ms.saturating_mul(1 << tries.min(DOUBLINGS)).min(LONGEST_PAUSE);
-    settings.retry_on.contains(&cause).then_some(NextTry { pause_ms, tries: tries + 1 })
+    let delay_ms = settings
+        .backoff_ms
+        .saturating_mul(1 << prior_attempts.min(MAX_BACKOFF_DOUBLINGS))
+        .min(MAX_BACKOFF_MS);
+    settings
+        .retry_on
+        .contains(&cause)
+        .then_some(ScheduledRetry { delay_ms, prior_attempts: prior_attempts + 1 })
 }
 
 #[cfg(test)]
@@ -46,12 +54,12 @@ mod tests {
     use crate::errno::CallError;
     use crate::id::{Attempt, NodeId};
 
-    fn next(code: Errno, never_began: bool, tries: u32) -> Option<(u64, u32)> {
+    fn next(code: Errno, never_started: bool, tries: u32) -> Option<(u64, u32)> {
         let retry_on = vec![RetryCause::Failure];
         let settings = FunctionSettings { retry_on, backoff_ms: 100, ..Default::default() };
-        let end = CallEnd::failed(NodeId(1), Attempt(0), CallError::new(code, ""));
-        let next = after(&CallEnd { never_began, ..end }, tries, 3, &settings)?;
-        Some((next.pause_ms, next.tries))
+        let end = CallOutcome::failed(NodeId(1), Attempt(0), CallError::new(code, ""));
+        let next = next_retry(&CallOutcome { never_started, ..end }, tries, 3, &settings)?;
+        Some((next.delay_ms, next.prior_attempts))
     }
 
     #[test]
@@ -66,6 +74,6 @@ mod tests {
     fn a_lost_call_uses_a_retry_only_if_it_may_have_run() {
         assert_eq!(next(Errno::HostLost, false, 2), Some((0, 3)));
         assert_eq!(next(Errno::HostLost, false, 3), None);
-        assert_eq!(next(Errno::HostLost, true, 3), Some((NO_ROOM_AGAIN, 3)));
+        assert_eq!(next(Errno::HostLost, true, 3), Some((NO_CAPACITY_DELAY_MS, 3)));
     }
 }

@@ -10,7 +10,7 @@ use super::Records;
 use super::stored::StoredRecord;
 use crate::calls::Calls;
 use crate::calls::accounts::CallPermit;
-use crate::calls::completion::{CallEnd, PendingCall};
+use crate::calls::completion::{CallOutcome, PendingCall};
 use crate::calls::spec::CallSpec;
 use crate::errno::{CallError, Errno};
 use crate::id::Attempt;
@@ -19,7 +19,7 @@ use crate::wire::records::CallRow;
 
 /// A non-durable call that runs longer than this publishes an interim record, so that other nodes
 /// can answer lookups.
-const RECORD_AFTER: Duration = Duration::from_millis(100);
+const INTERIM_RECORD_DELAY: Duration = Duration::from_millis(100);
 
 /// The coordinator's state of a root call.
 pub(super) struct RootCall {
@@ -29,10 +29,10 @@ pub(super) struct RootCall {
     pub row: CallRow,
     /// Set when this node is done with the call: to its outcome, or to `None` if only the row can
     /// tell.
-    pub settled: SetOnce<Option<Arc<CallEnd>>>,
+    pub settled: SetOnce<Option<Arc<CallOutcome>>>,
     cancelled: AtomicBool,
     /// Set before the outcome of a durable call is written to its row.
-    concluding: AtomicBool,
+    is_writing_outcome: AtomicBool,
 }
 
 impl RootCall {
@@ -42,7 +42,7 @@ impl RootCall {
             row,
             settled: SetOnce::new(),
             cancelled: false.into(),
-            concluding: false.into(),
+            is_writing_outcome: false.into(),
         })
     }
 
@@ -56,23 +56,25 @@ impl RootCall {
     }
 
     /// Records that other nodes may read the call's outcome from its row from now on.
-    pub fn begin_concluding(&self) {
-        self.concluding.store(true, Ordering::SeqCst);
+    pub fn begin_writing_outcome(&self) {
+        self.is_writing_outcome.store(true, Ordering::SeqCst);
     }
 
     /// Whether only the row can tell if this durable call is still running, because a client may
     /// have read an outcome there that this node or a successor wrote.
     pub fn may_be_outdated(&self, calls: &Calls) -> bool {
-        self.row.term > 0
-            && (self.concluding.load(Ordering::SeqCst)
-                || calls.node.registry.own_session() != Some(self.row.session))
+        self.row.fencing_token > 0
+            && (self.is_writing_outcome.load(Ordering::SeqCst)
+                || calls.node.consensus.own_session() != Some(self.row.session))
     }
 
     /// The record without an outcome. The call counts as running until its outcome is recorded.
     pub fn record(&self, calls: &Calls) -> CallRecord {
         let call = self.spec.call;
-        let mut record = self.bare_record(calls);
-        if let Some(placed) = calls.read(|tree| tree.made(call).map(|made| (made.1, made.2))) {
+        let mut record = self.base_record(calls);
+        if let Some(placed) =
+            calls.read(|tree| tree.originated(call).map(|originated| (originated.1, originated.2)))
+        {
             (record.attempt, record.node) = placed;
         }
         if calls.live(call).is_some_and(|live| live.phase() == CallPhase::Queued) {
@@ -82,16 +84,16 @@ impl RootCall {
     }
 
     /// The record with `outcome`, but without the output and log.
-    pub fn ended(&self, calls: &Calls, end: &CallEnd) -> CallRecord {
-        super::stored::with_end(self.bare_record(calls), end)
+    pub fn final_record(&self, calls: &Calls, outcome: &CallOutcome) -> CallRecord {
+        super::stored::with_outcome(self.base_record(calls), outcome)
     }
 
-    fn bare_record(&self, calls: &Calls) -> CallRecord {
+    fn base_record(&self, calls: &Calls) -> CallRecord {
         CallRecord {
-            home_incarnation: calls.node.incarnation,
+            coordinator_incarnation: calls.node.incarnation,
             trace: self.spec.tree.trace,
             job: self.spec.role.job().map(|job| job.record()),
-            ..StoredRecord::of_row(&self.row).record
+            ..StoredRecord::from_row(&self.row).record
         }
     }
 }
@@ -104,10 +106,10 @@ pub(super) struct RunningRoot {
 }
 
 impl RunningRoot {
-    pub fn begin(records: Arc<Records>, root: Arc<RootCall>, permit: Option<CallPermit>) -> Self {
+    pub fn start(records: Arc<Records>, root: Arc<RootCall>, permit: Option<CallPermit>) -> Self {
         records.roots.insert(root.spec.call, root.clone());
-        let attempt = Attempt::first_of(root.row.term, root.row.tries);
-        let pending = records.calls.make(root.spec.clone(), attempt, permit, None);
+        let attempt = Attempt::first_of(root.row.fencing_token, root.row.prior_attempts);
+        let pending = records.calls.create(root.spec.clone(), attempt, permit, None);
         if root.is_cancelled() {
             records.calls.cancel_tree(root.spec.call);
         }
@@ -116,40 +118,40 @@ impl RunningRoot {
 
     /// Waits for the call's outcome. If this node's session has lapsed by then, other nodes may
     /// have declared the call lost, so that becomes its outcome.
-    pub async fn end(&self) -> Arc<CallEnd> {
-        let end = self.pending.completion.wait().await;
+    pub async fn wait_for_outcome(&self) -> Arc<CallOutcome> {
+        let outcome = self.pending.completion.wait().await;
         let node = &self.records.calls.node;
-        if node.registry.own_session() == Some(self.root.row.session) {
-            return end;
+        if node.consensus.own_session() == Some(self.root.row.session) {
+            return outcome;
         }
         let detail = format!("the call's coordinator {} lost its session", node.me);
-        Arc::new(CallEnd::clone(&end).replaced_by(CallError::new(Errno::HostLost, detail)))
+        Arc::new(CallOutcome::clone(&outcome).with_error(CallError::new(Errno::HostLost, detail)))
     }
 
     /// Waits for the outcome of a non-durable call, and publishes its record. The interim record of
     /// a long call is republished before it expires.
-    pub async fn remember(&self) -> Arc<CallEnd> {
-        let mut record_after = RECORD_AFTER;
-        let Records { calls, copies, .. } = &*self.records;
-        let end = loop {
-            match tokio::time::timeout(record_after, self.end()).await {
-                Ok(end) => break end,
-                Err(_) => copies.publish(self.root.record(calls).into()),
+    pub async fn wait_and_publish(&self) -> Arc<CallOutcome> {
+        let mut delay = INTERIM_RECORD_DELAY;
+        let Records { calls, in_memory, .. } = &*self.records;
+        let outcome = loop {
+            match tokio::time::timeout(delay, self.wait_for_outcome()).await {
+                Ok(outcome) => break outcome,
+                Err(_) => in_memory.publish(self.root.record(calls).into()),
             }
-            record_after = (calls.node.options.record_age / 3).max(RECORD_AFTER);
+            delay = (calls.node.options.record_age / 3).max(INTERIM_RECORD_DELAY);
         };
-        let payloads = calls.payloads.to_wire(&self.root.spec, &end);
-        copies.publish(StoredRecord::new(self.root.ended(calls, &end), payloads));
-        self.settle(Some(end.clone()));
-        end
+        let payloads = calls.payloads.to_wire(&self.root.spec, &outcome);
+        in_memory.publish(StoredRecord::new(self.root.final_record(calls, &outcome), payloads));
+        self.settle(Some(outcome.clone()));
+        outcome
     }
 
     /// Passes the outcome to local waiters, once it is visible to all nodes.
-    pub fn settle(&self, end: Option<Arc<CallEnd>>) {
+    pub fn settle(&self, outcome: Option<Arc<CallOutcome>>) {
         // The call may already be here again under a later fencing token.
         self.records.roots.remove_if(&self.root.spec.call, |_, root| Arc::ptr_eq(root, &self.root));
         // The first value wins.
-        let _ = self.root.settled.set(end);
+        let _ = self.root.settled.set(outcome);
     }
 }
 

@@ -6,21 +6,21 @@
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use super::call_store::FIRST_FENCING_TOKEN;
 pub use super::cron::{RuleError, ScheduleRule};
-use super::ledger::FIRST_TERM;
-use super::row_bytes::CallOrder;
+use super::encoding::StoredSpec;
 use super::{InvokeRequest, Invoker, Records};
 use crate::clock::now_ms;
 use crate::errno::{CallError, Errno};
 use crate::id::{CallId, FunctionKey, Name};
-use crate::wire::records::{CallRow, ListRows, RowAnswer, RowOp, RowPhase, RowWriter};
+use crate::wire::records::{CallRow, ListRows, RowOp, RowPhase, RowResponse, RowWriter};
 
 /// How many times a change is tried while the schedule fires or other requests change it.
-const TRIES: usize = 32;
+const MAX_UPDATE_ATTEMPTS: usize = 32;
 const CONCURRENT_READS: usize = 16;
 /// A schedule's first fencing token is below this, which leaves enough tokens to fire every second
 /// for a century.
-const FIRST_TERMS: u64 = 1 << 30;
+const INITIAL_TOKEN_RANGE: u64 = 1 << 30;
 
 /// A schedule as it is listed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +49,7 @@ impl From<RuleError> for CallError {
 }
 
 /// Derives an id by hashing `parts`.
-fn id_of(parts: &[&[u8]]) -> CallId {
+fn hash_id(parts: &[&[u8]]) -> CallId {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
         hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
@@ -60,8 +60,8 @@ fn id_of(parts: &[&[u8]]) -> CallId {
 }
 
 fn schedule_id(records: &Records, user: &Name, name: &str) -> CallId {
-    let since_ms = records.calls.node.registry.user_since(user);
-    id_of(&[b"schedule", user.as_str().as_bytes(), &since_ms.to_le_bytes(), name.as_bytes()])
+    let since_ms = records.calls.node.consensus.user_created_ms(user);
+    hash_id(&[b"schedule", user.as_str().as_bytes(), &since_ms.to_le_bytes(), name.as_bytes()])
 }
 
 /// Adds a schedule, or atomically replaces the one with this name. Each of its calls uses
@@ -73,30 +73,31 @@ pub async fn add(
     request: InvokeRequest,
 ) -> Result<u64, CallError> {
     let records = &invoker.records;
-    let never = || CallError::new(Errno::Inval, format!("`{}` would never fire", rule.cron));
-    let next_ms = || rule.next(now_ms())?.ok_or_else(never);
+    let never_due = || CallError::new(Errno::Inval, format!("`{}` would never fire", rule.cron));
+    let next_ms = || rule.next(now_ms())?.ok_or_else(never_due);
     let call = schedule_id(records, &request.key.user, name.as_str());
     let input = request.input.clone();
-    let (row, order) = invoker.waiting_row(request, next_ms()?)?;
+    let (row, stored_spec) = invoker.waiting_row(request, next_ms()?)?;
     // Each call starts its own trace.
     let schedule = Some(rule.clone());
-    let order = CallOrder { schedule, trace: String::new(), caller_span: 0, ..order };
-    let order = order.encode(&input);
+    let stored_spec = StoredSpec { schedule, trace: String::new(), caller_span: 0, ..stored_spec };
+    let stored_spec = stored_spec.encode(&input);
     // A late request about a deleted schedule of this name must not match the new one's token.
-    let term = FIRST_TERM + (row.requested_us % FIRST_TERMS) as u32;
-    let writer = RowWriter { node: row.home, requested_us: row.requested_us };
-    let mut new = CallRow { call, schedule: name.to_string(), term, ..row }.written_by(writer);
-    for _ in 0..TRIES {
+    let fencing_token = FIRST_FENCING_TOKEN + (row.requested_us % INITIAL_TOKEN_RANGE) as u32;
+    let writer = RowWriter { node: row.coordinator, requested_us: row.requested_us };
+    let mut new =
+        CallRow { call, schedule: name.to_string(), fencing_token, ..row }.written_by(writer);
+    for _ in 0..MAX_UPDATE_ATTEMPTS {
         let old = records.rows.peek(call).await?.map(|(old, _)| old);
         new.due_ms = next_ms()?;
         let is_written = match old {
-            None => records.rows.add(&new, &order).await?.is_none(),
+            None => records.rows.add(&new, &stored_spec).await?.is_none(),
             Some(old) => {
                 // A time that has not fired yet stays due if the new rule has it too.
                 if old.phase == RowPhase::Waiting && rule.last(old.due_ms)? == Some(old.due_ms) {
                     new.due_ms = new.due_ms.min(old.due_ms);
                 }
-                records.rows.replace(&old, &new, &order).await?
+                records.rows.replace(&old, &new, &stored_spec).await?
             }
         };
         if is_written {
@@ -109,10 +110,10 @@ pub async fn add(
 /// Removes a schedule; returns whether there was one.
 pub async fn remove(records: &Records, user: &Name, name: &Name) -> Result<bool, CallError> {
     let call = schedule_id(records, user, name.as_str());
-    for _ in 0..TRIES {
+    for _ in 0..MAX_UPDATE_ATTEMPTS {
         let Some((row, _)) = records.rows.get(call).await? else { return Ok(false) };
-        if records.rows.change(&row, RowOp::Withdraw { term: row.term }).await?
-            == RowAnswer::Missing
+        if records.rows.change(&row, RowOp::Withdraw { fencing_token: row.fencing_token }).await?
+            == RowResponse::Missing
         {
             return Ok(true);
         }
@@ -125,13 +126,13 @@ pub async fn list(
     records: &Records,
     user: Option<&Name>,
     after: Option<(u64, CallId)>,
-    most: u32,
+    limit: u32,
 ) -> Result<SchedulePage, CallError> {
     let user = user.map(Name::to_string).unwrap_or_default();
     let list =
-        ListRows { user, name: String::new(), phases: Vec::new(), schedules: true, after, most };
+        ListRows { user, name: String::new(), phases: Vec::new(), schedules: true, after, limit };
     let rows = records.rows.list(list).await?;
-    let last = rows.last().filter(|_| rows.len() == most as usize);
+    let last = rows.last().filter(|_| rows.len() == limit as usize);
     let next = last.map(|row| (row.requested_us, row.call));
     let summaries = stream::iter(rows).map(|row| summary(records, row.call));
     let found: Vec<_> = summaries.buffer_unordered(CONCURRENT_READS).try_collect().await?;
@@ -142,11 +143,11 @@ pub async fn list(
 
 /// `None` if the schedule was removed since it was listed.
 async fn summary(records: &Records, call: CallId) -> Result<Option<ScheduleSummary>, CallError> {
-    let Some((row, first_piece)) = records.rows.peek(call).await? else { return Ok(None) };
+    let Some((row, first_chunk)) = records.rows.peek(call).await? else { return Ok(None) };
     if is_orphaned(records, &row) {
         return Ok(None);
     }
-    let rule = CallOrder::decode(&first_piece)?.0.schedule;
+    let rule = StoredSpec::decode(&first_chunk)?.0.schedule;
     let CallRow { user, name: function, schedule: name, due_ms: next_ms, .. } = row;
     Ok(rule.map(|rule| ScheduleSummary { user, name, function, rule, next_ms }))
 }
@@ -154,10 +155,10 @@ async fn summary(records: &Records, call: CallId) -> Result<Option<ScheduleSumma
 /// Whether the user who created a schedule was removed, even if the name has been reused.
 fn is_orphaned(records: &Records, row: &CallRow) -> bool {
     let Ok(user) = Name::new(&row.user) else { return true };
-    let registry = &records.calls.node.registry;
+    let consensus = &records.calls.node.consensus;
     // Only a node with a session is certain to know every user who has been issued a token.
-    let since_ms = registry.user_since(&user);
-    let is_gone = since_ms == 0 && registry.session_is_live();
+    let since_ms = consensus.user_created_ms(&user);
+    let is_gone = since_ms == 0 && consensus.session_is_live();
     (is_gone || since_ms * 1000 > row.requested_us)
         && schedule_id(records, &user, &row.schedule) != row.call
 }
@@ -167,43 +168,45 @@ fn is_orphaned(records: &Records, row: &CallRow) -> bool {
 pub(super) async fn fire(
     records: &Records,
     row: &CallRow,
-    mut order: CallOrder,
+    mut stored_spec: StoredSpec,
     input: &Bytes,
 ) -> Result<(), CallError> {
-    let Some(rule) = order.schedule.take() else { return Ok(()) };
+    let Some(rule) = stored_spec.schedule.take() else { return Ok(()) };
     if is_orphaned(records, row) {
         // It must not call the functions of a later user of the same name.
-        records.rows.change(row, RowOp::Withdraw { term: row.term }).await?;
+        records.rows.change(row, RowOp::Withdraw { fencing_token: row.fencing_token }).await?;
         return Ok(());
     }
     let now_ms = now_ms();
     let due_ms = rule.last(now_ms)?.map_or(row.due_ms, |last| last.max(row.due_ms));
-    let call = id_of(&[
+    let call = hash_id(&[
         b"due",
         &row.call.0.to_le_bytes(),
         &row.requested_us.to_le_bytes(),
         &due_ms.to_le_bytes(),
     ]);
-    let mut made = CallRow {
+    let mut new_call = CallRow {
         call,
         schedule: String::new(),
         requested_us: due_ms * 1000,
-        term: FIRST_TERM,
+        fencing_token: FIRST_FENCING_TOKEN,
         ended_ms: 0,
-        order: 0,
+        spec_len: 0,
         ..row.clone()
     };
     // The function may have been uploaded again since the schedule was added.
     let key = FunctionKey::new(&row.user, &row.name).ok();
-    if let Some(entry) = key.and_then(|key| records.calls.node.registry.function(&key)) {
-        order.retries = entry.options.retries;
-        made.keep_ms = entry.settings.keep_ms();
+    if let Some(entry) = key.and_then(|key| records.calls.node.consensus.function(&key)) {
+        stored_spec.retries = entry.options.retries;
+        new_call.retention_ms = entry.settings.retention_ms();
     }
-    records.rows.add(&made, &order.encode(input)).await?;
+    records.rows.add(&new_call, &stored_spec.encode(input)).await?;
     let op = match rule.next(now_ms.max(due_ms))? {
-        Some(due_ms) => RowOp::Again { term: row.term, due_ms, tries: 0 },
+        Some(due_ms) => {
+            RowOp::Reschedule { fencing_token: row.fencing_token, due_ms, prior_attempts: 0 }
+        }
         // The rule has no further due times.
-        None => RowOp::Withdraw { term: row.term },
+        None => RowOp::Withdraw { fencing_token: row.fencing_token },
     };
     records.rows.change(row, op).await?;
     Ok(())

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::calls::completion::CallEnd;
+use crate::calls::completion::CallOutcome;
 use crate::calls::live::LiveCall;
 use crate::calls::ports::CallPorts;
-use crate::calls::recent_ends::ChainedEnd;
+use crate::calls::recent_outcomes::ChainedOutcome;
 use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, Incarnation, NodeId};
 use crate::wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
@@ -38,17 +38,17 @@ impl StoredRecord {
 
     /// Takes the inline payloads of a record from the front of `bytes`.
     pub(super) fn read(record: CallRecord, bytes: &mut Bytes) -> Option<Self> {
-        let mut take = |place| match place {
+        let mut take = |reference| match reference {
             PayloadRef::Inline(len) => {
                 (len <= bytes.len() as u64).then(|| bytes.split_to(len as usize))
             }
-            PayloadRef::At(_) | PayloadRef::Recorded(_) => Some(Bytes::new()),
+            PayloadRef::Remote(_) | PayloadRef::Recorded(_) => Some(Bytes::new()),
         };
         Some(Self { output: take(record.output)?, log: take(record.log)?, record })
     }
 
     /// The variable part of its size in memory. Strings count too, because peers control them.
-    pub(super) fn bytes(&self) -> usize {
+    pub(super) fn heap_size(&self) -> usize {
         let CallRecord { user, name, result, work, .. } = &self.record;
         let detail = match result {
             Some(Err(error)) => error.detail.len(),
@@ -65,24 +65,24 @@ impl StoredRecord {
     }
 
     /// The record of a call that has not completed, as far as its row describes it.
-    pub(super) fn of_row(row: &CallRow) -> Self {
+    pub(super) fn from_row(row: &CallRow) -> Self {
         Self::from(CallRecord {
-            home_session: row.session,
-            attempt: Attempt::first_of(row.term, row.tries),
+            coordinator_session: row.session,
+            attempt: Attempt::first_of(row.fencing_token, row.prior_attempts),
             phase: if row.session == 0 { CallPhase::Queued } else { CallPhase::Running },
             requested_us: row.requested_us,
-            ..blank(row.call, &row.user, &row.name, row.home)
+            ..empty_record(row.call, &row.user, &row.name, row.coordinator)
         })
     }
 
     /// The record of a chained call that is on this node.
-    pub(super) fn of_living_child(node: &CallPorts, live: &LiveCall) -> Self {
+    pub(super) fn from_live_child(node: &CallPorts, live: &LiveCall) -> Self {
         let LiveCall { ref spec, attempt, accepted_us, .. } = *live;
         let is_queued = live.phase() == CallPhase::Queued;
         Self::from(CallRecord {
             parent: spec.parent(),
-            home_incarnation: node.incarnation,
-            home_session: node.registry.own_session().unwrap_or_default(),
+            coordinator_incarnation: node.incarnation,
+            coordinator_session: node.consensus.own_session().unwrap_or_default(),
             node: Some(node.me),
             attempt,
             phase: if is_queued { CallPhase::Queued } else { CallPhase::Running },
@@ -90,34 +90,34 @@ impl StoredRecord {
             requested_us: accepted_us,
             trace: spec.tree.trace,
             job: spec.role.job().map(|job| job.record()),
-            ..blank(spec.call, spec.key.user.as_str(), &spec.label(), node.me)
+            ..empty_record(spec.call, spec.key.user.as_str(), &spec.label(), node.me)
         })
     }
 
     /// The record of a completed chained call that originated here, without its output.
-    pub(super) fn of_ended_child(node: &CallPorts, end: &ChainedEnd) -> Self {
-        let ChainedEnd { call, ref key, parent, ref ended, trace, .. } = *end;
+    pub(super) fn from_completed_child(node: &CallPorts, child: &ChainedOutcome) -> Self {
+        let ChainedOutcome { call, ref key, parent, ref outcome, trace, .. } = *child;
         let record = CallRecord {
             parent,
-            home_incarnation: node.incarnation,
-            requested_us: ended.times.accepted_us,
+            coordinator_incarnation: node.incarnation,
+            requested_us: outcome.times.accepted_us,
             trace,
-            ..blank(call, key.user.as_str(), key.name.as_str(), node.me)
+            ..empty_record(call, key.user.as_str(), key.name.as_str(), node.me)
         };
-        Self::new(with_end(record, ended), [ended.output.to_wire(), ended.log.to_wire()])
+        Self::new(with_outcome(record, outcome), [outcome.output.to_wire(), outcome.log.to_wire()])
     }
 
     /// Marks a non-durable call as failed because its coordinator was lost.
-    pub(super) fn lost(mut self) -> Self {
+    pub(super) fn into_lost(mut self) -> Self {
         let record = &mut self.record;
-        let detail = format!("the call's coordinator {} was lost", record.home);
+        let detail = format!("the call's coordinator {} was lost", record.coordinator);
         record.phase = CallPhase::Done;
-        record.node.get_or_insert(record.home);
+        record.node.get_or_insert(record.coordinator);
         record.result = Some(Err(CallError::new(Errno::HostLost, detail)));
         self
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.record.phase == CallPhase::Done
     }
 
@@ -127,8 +127,8 @@ impl StoredRecord {
     }
 
     /// Whether it matches the filters of a listing.
-    pub(super) fn fits(&self, list: &ListRows) -> bool {
-        list.asks_for(&self.record.user, &self.record.name, self.row_phase())
+    pub(super) fn matches(&self, list: &ListRows) -> bool {
+        list.matches_call(&self.record.user, &self.record.name, self.row_phase())
             && list.after.is_none_or(|after| self.position() < after)
     }
 
@@ -142,17 +142,17 @@ impl StoredRecord {
             schedule: String::new(),
             requested_us: record.requested_us,
             phase: self.row_phase(),
-            term: 0,
-            tries: record.attempt.tries(),
-            home: record.home,
-            session: record.home_session,
+            fencing_token: 0,
+            prior_attempts: record.attempt.tries(),
+            coordinator: record.coordinator,
+            session: record.coordinator_session,
             due_ms: 0,
             ended_ms: record.times.ended_us / 1000,
-            keep_ms: 0,
-            code: record.result.as_ref().map_or(0, code_of),
-            node: record.node.unwrap_or(record.home),
-            order: 0,
-            end: 0,
+            retention_ms: 0,
+            code: record.result.as_ref().map_or(0, result_code),
+            node: record.node.unwrap_or(record.coordinator),
+            spec_len: 0,
+            outcome_len: 0,
         }
     }
 
@@ -160,42 +160,42 @@ impl StoredRecord {
         match (self.record.phase, &self.record.result) {
             (CallPhase::Queued, _) => RowPhase::Waiting,
             (CallPhase::Running, _) => RowPhase::Running,
-            (CallPhase::Done, Some(Ok(0))) => RowPhase::Ended,
+            (CallPhase::Done, Some(Ok(0))) => RowPhase::Succeeded,
             (CallPhase::Done, _) => RowPhase::Failed,
         }
     }
 }
 
 /// Adds an outcome to a record, without the output and log.
-pub(super) fn with_end(record: CallRecord, end: &CallEnd) -> CallRecord {
+pub(super) fn with_outcome(record: CallRecord, outcome: &CallOutcome) -> CallRecord {
     CallRecord {
-        node: Some(end.node),
-        attempt: end.attempt,
+        node: Some(outcome.node),
+        attempt: outcome.attempt,
         phase: CallPhase::Done,
-        result: Some(end.result.clone()),
-        times: end.times,
-        work: end.work.clone(),
+        result: Some(outcome.result.clone()),
+        times: outcome.times,
+        work: outcome.work.clone(),
         ..record
     }
 }
 
 /// Encodes a result as a row stores it: the return code, or a negative error code.
-pub(super) fn code_of(result: &Result<u8, CallError>) -> i32 {
+pub(super) fn result_code(result: &Result<u8, CallError>) -> i32 {
     match result {
         Ok(result) => i32::from(*result),
         Err(error) => error.code.code(),
     }
 }
 
-fn blank(call: CallId, user: &str, name: &str, home: NodeId) -> CallRecord {
+fn empty_record(call: CallId, user: &str, name: &str, coordinator: NodeId) -> CallRecord {
     CallRecord {
         call,
         user: user.to_owned(),
         name: name.to_owned(),
         parent: None,
-        home,
-        home_incarnation: Incarnation(0),
-        home_session: 0,
+        coordinator,
+        coordinator_incarnation: Incarnation(0),
+        coordinator_session: 0,
         node: None,
         attempt: Attempt(0),
         phase: CallPhase::Queued,

@@ -8,7 +8,7 @@ use super::stored::StoredRecord;
 use crate::id::CallId;
 
 /// The number of stale entries that `order` may have, beyond two entries per record.
-const SLACK: usize = 64;
+const MAX_STALE_ENTRIES: usize = 64;
 
 #[derive(Debug, Clone, Copy)]
 pub struct RecordLimits {
@@ -28,91 +28,92 @@ struct RecordEntry {
 
 #[derive(Debug)]
 pub struct RecordTable {
-    bounds: RecordLimits,
+    limits: RecordLimits,
     /// Boxed, because every request on the node waits while a growing map moves its entries.
-    kept: HashMap<CallId, Box<RecordEntry>>,
+    entries: HashMap<CallId, Box<RecordEntry>>,
     order: VecDeque<(Instant, CallId)>,
     bytes: usize,
 }
 
 impl RecordTable {
-    pub fn new(bounds: RecordLimits) -> Self {
-        Self { bounds, kept: HashMap::new(), order: VecDeque::new(), bytes: 0 }
+    pub fn new(limits: RecordLimits) -> Self {
+        Self { limits, entries: HashMap::new(), order: VecDeque::new(), bytes: 0 }
     }
 
     /// Inserts or updates a record, unless the existing one is complete.
-    pub fn keep(&mut self, stored: StoredRecord, now: Instant) {
-        let known = self.kept.get(&stored.record.call);
-        if known.is_none_or(|entry| !entry.stored.has_ended()) {
+    pub fn insert(&mut self, stored: StoredRecord, now: Instant) {
+        let known = self.entries.get(&stored.record.call);
+        if known.is_none_or(|entry| !entry.stored.is_complete()) {
             self.put(RecordEntry { at: now, stored });
         }
     }
 
     fn put(&mut self, entry: RecordEntry) {
         let (now, call) = (entry.at, entry.stored.record.call);
-        self.bytes += entry.stored.bytes();
-        if let Some(old) = self.kept.insert(call, Box::new(entry)) {
-            self.bytes -= old.stored.bytes();
+        self.bytes += entry.stored.heap_size();
+        if let Some(old) = self.entries.insert(call, Box::new(entry)) {
+            self.bytes -= old.stored.heap_size();
         }
         self.order.push_back((now, call));
-        if self.order.len() > 2 * self.kept.len() + SLACK {
+        if self.order.len() > 2 * self.entries.len() + MAX_STALE_ENTRIES {
             // Records that change often leave stale entries behind one that does not change.
-            let kept = &self.kept;
-            self.order.retain(|(at, call)| kept.get(call).is_some_and(|entry| entry.at == *at));
+            let entries = &self.entries;
+            self.order.retain(|(at, call)| entries.get(call).is_some_and(|entry| entry.at == *at));
         }
         self.trim(now);
     }
 
     /// Returns up to `limit` records that changed since `since`, newest first.
-    pub fn since(&self, since: Option<Instant>, most: usize) -> Vec<StoredRecord> {
-        let young = self.order.iter().rev().take_while(|(at, _)| since.is_none_or(|s| *at >= s));
-        let current = young.filter_map(|(at, call)| {
-            self.kept.get(call).filter(|entry| entry.at == *at).map(|entry| &entry.stored)
+    pub fn changed_since(&self, since: Option<Instant>, limit: usize) -> Vec<StoredRecord> {
+        let recent = self.order.iter().rev().take_while(|(at, _)| since.is_none_or(|s| *at >= s));
+        let current = recent.filter_map(|(at, call)| {
+            self.entries.get(call).filter(|entry| entry.at == *at).map(|entry| &entry.stored)
         });
-        current.take(most).cloned().collect()
+        current.take(limit).cloned().collect()
     }
 
     pub fn get(&self, call: CallId) -> Option<&StoredRecord> {
-        self.kept.get(&call).map(|entry| &entry.stored)
+        self.entries.get(&call).map(|entry| &entry.stored)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &StoredRecord> {
-        self.kept.values().map(|entry| &entry.stored)
+        self.entries.values().map(|entry| &entry.stored)
     }
 
-    pub fn forget_user(&mut self, user: &str) {
-        let mut gone = 0;
-        self.kept.retain(|_, entry| {
-            let stays = entry.stored.record.user != user;
-            gone += if stays { 0 } else { entry.stored.bytes() };
-            stays
+    pub fn remove_user(&mut self, user: &str) {
+        let mut freed = 0;
+        self.entries.retain(|_, entry| {
+            let is_retained = entry.stored.record.user != user;
+            freed += if is_retained { 0 } else { entry.stored.heap_size() };
+            is_retained
         });
-        self.bytes -= gone;
+        self.bytes -= freed;
     }
 
     /// Evicts records that exceed a limit, oldest first.
     pub fn trim(&mut self, now: Instant) {
-        if self.order.capacity() > 8 * self.order.len() + SLACK {
+        if self.order.capacity() > 8 * self.order.len() + MAX_STALE_ENTRIES {
             // Free the memory after a burst of calls.
             self.order.shrink_to_fit();
-            self.kept.shrink_to_fit();
+            self.entries.shrink_to_fit();
         }
         while let Some((at, call)) = self.order.front().copied() {
-            let old = now.saturating_duration_since(at) >= self.bounds.age;
-            let much = self.kept.len() > self.bounds.count || self.bytes > self.bounds.bytes;
-            let current = self.kept.get(&call).is_some_and(|entry| entry.at == at);
-            if current && !old && !much {
+            let is_expired = now.saturating_duration_since(at) >= self.limits.age;
+            let is_over_limit =
+                self.entries.len() > self.limits.count || self.bytes > self.limits.bytes;
+            let current = self.entries.get(&call).is_some_and(|entry| entry.at == at);
+            if current && !is_expired && !is_over_limit {
                 return;
             }
             self.order.pop_front();
-            if current && let Some(entry) = self.kept.remove(&call) {
-                self.bytes -= entry.stored.bytes();
+            if current && let Some(entry) = self.entries.remove(&call) {
+                self.bytes -= entry.stored.heap_size();
             }
         }
     }
 
     pub fn len(&self) -> usize {
-        self.kept.len()
+        self.entries.len()
     }
 }
 

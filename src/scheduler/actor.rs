@@ -15,7 +15,7 @@ use crate::wire::load::NodeLoad;
 
 /// CPU and memory usage are sampled once per this many reports, because sampling takes
 /// milliseconds.
-const SYSTEM_EVERY: u64 = 10;
+const TICKS_PER_SYSTEM_SAMPLE: u64 = 10;
 
 /// Starts the actor, and registers the receiver of load reports.
 pub(super) async fn spawn(
@@ -24,15 +24,15 @@ pub(super) async fn spawn(
     options: SchedulerOptions,
 ) -> anyhow::Result<Supervised> {
     net.register(ServiceId::Load, Arc::new(ReportReceiver(scheduler.clone())));
-    let make = move || SchedulerBooks {
+    let factory = move || LoadReporter {
         scheduler: scheduler.clone(),
         net: net.clone(),
         options: options.clone(),
     };
-    Ok(crate::actor::keep(make).await?)
+    Ok(crate::actor::spawn_supervised(factory).await?)
 }
 
-struct SchedulerBooks {
+struct LoadReporter {
     scheduler: Scheduler,
     net: Net,
     options: SchedulerOptions,
@@ -47,7 +47,7 @@ struct SchedulerState {
     ticks: u64,
 }
 
-impl Actor for SchedulerBooks {
+impl Actor for LoadReporter {
     type Msg = SchedulerTick;
     type State = SchedulerState;
     type Arguments = ();
@@ -67,26 +67,26 @@ impl Actor for SchedulerBooks {
         _: SchedulerTick,
         state: &mut SchedulerState,
     ) -> Result<(), ActorProcessingErr> {
-        if state.ticks.is_multiple_of(SYSTEM_EVERY) {
-            state.read_machine();
+        if state.ticks.is_multiple_of(TICKS_PER_SYSTEM_SAMPLE) {
+            state.sample_system();
         }
         state.ticks += 1;
         let mut load = self.scheduler.load();
         load.cpu_percent = state.cpu_percent;
         load.memory_percent = state.memory_percent;
-        gauges(&load);
+        update_gauges(&load);
         let peers = self.net.peers().borrow().clone();
         let up = peers.values().filter_map(|status| status.up);
         let up = up.map(|peer| (peer.node, peer.incarnation)).collect();
-        for (node, datagram) in self.scheduler.round(load, up) {
-            self.net.datagram(node, ServiceId::Load, &datagram);
+        for (node, datagram) in self.scheduler.tick(load, up) {
+            self.net.send_datagram(node, ServiceId::Load, &datagram);
         }
         Ok(())
     }
 }
 
 impl SchedulerState {
-    fn read_machine(&mut self) {
+    fn sample_system(&mut self) {
         self.system.refresh_cpu_usage();
         self.system.refresh_memory();
         self.cpu_percent = self.system.global_cpu_usage().clamp(0.0, 100.0) as u8;
@@ -95,17 +95,17 @@ impl SchedulerState {
     }
 }
 
-fn gauges(load: &NodeLoad) {
+fn update_gauges(load: &NodeLoad) {
     metrics::gauge!(names::QUEUED).set(load.queued);
-    metrics::gauge!(names::FREE_SLOTS).set(load.room.free_slots);
-    metrics::gauge!(names::FREE_PLACES).set(load.room.free_places);
-    metrics::gauge!(names::RUNNING).set(load.room.running);
+    metrics::gauge!(names::FREE_RUN_PERMITS).set(load.capacity.free_run_permits);
+    metrics::gauge!(names::FREE_INSTANCE_PERMITS).set(load.capacity.free_instance_permits);
+    metrics::gauge!(names::RUNNING).set(load.capacity.running);
 }
 
 struct ReportReceiver(Scheduler);
 
 impl Inbound for ReportReceiver {
     fn datagram(&self, from: Peer, bytes: &[u8]) -> Result<(), MalformedMessage> {
-        self.0.heard(from, bytes)
+        self.0.handle_report(from, bytes)
     }
 }

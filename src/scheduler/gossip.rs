@@ -8,40 +8,40 @@ use std::time::Instant;
 
 use super::views::NodeViews;
 use crate::id::NodeId;
-use crate::wire::load::{FEW_MODULES, LoadReport, MAX_RUMORS, NodeLoad};
+use crate::wire::load::{LoadReport, MAX_MODULES_WITH_RUMORS, MAX_RUMORS, NodeLoad};
 
 /// With at most this many peers, each receives a report directly.
-const SMALL: usize = 8;
+const MAX_BROADCAST_PEERS: usize = 8;
 /// The number of nodes that receive a report in a larger cluster.
 const FANOUT: usize = 4;
 /// The number of periods between an idle node's reports: in a small cluster, and in a larger one,
 /// where other nodes depend on what it relays.
-const IDLE_EVERY: (u64, u64) = (5, 2);
+const IDLE_REPORT_PERIODS: (u64, u64) = (5, 2);
 
 /// This node's reporting schedule and random number generator.
 #[derive(Debug)]
 pub struct LoadGossip {
     periods: u64,
     was_idle: bool,
-    chance: u64,
+    rng_state: u64,
 }
 
 impl LoadGossip {
     pub fn new(me: NodeId) -> Self {
-        Self { periods: me.0, was_idle: false, chance: me.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) }
+        Self { periods: me.0, was_idle: false, rng_state: me.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) }
     }
 
     /// A pseudorandom number below `bound`, or 0 if `bound` is 0.
-    pub fn draw(&mut self, below: usize) -> usize {
+    pub fn random_below(&mut self, bound: usize) -> usize {
         // A linear congruential generator with Knuth's constants. Its low bits are not random.
-        let (factor, summand) = (6_364_136_223_846_793_005, 1_442_695_040_888_963_407);
-        self.chance = self.chance.wrapping_mul(factor).wrapping_add(summand);
-        (self.chance >> 33).checked_rem(below as u64).unwrap_or(0) as usize
+        let (factor, increment) = (6_364_136_223_846_793_005, 1_442_695_040_888_963_407);
+        self.rng_state = self.rng_state.wrapping_mul(factor).wrapping_add(increment);
+        (self.rng_state >> 33).checked_rem(bound as u64).unwrap_or(0) as usize
     }
 
     /// Advances by one period, and returns the recipients and their report. `up` lists the
     /// connected nodes.
-    pub fn period(
+    pub fn tick(
         &mut self,
         mut own: NodeLoad,
         up: &[NodeId],
@@ -50,25 +50,25 @@ impl LoadGossip {
     ) -> (Vec<NodeId>, LoadReport) {
         self.periods += 1;
         let idle = own.live == 0 && own.queued == 0 && own.accepting;
-        let small = up.len() <= SMALL;
-        let every = if small { IDLE_EVERY.0 } else { IDLE_EVERY.1 };
-        let rests = idle && self.was_idle && !self.periods.is_multiple_of(every);
+        let small = up.len() <= MAX_BROADCAST_PEERS;
+        let every = if small { IDLE_REPORT_PERIODS.0 } else { IDLE_REPORT_PERIODS.1 };
+        let skip = idle && self.was_idle && !self.periods.is_multiple_of(every);
         self.was_idle = idle;
-        if rests {
+        if skip {
             return (Vec::new(), LoadReport::default());
         }
         if small {
             return (up.to_vec(), LoadReport { own, rumors: Vec::new() });
         }
-        own.modules.truncate(FEW_MODULES);
-        let mut told = Vec::with_capacity(FANOUT);
-        while told.len() < FANOUT {
-            let node = up[self.draw(up.len())];
-            if !told.contains(&node) {
-                told.push(node);
+        own.modules.truncate(MAX_MODULES_WITH_RUMORS);
+        let mut recipients = Vec::with_capacity(FANOUT);
+        while recipients.len() < FANOUT {
+            let node = up[self.random_below(up.len())];
+            if !recipients.contains(&node) {
+                recipients.push(node);
             }
         }
-        (told, LoadReport { own, rumors: views.freshest(MAX_RUMORS, now) })
+        (recipients, LoadReport { own, rumors: views.freshest(MAX_RUMORS, now) })
     }
 }
 
@@ -90,10 +90,11 @@ mod tests {
 
     #[test]
     fn in_a_small_cluster_all_are_told_each_period() {
-        let (mut gossip, up) = (LoadGossip::new(NodeId(1)), nodes(SMALL as u64));
+        let (mut gossip, up) = (LoadGossip::new(NodeId(1)), nodes(MAX_BROADCAST_PEERS as u64));
         for _ in 0..3 {
-            let (told, report) = gossip.period(busy(), &up, &NodeViews::default(), Instant::now());
-            assert_eq!((told, report.own.modules.len()), (up.clone(), 20));
+            let (recipients, report) =
+                gossip.tick(busy(), &up, &NodeViews::default(), Instant::now());
+            assert_eq!((recipients, report.own.modules.len()), (up.clone(), 20));
         }
     }
 
@@ -102,18 +103,22 @@ mod tests {
         let (mut gossip, up) = (LoadGossip::new(NodeId(1)), nodes(50));
         let mut all = std::collections::BTreeSet::new();
         for _ in 0..200 {
-            let (told, report) = gossip.period(busy(), &up, &NodeViews::default(), Instant::now());
-            assert_eq!((told.len(), report.own.modules.len()), (FANOUT, FEW_MODULES));
-            all.extend(told);
+            let (recipients, report) =
+                gossip.tick(busy(), &up, &NodeViews::default(), Instant::now());
+            assert_eq!(
+                (recipients.len(), report.own.modules.len()),
+                (FANOUT, MAX_MODULES_WITH_RUMORS)
+            );
+            all.extend(recipients);
         }
         assert_eq!(all.len(), 50);
     }
 
     #[test]
-    fn an_idle_node_rests_and_speaks_at_once_when_it_is_not() {
+    fn an_idle_node_reports_less_often_until_it_is_busy() {
         let (mut gossip, up) = (LoadGossip::new(NodeId(1)), nodes(2));
         let mut spoke =
-            |load| !gossip.period(load, &up, &NodeViews::default(), Instant::now()).0.is_empty();
+            |load| !gossip.tick(load, &up, &NodeViews::default(), Instant::now()).0.is_empty();
         assert!(spoke(idle()), "that it became idle is told at once");
         assert_eq!((0..10).filter(|_| spoke(idle())).count(), 2);
         assert!(spoke(busy()));

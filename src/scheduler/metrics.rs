@@ -3,9 +3,9 @@
 /// Calls queued for a run permit on this node.
 pub const QUEUED: &str = "faasm_scheduler_queued";
 /// Free run permits on this node.
-pub const FREE_SLOTS: &str = "faasm_scheduler_free_slots";
+pub const FREE_RUN_PERMITS: &str = "faasm_scheduler_free_slots";
 /// Free instance permits on this node.
-pub const FREE_PLACES: &str = "faasm_scheduler_free_places";
+pub const FREE_INSTANCE_PERMITS: &str = "faasm_scheduler_free_places";
 /// Calls on this node that are running rather than waiting.
 pub const RUNNING: &str = "faasm_scheduler_running";
 
@@ -13,11 +13,11 @@ pub const RUNNING: &str = "faasm_scheduler_running";
 pub fn describe() {
     metrics::describe_gauge!(QUEUED, "Calls queued for a run permit on this node.");
     metrics::describe_gauge!(
-        FREE_SLOTS,
+        FREE_RUN_PERMITS,
         "Free run permits: the number of calls that this node can start immediately."
     );
     metrics::describe_gauge!(
-        FREE_PLACES,
+        FREE_INSTANCE_PERMITS,
         "Free instance permits: the number of additional instances that this node can hold."
     );
     metrics::describe_gauge!(RUNNING, "Calls on this node that are running rather than waiting.");

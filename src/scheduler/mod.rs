@@ -34,16 +34,17 @@ use crate::clock;
 use crate::config::SchedulerOptions;
 use crate::id::{BlobHash, CallId, Name, NodeId};
 use crate::net::Net;
-use crate::wire::calls::RoomReport;
+use crate::wire::calls::CapacityReport;
 use crate::wire::function::PlacementPolicy;
 
 use gossip::LoadGossip;
 pub use permits::{
-    FunctionBook, FunctionPermit, InstancePermit, RemotePermit, RunPermit, SlotPermit, UserSlots,
+    CallLoadGuard, FunctionPermit, FunctionUsage, InstancePermit, RemotePermit, RunPermit,
+    UserRunPermits,
 };
 pub use policy::NodeCandidate;
 use pool::PermitPool;
-use queue::{QueuePosition, StartQueue};
+use queue::{StartQueue, SubqueueKey};
 use views::NodeViews;
 
 /// The arguments of [`Scheduler::start`].
@@ -64,7 +65,7 @@ pub struct SchedulerSetup {
 /// The arguments of [`Scheduler::new`].
 pub struct SchedulerParts {
     pub me: NodeId,
-    pub slots: usize,
+    pub run_permits: usize,
     /// The number of instance permits.
     pub capacity: usize,
     /// The maximum number of queued calls per user.
@@ -77,7 +78,7 @@ pub struct SchedulerParts {
 
 /// The placement constraints of a call.
 #[derive(Debug, Clone)]
-pub struct CallNeeds {
+pub struct PlacementConstraints {
     pub policy: PlacementPolicy,
     /// The nodes on which the call may run; empty means any node.
     pub pin: Vec<NodeId>,
@@ -87,7 +88,7 @@ pub struct CallNeeds {
 
 /// A node's capacity for the ranks of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NodeRoom {
+pub struct NodeCapacity {
     pub node: NodeId,
     /// The number of free instance permits.
     pub free: u32,
@@ -96,11 +97,11 @@ pub struct NodeRoom {
 }
 
 /// Estimates a node's guest workers, assuming the default of four run permits per worker.
-fn cores(slots: u32) -> u32 {
-    (slots / 4).max(1)
+fn cores(run_permits: u32) -> u32 {
+    (run_permits / 4).max(1)
 }
 
-impl CallNeeds {
+impl PlacementConstraints {
     fn allows(&self, node: NodeId) -> bool {
         self.pin.is_empty() || self.pin.contains(&node)
     }
@@ -114,37 +115,42 @@ pub fn module_tag(hash: &BlobHash) -> u64 {
 }
 
 /// Where a call starts.
-pub enum StartPlace {
+pub enum StartTarget {
     /// On this node, with this run permit.
-    Here(SlotPermit),
+    Local(RunPermit),
     /// On another node.
-    There(RemotePermit),
+    Remote(RemotePermit),
 }
 
 /// A call that is queued until it can start.
-pub struct WaitingStart {
+pub struct QueuedStart {
     pub call: CallId,
     pub user: Name,
     /// The run permits that the user holds on this node.
-    pub holding: Arc<UserSlots>,
-    pub needs: CallNeeds,
+    pub user_permits: Arc<UserRunPermits>,
+    pub constraints: PlacementConstraints,
     /// Whether the call may be offloaded. It may not if another node sent it here.
     pub movable: bool,
     /// Whether an instance permit was reserved for the call, which exempts it from the queue limit.
     pub reserved: bool,
     /// The instance count of the call's function.
-    pub function: Arc<FunctionBook>,
+    pub function: Arc<FunctionUsage>,
     /// Called once, when the call has been placed. It must not block.
-    pub go: Box<dyn FnOnce(StartPlace) + Send>,
+    pub on_placed: Box<dyn FnOnce(StartTarget) + Send>,
 }
 
-impl WaitingStart {
+impl QueuedStart {
     /// The key of the call's FIFO queue, shared by the user's calls with the same constraints.
-    fn line(&self) -> QueuePosition {
+    fn queue_key(&self) -> SubqueueKey {
         let mut hasher = DefaultHasher::new();
-        (self.needs.policy as u8, &self.needs.pin, self.movable, Arc::as_ptr(&self.function))
+        (
+            self.constraints.policy as u8,
+            &self.constraints.pin,
+            self.movable,
+            Arc::as_ptr(&self.function),
+        )
             .hash(&mut hasher);
-        QueuePosition { user: self.user.clone(), kind: hasher.finish() }
+        SubqueueKey { user: self.user.clone(), kind: hasher.finish() }
     }
 }
 
@@ -156,12 +162,12 @@ pub struct Scheduler {
 
 struct SchedulerInner {
     me: NodeId,
-    slots: PermitPool,
-    places: PermitPool,
+    run_permits: PermitPool,
+    instance_permits: PermitPool,
     running: AtomicUsize,
     live: AtomicUsize,
-    waiting: AtomicUsize,
-    queue: Mutex<StartQueue<(u32, WaitingStart)>>,
+    queued: AtomicUsize,
+    queue: Mutex<StartQueue<(u32, QueuedStart)>>,
     queue_per_user: usize,
     views: Mutex<NodeViews>,
     gossip: Mutex<LoadGossip>,
@@ -170,15 +176,15 @@ struct SchedulerInner {
     stopping: AtomicBool,
     draining: AtomicBool,
     seq: AtomicU64,
-    books: OnceLock<Supervised>,
+    reporter: OnceLock<Supervised>,
 }
 
 /// One in this many run permits is reserved for users who hold none, so that a burst of one user's
 /// calls cannot delay another user's first call.
-const RESERVED_PART: usize = 4;
+const RESERVED_PERMIT_DIVISOR: usize = 4;
 
 /// The maximum number of nodes with free capacity that are compared for one call.
-const CHOICES: usize = 64;
+const MAX_CANDIDATES: usize = 64;
 
 impl Scheduler {
     /// Starts the scheduler and its actor on the current tokio runtime.
@@ -186,15 +192,15 @@ impl Scheduler {
         let net = setup.net;
         let scheduler = Self::new(SchedulerParts {
             me: setup.me,
-            slots: setup.workers.max(1) * setup.options.slots_per_worker.max(1),
+            run_permits: setup.workers.max(1) * setup.options.slots_per_worker.max(1),
             capacity: setup.capacity,
             queue_per_user: setup.options.queue_per_user,
             modules: setup.modules,
             accepting: setup.accepting,
         });
-        let books = actor::spawn(scheduler.clone(), net, setup.options).await?;
+        let reporter = actor::spawn(scheduler.clone(), net, setup.options).await?;
         // The cell is empty, because the scheduler was just created.
-        let _ = scheduler.inner.books.set(books);
+        let _ = scheduler.inner.reporter.set(reporter);
         Ok(scheduler)
     }
 
@@ -202,11 +208,11 @@ impl Scheduler {
     pub fn new(parts: SchedulerParts) -> Self {
         let inner = SchedulerInner {
             me: parts.me,
-            slots: PermitPool::new(parts.slots),
-            places: PermitPool::new(parts.capacity),
+            run_permits: PermitPool::new(parts.run_permits),
+            instance_permits: PermitPool::new(parts.capacity),
             running: AtomicUsize::new(0),
             live: AtomicUsize::new(0),
-            waiting: AtomicUsize::new(0),
+            queued: AtomicUsize::new(0),
             queue: Mutex::default(),
             queue_per_user: parts.queue_per_user,
             views: Mutex::default(),
@@ -216,108 +222,115 @@ impl Scheduler {
             stopping: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             seq: AtomicU64::new(0),
-            books: OnceLock::new(),
+            reporter: OnceLock::new(),
         };
         Self { inner: Arc::new(inner) }
     }
 
     /// Takes an instance permit, unless none is free or the node is draining.
-    pub fn try_place(&self) -> Option<InstancePermit> {
+    pub fn try_instance_permit(&self) -> Option<InstancePermit> {
         if self.inner.draining.load(Ordering::SeqCst) {
             return None;
         }
-        self.inner.places.try_take().then(|| InstancePermit(self.inner.clone()))
+        self.inner.instance_permits.try_acquire().then(|| InstancePermit(self.inner.clone()))
     }
 
     /// Takes a run permit, giving priority to queued calls.
-    pub fn try_slot(&self, holding: &Arc<UserSlots>) -> Option<SlotPermit> {
+    pub fn try_run_permit(&self, user_permits: &Arc<UserRunPermits>) -> Option<RunPermit> {
         // Any call that is still queued after this cannot start here, perhaps because it is pinned
         // to a failed node, and must not block others.
-        SchedulerInner::pump(&self.inner);
-        self.inner.take_slot(holding).map(|mut slot| {
-            slot.pumps = true;
-            slot
+        SchedulerInner::dispatch_queued(&self.inner);
+        self.inner.take_run_permit(user_permits).map(|mut permit| {
+            permit.dispatch_on_drop = true;
+            permit
         })
     }
 
     /// Places a call on a node that is not in `full`. Returns `None` if the call must be queued.
     pub fn place(
         &self,
-        needs: &CallNeeds,
-        holding: &Arc<UserSlots>,
+        constraints: &PlacementConstraints,
+        user_permits: &Arc<UserRunPermits>,
         full: &[NodeId],
-    ) -> Option<StartPlace> {
-        match self.choose(needs, full)? {
-            node if node == self.inner.me => self.try_slot(holding).map(StartPlace::Here),
-            node => Some(StartPlace::There(self.remote(node))),
+    ) -> Option<StartTarget> {
+        match self.choose(constraints, full)? {
+            node if node == self.inner.me => {
+                self.try_run_permit(user_permits).map(StartTarget::Local)
+            }
+            node => Some(StartTarget::Remote(self.remote_permit(node))),
         }
     }
 
     /// Chooses a node that is not in `tried`, by the call's policy. Returns `None` if the call must
     /// wait.
-    pub fn choose(&self, needs: &CallNeeds, tried: &[NodeId]) -> Option<NodeId> {
+    pub fn choose(&self, constraints: &PlacementConstraints, tried: &[NodeId]) -> Option<NodeId> {
         let inner = &self.inner;
-        let here = NodeCandidate { node: inner.me, room: self.room(), has_module: true };
+        let here = NodeCandidate { node: inner.me, capacity: self.capacity(), has_module: true };
         let draining = inner.draining.load(Ordering::SeqCst);
-        let may = !draining && needs.allows(inner.me) && !tried.contains(&inner.me);
-        let here = Some(here).filter(|_| may);
-        if needs.policy == PlacementPolicy::BinPack && here.is_some_and(|h| h.room.free_slots > 0) {
+        let is_eligible = !draining && constraints.allows(inner.me) && !tried.contains(&inner.me);
+        let here = Some(here).filter(|_| is_eligible);
+        if constraints.policy == PlacementPolicy::BinPack
+            && here.is_some_and(|h| h.capacity.free_run_permits > 0)
+        {
             return Some(inner.me);
         }
         let views = inner.views.lock();
-        let first = inner.first(&views);
+        let first = inner.first_candidate(&views);
         let others = views
-            .candidates(module_tag(&needs.wasm), first, clock::now())
-            .filter(|c| c.has_room() && needs.allows(c.node) && !tried.contains(&c.node));
-        policy::choose(needs.policy, here, others.take(CHOICES))
+            .candidates(module_tag(&constraints.wasm), first, clock::now())
+            .filter(|c| c.has_capacity() && constraints.allows(c.node) && !tried.contains(&c.node));
+        policy::choose(constraints.policy, here, others.take(MAX_CANDIDATES))
     }
 
     /// The other nodes that reported free instance permits, in descending order of their number and
     /// regardless of run permits. Used for a call that gets no instance permit on this node.
-    pub fn with_places(&self, needs: &CallNeeds) -> Vec<NodeId> {
+    pub fn nodes_with_instance_permits(&self, constraints: &PlacementConstraints) -> Vec<NodeId> {
         let views = self.inner.views.lock();
         let mut nodes: Vec<_> = views
             .candidates(0, 0, clock::now())
-            .filter(|c| c.room.free_places > 0 && needs.allows(c.node))
+            .filter(|c| c.capacity.free_instance_permits > 0 && constraints.allows(c.node))
             .collect();
-        nodes.sort_by_key(|c| std::cmp::Reverse(c.room.free_places));
+        nodes.sort_by_key(|c| std::cmp::Reverse(c.capacity.free_instance_permits));
         nodes.into_iter().map(|c| c.node).collect()
     }
 
     /// The capacity of each allowed node that accepts calls, including this one.
-    pub fn rooms(&self, needs: &CallNeeds) -> Vec<NodeRoom> {
-        let here = self.takes_calls().then(|| NodeRoom {
+    pub fn node_capacities(&self, constraints: &PlacementConstraints) -> Vec<NodeCapacity> {
+        let here = self.accepts_remote_calls().then(|| NodeCapacity {
             node: self.inner.me,
-            free: self.room().free_places,
-            cores: cores(u32::try_from(self.inner.slots.total()).unwrap_or(u32::MAX)),
+            free: self.capacity().free_instance_permits,
+            cores: cores(u32::try_from(self.inner.run_permits.total()).unwrap_or(u32::MAX)),
         });
-        let own = here.map_or(1, |here| here.cores);
+        let own_cores = here.map_or(1, |here| here.cores);
         let views = self.inner.views.lock();
-        let others = views.candidates(0, 0, clock::now()).map(|c| NodeRoom {
+        let others = views.candidates(0, 0, clock::now()).map(|c| NodeCapacity {
             node: c.node,
-            free: c.room.free_places,
-            cores: views.slots(c.node).map_or(own, cores),
+            free: c.capacity.free_instance_permits,
+            cores: views.run_permits(c.node).map_or(own_cores, cores),
         });
-        here.into_iter().chain(others).filter(|room| needs.allows(room.node)).collect()
+        here.into_iter()
+            .chain(others)
+            .filter(|capacity| constraints.allows(capacity.node))
+            .collect()
     }
 
     /// Queues a call; `max_instances` is its function's limit. Returns `false` and does nothing if
     /// the user's queue is full.
-    pub fn enqueue(&self, waiting: WaitingStart, instances: u32) -> bool {
+    pub fn enqueue(&self, start: QueuedStart, max_instances: u32) -> bool {
         {
             let mut queue = self.inner.queue.lock();
-            if !waiting.reserved && queue.len_of(&waiting.user) >= self.inner.queue_per_user {
+            if !start.reserved && queue.len_of(&start.user) >= self.inner.queue_per_user {
                 return false;
             }
-            queue.push(&waiting.line(), waiting.call, (instances, waiting));
-            self.inner.waiting.store(queue.len(), Ordering::SeqCst);
+            queue.push(&start.queue_key(), start.call, (max_instances, start));
+            self.inner.queued.store(queue.len(), Ordering::SeqCst);
         }
-        SchedulerInner::pump(&self.inner);
+        SchedulerInner::dispatch_queued(&self.inner);
         true
     }
 
     pub fn is_queue_full(&self, user: &Name) -> bool {
-        self.waiting() > 0 && self.inner.queue.lock().len_of(user) >= self.inner.queue_per_user
+        self.queue_len() > 0 && self.inner.queue.lock().len_of(user) >= self.inner.queue_per_user
     }
 
     /// The maximum number of queued calls per user.
@@ -327,63 +340,65 @@ impl Scheduler {
 
     /// The queued calls that can run neither on this node nor on any node that is `up`.
     pub fn stranded(&self, up: &dyn Fn(NodeId) -> bool) -> Vec<CallId> {
-        if self.waiting() == 0 {
+        if self.queue_len() == 0 {
             return Vec::new();
         }
-        let may_run = |needs: &CallNeeds| {
-            needs.allows(self.inner.me) || needs.pin.iter().any(|node| up(*node))
+        let may_run = |constraints: &PlacementConstraints| {
+            constraints.allows(self.inner.me) || constraints.pin.iter().any(|node| up(*node))
         };
         let queue = self.inner.queue.lock();
-        let stranded = queue.iter().filter(|(_, (_, waiting))| !may_run(&waiting.needs));
+        let stranded = queue.iter().filter(|(_, (_, start))| !may_run(&start.constraints));
         let mut calls: Vec<_> = stranded.map(|(call, _)| call).collect();
         calls.sort_unstable();
         calls
     }
 
     /// Removes a call from the queue, if it is still queued.
-    pub fn take_queued(&self, call: CallId) -> Option<WaitingStart> {
+    pub fn take_queued(&self, call: CallId) -> Option<QueuedStart> {
         let mut queue = self.inner.queue.lock();
         let taken = queue.remove(call);
-        self.inner.waiting.store(queue.len(), Ordering::SeqCst);
-        taken.map(|(_, waiting)| waiting)
+        self.inner.queued.store(queue.len(), Ordering::SeqCst);
+        taken.map(|(_, start)| start)
     }
 
     /// Counts a call that is being sent to `node` against that node's capacity.
-    pub fn remote(&self, node: NodeId) -> RemotePermit {
-        self.inner.views.lock().sent(node);
+    pub fn remote_permit(&self, node: NodeId) -> RemotePermit {
+        self.inner.views.lock().record_sent(node);
         RemotePermit(self.inner.clone(), node)
     }
 
     /// Records that a call could not be sent to a node. The node counts as full until its next
     /// report; otherwise queued calls would be sent to it repeatedly.
-    pub fn unreached(&self, node: NodeId) {
-        self.inner.views.lock().reply(node, RoomReport::default(), clock::now());
+    pub fn mark_unreachable(&self, node: NodeId) {
+        self.inner.views.lock().record_reply(node, CapacityReport::default(), clock::now());
     }
 
     /// Forgets the load of a node that was lost.
-    pub fn lost(&self, node: NodeId) {
-        self.inner.views.lock().lost(node);
+    pub fn forget_node(&self, node: NodeId) {
+        self.inner.views.lock().remove(node);
     }
 
     /// Records the capacity that a node reported in a reply.
-    pub fn note_room(&self, node: NodeId, room: RoomReport) {
-        self.inner.views.lock().reply(node, room, clock::now());
+    pub fn record_capacity(&self, node: NodeId, capacity: CapacityReport) {
+        self.inner.views.lock().record_reply(node, capacity, clock::now());
     }
 
     /// This node's free capacity, excluding the reserved run permits.
-    pub fn room(&self) -> RoomReport {
-        let clip = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
-        RoomReport {
-            free_slots: clip(self.inner.slots.free().saturating_sub(self.inner.reserved())),
-            free_places: clip(self.inner.places.free()),
-            running: clip(self.inner.running.load(Ordering::SeqCst)),
-            live: clip(self.inner.live.load(Ordering::SeqCst)),
+    pub fn capacity(&self) -> CapacityReport {
+        let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+        CapacityReport {
+            free_run_permits: saturate(
+                self.inner.run_permits.free().saturating_sub(self.inner.reserved_permits()),
+            ),
+            free_instance_permits: saturate(self.inner.instance_permits.free()),
+            running: saturate(self.inner.running.load(Ordering::SeqCst)),
+            live: saturate(self.inner.live.load(Ordering::SeqCst)),
         }
     }
 
     /// The number of queued calls.
-    pub fn waiting(&self) -> usize {
-        self.inner.waiting.load(Ordering::SeqCst)
+    pub fn queue_len(&self) -> usize {
+        self.inner.queued.load(Ordering::SeqCst)
     }
 
     /// Makes all further load reports tell the other nodes not to send calls here.
@@ -398,17 +413,17 @@ impl Scheduler {
     }
 
     /// Whether other nodes may send calls here: this node accepts calls and is not draining.
-    pub fn takes_calls(&self) -> bool {
-        self.accepting() && !self.inner.draining.load(Ordering::SeqCst)
+    pub fn accepts_remote_calls(&self) -> bool {
+        self.is_accepting() && !self.inner.draining.load(Ordering::SeqCst)
     }
 
     /// Stops sending load reports.
     pub fn stop(&self) {
-        self.inner.books.get().inspect(|books| books.stop());
+        self.inner.reporter.get().inspect(|reporter| reporter.stop());
     }
 
     /// Whether this node accepts new calls.
-    pub fn accepting(&self) -> bool {
+    pub fn is_accepting(&self) -> bool {
         !self.inner.stopping.load(Ordering::SeqCst) && (self.inner.accepting)()
     }
 }
@@ -420,9 +435,9 @@ thread_local! {
     static DISPATCHING: Cell<bool> = const { Cell::new(false) };
 }
 
-struct PumpGuard;
+struct DispatchGuard;
 
-impl Drop for PumpGuard {
+impl Drop for DispatchGuard {
     fn drop(&mut self) {
         DISPATCHING.set(false);
     }
@@ -432,35 +447,35 @@ impl SchedulerInner {
     /// The index of the first node to compare. In a large cluster only some nodes are compared,
     /// starting at a random one, so that nodes with the same reports do not all make the same
     /// choice.
-    fn first(&self, views: &NodeViews) -> usize {
+    fn first_candidate(&self, views: &NodeViews) -> usize {
         match views.len() {
-            0..=CHOICES => 0,
-            many => self.gossip.lock().draw(many),
+            0..=MAX_CANDIDATES => 0,
+            many => self.gossip.lock().random_below(many),
         }
     }
 
     /// Starts queued calls while run permits are free. Called whenever capacity is released.
-    fn pump(self: &Arc<Self>) {
-        if self.waiting.load(Ordering::SeqCst) == 0 || DISPATCHING.replace(true) {
+    fn dispatch_queued(self: &Arc<Self>) {
+        if self.queued.load(Ordering::SeqCst) == 0 || DISPATCHING.replace(true) {
             return;
         }
-        let _pumping = PumpGuard;
-        while self.waiting.load(Ordering::SeqCst) > 0 && self.slots.free() > 0 {
+        let _dispatching = DispatchGuard;
+        while self.queued.load(Ordering::SeqCst) > 0 && self.run_permits.free() > 0 {
             let mut taken = None;
             let popped = {
                 let mut queue = self.queue.lock();
-                let popped = queue.pop(|(limit, waiting)| {
-                    waiting.needs.allows(self.me)
-                        && waiting.function.live() < *limit as usize
-                        && self.may_take(&waiting.holding)
+                let popped = queue.pop(|(limit, start)| {
+                    start.constraints.allows(self.me)
+                        && start.function.live() < *limit as usize
+                        && self.can_take_run_permit(&start.user_permits)
                 });
-                if let Some((limit, waiting)) = popped {
-                    taken = self.take_slot(&waiting.holding);
+                if let Some((limit, start)) = popped {
+                    taken = self.take_run_permit(&start.user_permits);
                     match taken {
-                        Some(_) => Some(waiting),
+                        Some(_) => Some(start),
                         None => {
                             // Another thread took the permit first, so requeue the call.
-                            queue.push(&waiting.line(), waiting.call, (limit, waiting));
+                            queue.push(&start.queue_key(), start.call, (limit, start));
                             None
                         }
                     }
@@ -469,10 +484,10 @@ impl SchedulerInner {
                 }
             };
             match (popped, taken) {
-                (Some(waiting), Some(mut slot)) => {
-                    self.waiting.store(self.queue.lock().len(), Ordering::SeqCst);
-                    slot.pumps = true;
-                    (waiting.go)(StartPlace::Here(slot));
+                (Some(start), Some(mut permit)) => {
+                    self.queued.store(self.queue.lock().len(), Ordering::SeqCst);
+                    permit.dispatch_on_drop = true;
+                    (start.on_placed)(StartTarget::Local(permit));
                 }
                 _ => return,
             }
@@ -480,22 +495,26 @@ impl SchedulerInner {
     }
 
     /// The number of run permits reserved for users who hold none.
-    fn reserved(&self) -> usize {
-        self.slots.total() / RESERVED_PART
+    fn reserved_permits(&self) -> usize {
+        self.run_permits.total() / RESERVED_PERMIT_DIVISOR
     }
 
-    fn may_take(&self, holding: &UserSlots) -> bool {
-        let free = self.slots.free();
-        free > self.reserved() || (free > 0 && holding.0.load(Ordering::SeqCst) == 0)
+    fn can_take_run_permit(&self, user_permits: &UserRunPermits) -> bool {
+        let free = self.run_permits.free();
+        free > self.reserved_permits() || (free > 0 && user_permits.0.load(Ordering::SeqCst) == 0)
     }
 
     /// Takes a run permit for a user. Releasing it dispatches queued calls only if the caller sets
     /// `dispatch_on_drop`.
-    fn take_slot(self: &Arc<Self>, holding: &Arc<UserSlots>) -> Option<SlotPermit> {
-        if !self.may_take(holding) || !self.slots.try_take() {
+    fn take_run_permit(self: &Arc<Self>, user_permits: &Arc<UserRunPermits>) -> Option<RunPermit> {
+        if !self.can_take_run_permit(user_permits) || !self.run_permits.try_acquire() {
             return None;
         }
-        holding.0.fetch_add(1, Ordering::SeqCst);
-        Some(SlotPermit { inner: self.clone(), holding: holding.clone(), pumps: false })
+        user_permits.0.fetch_add(1, Ordering::SeqCst);
+        Some(RunPermit {
+            inner: self.clone(),
+            user_permits: user_permits.clone(),
+            dispatch_on_drop: false,
+        })
     }
 }

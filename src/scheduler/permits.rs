@@ -10,22 +10,22 @@ use super::SchedulerInner;
 use crate::id::NodeId;
 
 /// How long a node is avoided after it reports that it has reached a function's instance limit.
-const FULL: Duration = Duration::from_millis(100);
+const FULL_NODE_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The number of a function's instances on this node, and the other nodes that have reached its
 /// instance limit.
 #[derive(Debug, Default)]
-pub struct FunctionBook {
+pub struct FunctionUsage {
     live: AtomicUsize,
     /// The length of `full`, which can be read without the lock.
-    full_nodes: AtomicUsize,
+    full_count: AtomicUsize,
     /// The nodes at the limit, and when each reported it.
     full: Mutex<Vec<(NodeId, Instant)>>,
 }
 
-impl FunctionBook {
+impl FunctionUsage {
     /// Takes a permit for one more instance, unless the function has reached `limit`.
-    pub fn try_enter(self: &Arc<Self>, limit: u32) -> Option<FunctionPermit> {
+    pub fn try_acquire(self: &Arc<Self>, limit: u32) -> Option<FunctionPermit> {
         let limit = limit as usize;
         let update = |n| (n < limit).then_some(n + 1);
         self.live.try_update(Ordering::SeqCst, Ordering::SeqCst, update).ok()?;
@@ -38,27 +38,27 @@ impl FunctionBook {
     }
 
     /// Records that a node has reached the function's limit.
-    pub fn note_full(&self, node: NodeId, now: Instant) {
+    pub fn mark_full(&self, node: NodeId, now: Instant) {
         let mut full = self.full.lock();
-        full.retain(|(other, since)| *other != node && now < *since + FULL);
+        full.retain(|(other, since)| *other != node && now < *since + FULL_NODE_BACKOFF);
         full.push((node, now));
-        self.full_nodes.store(full.len(), Ordering::SeqCst);
+        self.full_count.store(full.len(), Ordering::SeqCst);
     }
 
     /// The other nodes that are known to have reached the limit.
     pub fn full(&self, now: Instant) -> Vec<NodeId> {
-        if self.full_nodes.load(Ordering::SeqCst) == 0 {
+        if self.full_count.load(Ordering::SeqCst) == 0 {
             return Vec::new();
         }
         let mut full = self.full.lock();
-        full.retain(|(_, since)| now < *since + FULL);
-        self.full_nodes.store(full.len(), Ordering::SeqCst);
+        full.retain(|(_, since)| now < *since + FULL_NODE_BACKOFF);
+        self.full_count.store(full.len(), Ordering::SeqCst);
         full.iter().map(|(node, _)| *node).collect()
     }
 }
 
 /// Counts one instance against its function's limit on this node.
-pub struct FunctionPermit(Arc<FunctionBook>);
+pub struct FunctionPermit(Arc<FunctionUsage>);
 
 impl Drop for FunctionPermit {
     fn drop(&mut self) {
@@ -68,12 +68,12 @@ impl Drop for FunctionPermit {
 
 /// Counts a started call in the node's load. Dropping it dispatches the queued calls that were
 /// waiting for this call to complete.
-pub struct RunPermit {
+pub struct CallLoadGuard {
     inner: Arc<SchedulerInner>,
     running: bool,
 }
 
-impl RunPermit {
+impl CallLoadGuard {
     /// Records whether the call is running or waiting.
     pub fn set_running(&mut self, running: bool) {
         match (std::mem::replace(&mut self.running, running), running) {
@@ -84,11 +84,11 @@ impl RunPermit {
     }
 }
 
-impl Drop for RunPermit {
+impl Drop for CallLoadGuard {
     fn drop(&mut self) {
         self.set_running(false);
         self.inner.live.fetch_sub(1, Ordering::SeqCst);
-        SchedulerInner::pump(&self.inner);
+        SchedulerInner::dispatch_queued(&self.inner);
     }
 }
 
@@ -103,38 +103,38 @@ impl RemotePermit {
 
 impl Drop for RemotePermit {
     fn drop(&mut self) {
-        self.0.views.lock().answered(self.1);
+        self.0.views.lock().record_completed(self.1);
     }
 }
 
 /// The number of run permits that a user's calls hold on this node.
 #[derive(Debug, Default)]
-pub struct UserSlots(pub(super) AtomicUsize);
+pub struct UserRunPermits(pub(super) AtomicUsize);
 
 /// The right to run a call. Dropping it releases the permit and dispatches a queued call.
-pub struct SlotPermit {
+pub struct RunPermit {
     pub(super) inner: Arc<SchedulerInner>,
-    pub(super) holding: Arc<UserSlots>,
+    pub(super) user_permits: Arc<UserRunPermits>,
     /// Whether dropping the permit dispatches queued calls. It is false until the permit is handed
     /// to a call.
-    pub(super) pumps: bool,
+    pub(super) dispatch_on_drop: bool,
 }
 
-impl SlotPermit {
+impl RunPermit {
     /// Counts the call that holds this permit as started and running.
-    pub fn run(&self) -> RunPermit {
+    pub fn start_call(&self) -> CallLoadGuard {
         self.inner.live.fetch_add(1, Ordering::SeqCst);
         self.inner.running.fetch_add(1, Ordering::SeqCst);
-        RunPermit { inner: self.inner.clone(), running: true }
+        CallLoadGuard { inner: self.inner.clone(), running: true }
     }
 }
 
-impl Drop for SlotPermit {
+impl Drop for RunPermit {
     fn drop(&mut self) {
-        self.holding.0.fetch_sub(1, Ordering::SeqCst);
-        self.inner.slots.give();
-        if self.pumps {
-            SchedulerInner::pump(&self.inner);
+        self.user_permits.0.fetch_sub(1, Ordering::SeqCst);
+        self.inner.run_permits.release();
+        if self.dispatch_on_drop {
+            SchedulerInner::dispatch_queued(&self.inner);
         }
     }
 }
@@ -144,6 +144,6 @@ pub struct InstancePermit(pub(super) Arc<SchedulerInner>);
 
 impl Drop for InstancePermit {
     fn drop(&mut self) {
-        self.0.places.give();
+        self.0.instance_permits.release();
     }
 }

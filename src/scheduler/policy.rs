@@ -1,22 +1,22 @@
 //! The placement policies, which choose a call's node from the load reports of all nodes.
 
 use crate::id::NodeId;
-use crate::wire::calls::RoomReport;
+use crate::wire::calls::CapacityReport;
 use crate::wire::function::PlacementPolicy;
 
 /// A node that might run a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeCandidate {
     pub node: NodeId,
-    pub room: RoomReport,
+    pub capacity: CapacityReport,
     /// Whether the node has compiled the call's module.
     pub has_module: bool,
 }
 
 impl NodeCandidate {
     /// Whether the node can start a call immediately.
-    pub fn has_room(&self) -> bool {
-        self.room.free_slots > 0 && self.room.free_places > 0
+    pub fn has_capacity(&self) -> bool {
+        self.capacity.free_run_permits > 0 && self.capacity.free_instance_permits > 0
     }
 }
 
@@ -27,36 +27,36 @@ pub fn choose(
     here: Option<NodeCandidate>,
     others: impl Iterator<Item = NodeCandidate>,
 ) -> Option<NodeId> {
-    let here = here.filter(NodeCandidate::has_room);
-    let others = others.filter(NodeCandidate::has_room);
+    let here = here.filter(NodeCandidate::has_capacity);
+    let others = others.filter(NodeCandidate::has_capacity);
     let best = match policy {
-        PlacementPolicy::BinPack => here.or_else(|| fullest(others)),
-        PlacementPolicy::Spread => emptiest(here.into_iter().chain(others)),
+        PlacementPolicy::BinPack => here.or_else(|| most_loaded(others)),
+        PlacementPolicy::Spread => least_loaded(here.into_iter().chain(others)),
         PlacementPolicy::Locality => match here {
             Some(here) if here.has_module => Some(here),
-            _ => near(here, others),
+            _ => prefer_module_locality(here, others),
         },
     };
     best.map(|candidate| candidate.node)
 }
 
-fn fullest(nodes: impl Iterator<Item = NodeCandidate>) -> Option<NodeCandidate> {
-    nodes.max_by_key(|c| (c.has_module, c.room.running, std::cmp::Reverse(c.node)))
+fn most_loaded(nodes: impl Iterator<Item = NodeCandidate>) -> Option<NodeCandidate> {
+    nodes.max_by_key(|c| (c.has_module, c.capacity.running, std::cmp::Reverse(c.node)))
 }
 
-fn emptiest(nodes: impl Iterator<Item = NodeCandidate>) -> Option<NodeCandidate> {
+fn least_loaded(nodes: impl Iterator<Item = NodeCandidate>) -> Option<NodeCandidate> {
     nodes.min_by_key(|c| {
         // Waiting and sleeping calls count too, because all of them may resume at any moment.
-        let free = std::cmp::Reverse(c.room.free_slots);
-        (c.room.live, c.room.running, free, !c.has_module, c.node)
+        let free = std::cmp::Reverse(c.capacity.free_run_permits);
+        (c.capacity.live, c.capacity.running, free, !c.has_module, c.node)
     })
 }
 
-fn near(
+fn prefer_module_locality(
     here: Option<NodeCandidate>,
     others: impl Iterator<Item = NodeCandidate>,
 ) -> Option<NodeCandidate> {
-    match fullest(others) {
+    match most_loaded(others) {
         Some(other) if other.has_module || here.is_none() => Some(other),
         _ => here,
     }
@@ -66,9 +66,10 @@ fn near(
 mod tests {
     use super::*;
 
-    fn node(node: u64, free_slots: u32, running: u32, has_module: bool) -> NodeCandidate {
-        let room = RoomReport { free_slots, free_places: 10, running, live: running };
-        NodeCandidate { node: NodeId(node), room, has_module }
+    fn node(node: u64, free_run_permits: u32, running: u32, has_module: bool) -> NodeCandidate {
+        let capacity =
+            CapacityReport { free_run_permits, free_instance_permits: 10, running, live: running };
+        NodeCandidate { node: NodeId(node), capacity, has_module }
     }
 
     fn pick(policy: PlacementPolicy, here: NodeCandidate, others: &[NodeCandidate]) -> Option<u64> {
@@ -76,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn bin_pack_stays_here_while_there_is_room_then_fills_the_fullest() {
+    fn bin_pack_fills_this_node_and_then_the_most_loaded() {
         let others = [node(2, 1, 7, false), node(3, 8, 0, false)];
         assert_eq!(pick(PlacementPolicy::BinPack, node(1, 1, 9, false), &others), Some(1));
         assert_eq!(pick(PlacementPolicy::BinPack, node(1, 0, 9, true), &others), Some(2));
@@ -90,10 +91,10 @@ mod tests {
     }
 
     #[test]
-    fn spread_goes_on_when_all_that_was_spread_sleeps() {
+    fn spread_counts_sleeping_calls() {
         let holds = |id: u64, calls: u32| {
             let idle = node(id, 8, 0, true);
-            NodeCandidate { room: RoomReport { live: calls, ..idle.room }, ..idle }
+            NodeCandidate { capacity: CapacityReport { live: calls, ..idle.capacity }, ..idle }
         };
         let others = [holds(2, 1), NodeCandidate { has_module: false, ..holds(3, 0) }];
         assert_eq!(pick(PlacementPolicy::Spread, holds(1, 1), &others), Some(3));
@@ -109,16 +110,16 @@ mod tests {
     }
 
     #[test]
-    fn without_room_nobody_is_chosen() {
+    fn no_node_is_chosen_without_capacity() {
         let full = node(2, 0, 8, true);
-        let no_place = NodeCandidate {
-            room: RoomReport { free_places: 0, ..node(3, 4, 0, true).room },
+        let no_instance_permit = NodeCandidate {
+            capacity: CapacityReport { free_instance_permits: 0, ..node(3, 4, 0, true).capacity },
             ..node(3, 4, 0, true)
         };
         for policy in [PlacementPolicy::BinPack, PlacementPolicy::Spread, PlacementPolicy::Locality]
         {
             assert_eq!(
-                choose(policy, Some(node(1, 0, 9, true)), [full, no_place].into_iter()),
+                choose(policy, Some(node(1, 0, 9, true)), [full, no_instance_permit].into_iter()),
                 None
             );
             assert_eq!(choose(policy, None, std::iter::empty()), None);

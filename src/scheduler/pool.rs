@@ -16,13 +16,13 @@ impl PermitPool {
     }
 
     /// Takes a permit if one is free.
-    pub fn try_take(&self) -> bool {
+    pub fn try_acquire(&self) -> bool {
         self.taken
             .try_update(Ordering::SeqCst, Ordering::SeqCst, |n| (n < self.total).then_some(n + 1))
             .is_ok()
     }
 
-    pub fn give(&self) {
+    pub fn release(&self) {
         let before = self.taken.fetch_sub(1, Ordering::SeqCst);
         debug_assert!(before > 0, "released more permits than were acquired");
     }
@@ -51,9 +51,9 @@ mod tests {
             for _ in 0..4 {
                 scope.spawn(|| {
                     for _ in 0..10_000 {
-                        if pool.try_take() {
+                        if pool.try_acquire() {
                             assert!(pool.taken() <= 3);
-                            pool.give();
+                            pool.release();
                         }
                     }
                 });

@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use crate::id::{CallId, Name};
 
 /// The maximum number of subqueues examined per user, which bounds the cost of [`StartQueue::pop`].
-const LINES: usize = 256;
+const MAX_SCANNED_SUBQUEUES: usize = 256;
 
 /// Identifies the subqueue of an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QueuePosition {
+pub struct SubqueueKey {
     pub user: Name,
     /// A hash of the entry's constraints.
     pub kind: u64,
@@ -25,7 +25,7 @@ pub struct QueuePosition {
 pub struct StartQueue<T> {
     entries: HashMap<CallId, (Name, T)>,
     users: HashMap<Name, UserQueue>,
-    turns: VecDeque<Name>,
+    round_robin: VecDeque<Name>,
     pushed: u64,
 }
 
@@ -33,7 +33,7 @@ pub struct StartQueue<T> {
 #[derive(Debug, Default)]
 struct UserQueue {
     /// The subqueues, by constraint hash. They may still contain entries that were removed by id.
-    lines: BTreeMap<u64, VecDeque<(u64, CallId)>>,
+    subqueues: BTreeMap<u64, VecDeque<(u64, CallId)>>,
     /// The number of entries that have not been removed.
     waiting: usize,
 }
@@ -41,20 +41,20 @@ struct UserQueue {
 impl<T> Default for StartQueue<T> {
     fn default() -> Self {
         let (entries, users, turns) = Default::default();
-        Self { entries, users, turns, pushed: 0 }
+        Self { entries, users, round_robin: turns, pushed: 0 }
     }
 }
 
 impl<T> StartQueue<T> {
     /// Appends an entry to its subqueue.
-    pub fn push(&mut self, line: &QueuePosition, call: CallId, entry: T) {
+    pub fn push(&mut self, key: &SubqueueKey, call: CallId, entry: T) {
         self.pushed += 1;
-        self.entries.insert(call, (line.user.clone(), entry));
-        let user = self.users.entry(line.user.clone()).or_insert_with(|| {
-            self.turns.push_back(line.user.clone());
+        self.entries.insert(call, (key.user.clone(), entry));
+        let user = self.users.entry(key.user.clone()).or_insert_with(|| {
+            self.round_robin.push_back(key.user.clone());
             UserQueue::default()
         });
-        user.lines.entry(line.kind).or_default().push_back((self.pushed, call));
+        user.subqueues.entry(key.kind).or_default().push_back((self.pushed, call));
         user.waiting += 1;
     }
 
@@ -72,18 +72,18 @@ impl<T> StartQueue<T> {
     /// Removes the oldest entry that satisfies `can_start`, from the next user in round-robin order
     /// who has one.
     pub fn pop(&mut self, can_start: impl Fn(&T) -> bool) -> Option<T> {
-        for _ in 0..self.turns.len() {
-            let name = self.turns.pop_front()?;
+        for _ in 0..self.round_robin.len() {
+            let name = self.round_robin.pop_front()?;
             let Some(user) = self.users.get_mut(&name) else { continue };
-            user.forget(|call| self.entries.contains_key(&call));
+            user.prune(|call| self.entries.contains_key(&call));
             let entries = &self.entries;
-            let starts = |call| entries.get(&call).is_some_and(|(_, entry)| can_start(entry));
-            let found = user.first(starts);
-            let call = found.and_then(|kind| user.lines.get_mut(&kind)?.pop_front());
+            let is_runnable = |call| entries.get(&call).is_some_and(|(_, entry)| can_start(entry));
+            let found = user.oldest_runnable(is_runnable);
+            let call = found.and_then(|kind| user.subqueues.get_mut(&kind)?.pop_front());
             if user.waiting == 0 {
                 self.users.remove(&name);
             } else {
-                self.turns.push_back(name);
+                self.round_robin.push_back(name);
             }
             if let Some((_, call)) = call {
                 return self.remove(call);
@@ -113,26 +113,26 @@ impl<T> StartQueue<T> {
 
 impl UserQueue {
     /// Drops removed entries from the front of each subqueue, and then the empty subqueues.
-    fn forget(&mut self, waits: impl Fn(CallId) -> bool) {
-        self.lines.retain(|_, line| {
-            while line.front().is_some_and(|(_, call)| !waits(*call)) {
-                line.pop_front();
+    fn prune(&mut self, is_queued: impl Fn(CallId) -> bool) {
+        self.subqueues.retain(|_, subqueue| {
+            while subqueue.front().is_some_and(|(_, call)| !is_queued(*call)) {
+                subqueue.pop_front();
             }
-            !line.is_empty()
+            !subqueue.is_empty()
         });
     }
 
     /// The subqueue whose head is the oldest that can start. `can_start` is not called again after
     /// it returns true.
-    fn first(&self, starts: impl Fn(CallId) -> bool) -> Option<u64> {
+    fn oldest_runnable(&self, can_start: impl Fn(CallId) -> bool) -> Option<u64> {
         let mut heads: Vec<_> = self
-            .lines
+            .subqueues
             .iter()
-            .take(LINES)
-            .filter_map(|(kind, line)| line.front().map(|(at, call)| (*at, *call, *kind)))
+            .take(MAX_SCANNED_SUBQUEUES)
+            .filter_map(|(kind, subqueue)| subqueue.front().map(|(seq, call)| (*seq, *call, *kind)))
             .collect();
-        heads.sort_unstable_by_key(|(at, _, _)| *at);
-        heads.into_iter().find(|(_, call, _)| starts(*call)).map(|(_, _, kind)| kind)
+        heads.sort_unstable_by_key(|(seq, _, _)| *seq);
+        heads.into_iter().find(|(_, call, _)| can_start(*call)).map(|(_, _, kind)| kind)
     }
 }
 
@@ -143,13 +143,13 @@ mod tests {
     fn queue(entries: &[(&str, u128)]) -> StartQueue<u128> {
         let mut queue = StartQueue::default();
         for (user, id) in entries {
-            queue.push(&line(user, 0), CallId(*id), *id);
+            queue.push(&key(user, 0), CallId(*id), *id);
         }
         queue
     }
 
-    fn line(user: &str, kind: u64) -> QueuePosition {
-        QueuePosition { user: Name::new(user).unwrap(), kind }
+    fn key(user: &str, kind: u64) -> SubqueueKey {
+        SubqueueKey { user: Name::new(user).unwrap(), kind }
     }
 
     fn drain(queue: &mut StartQueue<u128>) -> Vec<u128> {
@@ -175,10 +175,10 @@ mod tests {
     fn what_cannot_start_blocks_neither_its_user_nor_others() {
         let mut queue = StartQueue::default();
         for id in 1000..2000 {
-            queue.push(&line("a", 1), CallId(id), 1);
+            queue.push(&key("a", 1), CallId(id), 1);
         }
-        queue.push(&line("a", 2), CallId(2), 2);
-        queue.push(&line("b", 1), CallId(10), 10);
+        queue.push(&key("a", 2), CallId(2), 2);
+        queue.push(&key("b", 1), CallId(10), 10);
         assert_eq!(queue.pop(|id| *id != 1), Some(2));
         assert_eq!(queue.pop(|id| *id != 1), Some(10));
         assert_eq!(queue.pop(|id| *id != 1), None);
@@ -186,10 +186,10 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_one_user_are_served_in_the_order_of_coming() {
+    fn subqueues_of_one_user_are_served_in_arrival_order() {
         let mut queue = StartQueue::default();
         for id in 1..=6_u128 {
-            queue.push(&line("a", (id % 3) as u64), CallId(id), id);
+            queue.push(&key("a", (id % 3) as u64), CallId(id), id);
         }
         assert_eq!(queue.len_of(&Name::new("a").unwrap()), 6);
         assert_eq!(drain(&mut queue), [1, 2, 3, 4, 5, 6]);
@@ -201,7 +201,7 @@ mod tests {
         queue.remove(CallId(1));
         assert_eq!(queue.len_of(&Name::new("a").unwrap()), 0);
         assert_eq!(queue.pop(|_| true), None);
-        queue.push(&line("a", 0), CallId(2), 2);
+        queue.push(&key("a", 0), CallId(2), 2);
         assert_eq!(drain(&mut queue), [2]);
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::views::NodeViews;
-use super::{CHOICES, Scheduler, StartPlace, WaitingStart, module_tag, policy};
+use super::{MAX_CANDIDATES, QueuedStart, Scheduler, StartTarget, module_tag, policy};
 use crate::clock;
 use crate::id::{Incarnation, NodeId};
 use crate::net::Peer;
@@ -19,60 +19,60 @@ impl Scheduler {
     /// This node's load, with the next sequence number.
     pub fn load(&self) -> NodeLoad {
         let inner = &self.inner;
-        let clip = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+        let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         NodeLoad {
             seq: inner.seq.fetch_add(1, Ordering::SeqCst) + 1,
-            room: self.room(),
-            slots: clip(inner.slots.total()),
-            queued: clip(self.waiting()),
-            live: clip(inner.places.taken()),
+            capacity: self.capacity(),
+            run_permits: saturate(inner.run_permits.total()),
+            queued: saturate(self.queue_len()),
+            live: saturate(inner.instance_permits.taken()),
             cpu_percent: 0,
             memory_percent: 0,
-            accepting: self.takes_calls(),
+            accepting: self.accepts_remote_calls(),
             modules: (inner.modules)(),
         }
     }
 
     /// Runs one reporting period, and returns the datagrams to send. `up` lists the connected
     /// nodes, sorted by id.
-    pub fn round(&self, load: NodeLoad, up: Vec<(NodeId, Incarnation)>) -> Vec<(NodeId, Bytes)> {
+    pub fn tick(&self, load: NodeLoad, up: Vec<(NodeId, Incarnation)>) -> Vec<(NodeId, Bytes)> {
         let nodes: Vec<_> = up.iter().map(|(node, _)| *node).collect();
-        let (told, report) = {
+        let (recipients, report) = {
             let mut views = self.inner.views.lock();
-            views.connected(up);
-            self.inner.gossip.lock().period(load, &nodes, &views, clock::now())
+            views.set_connected(up);
+            self.inner.gossip.lock().tick(load, &nodes, &views, clock::now())
         };
-        self.hand_out();
-        if told.is_empty() {
+        self.offload_queued();
+        if recipients.is_empty() {
             return Vec::new();
         }
         let datagram = Bytes::from(encode(&report).to_vec());
-        told.into_iter().map(|node| (node, datagram.clone())).collect()
+        recipients.into_iter().map(|node| (node, datagram.clone())).collect()
     }
 
     /// Handles a datagram with a peer's own load and the reports that it relays.
-    pub fn heard(&self, from: Peer, bytes: &[u8]) -> Result<(), MalformedMessage> {
+    pub fn handle_report(&self, from: Peer, bytes: &[u8]) -> Result<(), MalformedMessage> {
         let report: LoadReport = decode("load report", bytes)?;
         if report.rumors.len() > MAX_RUMORS {
-            return Err(too_much());
+            return Err(oversized_report());
         }
-        self.heard_load(from, report.own)?;
+        self.record_load(from, report.own)?;
         {
             let (mut views, now) = (self.inner.views.lock(), clock::now());
             for rumor in report.rumors.iter().filter(|r| u64::from(r.node) != self.inner.me.0) {
-                views.rumor(rumor, now);
+                views.record_rumor(rumor, now);
             }
         }
-        self.hand_out();
+        self.offload_queued();
         Ok(())
     }
 
     /// Records a peer's own load.
-    pub fn heard_load(&self, from: Peer, load: NodeLoad) -> Result<(), MalformedMessage> {
+    pub fn record_load(&self, from: Peer, load: NodeLoad) -> Result<(), MalformedMessage> {
         if load.modules.len() > MAX_MODULES {
-            return Err(too_much());
+            return Err(oversized_report());
         }
-        self.inner.views.lock().report(from.node, from.incarnation, load, clock::now());
+        self.inner.views.lock().record_report(from.node, from.incarnation, load, clock::now());
         Ok(())
     }
 
@@ -83,46 +83,46 @@ impl Scheduler {
 
     /// The permits and counters that are still held, for leak checks.
     #[cfg(test)]
-    pub(crate) fn leftovers(&self) -> [(&'static str, usize); 6] {
+    pub(crate) fn outstanding(&self) -> [(&'static str, usize); 6] {
         let inner = &self.inner;
         [
-            ("run permits", inner.slots.taken()),
-            ("instance permits", inner.places.taken()),
+            ("run permits", inner.run_permits.taken()),
+            ("instance permits", inner.instance_permits.taken()),
             ("running calls", inner.running.load(Ordering::SeqCst)),
             ("live calls", inner.live.load(Ordering::SeqCst)),
-            ("waiting starts", inner.queue.lock().len().max(self.waiting())),
-            ("unanswered starts", inner.views.lock().unanswered()),
+            ("waiting starts", inner.queue.lock().len().max(self.queue_len())),
+            ("unanswered starts", inner.views.lock().in_flight()),
         ]
     }
 
     /// Sends queued calls to other nodes that have free capacity.
-    pub fn hand_out(&self) {
+    pub fn offload_queued(&self) {
         let inner = &self.inner;
-        while inner.waiting.load(Ordering::SeqCst) > 0 {
+        while inner.queued.load(Ordering::SeqCst) > 0 {
             let target = Cell::new(None);
             let popped = {
                 let views = inner.views.lock();
                 let now = clock::now();
-                if !views.any_room(now) {
+                if !views.any_has_capacity(now) {
                     return;
                 }
-                let first = inner.first(&views);
+                let first = inner.first_candidate(&views);
                 let mut queue = inner.queue.lock();
-                let popped = queue.pop(|(_, waiting)| {
-                    let node = match waiting.movable {
-                        true => elsewhere(&views, waiting, first, now),
+                let popped = queue.pop(|(_, start)| {
+                    let node = match start.movable {
+                        true => choose_remote_node(&views, start, first, now),
                         false => None,
                     };
                     target.set(node);
                     node.is_some()
                 });
-                inner.waiting.store(queue.len(), Ordering::SeqCst);
+                inner.queued.store(queue.len(), Ordering::SeqCst);
                 popped
             };
             let target = target.get();
             match (popped, target) {
-                (Some((_, waiting)), Some(node)) => {
-                    (waiting.go)(StartPlace::There(self.remote(node)))
+                (Some((_, start)), Some(node)) => {
+                    (start.on_placed)(StartTarget::Remote(self.remote_permit(node)))
                 }
                 _ => return,
             }
@@ -130,19 +130,20 @@ impl Scheduler {
     }
 }
 
-fn too_much() -> MalformedMessage {
-    let why = "too many modules or nodes".to_owned();
-    MalformedMessage { what: "load report", why }
+fn oversized_report() -> MalformedMessage {
+    let reason = "too many modules or nodes".to_owned();
+    MalformedMessage { what: "load report", reason }
 }
 
-fn elsewhere(
+fn choose_remote_node(
     views: &NodeViews,
-    waiting: &WaitingStart,
+    start: &QueuedStart,
     first: usize,
     now: Instant,
 ) -> Option<NodeId> {
-    let (needs, full) = (&waiting.needs, waiting.function.full(now));
-    let others = views.candidates(module_tag(&needs.wasm), first, now);
-    let others = others.filter(|c| c.has_room() && needs.allows(c.node) && !full.contains(&c.node));
-    policy::choose(needs.policy, None, others.take(CHOICES))
+    let (constraints, full) = (&start.constraints, start.function.full(now));
+    let others = views.candidates(module_tag(&constraints.wasm), first, now);
+    let others = others
+        .filter(|c| c.has_capacity() && constraints.allows(c.node) && !full.contains(&c.node));
+    policy::choose(constraints.policy, None, others.take(MAX_CANDIDATES))
 }

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use super::{CallNeeds, Scheduler, SchedulerParts, WaitingStart};
+use super::{PlacementConstraints, QueuedStart, Scheduler, SchedulerParts};
 use crate::id::{BlobHash, CallId, Incarnation, Name, NodeId};
 use crate::net::Peer;
-use crate::wire::calls::RoomReport;
+use crate::wire::calls::CapacityReport;
 use crate::wire::encode;
 use crate::wire::function::PlacementPolicy;
 use crate::wire::load::{LoadReport, LoadRumor, MAX_RUMORS, NodeLoad};
 
-fn scheduler(slots: usize) -> Scheduler {
+fn scheduler(run_permits: usize) -> Scheduler {
     Scheduler::new(SchedulerParts {
         me: NodeId(1),
-        slots,
+        run_permits,
         capacity: 100,
         queue_per_user: 3,
         modules: Arc::new(Vec::new),
@@ -21,23 +21,31 @@ fn scheduler(slots: usize) -> Scheduler {
     })
 }
 
-fn waiting(call: u128, user: &str, pin: &[u64]) -> WaitingStart {
+fn queued_start(call: u128, user: &str, pin: &[u64]) -> QueuedStart {
     let pin = pin.iter().map(|node| NodeId(*node)).collect();
-    WaitingStart {
+    QueuedStart {
         call: CallId(call),
         user: Name::new(user).unwrap(),
-        holding: Arc::default(),
-        needs: CallNeeds { policy: PlacementPolicy::BinPack, pin, wasm: BlobHash::of(b"module") },
+        user_permits: Arc::default(),
+        constraints: PlacementConstraints {
+            policy: PlacementPolicy::BinPack,
+            pin,
+            wasm: BlobHash::of(b"module"),
+        },
         movable: true,
         reserved: false,
         function: Arc::default(),
-        go: Box::new(drop),
+        on_placed: Box::new(drop),
     }
 }
 
 fn report(rumors: Vec<LoadRumor>) -> Vec<u8> {
-    let room = RoomReport { free_slots: 4, free_places: 4, ..RoomReport::default() };
-    let own = NodeLoad { seq: 1, room, accepting: true, ..NodeLoad::default() };
+    let capacity = CapacityReport {
+        free_run_permits: 4,
+        free_instance_permits: 4,
+        ..CapacityReport::default()
+    };
+    let own = NodeLoad { seq: 1, capacity, accepting: true, ..NodeLoad::default() };
     encode(&LoadReport { own, rumors }).to_vec()
 }
 
@@ -46,49 +54,49 @@ fn peer(node: u64) -> Peer {
 }
 
 #[test]
-fn one_users_queue_is_bounded_and_anothers_is_its_own() {
+fn each_user_has_a_separate_bounded_queue() {
     let scheduler = scheduler(0);
-    assert!((1..=3).all(|call| scheduler.enqueue(waiting(call, "alice", &[]), 10)));
-    assert!(!scheduler.enqueue(waiting(4, "alice", &[]), 10));
+    assert!((1..=3).all(|call| scheduler.enqueue(queued_start(call, "alice", &[]), 10)));
+    assert!(!scheduler.enqueue(queued_start(4, "alice", &[]), 10));
     assert!(scheduler.is_queue_full(&Name::new("alice").unwrap()));
-    assert!(scheduler.enqueue(waiting(5, "bob", &[]), 10));
+    assert!(scheduler.enqueue(queued_start(5, "bob", &[]), 10));
     assert!(scheduler.take_queued(CallId(2)).is_some());
-    assert!(scheduler.enqueue(waiting(6, "alice", &[]), 10));
+    assert!(scheduler.enqueue(queued_start(6, "alice", &[]), 10));
 }
 
 #[test]
-fn what_waits_for_nodes_that_are_down_alone_is_stranded() {
+fn calls_pinned_only_to_failed_nodes_are_stranded() {
     let scheduler = scheduler(0);
     for (call, pin) in [(1, &[2][..]), (2, &[2, 3]), (3, &[1, 2])] {
-        scheduler.enqueue(waiting(call, "alice", pin), 10);
+        scheduler.enqueue(queued_start(call, "alice", pin), 10);
     }
     assert_eq!(scheduler.stranded(&|node| node == NodeId(3)), [CallId(1)]);
 }
 
 #[test]
-fn a_start_that_waits_goes_where_room_is_reported() {
+fn a_queued_call_is_offloaded_to_a_node_that_reports_capacity() {
     let scheduler = scheduler(0);
-    scheduler.enqueue(waiting(1, "alice", &[]), 10);
-    scheduler.heard(peer(2), &report(Vec::new())).unwrap();
-    assert_eq!(scheduler.waiting(), 0);
+    scheduler.enqueue(queued_start(1, "alice", &[]), 10);
+    scheduler.handle_report(peer(2), &report(Vec::new())).unwrap();
+    assert_eq!(scheduler.queue_len(), 0);
 }
 
 #[test]
-fn a_report_that_tells_of_too_many_is_refused_and_one_about_this_node_ignored() {
+fn an_oversized_report_is_rejected_and_a_rumor_about_this_node_is_ignored() {
     let rumor = |node| LoadRumor {
         node,
         incarnation: 1,
         age_ms: 0,
-        free_slots: 9,
-        free_places: 9,
+        free_run_permits: 9,
+        free_instance_permits: 9,
         running: 0,
         accepting: true,
         tags: [0; 4],
     };
     let scheduler = scheduler(1);
     let up = (1..=3).map(|node| (NodeId(node), Incarnation(1))).collect();
-    scheduler.round(scheduler.load(), up);
-    assert!(scheduler.heard(peer(2), &report(vec![rumor(3); MAX_RUMORS + 1])).is_err());
-    scheduler.heard(peer(2), &report(vec![rumor(1), rumor(3), rumor(4)])).unwrap();
+    scheduler.tick(scheduler.load(), up);
+    assert!(scheduler.handle_report(peer(2), &report(vec![rumor(3); MAX_RUMORS + 1])).is_err());
+    scheduler.handle_report(peer(2), &report(vec![rumor(1), rumor(3), rumor(4)])).unwrap();
     assert_eq!(scheduler.view_ages().len(), 2, "of the sender and of n3");
 }

@@ -13,7 +13,7 @@ use crate::id::{CallId, Name};
 use crate::memfd::Memfd;
 
 /// Creates each call's view of the state.
-pub trait StateSpace: Send + Sync {
+pub trait StateProvider: Send + Sync {
     /// Opens a call's view when the call first uses state. Dropping the view releases the call's
     /// local locks. All of the call's windows must be unmapped first.
     fn open(&self, call: CallId, user: &Name) -> Arc<dyn StateHost>;
@@ -41,12 +41,12 @@ pub enum MissingValue {
     /// Create it in the global tier, as this many zero bytes.
     Create(u64),
     /// Create it only in the cache, as this many zero bytes. Its first push creates it globally.
-    Begin(u64),
+    CreateLocally(u64),
 }
 
 /// The part of a value that a pull fetches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FetchRequest {
+pub enum PullScope {
     /// All cached chunks, or the whole value if it is not cached.
     All,
     /// Like `All`, but bytes that are flagged as dirty are preserved.
@@ -59,7 +59,7 @@ pub enum FetchRequest {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PushContent {
     /// All chunks that were modified on this node.
-    Chunks,
+    ChangedChunks,
     /// Exactly these bytes.
     Part(ValuePart),
     /// Exactly the bytes that are flagged as dirty.
@@ -70,7 +70,7 @@ pub enum PushContent {
 
 /// The instances that a lock applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum LockReach {
+pub enum StateLockScope {
     /// A local lock, for the instances on this node.
     Node,
     /// A global lock, for the instances on all nodes.
@@ -84,26 +84,26 @@ pub use crate::wire::locks::LockMode;
 pub trait StateHost: Send + Sync {
     /// Returns the cached value, and adds it to the cache if necessary. [`CachedValueHandle::fill`]
     /// fetches its bytes, but those in `hint` are fetched immediately if that saves a round trip.
-    fn value<'a>(
+    fn open_value<'a>(
         &'a self,
         key: &'a str,
         missing: MissingValue,
         hint: Option<ValuePart>,
-    ) -> BoxFuture<'a, Result<Arc<dyn ValueCopy>, Errno>>;
+    ) -> BoxFuture<'a, Result<Arc<dyn CachedValueHandle>, Errno>>;
 
     /// Whether the call neither holds nor has lost a global lock. If so, it can reuse the values
     /// that it has opened without checking its locks.
-    fn is_plain(&self) -> bool;
+    fn has_no_global_locks(&self) -> bool;
 
     /// Prepares to write the whole value or a range of it.
     fn begin_write<'a>(
         &'a self,
         key: &'a str,
-        what: UpcomingWrite,
-    ) -> BoxFuture<'a, Result<Box<dyn CopyWriter>, Errno>>;
+        scope: ValueWriteScope,
+    ) -> BoxFuture<'a, Result<Box<dyn CachedValueWriter>, Errno>>;
 
     /// Flags bytes that were written through a pointer as dirty. Fails if the value is not cached.
-    fn flag(&self, key: &str, part: Option<ValuePart>) -> Result<(), Errno>;
+    fn flag_dirty(&self, key: &str, part: Option<ValuePart>) -> Result<(), Errno>;
 
     /// Creates a value of `len` zero bytes.
     fn create<'a>(&'a self, key: &'a str, len: u64) -> BoxFuture<'a, Result<(), Errno>>;
@@ -114,20 +114,20 @@ pub trait StateHost: Send + Sync {
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Errno>>;
 
     /// Sends local modifications to the primary.
-    fn push<'a>(&'a self, key: &'a str, what: PushContent) -> BoxFuture<'a, Result<(), Errno>>;
+    fn push<'a>(&'a self, key: &'a str, scope: PushContent) -> BoxFuture<'a, Result<(), Errno>>;
 
     /// Updates the cached value from the primary.
-    fn pull<'a>(&'a self, key: &'a str, what: FetchRequest) -> BoxFuture<'a, Result<(), Errno>>;
+    fn pull<'a>(&'a self, key: &'a str, scope: PullScope) -> BoxFuture<'a, Result<(), Errno>>;
 
     /// Appends one element.
     fn append<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), Errno>>;
 
     /// Reads the first `elements` appended elements, up to `max_bytes` in total.
-    fn appended<'a>(
+    fn read_appended<'a>(
         &'a self,
         key: &'a str,
         elements: u64,
-        most: u64,
+        max_bytes: u64,
     ) -> BoxFuture<'a, Result<Vec<Bytes>, Errno>>;
 
     /// Removes all appended elements.
@@ -137,25 +137,29 @@ pub trait StateHost: Send + Sync {
     fn lock<'a>(
         &'a self,
         key: &'a str,
-        reach: LockReach,
+        scope: StateLockScope,
         mode: LockMode,
-        limit: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> BoxFuture<'a, Result<(), Errno>>;
 
     /// Acquires a local lock without waiting. Returns `None` if it would have to wait.
-    fn try_lock(&self, key: &str, mode: LockMode) -> Option<Result<(), Errno>>;
+    fn try_lock_local(&self, key: &str, mode: LockMode) -> Option<Result<(), Errno>>;
 
-    fn unlock<'a>(&'a self, key: &'a str, mode: LockMode) -> BoxFuture<'a, Result<(), Errno>>;
+    fn unlock_global<'a>(
+        &'a self,
+        key: &'a str,
+        mode: LockMode,
+    ) -> BoxFuture<'a, Result<(), Errno>>;
 
-    fn unlock_here(&self, key: &str, mode: LockMode) -> Result<(), Errno>;
+    fn unlock_local(&self, key: &str, mode: LockMode) -> Result<(), Errno>;
 
     /// Records which child the call is awaiting, for deadlock detection. `None` ends the wait.
-    fn awaits(&self, child: Option<CallId>);
+    fn set_awaited_child(&self, child: Option<CallId>);
 }
 
 /// The part of a value that is about to be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum UpcomingWrite {
+pub enum ValueWriteScope {
     /// The whole value, which gets this length. A missing value is created in the cache.
     All(u64),
     /// A range of the value, and what to do if the value does not exist.
@@ -163,7 +167,7 @@ pub enum UpcomingWrite {
 }
 
 /// One call's handle to a cached value.
-pub trait ValueCopy: Send + Sync {
+pub trait CachedValueHandle: Send + Sync {
     /// The cached length, in bytes.
     fn size(&self) -> u64;
 
@@ -172,7 +176,7 @@ pub trait ValueCopy: Send + Sync {
     fn is_current(&self) -> bool;
 
     /// Changes whenever cached bytes are dropped, for example by eviction.
-    fn epoch(&self) -> u64;
+    fn invalidation_count(&self) -> u64;
 
     /// The file that holds the value from offset 0, shared by all instances that map it. Bytes past
     /// the end of the value are unspecified.
@@ -192,7 +196,7 @@ pub trait ValueCopy: Send + Sync {
 
 /// Writes to a cached value, and blocks pushes and pulls of it in the meantime. If the writer is
 /// dropped early, the bytes that it has not written keep their contents.
-pub trait CopyWriter: Send {
+pub trait CachedValueWriter: Send {
     /// Writes bytes, which must be within the range given to [`StateHost::begin_write`].
     fn write(&mut self, off: u64, bytes: &[u8]) -> Result<(), Errno>;
     /// Completes the write.

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use super::driver::{DriverLife, DriverShared, ShardDriver, ShardInput};
+use super::driver::{DriverGeneration, DriverShared, ShardDriver, ShardInput};
 use super::quota::QuotaUsers;
 use super::store::{ShardStore, StoreError, StoreOptions};
 use crate::actor::panic_text;
@@ -26,19 +26,19 @@ use crate::id::{Incarnation, NodeId};
 use crate::net::Net;
 
 /// A driver that has panicked more often than this would most likely panic again.
-pub const MAX_RESTARTS: DriverLife = 3;
-const RESTART_PAUSE: Duration = Duration::from_millis(500);
+pub const MAX_RESTARTS: DriverGeneration = 3;
+const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for background work to release the store of a driver that panicked.
-const RELEASE: Duration = Duration::from_secs(30);
+const STORE_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of one Raft read barrier, after which it is retried.
-const BARRIER: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(20);
+const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Everything needed to create a driver. The supervisor keeps it for restarts.
 #[derive(Clone)]
-pub struct DriverParts {
+pub struct ShardDriverSetup {
     pub me: NodeId,
-    pub start: Incarnation,
+    pub incarnation: Incarnation,
     pub store: StoreOptions,
     pub net: Net,
     /// Provides the shard table, sessions and locks.
@@ -53,16 +53,16 @@ pub struct DriverParts {
     /// Closes when the last clone of this setup is dropped.
     pub inbox: Arc<Mutex<Receiver<ShardInput>>>,
     /// The number of restarts so far.
-    pub life: DriverLife,
+    pub generation: DriverGeneration,
 }
 
 pub enum ShardSupervisorEvent {
-    Ended(DriverEnd),
+    Exited(ShardDriverExit),
     /// The restart delay has elapsed.
     Restart,
 }
 
-pub enum DriverEnd {
+pub enum ShardDriverExit {
     /// The node is stopping.
     Stopped,
     /// The store failed, so a restart cannot succeed.
@@ -74,46 +74,51 @@ pub struct ShardSupervisor;
 
 impl Actor for ShardSupervisor {
     type Msg = ShardSupervisorEvent;
-    type State = DriverParts;
-    type Arguments = (DriverParts, ShardStore);
+    type State = ShardDriverSetup;
+    type Arguments = (ShardDriverSetup, ShardStore);
 
     async fn pre_start(
         &self,
         myself: ActorRef<ShardSupervisorEvent>,
-        (parts, store): Self::Arguments,
-    ) -> Result<DriverParts, ActorProcessingErr> {
-        start(&myself, parts.clone(), Some(store))?;
-        Ok(parts)
+        (setup, store): Self::Arguments,
+    ) -> Result<ShardDriverSetup, ActorProcessingErr> {
+        start(&myself, setup.clone(), Some(store))?;
+        Ok(setup)
     }
 
     async fn handle(
         &self,
         myself: ActorRef<ShardSupervisorEvent>,
         event: ShardSupervisorEvent,
-        parts: &mut DriverParts,
+        setup: &mut ShardDriverSetup,
     ) -> Result<(), ActorProcessingErr> {
-        let shared = &parts.shared;
+        let shared = &setup.shared;
         // Stopping the supervisor drops the inbox, so that no request waits in it forever.
-        let give_up = |why: &str| {
-            tracing::error!(error = why, "the shard driver has failed and will not be restarted");
-            shared.give_up(why);
+        let fail = |reason: &str| {
+            tracing::error!(
+                error = reason,
+                "the shard driver has failed and will not be restarted"
+            );
+            shared.fail_permanently(reason);
             myself.stop(None);
         };
         match event {
-            ShardSupervisorEvent::Ended(DriverEnd::Stopped) => myself.stop(None),
+            ShardSupervisorEvent::Exited(ShardDriverExit::Stopped) => myself.stop(None),
             _ if shared.stopped() => myself.stop(None),
-            ShardSupervisorEvent::Ended(DriverEnd::Fatal(error)) => give_up(&error.to_string()),
-            ShardSupervisorEvent::Ended(DriverEnd::Panicked(why)) if parts.life >= MAX_RESTARTS => {
-                give_up(&format!("the shard driver panicked {} times: {why}", MAX_RESTARTS + 1));
+            ShardSupervisorEvent::Exited(ShardDriverExit::Fatal(error)) => fail(&error.to_string()),
+            ShardSupervisorEvent::Exited(ShardDriverExit::Panicked(reason))
+                if setup.generation >= MAX_RESTARTS =>
+            {
+                fail(&format!("the shard driver panicked {} times: {reason}", MAX_RESTARTS + 1));
             }
-            ShardSupervisorEvent::Ended(DriverEnd::Panicked(why)) => {
-                tracing::error!(error = %why, "the shard driver panicked; restarting it");
-                parts.life += 1;
-                myself.send_after(RESTART_PAUSE, || ShardSupervisorEvent::Restart);
+            ShardSupervisorEvent::Exited(ShardDriverExit::Panicked(reason)) => {
+                tracing::error!(error = %reason, "the shard driver panicked; restarting it");
+                setup.generation += 1;
+                myself.send_after(RESTART_DELAY, || ShardSupervisorEvent::Restart);
             }
             ShardSupervisorEvent::Restart => {
-                if let Err(error) = start(&myself, parts.clone(), None) {
-                    give_up(&format!("failed to restart the shard driver thread: {error}"));
+                if let Err(error) = start(&myself, setup.clone(), None) {
+                    fail(&format!("failed to restart the shard driver thread: {error}"));
                 }
             }
         }
@@ -123,53 +128,53 @@ impl Actor for ShardSupervisor {
 
 fn start(
     supervisor: &ActorRef<ShardSupervisorEvent>,
-    parts: DriverParts,
+    setup: ShardDriverSetup,
     store: Option<ShardStore>,
 ) -> std::io::Result<()> {
     let supervisor = supervisor.clone();
     std::thread::Builder::new().name("shards".into()).spawn(move || {
-        let end = run(parts, store.map(Arc::new));
+        let exit = run(setup, store.map(Arc::new));
         // Sending fails only if the supervisor has already stopped.
-        let _ = supervisor.send_message(ShardSupervisorEvent::Ended(end));
+        let _ = supervisor.send_message(ShardSupervisorEvent::Exited(exit));
     })?;
     Ok(())
 }
 
 /// Runs one driver until it exits, and closes its store.
-fn run(parts: DriverParts, mut store: Option<Arc<ShardStore>>) -> DriverEnd {
-    let (shared, runtime) = (parts.shared.clone(), parts.runtime.clone());
-    let ran = catch_unwind(AssertUnwindSafe(|| {
-        let again = store.is_none();
+fn run(setup: ShardDriverSetup, mut store: Option<Arc<ShardStore>>) -> ShardDriverExit {
+    let (shared, runtime) = (setup.shared.clone(), setup.runtime.clone());
+    let result = catch_unwind(AssertUnwindSafe(|| {
+        let is_restart = store.is_none();
         let store = match &store {
             Some(store) => store.clone(),
-            None => store.insert(Arc::new(ShardStore::open(parts.store.clone(), 0)?)).clone(),
+            None => store.insert(Arc::new(ShardStore::open(setup.store.clone(), 0)?)).clone(),
         };
-        if again {
-            runtime.block_on(parts.hear_what_was_agreed());
+        if is_restart {
+            runtime.block_on(setup.catch_up_with_raft());
         }
-        let mut driver = ShardDriver::new(parts, store);
-        if again {
-            driver.table_changed(Instant::now());
+        let mut driver = ShardDriver::new(setup, store);
+        if is_restart {
+            driver.on_table_changed(Instant::now());
         }
         driver.run();
         Ok(())
     }));
-    let why = match ran {
-        Ok(Ok(())) => return DriverEnd::Stopped,
-        Ok(Err(error)) => return DriverEnd::Fatal(error),
+    let reason = match result {
+        Ok(Ok(())) => return ShardDriverExit::Stopped,
+        Ok(Err(error)) => return ShardDriverExit::Fatal(error),
         Err(panic) => panic_text(panic.as_ref()),
     };
-    shared.serve_none();
-    match store.map(|store| runtime.block_on(release(store))) {
-        Some(Err(error)) => DriverEnd::Fatal(error),
-        _ => DriverEnd::Panicked(why),
+    shared.stop_serving();
+    match store.map(|store| runtime.block_on(close_store(store))) {
+        Some(Err(error)) => ShardDriverExit::Fatal(error),
+        _ => ShardDriverExit::Panicked(reason),
     }
 }
 
 /// Closes the store of a driver that panicked, once the reads and checkpoints that it started have
 /// finished. The next driver cannot open the store before that. Fails if the log has failed.
-async fn release(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
-    let until = Instant::now() + RELEASE;
+async fn close_store(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
+    let deadline = Instant::now() + STORE_RELEASE_TIMEOUT;
     loop {
         store = match Arc::try_unwrap(store) {
             Ok(store) if store.has_failed() => {
@@ -178,22 +183,22 @@ async fn release(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
                 ));
             }
             Ok(_) => return Ok(()),
-            Err(_) if Instant::now() >= until => {
+            Err(_) if Instant::now() >= deadline => {
                 return Err(StoreError::Log("timed out waiting for its files to be closed".into()));
             }
             Err(store) => store,
         };
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-impl DriverParts {
+impl ShardDriverSetup {
     /// Waits until this node has applied every shard change that the previous driver may have
     /// proposed, or until the node stops.
-    async fn hear_what_was_agreed(&self) {
-        let barrier = || self.consensus.read_barrier(Instant::now() + BARRIER);
+    async fn catch_up_with_raft(&self) {
+        let barrier = || self.consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT);
         while !self.shared.stopped() && barrier().await.is_err() {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

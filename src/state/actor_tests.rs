@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 
 use super::*;
 use crate::config::{ClusterConfig, ConsensusOptions, NetOptions, NodeAddress, StateOptions};
-use crate::consensus::membership::members::configured;
+use crate::consensus::membership::members::configured_members;
 use crate::consensus::{ConsensusSetup, FirstStart};
 use crate::id::ClusterId;
 use crate::net::{CertificateAuthority, NetSetup, PeerSpec};
@@ -17,9 +17,9 @@ use crate::wire::shards::StateKey;
 use crate::wire::state::{CHUNK, ListValues, ValueOp, WriteOp};
 
 /// Longer than any successful wait.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Large enough that the primary does not send the payload back to its writer.
-const LONG: usize = 32 << 10;
+const LARGE_WRITE: usize = 32 << 10;
 
 /// A node without functions and a gateway.
 struct TestNode {
@@ -77,8 +77,8 @@ impl TestNodes {
 
     async fn stop(self) {
         for node in self.all {
-            node.consensus.stop(PATIENCE).await;
-            node.state.stop(PATIENCE).await;
+            node.consensus.stop(TIMEOUT).await;
+            node.state.stop(TIMEOUT).await;
             node.net.close(Duration::from_secs(1)).await;
         }
     }
@@ -86,20 +86,20 @@ impl TestNodes {
 
 impl TestNode {
     async fn start(me: NodeId, net: Net, config: &ClusterConfig, dir: &std::path::Path) -> Self {
-        let founding = MemberCommand::Found {
-            members: configured(config),
-            authority: None,
+        let founding = MemberCommand::Bootstrap {
+            members: configured_members(config),
+            ca: None,
             admin: None,
             now_ms: 0,
         };
         let setup = ConsensusSetup {
             me,
             incarnation: Incarnation(1),
-            start: FirstStart::Founder(config.clone()),
+            start: FirstStart::Bootstrap(config.clone()),
             dir: dir.join("raft"),
             http: String::new(),
             key: None,
-            founding: Some(founding),
+            bootstrap_command: Some(founding),
             options: ConsensusOptions {
                 tick: Duration::from_millis(50),
                 ..ConsensusOptions::default()
@@ -120,51 +120,52 @@ impl TestNode {
     }
 
     fn panic(&self) {
-        assert!(self.state.own_shards().try_tell(|| ShardInput::Panic));
+        assert!(self.state.driver_handle().try_send(|| ShardInput::Panic));
     }
 
     async fn append(&self, key: &str, what: &[u8], time: Duration) -> Result<(), StateError> {
         let what = Bytes::copy_from_slice(what);
-        let written = self.state.global().write(to(key, time), WriteOp::Append, what).await;
+        let written =
+            self.state.global().write(destination(key, time), WriteOp::Append, what).await;
         written.map(drop)
     }
 
     async fn appended(&self, key: &str) -> Bytes {
-        let all = ValueOp::Appended { most: u64::MAX, off: 0, at: None };
-        self.state.global().read(to(key, PATIENCE), all).await.unwrap().1
+        let all = ValueOp::Appended { limit: u64::MAX, off: 0, at: None };
+        self.state.global().read(destination(key, TIMEOUT), all).await.unwrap().1
     }
 }
 
-fn to(key: &str, time: Duration) -> Destination {
+fn destination(key: &str, time: Duration) -> Destination {
     let key = StateKey { user: "alice".into(), key: key.into() };
     Destination { key: Arc::new(key), proof: None, deadline: Instant::now() + time }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_owner_that_panics_serves_again_with_all_it_acknowledged_but_not_for_ever() {
+async fn a_driver_restarts_a_limited_number_of_times_and_keeps_acknowledged_writes() {
     let nodes = TestNodes::start(1).await;
     let node = &nodes.all[0];
     let mut acknowledged = BytesMut::new();
-    for life in 0..=MAX_RESTARTS {
+    for restart in 0..=MAX_RESTARTS {
         for number in 0..20_u32 {
-            let what = [life.to_le_bytes(), number.to_le_bytes()].concat();
-            node.append("log", &what, PATIENCE).await.unwrap();
+            let what = [restart.to_le_bytes(), number.to_le_bytes()].concat();
+            node.append("log", &what, TIMEOUT).await.unwrap();
             acknowledged.extend_from_slice(&what);
             // The next one waits behind it.
-            if number == 10 && life < MAX_RESTARTS {
+            if number == 10 && restart < MAX_RESTARTS {
                 node.panic();
             }
         }
-        assert_eq!(node.appended("log").await, acknowledged, "after restart {life}");
+        assert_eq!(node.appended("log").await, acknowledged, "after restart {restart}");
         assert_eq!(node.state.failure(), None);
     }
     node.panic();
     let error = node.append("log", b"x", Duration::from_secs(3)).await.unwrap_err();
     assert!(error.to_string().contains("panicked 4 times: injected panic"), "{error}");
-    let why = node.state.failure().unwrap();
-    assert!(why.starts_with("the shard driver panicked 4 times"), "{why}");
-    let list = ListValues { user: String::new(), prefix: String::new(), after: None, most: 1 };
-    let (values, shards) = node.state.list(list, Instant::now() + PATIENCE).await;
+    let reason = node.state.failure().unwrap();
+    assert!(reason.starts_with("the shard driver panicked 4 times"), "{reason}");
+    let list = ListValues { user: String::new(), prefix: String::new(), after: None, limit: 1 };
+    let (values, shards) = node.state.list(list, Instant::now() + TIMEOUT).await;
     assert_eq!((values.len(), shards), (0, 0), "a listing should not wait for a failed driver");
     nodes.stop().await;
 }
@@ -177,16 +178,16 @@ async fn write(node: usize, nodes: Arc<TestNodes>, key: String, until: Instant) 
             break;
         }
         let what = number.to_le_bytes();
-        nodes.all[node].append(&key, &what, PATIENCE).await.unwrap();
+        nodes.all[node].append(&key, &what, TIMEOUT).await.unwrap();
         acknowledged.extend_from_slice(&what);
     }
     acknowledged.freeze()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_of_a_node_whose_owner_panics_go_on_with_those_of_the_others() {
+async fn replication_continues_while_drivers_panic() {
     let nodes = Arc::new(TestNodes::start(3).await);
-    nodes.all[0].append("first", b"x", PATIENCE).await.unwrap();
+    nodes.all[0].append("first", b"x", TIMEOUT).await.unwrap();
     let until = Instant::now() + Duration::from_secs(8);
     let writers: Vec<_> = (0..12)
         .map(|writer| {
@@ -210,25 +211,25 @@ async fn copies_of_a_node_whose_owner_panics_go_on_with_those_of_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_copies_hold_the_same_after_long_writes_of_which_some_were_given_up_under_way() {
+async fn replicas_agree_after_large_writes_are_cancelled_in_flight() {
     let nodes = TestNodes::start(3).await;
-    nodes.all[0].append("log", &[0; LONG], PATIENCE).await.unwrap();
+    nodes.all[0].append("log", &[0; LARGE_WRITE], TIMEOUT).await.unwrap();
     let mut acknowledged = vec![0];
     for (turn, node) in (1..=12).step_by(2).zip(nodes.all.iter().cycle()) {
         // It is sent by its first poll.
-        let _ = node.append("log", &[turn; LONG], PATIENCE).now_or_never();
-        node.append("log", &[turn + 1; LONG], PATIENCE).await.unwrap();
+        let _ = node.append("log", &[turn; LARGE_WRITE], TIMEOUT).now_or_never();
+        node.append("log", &[turn + 1; LARGE_WRITE], TIMEOUT).await.unwrap();
         acknowledged.push(turn + 1);
     }
     let all = nodes.all[0].appended("log").await;
-    assert!(all.chunks(LONG).all(|write| write == [write[0]; LONG]));
-    let (kept, given_up): (Vec<u8>, Vec<u8>) =
-        all.iter().step_by(LONG).partition(|it| *it % 2 == 0);
+    assert!(all.chunks(LARGE_WRITE).all(|write| write == [write[0]; LARGE_WRITE]));
+    let (kept, cancelled): (Vec<u8>, Vec<u8>) =
+        all.iter().step_by(LARGE_WRITE).partition(|it| *it % 2 == 0);
     assert_eq!(kept, acknowledged);
-    assert!(given_up.len() > 2, "only these cancelled writes arrived: {given_up:?}");
-    let (key, until) = (to("log", PATIENCE).key, Instant::now() + PATIENCE);
+    assert!(cancelled.len() > 2, "only these cancelled writes arrived: {cancelled:?}");
+    let (key, until) = (destination("log", TIMEOUT).key, Instant::now() + TIMEOUT);
     for node in &nodes.all {
-        let store = node.state.own_shards().store().unwrap();
+        let store = node.state.driver_handle().store().unwrap();
         let mut bytes = vec![0; all.len()];
         let mut read = || {
             let (version, _) = store.stored_version(&key).filter(|it| it.1 == all.len() as u64)?;
@@ -236,7 +237,7 @@ async fn all_copies_hold_the_same_after_long_writes_of_which_some_were_given_up_
         };
         while read().is_none() {
             assert!(Instant::now() < until, "a replica did not catch up");
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         assert!(bytes == all);
     }

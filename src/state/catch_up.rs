@@ -9,7 +9,7 @@ use crate::consensus::Consensus;
 use crate::wire::shards::ShardEntry;
 
 /// How long a node waits for its replicas to catch up before it reports ready anyway.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tracks this node's current session and when it was first seen.
 #[derive(Default)]
@@ -23,9 +23,9 @@ impl CatchUpWatch {
         seen.take_if(|(opened, _)| *opened != session.opened);
         let (_, since) = *seen.get_or_insert((session.opened, clock::now()));
         let me = session.node;
-        let lacks =
+        let is_lagging =
             |shard: &ShardEntry| shard.targets.contains(&me) && !shard.in_sync.contains(&me);
-        clock::now() >= since + PATIENCE
-            || !consensus.shards().iter().any(|(_, shard)| lacks(shard))
+        clock::now() >= since + CATCH_UP_TIMEOUT
+            || !consensus.shards().iter().any(|(_, shard)| is_lagging(shard))
     }
 }

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::time::{sleep_until, timeout_at};
 
-use super::driver::OwnedShards;
+use super::driver::ShardDriverHandle;
 use super::global::{Destination, GlobalTier, StateError};
 use super::write_ids::{WriteNumber, WriteNumbers};
 use crate::consensus::Consensus;
@@ -18,168 +18,177 @@ use crate::net::{Net, ReplyBody, ServiceId};
 use crate::wire;
 use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{
-    NodeAnswer, NodeQuestion, OpRefusal, OwnerAnswer, OwnerRequest, PullOp, ValueOp, ValueVersion,
-    WriteOp, WriteOutcome,
+    OpRejection, OwnerRequest, OwnerResponse, PullOp, StateNodeRequest, StateNodeResponse, ValueOp,
+    ValueVersion, WriteOp, WriteOutcome,
 };
 
 /// The delay before a retry, unless the shard table changes first.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The timeout of one attempt. The next attempt goes to whichever node is the primary then.
-const ONE_TRY: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most time that a primary is given for one request.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends operations to the primaries of shards. Each node has one client.
 pub struct StateClient {
     me: NodeId,
     net: Net,
     consensus: Consensus,
-    owners: OwnedShards,
+    driver: ShardDriverHandle,
     numbers: WriteNumbers,
 }
 
-enum WriteAttempt {
-    Done(OwnerAnswer, ReplyBody),
+enum ShardAttemptOutcome {
+    Done(OwnerResponse, ReplyBody),
     /// The operation was not performed.
-    Again(String),
+    Retry(String),
     /// The primary may have performed the operation, or may still do so.
-    Unsure(String),
+    Indeterminate(String),
     /// Like `Indeterminate`, but a retry cannot help because the writer's session has expired.
-    Over(String),
+    SessionExpired(String),
 }
 
 impl StateClient {
-    pub fn new(me: NodeId, net: Net, consensus: Consensus, owners: OwnedShards) -> Self {
-        Self { me, net, consensus, owners, numbers: WriteNumbers::default() }
+    pub fn new(me: NodeId, net: Net, consensus: Consensus, driver: ShardDriverHandle) -> Self {
+        Self { me, net, consensus, driver, numbers: WriteNumbers::default() }
     }
 
     /// Retries a request until a complete reply arrives or the deadline passes.
-    pub(super) async fn ask(
+    pub(super) async fn request(
         &self,
         to: &Destination,
         op: ValueOp,
         body: Bytes,
-    ) -> Result<(OwnerAnswer, Bytes), StateError> {
+    ) -> Result<(OwnerResponse, Bytes), StateError> {
         loop {
-            let (answer, bytes) = self.ask_for_head(to, &op, &body).await?;
-            let until = to.deadline.min(Instant::now() + ONE_TRY);
+            let (reply, bytes) = self.request_head(to, &op, &body).await?;
+            let until = to.deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
             // Only reads have a reply body, and they are safe to retry.
-            if let Ok(Some(bytes)) = timeout_at(until.into(), bytes.whole()).await {
-                return Ok((answer, bytes));
+            if let Ok(Some(bytes)) = timeout_at(until.into(), bytes.read_to_end()).await {
+                return Ok((reply, bytes));
             }
         }
     }
 
     /// Like [`Self::request`], but returns as soon as the head of the reply arrives.
-    async fn ask_for_head(
+    async fn request_head(
         &self,
         to: &Destination,
         op: &ValueOp,
         body: &Bytes,
-    ) -> Result<(OwnerAnswer, ReplyBody), StateError> {
-        let (mut why, mut unsure) = (String::from("no primary was found"), false);
+    ) -> Result<(OwnerResponse, ReplyBody), StateError> {
+        let (mut last_error, mut indeterminate) = (String::from("no primary was found"), false);
         loop {
             let now = Instant::now();
             if now >= to.deadline {
-                return Err(match unsure {
-                    true => StateError::Unsure(why),
-                    false => StateError::Unavailable(why),
+                return Err(match indeterminate {
+                    true => StateError::Indeterminate(last_error),
+                    false => StateError::Unavailable(last_error),
                 });
             }
-            let left = (to.deadline - now).min(MAX_WAIT);
-            let ask = OwnerRequest {
+            let remaining = (to.deadline - now).min(MAX_REQUEST_TIMEOUT);
+            let request = OwnerRequest {
                 key: (*to.key).clone(),
                 proof: to.proof,
                 op: op.clone(),
-                wait_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
+                wait_ms: u32::try_from(remaining.as_millis()).unwrap_or(u32::MAX),
             };
-            match self.try_once(to.key.shard(), ask, body.clone(), to.deadline).await {
+            match self.try_once(to.key.shard(), request, body.clone(), to.deadline).await {
                 // A primary that has stopped serving does not know the outcome of an earlier
                 // attempt.
-                WriteAttempt::Done(OwnerAnswer::Refused(OpRefusal::NoSpace), _) if unsure => {
-                    return Err(StateError::Unsure(
+                ShardAttemptOutcome::Done(OwnerResponse::Rejected(OpRejection::NoSpace), _)
+                    if indeterminate =>
+                {
+                    return Err(StateError::Indeterminate(
                         "the disks of the shard's replicas are full".into(),
                     ));
                 }
-                WriteAttempt::Done(OwnerAnswer::Refused(refusal), _) => {
-                    return Err(StateError::Refused(refusal));
+                ShardAttemptOutcome::Done(OwnerResponse::Rejected(rejection), _) => {
+                    return Err(StateError::Rejected(rejection));
                 }
-                WriteAttempt::Done(answer, bytes) => return Ok((answer, bytes)),
-                WriteAttempt::Again(reason) => why = reason,
-                WriteAttempt::Unsure(reason) => {
-                    why = reason;
-                    unsure |= matches!(op, ValueOp::Write { .. });
+                ShardAttemptOutcome::Done(reply, bytes) => return Ok((reply, bytes)),
+                ShardAttemptOutcome::Retry(reason) => last_error = reason,
+                ShardAttemptOutcome::Indeterminate(reason) => {
+                    last_error = reason;
+                    indeterminate |= matches!(op, ValueOp::Write { .. });
                 }
-                WriteAttempt::Over(reason) => return Err(StateError::Unsure(reason)),
+                ShardAttemptOutcome::SessionExpired(reason) => {
+                    return Err(StateError::Indeterminate(reason));
+                }
             }
-            let pause = (Instant::now() + PAUSE).min(to.deadline);
+            let retry_at = (Instant::now() + RETRY_DELAY).min(to.deadline);
             // Retry early if the table changes, because it may name another primary.
             let mut table = self.consensus.watch_shards();
             table.mark_unchanged();
-            let _ = timeout_at(pause.into(), table.changed()).await;
+            let _ = timeout_at(retry_at.into(), table.changed()).await;
         }
     }
 
     async fn try_once(
         &self,
         shard: ShardId,
-        ask: OwnerRequest,
+        request: OwnerRequest,
         body: Bytes,
         deadline: Instant,
-    ) -> WriteAttempt {
-        let Some(table) = self.consensus.shard(shard) else {
-            return WriteAttempt::Again("the shard table is not initialised yet".into());
+    ) -> ShardAttemptOutcome {
+        let Some(entry) = self.consensus.shard(shard) else {
+            return ShardAttemptOutcome::Retry("the shard table is not initialised yet".into());
         };
-        let until = deadline.min(Instant::now() + ONE_TRY);
+        let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
         // A primary performs no new writes for an expired session, so its reply is final.
         let session = self.consensus.own_session();
-        let over = matches!(&ask.op, ValueOp::Write { id, .. } if session != Some(id.session));
-        let (answer, bytes) = if table.owner == self.me {
-            match timeout_at(until.into(), self.owners.ask(ask, body, until)).await {
-                Ok((answer, bytes)) => (answer, bytes.into()),
+        let session_expired =
+            matches!(&request.op, ValueOp::Write { id, .. } if session != Some(id.session));
+        let (reply, bytes) = if entry.owner == self.me {
+            match timeout_at(until.into(), self.driver.request(request, body, until)).await {
+                Ok((reply, bytes)) => (reply, bytes.into()),
                 Err(_) => {
-                    return WriteAttempt::Unsure(format!(
+                    return ShardAttemptOutcome::Indeterminate(format!(
                         "timed out waiting for the primary of {shard} on this node"
                     ));
                 }
             }
         } else {
-            match self.ask_peer(table.owner, ask, body, until).await {
-                Ok(answered) => answered,
-                Err(why) => return WriteAttempt::Unsure(why),
+            match self.request_peer(entry.owner, request, body, until).await {
+                Ok(response) => response,
+                Err(reason) => return ShardAttemptOutcome::Indeterminate(reason),
             }
         };
-        match answer {
-            OwnerAnswer::Refused(OpRefusal::NotOwner) => WriteAttempt::Again(format!(
+        match reply {
+            OwnerResponse::Rejected(OpRejection::NotOwner) => ShardAttemptOutcome::Retry(format!(
                 "node {} is not currently serving {shard}",
-                table.owner
+                entry.owner
             )),
-            OwnerAnswer::Refused(OpRefusal::Unavailable(why)) if over => WriteAttempt::Over(why),
-            OwnerAnswer::Refused(OpRefusal::Unavailable(why)) => WriteAttempt::Unsure(why),
-            answer => WriteAttempt::Done(answer, bytes),
+            OwnerResponse::Rejected(OpRejection::Unavailable(reason)) if session_expired => {
+                ShardAttemptOutcome::SessionExpired(reason)
+            }
+            OwnerResponse::Rejected(OpRejection::Unavailable(reason)) => {
+                ShardAttemptOutcome::Indeterminate(reason)
+            }
+            reply => ShardAttemptOutcome::Done(reply, bytes),
         }
     }
 
-    async fn ask_peer(
+    async fn request_peer(
         &self,
-        owner: NodeId,
+        primary: NodeId,
         ask: OwnerRequest,
         body: Bytes,
         until: Instant,
-    ) -> Result<(OwnerAnswer, ReplyBody), String> {
-        let request = NodeQuestion::Ask(ask);
-        let reply = self.net.request_head(owner, ServiceId::State, &request, body, until).await;
+    ) -> Result<(OwnerResponse, ReplyBody), String> {
+        let request = StateNodeRequest::Owner(ask);
+        let reply = self.net.request_head(primary, ServiceId::State, &request, body, until).await;
         let reply = reply.map_err(|error| error.to_string())?;
         match wire::decode("state reply", &reply.head) {
-            Ok(NodeAnswer::Answer(answer)) => Ok((answer, reply.body)),
-            Ok(_) => Err(format!("node {owner} sent an unexpected reply")),
-            Err(error) => Err(format!("node {owner}: {error}")),
+            Ok(StateNodeResponse::Owner(answer)) => Ok((answer, reply.body)),
+            Ok(_) => Err(format!("node {primary} sent an unexpected reply")),
+            Err(error) => Err(format!("node {primary}: {error}")),
         }
     }
 
     /// Assigns a number to a write. Waits for a live session, and for the oldest write in flight if
     /// the window is full.
-    async fn number(
+    async fn next_write_number(
         &self,
         shard: ShardId,
         deadline: Instant,
@@ -190,12 +199,12 @@ impl StateClient {
             if let Some(number) = session.and_then(|session| self.numbers.next(shard, session)) {
                 return Ok(number);
             }
-            if let Some(why) = self.consensus.failure() {
-                let why = format!("this node has failed and must be restarted: {why}");
-                return Err(StateError::Unavailable(why));
+            if let Some(reason) = self.consensus.failure() {
+                let reason = format!("this node has failed and must be restarted: {reason}");
+                return Err(StateError::Unavailable(reason));
             }
-            let pause = Instant::now() + PAUSE;
-            if pause >= deadline {
+            let retry_at = Instant::now() + RETRY_DELAY;
+            if retry_at >= deadline {
                 return Err(StateError::Unavailable(match session {
                     Some(_) => {
                         format!(
@@ -207,7 +216,7 @@ impl StateClient {
                     }
                 }));
             }
-            sleep_until(pause.into()).await;
+            sleep_until(retry_at.into()).await;
         }
     }
 }
@@ -221,20 +230,20 @@ impl GlobalTier for StateClient {
         &self,
         to: Destination,
         op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>> {
-        Box::pin(async move { self.ask(&to, op, Bytes::new()).await })
+    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>> {
+        Box::pin(async move { self.request(&to, op, Bytes::new()).await })
     }
 
     fn pull(
         &self,
         to: Destination,
         op: PullOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, ReplyBody), StateError>> {
-        Box::pin(async move { self.ask_for_head(&to, &ValueOp::Pull(op), &Bytes::new()).await })
+    ) -> BoxFuture<'_, Result<(OwnerResponse, ReplyBody), StateError>> {
+        Box::pin(async move { self.request_head(&to, &ValueOp::Pull(op), &Bytes::new()).await })
     }
 
     fn stored_version(&self, key: &StateKey) -> Option<(ValueVersion, u64)> {
-        self.owners.store()?.stored_version(key)
+        self.driver.store()?.stored_version(key)
     }
 
     fn read_stored(
@@ -243,7 +252,7 @@ impl GlobalTier for StateClient {
         chunks: Range<u64>,
         into: &mut [u8],
     ) -> Option<Vec<u128>> {
-        self.owners.store()?.read_stored(of, chunks, into)
+        self.driver.store()?.read_stored(of, chunks, into)
     }
 
     fn write(
@@ -254,19 +263,19 @@ impl GlobalTier for StateClient {
     ) -> BoxFuture<'_, Result<(u64, WriteOutcome), StateError>> {
         Box::pin(async move {
             let shard = to.key.shard();
-            let full =
+            let at_capacity =
                 || StateError::Unavailable(format!("too many writes to {shard} are in flight"));
-            let room = timeout_at(to.deadline.into(), self.numbers.room(shard)).await;
-            let _room = room.ok().flatten().ok_or_else(full)?;
-            let number = self.number(shard, to.deadline).await?;
+            let permit = timeout_at(to.deadline.into(), self.numbers.acquire(shard)).await;
+            let _permit = permit.ok().flatten().ok_or_else(at_capacity)?;
+            let number = self.next_write_number(shard, to.deadline).await?;
             let id = number.id();
-            let _kept = self.owners.own_writes().keep(shard, id, &body);
+            let _retained = self.driver.own_writes().retain(shard, id, &body);
             let write = match write {
                 WriteOp::Stage { push: 0, extents } => WriteOp::Stage { push: id.number, extents },
                 write => write,
             };
-            match self.ask(&to, ValueOp::Write { id, write }, body).await? {
-                (OwnerAnswer::Written(written), _) => Ok((id.number, written)),
+            match self.request(&to, ValueOp::Write { id, write }, body).await? {
+                (OwnerResponse::Written(written), _) => Ok((id.number, written)),
                 _ => Err(StateError::Unavailable("the primary sent an unexpected reply".into())),
             }
         })

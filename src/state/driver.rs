@@ -12,16 +12,16 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::actor::DriverParts;
-use super::applying::PendingApplies;
-use super::copy::{PastReigns, ShardCopy};
+use super::actor::ShardDriverSetup;
+use super::apply::PendingApplies;
+use super::hosted_replica::{HostedReplica, PrimaryHistory};
 use super::listing::ValuePage;
 use super::metrics::StateGauges;
 use super::outbound::Outbound;
 use super::own_writes::{OmittedWrites, OwnWrites};
-use super::pending_ops::{AnswerTarget, OwnerOp};
-use super::promises::VersionPromises;
+use super::pending_ops::{OpReplyTarget, PendingOp};
 use super::quota::UserUsage;
+use super::read_leases::ReadLeases;
 use super::rebuild::{RebuildResult, ReplicaRebuild};
 use super::store::{LogWrite, ShardStore, StoreError};
 use crate::consensus::Consensus;
@@ -32,59 +32,59 @@ use crate::state::replica::{ProposalOutcome, ReplicaEvent, ReplicaRecord, TICK};
 use crate::wire::records::{CallRow, ListRows};
 use crate::wire::replicas::ReplicaMessage;
 use crate::wire::shards::{SHARDS, ShardChange, ShardId};
-use crate::wire::state::{ListValues, OpRefusal, OwnerAnswer, OwnerRequest};
+use crate::wire::state::{ListValues, OpRejection, OwnerRequest, OwnerResponse};
 
 /// Inputs beyond this capacity are rejected.
-pub const INBOX: usize = 16_384;
+pub const INBOX_CAPACITY: usize = 16_384;
 /// The maximum total payload of the queued inputs.
-const MAX_WAITING: usize = 256 << 20;
+const MAX_QUEUED_BYTES: usize = 256 << 20;
 /// The maximum number of inputs that are handled before their effects are performed.
-const BATCH: usize = 1_024;
+const MAX_BATCH_INPUTS: usize = 1_024;
 /// A batch also ends once its payloads reach this size, because they are synced together.
-const BATCH_BYTES: usize = 4 << 20;
-const PUT_AGAIN: Duration = Duration::from_millis(50);
+const MAX_BATCH_BYTES: usize = 4 << 20;
+const ENQUEUE_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// How often to run maintenance, such as expiring staged bytes and starting checkpoints.
-const TIDY: Duration = Duration::from_secs(5);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time between checkpoints, unless the store needs one sooner.
-pub const CHECKPOINT: Duration = Duration::from_secs(60);
+pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The index through which each log was compacted, and the errors of the replicas that failed.
 pub type CheckpointOutcome = Result<(Vec<(ShardId, u64)>, Vec<StoreError>), StoreError>;
 
 /// Numbers the drivers of this process, so that a driver can ignore the results of work that an
 /// earlier one started.
-pub type DriverLife = u32;
+pub type DriverGeneration = u32;
 
 /// An event or request for the driver.
 pub enum ShardInput {
     /// An operation on a key for which this node may be the primary.
-    Ask(Box<OwnerOp>),
+    Op(Box<PendingOp>),
     /// Lists values on the shards that this node serves.
     List(ListValues, oneshot::Sender<ValuePage>),
     /// Requests these users' usage on the shards that this node serves.
     Usage(Vec<String>, oneshot::Sender<Vec<u64>>),
     /// Reports users' usage on the shards of another node.
-    Elsewhere(NodeId, Vec<(String, u64)>),
+    RemoteUsage(NodeId, Vec<(String, u64)>),
     /// Requests up to this many rows of calls that have no coordinator.
-    Deserted(usize, oneshot::Sender<Vec<CallRow>>),
+    OrphanedRows(usize, oneshot::Sender<Vec<CallRow>>),
     /// Lists rows on the shards that this node serves.
     ListRows(Box<ListRows>, oneshot::Sender<super::row_ops::RowPage>),
     /// Deletes the rows of a user's requests before a time, in microseconds.
-    ForgetRows(String, u64),
+    DeleteRows(String, u64),
     /// Messages from the replicas on another node, and their total payload size.
     Messages(NodeId, Vec<(ReplicaMessage, Bytes)>, usize),
-    Table,
+    TableChanged,
     /// A connection to this node was established.
     Connected(NodeId),
     /// A proposal by this node has an outcome.
     Proposed(ShardChange, ProposalOutcome),
     /// A checkpoint has completed or failed.
-    Checkpoint(DriverLife, CheckpointOutcome),
+    Checkpoint(DriverGeneration, CheckpointOutcome),
     /// Rebuilt replicas were synced to disk.
-    Finished(DriverLife, RebuildResult),
+    RebuildFinished(DriverGeneration, RebuildResult),
     /// A read found a replica to be corrupt.
-    Damaged(ShardId, StoreError),
+    Corrupt(ShardId, StoreError),
     Stop,
     #[cfg(test)]
     Panic,
@@ -93,7 +93,7 @@ pub enum ShardInput {
 impl ShardInput {
     fn bytes(&self) -> usize {
         match self {
-            Self::Ask(job) => job.body.len(),
+            Self::Op(op) => op.body.len(),
             Self::Messages(_, _, bytes) => *bytes,
             _ => 0,
         }
@@ -103,13 +103,13 @@ impl ShardInput {
 /// The state that the driver shares with its handles. It survives restarts of the driver.
 pub struct DriverShared {
     inbox: SyncSender<ShardInput>,
-    waiting: AtomicUsize,
+    queued_bytes: AtomicUsize,
     /// The epoch in which this node serves each shard; 0 where it does not.
     serving: Vec<AtomicU64>,
     stopped: AtomicBool,
     /// Why the write-ahead log or the driver has failed, if it has.
     failure: OnceLock<String>,
-    pub(super) reigns: PastReigns,
+    pub(super) history: PrimaryHistory,
     /// The store of the running driver.
     store: Mutex<Weak<ShardStore>>,
     own_writes: OwnWrites,
@@ -118,29 +118,29 @@ pub struct DriverShared {
 impl DriverShared {
     pub fn new(inbox: SyncSender<ShardInput>) -> Arc<Self> {
         let serving = (0..SHARDS).map(|_| AtomicU64::new(0)).collect();
-        let (waiting, stopped) = (AtomicUsize::new(0), AtomicBool::new(false));
-        let (failure, reigns) = (OnceLock::new(), PastReigns::default());
+        let (queued_bytes, stopped) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let (failure, history) = (OnceLock::new(), PrimaryHistory::default());
         Arc::new(Self {
             inbox,
-            waiting,
+            queued_bytes,
             serving,
             stopped,
             failure,
-            reigns,
+            history,
             store: Mutex::default(),
             own_writes: OwnWrites::default(),
         })
     }
 
     /// Queues an input, or returns it if the inbox is full.
-    pub fn put(&self, input: ShardInput) -> Result<(), ShardInput> {
+    pub fn try_enqueue(&self, input: ShardInput) -> Result<(), ShardInput> {
         let bytes = input.bytes();
-        if self.waiting.fetch_add(bytes, Ordering::Relaxed) + bytes > MAX_WAITING {
-            self.waiting.fetch_sub(bytes, Ordering::Relaxed);
+        if self.queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > MAX_QUEUED_BYTES {
+            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             return Err(input);
         }
         self.inbox.try_send(input).map_err(|error| {
-            self.waiting.fetch_sub(bytes, Ordering::Relaxed);
+            self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             match error {
                 std::sync::mpsc::TrySendError::Full(input)
                 | std::sync::mpsc::TrySendError::Disconnected(input) => input,
@@ -149,13 +149,13 @@ impl DriverShared {
     }
 
     /// Queues an input that must not be lost, waiting while the inbox is full.
-    pub async fn put_surely(&self, mut input: ShardInput) {
-        while let Err(back) = self.put(input) {
+    pub async fn enqueue(&self, mut input: ShardInput) {
+        while let Err(rejected) = self.try_enqueue(input) {
             if self.stopped() {
                 return;
             }
-            input = back;
-            tokio::time::sleep(PUT_AGAIN).await;
+            input = rejected;
+            tokio::time::sleep(ENQUEUE_RETRY_DELAY).await;
         }
     }
 
@@ -165,9 +165,9 @@ impl DriverShared {
     }
 
     /// Records a failure that only a restart of the node can fix.
-    pub fn fail(&self, why: &str) {
+    pub fn fail(&self, reason: &str) {
         // Only the first reason is kept.
-        let _ = self.failure.set(why.to_owned());
+        let _ = self.failure.set(reason.to_owned());
     }
 
     pub fn failure(&self) -> Option<String> {
@@ -175,8 +175,8 @@ impl DriverShared {
     }
 
     /// Records that the driver has failed and will not be restarted.
-    pub fn give_up(&self, why: &str) {
-        self.fail(why);
+    pub fn fail_permanently(&self, reason: &str) {
+        self.fail(reason);
         self.stopped.store(true, Ordering::Release);
     }
 
@@ -186,65 +186,68 @@ impl DriverShared {
     }
 
     /// Marks all shards as not served, and withdraws the store from readers.
-    pub fn serve_none(&self) {
+    pub fn stop_serving(&self) {
         self.serving.iter().for_each(|epoch| epoch.store(0, Ordering::Release));
         *self.store.lock() = Weak::new();
     }
 
     /// The rejection for an operation that could not be queued.
-    fn refusal(&self) -> OpRefusal {
-        OpRefusal::Unavailable(match self.failure() {
-            Some(why) => format!("the state on this node is unavailable: {why}"),
+    fn rejection(&self) -> OpRejection {
+        OpRejection::Unavailable(match self.failure() {
+            Some(reason) => format!("the state on this node is unavailable: {reason}"),
             None => "the primary is overloaded".into(),
         })
     }
 
     /// Publishes the epoch in which this node serves a shard, or 0 if it does not.
     pub fn set_serving(&self, shard: ShardId, epoch: u64) {
-        if let Some(place) = self.serving.get(usize::from(shard.0)) {
-            place.store(epoch, Ordering::Release);
+        if let Some(serving) = self.serving.get(usize::from(shard.0)) {
+            serving.store(epoch, Ordering::Release);
         }
     }
 }
 
 /// The handle to this node's shard driver. Cheap to clone.
 #[derive(Clone)]
-pub struct OwnedShards {
+pub struct ShardDriverHandle {
     shared: Arc<DriverShared>,
 }
 
-impl OwnedShards {
+impl ShardDriverHandle {
     pub fn new(shared: Arc<DriverShared>) -> Self {
         Self { shared }
     }
 
     /// Performs an operation with this node as the primary, and waits for the reply.
-    pub async fn ask(
+    pub async fn request(
         &self,
-        ask: OwnerRequest,
+        request: OwnerRequest,
         body: Bytes,
         deadline: Instant,
-    ) -> (OwnerAnswer, Bytes) {
-        let busy =
-            |why: &str| (OwnerAnswer::Refused(OpRefusal::Unavailable(why.into())), Bytes::new());
-        let (reply, answer) = oneshot::channel();
-        self.put(OwnerOp::new(ask, body, deadline, AnswerTarget::Here(reply)));
-        answer.await.unwrap_or_else(|_| busy("the primary dropped the operation without replying"))
+    ) -> (OwnerResponse, Bytes) {
+        let unavailable = |reason: &str| {
+            (OwnerResponse::Rejected(OpRejection::Unavailable(reason.into())), Bytes::new())
+        };
+        let (reply, response) = oneshot::channel();
+        self.submit(PendingOp::new(request, body, deadline, OpReplyTarget::Local(reply)));
+        response
+            .await
+            .unwrap_or_else(|_| unavailable("the primary dropped the operation without replying"))
     }
 
     /// Queues an operation, or rejects it if the inbox is full.
-    pub fn put(&self, job: OwnerOp) {
-        if let Err(ShardInput::Ask(job)) = self.shared.put(ShardInput::Ask(Box::new(job))) {
-            job.refuse(self.shared.refusal());
+    pub fn submit(&self, op: PendingOp) {
+        if let Err(ShardInput::Op(op)) = self.shared.try_enqueue(ShardInput::Op(Box::new(op))) {
+            op.reject(self.shared.rejection());
         }
     }
 
     /// Lists values on the shards that this node serves. Returns `None` if the driver is
     /// overloaded.
     pub async fn list(&self, list: ListValues) -> Option<ValuePage> {
-        let (reply, answer) = oneshot::channel();
-        self.shared.put(ShardInput::List(list, reply)).ok()?;
-        answer.await.ok()
+        let (reply, response) = oneshot::channel();
+        self.shared.try_enqueue(ShardInput::List(list, reply)).ok()?;
+        response.await.ok()
     }
 
     /// The store of this node's replicas, including followers. Hold it for one read only, because a
@@ -259,23 +262,23 @@ impl OwnedShards {
     }
 
     /// The number of shards that this node serves.
-    pub fn served(&self) -> usize {
+    pub fn served_shards(&self) -> usize {
         (0..SHARDS).filter(|shard| self.shared.serving(ShardId(*shard)) > 0).count()
     }
 
     /// Queues messages from another node's replicas. They are dropped if the inbox is full.
-    pub fn messages(&self, from: NodeId, all: Vec<(ReplicaMessage, Bytes)>, bytes: usize) {
-        let _ = self.shared.put(ShardInput::Messages(from, all, bytes));
+    pub fn deliver(&self, from: NodeId, messages: Vec<(ReplicaMessage, Bytes)>, bytes: usize) {
+        let _ = self.shared.try_enqueue(ShardInput::Messages(from, messages, bytes));
     }
 
     /// Queues an input, or drops it if the inbox is full.
-    pub fn tell(&self, input: ShardInput) {
-        let _ = self.shared.put(input);
+    pub fn send(&self, input: ShardInput) {
+        let _ = self.shared.try_enqueue(input);
     }
 
     /// Queues an input. Returns `false` if the inbox is full.
-    pub fn try_tell(&self, input: impl FnOnce() -> ShardInput) -> bool {
-        self.shared.put(input()).is_ok()
+    pub fn try_send(&self, input: impl FnOnce() -> ShardInput) -> bool {
+        self.shared.try_enqueue(input()).is_ok()
     }
 
     /// Why the write-ahead log or the driver has failed, if it has.
@@ -285,15 +288,15 @@ impl OwnedShards {
 
     pub fn stop(&self) {
         self.shared.stopped.store(true, Ordering::Release);
-        self.tell(ShardInput::Stop);
+        self.send(ShardInput::Stop);
     }
 }
 
 /// Drives this node's shard replicas.
 pub struct ShardDriver {
-    pub(super) life: DriverLife,
+    pub(super) generation: DriverGeneration,
     pub(super) me: NodeId,
-    pub(super) start: Incarnation,
+    pub(super) incarnation: Incarnation,
     pub(super) store: Arc<ShardStore>,
     pub(super) net: Net,
     pub(super) consensus: Consensus,
@@ -301,7 +304,7 @@ pub struct ShardDriver {
     pub(super) shared: Arc<DriverShared>,
     /// The quota of each user, in bytes.
     pub(super) user_bytes: u64,
-    pub(super) copies: BTreeMap<ShardId, ShardCopy>,
+    pub(super) replicas: BTreeMap<ShardId, HostedReplica>,
     pub(super) table: Arc<ShardTable>,
     /// The log writes of the next group commit.
     pub(super) writes: Vec<LogWrite>,
@@ -312,57 +315,57 @@ pub struct ShardDriver {
     pub(super) apply_next: ShardId,
     /// Followers that start to apply once they have acknowledged what they logged.
     pub(super) apply_after_acks: Vec<ShardId>,
-    pub(super) renewal: ReplicaRebuild,
+    pub(super) rebuild: ReplicaRebuild,
     /// The messages to send at the end of this round.
-    pub(super) post: Outbound,
+    pub(super) outbound: Outbound,
     pub(super) omitted: OmittedWrites,
     /// The next batch is delayed until this time, so that more inputs accumulate.
-    pub(super) gather: Instant,
+    pub(super) batch_until: Instant,
     /// Why the write-ahead log has failed, which takes all replicas out of service.
     pub(super) failed: Option<String>,
-    pub(super) began: Instant,
-    pub(super) tidied: Instant,
-    pub(super) checkpointed: Instant,
+    pub(super) started_at: Instant,
+    pub(super) last_maintenance: Instant,
+    pub(super) last_checkpoint: Instant,
     pub(super) checkpointing: bool,
-    pub(super) promises: VersionPromises,
+    pub(super) leases: ReadLeases,
     pub(super) usage: UserUsage,
     pub(super) gauges: StateGauges,
     inbox: Arc<Mutex<Receiver<ShardInput>>>,
 }
 
 impl ShardDriver {
-    pub fn new(parts: DriverParts, store: Arc<ShardStore>) -> Self {
+    pub fn new(setup: ShardDriverSetup, store: Arc<ShardStore>) -> Self {
         let now = Instant::now();
         Self {
-            life: parts.life,
-            me: parts.me,
-            start: parts.start,
+            generation: setup.generation,
+            me: setup.me,
+            incarnation: setup.incarnation,
             store,
-            net: parts.net,
-            consensus: parts.consensus,
-            runtime: parts.runtime,
-            shared: parts.shared,
-            user_bytes: parts.user_bytes,
-            copies: BTreeMap::new(),
+            net: setup.net,
+            consensus: setup.consensus,
+            runtime: setup.runtime,
+            shared: setup.shared,
+            user_bytes: setup.user_bytes,
+            replicas: BTreeMap::new(),
             table: Arc::new(ShardTable::default()),
             writes: Vec::new(),
             synced: Vec::new(),
             applying: BTreeMap::new(),
             apply_next: ShardId(0),
             apply_after_acks: Vec::new(),
-            renewal: ReplicaRebuild::default(),
-            post: Outbound::default(),
+            rebuild: ReplicaRebuild::default(),
+            outbound: Outbound::default(),
             omitted: OmittedWrites::default(),
-            gather: now,
+            batch_until: now,
             failed: None,
-            began: now,
-            tidied: now,
-            checkpointed: now,
+            started_at: now,
+            last_maintenance: now,
+            last_checkpoint: now,
             checkpointing: false,
-            promises: VersionPromises::default(),
-            usage: UserUsage::new(parts.writers),
+            leases: ReadLeases::default(),
+            usage: UserUsage::new(setup.writers),
             gauges: StateGauges::register(),
-            inbox: parts.inbox,
+            inbox: setup.inbox,
         }
     }
 
@@ -370,17 +373,17 @@ impl ShardDriver {
     pub fn run(mut self) {
         *self.shared.store.lock() = Arc::downgrade(&self.store);
         let mut tick = Instant::now() + TICK;
-        let mut more = false;
+        let mut has_more = false;
         while !self.shared.stopped() {
-            let left = match more || !self.applying.is_empty() {
+            let timeout = match has_more || !self.applying.is_empty() {
                 true => Duration::ZERO,
                 false => tick.saturating_duration_since(Instant::now()),
             };
-            let input = self.inbox.lock().recv_timeout(left);
+            let input = self.inbox.lock().recv_timeout(timeout);
             match input {
                 Ok(input) => {
-                    std::thread::sleep(self.gather.saturating_duration_since(Instant::now()));
-                    self.take_some(input);
+                    std::thread::sleep(self.batch_until.saturating_duration_since(Instant::now()));
+                    self.handle_batch(input);
                 }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -390,63 +393,67 @@ impl ShardDriver {
                 tick = now + TICK;
                 self.tick(now);
             }
-            self.go_on(now);
-            more = self.settle(now);
-            more |= self.apply_followed(now);
+            self.continue_applying(now);
+            has_more = self.run_effects(now);
+            has_more |= self.apply_on_followers(now);
         }
-        self.shared.serve_none();
+        self.shared.stop_serving();
         // A final checkpoint leaves little to replay at the next start.
         if self.failed.is_none()
-            && let Err(error) = self.store.checkpoint(self.ms(Instant::now()))
+            && let Err(error) = self.store.checkpoint(self.elapsed_ms(Instant::now()))
         {
             tracing::warn!(%error, "failed to write a final checkpoint; the log is intact");
         }
     }
 
-    fn take_some(&mut self, first: ShardInput) {
+    fn handle_batch(&mut self, first: ShardInput) {
         let now = Instant::now();
         let mut bytes = 0;
         let mut next = Some(first);
-        for taken in 1.. {
+        for count in 1.. {
             let Some(input) = next.take() else { return };
             bytes += input.bytes();
-            self.shared.waiting.fetch_sub(input.bytes(), Ordering::Relaxed);
-            self.take(input, now);
-            if taken >= BATCH || bytes >= BATCH_BYTES {
+            self.shared.queued_bytes.fetch_sub(input.bytes(), Ordering::Relaxed);
+            self.handle_input(input, now);
+            if count >= MAX_BATCH_INPUTS || bytes >= MAX_BATCH_BYTES {
                 return;
             }
             next = self.inbox.lock().try_recv().ok();
         }
     }
 
-    fn take(&mut self, input: ShardInput, now: Instant) {
+    fn handle_input(&mut self, input: ShardInput, now: Instant) {
         match input {
-            ShardInput::Ask(job) => self.ask(*job, now),
+            ShardInput::Op(op) => self.handle_op(*op, now),
             ShardInput::List(list, reply) => self.list(list, reply),
-            ShardInput::Deserted(most, reply) => self.deserted(most, reply),
+            ShardInput::OrphanedRows(max, reply) => self.orphaned_rows(max, reply),
             ShardInput::ListRows(list, reply) => self.list_rows(*list, reply),
-            ShardInput::ForgetRows(user, before_us) => self.forget_rows(&user, before_us, now),
+            ShardInput::DeleteRows(user, before_us) => self.delete_rows(&user, before_us, now),
             ShardInput::Usage(users, reply) => {
-                let _ = reply.send(users.iter().map(|user| self.used(user).0).collect());
+                let _ = reply.send(users.iter().map(|user| self.local_usage(user).0).collect());
             }
-            ShardInput::Elsewhere(node, used) => self.used_elsewhere(node, used, now),
+            ShardInput::RemoteUsage(node, used) => self.record_remote_usage(node, used, now),
             ShardInput::Messages(from, all, _) => {
                 for (mut message, body) in all {
                     let body = self.shared.own_writes.restore(&mut message, body);
-                    self.tell(message.shard, ReplicaEvent::Message { from, message, body }, now);
+                    self.notify(message.shard, ReplicaEvent::Message { from, message, body }, now);
                 }
             }
-            ShardInput::Table => self.table_changed(now),
-            ShardInput::Connected(node) => self.tell_all(&ReplicaEvent::Connected(node), now),
+            ShardInput::TableChanged => self.on_table_changed(now),
+            ShardInput::Connected(node) => self.notify_all(&ReplicaEvent::Connected(node), now),
             ShardInput::Proposed(change, outcome) => {
                 // The replica must see the new table before the outcome.
-                self.table_changed(now);
-                self.tell(change.shard, ReplicaEvent::Proposed { change, outcome }, now);
+                self.on_table_changed(now);
+                self.notify(change.shard, ReplicaEvent::Proposed { change, outcome }, now);
             }
-            ShardInput::Checkpoint(life, done) if life == self.life => self.checkpointed(done, now),
-            ShardInput::Finished(life, done) if life == self.life => self.finished(done, now),
-            ShardInput::Checkpoint(..) | ShardInput::Finished(..) => {}
-            ShardInput::Damaged(shard, error) => self.damaged(shard, &error, now),
+            ShardInput::Checkpoint(generation, result) if generation == self.generation => {
+                self.on_checkpoint(result, now)
+            }
+            ShardInput::RebuildFinished(generation, result) if generation == self.generation => {
+                self.on_rebuild_finished(result, now)
+            }
+            ShardInput::Checkpoint(..) | ShardInput::RebuildFinished(..) => {}
+            ShardInput::Corrupt(shard, error) => self.on_corruption(shard, &error, now),
             ShardInput::Stop => {}
             #[cfg(test)]
             ShardInput::Panic => panic!("injected panic"),
@@ -454,42 +461,42 @@ impl ShardDriver {
     }
 
     fn tick(&mut self, now: Instant) {
-        self.tell_all(&ReplicaEvent::Tick, now);
-        for copy in self.copies.values_mut() {
-            copy.jobs.give_up(now);
+        self.notify_all(&ReplicaEvent::Tick, now);
+        for hosted in self.replicas.values_mut() {
+            hosted.ops.reject_expired(now);
         }
-        if now.saturating_duration_since(self.tidied) >= TIDY {
-            self.tidied = now;
-            self.tidy(now);
+        if now.saturating_duration_since(self.last_maintenance) >= MAINTENANCE_INTERVAL {
+            self.last_maintenance = now;
+            self.run_maintenance(now);
         }
     }
 
-    fn tell_all(&mut self, event: &ReplicaEvent, now: Instant) {
-        let shards: Vec<ShardId> = self.copies.keys().copied().collect();
+    fn notify_all(&mut self, event: &ReplicaEvent, now: Instant) {
+        let shards: Vec<ShardId> = self.replicas.keys().copied().collect();
         for shard in shards {
-            self.tell(shard, event.clone(), now);
+            self.notify(shard, event.clone(), now);
         }
     }
 
     /// Passes an event to the shard's replica, if this node has one.
-    pub(super) fn tell(&mut self, shard: ShardId, event: ReplicaEvent, now: Instant) {
-        let Some(copy) = self.copies.get_mut(&shard) else { return };
-        copy.dirty = true;
-        if let Err(error) = copy.replica.handle(now, event) {
+    pub(super) fn notify(&mut self, shard: ShardId, event: ReplicaEvent, now: Instant) {
+        let Some(hosted) = self.replicas.get_mut(&shard) else { return };
+        hosted.dirty = true;
+        if let Err(error) = hosted.replica.handle(now, event) {
             tracing::warn!(%shard, %error, "received an invalid message from another replica");
         }
     }
 
     /// Milliseconds since the driver started.
-    pub(super) fn ms(&self, now: Instant) -> u64 {
-        let since = now.saturating_duration_since(self.began);
+    pub(super) fn elapsed_ms(&self, now: Instant) -> u64 {
+        let since = now.saturating_duration_since(self.started_at);
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Adds records to the next group commit.
-    pub(super) fn log(&mut self, shard: ShardId, op: u64, records: Vec<ReplicaRecord>) {
+    pub(super) fn queue_append(&mut self, shard: ShardId, op: u64, records: Vec<ReplicaRecord>) {
         let records = records.into_iter().map(|record| super::store::ShardRecord {
-            term: record.term.0,
+            epoch: record.epoch.0,
             seq: record.seq,
             body: record.body,
         });

@@ -16,53 +16,53 @@ use crate::id::{Incarnation, Name, NodeId};
 use crate::wire::consensus::SessionId;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_PIECE, OpRefusal, OwnerAnswer, PullOp, PulledBytes, PushOp, ValueOp,
-    ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
+    ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
+    ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome,
 };
 
-pub struct MemoryOwner {
+pub struct MemoryPrimary {
     values: Mutex<BTreeMap<StateKey, (ValueVersion, Vec<u8>)>>,
     old: Mutex<Vec<(StateKey, ValueVersion, Vec<u8>)>>,
     staged: Mutex<BTreeMap<u64, Vec<(u64, Bytes)>>>,
     count: AtomicU64,
-    most_chunks: AtomicU64,
-    under_way: AtomicUsize,
-    most_under_way: AtomicUsize,
-    refuse: Mutex<Option<StateError>>,
+    max_chunks: AtomicU64,
+    in_flight: AtomicUsize,
+    max_in_flight: AtomicUsize,
+    failure: Mutex<Option<StateError>>,
 }
 
-impl MemoryOwner {
+impl MemoryPrimary {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             values: Mutex::default(),
             old: Mutex::default(),
             staged: Mutex::default(),
             count: AtomicU64::new(0),
-            most_chunks: AtomicU64::new(MAX_PIECE as u64 / CHUNK),
-            under_way: AtomicUsize::new(0),
-            most_under_way: AtomicUsize::new(0),
-            refuse: Mutex::default(),
+            max_chunks: AtomicU64::new(MAX_FRAGMENT as u64 / CHUNK),
+            in_flight: AtomicUsize::new(0),
+            max_in_flight: AtomicUsize::new(0),
+            failure: Mutex::default(),
         })
     }
 
     /// Limits the number of chunks in each reply.
-    pub fn most_chunks(&self, most: u64) {
-        self.most_chunks.store(most, Ordering::Relaxed);
+    pub fn set_max_chunks(&self, max: u64) {
+        self.max_chunks.store(max, Ordering::Relaxed);
     }
 
     /// The highest number of concurrent reads and writes so far.
-    pub fn most_under_way(&self) -> usize {
-        self.most_under_way.load(Ordering::Relaxed)
+    pub fn max_in_flight(&self) -> usize {
+        self.max_in_flight.load(Ordering::Relaxed)
     }
 
     /// Drops all versions but the latest.
-    pub fn forget_old(&self) {
+    pub fn drop_old_versions(&self) {
         self.old.lock().clear();
     }
 
     /// Fails every subsequent operation with this error, until it is reset to `None`.
-    pub fn refuse(&self, with: Option<StateError>) {
-        *self.refuse.lock() = with;
+    pub fn fail_with(&self, with: Option<StateError>) {
+        *self.failure.lock() = with;
     }
 
     pub fn value(&self, user: &str, key: &str) -> Option<Vec<u8>> {
@@ -77,14 +77,14 @@ impl MemoryOwner {
     }
 
     async fn enter(&self) -> Result<(), StateError> {
-        let now = self.under_way.fetch_add(1, Ordering::Relaxed) + 1;
-        self.most_under_way.fetch_max(now, Ordering::Relaxed);
+        let now = self.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
+        self.max_in_flight.fetch_max(now, Ordering::Relaxed);
         tokio::task::yield_now().await;
-        self.under_way.fetch_sub(1, Ordering::Relaxed);
-        self.refuse.lock().clone().map_or(Ok(()), Err)
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.failure.lock().clone().map_or(Ok(()), Err)
     }
 
-    fn pull(&self, key: &StateKey, pull: &PullOp) -> Result<(OwnerAnswer, Bytes), OpRefusal> {
+    fn pull(&self, key: &StateKey, pull: &PullOp) -> Result<(OwnerResponse, Bytes), OpRejection> {
         let values = self.values.lock();
         let now = values.get(key);
         let (version, bytes) = match (pull.at, now) {
@@ -93,23 +93,23 @@ impl MemoryOwner {
                 let found = old.iter().find(|(of, version, _)| of == key && *version == at);
                 found
                     .map(|(_, version, bytes)| (*version, bytes.clone()))
-                    .ok_or(OpRefusal::Again)?
+                    .ok_or(OpRejection::Retry)?
             }
             (_, Some((version, bytes))) => (*version, bytes.clone()),
-            (_, None) => return Err(OpRefusal::Missing),
+            (_, None) => return Err(OpRejection::Missing),
         };
         let len = bytes.len() as u64;
-        let end = pull.range.end().ok_or_else(|| OpRefusal::Invalid("range".into()))?;
+        let end = pull.range.end().ok_or_else(|| OpRejection::Invalid("range".into()))?;
         let (from, stop) = (pull.range.off / CHUNK, end.min(len).div_ceil(CHUNK));
-        let most = stop.min(from + self.most_chunks.load(Ordering::Relaxed));
-        let done = if most >= stop { end } else { most * CHUNK };
-        let (off, to) = (from * CHUNK, (most * CHUNK).min(len));
+        let max = stop.min(from + self.max_chunks.load(Ordering::Relaxed));
+        let done = if max >= stop { end } else { max * CHUNK };
+        let (off, to) = (from * CHUNK, (max * CHUNK).min(len));
         let extents = match to > off {
             true => vec![ByteExtent { off, len: to - off }],
             false => Vec::new(),
         };
         let body = Bytes::copy_from_slice(bytes.get(off as usize..to as usize).unwrap_or(&[]));
-        Ok((OwnerAnswer::Pulled(PulledBytes { version, len, extents, done }), body))
+        Ok((OwnerResponse::Pulled(PulledBytes { version, len, extents, next_offset: done }), body))
     }
 
     fn push(
@@ -118,12 +118,12 @@ impl MemoryOwner {
         push: PushOp,
         body: &Bytes,
         seq: u64,
-    ) -> Result<WriteOutcome, OpRefusal> {
+    ) -> Result<WriteOutcome, OpRejection> {
         let mut values = self.values.lock();
         let was = values.get(key).cloned();
-        allowed(push.only, was.as_ref().map(|(version, _)| *version))?;
+        check_condition(push.condition, was.as_ref().map(|(version, _)| *version))?;
         if was.is_none() && !push.create {
-            return Err(OpRefusal::Missing);
+            return Err(OpRejection::Missing);
         }
         let generation = was.as_ref().map_or(seq, |(version, _)| version.generation);
         let version = ValueVersion { generation, seq };
@@ -133,7 +133,7 @@ impl MemoryOwner {
         };
         let mut parts = match push.staged {
             None => Vec::new(),
-            Some(number) => self.staged.lock().remove(&number).ok_or(OpRefusal::Again)?,
+            Some(number) => self.staged.lock().remove(&number).ok_or(OpRejection::Retry)?,
         };
         let mut at = 0;
         for extent in &push.extents {
@@ -152,7 +152,7 @@ impl MemoryOwner {
         }
         let len = bytes.len() as u64;
         values.insert(key.clone(), (version, bytes));
-        Ok(WriteOutcome { version, len, at: 0, parts: Vec::new() })
+        Ok(WriteOutcome { version, len, offset: 0, partial_chunks: Vec::new() })
     }
 
     fn append(&self, key: &StateKey, body: &Bytes, seq: u64) -> WriteOutcome {
@@ -162,14 +162,19 @@ impl MemoryOwner {
         version.seq = seq;
         let at = bytes.len() as u64;
         bytes.extend_from_slice(body);
-        WriteOutcome { version: *version, len: bytes.len() as u64, at, parts: Vec::new() }
+        WriteOutcome {
+            version: *version,
+            len: bytes.len() as u64,
+            offset: at,
+            partial_chunks: Vec::new(),
+        }
     }
 
-    fn delete(&self, key: &StateKey, only: WriteCondition) -> Result<WriteOutcome, OpRefusal> {
+    fn delete(&self, key: &StateKey, only: WriteCondition) -> Result<WriteOutcome, OpRejection> {
         let mut values = self.values.lock();
-        allowed(only, values.get(key).map(|(version, _)| *version))?;
-        let (version, bytes) = values.remove(key).ok_or(OpRefusal::Missing)?;
-        Ok(WriteOutcome { version, len: bytes.len() as u64, at: 0, parts: Vec::new() })
+        check_condition(only, values.get(key).map(|(version, _)| *version))?;
+        let (version, bytes) = values.remove(key).ok_or(OpRejection::Missing)?;
+        Ok(WriteOutcome { version, len: bytes.len() as u64, offset: 0, partial_chunks: Vec::new() })
     }
 }
 
@@ -177,25 +182,25 @@ fn stat(version: ValueVersion, bytes: &[u8]) -> ValueStat {
     ValueStat { version, len: bytes.len() as u64, appended: 0, token: 0 }
 }
 
-fn allowed(only: WriteCondition, now: Option<ValueVersion>) -> Result<(), OpRefusal> {
+fn check_condition(only: WriteCondition, now: Option<ValueVersion>) -> Result<(), OpRejection> {
     let holds = match only {
         WriteCondition::Any => true,
-        WriteCondition::Generation(wanted) => now.is_some_and(|now| now.generation == wanted),
-        WriteCondition::Version(wanted) => now == Some(wanted),
+        WriteCondition::Generation(expected) => now.is_some_and(|now| now.generation == expected),
+        WriteCondition::Version(expected) => now == Some(expected),
         WriteCondition::Exists => now.is_some(),
         WriteCondition::Missing => now.is_none(),
     };
-    if holds { Ok(()) } else { Err(OpRefusal::Mismatch(now)) }
+    if holds { Ok(()) } else { Err(OpRejection::Mismatch(now)) }
 }
 
-impl MemoryOwner {
+impl MemoryPrimary {
     /// The number of pushes that have staged bytes.
-    pub fn pushes(&self) -> usize {
+    pub fn staged_pushes(&self) -> usize {
         self.staged.lock().len()
     }
 }
 
-impl GlobalTier for MemoryOwner {
+impl GlobalTier for MemoryPrimary {
     fn runtime(&self) -> tokio::runtime::Handle {
         tokio::runtime::Handle::current()
     }
@@ -204,16 +209,22 @@ impl GlobalTier for MemoryOwner {
         &self,
         to: Destination,
         op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>> {
+    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>> {
         Box::pin(async move {
             self.enter().await?;
             match op {
-                ValueOp::Stat | ValueOp::Watch { .. } => match self.values.lock().get(&*to.key) {
-                    Some((v, bytes)) => Ok((OwnerAnswer::Stat(stat(*v, bytes)), Bytes::new())),
-                    None => Err(StateError::Refused(OpRefusal::Missing)),
-                },
-                ValueOp::Pull(pull) => self.pull(&to.key, &pull).map_err(StateError::Refused),
-                _ => Err(StateError::Refused(OpRefusal::Invalid("unsupported operation".into()))),
+                ValueOp::Stat | ValueOp::LeasedStat { .. } => {
+                    match self.values.lock().get(&*to.key) {
+                        Some((v, bytes)) => {
+                            Ok((OwnerResponse::Stat(stat(*v, bytes)), Bytes::new()))
+                        }
+                        None => Err(StateError::Rejected(OpRejection::Missing)),
+                    }
+                }
+                ValueOp::Pull(pull) => self.pull(&to.key, &pull).map_err(StateError::Rejected),
+                _ => {
+                    Err(StateError::Rejected(OpRejection::Invalid("unsupported operation".into())))
+                }
             }
         })
     }
@@ -226,7 +237,7 @@ impl GlobalTier for MemoryOwner {
     ) -> BoxFuture<'_, Result<(u64, WriteOutcome), StateError>> {
         Box::pin(async move {
             self.enter().await?;
-            assert!(body.len() <= MAX_PIECE, "{} bytes in one message", body.len());
+            assert!(body.len() <= MAX_FRAGMENT, "{} bytes in one message", body.len());
             let number = self.count.fetch_add(1, Ordering::Relaxed) + 1;
             let version = ValueVersion { generation: 0, seq: number };
             let written = match write {
@@ -235,20 +246,22 @@ impl GlobalTier for MemoryOwner {
                     let mut staged = self.staged.lock();
                     let parts = staged.entry(under).or_default();
                     parts.extend(extents.first().map(|extent| (extent.off, body)));
-                    Ok(WriteOutcome { version, len: 0, at: 0, parts: Vec::new() })
+                    Ok(WriteOutcome { version, len: 0, offset: 0, partial_chunks: Vec::new() })
                 }
                 WriteOp::Unstage { push } => match self.staged.lock().remove(&push) {
-                    Some(_) => Ok(WriteOutcome { version, len: 0, at: 0, parts: Vec::new() }),
-                    None => Err(OpRefusal::Missing),
+                    Some(_) => {
+                        Ok(WriteOutcome { version, len: 0, offset: 0, partial_chunks: Vec::new() })
+                    }
+                    None => Err(OpRejection::Missing),
                 },
                 WriteOp::Push(push) => self.push(&to.key, push, &body, number),
-                WriteOp::Delete { only } => self.delete(&to.key, only),
+                WriteOp::Delete { condition: only } => self.delete(&to.key, only),
                 WriteOp::Append | WriteOp::AppendUnmetered => {
                     Ok(self.append(&to.key, &body, number))
                 }
-                _ => Err(OpRefusal::Invalid("unsupported operation".into())),
+                _ => Err(OpRejection::Invalid("unsupported operation".into())),
             };
-            written.map(|written| (number, written)).map_err(StateError::Refused)
+            written.map(|written| (number, written)).map_err(StateError::Rejected)
         })
     }
 }
@@ -261,13 +274,13 @@ impl NodeSessions for FakeSessions {
         Some(SessionId { node: NodeId(self.0), incarnation: Incarnation(1), opened: 1 })
     }
 
-    fn is_over(&self, session: SessionId) -> bool {
+    fn is_expired(&self, session: SessionId) -> bool {
         session.node == NodeId(1)
     }
 }
 
 /// Returns the log of a user's home tree, stored in `global`.
-pub fn tree_log(owner: Arc<dyn GlobalTier>, user: &Name, node: u64) -> Arc<dyn TreeLog> {
+pub fn tree_log(global: Arc<dyn GlobalTier>, user: &Name, node: u64) -> Arc<dyn TreeLog> {
     let of = (user.to_string(), "home".into());
-    Arc::new(StoredTreeLog::new(owner, Arc::new(FakeSessions(node)), of))
+    Arc::new(StoredTreeLog::new(global, Arc::new(FakeSessions(node)), of))
 }

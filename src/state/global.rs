@@ -16,7 +16,7 @@ use crate::net::ReplyBody;
 use crate::wire::locks::{LockMode, LockProof};
 use crate::wire::shards::StateKey;
 use crate::wire::state::{
-    OpRefusal, OwnerAnswer, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome,
+    OpRejection, OwnerResponse, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome,
 };
 
 /// The target and context of an operation.
@@ -30,18 +30,18 @@ pub struct Destination {
 }
 
 /// The lowest expected rate at which a push is merged into its value, in bytes per second.
-const SLOWEST: u64 = 4 << 20;
+const MIN_COMMIT_THROUGHPUT: u64 = 4 << 20;
 
 /// The extra time that the commit of a push of this size may take.
 pub fn commit_time(bytes: u64) -> Duration {
-    Duration::from_millis(bytes.saturating_mul(1000) / SLOWEST)
+    Duration::from_millis(bytes.saturating_mul(1000) / MIN_COMMIT_THROUGHPUT)
 }
 
 impl Destination {
     /// Extends the deadline to at least `timeout` from now, so that each fragment of a large value
     /// has its own timeout.
-    pub fn within(&self, time: Duration) -> Self {
-        let deadline = self.deadline.max(Instant::now() + time);
+    pub fn with_min_timeout(&self, timeout: Duration) -> Self {
+        let deadline = self.deadline.max(Instant::now() + timeout);
         Self { deadline, ..self.clone() }
     }
 }
@@ -49,34 +49,34 @@ impl Destination {
 /// Why an operation on the global tier failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StateError {
-    /// The primary rejected it. This never holds [`OpRefusal::NotOwner`] or
-    /// [`OpRefusal::Unavailable`], which are retried until the deadline.
+    /// The primary rejected it. This never holds [`OpRejection::NotOwner`] or
+    /// [`OpRejection::Unavailable`], which are retried until the deadline.
     #[error("the shard's primary rejected the operation: {0:?}")]
-    Refused(OpRefusal),
+    Rejected(OpRejection),
     /// It could not be performed before the deadline.
     #[error("{0}")]
     Unavailable(String),
     /// A write was not acknowledged, but may have been or may still be applied.
     #[error("{0}")]
-    Unsure(String),
+    Indeterminate(String),
 }
 
 impl StateError {
     /// The error code for a guest.
     pub fn errno(&self) -> Errno {
-        let Self::Refused(refusal) = self else { return Errno::Unavailable };
-        match refusal {
-            OpRefusal::Missing => Errno::NoEnt,
-            OpRefusal::Exists | OpRefusal::Mismatch(_) => Errno::Exist,
-            OpRefusal::Stale => Errno::Stale,
-            OpRefusal::Again => Errno::Again,
-            OpRefusal::Locked => Errno::Locked,
-            OpRefusal::LockLost => Errno::LockLost,
-            OpRefusal::ReadLock => Errno::Perm,
-            OpRefusal::NotOwner | OpRefusal::Unavailable(_) => Errno::Unavailable,
-            OpRefusal::NoSpace => Errno::Io,
-            OpRefusal::TooBig(_) => Errno::Quota,
-            OpRefusal::Invalid(_) => Errno::Inval,
+        let Self::Rejected(rejection) = self else { return Errno::Unavailable };
+        match rejection {
+            OpRejection::Missing => Errno::NoEnt,
+            OpRejection::Exists | OpRejection::Mismatch(_) => Errno::Exist,
+            OpRejection::Stale => Errno::Stale,
+            OpRejection::Retry => Errno::Again,
+            OpRejection::Locked => Errno::Locked,
+            OpRejection::LockLost => Errno::LockLost,
+            OpRejection::ReadLock => Errno::Perm,
+            OpRejection::NotOwner | OpRejection::Unavailable(_) => Errno::Unavailable,
+            OpRejection::NoSpace => Errno::Io,
+            OpRejection::TooBig(_) => Errno::Quota,
+            OpRejection::Invalid(_) => Errno::Inval,
         }
     }
 }
@@ -93,7 +93,7 @@ pub trait GlobalTier: Send + Sync + 'static {
         &self,
         to: Destination,
         op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>>;
+    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>>;
 
     /// Starts a pull. It may return before the body has arrived, so reading the body can still
     /// fail.
@@ -101,9 +101,9 @@ pub trait GlobalTier: Send + Sync + 'static {
         &self,
         to: Destination,
         op: PullOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, ReplyBody), StateError>> {
+    ) -> BoxFuture<'_, Result<(OwnerResponse, ReplyBody), StateError>> {
         let read = self.read(to, ValueOp::Pull(op));
-        Box::pin(async { read.await.map(|(answer, bytes)| (answer, bytes.into())) })
+        Box::pin(async { read.await.map(|(reply, bytes)| (reply, bytes.into())) })
     }
 
     /// The version and length of a value in this node's replica of its shard, if any. Never blocks.
@@ -189,9 +189,9 @@ pub trait GlobalLocks: Send + Sync + 'static {
 
     /// Combines this node's wait-for graph with the waits for global locks, and returns the calls
     /// of one cycle in a deterministic order.
-    fn circle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> BoxFuture<'_, Vec<CallId>>;
+    fn find_cycle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> BoxFuture<'_, Vec<CallId>>;
 
     /// Whether a grant is still valid as far as this node knows, which it is until its session
     /// expires.
-    fn stands(&self, key: &StateKey, call: CallId, proof: LockProof) -> bool;
+    fn is_held(&self, key: &StateKey, call: CallId, proof: LockProof) -> bool;
 }

@@ -32,7 +32,7 @@ impl GlobalLocks for LockGrants {
     ) -> BoxFuture<'_, Result<LockProof, LockError>> {
         Box::pin(async move {
             let granted = self.consensus.lock(&key, mode, call, deadline).await;
-            let grant = granted.map_err(told)?;
+            let grant = granted.map_err(to_state_error)?;
             Ok(LockProof { token: grant.token, mode, epoch: grant.epoch })
         })
     }
@@ -44,21 +44,21 @@ impl GlobalLocks for LockGrants {
         call: CallId,
         _deadline: Instant,
     ) -> BoxFuture<'_, Result<(), LockError>> {
-        Box::pin(ready(self.consensus.unlock(&key, mode, call).map_err(told)))
+        Box::pin(ready(self.consensus.unlock(&key, mode, call).map_err(to_state_error)))
     }
 
-    fn circle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> BoxFuture<'_, Vec<CallId>> {
-        Box::pin(self.consensus.circle(waits))
+    fn find_cycle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> BoxFuture<'_, Vec<CallId>> {
+        Box::pin(self.consensus.find_deadlock(waits))
     }
 
-    fn stands(&self, _key: &StateKey, _call: CallId, proof: LockProof) -> bool {
+    fn is_held(&self, _key: &StateKey, _call: CallId, proof: LockProof) -> bool {
         // A grant is valid only in the session in which it was made.
         let session = self.consensus.session().filter(|_| self.consensus.session_is_live());
         session.is_some_and(|opened| opened < proof.token)
     }
 }
 
-fn told(error: consensus::LockError) -> LockError {
+fn to_state_error(error: consensus::LockError) -> LockError {
     match error {
         consensus::LockError::Deadlock => LockError::Deadlock,
         consensus::LockError::NotHeld => LockError::NotHeld,

@@ -12,7 +12,7 @@ use crate::wire::shards::{ShardId, ShardSet, StateKey};
 use crate::wire::state::{ListValues, ListedValue, MAX_LISTED};
 
 /// How many values are read from a shard at once, beyond its even share of the page.
-const SPARE: usize = 8;
+const EXTRA_PER_SHARD: usize = 8;
 
 /// A page of values, and the shards that it covers.
 pub type ValuePage = (Vec<ListedValue>, ShardSet);
@@ -20,7 +20,7 @@ pub type ValuePage = (Vec<ListedValue>, ShardSet);
 impl ShardDriver {
     /// Lists values on the shards that this node serves, on a blocking thread.
     pub(super) fn list(&self, list: ListValues, reply: oneshot::Sender<ValuePage>) {
-        let list = ListValues { most: list.most.min(MAX_LISTED), ..list };
+        let list = ListValues { limit: list.limit.min(MAX_LISTED), ..list };
         self.list_served(reply, move |store, shards| {
             merge(shards, list, |shard, list| store.list(shard, list))
         });
@@ -33,18 +33,18 @@ impl ShardDriver {
         reply: oneshot::Sender<(Vec<T>, ShardSet)>,
         list: impl FnOnce(&ShardStore, &[ShardId]) -> Result<Vec<T>, StoreError> + Send + 'static,
     ) {
-        let epoch = |shard: &ShardId| Some((*shard, self.serves(*shard)?));
-        let served: Vec<(ShardId, u64)> = self.copies.keys().filter_map(epoch).collect();
+        let epoch = |shard: &ShardId| Some((*shard, self.serving_epoch(*shard)?));
+        let served: Vec<(ShardId, u64)> = self.replicas.keys().filter_map(epoch).collect();
         let (store, shared) = (self.store.clone(), self.shared.clone());
         let consensus = self.consensus.clone();
         self.runtime.spawn_blocking(move || {
             let shards: Vec<ShardId> = served.iter().map(|(shard, _)| *shard).collect();
             let listed = list(&store, &shards);
             // The primaries may have changed during the listing.
-            let still = served.iter().filter(|(shard, epoch)| {
-                shared.serving(*shard) == *epoch && consensus.owns(*shard, *epoch)
+            let still_served = served.iter().filter(|(shard, epoch)| {
+                shared.serving(*shard) == *epoch && consensus.is_primary(*shard, *epoch)
             });
-            let covered = still.map(|(shard, _)| *shard).collect();
+            let covered = still_served.map(|(shard, _)| *shard).collect();
             // A failed listing covers no shard. Sending fails only if the requester has gone.
             let _ = reply.send(listed.map(|listed| (listed, covered)).unwrap_or_default());
         });
@@ -54,38 +54,43 @@ impl ShardDriver {
 /// The values that were read from one shard but are not yet in the page.
 struct ShardListing {
     shard: ShardId,
-    some: VecDeque<ListedValue>,
-    last: bool,
+    buffered: VecDeque<ListedValue>,
+    is_exhausted: bool,
 }
 
 /// Merges the shards' values into one page.
 fn merge(
     shards: &[ShardId],
     list: ListValues,
-    mut take: impl FnMut(ShardId, &ListValues) -> Result<Vec<ListedValue>, StoreError>,
+    mut read_shard: impl FnMut(ShardId, &ListValues) -> Result<Vec<ListedValue>, StoreError>,
 ) -> Result<Vec<ListedValue>, StoreError> {
-    let most = list.most as usize;
-    let at_once = (most / shards.len().max(1) + SPARE).min(most);
-    let mut list = ListValues { most: u32::try_from(at_once).unwrap_or(u32::MAX), ..list };
-    let mut all = Vec::with_capacity(shards.len());
-    let mut next: BinaryHeap<Reverse<(StateKey, usize)>> = BinaryHeap::new();
-    for (at, shard) in shards.iter().enumerate() {
-        let some = VecDeque::from(take(*shard, &list)?);
-        next.extend(some.front().map(|first| Reverse((first.key.clone(), at))));
-        all.push(ShardListing { shard: *shard, last: some.len() < at_once, some });
+    let page_size = list.limit as usize;
+    let batch_size = (page_size / shards.len().max(1) + EXTRA_PER_SHARD).min(page_size);
+    let mut list = ListValues { limit: u32::try_from(batch_size).unwrap_or(u32::MAX), ..list };
+    let mut listings = Vec::with_capacity(shards.len());
+    let mut heap: BinaryHeap<Reverse<(StateKey, usize)>> = BinaryHeap::new();
+    for (index, shard) in shards.iter().enumerate() {
+        let buffered = VecDeque::from(read_shard(*shard, &list)?);
+        heap.extend(buffered.front().map(|first| Reverse((first.key.clone(), index))));
+        listings.push(ShardListing {
+            shard: *shard,
+            is_exhausted: buffered.len() < batch_size,
+            buffered,
+        });
     }
-    let mut page = Vec::with_capacity(most.min(MAX_LISTED as usize));
-    while page.len() < most
-        && let Some(Reverse((_, at))) = next.pop()
+    let mut page = Vec::with_capacity(page_size.min(MAX_LISTED as usize));
+    while page.len() < page_size
+        && let Some(Reverse((_, index))) = heap.pop()
     {
-        let of = &mut all[at];
-        let listed = of.some.pop_front().expect("a shard in the heap should have a buffered value");
-        if of.some.is_empty() && !of.last {
+        let listing = &mut listings[index];
+        let listed =
+            listing.buffered.pop_front().expect("a shard in the heap should have a buffered value");
+        if listing.buffered.is_empty() && !listing.is_exhausted {
             list.after = Some(listed.key.clone());
-            of.some = take(of.shard, &list)?.into();
-            of.last = of.some.len() < at_once;
+            listing.buffered = read_shard(listing.shard, &list)?.into();
+            listing.is_exhausted = listing.buffered.len() < batch_size;
         }
-        next.extend(of.some.front().map(|first| Reverse((first.key.clone(), at))));
+        heap.extend(listing.buffered.front().map(|first| Reverse((first.key.clone(), index))));
         page.push(listed);
     }
     Ok(page)
@@ -104,7 +109,7 @@ mod tests {
 
     /// Lists `count` values that are interleaved or contiguous across the shards. Returns the
     /// values, the number of pages and the number of values read.
-    fn pages(count: u32, most: u32, spread: bool) -> (Vec<ListedValue>, usize, usize) {
+    fn pages(count: u32, max: u32, spread: bool) -> (Vec<ListedValue>, usize, usize) {
         let shards: Vec<ShardId> = (0..128).map(ShardId).collect();
         let mut of: Vec<Vec<ListedValue>> = vec![Vec::new(); 128];
         for number in 0..count {
@@ -115,17 +120,17 @@ mod tests {
         let mut after = None;
         loop {
             let (user, prefix) = ("u".to_owned(), String::new());
-            let list = ListValues { user, prefix, after: after.clone(), most };
+            let list = ListValues { user, prefix, after: after.clone(), limit: max };
             let page = merge(&shards, list, |shard, list| {
                 let values = &of[usize::from(shard.0)];
                 let start = values.partition_point(|value| Some(&value.key) <= list.after.as_ref());
-                let end = values.len().min(start + list.most as usize);
+                let end = values.len().min(start + list.limit as usize);
                 taken += end - start;
                 Ok(values[start..end].to_vec())
             })
             .unwrap();
             pages += 1;
-            let full = page.len() == most as usize;
+            let full = page.len() == max as usize;
             after = page.last().map(|last| last.key.clone());
             all.extend(page);
             if !full {
@@ -135,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn pages_hold_all_values_in_order_and_cost_what_is_in_them() {
-        for (count, most) in [(0, 10), (1, 1), (1_000, 1), (1_000, 7), (20_000, 1_000)] {
+    fn pages_are_ordered_and_their_cost_is_proportional_to_their_size() {
+        for (count, max) in [(0, 10), (1, 1), (1_000, 1), (1_000, 7), (20_000, 1_000)] {
             for spread in [true, false] {
-                let (all, pages, taken) = pages(count, most, spread);
+                let (all, pages, taken) = pages(count, max, spread);
                 let expected: Vec<ListedValue> = (0..count).map(listed).collect();
-                assert!(all == expected, "{count} in pages of {most}");
-                let fair = pages * (most as usize + 128 * (1 + SPARE));
-                assert!(taken <= 3 * fair, "{taken} values were taken for {pages} pages of {most}");
+                assert!(all == expected, "{count} in pages of {max}");
+                let fair = pages * (max as usize + 128 * (1 + EXTRA_PER_SHARD));
+                assert!(taken <= 3 * fair, "{taken} values were taken for {pages} pages of {max}");
             }
         }
     }

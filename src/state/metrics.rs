@@ -2,49 +2,49 @@
 
 use metrics::{Gauge, describe_gauge, gauge};
 
-pub const FREE: &str = "faasm_state_disk_free_bytes";
-pub const OWNED: &str = "faasm_state_shards_owned";
-pub const LACKING: &str = "faasm_state_shards_lacking_copies";
-pub const FAILED: &str = "faasm_state_copies_failed";
+pub const DISK_FREE_BYTES: &str = "faasm_state_disk_free_bytes";
+pub const SHARDS_OWNED: &str = "faasm_state_shards_owned";
+pub const SHARDS_UNDER_REPLICATED: &str = "faasm_state_shards_lacking_copies";
+pub const REPLICAS_FAILED: &str = "faasm_state_copies_failed";
 
 pub struct StateGauges {
     free: Gauge,
     owned: Gauge,
-    lacking: Gauge,
+    under_replicated: Gauge,
     failed: Gauge,
 }
 
-pub struct StateFigures {
+pub struct StateGaugeValues {
     pub free: u64,
     pub owned: usize,
-    pub lacking: usize,
+    pub under_replicated: usize,
     pub failed: usize,
 }
 
 impl StateGauges {
     pub fn register() -> Self {
-        describe_gauge!(FREE, "Free bytes on the disk that stores the state");
-        describe_gauge!(OWNED, "Shards for which this node is the primary");
+        describe_gauge!(DISK_FREE_BYTES, "Free bytes on the disk that stores the state");
+        describe_gauge!(SHARDS_OWNED, "Shards for which this node is the primary");
         describe_gauge!(
-            LACKING,
+            SHARDS_UNDER_REPLICATED,
             "Shards owned by this node that have a missing or out-of-sync replica"
         );
         describe_gauge!(
-            FAILED,
+            REPLICAS_FAILED,
             "Shard replicas on this node that have failed or run out of disk space"
         );
         Self {
-            free: gauge!(FREE),
-            owned: gauge!(OWNED),
-            lacking: gauge!(LACKING),
-            failed: gauge!(FAILED),
+            free: gauge!(DISK_FREE_BYTES),
+            owned: gauge!(SHARDS_OWNED),
+            under_replicated: gauge!(SHARDS_UNDER_REPLICATED),
+            failed: gauge!(REPLICAS_FAILED),
         }
     }
 
-    pub fn show(&self, now: &StateFigures) {
-        self.free.set(now.free as f64);
-        self.owned.set(now.owned as f64);
-        self.lacking.set(now.lacking as f64);
-        self.failed.set(now.failed as f64);
+    pub fn set(&self, values: &StateGaugeValues) {
+        self.free.set(values.free as f64);
+        self.owned.set(values.owned as f64);
+        self.under_replicated.set(values.under_replicated as f64);
+        self.failed.set(values.failed as f64);
     }
 }

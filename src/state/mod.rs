@@ -29,29 +29,29 @@
 
 pub mod access;
 mod actor;
-mod applying;
+mod apply;
 pub mod catch_up;
 mod client;
-mod copy;
+mod content_cache;
 mod driver;
 mod effects;
 #[cfg(test)]
 pub mod fake;
-mod given;
 pub mod global;
 mod grants;
+mod hosted_replica;
 #[cfg(test)]
-mod late_tests;
+mod lazy_upload_tests;
 mod listing;
 pub mod local;
 pub mod metrics;
 mod outbound;
 pub mod overview;
 mod own_writes;
-mod owner_ops;
 mod pending_ops;
-mod promises;
+mod primary_ops;
 mod quota;
+mod read_leases;
 mod rebuild;
 pub mod replica;
 mod row_ops;

@@ -8,20 +8,20 @@ use futures_util::future::BoxFuture;
 use super::State;
 use super::global::StateError;
 use crate::consensus::Consensus;
-use crate::consensus::locks::table::LockSnapshot;
+use crate::consensus::locks::table::LockStatus;
 use crate::id::NodeId;
 use crate::wire::shards::{SHARDS, ShardEntry, ShardId, StateKey};
 use crate::wire::state::{ListValues, ListedValue};
 
 /// How long a listing waits for shards that are not being served.
-const SOON: Duration = Duration::from_secs(3);
-const PAUSE: Duration = Duration::from_millis(50);
+const UNSERVED_SHARD_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The maximum number of locks in a listing.
 const MAX_LOCKS: usize = 50_000;
 
 /// A value's presence in the cache of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NodeCopy {
+pub struct CachedValueInfo {
     pub node: NodeId,
     /// Resident bytes.
     pub bytes: u64,
@@ -37,17 +37,21 @@ pub trait StateOverview: Send + Sync + 'static {
     fn list(
         &self,
         list: ListValues,
-        by: Instant,
+        deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<ListedValue>, StateError>>;
 
     /// Lists the nodes that cache a value. Nodes that do not reply in time are omitted.
-    fn copies(&self, key: Arc<StateKey>, by: Instant) -> BoxFuture<'_, Vec<NodeCopy>>;
+    fn cached_on(
+        &self,
+        key: Arc<StateKey>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Vec<CachedValueInfo>>;
 
     /// The shard table, which is empty until it is initialised.
-    fn shards(&self, by: Instant) -> BoxFuture<'_, Result<ShardRows, StateError>>;
+    fn shards(&self, deadline: Instant) -> BoxFuture<'_, Result<ShardRows, StateError>>;
 
     /// Lists the global locks in key order.
-    fn locks(&self, by: Instant) -> BoxFuture<'_, Result<Vec<LockSnapshot>, StateError>>;
+    fn locks(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<LockStatus>, StateError>>;
 }
 
 /// Implements [`StateOverview`] by querying the other nodes.
@@ -63,9 +67,9 @@ impl NodeOverview {
     }
 
     /// Waits for a Raft read barrier. Without a majority, this node's view might be stale.
-    async fn catch_up(&self, what: &str, by: Instant) -> Result<(), StateError> {
-        let known = self.consensus.read_barrier(by).await;
-        known.map(drop).map_err(|error| StateError::Unavailable(format!("{what}: {error}")))
+    async fn catch_up(&self, what: &str, deadline: Instant) -> Result<(), StateError> {
+        let barrier = self.consensus.read_barrier(deadline).await;
+        barrier.map(drop).map_err(|error| StateError::Unavailable(format!("{what}: {error}")))
     }
 }
 
@@ -73,53 +77,57 @@ impl StateOverview for NodeOverview {
     fn list(
         &self,
         list: ListValues,
-        by: Instant,
+        deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<ListedValue>, StateError>> {
         Box::pin(async move {
             // After a start or a failover, some shards are served only a moment later.
-            let soon = by.min(Instant::now() + SOON);
+            let retry_until = deadline.min(Instant::now() + UNSERVED_SHARD_TIMEOUT);
             loop {
-                let (values, served) = self.state.list(list.clone(), by).await;
-                match complete(served) {
+                let (values, served) = self.state.list(list.clone(), deadline).await;
+                match check_complete(served) {
                     Ok(()) => return Ok(values),
-                    Err(error) if Instant::now() >= soon => return Err(error),
-                    Err(_) => tokio::time::sleep(PAUSE).await,
+                    Err(error) if Instant::now() >= retry_until => return Err(error),
+                    Err(_) => tokio::time::sleep(RETRY_DELAY).await,
                 }
             }
         })
     }
 
-    fn copies(&self, key: Arc<StateKey>, by: Instant) -> BoxFuture<'_, Vec<NodeCopy>> {
+    fn cached_on(
+        &self,
+        key: Arc<StateKey>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Vec<CachedValueInfo>> {
         Box::pin(async move {
-            let copies = self.state.copies(&key, by).await;
-            let copy = |(node, bytes, mapped)| NodeCopy { node, bytes, mapped };
-            copies.into_iter().map(copy).collect()
+            let cached = self.state.cached_on(&key, deadline).await;
+            let to_info = |(node, bytes, mapped)| CachedValueInfo { node, bytes, mapped };
+            cached.into_iter().map(to_info).collect()
         })
     }
 
-    fn shards(&self, by: Instant) -> BoxFuture<'_, Result<ShardRows, StateError>> {
+    fn shards(&self, deadline: Instant) -> BoxFuture<'_, Result<ShardRows, StateError>> {
         Box::pin(async move {
-            self.catch_up("failed to list shards", by).await?;
+            self.catch_up("failed to list shards", deadline).await?;
             Ok(self.consensus.shards().iter().map(|(id, shard)| (id, shard.clone())).collect())
         })
     }
 
-    fn locks(&self, by: Instant) -> BoxFuture<'_, Result<Vec<LockSnapshot>, StateError>> {
+    fn locks(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<LockStatus>, StateError>> {
         Box::pin(async move {
-            self.catch_up("failed to list locks", by).await?;
-            let locks = self.consensus.locks(MAX_LOCKS, by).await;
+            self.catch_up("failed to list locks", deadline).await?;
+            let locks = self.consensus.locks(MAX_LOCKS, deadline).await;
             locks.map_err(|error| StateError::Unavailable(format!("failed to list locks: {error}")))
         })
     }
 }
 
 /// Fails if a listing lacks shards, because it would otherwise look complete.
-fn complete(served: u32) -> Result<(), StateError> {
+fn check_complete(served: u32) -> Result<(), StateError> {
     if served >= u32::from(SHARDS) {
         return Ok(());
     }
-    let why = format!("only {served} of {SHARDS} shards are available");
-    Err(StateError::Unavailable(why))
+    let reason = format!("only {served} of {SHARDS} shards are available");
+    Err(StateError::Unavailable(reason))
 }
 
 #[cfg(test)]
@@ -127,9 +135,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_with_holes_is_an_error() {
-        assert_eq!(complete(128), Ok(()));
-        let error = complete(127).unwrap_err().to_string();
+    fn an_incomplete_listing_is_an_error() {
+        assert_eq!(check_complete(128), Ok(()));
+        let error = check_complete(127).unwrap_err().to_string();
         assert!(error.contains("127 of 128"), "{error}");
     }
 }

@@ -11,19 +11,19 @@ use parking_lot::Mutex;
 
 use super::values::ShardChangeRecord;
 use crate::id::NodeId;
-use crate::wire::replicas::{LogPoint, RecordHead, ReplicaMessage, ReplicaMessageKind};
+use crate::wire::replicas::{LogPoint, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader};
 use crate::wire::shards::ShardId;
 use crate::wire::state::WriteId;
 
 /// A smaller payload is always sent, because it fits into a few packets with other records.
-const LONG: usize = 16 << 10;
+const MIN_OMITTED_BYTES: usize = 16 << 10;
 
 /// The payloads of this node's large writes that are not yet acknowledged.
 #[derive(Default)]
 pub struct OwnWrites(Mutex<HashMap<(ShardId, WriteId), Bytes>>);
 
 /// Retains the payload of one write until it is dropped.
-pub struct OwnWrite<'a>(&'a OwnWrites, (ShardId, WriteId));
+pub struct OwnWriteGuard<'a>(&'a OwnWrites, (ShardId, WriteId));
 
 /// The last record whose payload the primary omitted, for each shard and follower.
 #[derive(Default)]
@@ -31,10 +31,10 @@ pub struct OmittedWrites(HashMap<(ShardId, NodeId), LogPoint>);
 
 impl OwnWrites {
     /// Retains the payload of a write, if it is large enough for the primary to omit.
-    pub fn keep(&self, shard: ShardId, id: WriteId, bytes: &Bytes) -> Option<OwnWrite<'_>> {
-        (bytes.len() >= LONG).then(|| {
+    pub fn retain(&self, shard: ShardId, id: WriteId, bytes: &Bytes) -> Option<OwnWriteGuard<'_>> {
+        (bytes.len() >= MIN_OMITTED_BYTES).then(|| {
             self.0.lock().insert((shard, id), bytes.clone());
-            OwnWrite(self, (shard, id))
+            OwnWriteGuard(self, (shard, id))
         })
     }
 
@@ -42,25 +42,25 @@ impl OwnWrites {
     /// in the meantime, the message is reduced to the end of the primary's log, so that the replica
     /// requests the records immediately.
     pub fn restore(&self, message: &mut ReplicaMessage, body: Bytes) -> Bytes {
-        let ReplicaMessageKind::Append { prev, records, .. } = &mut message.what else {
+        let ReplicaMessageKind::Append { prev, records, .. } = &mut message.kind else {
             return body;
         };
         let Some(last) = LastRecord::of(*prev, records).filter(|last| last.end > body.len()) else {
             return body;
         };
-        let kept = last.write(&body).and_then(|(id, _)| {
-            let kept = self.0.lock().get(&(message.shard, id)).cloned();
-            kept.filter(|kept| body.len() + kept.len() == last.end)
+        let retained = last.decode_write(&body).and_then(|(id, _)| {
+            let retained = self.0.lock().get(&(message.shard, id)).cloned();
+            retained.filter(|retained| body.len() + retained.len() == last.end)
         });
-        let Some(kept) = kept else {
+        let Some(retained) = retained else {
             (*prev, *records) = (last.point, Vec::new());
             return Bytes::new();
         };
-        [body, kept].concat().into()
+        [body, retained].concat().into()
     }
 }
 
-impl Drop for OwnWrite<'_> {
+impl Drop for OwnWriteGuard<'_> {
     fn drop(&mut self) {
         let _bytes = self.0.0.lock().remove(&self.1);
     }
@@ -71,16 +71,17 @@ impl OmittedWrites {
     /// omitted if that node wrote it and still awaits the reply. A retransmitted record is
     /// complete.
     pub fn omit(&mut self, to: NodeId, message: &ReplicaMessage, body: Bytes) -> Bytes {
-        let ReplicaMessageKind::Append { prev, records, commit, .. } = &message.what else {
+        let ReplicaMessageKind::Append { prev, records, commit, .. } = &message.kind else {
             return body;
         };
         let last = LastRecord::of(*prev, records)
-            .filter(|last| last.end - last.start > LONG && last.point.seq > *commit);
-        let Some((last, (id, len))) = last.and_then(|last| Some((last, last.write(&body)?))) else {
+            .filter(|last| last.end - last.start > MIN_OMITTED_BYTES && last.point.seq > *commit);
+        let Some((last, (id, len))) = last.and_then(|last| Some((last, last.decode_write(&body)?)))
+        else {
             return body;
         };
         let omitted = self.0.entry((message.shard, to)).or_default();
-        if id.session.node != to || len < LONG || last.point <= *omitted {
+        if id.session.node != to || len < MIN_OMITTED_BYTES || last.point <= *omitted {
             return body;
         }
         *omitted = last.point;
@@ -97,15 +98,16 @@ struct LastRecord {
 }
 
 impl LastRecord {
-    fn of(prev: LogPoint, records: &[RecordHead]) -> Option<Self> {
+    fn of(prev: LogPoint, records: &[ReplicaRecordHeader]) -> Option<Self> {
         let (last, before) = records.split_last()?;
         let start = before.iter().map(|record| record.len as usize).sum();
-        let point = LogPoint { term: last.term, seq: prev.seq.checked_add(records.len() as u64)? };
+        let point =
+            LogPoint { epoch: last.epoch, seq: prev.seq.checked_add(records.len() as u64)? };
         Some(Self { point, start, end: start + last.len as usize })
     }
 
     /// Returns the id of the record's write, and how many of its payload bytes are in `body`.
-    fn write(&self, body: &Bytes) -> Option<(WriteId, usize)> {
+    fn decode_write(&self, body: &Bytes) -> Option<(WriteId, usize)> {
         let record = body.slice_ref(body.get(self.start..)?);
         match ShardChangeRecord::decode(&record).ok()? {
             (ShardChangeRecord::Write { id, .. }, bytes) => Some((id, bytes.len())),
@@ -120,24 +122,25 @@ mod tests {
     use crate::id::Incarnation;
     use crate::state::values::WriteEffect;
     use crate::wire::consensus::SessionId;
-    use crate::wire::replicas::ReplicaTerm;
+    use crate::wire::replicas::ReplicaEpoch;
     use crate::wire::shards::StateKey;
     use crate::wire::state::ValueVersion;
 
     const WRITER: NodeId = NodeId(2);
     const SHARD: ShardId = ShardId(5);
-    const TERM: ReplicaTerm = ReplicaTerm(7);
+    const TERM: ReplicaEpoch = ReplicaEpoch(7);
 
     fn id(number: u64) -> WriteId {
         let session = SessionId { node: WRITER, incarnation: Incarnation(1), opened: 3 };
-        WriteId { session, number, settled: 0 }
+        WriteId { session, number, acknowledged_below: 0 }
     }
 
     fn message(prev: u64, commit: u64, lens: &[usize]) -> ReplicaMessage {
-        let records = lens.iter().map(|len| RecordHead { term: TERM, len: *len as u32 }).collect();
-        let prev = LogPoint { term: TERM, seq: prev };
-        let what = ReplicaMessageKind::Append { prev, records, commit, keep: 0 };
-        ReplicaMessage { shard: SHARD, term: TERM, round: 1, what }
+        let records =
+            lens.iter().map(|len| ReplicaRecordHeader { epoch: TERM, len: *len as u32 }).collect();
+        let prev = LogPoint { epoch: TERM, seq: prev };
+        let what = ReplicaMessageKind::Append { prev, records, commit, compact_through: 0 };
+        ReplicaMessage { shard: SHARD, epoch: TERM, round: 1, kind: what }
     }
 
     /// Record 11, and as record 12 the first write of the writer.
@@ -147,53 +150,53 @@ mod tests {
             key: StateKey { user: "alice".into(), key: "k".into() },
             token: None,
             version: ValueVersion { generation: 1, seq: 12 },
-            does: WriteEffect::Stage { push: 1, at: 0, extents: Vec::new() },
+            effect: WriteEffect::Stage { push: 1, at: 0, extents: Vec::new() },
         };
         let records = [Bytes::from_static(b"before"), write.encode(bytes)];
         (message(10, commit, &records.each_ref().map(Bytes::len)), records.concat().into())
     }
 
-    fn long() -> Bytes {
-        (0..LONG).map(|at| (at % 251) as u8).collect()
+    fn large_payload() -> Bytes {
+        (0..MIN_OMITTED_BYTES).map(|at| (at % 251) as u8).collect()
     }
 
     #[test]
-    fn a_writer_gets_its_record_whole_without_being_sent_its_bytes() {
-        let (own, (sent, whole)) = (OwnWrites::default(), append(&long(), 10));
-        let kept = own.keep(SHARD, id(1), &long());
+    fn a_writer_restores_the_omitted_payload() {
+        let (own, (sent, whole)) = (OwnWrites::default(), append(&large_payload(), 10));
+        let retained = own.retain(SHARD, id(1), &large_payload());
         let body = OmittedWrites::default().omit(WRITER, &sent, whole.clone());
-        assert_eq!(body.len(), whole.len() - LONG);
+        assert_eq!(body.len(), whole.len() - MIN_OMITTED_BYTES);
         for body in [body, whole.clone()] {
             let mut arrived = sent.clone();
             assert_eq!((own.restore(&mut arrived, body), &arrived), (whole.clone(), &sent));
         }
-        drop(kept);
+        drop(retained);
         assert!(own.0.lock().is_empty());
     }
 
     #[test]
-    fn bytes_go_to_other_nodes_and_when_they_are_few_committed_or_sent_again() {
+    fn only_large_uncommitted_payloads_are_omitted_once_and_only_for_their_writer() {
         let mut omitted = OmittedWrites::default();
         let mut is_whole = |to, bytes: &[u8], commit| {
             let (message, body) = append(bytes, commit);
             omitted.omit(to, &message, body.clone()) == body
         };
-        assert!(is_whole(NodeId(3), &long(), 10));
-        assert!(is_whole(WRITER, &long()[1..], 10));
-        assert!(is_whole(WRITER, &long(), 12));
-        assert!(!is_whole(WRITER, &long(), 10));
-        assert!(is_whole(WRITER, &long(), 10));
+        assert!(is_whole(NodeId(3), &large_payload(), 10));
+        assert!(is_whole(WRITER, &large_payload()[1..], 10));
+        assert!(is_whole(WRITER, &large_payload(), 12));
+        assert!(!is_whole(WRITER, &large_payload(), 10));
+        assert!(is_whole(WRITER, &large_payload(), 10));
     }
 
     #[test]
-    fn without_the_very_bytes_a_copy_only_hears_where_the_log_ends() {
-        let (own, (sent, whole)) = (OwnWrites::default(), append(&long(), 10));
+    fn without_the_payload_a_replica_only_learns_where_the_log_ends() {
+        let (own, (sent, whole)) = (OwnWrites::default(), append(&large_payload(), 10));
         let _others = [
-            own.keep(SHARD, id(2), &long()),
-            own.keep(ShardId(6), id(1), &long()),
-            own.keep(SHARD, id(1), &vec![0; LONG + 1].into()),
+            own.retain(SHARD, id(2), &large_payload()),
+            own.retain(ShardId(6), id(1), &large_payload()),
+            own.retain(SHARD, id(1), &vec![0; MIN_OMITTED_BYTES + 1].into()),
         ];
-        for len in 0..=whole.len() - LONG {
+        for len in 0..=whole.len() - MIN_OMITTED_BYTES {
             let mut arrived = sent.clone();
             let body = own.restore(&mut arrived, whole.slice(..len));
             assert_eq!((arrived, body), (message(12, 10, &[]), Bytes::new()), "{len} bytes");

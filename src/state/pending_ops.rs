@@ -8,114 +8,123 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::replica::WriteTicket;
 use crate::net::Replier;
-use crate::wire::state::{NodeAnswer, OpRefusal, OwnerAnswer, OwnerRequest, WriteOutcome};
+use crate::wire::state::{
+    OpRejection, OwnerRequest, OwnerResponse, StateNodeResponse, WriteOutcome,
+};
 
 /// The maximum number of waiting operations per shard. Further ones are rejected.
-const MAX_WAITING: usize = 16_384;
+const MAX_WAITING_OPS: usize = 16_384;
 
-pub enum AnswerTarget {
+pub enum OpReplyTarget {
     /// A caller on this node.
-    Here(oneshot::Sender<(OwnerAnswer, Bytes)>),
+    Local(oneshot::Sender<(OwnerResponse, Bytes)>),
     /// Another node. The permit limits the number of peer requests in flight.
-    Peer { reply: Replier, _admitted: OwnedSemaphorePermit },
+    Peer { reply: Replier, _permit: OwnedSemaphorePermit },
 }
 
-pub struct OwnerOp {
-    pub ask: OwnerRequest,
+pub struct PendingOp {
+    pub request: OwnerRequest,
     pub body: Bytes,
     pub deadline: Instant,
     /// Set if the key is locked. The operation is rejected if the key is still locked at this time.
-    pub unlocked_by: Option<Instant>,
-    asker: AnswerTarget,
+    pub unlock_deadline: Option<Instant>,
+    reply_to: OpReplyTarget,
 }
 
-impl OwnerOp {
-    pub fn new(ask: OwnerRequest, body: Bytes, deadline: Instant, asker: AnswerTarget) -> Self {
-        let told = Instant::now() + Duration::from_millis(u64::from(ask.wait_ms));
-        Self { ask, body, deadline: deadline.min(told), unlocked_by: None, asker }
+impl PendingOp {
+    pub fn new(
+        request: OwnerRequest,
+        body: Bytes,
+        deadline: Instant,
+        reply_to: OpReplyTarget,
+    ) -> Self {
+        let requested = Instant::now() + Duration::from_millis(u64::from(request.wait_ms));
+        Self { request, body, deadline: deadline.min(requested), unlock_deadline: None, reply_to }
     }
 
-    pub fn answer(self, answer: OwnerAnswer, bytes: Bytes) {
-        match self.asker {
+    pub fn reply(self, answer: OwnerResponse, bytes: Bytes) {
+        match self.reply_to {
             // Sending fails only if the caller has terminated.
-            AnswerTarget::Here(reply) => drop(reply.send((answer, bytes))),
-            AnswerTarget::Peer { reply, .. } => reply.send(&NodeAnswer::Answer(answer), bytes),
+            OpReplyTarget::Local(reply) => drop(reply.send((answer, bytes))),
+            OpReplyTarget::Peer { reply, .. } => {
+                reply.send(&StateNodeResponse::Owner(answer), bytes)
+            }
         }
     }
 
-    pub fn refuse(self, refusal: OpRefusal) {
-        self.answer(OwnerAnswer::Refused(refusal), Bytes::new());
+    pub fn reject(self, rejection: OpRejection) {
+        self.reply(OwnerResponse::Rejected(rejection), Bytes::new());
     }
 
-    fn is_over(&self, now: Instant) -> bool {
+    fn is_expired(&self, now: Instant) -> bool {
         now >= self.deadline
-            || matches!(&self.asker, AnswerTarget::Here(reply) if reply.is_closed())
+            || matches!(&self.reply_to, OpReplyTarget::Local(reply) if reply.is_closed())
     }
 }
 
 /// What to do when a record is committed or lost.
-pub enum OnceLogged {
+pub enum AfterCommit {
     /// Reply to the write that produced the record.
-    Write(OwnerOp),
+    Reply(PendingOp),
     /// Decide the operation again.
-    Again(OwnerOp),
+    Retry(PendingOp),
     /// The primary logged the record for its own maintenance.
-    Own,
+    Nothing,
 }
 
 /// The pending operations of one shard.
 #[derive(Default)]
-pub struct OwnerOps {
-    last: WriteTicket,
-    logged: HashMap<WriteTicket, OnceLogged>,
+pub struct PendingOps {
+    last_ticket: WriteTicket,
+    logged: HashMap<WriteTicket, AfterCommit>,
     /// Operations that wait for a record to be applied, by its sequence number.
-    after: BTreeMap<u64, Vec<OwnerOp>>,
+    by_record: BTreeMap<u64, Vec<PendingOp>>,
     /// Operations that wait because too many writes are in flight (backpressure).
-    blocked: VecDeque<OwnerOp>,
+    blocked: VecDeque<PendingOp>,
     /// The number of operations in `by_record` and `blocked`.
     waiting: usize,
-    answers: HashMap<u64, WriteOutcome>,
+    outcomes: HashMap<u64, WriteOutcome>,
 }
 
-impl OwnerOps {
-    pub fn ticket(&mut self, logged: OnceLogged) -> WriteTicket {
-        self.last += 1;
-        self.logged.insert(self.last, logged);
-        self.last
+impl PendingOps {
+    pub fn issue_ticket(&mut self, logged: AfterCommit) -> WriteTicket {
+        self.last_ticket += 1;
+        self.logged.insert(self.last_ticket, logged);
+        self.last_ticket
     }
 
     /// Cancels the ticket of a record that was not logged, and returns its operation.
-    pub fn untake(&mut self, ticket: WriteTicket) -> Option<OwnerOp> {
+    pub fn cancel_ticket(&mut self, ticket: WriteTicket) -> Option<PendingOp> {
         match self.logged.remove(&ticket)? {
-            OnceLogged::Write(job) | OnceLogged::Again(job) => Some(job),
-            OnceLogged::Own => None,
+            AfterCommit::Reply(op) | AfterCommit::Retry(op) => Some(op),
+            AfterCommit::Nothing => None,
         }
     }
 
     /// Parks an operation until record `seq` is applied.
-    pub fn wait_for(&mut self, seq: u64, job: OwnerOp) {
-        if self.has_room() {
-            self.after.entry(seq).or_default().push(job);
+    pub fn wait_for(&mut self, seq: u64, op: PendingOp) {
+        if self.try_reserve() {
+            self.by_record.entry(seq).or_default().push(op);
         } else {
-            job.refuse(OpRefusal::Unavailable(
+            op.reject(OpRejection::Unavailable(
                 "too many operations are waiting for earlier writes".into(),
             ));
         }
     }
 
     /// Parks an operation until fewer writes are in flight.
-    pub fn block(&mut self, job: OwnerOp) {
-        if self.has_room() {
-            self.blocked.push_back(job);
+    pub fn block(&mut self, op: PendingOp) {
+        if self.try_reserve() {
+            self.blocked.push_back(op);
         } else {
-            job.refuse(OpRefusal::Unavailable("too many writes are waiting for the disks".into()));
+            op.reject(OpRejection::Unavailable("too many writes are waiting for the disks".into()));
         }
     }
 
-    fn has_room(&mut self) -> bool {
-        let room = self.waiting < MAX_WAITING;
-        self.waiting += usize::from(room);
-        room
+    fn try_reserve(&mut self) -> bool {
+        let has_capacity = self.waiting < MAX_WAITING_OPS;
+        self.waiting += usize::from(has_capacity);
+        has_capacity
     }
 
     /// Whether any operations are blocked. New writes must queue behind them.
@@ -124,72 +133,72 @@ impl OwnerOps {
     }
 
     /// Keeps the outcome of an applied write until its ticket is settled.
-    pub fn applied(&mut self, seq: u64, written: WriteOutcome) {
+    pub fn record_outcome(&mut self, seq: u64, written: WriteOutcome) {
         if !self.logged.is_empty() {
-            self.answers.insert(seq, written);
+            self.outcomes.insert(seq, written);
         }
     }
 
     /// Takes the operations that waited for records up to `through`, other than record `except`.
-    pub fn released(&mut self, through: u64, but: Option<u64>) -> Vec<OwnerOp> {
-        let later = self.after.split_off(&(through + 1));
-        let mut released = std::mem::replace(&mut self.after, later);
-        if let Some((seq, jobs)) = but.and_then(|seq| released.remove_entry(&seq)) {
-            self.after.insert(seq, jobs);
+    pub fn take_released(&mut self, through: u64, except: Option<u64>) -> Vec<PendingOp> {
+        let later = self.by_record.split_off(&(through + 1));
+        let mut released = std::mem::replace(&mut self.by_record, later);
+        if let Some((seq, ops)) = except.and_then(|seq| released.remove_entry(&seq)) {
+            self.by_record.insert(seq, ops);
         }
-        let jobs: Vec<OwnerOp> = released.into_values().flatten().collect();
-        self.waiting -= jobs.len();
-        jobs
+        let ops: Vec<PendingOp> = released.into_values().flatten().collect();
+        self.waiting -= ops.len();
+        ops
     }
 
-    pub fn unblocked(&mut self) -> VecDeque<OwnerOp> {
+    pub fn take_blocked(&mut self) -> VecDeque<PendingOp> {
         self.waiting -= self.blocked.len();
         std::mem::take(&mut self.blocked)
     }
 
     /// Takes the action for a settled record, and its outcome if it was a write.
-    pub fn settled(
+    pub fn take_settled(
         &mut self,
         ticket: WriteTicket,
         seq: Option<u64>,
-    ) -> Option<(OnceLogged, Option<WriteOutcome>)> {
-        let written = seq.and_then(|seq| self.answers.remove(&seq));
+    ) -> Option<(AfterCommit, Option<WriteOutcome>)> {
+        let written = seq.and_then(|seq| self.outcomes.remove(&seq));
         Some((self.logged.remove(&ticket)?, written))
     }
 
     /// Rejects the operations whose deadline has passed or whose caller has gone.
-    pub fn give_up(&mut self, now: Instant) {
+    pub fn reject_expired(&mut self, now: Instant) {
         let before = self.waiting;
-        for jobs in self.after.values_mut() {
-            let over: Vec<OwnerOp> = jobs.extract_if(.., |job| job.is_over(now)).collect();
-            self.waiting -= over.len();
-            over.into_iter().for_each(late);
+        for ops in self.by_record.values_mut() {
+            let expired: Vec<PendingOp> = ops.extract_if(.., |op| op.is_expired(now)).collect();
+            self.waiting -= expired.len();
+            expired.into_iter().for_each(reject_as_timed_out);
         }
         if self.waiting != before {
-            self.after.retain(|_, jobs| !jobs.is_empty());
+            self.by_record.retain(|_, ops| !ops.is_empty());
         }
-        let (over, rest): (VecDeque<OwnerOp>, VecDeque<OwnerOp>) =
-            std::mem::take(&mut self.blocked).into_iter().partition(|job| job.is_over(now));
-        self.waiting -= over.len();
+        let (expired, rest): (VecDeque<PendingOp>, VecDeque<PendingOp>) =
+            std::mem::take(&mut self.blocked).into_iter().partition(|op| op.is_expired(now));
+        self.waiting -= expired.len();
         self.blocked = rest;
-        over.into_iter().for_each(late);
+        expired.into_iter().for_each(reject_as_timed_out);
         debug_assert_eq!(
             self.waiting,
-            self.blocked.len() + self.after.values().map(Vec::len).sum::<usize>(),
+            self.blocked.len() + self.by_record.values().map(Vec::len).sum::<usize>(),
             "the count of waiting operations should match the queues"
         );
     }
 
     /// Rejects all waiting operations, because this node no longer serves the shard.
-    pub fn refuse_all(&mut self) {
-        let all = self.released(u64::MAX - 1, None);
-        all.into_iter().chain(self.unblocked()).for_each(|job| job.refuse(OpRefusal::NotOwner));
-        self.answers.clear();
+    pub fn reject_all(&mut self) {
+        let all = self.take_released(u64::MAX - 1, None);
+        all.into_iter().chain(self.take_blocked()).for_each(|op| op.reject(OpRejection::NotOwner));
+        self.outcomes.clear();
         debug_assert_eq!(self.waiting, 0, "no operation should be left waiting");
     }
 }
 
-fn late(job: OwnerOp) {
-    let why = "timed out waiting for an earlier write to become durable on enough nodes";
-    job.refuse(OpRefusal::Unavailable(why.into()));
+fn reject_as_timed_out(op: PendingOp) {
+    let reason = "timed out waiting for an earlier write to become durable on enough nodes";
+    op.reject(OpRejection::Unavailable(reason.into()));
 }

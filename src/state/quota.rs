@@ -12,19 +12,21 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::driver::{OwnedShards, ShardDriver, ShardInput};
+use super::driver::{ShardDriver, ShardDriverHandle, ShardInput};
 use super::values::KEY_COST;
 use crate::consensus::Consensus;
 use crate::id::NodeId;
 use crate::net::{Net, ServiceId};
 use crate::wire::decode;
-use crate::wire::state::{MAX_USERS, NodeAnswer, NodeQuestion, OwnerRequest, ValueOp, WriteOp};
+use crate::wire::state::{
+    MAX_USERS, OwnerRequest, StateNodeRequest, StateNodeResponse, ValueOp, WriteOp,
+};
 
 /// How often local usage is counted exactly. In between, writes are added to the last count.
-const LOOK: Duration = Duration::from_millis(200);
-const PAUSE: Duration = Duration::from_secs(1);
+const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of users whose usage is remembered for each other node.
-const MAX_KNOWN: usize = 100_000;
+const MAX_REMOTE_USERS: usize = 100_000;
 
 /// Users who have recently written to this node's shards, and whose usage must be exchanged.
 pub type QuotaUsers = Arc<Mutex<HashSet<String>>>;
@@ -33,15 +35,15 @@ pub type QuotaUsers = Arc<Mutex<HashSet<String>>>;
 #[derive(Default)]
 pub struct UserUsage {
     /// On the shards that this node serves.
-    here: HashMap<String, UsageHere>,
+    local: HashMap<String, LocalQuotaUsage>,
     /// On the shards of other nodes, as of the last exchange.
-    elsewhere: HashMap<NodeId, HashMap<String, u64>>,
+    remote: HashMap<NodeId, HashMap<String, u64>>,
     writers: QuotaUsers,
 }
 
 /// One user's usage on the shards that this node serves.
-struct UsageHere {
-    at: Instant,
+struct LocalQuotaUsage {
+    counted_at: Instant,
     /// Bytes in values.
     used: u64,
     /// Bytes staged for pushes.
@@ -57,42 +59,45 @@ impl UserUsage {
 
 impl ShardDriver {
     /// Returns how many more bytes a user may store, and how many more the user may stage.
-    pub(super) fn room(&mut self, user: &str, now: Instant) -> (u64, u64) {
-        let known = self.usage.here.get(user);
-        let known = known.filter(|here| now.saturating_duration_since(here.at) < LOOK);
+    pub(super) fn remaining_quota(&mut self, user: &str, now: Instant) -> (u64, u64) {
+        let known = self.usage.local.get(user);
+        let known = known
+            .filter(|local| now.saturating_duration_since(local.counted_at) < RECOUNT_INTERVAL);
         let (used, staged) = match known {
-            Some(here) => (here.used, here.staged),
+            Some(local) => (local.used, local.staged),
             None => {
-                let (used, staged) = self.used(user);
-                self.usage.here.insert(user.to_owned(), UsageHere { at: now, used, staged });
+                let (used, staged) = self.local_usage(user);
+                self.usage
+                    .local
+                    .insert(user.to_owned(), LocalQuotaUsage { counted_at: now, used, staged });
                 self.usage.writers.lock().insert(user.to_owned());
                 (used, staged)
             }
         };
-        let others = self.usage.elsewhere.values().filter_map(|used| used.get(user));
-        let elsewhere = others.fold(0, |sum: u64, used| sum.saturating_add(*used));
-        let left = |used: u64| self.user_bytes.saturating_sub(used);
-        (left(used.saturating_add(elsewhere)), left(staged))
+        let others = self.usage.remote.values().filter_map(|used| used.get(user));
+        let remote = others.fold(0, |sum: u64, used| sum.saturating_add(*used));
+        let remaining = |used: u64| self.user_bytes.saturating_sub(used);
+        (remaining(used.saturating_add(remote)), remaining(staged))
     }
 
     /// Adds a write with a payload of `bytes` to its user's usage.
-    pub(super) fn spend(&mut self, ask: &OwnerRequest, bytes: usize) {
-        let (ValueOp::Write { write, .. }, user) = (&ask.op, &ask.key.user) else { return };
-        let Some(here) = self.usage.here.get_mut(user) else { return };
+    pub(super) fn charge_quota(&mut self, request: &OwnerRequest, bytes: usize) {
+        let (ValueOp::Write { write, .. }, user) = (&request.op, &request.key.user) else { return };
+        let Some(local) = self.usage.local.get_mut(user) else { return };
         let bytes = bytes as u64 + KEY_COST;
         match write {
-            WriteOp::Stage { .. } => here.staged = here.staged.saturating_add(bytes),
+            WriteOp::Stage { .. } => local.staged = local.staged.saturating_add(bytes),
             // Staged bytes move into the value or are dropped, so force a recount.
-            WriteOp::Push(push) if push.staged.is_some() => drop(self.usage.here.remove(user)),
-            WriteOp::Unstage { .. } => drop(self.usage.here.remove(user)),
+            WriteOp::Push(push) if push.staged.is_some() => drop(self.usage.local.remove(user)),
+            WriteOp::Unstage { .. } => drop(self.usage.local.remove(user)),
             WriteOp::Delete { .. } | WriteOp::ClearAppended => {}
-            _ => here.used = here.used.saturating_add(bytes),
+            _ => local.used = local.used.saturating_add(bytes),
         }
     }
 
     /// Counts a user's stored and staged bytes on the shards that this node serves.
-    pub(super) fn used(&self, user: &str) -> (u64, u64) {
-        let shards = self.copies.keys().filter(|shard| self.shared.serving(**shard) > 0);
+    pub(super) fn local_usage(&self, user: &str) -> (u64, u64) {
+        let shards = self.replicas.keys().filter(|shard| self.shared.serving(**shard) > 0);
         let used = shards.map(|shard| {
             self.store.usage(*shard, user).expect("a hosted shard should have a valid id")
         });
@@ -103,26 +108,33 @@ impl ShardDriver {
 
     /// Records users' usage on another node. Older counts for other users are kept, so that a user
     /// who returns later is not assumed to have no values.
-    pub(super) fn used_elsewhere(&mut self, node: NodeId, used: Vec<(String, u64)>, now: Instant) {
+    pub(super) fn record_remote_usage(
+        &mut self,
+        node: NodeId,
+        used: Vec<(String, u64)>,
+        now: Instant,
+    ) {
         let table = &self.table;
-        self.usage.elsewhere.retain(|node, known| {
-            known.len() <= MAX_KNOWN && table.iter().any(|(_, shard)| shard.owner == *node)
+        self.usage.remote.retain(|node, known| {
+            known.len() <= MAX_REMOTE_USERS && table.iter().any(|(_, shard)| shard.owner == *node)
         });
-        self.usage.elsewhere.entry(node).or_default().extend(used);
-        self.usage.here.retain(|_, here| now.saturating_duration_since(here.at) < PAUSE);
+        self.usage.remote.entry(node).or_default().extend(used);
+        self.usage
+            .local
+            .retain(|_, local| now.saturating_duration_since(local.counted_at) < EXCHANGE_INTERVAL);
     }
 }
 
 /// Periodically exchanges the usage of recent writers with the other primaries. Never returns.
-pub async fn follow(
+pub async fn exchange_usage(
     me: NodeId,
     net: Net,
     consensus: Consensus,
-    owners: OwnedShards,
+    driver: ShardDriverHandle,
     writers: QuotaUsers,
 ) {
     loop {
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(EXCHANGE_INTERVAL).await;
         let users: Vec<String> = {
             let all: Vec<String> = writers.lock().drain().collect();
             all.into_iter().take(MAX_USERS).collect()
@@ -133,29 +145,31 @@ pub async fn follow(
         if users.is_empty() || nodes.is_empty() {
             continue;
         }
-        let Some(here) = owners.used(users.clone()).await else { continue };
-        let request = NodeQuestion::Usage(users.iter().cloned().zip(here).collect());
-        let asked = nodes.into_iter().map(|node| {
-            let (net, request, users, owners) = (&net, &request, users.clone(), &owners);
+        let Some(local) = driver.usage(users.clone()).await else { continue };
+        let request = StateNodeRequest::Usage(users.iter().cloned().zip(local).collect());
+        let requests = nodes.into_iter().map(|node| {
+            let (net, request, users, driver) = (&net, &request, users.clone(), &driver);
             async move {
-                let by = Instant::now() + PAUSE;
-                let reply = net.request(node, ServiceId::State, request, Bytes::new(), by).await;
-                let said = reply.ok().and_then(|reply| decode("usage reply", &reply.head).ok());
-                if let Some(NodeAnswer::Usage(used)) = said {
-                    owners.tell(ShardInput::Elsewhere(node, users.into_iter().zip(used).collect()));
+                let deadline = Instant::now() + EXCHANGE_INTERVAL;
+                let reply =
+                    net.request(node, ServiceId::State, request, Bytes::new(), deadline).await;
+                let decoded = reply.ok().and_then(|reply| decode("usage reply", &reply.head).ok());
+                if let Some(StateNodeResponse::Usage(used)) = decoded {
+                    driver
+                        .send(ShardInput::RemoteUsage(node, users.into_iter().zip(used).collect()));
                 }
             }
         });
-        join_all(asked).await;
+        join_all(requests).await;
     }
 }
 
-impl OwnedShards {
+impl ShardDriverHandle {
     /// Each user's usage on the shards that this node serves, or `None` if the driver is
     /// overloaded.
-    pub async fn used(&self, users: Vec<String>) -> Option<Vec<u64>> {
-        let (reply, answer) = oneshot::channel();
-        self.try_tell(|| ShardInput::Usage(users, reply)).then_some(())?;
-        answer.await.ok()
+    pub async fn usage(&self, users: Vec<String>) -> Option<Vec<u64>> {
+        let (reply, response) = oneshot::channel();
+        self.try_send(|| ShardInput::Usage(users, reply)).then_some(())?;
+        response.await.ok()
     }
 }

@@ -14,11 +14,11 @@ use super::setup::State;
 use crate::id::{Name, NodeId};
 use crate::net::ServiceId;
 use crate::wire::decode;
-use crate::wire::records::{CallRow, ListRows, RowAnswer, RowRequest, row_key};
+use crate::wire::records::{CallRow, ListRows, RowRequest, RowResponse, row_key};
 use crate::wire::shards::SHARDS;
-use crate::wire::state::{NodeAnswer, NodeQuestion, OwnerAnswer, ValueOp};
+use crate::wire::state::{OwnerResponse, StateNodeRequest, StateNodeResponse, ValueOp};
 
-const LIST_PAUSE: Duration = Duration::from_millis(100);
+const LIST_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl State {
     /// Sends a request and its body to the primary of the row's shard, retrying until the deadline.
@@ -27,22 +27,22 @@ impl State {
         request: RowRequest,
         body: Bytes,
         deadline: Instant,
-    ) -> Result<(RowAnswer, Bytes), StateError> {
+    ) -> Result<(RowResponse, Bytes), StateError> {
         let to = Destination { key: Arc::new(row_key(request.call)), proof: None, deadline };
-        match self.client().ask(&to, ValueOp::Row(Box::new(request)), body).await? {
-            (OwnerAnswer::Row(answer), bytes) => Ok((*answer, bytes)),
+        match self.client().request(&to, ValueOp::Row(Box::new(request)), body).await? {
+            (OwnerResponse::Row(reply), bytes) => Ok((*reply, bytes)),
             _ => Err(StateError::Unavailable("the primary sent an unexpected reply".into())),
         }
     }
 
     /// Deletes the rows of a user's requests before `before_us` from the shards that this node serves.
     pub fn forget_rows(&self, user: &Name, before_us: u64) {
-        self.own_shards().forget_rows(user.as_str(), before_us);
+        self.driver_handle().delete_rows(user.as_str(), before_us);
     }
 
-    /// Returns up to `most` rows that need a coordinator, from the shards that this node serves.
-    pub async fn deserted_rows(&self, most: usize) -> Vec<CallRow> {
-        self.own_shards().deserted(most).await
+    /// Returns up to `max` rows that need a coordinator, from the shards that this node serves.
+    pub async fn orphaned_rows(&self, max: usize) -> Vec<CallRow> {
+        self.driver_handle().orphaned_rows(max).await
     }
 
     /// Lists the rows of all shards, newest first. Fails if a shard is not served by the deadline.
@@ -57,37 +57,37 @@ impl State {
                 return Ok(rows);
             }
             // After a start or a failover, some shards are served only a moment later.
-            if Instant::now() + LIST_PAUSE >= deadline {
-                let why = format!("only {} of {SHARDS} shards are available", covered.count());
-                return Err(StateError::Unavailable(why));
+            if Instant::now() + LIST_RETRY_DELAY >= deadline {
+                let reason = format!("only {} of {SHARDS} shards are available", covered.count());
+                return Err(StateError::Unavailable(reason));
             }
-            tokio::time::sleep(LIST_PAUSE).await;
+            tokio::time::sleep(LIST_RETRY_DELAY).await;
         }
     }
 
     /// Queries each primary once.
     async fn list_rows_once(&self, list: &ListRows, deadline: Instant) -> RowPage {
-        let (me, net, consensus) = self.ways();
+        let (me, net, consensus) = self.cluster();
         let shards = consensus.shards();
         let nodes: BTreeSet<NodeId> = shards.iter().map(|(_, shard)| shard.owner).collect();
-        let asked = nodes.into_iter().map(|node| async move {
+        let requests = nodes.into_iter().map(|node| async move {
             if node == me {
-                let own = self.own_shards().list_rows(list.clone());
+                let own = self.driver_handle().list_rows(list.clone());
                 return timeout_at(deadline.into(), own).await.ok();
             }
-            let (request, none) = (NodeQuestion::Rows(list.clone()), Bytes::new());
+            let (request, none) = (StateNodeRequest::Rows(list.clone()), Bytes::new());
             let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
             match decode("call listing", &reply.ok()?.head).ok()? {
-                NodeAnswer::Rows(rows, shards) => Some((rows, shards)),
+                StateNodeResponse::Rows(rows, shards) => Some((rows, shards)),
                 _ => None,
             }
         });
         let (mut all, mut covered) = RowPage::default();
-        for (rows, shards) in join_all(asked).await.into_iter().flatten() {
+        for (rows, shards) in join_all(requests).await.into_iter().flatten() {
             all.extend(rows);
             covered = covered.union(shards);
         }
-        list.cut(&mut all);
+        list.sort_and_truncate(&mut all);
         (all, covered)
     }
 }

@@ -7,34 +7,34 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use super::driver::{OwnedShards, ShardInput};
+use super::driver::{ShardDriverHandle, ShardInput};
 use super::local::LocalTier;
-use super::outbound::cut;
-use super::pending_ops::{AnswerTarget, OwnerOp};
+use super::outbound::split_batch;
+use super::pending_ops::{OpReplyTarget, PendingOp};
 use crate::net::{Inbound, Peer, Replier};
 use crate::wire::replicas::ReplicaBatch;
-use crate::wire::state::{MAX_PIECE, MAX_USERS, NodeAnswer, NodeQuestion};
+use crate::wire::state::{MAX_FRAGMENT, MAX_USERS, StateNodeRequest, StateNodeResponse};
 use crate::wire::{MalformedMessage, decode};
 
 /// Further requests from peers are rejected.
-const ADMITTED: usize = 8_192;
-const MAX_WAIT: Duration = Duration::from_secs(60);
+const MAX_CONCURRENT_REQUESTS: usize = 8_192;
+const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves other nodes' requests about this node's shards and cached values.
-pub struct OwnerService {
-    owners: OwnedShards,
+pub struct PrimaryService {
+    driver: ShardDriverHandle,
     local: LocalTier,
-    admitted: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     runtime: Handle,
 }
 
-impl OwnerService {
-    pub fn new(owners: OwnedShards, local: LocalTier, runtime: Handle) -> Self {
-        Self { owners, local, admitted: Arc::new(Semaphore::new(ADMITTED)), runtime }
+impl PrimaryService {
+    pub fn new(driver: ShardDriverHandle, local: LocalTier, runtime: Handle) -> Self {
+        Self { driver, local, permits: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)), runtime }
     }
 }
 
-impl Inbound for OwnerService {
+impl Inbound for PrimaryService {
     fn request(
         &self,
         from: Peer,
@@ -42,55 +42,61 @@ impl Inbound for OwnerService {
         body: Bytes,
         reply: Replier,
     ) -> Result<(), MalformedMessage> {
-        let request: NodeQuestion = decode("state request", head)?;
-        if body.len() > MAX_PIECE {
-            let why = format!("a body of {} bytes exceeds the limit of {MAX_PIECE}", body.len());
-            return Err(MalformedMessage { what: "state request", why });
+        let request: StateNodeRequest = decode("state request", head)?;
+        if body.len() > MAX_FRAGMENT {
+            let reason =
+                format!("a body of {} bytes exceeds the limit of {MAX_FRAGMENT}", body.len());
+            return Err(MalformedMessage { what: "state request", reason });
         }
-        let Ok(admitted) = self.admitted.clone().try_acquire_owned() else {
+        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             reply.fail("the primary is overloaded");
             return Ok(());
         };
         match request {
-            NodeQuestion::Ask(ask) => {
-                let asker = AnswerTarget::Peer { reply, _admitted: admitted };
-                self.owners.put(OwnerOp::new(ask, body, Instant::now() + MAX_WAIT, asker));
+            StateNodeRequest::Owner(op_request) => {
+                let reply_to = OpReplyTarget::Peer { reply, _permit: permit };
+                self.driver.submit(PendingOp::new(
+                    op_request,
+                    body,
+                    Instant::now() + MAX_REQUEST_TIMEOUT,
+                    reply_to,
+                ));
             }
-            NodeQuestion::List(list) => {
-                let owners = self.owners.clone();
+            StateNodeRequest::List(list) => {
+                let driver = self.driver.clone();
                 self.runtime.spawn(async move {
-                    let _admitted = admitted;
-                    match owners.list(list).await {
+                    let _permit = permit;
+                    match driver.list(list).await {
                         Some((values, shards)) => {
-                            reply.send(&NodeAnswer::Listed { values, shards }, Bytes::new());
+                            reply.send(&StateNodeResponse::Listed { values, shards }, Bytes::new());
                         }
                         None => reply.fail("the primary is overloaded"),
                     }
                 });
             }
-            NodeQuestion::Rows(list) => {
-                let owners = self.owners.clone();
+            StateNodeRequest::Rows(list) => {
+                let driver = self.driver.clone();
                 self.runtime.spawn(async move {
-                    let _admitted = admitted;
-                    let (rows, shards) = owners.list_rows(list).await;
-                    reply.send(&NodeAnswer::Rows(rows, shards), Bytes::new());
+                    let _permit = permit;
+                    let (rows, shards) = driver.list_rows(list).await;
+                    reply.send(&StateNodeResponse::Rows(rows, shards), Bytes::new());
                 });
             }
-            NodeQuestion::Usage(mut used) => {
-                let owners = self.owners.clone();
+            StateNodeRequest::Usage(mut used) => {
+                let driver = self.driver.clone();
                 used.truncate(MAX_USERS);
                 let users = used.iter().map(|(user, _)| user.clone()).collect();
-                owners.tell(ShardInput::Elsewhere(from.node, used));
+                driver.send(ShardInput::RemoteUsage(from.node, used));
                 self.runtime.spawn(async move {
-                    let _admitted = admitted;
-                    match owners.used(users).await {
-                        Some(used) => reply.send(&NodeAnswer::Usage(used), Bytes::new()),
+                    let _permit = permit;
+                    match driver.usage(users).await {
+                        Some(used) => reply.send(&StateNodeResponse::Usage(used), Bytes::new()),
                         None => reply.fail("the primary is overloaded"),
                     }
                 });
             }
-            NodeQuestion::Copy(key) => {
-                reply.send(&NodeAnswer::Copy(self.local.copy(&key)), Bytes::new());
+            StateNodeRequest::Cached(key) => {
+                reply.send(&StateNodeResponse::Cached(self.local.residency(&key)), Bytes::new());
             }
         }
         Ok(())
@@ -98,12 +104,12 @@ impl Inbound for OwnerService {
 }
 
 /// Receives messages from the replicas on other nodes.
-pub struct ReplicaService(pub OwnedShards);
+pub struct ReplicaService(pub ShardDriverHandle);
 
 impl Inbound for ReplicaService {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         let batch: ReplicaBatch = decode("replication batch", head)?;
-        self.0.messages(from.node, cut(batch, &body)?, body.len());
+        self.0.deliver(from.node, split_batch(batch, &body)?, body.len());
         Ok(())
     }
 }

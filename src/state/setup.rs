@@ -12,15 +12,15 @@ use ractor::Actor;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::timeout_at;
 
-use super::access::StateSpace;
-use super::actor::{DriverParts, ShardSupervisor};
+use super::access::StateProvider;
+use super::actor::{ShardDriverSetup, ShardSupervisor};
 use super::client::StateClient;
-use super::driver::{DriverShared, INBOX, OwnedShards, ShardInput};
+use super::driver::{DriverShared, INBOX_CAPACITY, ShardDriverHandle, ShardInput};
 use super::global::GlobalTier;
 use super::grants::LockGrants;
 use super::local::{LocalTier, LocalTierSetup};
-use super::quota::{QuotaUsers, follow};
-use super::serve::{OwnerService, ReplicaService};
+use super::quota::{QuotaUsers, exchange_usage};
+use super::serve::{PrimaryService, ReplicaService};
 use super::store::{ShardStore, StoreError, StoreOptions};
 use super::tree_log::NodeSessions;
 use crate::config::StateOptions;
@@ -30,7 +30,7 @@ use crate::net::{Net, ServiceId};
 use crate::telemetry;
 use crate::wire::decode;
 use crate::wire::shards::StateKey;
-use crate::wire::state::{ListValues, ListedValue, NodeAnswer, NodeQuestion};
+use crate::wire::state::{ListValues, ListedValue, StateNodeRequest, StateNodeResponse};
 
 pub struct StateSetup {
     pub me: NodeId,
@@ -51,9 +51,9 @@ pub enum StateStartError {
 }
 
 /// The limit on open files that is assumed if the process has none.
-const MANY: u64 = 1 << 20;
+const DEFAULT_FILE_LIMIT: u64 = 1 << 20;
 /// The timeout of one Raft read barrier, after which it is retried.
-const BARRIER: Duration = Duration::from_secs(5);
+const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The handle to both tiers of a node's state. Cheap to clone.
 #[derive(Clone)]
@@ -65,13 +65,13 @@ struct StateInner {
     me: NodeId,
     net: Net,
     consensus: Consensus,
-    owners: OwnedShards,
+    driver_handle: ShardDriverHandle,
     client: Arc<StateClient>,
     local: LocalTier,
     user_bytes: u64,
-    following: Vec<AbortHandle>,
+    tasks: Vec<AbortHandle>,
     /// Taken by the first caller of [`State::stop`].
-    driver: Mutex<Option<JoinHandle<()>>>,
+    supervisor: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl State {
@@ -79,23 +79,23 @@ impl State {
     pub async fn start(setup: StateSetup) -> Result<Self, StateStartError> {
         let StateSetup { me, incarnation, dir, options, net, consensus } = setup;
         let runtime = net.runtime().clone();
-        let opening = StoreOptions {
+        let store_options = StoreOptions {
             reserve: options.reserve_bytes,
             log_bytes: options.log_bytes,
             has_peers: !net.peers().borrow().is_empty(),
             ..StoreOptions::new(dir)
         };
-        let at = opening.clone();
-        let opened = runtime.spawn_blocking(move || ShardStore::open(at, 0)).await;
+        let open_options = store_options.clone();
+        let opened = runtime.spawn_blocking(move || ShardStore::open(open_options, 0)).await;
         let store = opened.map_err(std::io::Error::other)??;
-        let (inbox, inputs) = sync_channel(INBOX);
+        let (inbox, inputs) = sync_channel(INBOX_CAPACITY);
         let shared = DriverShared::new(inbox);
-        let owners = OwnedShards::new(shared.clone());
+        let driver_handle = ShardDriverHandle::new(shared.clone());
         let writers = QuotaUsers::default();
-        let parts = DriverParts {
+        let driver_setup = ShardDriverSetup {
             me,
-            start: incarnation,
-            store: opening,
+            incarnation,
+            store: store_options,
             net: net.clone(),
             consensus: consensus.clone(),
             runtime: runtime.clone(),
@@ -103,42 +103,60 @@ impl State {
             user_bytes: options.user_bytes,
             writers: writers.clone(),
             inbox: Arc::new(Mutex::new(inputs)),
-            life: 0,
+            generation: 0,
         };
-        let (_, driver) = ShardSupervisor::spawn(None, ShardSupervisor, (parts, store))
+        let (_, supervisor) = ShardSupervisor::spawn(None, ShardSupervisor, (driver_setup, store))
             .await
             .map_err(std::io::Error::other)?;
-        let client = Arc::new(StateClient::new(me, net.clone(), consensus.clone(), owners.clone()));
-        let ((memory, user_memory), user_bytes) = (memory(&options), options.user_bytes);
+        let client =
+            Arc::new(StateClient::new(me, net.clone(), consensus.clone(), driver_handle.clone()));
+        let ((memory, user_memory), user_bytes) = (memory_limits(&options), options.user_bytes);
         let local = LocalTier::new(LocalTierSetup {
             global: client.clone(),
             locks: Arc::new(LockGrants::new(consensus.clone())),
             memory,
             user_memory,
-            copies: most_copies(),
+            max_values: max_cached_values(),
             threads: options.threads,
-            patience: Duration::from_millis(options.patience_ms),
+            timeout: Duration::from_millis(options.patience_ms),
             runtime: runtime.clone(),
         });
-        let service = OwnerService::new(owners.clone(), local.clone(), runtime.clone());
+        let service = PrimaryService::new(driver_handle.clone(), local.clone(), runtime.clone());
         net.register(ServiceId::State, Arc::new(service));
-        net.register(ServiceId::Shards, Arc::new(ReplicaService(owners.clone())));
-        let following = vec![
-            runtime.spawn(local.clone().evict_idle_copies()).abort_handle(),
-            runtime.spawn(follow_table(consensus.clone(), owners.clone())).abort_handle(),
-            runtime.spawn(follow_peers(net.clone(), owners.clone())).abort_handle(),
+        net.register(ServiceId::Shards, Arc::new(ReplicaService(driver_handle.clone())));
+        let tasks = vec![
+            runtime.spawn(local.clone().evict_idle_values()).abort_handle(),
             runtime
-                .spawn(follow(me, net.clone(), consensus.clone(), owners.clone(), writers))
+                .spawn(watch_shard_table(consensus.clone(), driver_handle.clone()))
+                .abort_handle(),
+            runtime.spawn(watch_peers(net.clone(), driver_handle.clone())).abort_handle(),
+            runtime
+                .spawn(exchange_usage(
+                    me,
+                    net.clone(),
+                    consensus.clone(),
+                    driver_handle.clone(),
+                    writers,
+                ))
                 .abort_handle(),
         ];
-        let driver = Mutex::new(Some(driver));
-        let inner =
-            StateInner { me, net, consensus, owners, client, local, user_bytes, following, driver };
+        let supervisor = Mutex::new(Some(supervisor));
+        let inner = StateInner {
+            me,
+            net,
+            consensus,
+            driver_handle,
+            client,
+            local,
+            user_bytes,
+            tasks,
+            supervisor,
+        };
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    pub(super) fn own_shards(&self) -> &OwnedShards {
-        &self.inner.owners
+    pub(super) fn driver_handle(&self) -> &ShardDriverHandle {
+        &self.inner.driver_handle
     }
 
     pub(super) fn client(&self) -> &StateClient {
@@ -146,7 +164,7 @@ impl State {
     }
 
     /// This node's id, network and consensus handles.
-    pub(super) fn ways(&self) -> (NodeId, &Net, &Consensus) {
+    pub(super) fn cluster(&self) -> (NodeId, &Net, &Consensus) {
         (self.inner.me, &self.inner.net, &self.inner.consensus)
     }
 
@@ -168,86 +186,86 @@ impl State {
     }
 
     /// The interface for running calls.
-    pub fn space(&self) -> Arc<dyn StateSpace> {
+    pub fn provider(&self) -> Arc<dyn StateProvider> {
         Arc::new(self.inner.local.clone())
     }
 
     /// The number of shards that this node currently serves.
-    pub fn served(&self) -> usize {
-        self.inner.owners.served()
+    pub fn served_shards(&self) -> usize {
+        self.inner.driver_handle.served_shards()
     }
 
     /// Lists values on the shards that this node serves.
-    pub(super) async fn own_values(&self, list: ListValues) -> Vec<ListedValue> {
-        self.inner.owners.list(list).await.map_or_else(Vec::new, |(values, _)| values)
+    pub(super) async fn list_served(&self, list: ListValues) -> Vec<ListedValue> {
+        self.inner.driver_handle.list(list).await.map_or_else(Vec::new, |(values, _)| values)
     }
 
     /// Lists values in key order, and returns the number of shards covered. That is fewer than all
     /// if some primaries do not reply.
     pub async fn list(&self, list: ListValues, deadline: Instant) -> (Vec<ListedValue>, u32) {
-        let StateInner { me, net, consensus, owners, .. } = &*self.inner;
+        let StateInner { me, net, consensus, driver_handle, .. } = &*self.inner;
         let shards = consensus.shards();
         let nodes: std::collections::BTreeSet<NodeId> =
             shards.iter().map(|(_, shard)| shard.owner).collect();
-        let asked = nodes.into_iter().map(|node| {
+        let requests = nodes.into_iter().map(|node| {
             let list = list.clone();
             async move {
                 if node == *me {
-                    return timeout_at(deadline.into(), owners.list(list)).await.ok()?;
+                    return timeout_at(deadline.into(), driver_handle.list(list)).await.ok()?;
                 }
-                let request = NodeQuestion::List(list);
+                let request = StateNodeRequest::List(list);
                 let none = bytes::Bytes::new();
                 let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
                 match decode("value listing", &reply.ok()?.head).ok()? {
-                    NodeAnswer::Listed { values, shards } => Some((values, shards)),
+                    StateNodeResponse::Listed { values, shards } => Some((values, shards)),
                     _ => None,
                 }
             }
         });
         // Use a set, because both primaries may reply for a shard that is moving.
         let (mut all, mut served) = (Vec::new(), crate::wire::shards::ShardSet::default());
-        for (values, shards) in join_all(asked).await.into_iter().flatten() {
+        for (values, shards) in join_all(requests).await.into_iter().flatten() {
             all.extend(values);
             served = served.union(shards);
         }
         all.sort_by(|one: &ListedValue, other: &ListedValue| one.key.cmp(&other.key));
         all.dedup_by(|one, other| one.key == other.key);
-        all.truncate(list.most as usize);
+        all.truncate(list.limit as usize);
         (all, served.count())
     }
 
     /// Lists the nodes that cache a value, each with its resident bytes and whether it is mapped.
-    pub async fn copies(&self, key: &StateKey, deadline: Instant) -> Vec<(NodeId, u64, bool)> {
+    pub async fn cached_on(&self, key: &StateKey, deadline: Instant) -> Vec<(NodeId, u64, bool)> {
         let StateInner { me, net, consensus, local, .. } = &*self.inner;
-        let asked = consensus.members().into_iter().map(|member| async move {
+        let requests = consensus.members().into_iter().map(|member| async move {
             let node = member.node;
             if node == *me {
-                return local.copy(key).map(|(bytes, mapped)| (node, bytes, mapped));
+                return local.residency(key).map(|(bytes, mapped)| (node, bytes, mapped));
             }
-            let (request, none) = (NodeQuestion::Copy(key.clone()), bytes::Bytes::new());
+            let (request, none) = (StateNodeRequest::Cached(key.clone()), bytes::Bytes::new());
             let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
             match decode("cached value reply", &reply.ok()?.head).ok()? {
-                NodeAnswer::Copy(Some((bytes, mapped))) => Some((node, bytes, mapped)),
+                StateNodeResponse::Cached(Some((bytes, mapped))) => Some((node, bytes, mapped)),
                 _ => None,
             }
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 
     /// Why this node's replicas are out of service, if they are. Only a restart of the node fixes
     /// this.
     pub fn failure(&self) -> Option<String> {
-        let ended = self.inner.driver.lock().as_ref().is_some_and(JoinHandle::is_finished);
-        let ended = ended.then(|| "the shard driver has stopped".to_owned());
-        self.inner.owners.failure().or(ended)
+        let exited = self.inner.supervisor.lock().as_ref().is_some_and(JoinHandle::is_finished);
+        let exited = exited.then(|| "the shard driver has stopped".to_owned());
+        self.inner.driver_handle.failure().or(exited)
     }
 
     /// Stops the driver, waiting at most `grace`. All acknowledged writes are already durable.
     pub async fn stop(&self, grace: Duration) {
-        self.inner.following.iter().for_each(AbortHandle::abort);
-        self.inner.owners.stop();
-        let Some(driver) = self.inner.driver.lock().take() else { return };
-        if tokio::time::timeout(grace, driver).await.is_err() {
+        self.inner.tasks.iter().for_each(AbortHandle::abort);
+        self.inner.driver_handle.stop();
+        let Some(supervisor) = self.inner.supervisor.lock().take() else { return };
+        if tokio::time::timeout(grace, supervisor).await.is_err() {
             tracing::warn!(
                 "timed out waiting for the shard driver to stop; its disk may be unresponsive"
             );
@@ -256,7 +274,7 @@ impl State {
 }
 
 /// The memory limits for cached values, in bytes: in total and per user.
-fn memory(options: &StateOptions) -> (u64, u64) {
+fn memory_limits(options: &StateOptions) -> (u64, u64) {
     let memory = match options.memory_bytes {
         0 => telemetry::memory::total_or_default() / 4,
         bytes => bytes,
@@ -268,25 +286,25 @@ fn memory(options: &StateOptions) -> (u64, u64) {
 }
 
 /// Notifies the driver of every change in the shard table.
-async fn follow_table(consensus: Consensus, owners: OwnedShards) {
+async fn watch_shard_table(consensus: Consensus, driver_handle: ShardDriverHandle) {
     let mut table = consensus.watch_shards();
     // A stale table might list fewer replicas than this node admitted before it restarted.
-    while consensus.read_barrier(Instant::now() + BARRIER).await.is_err() {
+    while consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_err() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    while !owners.try_tell(|| ShardInput::Table) {
+    while !driver_handle.try_send(|| ShardInput::TableChanged) {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     while table.changed().await.is_ok() {
         table.mark_unchanged();
-        while !owners.try_tell(|| ShardInput::Table) {
+        while !driver_handle.try_send(|| ShardInput::TableChanged) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 }
 
 /// Notifies the driver of new connections.
-async fn follow_peers(net: Net, owners: OwnedShards) {
+async fn watch_peers(net: Net, driver_handle: ShardDriverHandle) {
     let mut peers = net.peers();
     let mut known: BTreeMap<NodeId, u64> = BTreeMap::new();
     loop {
@@ -297,7 +315,7 @@ async fn follow_peers(net: Net, owners: OwnedShards) {
         };
         for (node, link) in &links {
             if known.get(node) != Some(link) {
-                owners.tell(ShardInput::Connected(*node));
+                driver_handle.send(ShardInput::Connected(*node));
             }
         }
         known = links;
@@ -308,7 +326,7 @@ async fn follow_peers(net: Net, owners: OwnedShards) {
 }
 
 /// Each cached value needs a file. They may use half of the limit; the rest is for connections.
-fn most_copies() -> usize {
+fn max_cached_values() -> usize {
     let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    usize::try_from(files.unwrap_or(MANY) / 2).unwrap_or(usize::MAX).max(1)
+    usize::try_from(files.unwrap_or(DEFAULT_FILE_LIMIT) / 2).unwrap_or(usize::MAX).max(1)
 }

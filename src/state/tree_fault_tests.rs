@@ -10,12 +10,12 @@ use super::*;
 use crate::budget::ByteBudget;
 use crate::files::change::{Inode, NewEntry, PutCondition, ROOT, TreeChange, TreeRecord};
 use crate::files::locks::FLOCK;
-use crate::files::put::PutPlace;
+use crate::files::put::PutDestination;
 use crate::files::stream::FileSnapshot;
-use crate::files::{FileCopy, FileWriter, LockRequest, TreeMount};
+use crate::files::{CachedFile, FileWriter, LockRequest, TreeMount};
 use crate::id::Name;
-use crate::state::fake::{MemoryOwner, tree_log};
-use crate::wire::state::{OwnerAnswer, ValueOp, WriteOutcome};
+use crate::state::fake::{MemoryPrimary, tree_log};
+use crate::wire::state::{OwnerResponse, ValueOp, WriteOutcome};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -35,7 +35,7 @@ enum Fault {
 
 /// One node's connection to the store.
 struct FaultyLink {
-    owner: Arc<MemoryOwner>,
+    owner: Arc<MemoryPrimary>,
     fault: Mutex<Fault>,
     reads: AtomicUsize,
 }
@@ -49,7 +49,7 @@ impl GlobalTier for FaultyLink {
         &self,
         to: Destination,
         op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>> {
+    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         match *self.fault.lock() {
             Fault::Unreachable => Box::pin(async { Err(StateError::Unavailable("cut".into())) }),
@@ -71,16 +71,16 @@ impl GlobalTier for FaultyLink {
             let fault = *self.fault.lock();
             match fault {
                 Fault::QuotaExhausted if is_metered => {
-                    return Err(StateError::Refused(OpRefusal::TooBig("quota".into())));
+                    return Err(StateError::Rejected(OpRejection::TooBig("quota".into())));
                 }
                 Fault::Unreachable => return Err(StateError::Unavailable("cut".into())),
                 Fault::LosesAnswer => {
                     *self.fault.lock() = Fault::Unreachable;
                     self.owner.write(to, write, body).await?;
-                    return Err(StateError::Unsure("cut".into()));
+                    return Err(StateError::Indeterminate("cut".into()));
                 }
                 Fault::Slow => sleep(Duration::from_secs(10)).await,
-                Fault::DiskFull => return Err(StateError::Refused(OpRefusal::NoSpace)),
+                Fault::DiskFull => return Err(StateError::Rejected(OpRejection::NoSpace)),
                 Fault::Panics => panic!("injected panic"),
                 Fault::None | Fault::QuotaExhausted => {}
             }
@@ -96,7 +96,7 @@ struct MountedNode {
 
 impl MountedNode {
     /// The session of node 1 counts as over for everyone else.
-    fn new(owner: &Arc<MemoryOwner>, node: u64) -> Self {
+    fn new(owner: &Arc<MemoryPrimary>, node: u64) -> Self {
         let (fault, reads) = (Mutex::new(Fault::None), AtomicUsize::new(0));
         let link = Arc::new(FaultyLink { owner: owner.clone(), fault, reads });
         let log = tree_log(link.clone(), &Name::new("u").unwrap(), node);
@@ -110,15 +110,15 @@ impl MountedNode {
         *self.link.fault.lock() = fault;
     }
 
-    async fn create(&self, name: &str) -> Arc<FileCopy> {
+    async fn create(&self, name: &str) -> Arc<CachedFile> {
         let (name, what) = (name.into(), NewEntry::File);
-        let change = TreeChange::Make { folder: ROOT, name, what, mode: 0o644 };
-        self.mount.file(self.mount.change_one(change).await.unwrap()).unwrap()
+        let change = TreeChange::Create { directory: ROOT, name, kind: what, mode: 0o644 };
+        self.mount.open_file(self.mount.commit_change(change).await.unwrap()).unwrap()
     }
 
-    async fn open(&self, file: Inode) -> Arc<FileCopy> {
+    async fn open(&self, file: Inode) -> Arc<CachedFile> {
         self.mount.refresh().await.unwrap();
-        self.mount.file(file).unwrap()
+        self.mount.open_file(file).unwrap()
     }
 
     async fn read(&self, file: Inode) -> Vec<u8> {
@@ -129,29 +129,30 @@ impl MountedNode {
         bytes
     }
 
-    async fn append(&self, file: &Arc<FileCopy>, bytes: &[u8]) -> Result<(), FileError> {
+    async fn append(&self, file: &Arc<CachedFile>, bytes: &[u8]) -> Result<(), FileError> {
         self.mount.write(file, None, bytes, None).await
     }
 
     async fn put(&self, name: &str, bytes: Vec<u8>) -> Inode {
         let (name, only) = (name.to_owned(), PutCondition::Any);
-        let place = PutPlace { folder: ROOT, name, mode: None, modified: None, only };
-        self.mount.put_short(place, bytes.into()).await.unwrap()
+        let place =
+            PutDestination { directory: ROOT, name, mode: None, modified: None, condition: only };
+        self.mount.put_small(place, bytes.into()).await.unwrap()
     }
 
     async fn remove(&self, name: &str) -> Result<u64, FileError> {
-        let change = TreeChange::Remove { folder: ROOT, name: name.into(), is_folder: false };
-        self.mount.change_one(change).await
+        let change = TreeChange::Remove { directory: ROOT, name: name.into(), is_directory: false };
+        self.mount.commit_change(change).await
     }
 }
 
-fn two_nodes() -> (Arc<MemoryOwner>, MountedNode, MountedNode) {
-    let owner = MemoryOwner::new();
+fn two_nodes() -> (Arc<MemoryPrimary>, MountedNode, MountedNode) {
+    let owner = MemoryPrimary::new();
     let (a, b) = (MountedNode::new(&owner, 2), MountedNode::new(&owner, 3));
     (owner, a, b)
 }
 
-fn stored_bytes(owner: &MemoryOwner) -> u64 {
+fn stored_bytes(owner: &MemoryPrimary) -> u64 {
     owner.keys().iter().map(|(_, stat)| stat.len).sum()
 }
 
@@ -164,11 +165,11 @@ async fn a_failed_background_flush_keeps_the_data_and_reports_the_error() {
         a.mount.write(&file, at, b"kept", None).await.unwrap();
         sleep(MINUTE).await;
         assert_eq!(a.mount.write(&file, at, b"more", None).await, Err(FileError::Quota));
-        assert_eq!(a.mount.send_file(&file).await, Err(FileError::Quota));
-        assert_eq!(a.read(file.number).await, b"kept", "a program sees its own writes");
+        assert_eq!(a.mount.flush_file(&file).await, Err(FileError::Quota));
+        assert_eq!(a.read(file.inode).await, b"kept", "a program sees its own writes");
         a.set(Fault::None);
-        assert_eq!(a.mount.send_file(&file).await, Ok(()));
-        assert_eq!(b.read(file.number).await, b"kept");
+        assert_eq!(a.mount.flush_file(&file).await, Ok(()));
+        assert_eq!(b.read(file.inode).await, b"kept");
     }
 }
 
@@ -181,8 +182,8 @@ async fn an_append_is_stored_once_after_a_long_outage() {
         a.append(&file, b"once").await.unwrap();
         sleep(Duration::from_secs(100)).await;
         a.set(Fault::None);
-        assert_eq!(a.mount.send_file(&file).await, Ok(()));
-        assert_eq!(b.read(file.number).await, b"once", "{fault:?}");
+        assert_eq!(a.mount.flush_file(&file).await, Ok(()));
+        assert_eq!(b.read(file.inode).await, b"once", "{fault:?}");
     }
 }
 
@@ -196,9 +197,9 @@ async fn an_append_is_stored_once_although_its_record_was_compacted_away_unseen(
     b.put("large", vec![1; 60_000]).await;
     sleep(Duration::from_secs(100)).await;
     a.set(Fault::None);
-    assert_eq!(a.mount.send_file(&file).await, Ok(()));
+    assert_eq!(a.mount.flush_file(&file).await, Ok(()));
     assert_eq!(
-        (a.read(file.number).await, b.read(file.number).await),
+        (a.read(file.inode).await, b.read(file.inode).await),
         (b"once".into(), b"once".into())
     );
 }
@@ -211,16 +212,16 @@ async fn data_whose_writer_has_failed_does_not_appear_later() {
     a.set(Fault::Unreachable);
     a.mount.write_file(&file, 0, b"stale").await.unwrap();
     sleep(Duration::from_secs(20)).await;
-    writer.give_up(FileError::Unavailable);
+    writer.abandon_flush(FileError::Unavailable);
     drop(writer);
-    let again = b.open(file.number).await;
+    let again = b.open(file.inode).await;
     b.mount.write_file(&again, 0, b"fresh").await.unwrap();
-    b.mount.send_file(&again).await.unwrap();
+    b.mount.flush_file(&again).await.unwrap();
     sleep(Duration::from_secs(2)).await;
     a.set(Fault::None);
     sleep(MINUTE).await;
     assert_eq!(
-        (a.read(file.number).await, b.read(file.number).await),
+        (a.read(file.inode).await, b.read(file.inode).await),
         (b"fresh".into(), b"fresh".into())
     );
 }
@@ -231,39 +232,39 @@ async fn data_counts_as_unstored_while_a_flush_is_in_flight_or_was_cancelled() {
     let file = a.create("f").await;
     a.set(Fault::Slow);
     a.mount.write_file(&file, 0, &[7; 100_000]).await.unwrap();
-    let cancelled = tokio::time::timeout(Duration::from_secs(1), a.mount.send_file(&file)).await;
-    assert!(cancelled.is_err() && file.is_unsent());
-    a.mount.send_file(&file).await.unwrap();
-    assert!(b.read(file.number).await == [7; 100_000]);
+    let cancelled = tokio::time::timeout(Duration::from_secs(1), a.mount.flush_file(&file)).await;
+    assert!(cancelled.is_err() && file.is_dirty());
+    a.mount.flush_file(&file).await.unwrap();
+    assert!(b.read(file.inode).await == [7; 100_000]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn truncation_and_allocation_never_cut_what_another_node_writes_later() {
     let (_, a, b) = two_nodes();
     let file = a.open(a.put("f", b"old contents".into()).await).await;
-    let other = b.open(file.number).await;
+    let other = b.open(file.inode).await;
     a.mount.resize_file(&file, 0).await.unwrap();
     b.mount.write_file(&other, 1, b"bcd").await.unwrap();
-    b.mount.send_file(&other).await.unwrap();
+    b.mount.flush_file(&other).await.unwrap();
     a.mount.grow_file(&file, 2).await.unwrap();
     a.mount.write_file(&file, 0, b"a").await.unwrap();
-    a.mount.send_file(&file).await.unwrap();
-    assert_eq!(b.read(file.number).await, b"abcd");
+    a.mount.flush_file(&file).await.unwrap();
+    assert_eq!(b.read(file.inode).await, b"abcd");
 }
 
 #[tokio::test(start_paused = true)]
 async fn interleaved_extents_are_read_with_few_requests_and_merged_by_compaction() {
     const LEN: u64 = 300_000;
-    let owner = MemoryOwner::new();
+    let owner = MemoryPrimary::new();
     let nodes = [2, 3, 4].map(|node| MountedNode::new(&owner, node));
-    let file = nodes[0].create("f").await.number;
+    let file = nodes[0].create("f").await.inode;
     let expected: Vec<u8> = (0..LEN).map(|at| (at % 251) as u8).collect();
     for (first, node) in nodes.iter().enumerate() {
         let copy = node.open(file).await;
         for at in (first * 6..LEN as usize).step_by(18) {
             node.mount.write_file(&copy, at as u64, &expected[at..at + 6]).await.unwrap();
         }
-        node.mount.send_file(&copy).await.unwrap();
+        node.mount.flush_file(&copy).await.unwrap();
     }
     for node in &nodes {
         let before = node.link.reads.load(Ordering::Relaxed);
@@ -274,7 +275,7 @@ async fn interleaved_extents_are_read_with_few_requests_and_merged_by_compaction
     sleep(MINUTE).await;
     let fresh = MountedNode::new(&owner, 5);
     assert!(fresh.read(file).await == expected);
-    assert!(fresh.mount.look(|tree| tree.extents(file).unwrap().count()) < 10);
+    assert!(fresh.mount.with_tree(|tree| tree.extents(file).unwrap().count()) < 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -291,7 +292,7 @@ async fn files_are_read_truncated_and_deleted_with_an_exhausted_quota() {
         a.mount.resize_file(&file, 0).await.unwrap();
         a.append(&file, b"rejected").await.unwrap();
         let name = format!("f{number}");
-        let (flushed, removed) = tokio::join!(a.mount.send_file(&file), a.remove(&name));
+        let (flushed, removed) = tokio::join!(a.mount.flush_file(&file), a.remove(&name));
         assert_eq!((flushed, removed), (Err(FileError::Quota), Ok(0)));
     }
     sleep(MINUTE).await;
@@ -300,7 +301,7 @@ async fn files_are_read_truncated_and_deleted_with_an_exhausted_quota() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_sealed_log_is_readable_although_nothing_can_be_written() {
+async fn a_log_under_compaction_is_readable_when_writes_fail() {
     let (owner, a, b) = two_nodes();
     let file = a.put("f", b"data".into()).await;
     let log = tree_log(owner, &Name::new("u").unwrap(), 9);
@@ -316,8 +317,8 @@ async fn a_deleted_file_is_reclaimed_within_a_minute_of_its_last_close() {
     let (owner, a, b) = two_nodes();
     let file = a.create("f").await;
     a.mount.write_file(&file, 0, &vec![7; 1 << 20]).await.unwrap();
-    a.mount.send_file(&file).await.unwrap();
-    let open = b.open(file.number).await;
+    a.mount.flush_file(&file).await.unwrap();
+    let open = b.open(file.inode).await;
     drop(file);
     a.remove("f").await.unwrap();
     sleep(5 * MINUTE).await;
@@ -327,7 +328,7 @@ async fn a_deleted_file_is_reclaimed_within_a_minute_of_its_last_close() {
     a.set(Fault::None);
     sleep(Duration::from_secs(15)).await;
     b.set(Fault::None);
-    assert!(b.read(open.number).await == vec![7; 1 << 20]);
+    assert!(b.read(open.inode).await == vec![7; 1 << 20]);
     drop(open);
     sleep(MINUTE).await;
     assert!(stored_bytes(&owner) < 40_000, "{} bytes are left", stored_bytes(&owner));
@@ -346,19 +347,19 @@ async fn closed_files_leave_the_cache() {
 
 #[tokio::test(start_paused = true)]
 async fn a_write_under_a_lock_that_was_lost_is_rejected() {
-    let owner = MemoryOwner::new();
+    let owner = MemoryPrimary::new();
     let (paused, other) = (MountedNode::new(&owner, 1), MountedNode::new(&owner, 2));
     let file = paused.open(paused.put("f", b"0".into()).await).await;
     let writer = FileWriter::new(file.clone());
     let lock =
-        LockRequest { file: file.number, owner: 1, session: None, range: FLOCK, exclusive: true };
+        LockRequest { file: file.inode, owner: 1, session: None, range: FLOCK, exclusive: true };
     let session = paused.mount.lock_file(&lock, Instant::now()).await.unwrap();
     other.mount.lock_file(&lock, Instant::now()).await.unwrap();
     paused.mount.write(&file, Some(0), b"1", Some(session)).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     assert_eq!(writer.check(), Err(FileError::LockLost));
     assert_eq!(
-        (paused.read(file.number).await, other.read(file.number).await),
+        (paused.read(file.inode).await, other.read(file.inode).await),
         (b"0".into(), b"0".into())
     );
 }
@@ -378,7 +379,7 @@ async fn a_log_that_a_lagging_node_created_again_is_ignored() {
     let (owner, a, _) = two_nodes();
     let file = a.put("f", vec![1; 20_000]).await;
     sleep(MINUTE).await;
-    let log = format!("{FILES}home/log-{:016x}", 0);
+    let log = format!("{FILE_KEY_PREFIX}home/log-{:016x}", 0);
     assert_eq!(owner.value("u", &log), None, "the first log was compacted");
     // The node died before it could delete the log again.
     let key = Arc::new(StateKey { user: "u".into(), key: log });
@@ -394,9 +395,9 @@ async fn the_log_that_new_nodes_start_from_is_needed_until_a_newer_one_is_noted(
     a.put("f", vec![1; 20_000]).await;
     sleep(Duration::from_secs(1)).await;
     // As if the compacting node had died before it noted the new log.
-    let key = StateKey { user: "u".into(), key: format!("{FILES}home/newest") };
-    ValueDoor::new(owner, key).delete(WriteCondition::Any).await.unwrap();
-    assert_eq!(b.mount.needs().await.unwrap().0, 0);
+    let key = StateKey { user: "u".into(), key: format!("{FILE_KEY_PREFIX}home/newest") };
+    GlobalValue::new(owner, key).delete(WriteCondition::Any).await.unwrap();
+    assert_eq!(b.mount.live_storage().await.unwrap().0, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -405,9 +406,9 @@ async fn a_download_outlasts_appends_and_compaction_but_never_mixes_versions() {
     let file = a.create("f").await;
     a.mount.write_file(&file, 0, &[1; 100_000]).await.unwrap();
     a.append(&file, b"tail").await.unwrap();
-    a.mount.send_file(&file).await.unwrap();
-    let _open = b.open(file.number).await;
-    let download = FileSnapshot::open(&b.mount, file.number).await.unwrap();
+    a.mount.flush_file(&file).await.unwrap();
+    let _open = b.open(file.inode).await;
+    let download = FileSnapshot::open(&b.mount, file.inode).await.unwrap();
     a.append(&file, &[2; 20_000]).await.unwrap();
     sleep(MINUTE).await;
     assert_eq!(download.read(99_999..100_004).await.unwrap(), b"\x01tail"[..]);

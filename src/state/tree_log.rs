@@ -12,32 +12,34 @@ use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 
 use super::global::{Destination, GlobalTier, StateError};
-use super::stream::{PIECE_TIME, ValueCommit, ValueDoor, ValueWriter};
+use super::stream::{FRAGMENT_TIMEOUT, GlobalValue, ValueCommit, ValueWriter};
 use crate::consensus::Consensus;
 use crate::files::FileError;
 use crate::files::change::PieceId;
-use crate::files::log::{TreeLog, WatchedLength};
+use crate::files::log::{LeasedLogLength, TreeLog};
 use crate::wire::consensus::SessionId;
-use crate::wire::shards::{FILES, StateKey};
-use crate::wire::state::{ByteExtent, MAX_PIECE, OpRefusal, ValueVersion, WriteCondition, WriteOp};
+use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
+use crate::wire::state::{
+    ByteExtent, MAX_FRAGMENT, OpRejection, ValueVersion, WriteCondition, WriteOp,
+};
 
 /// How long a compacted log is kept, so that other nodes can read its end and keep their caches.
-const LOG_STAYS: Duration = Duration::from_secs(10);
+const LOG_RETENTION: Duration = Duration::from_secs(10);
 /// How long an unused piece is kept: longer than a read lease, so that a reader that misses the
 /// piece finds the reason when it refreshes.
-const PIECE_STAYS: Duration = Duration::from_secs(1);
+const PIECE_RETENTION: Duration = Duration::from_secs(1);
 /// Values that remain after all attempts are left to the sweep.
-const RETRY: Duration = Duration::from_secs(10);
+const DELETE_RETRY_DELAY: Duration = Duration::from_secs(10);
 const DELETE_ATTEMPTS: u32 = 30;
-const PARALLEL: usize = 8;
+const MAX_CONCURRENT_DELETES: usize = 8;
 /// The number of logs whose generation is remembered: the current one and those before it.
-const KNOWN_LOGS: usize = 4;
+const MAX_KNOWN_LOGS: usize = 4;
 
 /// This node's view of the sessions in the cluster.
 pub trait NodeSessions: Send + Sync + 'static {
     /// This node's session, if it is live.
     fn own(&self) -> Option<SessionId>;
-    fn is_over(&self, session: SessionId) -> bool;
+    fn is_expired(&self, session: SessionId) -> bool;
 }
 
 impl NodeSessions for Consensus {
@@ -45,7 +47,7 @@ impl NodeSessions for Consensus {
         self.own_session().filter(|_| self.session_is_live())
     }
 
-    fn is_over(&self, session: SessionId) -> bool {
+    fn is_expired(&self, session: SessionId) -> bool {
         match self.session_of(session.node) {
             Some(opened) => opened > session.opened,
             None => self.applied_index() >= session.opened,
@@ -73,30 +75,30 @@ impl StoredTreeLog {
         Self { global, sessions, user, tree, genuine: Mutex::default() }
     }
 
-    fn value(&self, name: &str) -> ValueDoor {
-        let key = format!("{FILES}{}/{name}", self.tree);
-        ValueDoor::new(self.global.clone(), StateKey { user: self.user.clone(), key })
+    fn value(&self, name: &str) -> GlobalValue {
+        let key = format!("{FILE_KEY_PREFIX}{}/{name}", self.tree);
+        GlobalValue::new(self.global.clone(), StateKey { user: self.user.clone(), key })
     }
 
-    fn log(&self, at: u64) -> ValueDoor {
+    fn log(&self, at: u64) -> GlobalValue {
         self.value(&format!("log-{at:016x}"))
     }
 
-    fn piece_value(&self, piece: PieceId) -> ValueDoor {
+    fn piece_value(&self, piece: PieceId) -> GlobalValue {
         self.value(&piece_name(piece))
     }
 
     /// Reads the pointer to the newest log. Also returns the condition for updating it atomically.
-    async fn noted(&self) -> Result<(u64, WriteCondition), FileError> {
-        let note = self.value("newest");
-        match note.first(ByteExtent { off: 0, len: 8 }).await {
+    async fn read_newest(&self) -> Result<(u64, WriteCondition), FileError> {
+        let pointer = self.value("newest");
+        match pointer.read_first(ByteExtent { off: 0, len: 8 }).await {
             Ok(found) => {
                 let number = found.bytes.first_chunk::<8>().map(|bytes| u64::from_le_bytes(*bytes));
                 let number = number.ok_or(FileError::Unavailable)?;
                 Ok((number, WriteCondition::Version(found.version)))
             }
-            Err(StateError::Refused(OpRefusal::Missing)) => Ok((0, WriteCondition::Missing)),
-            Err(error) => Err(told(&error)),
+            Err(StateError::Rejected(OpRejection::Missing)) => Ok((0, WriteCondition::Missing)),
+            Err(error) => Err(to_file_error(&error)),
         }
     }
 
@@ -115,12 +117,12 @@ impl StoredTreeLog {
                 None => {}
             }
         }
-        if self.noted().await?.0 > log {
+        if self.read_newest().await?.0 > log {
             return Ok(false);
         }
         let mut genuine = self.genuine.lock();
         genuine.insert(log, version.generation);
-        if genuine.len() > KNOWN_LOGS {
+        if genuine.len() > MAX_KNOWN_LOGS {
             let oldest = genuine.keys().copied().find(|other| *other != log);
             genuine.retain(|other, _| Some(*other) != oldest);
         }
@@ -128,18 +130,18 @@ impl StoredTreeLog {
     }
 
     /// Deletes values in the background, after a delay.
-    fn remove_later(&self, pause: Duration, mut values: Vec<ValueDoor>) {
+    fn delete_later(&self, delay: Duration, mut values: Vec<GlobalValue>) {
         if values.is_empty() {
             return;
         }
         self.global.runtime().spawn(async move {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
             for _ in 0..DELETE_ATTEMPTS {
                 values = delete_all(values).await;
                 if values.is_empty() {
                     return;
                 }
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(DELETE_RETRY_DELAY).await;
             }
             tracing::warn!(
                 count = values.len(),
@@ -149,45 +151,46 @@ impl StoredTreeLog {
     }
 
     pub(super) async fn write_value(
-        value: ValueDoor,
+        value: GlobalValue,
         bytes: Vec<Bytes>,
-        only: WriteCondition,
+        condition: WriteCondition,
     ) -> Result<(), StateError> {
         let mut writer: ValueWriter<()> = ValueWriter::new(value, 0);
         for mut part in bytes {
             while !part.is_empty() {
-                let piece = part.split_to(part.len().min(MAX_PIECE));
-                writer.piece(piece, ()).await?;
+                let piece = part.split_to(part.len().min(MAX_FRAGMENT));
+                writer.write_fragment(piece, ()).await?;
             }
         }
-        writer.commit(ValueCommit { replace: true, only }).await.map(drop)
+        writer.commit(ValueCommit { replace: true, condition }).await.map(drop)
     }
 }
 
 /// Deletes values, and returns those that may still exist.
-pub(super) async fn delete_all(values: Vec<ValueDoor>) -> Vec<ValueDoor> {
-    let delete = |value: ValueDoor| async move {
+pub(super) async fn delete_all(values: Vec<GlobalValue>) -> Vec<GlobalValue> {
+    let delete = |value: GlobalValue| async move {
         match value.delete(WriteCondition::Any).await {
-            Ok(_) | Err(StateError::Refused(OpRefusal::Missing)) => None,
+            Ok(_) | Err(StateError::Rejected(OpRejection::Missing)) => None,
             Err(_) => Some(value),
         }
     };
-    let left: Vec<_> = stream::iter(values).map(delete).buffer_unordered(PARALLEL).collect().await;
-    left.into_iter().flatten().collect()
+    let remaining: Vec<_> =
+        stream::iter(values).map(delete).buffer_unordered(MAX_CONCURRENT_DELETES).collect().await;
+    remaining.into_iter().flatten().collect()
 }
 
 /// The name of a piece's value within its tree.
 pub(super) fn piece_name(piece: PieceId) -> String {
-    let PieceId { made_ms, random, pack } = piece;
+    let PieceId { created_ms: made_ms, random, pack_len: pack } = piece;
     format!("piece-{made_ms:012x}-{random:016x}-{pack:x}")
 }
 
-pub(super) fn told(error: &StateError) -> FileError {
+pub(super) fn to_file_error(error: &StateError) -> FileError {
     match error {
-        StateError::Refused(OpRefusal::Mismatch(_) | OpRefusal::Exists) => FileError::Exists,
-        StateError::Refused(OpRefusal::Missing) => FileError::Missing,
-        StateError::Refused(OpRefusal::TooBig(_)) => FileError::Quota,
-        StateError::Refused(OpRefusal::NoSpace) => FileError::Full,
+        StateError::Rejected(OpRejection::Mismatch(_) | OpRejection::Exists) => FileError::Exists,
+        StateError::Rejected(OpRejection::Missing) => FileError::NotFound,
+        StateError::Rejected(OpRejection::TooBig(_)) => FileError::Quota,
+        StateError::Rejected(OpRejection::NoSpace) => FileError::NoSpace,
         error => {
             tracing::debug!(%error, "the storage of a file tree is unavailable");
             FileError::Unavailable
@@ -196,7 +199,7 @@ pub(super) fn told(error: &StateError) -> FileError {
 }
 
 /// Joins the parts, because each one would otherwise need its own request.
-fn gathered(parts: Vec<Bytes>) -> Vec<Bytes> {
+fn concatenate(parts: Vec<Bytes>) -> Vec<Bytes> {
     match parts.len() {
         0 | 1 => parts,
         _ => vec![parts.concat().into()],
@@ -205,36 +208,40 @@ fn gathered(parts: Vec<Bytes>) -> Vec<Bytes> {
 
 impl TreeLog for StoredTreeLog {
     fn newest(&self) -> BoxFuture<'_, Result<u64, FileError>> {
-        Box::pin(async move { self.noted().await.map(|(log, _)| log) })
+        Box::pin(async move { self.read_newest().await.map(|(log, _)| log) })
     }
 
     fn len(&self, log: u64) -> BoxFuture<'_, Result<Option<u64>, FileError>> {
         Box::pin(async move {
-            let found = self.log(log).stat().await.map_err(|error| told(&error))?;
+            let found = self.log(log).stat().await.map_err(|error| to_file_error(&error))?;
             let Some(stat) = found else { return Ok(None) };
             Ok(self.is_genuine(log, stat.version).await?.then_some(stat.len))
         })
     }
 
-    fn watch(&self, log: u64) -> BoxFuture<'_, Result<Option<WatchedLength>, FileError>> {
+    fn len_with_lease(
+        &self,
+        log: u64,
+    ) -> BoxFuture<'_, Result<Option<LeasedLogLength>, FileError>> {
         Box::pin(async move {
             let Some(session) = self.session() else {
                 return Ok(self.len(log).await?.map(|len| (len, None)));
             };
-            let found = self.log(log).watch(session.node).await.map_err(|error| told(&error))?;
+            let found =
+                self.log(log).watch(session.node).await.map_err(|error| to_file_error(&error))?;
             let Some((stat, until)) = found else { return Ok(None) };
             Ok(self.is_genuine(log, stat.version).await?.then_some((stat.len, until)))
         })
     }
 
-    fn read(&self, log: u64, off: u64, most: u64) -> BoxFuture<'_, Result<Bytes, FileError>> {
+    fn read(&self, log: u64, off: u64, max: u64) -> BoxFuture<'_, Result<Bytes, FileError>> {
         Box::pin(async move {
-            let read = self.log(log).first(ByteExtent { off, len: most }).await;
-            let piece = read.map_err(|error| told(&error))?;
+            let read = self.log(log).read_first(ByteExtent { off, len: max }).await;
+            let piece = read.map_err(|error| to_file_error(&error))?;
             // Only `len` and `watch` update the known generation, because their caller can start
             // over.
             let is_known = self.genuine.lock().get(&log) == Some(&piece.version.generation);
-            if is_known { Ok(piece.bytes) } else { Err(FileError::Missing) }
+            if is_known { Ok(piece.bytes) } else { Err(FileError::NotFound) }
         })
     }
 
@@ -246,80 +253,81 @@ impl TreeLog for StoredTreeLog {
     ) -> BoxFuture<'_, Result<Option<u64>, FileError>> {
         Box::pin(async move {
             let value = self.log(log);
-            let deadline = Instant::now() + PIECE_TIME;
+            let deadline = Instant::now() + FRAGMENT_TIMEOUT;
             let to = Destination { key: value.key().clone(), proof: None, deadline };
             let append = if is_metered { WriteOp::Append } else { WriteOp::AppendUnmetered };
             let appended = self.global.write(to, append, record).await;
-            let (_, written) = appended.map_err(|error| told(&error))?;
+            let (_, written) = appended.map_err(|error| to_file_error(&error))?;
             // The append created the value, so the log had been deleted, unless the tree is new.
-            if written.version.is_first() && (log > 0 || self.noted().await?.0 > 0) {
-                let made = WriteCondition::Generation(written.version.generation);
-                if let Err(error) = value.delete(made).await {
+            if written.version.is_first() && (log > 0 || self.read_newest().await?.0 > 0) {
+                let created = WriteCondition::Generation(written.version.generation);
+                if let Err(error) = value.delete(created).await {
                     tracing::debug!(%error, "failed to delete a recreated log; leaving it to the sweep");
                 }
                 return Ok(None);
             }
             let known = self.genuine.lock().get(&log).copied();
-            Ok((known == Some(written.version.generation)).then_some(written.at))
+            Ok((known == Some(written.version.generation)).then_some(written.offset))
         })
     }
 
-    fn follow(
+    fn create_next(
         &self,
         old: u64,
         new: u64,
-        image: Vec<Bytes>,
+        snapshot: Vec<Bytes>,
     ) -> BoxFuture<'_, Result<bool, FileError>> {
         Box::pin(async move {
-            let made = Self::write_value(self.log(new), gathered(image), WriteCondition::Missing);
-            let is_first = match made.await {
+            let created =
+                Self::write_value(self.log(new), concatenate(snapshot), WriteCondition::Missing);
+            let is_first = match created.await {
                 Ok(()) => true,
-                Err(StateError::Refused(OpRefusal::Mismatch(_) | OpRefusal::Exists)) => false,
-                Err(error) => return Err(told(&error)),
+                Err(StateError::Rejected(OpRejection::Mismatch(_) | OpRejection::Exists)) => false,
+                Err(error) => return Err(to_file_error(&error)),
             };
             // Update the pointer before deleting the old log, or new readers could not find the
             // tree.
             loop {
-                let (noted, only) = self.noted().await?;
-                if noted > new {
+                let (newest, condition) = self.read_newest().await?;
+                if newest > new {
                     // This node lags. It may have recreated the log or really have been the first,
                     // so the sweep decides about both its packs and the old ones.
-                    self.remove_later(LOG_STAYS, vec![self.log(old), self.log(new)]);
+                    self.delete_later(LOG_RETENTION, vec![self.log(old), self.log(new)]);
                     return if is_first { Err(FileError::Unavailable) } else { Ok(false) };
                 }
-                if noted == new {
+                if newest == new {
                     break;
                 }
-                let note = vec![Bytes::copy_from_slice(&new.to_le_bytes())];
-                match Self::write_value(self.value("newest"), note, only).await {
+                let pointer = vec![Bytes::copy_from_slice(&new.to_le_bytes())];
+                match Self::write_value(self.value("newest"), pointer, condition).await {
                     Ok(()) => break,
                     // Another node has updated the pointer in the meantime.
-                    Err(StateError::Refused(OpRefusal::Mismatch(_) | OpRefusal::Exists)) => {}
-                    Err(error) => return Err(told(&error)),
+                    Err(StateError::Rejected(OpRejection::Mismatch(_) | OpRejection::Exists)) => {}
+                    Err(error) => return Err(to_file_error(&error)),
                 }
             }
-            self.remove_later(LOG_STAYS, vec![self.log(old)]);
+            self.delete_later(LOG_RETENTION, vec![self.log(old)]);
             Ok(is_first)
         })
     }
 
-    fn put(&self, piece: PieceId, bytes: Vec<Bytes>) -> BoxFuture<'_, Result<(), FileError>> {
+    fn put_piece(&self, piece: PieceId, bytes: Vec<Bytes>) -> BoxFuture<'_, Result<(), FileError>> {
         Box::pin(async move {
             let value = self.piece_value(piece);
-            let put = Self::write_value(value, gathered(bytes), WriteCondition::Missing).await;
-            put.map_err(|error| told(&error))
+            let put = Self::write_value(value, concatenate(bytes), WriteCondition::Missing).await;
+            put.map_err(|error| to_file_error(&error))
         })
     }
 
-    fn piece(
+    fn read_piece(
         &self,
         piece: PieceId,
         off: u64,
-        most: u64,
+        max: u64,
     ) -> BoxFuture<'_, Result<Bytes, FileError>> {
         Box::pin(async move {
-            let read = self.piece_value(piece).first(ByteExtent { off, len: most }).await;
-            read.map(|piece| piece.bytes).map_err(|error| told(&error))
+            let read = self.piece_value(piece).read_first(ByteExtent { off, len: max }).await;
+            read.map(|piece| piece.bytes).map_err(|error| to_file_error(&error))
         })
     }
 
@@ -327,13 +335,13 @@ impl TreeLog for StoredTreeLog {
         self.sessions.own()
     }
 
-    fn is_over(&self, session: SessionId) -> bool {
-        self.sessions.is_over(session)
+    fn is_session_expired(&self, session: SessionId) -> bool {
+        self.sessions.is_expired(session)
     }
 
-    fn forget(&self, pieces: Vec<PieceId>) {
+    fn delete_pieces(&self, pieces: Vec<PieceId>) {
         let values = pieces.into_iter().map(|piece| self.piece_value(piece)).collect();
-        self.remove_later(PIECE_STAYS, values);
+        self.delete_later(PIECE_RETENTION, values);
     }
 }
 

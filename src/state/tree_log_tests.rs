@@ -9,13 +9,13 @@ use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
 use crate::files::locks::LockOwner;
 use crate::files::{LockRequest, TreeMount};
 use crate::id::Name;
-use crate::state::fake::{MemoryOwner, tree_log};
+use crate::state::fake::{MemoryPrimary, tree_log};
 
-fn mount(owner: &Arc<MemoryOwner>) -> Arc<TreeMount> {
+fn mount(owner: &Arc<MemoryPrimary>) -> Arc<TreeMount> {
     mount_at(owner, 2)
 }
 
-fn mount_at(owner: &Arc<MemoryOwner>, node: u64) -> Arc<TreeMount> {
+fn mount_at(owner: &Arc<MemoryPrimary>, node: u64) -> Arc<TreeMount> {
     let user = Name::new("u").unwrap();
     TreeMount::with_log(
         tree_log(owner.clone(), &user, node),
@@ -24,13 +24,13 @@ fn mount_at(owner: &Arc<MemoryOwner>, node: u64) -> Arc<TreeMount> {
     )
 }
 
-fn make(name: &str) -> TreeChange {
-    TreeChange::Make { folder: ROOT, name: name.into(), what: NewEntry::File, mode: 0o644 }
+fn create_file(name: &str) -> TreeChange {
+    TreeChange::Create { directory: ROOT, name: name.into(), kind: NewEntry::File, mode: 0o644 }
 }
 
-async fn text(mount: &Arc<TreeMount>, file: Inode) -> Vec<u8> {
+async fn read_file(mount: &Arc<TreeMount>, file: Inode) -> Vec<u8> {
     mount.refresh().await.unwrap();
-    let copy = mount.file(file).unwrap();
+    let copy = mount.open_file(file).unwrap();
     let mut bytes = vec![0; copy.len() as usize];
     let count = mount.read_file(&copy, 0, &mut bytes).await.unwrap();
     bytes.truncate(count);
@@ -38,60 +38,62 @@ async fn text(mount: &Arc<TreeMount>, file: Inode) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn what_one_node_closes_another_one_reads() {
-    let owner = MemoryOwner::new();
+async fn a_closed_file_is_visible_on_another_node() {
+    let owner = MemoryPrimary::new();
     let (a, b) = (mount(&owner), mount(&owner));
     a.refresh().await.unwrap();
-    assert!(a.look(|tree| tree.is_empty()));
-    let file = a.change_one(make("f")).await.unwrap();
+    assert!(a.with_tree(|tree| tree.is_empty()));
+    let file = a.commit_change(create_file("f")).await.unwrap();
     b.refresh().await.unwrap();
-    assert_eq!(b.change_one(make("f")).await, Err(FileError::Exists));
+    assert_eq!(b.commit_change(create_file("f")).await, Err(FileError::Exists));
     // Small and large contents, which also replace what the other node has cached.
     for len in [3, 70_000, 5 << 20, 10] {
         let bytes: Vec<u8> = (0..len).map(|at| (at % 251) as u8).collect();
-        let copy = a.file(file).unwrap();
+        let copy = a.open_file(file).unwrap();
         a.resize_file(&copy, 0).await.unwrap();
         a.write_file(&copy, 0, &bytes).await.unwrap();
-        a.send_file(&copy).await.unwrap();
-        assert!(text(&b, file).await == bytes, "{len} bytes");
+        a.flush_file(&copy).await.unwrap();
+        assert!(read_file(&b, file).await == bytes, "{len} bytes");
     }
     // Each writes its part, and both append.
-    let (on_a, on_b) = (a.file(file).unwrap(), b.file(file).unwrap());
+    let (on_a, on_b) = (a.open_file(file).unwrap(), b.open_file(file).unwrap());
     a.write_file(&on_a, 0, b"A").await.unwrap();
     b.write_file(&on_b, 1, b"B").await.unwrap();
     a.write(&on_a, None, b"+a", None).await.unwrap();
     b.write(&on_b, None, b"+b", None).await.unwrap();
-    a.send_file(&on_a).await.unwrap();
-    b.send_file(&on_b).await.unwrap();
+    a.flush_file(&on_a).await.unwrap();
+    b.flush_file(&on_b).await.unwrap();
     for node in [&a, &b] {
-        let found = text(node, file).await;
+        let found = read_file(node, file).await;
         assert_eq!((&found[..3], &found[10..]), (&b"AB\x02"[..], &b"+a+b"[..]));
     }
 }
 
 /// This is how a job's output files are read when it completes.
 #[tokio::test]
-async fn a_long_file_is_read_at_once_though_less_of_it_is_kept_here() {
-    let owner = MemoryOwner::new();
+async fn a_file_larger_than_the_cache_is_read_in_one_call() {
+    let owner = MemoryPrimary::new();
     let (a, b) = (mount(&owner), mount(&owner));
-    let file = a.change_one(make("f")).await.unwrap();
+    let file = a.commit_change(create_file("f")).await.unwrap();
     let bytes: Vec<u8> = (0_u32..10 << 20).flat_map(u32::to_le_bytes).collect();
-    let copy = a.file(file).unwrap();
+    let copy = a.open_file(file).unwrap();
     for (at, part) in bytes.chunks(3 << 20).enumerate() {
         a.write_file(&copy, (at * (3 << 20)) as u64, part).await.unwrap();
     }
-    a.send_file(&copy).await.unwrap();
-    assert!(text(&b, file).await == bytes);
+    a.flush_file(&copy).await.unwrap();
+    assert!(read_file(&b, file).await == bytes);
 }
 
 #[tokio::test]
-async fn who_creates_a_file_first_is_told_so_and_nobody_else() {
-    let owner = MemoryOwner::new();
+async fn exactly_one_concurrent_create_succeeds() {
+    let owner = MemoryPrimary::new();
     let nodes: Vec<_> = (0..4).map(|_| mount(&owner)).collect();
     for round in 0..50 {
         let name = format!("lock-{round}");
-        let tries =
-            nodes.iter().flat_map(|node| [node, node]).map(|node| node.change_one(make(&name)));
+        let tries = nodes
+            .iter()
+            .flat_map(|node| [node, node])
+            .map(|node| node.commit_change(create_file(&name)));
         let made = futures_util::future::join_all(tries).await;
         assert_eq!(made.iter().filter(|made| made.is_ok()).count(), 1, "{made:?}");
     }
@@ -99,10 +101,10 @@ async fn who_creates_a_file_first_is_told_so_and_nobody_else() {
 
 /// Three nodes take turns to perform random operations, and each must agree with a model.
 #[tokio::test]
-async fn three_nodes_have_one_tree_also_over_new_logs() {
+async fn three_nodes_agree_on_the_tree_across_compactions() {
     for seed in 0..4 {
         let mut random = StdRng::seed_from_u64(seed);
-        let owner = MemoryOwner::new();
+        let owner = MemoryPrimary::new();
         let mut nodes = [mount(&owner), mount(&owner), mount(&owner)];
         let mut model: BTreeMap<String, Vec<u8>> = BTreeMap::new();
         for step in 0..400 {
@@ -114,26 +116,26 @@ async fn three_nodes_have_one_tree_also_over_new_logs() {
             let node = &nodes[at];
             node.refresh().await.unwrap();
             let name = format!("f{}", random.random_range(0..12));
-            let found = node.look(|tree| tree.child(ROOT, &name));
+            let found = node.with_tree(|tree| tree.child(ROOT, &name));
             assert_eq!(
                 found.is_ok(),
                 model.contains_key(&name),
                 "seed {seed}, step {step}: {name}"
             );
             let Ok(file) = found else {
-                node.change_one(make(&name)).await.unwrap();
+                node.commit_change(create_file(&name)).await.unwrap();
                 model.insert(name, Vec::new());
                 continue;
             };
             let bytes = model.get_mut(&name).unwrap();
-            assert!(text(node, file).await == *bytes, "seed {seed}, step {step}: {name}");
-            let copy = node.file(file).unwrap();
+            assert!(read_file(node, file).await == *bytes, "seed {seed}, step {step}: {name}");
+            let copy = node.open_file(file).unwrap();
             let some = vec![step as u8; random.random_range(1..3_000)];
             match random.random_range(0..10) {
                 0 => {
-                    let (folder, is_folder) = (ROOT, false);
-                    let change = TreeChange::Remove { folder, name: name.clone(), is_folder };
-                    node.change_one(change).await.unwrap();
+                    let (directory, is_directory) = (ROOT, false);
+                    let change = TreeChange::Remove { directory, name: name.clone(), is_directory };
+                    node.commit_change(change).await.unwrap();
                     model.remove(&name);
                     continue;
                 }
@@ -141,7 +143,7 @@ async fn three_nodes_have_one_tree_also_over_new_logs() {
                     let to = format!("f{}", random.random_range(0..12));
                     let change =
                         TreeChange::Rename { from: (ROOT, name.clone()), to: (ROOT, to.clone()) };
-                    node.change_one(change).await.unwrap();
+                    node.commit_change(change).await.unwrap();
                     let moved = model.remove(&name).unwrap();
                     model.insert(to, moved);
                     continue;
@@ -162,7 +164,7 @@ async fn three_nodes_have_one_tree_also_over_new_logs() {
                     bytes[off..off + some.len()].copy_from_slice(&some);
                 }
             }
-            node.send_file(&copy).await.unwrap();
+            node.flush_file(&copy).await.unwrap();
         }
         let logs = owner.keys().iter().filter(|(key, _)| key.key.contains("/log-")).count();
         assert!(logs > 2, "seed {seed}: no log was followed by another");
@@ -170,10 +172,10 @@ async fn three_nodes_have_one_tree_also_over_new_logs() {
 }
 
 #[tokio::test]
-async fn locks_are_waited_for_and_end_with_their_nodes() {
-    let owner = MemoryOwner::new();
+async fn locks_block_and_expire_with_their_session() {
+    let owner = MemoryPrimary::new();
     let nodes: Vec<_> = (1..4).map(|node| mount_at(&owner, node)).collect();
-    let file = nodes[0].change_one(make("f")).await.unwrap();
+    let file = nodes[0].commit_change(create_file("f")).await.unwrap();
     let soon = || Instant::now() + Duration::from_secs(10);
     let request = |owner, range| LockRequest { file, owner, session: None, range, exclusive: true };
     let all = request(7, 0..u64::MAX);
@@ -190,10 +192,10 @@ async fn locks_are_waited_for_and_end_with_their_nodes() {
 }
 
 #[tokio::test]
-async fn a_patch_is_written_whole_by_who_was_first() {
-    let owner = MemoryOwner::new();
+async fn exactly_one_concurrent_patch_is_applied() {
+    let owner = MemoryPrimary::new();
     let (a, b) = (mount(&owner), mount(&owner));
-    let file = a.change_one(make("f")).await.unwrap();
+    let file = a.commit_change(create_file("f")).await.unwrap();
     let version = a.version(file).await.unwrap();
     assert_eq!(b.version(file).await, Ok(version));
     // Small patches are stored in the log, and large ones in a piece.
@@ -203,7 +205,7 @@ async fn a_patch_is_written_whole_by_who_was_first() {
             (vec![(0, part.clone()), (len as u64 * 2, part)], len as u64 * 3)
         };
         let version = a.version(file).await.unwrap();
-        let (on_a, on_b) = (a.file(file).unwrap(), b.file(file).unwrap());
+        let (on_a, on_b) = (a.open_file(file).unwrap(), b.open_file(file).unwrap());
         let both = (a.patch_file(&on_a, version, parts(1)), b.patch_file(&on_b, version, parts(2)));
         let (one, other) = futures_util::future::join(both.0, both.1).await;
         let first = match (one, other) {
@@ -212,20 +214,24 @@ async fn a_patch_is_written_whole_by_who_was_first() {
             both => panic!("{both:?}"),
         };
         let expected = [vec![first; len], vec![0; len], vec![first; len]].concat();
-        assert!(text(&a, file).await == expected && text(&b, file).await == expected, "{len}");
+        assert!(
+            read_file(&a, file).await == expected && read_file(&b, file).await == expected,
+            "{len}"
+        );
     }
 }
 
 #[test]
 fn only_what_compaction_writes_is_exempt_from_the_quota() {
     let is_exempt = |name: &str| {
-        StateKey { user: "u".into(), key: format!("{FILES}home/{name}") }.is_compaction_output()
+        StateKey { user: "u".into(), key: format!("{FILE_KEY_PREFIX}home/{name}") }
+            .is_compaction_output()
     };
     assert!(is_exempt("newest") && is_exempt("log-0000000000000fff"));
     assert!(is_exempt(&piece_name(PieceId::compacted(16))));
     assert!(!is_exempt(&piece_name(PieceId::random(16))));
     assert!(
-        !is_exempt(&piece_name(PieceId { made_ms: 0, random: u64::MAX, pack: 1 })),
+        !is_exempt(&piece_name(PieceId { created_ms: 0, random: u64::MAX, pack_len: 1 })),
         "a lazy upload"
     );
     assert!(!StateKey { user: "u".into(), key: "home/newest".into() }.is_compaction_output());

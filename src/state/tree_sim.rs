@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::fake::{MemoryOwner, tree_log};
+use super::fake::{MemoryPrimary, tree_log};
 use super::global::{Destination, GlobalTier, StateError};
 use crate::budget::ByteBudget;
 use crate::files::change::{NewEntry, PutCondition, ROOT, TreeChange};
-use crate::files::put::PutPlace;
+use crate::files::put::PutDestination;
 use crate::files::{FileError, TreeMount};
 use crate::id::Name;
-use crate::wire::state::{OwnerAnswer, ValueOp, WriteOp, WriteOutcome};
+use crate::wire::state::{OwnerResponse, ValueOp, WriteOp, WriteOutcome};
 
 /// Seeds tried by default.
 const SEEDS: u64 = 30;
@@ -28,15 +28,15 @@ const SEEDS: u64 = 30;
 const ROUNDS: u32 = 60;
 
 /// A primary that randomly loses or delays requests and replies.
-struct FailingOwner {
-    owner: Arc<MemoryOwner>,
+struct FaultyPrimary {
+    owner: Arc<MemoryPrimary>,
     random: Mutex<StdRng>,
-    fails: AtomicBool,
+    faults_enabled: AtomicBool,
 }
 
-impl FailingOwner {
-    fn draws(&self, likely: f64) -> bool {
-        self.fails.load(Ordering::Relaxed) && self.random.lock().random_bool(likely)
+impl FaultyPrimary {
+    fn should_fail(&self, probability: f64) -> bool {
+        self.faults_enabled.load(Ordering::Relaxed) && self.random.lock().random_bool(probability)
     }
 
     async fn pause(&self) {
@@ -45,7 +45,7 @@ impl FailingOwner {
     }
 }
 
-impl GlobalTier for FailingOwner {
+impl GlobalTier for FaultyPrimary {
     fn runtime(&self) -> tokio::runtime::Handle {
         tokio::runtime::Handle::current()
     }
@@ -54,10 +54,10 @@ impl GlobalTier for FailingOwner {
         &self,
         to: Destination,
         op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>> {
+    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>> {
         Box::pin(async move {
             self.pause().await;
-            match self.draws(0.03) {
+            match self.should_fail(0.03) {
                 true => Err(StateError::Unavailable("cut".into())),
                 false => self.owner.read(to, op).await,
             }
@@ -72,35 +72,35 @@ impl GlobalTier for FailingOwner {
     ) -> BoxFuture<'_, Result<(u64, WriteOutcome), StateError>> {
         Box::pin(async move {
             self.pause().await;
-            let unsure = Err(StateError::Unsure("cut".into()));
-            if self.draws(0.03) {
-                return unsure;
+            let indeterminate = Err(StateError::Indeterminate("cut".into()));
+            if self.should_fail(0.03) {
+                return indeterminate;
             }
-            if self.draws(0.03) {
+            if self.should_fail(0.03) {
                 let (owner, late) = (self.owner.clone(), self.random.lock().random_range(0..2_000));
                 tokio::spawn(async move {
                     tokio::time::sleep(Duration::from_millis(late)).await;
                     let _ = owner.write(to, write, body).await;
                 });
-                return unsure;
+                return indeterminate;
             }
             let written = self.owner.write(to, write, body).await;
             self.pause().await;
-            if self.draws(0.03) { unsure } else { written }
+            if self.should_fail(0.03) { indeterminate } else { written }
         })
     }
 }
 
 /// The outcomes that clients observed.
 #[derive(Default)]
-struct ClientNotes {
+struct TreeClientHistory {
     /// Lines appended, and whether that was acknowledged.
     lines: BTreeMap<String, bool>,
     /// For each round, the nodes that succeeded in creating its file. There must be at most one.
-    made: BTreeMap<u32, Vec<u64>>,
+    created: BTreeMap<u32, Vec<u64>>,
 }
 
-fn mount(owner: &Arc<FailingOwner>, node: u64) -> Arc<TreeMount> {
+fn mount(owner: &Arc<FaultyPrimary>, node: u64) -> Arc<TreeMount> {
     let user = Name::new("u").unwrap();
     TreeMount::with_log(
         tree_log(owner.clone(), &user, node),
@@ -109,14 +109,14 @@ fn mount(owner: &Arc<FailingOwner>, node: u64) -> Arc<TreeMount> {
     )
 }
 
-fn place(name: &str) -> PutPlace {
+fn put_target(name: &str) -> PutDestination {
     let (mode, modified, only) = (None, None, PutCondition::Any);
-    PutPlace { folder: ROOT, name: name.to_owned(), mode, modified, only }
+    PutDestination { directory: ROOT, name: name.to_owned(), mode, modified, condition: only }
 }
 
 async fn read(mount: &Arc<TreeMount>, name: &str) -> Result<Vec<u8>, FileError> {
     mount.refresh().await?;
-    let copy = mount.file(mount.look(|tree| tree.child(ROOT, name))?)?;
+    let copy = mount.open_file(mount.with_tree(|tree| tree.child(ROOT, name))?)?;
     let mut bytes = vec![0; copy.len() as usize];
     let count = mount.read_file(&copy, 0, &mut bytes).await?;
     bytes.truncate(count);
@@ -124,30 +124,34 @@ async fn read(mount: &Arc<TreeMount>, name: &str) -> Result<Vec<u8>, FileError> 
 }
 
 /// Runs the clients of one node until it crashes.
-async fn clients(mount: Arc<TreeMount>, notes: Arc<Mutex<ClientNotes>>, (node, life): (u64, u32)) {
+async fn run_clients(
+    mount: Arc<TreeMount>,
+    history: Arc<Mutex<TreeClientHistory>>,
+    (node, incarnation): (u64, u32),
+) {
     for round in 0..ROUNDS {
-        let line = format!("{node}-{life}-{round}\n");
-        notes.lock().lines.insert(line.clone(), false);
+        let line = format!("{node}-{incarnation}-{round}\n");
+        history.lock().lines.insert(line.clone(), false);
         let appended = async {
             mount.refresh().await?;
-            let copy = mount.file(mount.look(|tree| tree.child(ROOT, "log"))?)?;
+            let copy = mount.open_file(mount.with_tree(|tree| tree.child(ROOT, "log"))?)?;
             mount.write(&copy, None, line.as_bytes(), None).await?;
-            mount.send_file(&copy).await
+            mount.flush_file(&copy).await
         };
         if appended.await.is_ok() {
-            notes.lock().lines.insert(line, true);
+            history.lock().lines.insert(line, true);
         }
         let (name, what) = (format!("one-{round}"), NewEntry::File);
-        let change = TreeChange::Make { folder: ROOT, name, what, mode: 0o644 };
-        if mount.change_one(change).await.is_ok() {
-            notes.lock().made.entry(round).or_default().push(node);
+        let change = TreeChange::Create { directory: ROOT, name, kind: what, mode: 0o644 };
+        if mount.commit_change(change).await.is_ok() {
+            history.lock().created.entry(round).or_default().push(node);
         }
         // The file repeats one byte, so a mix of two writes is detectable.
         let bytes = Bytes::from(vec![
             (node as u8 * 60).wrapping_add(round as u8);
             100 + 700 * round as usize
         ]);
-        let _ = mount.put_short(place("whole"), bytes).await;
+        let _ = mount.put_small(put_target("whole"), bytes).await;
         if let Ok(whole) = read(&mount, "whole").await {
             assert!(whole.windows(2).all(|two| two[0] == two[1]), "the file mixes two writes");
         }
@@ -156,49 +160,53 @@ async fn clients(mount: Arc<TreeMount>, notes: Arc<Mutex<ClientNotes>>, (node, l
 
 async fn run(seed: u64) {
     let random = Mutex::new(StdRng::seed_from_u64(seed));
-    let fails = AtomicBool::new(false);
-    let owner = Arc::new(FailingOwner { owner: MemoryOwner::new(), random, fails });
+    let faults_enabled = AtomicBool::new(false);
+    let owner = Arc::new(FaultyPrimary { owner: MemoryPrimary::new(), random, faults_enabled });
     let first = mount(&owner, 2);
-    first.put_short(place("log"), Bytes::new()).await.unwrap();
-    owner.fails.store(true, Ordering::Relaxed);
-    let notes: Arc<Mutex<ClientNotes>> = Arc::default();
+    first.put_small(put_target("log"), Bytes::new()).await.unwrap();
+    owner.faults_enabled.store(true, Ordering::Relaxed);
+    let history: Arc<Mutex<TreeClientHistory>> = Arc::default();
     let nodes = (2..5).map(|node| {
-        let (owner, notes) = (owner.clone(), notes.clone());
+        let (owner, history) = (owner.clone(), history.clone());
         async move {
-            for life in 0..3 {
-                let lives = owner.random.lock().random_range(500..4_000);
-                let life = clients(mount(&owner, node), notes.clone(), (node, life));
+            for incarnation in 0..3 {
+                let uptime_ms = owner.random.lock().random_range(500..4_000);
+                let incarnation =
+                    run_clients(mount(&owner, node), history.clone(), (node, incarnation));
                 // The node crashes, and the outcomes of its operations in flight are never
                 // observed.
-                let _ = tokio::time::timeout(Duration::from_millis(lives), life).await;
+                let _ = tokio::time::timeout(Duration::from_millis(uptime_ms), incarnation).await;
             }
         }
     });
     futures_util::future::join_all(nodes).await;
-    owner.fails.store(false, Ordering::Relaxed);
+    owner.faults_enabled.store(false, Ordering::Relaxed);
     tokio::time::sleep(Duration::from_secs(120)).await;
 
     let fresh = mount(&owner, 9);
     let log = String::from_utf8(read(&fresh, "log").await.unwrap()).unwrap();
     let mut found: BTreeMap<&str, u32> = BTreeMap::new();
     log.split_inclusive('\n').for_each(|line| *found.entry(line).or_default() += 1);
-    let notes = std::mem::take(&mut *notes.lock());
-    for (line, told) in &notes.lines {
+    let history = std::mem::take(&mut *history.lock());
+    for (line, acknowledged) in &history.lines {
         let times = found.remove(line.as_str()).unwrap_or(0);
         assert!(times <= 1, "seed {seed}: {times} times {line}");
-        assert!(times == 1 || !told, "seed {seed}: acknowledged and lost: {line}");
+        assert!(times == 1 || !acknowledged, "seed {seed}: acknowledged and lost: {line}");
     }
     assert!(found.is_empty(), "seed {seed}: nobody wrote {found:?}");
-    for (round, made) in &notes.made {
-        assert!(made.len() <= 1, "seed {seed}: nodes {made:?} each made one-{round}");
+    for (round, creators) in &history.created {
+        assert!(creators.len() <= 1, "seed {seed}: nodes {creators:?} each made one-{round}");
     }
     let old = first.refresh().await;
     assert_eq!(old, Ok(()), "seed {seed}");
-    assert!(first.look(|tree| tree.image()) == fresh.look(|tree| tree.image()), "seed {seed}");
+    assert!(
+        first.with_tree(|tree| tree.snapshot()) == fresh.with_tree(|tree| tree.snapshot()),
+        "seed {seed}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_acknowledged_of_files_is_there_whole_and_once() {
+async fn acknowledged_file_operations_are_atomic_and_applied_once() {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match number("FAASM_SEED") {
         Some(seed) => seed..seed + 1,

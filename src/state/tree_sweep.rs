@@ -8,23 +8,23 @@ use std::str::FromStr;
 
 use futures_util::future::BoxFuture;
 
-use super::given;
-use super::stream::ValueDoor;
-use super::trees::{HOME, PAGE, StateTrees};
+use super::content_cache;
+use super::stream::GlobalValue;
+use super::trees::{HOME, PAGE_SIZE, StateTrees};
 use crate::files::FileTrees;
 use crate::files::change::PieceId;
 use crate::id::{CallId, Name};
-use crate::wire::shards::{FILES, StateKey};
+use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
 use crate::wire::state::{ListValues, WriteCondition};
 
 /// Returns whether a job is still known. If it is not, its files can no longer be requested.
-pub type KnowsJob = Box<dyn Fn(CallId) -> BoxFuture<'static, bool> + Send + Sync>;
+pub type JobExistsCheck = Box<dyn Fn(CallId) -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// The role of a value in its tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TreeValue {
     /// Points to the newest log.
-    Note,
+    Pointer,
     /// The log that starts at this position.
     Log(u64),
     Piece(PieceId),
@@ -34,7 +34,7 @@ impl TreeValue {
     /// Parses a value's name within its tree; see [`super::tree_log`].
     fn parse(name: &str) -> Option<Self> {
         if name == "newest" {
-            return Some(Self::Note);
+            return Some(Self::Pointer);
         }
         if let Some(at) = name.strip_prefix("log-") {
             return u64::from_str_radix(at, 16).ok().map(Self::Log);
@@ -42,7 +42,11 @@ impl TreeValue {
         let mut numbers = name.strip_prefix("piece-")?.split('-');
         let mut next = || u64::from_str_radix(numbers.next()?, 16).ok();
         let (made_ms, random, pack) = (next()?, next()?, next()?);
-        Some(Self::Piece(PieceId { made_ms, random, pack: u32::try_from(pack).ok()? }))
+        Some(Self::Piece(PieceId {
+            created_ms: made_ms,
+            random,
+            pack_len: u32::try_from(pack).ok()?,
+        }))
     }
 }
 
@@ -53,9 +57,9 @@ struct NeededValues {
 }
 
 impl NeededValues {
-    fn has(&self, value: TreeValue) -> bool {
+    fn contains(&self, value: TreeValue) -> bool {
         match value {
-            TreeValue::Note => true,
+            TreeValue::Pointer => true,
             TreeValue::Log(at) => at >= self.log,
             TreeValue::Piece(piece) => self.pieces.contains(&piece),
         }
@@ -65,25 +69,25 @@ impl NeededValues {
 /// Collects the garbage on one node's shards.
 pub struct TreeSweep {
     trees: std::sync::Arc<StateTrees>,
-    knows: KnowsJob,
+    job_exists: JobExistsCheck,
     /// The values that were unneeded in the previous pass.
-    doubtful: HashSet<StateKey>,
+    candidates: HashSet<StateKey>,
 }
 
 impl TreeSweep {
     /// The first pass deletes nothing.
-    pub fn new(trees: std::sync::Arc<StateTrees>, knows: KnowsJob) -> Self {
-        Self { trees, knows, doubtful: HashSet::new() }
+    pub fn new(trees: std::sync::Arc<StateTrees>, job_exists: JobExistsCheck) -> Self {
+        Self { trees, job_exists, candidates: HashSet::new() }
     }
 
     /// Runs one pass, and returns the number of values deleted.
-    pub async fn look(&mut self) -> usize {
+    pub async fn run_pass(&mut self) -> usize {
         let (mut after, mut unneeded) = (None, HashSet::new());
         let (mut homes, mut jobs) = (HashMap::new(), HashMap::new());
         loop {
-            let (user, prefix) = (String::new(), FILES.to_string());
-            let page = ListValues { user, prefix, after: after.take(), most: PAGE };
-            let page = self.trees.own_values(page).await;
+            let (user, prefix) = (String::new(), FILE_KEY_PREFIX.to_string());
+            let page = ListValues { user, prefix, after: after.take(), limit: PAGE_SIZE };
+            let page = self.trees.list_served(page).await;
             let Some(last) = page.last() else { break };
             after = Some(last.clone());
             for key in page {
@@ -92,13 +96,14 @@ impl TreeSweep {
                 }
             }
         }
-        let old: Vec<_> = unneeded.iter().filter(|key| self.doubtful.contains(*key)).collect();
+        let garbage: Vec<_> =
+            unneeded.iter().filter(|key| self.candidates.contains(*key)).collect();
         let mut removed = 0;
-        for key in old {
-            let door = ValueDoor::new(self.trees.global(), key.clone());
-            removed += usize::from(door.delete(WriteCondition::Any).await.is_ok());
+        for key in garbage {
+            let value = GlobalValue::new(self.trees.global(), key.clone());
+            removed += usize::from(value.delete(WriteCondition::Any).await.is_ok());
         }
-        self.doubtful = unneeded;
+        self.candidates = unneeded;
         removed
     }
 
@@ -109,9 +114,9 @@ impl TreeSweep {
         homes: &mut HashMap<String, Option<NeededValues>>,
         jobs: &mut HashMap<CallId, bool>,
     ) -> bool {
-        let rest = key.key.strip_prefix(FILES).and_then(|rest| rest.split_once('/'));
+        let rest = key.key.strip_prefix(FILE_KEY_PREFIX).and_then(|rest| rest.split_once('/'));
         let Some((tree, value)) = rest else { return true };
-        if let Some(is_kept) = given::is_kept(tree) {
+        if let Some(is_kept) = content_cache::is_retained(tree) {
             return is_kept;
         }
         if let Some(job) = tree.strip_prefix("job-") {
@@ -119,24 +124,24 @@ impl TreeSweep {
             let Some(job) = job else { return true };
             return match jobs.entry(job) {
                 Entry::Occupied(known) => *known.get(),
-                Entry::Vacant(place) => *place.insert((self.knows)(job).await),
+                Entry::Vacant(vacant) => *vacant.insert((self.job_exists)(job).await),
             };
         }
         let Some(value) = TreeValue::parse(value).filter(|_| tree == HOME) else { return true };
-        if value == TreeValue::Note {
+        if value == TreeValue::Pointer {
             return true;
         }
         if !homes.contains_key(&key.user) {
-            homes.insert(key.user.clone(), self.needs(&key.user).await);
+            homes.insert(key.user.clone(), self.needed_values(&key.user).await);
         }
-        let needs = homes.get(&key.user).and_then(Option::as_ref);
-        needs.is_none_or(|needs| needs.has(value))
+        let needed = homes.get(&key.user).and_then(Option::as_ref);
+        needed.is_none_or(|needed| needed.contains(value))
     }
 
     /// Returns the values that a user's tree needs, or `None` if the tree is unavailable.
-    async fn needs(&self, user: &str) -> Option<NeededValues> {
-        let mount = self.trees.of_user(&Name::new(user).ok()?);
-        let (log, pieces) = mount.needs().await.ok()?;
+    async fn needed_values(&self, user: &str) -> Option<NeededValues> {
+        let mount = self.trees.user_tree(&Name::new(user).ok()?);
+        let (log, pieces) = mount.live_storage().await.ok()?;
         Some(NeededValues { log, pieces })
     }
 }
@@ -146,9 +151,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_of_a_tree_are_known_by_their_names() {
-        let piece = PieceId { made_ms: 17, random: u64::MAX, pack: 255 };
-        assert_eq!(TreeValue::parse("newest"), Some(TreeValue::Note));
+    fn value_names_are_parsed() {
+        let piece = PieceId { created_ms: 17, random: u64::MAX, pack_len: 255 };
+        assert_eq!(TreeValue::parse("newest"), Some(TreeValue::Pointer));
         assert_eq!(TreeValue::parse("log-0000000000000fff"), Some(TreeValue::Log(4095)));
         let name = super::super::tree_log::piece_name(piece);
         assert_eq!(TreeValue::parse(&name), Some(TreeValue::Piece(piece)));
@@ -159,10 +164,13 @@ mod tests {
 
     #[test]
     fn a_tree_needs_its_newest_log_and_the_pieces_of_its_files() {
-        let piece = |random| PieceId { made_ms: 1, random, pack: 0 };
-        let needs = NeededValues { log: 10, pieces: [piece(1)].into() };
-        assert!(needs.has(TreeValue::Log(10)) && needs.has(TreeValue::Log(11)));
-        assert!(!needs.has(TreeValue::Log(9)));
-        assert!(needs.has(TreeValue::Piece(piece(1))) && !needs.has(TreeValue::Piece(piece(2))));
+        let piece = |random| PieceId { created_ms: 1, random, pack_len: 0 };
+        let needed = NeededValues { log: 10, pieces: [piece(1)].into() };
+        assert!(needed.contains(TreeValue::Log(10)) && needed.contains(TreeValue::Log(11)));
+        assert!(!needed.contains(TreeValue::Log(9)));
+        assert!(
+            needed.contains(TreeValue::Piece(piece(1)))
+                && !needed.contains(TreeValue::Piece(piece(2)))
+        );
     }
 }

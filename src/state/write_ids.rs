@@ -13,74 +13,75 @@ use crate::wire::state::{WRITE_WINDOW, WriteId};
 
 /// The maximum number of writes in flight to one shard; others wait. It is smaller than the window,
 /// so that later writes can proceed past a slow one.
-const UNDER_WAY: u64 = WRITE_WINDOW / 2;
+const MAX_IN_FLIGHT: u64 = WRITE_WINDOW / 2;
 
 /// Assigns numbers to this node's writes, at the cost of one short lock each.
 #[derive(Debug)]
 pub struct WriteNumbers {
-    shards: Vec<Sequence>,
+    shards: Vec<ShardWriteSequence>,
 }
 
 #[derive(Debug)]
-struct Sequence {
-    room: Semaphore,
-    counting: Mutex<NumberCounts>,
+struct ShardWriteSequence {
+    permits: Semaphore,
+    counter: Mutex<WriteCounter>,
 }
 
 #[derive(Debug, Default)]
-struct NumberCounts {
+struct WriteCounter {
     session: Option<SessionId>,
     last: u64,
-    open: BTreeSet<u64>,
+    in_flight: BTreeSet<u64>,
 }
 
 /// The number of a write in flight. Dropping it settles the number.
 #[derive(Debug)]
 pub struct WriteNumber<'a> {
-    counting: &'a Mutex<NumberCounts>,
+    counter: &'a Mutex<WriteCounter>,
     id: WriteId,
 }
 
 impl Default for WriteNumbers {
     fn default() -> Self {
-        let room = usize::try_from(UNDER_WAY).unwrap_or(usize::MAX);
-        let sequence = |_| Sequence { room: Semaphore::new(room), counting: Mutex::default() };
+        let permits = usize::try_from(MAX_IN_FLIGHT).unwrap_or(usize::MAX);
+        let sequence =
+            |_| ShardWriteSequence { permits: Semaphore::new(permits), counter: Mutex::default() };
         Self { shards: (0..SHARDS).map(sequence).collect() }
     }
 }
 
 impl WriteNumbers {
-    fn of(&self, shard: ShardId) -> Option<&Sequence> {
+    fn sequence(&self, shard: ShardId) -> Option<&ShardWriteSequence> {
         self.shards.get(usize::from(shard.0))
     }
 
     /// Waits for a permit to have one more write to the shard in flight.
-    pub async fn room(&self, shard: ShardId) -> Option<SemaphorePermit<'_>> {
-        self.of(shard)?.room.acquire().await.ok()
+    pub async fn acquire(&self, shard: ShardId) -> Option<SemaphorePermit<'_>> {
+        self.sequence(shard)?.permits.acquire().await.ok()
     }
 
     /// Returns the session's next number for a write to the shard. A new session starts from 1.
     /// Returns `None` if the session has been superseded, or while a much older write is in flight,
     /// because primaries would reject the number.
     pub fn next(&self, shard: ShardId, session: SessionId) -> Option<WriteNumber<'_>> {
-        let counting = &self.of(shard)?.counting;
-        let mut now = counting.lock();
+        let counter = &self.sequence(shard)?.counter;
+        let mut state = counter.lock();
         // A caller may have read its session just before it was replaced. Resetting the counter for
         // it would reuse numbers, and primaries would mistake new writes for retries.
-        if now.session.is_some_and(|current| current.opened > session.opened) {
+        if state.session.is_some_and(|current| current.opened > session.opened) {
             return None;
         }
-        if now.session != Some(session) {
-            *now = NumberCounts { session: Some(session), ..NumberCounts::default() };
+        if state.session != Some(session) {
+            *state = WriteCounter { session: Some(session), ..WriteCounter::default() };
         }
-        let number = now.last + 1;
-        let settled = now.open.first().map_or(number, |first| *first) - 1;
+        let number = state.last + 1;
+        let settled = state.in_flight.first().map_or(number, |first| *first) - 1;
         if number - settled >= WRITE_WINDOW {
             return None;
         }
-        now.last = number;
-        now.open.insert(number);
-        Some(WriteNumber { counting, id: WriteId { session, number, settled } })
+        state.last = number;
+        state.in_flight.insert(number);
+        Some(WriteNumber { counter, id: WriteId { session, number, acknowledged_below: settled } })
     }
 }
 
@@ -92,9 +93,9 @@ impl WriteNumber<'_> {
 
 impl Drop for WriteNumber<'_> {
     fn drop(&mut self) {
-        let mut counting = self.counting.lock();
-        if counting.session == Some(self.id.session) {
-            counting.open.remove(&self.id.number);
+        let mut counter = self.counter.lock();
+        if counter.session == Some(self.id.session) {
+            counter.in_flight.remove(&self.id.number);
         }
     }
 }
@@ -112,21 +113,22 @@ mod tests {
     }
 
     #[test]
-    fn what_is_settled_is_below_all_that_is_under_way() {
+    fn the_settled_number_is_below_all_writes_in_flight() {
         let numbers = WriteNumbers::default();
         let next = |opened| numbers.next(SHARD, session(opened)).unwrap();
-        let told = |number: &WriteNumber<'_>| (number.id().number, number.id().settled);
+        let numbers_of =
+            |number: &WriteNumber<'_>| (number.id().number, number.id().acknowledged_below);
         let one = next(7);
         let two = next(7);
-        assert_eq!((told(&one), told(&two)), ((1, 0), (2, 0)));
+        assert_eq!((numbers_of(&one), numbers_of(&two)), ((1, 0), (2, 0)));
         drop(two);
         let three = next(7);
-        assert_eq!(told(&three), (3, 0));
+        assert_eq!(numbers_of(&three), (3, 0));
         drop(one);
-        assert_eq!(told(&next(7)), (4, 2));
+        assert_eq!(numbers_of(&next(7)), (4, 2));
         drop(three);
-        let anew = next(9);
-        assert_eq!(told(&anew), (1, 0));
+        let restarted = next(9);
+        assert_eq!(numbers_of(&restarted), (1, 0));
     }
 
     #[test]
@@ -137,22 +139,22 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_waits_for_an_owner_leaves_numbers_that_owners_take() {
+    fn a_stalled_write_keeps_later_numbers_within_the_window() {
         let numbers = WriteNumbers::default();
-        let owner = WriterSessions::default();
-        let waits = numbers.next(SHARD, session(7)).unwrap();
+        let primary = WriterSessions::default();
+        let stalled = numbers.next(SHARD, session(7)).unwrap();
         for _ in 0..3 * WRITE_WINDOW {
             let number =
                 numbers.next(ShardId(4), session(7)).expect("another shard should not be blocked");
-            assert_eq!(owner.find(&number.id()), WriteStatus::New);
+            assert_eq!(primary.status(&number.id()), WriteStatus::New);
         }
         let same = || numbers.next(SHARD, session(7));
         for _ in 0..3 * WRITE_WINDOW {
             let Some(number) = same() else { break };
-            assert_eq!(owner.find(&number.id()), WriteStatus::New);
+            assert_eq!(primary.status(&number.id()), WriteStatus::New);
         }
         assert!(same().is_none(), "primaries would reject the number");
-        drop(waits);
-        assert_eq!(owner.find(&same().unwrap().id()), WriteStatus::New);
+        drop(stalled);
+        assert_eq!(primary.status(&same().unwrap().id()), WriteStatus::New);
     }
 }

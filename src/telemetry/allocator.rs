@@ -11,9 +11,9 @@ use tokio::runtime::Handle;
 
 /// How often threads return their free memory. A busy thread soon takes it back, at the cost of
 /// page faults.
-const PERIOD: Duration = Duration::from_secs(30);
+const RELEASE_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a worker waits for the other workers of its runtime to take their turn.
-const RENDEZVOUS: Duration = Duration::from_millis(2);
+const BARRIER_TIMEOUT: Duration = Duration::from_millis(2);
 
 // SAFETY: this is the signature in `mimalloc.h`. Any thread may call the function at any time, and it
 // only touches memory that is free.
@@ -36,7 +36,7 @@ pub fn suspend_huge_pages_when_idle(control: &Handle) {
     }
     control.spawn(async {
         loop {
-            tokio::time::sleep(PERIOD).await;
+            tokio::time::sleep(RELEASE_INTERVAL).await;
             if !IS_ACTIVE.swap(false, Ordering::Relaxed) {
                 suspend_huge_pages(true);
             }
@@ -70,8 +70,8 @@ pub fn release_periodically(runtime: &Handle, control: &Handle) {
     let runtime = runtime.clone();
     control.spawn(async move {
         loop {
-            tokio::time::sleep(PERIOD).await;
-            if !on_each_worker(&runtime, RENDEZVOUS, || mi_collect(true)).await {
+            tokio::time::sleep(RELEASE_INTERVAL).await;
+            if !on_each_worker(&runtime, BARRIER_TIMEOUT, || mi_collect(true)).await {
                 return;
             }
         }
@@ -83,7 +83,7 @@ pub fn release_periodically(runtime: &Handle, control: &Handle) {
 /// Returns false if the runtime has shut down.
 async fn on_each_worker(
     runtime: &Handle,
-    patience: Duration,
+    timeout: Duration,
     work: impl Fn() + Clone + Send + 'static,
 ) -> bool {
     let workers = runtime.metrics().num_workers();
@@ -97,7 +97,7 @@ async fn on_each_worker(
             if *count == 0 {
                 changed.notify_all();
             }
-            changed.wait_while_for(&mut count, |count| *count > 0, patience);
+            changed.wait_while_for(&mut count, |count| *count > 0, timeout);
             drop(count);
             work();
         })

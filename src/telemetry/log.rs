@@ -143,9 +143,9 @@ mod tests {
     use super::*;
 
     #[derive(Clone, Default)]
-    struct KeptOutput(Arc<Mutex<Vec<u8>>>);
+    struct CapturedLogOutput(Arc<Mutex<Vec<u8>>>);
 
-    impl io::Write for KeptOutput {
+    impl io::Write for CapturedLogOutput {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().extend_from_slice(bytes);
             Ok(bytes.len())
@@ -156,13 +156,13 @@ mod tests {
         }
     }
 
-    impl KeptOutput {
+    impl CapturedLogOutput {
         fn text(&self) -> String {
             String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
         }
     }
 
-    fn speak() {
+    fn emit_events() {
         let span = tracing::info_span!("invoke", function = "a/b");
         span.in_scope(|| tracing::info!(call = 7, "it \"runs\""));
         tracing::warn!("outside");
@@ -170,14 +170,14 @@ mod tests {
 
     #[test]
     fn a_human_line_begins_with_the_node() {
-        let kept = KeptOutput::default();
+        let kept = CapturedLogOutput::default();
         let out = kept.clone();
         let subscriber = tracing_subscriber::fmt()
             .with_ansi(false)
             .with_writer(move || out.clone())
             .event_format(HumanLine { node: NodeId(3), inner: Format::default() })
             .finish();
-        tracing::subscriber::with_default(subscriber, speak);
+        tracing::subscriber::with_default(subscriber, emit_events);
         let text = kept.text();
         assert_eq!(text.lines().count(), 2);
         assert!(text.lines().all(|line| line.starts_with("n3 ")), "{text}");
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_json_line_is_an_object_with_the_node() {
-        let kept = KeptOutput::default();
+        let kept = CapturedLogOutput::default();
         let out = kept.clone();
         let inner = Format::default().json().flatten_event(true);
         let subscriber = tracing_subscriber::fmt()
@@ -194,7 +194,7 @@ mod tests {
             .with_writer(move || out.clone())
             .event_format(JsonLine { node: NodeId(3), inner })
             .finish();
-        tracing::subscriber::with_default(subscriber, speak);
+        tracing::subscriber::with_default(subscriber, emit_events);
         for line in kept.text().lines() {
             let value: serde_json::Value = serde_json::from_str(line).unwrap();
             assert_eq!(value["node"], "n3", "{line}");

@@ -8,10 +8,11 @@ pub fn total() -> Result<u64, String> {
     let read = |path: &str| {
         std::fs::read_to_string(path).map_err(|error| format!("failed to read {path}: {error}"))
     };
-    let machine = machine(&read("/proc/meminfo")?).ok_or("/proc/meminfo has no MemTotal")?;
+    let machine =
+        parse_mem_total(&read("/proc/meminfo")?).ok_or("/proc/meminfo has no MemTotal")?;
     // A system without control groups has no limits either.
     let (groups, mounts) = (read("/proc/self/cgroup"), read("/proc/self/mountinfo"));
-    let limit = limit(&groups.unwrap_or_default(), &mounts.unwrap_or_default());
+    let limit = cgroup_limit(&groups.unwrap_or_default(), &mounts.unwrap_or_default());
     Ok(limit.map_or(machine, |limit| limit.min(machine)))
 }
 
@@ -20,15 +21,15 @@ pub fn total_or_default() -> u64 {
     total().unwrap_or(4 << 30)
 }
 
-fn machine(meminfo: &str) -> Option<u64> {
+fn parse_mem_total(meminfo: &str) -> Option<u64> {
     let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     line.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1024)
 }
 
 /// The lowest limit of the process's cgroups and their ancestors, given the contents of its
 /// `cgroup` and `mountinfo` files.
-fn limit(groups: &str, mounts: &str) -> Option<u64> {
-    let mounts: Vec<Mount> = mounts.lines().filter_map(Mount::parse).collect();
+fn cgroup_limit(groups: &str, mounts: &str) -> Option<u64> {
+    let mounts: Vec<CgroupMount> = mounts.lines().filter_map(CgroupMount::parse).collect();
     let limits = groups.lines().flat_map(|line| {
         let mut parts = line.splitn(3, ':').skip(1);
         let (controllers, group) = (parts.next().unwrap_or_default(), parts.next());
@@ -45,7 +46,7 @@ fn limit(groups: &str, mounts: &str) -> Option<u64> {
 }
 
 /// A mounted cgroup hierarchy.
-struct Mount {
+struct CgroupMount {
     /// The cgroup at the mount point.
     root: PathBuf,
     point: PathBuf,
@@ -53,7 +54,7 @@ struct Mount {
     file: &'static str,
 }
 
-impl Mount {
+impl CgroupMount {
     fn parse(line: &str) -> Option<Self> {
         let (mount, system) = line.split_once(" - ")?;
         let mut system = system.split(' ');
@@ -100,12 +101,12 @@ mod tests {
         let dir = groups("memory.max", &all);
         let point = dir.path().display();
         let mounts = format!("30 23 0:26 / {point} rw,nosuid shared:4 - cgroup2 cgroup2 rw\n");
-        let of = |group: &str| limit(&format!("0::{group}\n"), &mounts);
+        let of = |group: &str| cgroup_limit(&format!("0::{group}\n"), &mounts);
         assert_eq!(of("/system.slice/faasm.service"), Some(3000));
         // The last one has no memory controller of its own.
         assert_eq!(of("/b/job/step"), Some(7));
         assert_eq!((of("/"), of("/elsewhere")), (None, None));
-        assert_eq!(limit("0::/b/job\n", ""), None);
+        assert_eq!(cgroup_limit("0::/b/job\n", ""), None);
     }
 
     #[test]
@@ -118,16 +119,19 @@ mod tests {
             format!("{cpu}34 32 0:31 {root} {point} rw,relatime - cgroup cgroup rw,memory\n")
         };
         let job = "5:cpu,cpuacct:/x\n4:memory:/slurm/job_7/s\n0::/\n";
-        assert_eq!(limit(job, &mount("/")), Some(5000));
+        assert_eq!(cgroup_limit(job, &mount("/")), Some(5000));
         let inside = "4:memory:/docker/ab/slurm/job_7\n";
-        assert_eq!(limit(inside, &mount("/docker/ab")), Some(5000));
-        assert_eq!(limit("4:memory:/../other\n", &mount("/docker/ab")), Some(9223372036854771712));
+        assert_eq!(cgroup_limit(inside, &mount("/docker/ab")), Some(5000));
+        assert_eq!(
+            cgroup_limit("4:memory:/../other\n", &mount("/docker/ab")),
+            Some(9223372036854771712)
+        );
     }
 
     #[test]
     fn this_machine_has_memory() {
         let text = std::fs::read_to_string("/proc/meminfo").unwrap();
-        assert!((1 << 20..=machine(&text).unwrap()).contains(&total().unwrap()));
-        assert_eq!(machine("MemFree: 1 kB\nMemTotal:       2048 kB\n"), Some(2 << 20));
+        assert!((1 << 20..=parse_mem_total(&text).unwrap()).contains(&total().unwrap()));
+        assert_eq!(parse_mem_total("MemFree: 1 kB\nMemTotal:       2048 kB\n"), Some(2 << 20));
     }
 }

@@ -21,7 +21,7 @@ use crate::id::BlobHash;
 
 /// Maximum number of hashes in one [`HaveBlobs`], which keeps the request and the response well
 /// below [`MAX_ARCHIVE_BYTES`](super::MAX_ARCHIVE_BYTES).
-pub const MAX_HAVE: usize = 1024;
+pub const MAX_HAVE_HASHES: usize = 1024;
 /// Maximum size of an encoded [`BulkReply`], in bytes. It is checked before allocation.
 pub const MAX_REPLY: usize = 1024;
 /// Maximum length of a reason in a [`BulkReply`], in bytes, so that it fits into [`MAX_REPLY`].
@@ -41,29 +41,29 @@ pub enum BulkReply {
     /// The blob exists and has this size.
     Found(u64),
     /// The receiver is ready for the data.
-    Go,
+    Proceed,
     NotFound,
     /// The blob is durable on the receiver's disk.
     Stored,
     /// The request failed for this reason.
-    Refused(String),
+    Rejected(String),
     /// The receiver's disk has too little free space; the text says how much.
     Full(String),
 }
 
 impl BulkReply {
     /// A `Rejected` reply, with the reason truncated to [`MAX_REASON`] bytes.
-    pub fn refused(reason: impl Into<String>) -> Self {
-        Self::Refused(cut(reason.into()))
+    pub fn rejected(reason: impl Into<String>) -> Self {
+        Self::Rejected(truncate_reason(reason.into()))
     }
 
     /// A `Full` reply, with the reason truncated to [`MAX_REASON`] bytes.
     pub fn full(reason: impl Into<String>) -> Self {
-        Self::Full(cut(reason.into()))
+        Self::Full(truncate_reason(reason.into()))
     }
 }
 
-fn cut(mut reason: String) -> String {
+fn truncate_reason(mut reason: String) -> String {
     if reason.len() > MAX_REASON {
         let mut end = MAX_REASON;
         while !reason.is_char_boundary(end) {
@@ -80,7 +80,7 @@ pub struct HaveBlobs(pub Vec<BlobHash>);
 
 /// The blobs of a [`HaveBlobs`] that the responding node lacks.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub struct LackingBlobs(pub Vec<BlobHash>);
+pub struct MissingBlobs(pub Vec<BlobHash>);
 
 #[cfg(test)]
 mod tests {
@@ -88,15 +88,15 @@ mod tests {
     use crate::wire::{decode, encode};
 
     #[test]
-    fn a_refusal_of_any_length_fits_its_frame() {
-        let reply = BulkReply::refused("ä".repeat(MAX_REASON));
+    fn a_rejection_of_any_length_fits_its_frame() {
+        let reply = BulkReply::rejected("ä".repeat(MAX_REASON));
         let bytes = encode(&reply);
         assert!(bytes.len() <= MAX_REPLY, "{} bytes", bytes.len());
         assert_eq!(decode::<BulkReply>("reply", &bytes), Ok(reply));
     }
 
     #[test]
-    fn any_cut_or_flipped_message_is_read_or_refused_without_a_panic() {
+    fn truncated_or_corrupt_messages_do_not_panic() {
         let whole = encode(&BlobBulk::Store(BlobHash::of(b"x"), 7));
         for at in 0..whole.len() {
             let _ = decode::<BlobBulk>("bulk", &whole[..at]);
@@ -105,7 +105,7 @@ mod tests {
             let _ = decode::<BlobBulk>("bulk", &flipped);
         }
         assert!(decode::<BlobBulk>("bulk", &[]).is_err());
-        let have = encode(&HaveBlobs(vec![BlobHash::of(b"x"); MAX_HAVE]));
-        assert!(have.len() < crate::wire::MAX_HEAD / 2);
+        let have = encode(&HaveBlobs(vec![BlobHash::of(b"x"); MAX_HAVE_HASHES]));
+        assert!(have.len() < crate::wire::MAX_ARCHIVE_BYTES / 2);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 
-use super::tar::{self, TarError, TarKind, TarMember, TarPiece, TarReader};
+use super::tar::{self, TarError, TarEvent, TarKind, TarMember, TarReader};
 
 pub const MAGIC: &[u8] = b"faasm-files 1\n";
 /// Reserved member: the stdin of rank 0. It comes last, because other ranks get only what precedes
@@ -15,30 +15,30 @@ pub const STDIN: &str = ".stdin";
 pub const ENVIRONMENT: &str = ".environment";
 /// Reserved member of the output: the files that were omitted because of the size limit, one per
 /// line.
-pub const LEFT_OUT: &str = ".left-out";
+pub const OMITTED: &str = ".left-out";
 /// Reserved member: the absolute path of the client's working directory, followed by the absolute
 /// paths outside it that the command line names. Each is NUL-terminated.
-pub const HOME: &str = ".faasm/home";
+pub const WORKING_DIRECTORY: &str = ".faasm/home";
 /// Replaces the leading slash in the absolute path of a file outside the working directory.
-pub const OUTSIDE: &str = ".faasm/outside/";
+pub const OUTSIDE_PREFIX: &str = ".faasm/outside/";
 /// Reserved member: the input files that are uploaded only when a rank reads them; see
 /// [`LazyBundleFile`].
-pub const LATE: &str = ".faasm/late";
+pub const LAZY_FILES: &str = ".faasm/late";
 /// Reserved member of the output: the NUL-terminated paths of the input files that ranks removed.
 pub const REMOVED: &str = ".faasm/removed";
 /// Reserved member of the output: the call output of rank 0. A client sends an empty one to request
 /// this member and [`REMOVED`] together with the files.
 pub const OUTPUT: &str = ".faasm/output";
 /// Minimum and maximum space reserved for [`OMITTED`], including its header, in bytes.
-const LEFT_OUT_ROOM: (u64, u64) = (16 << 10, 1 << 20);
+const OMITTED_CAPACITY: (u64, u64) = (16 << 10, 1 << 20);
 /// Maximum size of the environment, in bytes.
 pub const MAX_ENVIRONMENT: usize = 64 << 10;
 /// Upper bound on a member's header and padding, in bytes, unless it has a long name.
-pub const COST: u64 = 2 * BLOCK as u64;
+pub const MEMBER_OVERHEAD: u64 = 2 * BLOCK as u64;
 /// Maximum number of files in a bundle. It allows for several ranks that each write thousands.
 pub const MAX_FILES: usize = 250_000;
 /// Maximum number of input files of a job.
-pub const MAX_GIVEN: usize = 200_000;
+pub const MAX_INPUT_FILES: usize = 200_000;
 /// Maximum length of a path, in bytes.
 pub const MAX_PATH: usize = 1024;
 /// Maximum length of a symbolic link's target, in bytes, as in a file tree.
@@ -50,7 +50,7 @@ const BLOCK: usize = tar_core::HEADER_SIZE;
 
 /// Removes `.` and repeated slashes from a path, and resolves `..` without going above the root.
 /// Returns `None` if the path is too long or contains a NUL.
-pub fn normal(path: &str) -> Option<String> {
+pub fn normalize_path(path: &str) -> Option<String> {
     if path.len() > MAX_PATH || path.contains('\0') {
         return None;
     }
@@ -68,14 +68,14 @@ pub fn normal(path: &str) -> Option<String> {
 }
 
 /// The permissions of a file for which none are given.
-pub const MODE: u32 = 0o644;
+pub const DEFAULT_MODE: u32 = 0o644;
 
 /// A file, directory or symbolic link in a bundle.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BundleMember {
     /// The path of a directory ends with a slash.
     pub path: String,
-    pub content: Bytes,
+    pub read_content: Bytes,
     /// POSIX permission bits.
     pub mode: u32,
     /// The target, if this is a symbolic link.
@@ -84,84 +84,84 @@ pub struct BundleMember {
 
 /// Appends a file, or a directory if the path ends with a slash.
 pub fn append(archive: &mut Vec<u8>, path: &str, content: &[u8]) {
-    append_with(archive, path, content, MODE);
+    append_with_mode(archive, path, content, DEFAULT_MODE);
 }
 
 /// Like [`append`], with explicit permissions.
-pub fn append_with(archive: &mut Vec<u8>, path: &str, content: &[u8], mode: u32) {
-    let kind = if path.ends_with('/') { TarKind::Folder } else { TarKind::File };
-    member(archive, path, (kind, mode), content);
+pub fn append_with_mode(archive: &mut Vec<u8>, path: &str, content: &[u8], mode: u32) {
+    let kind = if path.ends_with('/') { TarKind::Directory } else { TarKind::File };
+    append_member(archive, path, (kind, mode), content);
 }
 
 /// Appends a symbolic link. Older readers skip it.
 pub fn append_link(archive: &mut Vec<u8>, path: &str, target: &str) {
-    member(archive, path, (TarKind::Link(target.to_owned()), 0o777), b"");
+    append_member(archive, path, (TarKind::Link(target.to_owned()), 0o777), b"");
 }
 
 /// The metadata of an input file that is uploaded lazily.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LateFile {
+pub struct LazyBundleFile {
     pub path: String,
     pub size: u64,
     pub mode: u32,
 }
 
 /// The last entry of [`LAZY_FILES`] if small files are packed by
-/// [`LazyFilePacker`](crate::wire::late::LazyFilePacker). Its size is impossible, so older nodes
+/// [`LazyFilePacker`](crate::wire::lazy_upload::LazyFilePacker). Its size is impossible, so older nodes
 /// skip it and request each file separately.
-pub fn together() -> LateFile {
-    LateFile { path: ".faasm/together".to_owned(), size: u64::MAX, mode: 0 }
+pub fn packing_marker() -> LazyBundleFile {
+    LazyBundleFile { path: ".faasm/together".to_owned(), size: u64::MAX, mode: 0 }
 }
 
 /// Encodes [`LAZY_FILES`]: for each file its size, octal mode and path, terminated by a NUL.
-pub fn late(files: &[LateFile]) -> Vec<u8> {
+pub fn encode_lazy_files(files: &[LazyBundleFile]) -> Vec<u8> {
     let texts: Vec<_> =
         files.iter().map(|file| format!("{} {:o} {}", file.size, file.mode, file.path)).collect();
-    with_nuls(texts.iter().map(String::as_str))
+    encode_strings(texts.iter().map(String::as_str))
 }
 
 /// Decodes [`LAZY_FILES`], or returns `None` if it is malformed.
-pub fn late_files(content: &[u8]) -> Option<Vec<LateFile>> {
+pub fn decode_lazy_files(content: &[u8]) -> Option<Vec<LazyBundleFile>> {
     let read = |text: &str| {
         let mut parts = text.splitn(3, ' ');
         let (size, mode, path) = (parts.next()?, parts.next()?, parts.next()?);
         let mode = u32::from_str_radix(mode, 8).ok()? & 0o7777;
-        let path = normal(path).filter(|path| !path.is_empty())?;
-        Some(LateFile { path, size: size.parse().ok()?, mode })
+        let path = normalize_path(path).filter(|path| !path.is_empty())?;
+        Some(LazyBundleFile { path, size: size.parse().ok()?, mode })
     };
-    texts(content).map(read).collect()
+    decode_strings(content).map(read).collect()
 }
 
 /// Decodes [`ENVIRONMENT`], skipping invalid entries.
-pub fn environment(content: &[u8]) -> Vec<String> {
+pub fn decode_environment(content: &[u8]) -> Vec<String> {
     let content = &content[..content.len().min(MAX_ENVIRONMENT)];
     let texts = content.split(|byte| *byte == 0).filter_map(|text| std::str::from_utf8(text).ok());
     texts.filter(|text| text.find('=').is_some_and(|at| at > 0)).map(str::to_owned).collect()
 }
 
 /// Decodes NUL-terminated strings, as in [`WORKING_DIRECTORY`] and [`REMOVED`].
-pub fn texts(content: &[u8]) -> impl Iterator<Item = &str> {
+pub fn decode_strings(content: &[u8]) -> impl Iterator<Item = &str> {
     let texts = content.split(|byte| *byte == 0).filter_map(|text| std::str::from_utf8(text).ok());
     texts.filter(|text| !text.is_empty())
 }
 
 /// Encodes strings with a NUL after each.
-pub fn with_nuls<'t>(texts: impl IntoIterator<Item = &'t str>) -> Vec<u8> {
+pub fn encode_strings<'t>(texts: impl IntoIterator<Item = &'t str>) -> Vec<u8> {
     texts.into_iter().flat_map(|text| text.bytes().chain([0])).collect()
 }
 
 /// The space to reserve for [`OMITTED`] in an archive of at most `max` bytes.
-pub fn left_out_room(most: u64) -> u64 {
-    (most / 16).clamp(LEFT_OUT_ROOM.0, LEFT_OUT_ROOM.1)
+pub fn omitted_capacity(max: u64) -> u64 {
+    (max / 16).clamp(OMITTED_CAPACITY.0, OMITTED_CAPACITY.1)
 }
 
 /// Encodes [`OMITTED`]: as many paths as fit into `capacity`, followed by a count of the rest.
-pub fn left_out(paths: &[impl AsRef<str>], room: u64) -> Vec<u8> {
-    let room = usize::try_from(room).unwrap_or(usize::MAX);
+pub fn encode_omitted(paths: &[impl AsRef<str>], capacity: u64) -> Vec<u8> {
+    let capacity = usize::try_from(capacity).unwrap_or(usize::MAX);
     let mut text = String::new();
-    for (done, path) in paths.iter().map(AsRef::as_ref).enumerate() {
-        if text.len() + path.len() + 2 * BLOCK + 100 > room {
-            text.push_str(&format!("and {} more\n", paths.len() - done));
+    for (listed, path) in paths.iter().map(AsRef::as_ref).enumerate() {
+        if text.len() + path.len() + 2 * BLOCK + 100 > capacity {
+            text.push_str(&format!("and {} more\n", paths.len() - listed));
             break;
         }
         text.push_str(path);
@@ -176,9 +176,9 @@ pub fn finish(archive: &mut Vec<u8>) {
 }
 
 /// Writes the GNU format, because released clients do not read pax headers in a bundle.
-fn member(archive: &mut Vec<u8>, path: &str, (kind, mode): (TarKind, u32), content: &[u8]) {
+fn append_member(archive: &mut Vec<u8>, path: &str, (kind, mode): (TarKind, u32), content: &[u8]) {
     let size = content.len() as u64;
-    archive.extend(TarMember { path: path.to_owned(), kind, mode, size, modified: 0 }.gnu_head());
+    archive.extend(TarMember { path: path.to_owned(), kind, mode, size, modified: 0 }.gnu_header());
     archive.extend_from_slice(content);
     archive.resize(archive.len() + tar::padding(size), 0);
 }
@@ -187,7 +187,7 @@ fn member(archive: &mut Vec<u8>, path: &str, (kind, mode): (TarKind, u32), conte
 /// a directory ends with a slash.
 pub fn files(bundle: &Bytes) -> Result<Vec<(String, Bytes)>, &'static str> {
     let files = members(bundle)?.into_iter().filter(|member| member.target.is_none());
-    Ok(files.map(|member| (member.path, member.content)).collect())
+    Ok(files.map(|member| (member.path, member.read_content)).collect())
 }
 
 /// The files, directories and symbolic links of a bundle. A hard link becomes a copy. As in tar,
@@ -196,20 +196,20 @@ pub fn files(bundle: &Bytes) -> Result<Vec<(String, Bytes)>, &'static str> {
 pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
     let archive = bundle.strip_prefix(MAGIC).ok_or("the bundle header is missing")?;
     let mut reader = TarReader::default();
-    reader.take(bundle.slice_ref(archive));
+    reader.feed(bundle.slice_ref(archive));
     reader.close();
     let (mut found, mut index) = (Vec::<BundleMember>::new(), HashMap::<String, usize>::new());
     let mut expansion = MAX_EXPANSION;
-    while let Some(TarPiece::Member(member)) = next_piece(&mut reader)? {
-        let content = content(&mut reader, member.size, &mut expansion)?;
-        let mut path =
-            normal(&member.path).ok_or("a path is longer than 1,024 bytes or contains a NUL")?;
+    while let Some(TarEvent::Member(member)) = next_event(&mut reader)? {
+        let content = read_content(&mut reader, member.size, &mut expansion)?;
+        let mut path = normalize_path(&member.path)
+            .ok_or("a path is longer than 1,024 bytes or contains a NUL")?;
         let (content, mode, target) = match member.kind {
             TarKind::Special => continue,
             // The root always exists.
-            TarKind::Folder if path.is_empty() => continue,
+            TarKind::Directory if path.is_empty() => continue,
             _ if path.is_empty() => return Err("a file has an empty path"),
-            TarKind::Folder => {
+            TarKind::Directory => {
                 path.push('/');
                 (content, member.mode, None)
             }
@@ -219,18 +219,19 @@ pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
             }
             TarKind::Link(target) => (content, member.mode, Some(target)),
             TarKind::HardLink(target) => {
-                let earlier = normal(&target).and_then(|target| found.get(*index.get(&target)?));
+                let earlier =
+                    normalize_path(&target).and_then(|target| found.get(*index.get(&target)?));
                 let earlier =
                     earlier.ok_or("the target of a hard link is missing from the archive")?;
                 if earlier.path != path {
-                    expand(&mut expansion, earlier.content.len() as u64)?;
+                    expand(&mut expansion, earlier.read_content.len() as u64)?;
                 }
-                (earlier.content.clone(), earlier.mode, earlier.target.clone())
+                (earlier.read_content.clone(), earlier.mode, earlier.target.clone())
             }
         };
         let is_reserved =
-            path.starts_with(".faasm/") || [STDIN, ENVIRONMENT, LEFT_OUT].contains(&path.as_str());
-        let member = BundleMember { path, content, mode, target };
+            path.starts_with(".faasm/") || [STDIN, ENVIRONMENT, OMITTED].contains(&path.as_str());
+        let member = BundleMember { path, read_content: content, mode, target };
         match index.get(&member.path).and_then(|at| found.get_mut(*at)) {
             Some(earlier) if !is_reserved => *earlier = member,
             _ => {
@@ -246,8 +247,8 @@ pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
 }
 
 /// A bundle arrives whole, so its end-of-archive marker is optional.
-fn next_piece(reader: &mut TarReader) -> Result<Option<TarPiece>, &'static str> {
-    match reader.next_piece() {
+fn next_event(reader: &mut TarReader) -> Result<Option<TarEvent>, &'static str> {
+    match reader.next_event() {
         Ok(piece) => Ok(piece),
         Err(TarError::MissingEnd) => Ok(None),
         Err(TarError::Truncated) => Err("the archive is truncated"),
@@ -258,13 +259,17 @@ fn next_piece(reader: &mut TarReader) -> Result<Option<TarPiece>, &'static str> 
 }
 
 /// Reads the content of a member: a view of the bundle, unless the member is sparse.
-fn content(reader: &mut TarReader, size: u64, expansion: &mut u64) -> Result<Bytes, &'static str> {
+fn read_content(
+    reader: &mut TarReader,
+    size: u64,
+    expansion: &mut u64,
+) -> Result<Bytes, &'static str> {
     let mut content = Vec::new();
     while (content.len() as u64) < size {
-        match next_piece(reader)? {
-            Some(TarPiece::Bytes(bytes)) if bytes.len() as u64 == size => return Ok(bytes),
-            Some(TarPiece::Bytes(bytes)) => content.extend_from_slice(&bytes),
-            Some(TarPiece::Hole(len)) => {
+        match next_event(reader)? {
+            Some(TarEvent::Bytes(bytes)) if bytes.len() as u64 == size => return Ok(bytes),
+            Some(TarEvent::Bytes(bytes)) => content.extend_from_slice(&bytes),
+            Some(TarEvent::Hole(len)) => {
                 expand(expansion, len)?;
                 content.resize(content.len() + len as usize, 0);
             }
@@ -274,8 +279,8 @@ fn content(reader: &mut TarReader, size: u64, expansion: &mut u64) -> Result<Byt
     Ok(content.into())
 }
 
-fn expand(left: &mut u64, len: u64) -> Result<(), &'static str> {
-    *left = left
+fn expand(budget: &mut u64, len: u64) -> Result<(), &'static str> {
+    *budget = budget
         .checked_sub(len)
         .ok_or("holes and hard links expand the archive by more than 64 MiB")?;
     Ok(())
@@ -283,15 +288,15 @@ fn expand(left: &mut u64, len: u64) -> Result<(), &'static str> {
 
 /// Strips a bundle down to the metadata that ranks need, and the stdin for rank 0. Input that is
 /// not a bundle goes only to rank 0.
-pub fn without_files(bundle: &Bytes, is_first: bool) -> Bytes {
+pub fn without_files(bundle: &Bytes, is_rank_zero: bool) -> Bytes {
     let Ok(members) = members(bundle) else {
-        return if is_first { bundle.clone() } else { Bytes::new() };
+        return if is_rank_zero { bundle.clone() } else { Bytes::new() };
     };
     let mut rest = MAGIC.to_vec();
-    let told = [ENVIRONMENT, HOME, OUTPUT];
+    let metadata = [ENVIRONMENT, WORKING_DIRECTORY, OUTPUT];
     for member in members {
-        if told.contains(&member.path.as_str()) || (is_first && member.path == STDIN) {
-            append(&mut rest, &member.path, &member.content);
+        if metadata.contains(&member.path.as_str()) || (is_rank_zero && member.path == STDIN) {
+            append(&mut rest, &member.path, &member.read_content);
         }
     }
     finish(&mut rest);
@@ -303,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_put_in_comes_out() {
+    fn a_bundle_round_trips() {
         let long = format!("{}/file", "subdir".repeat(30));
         let mut bundle = MAGIC.to_vec();
         for (path, content) in [("in.lj", &b"a"[..]), ("pots/./../x", &[7; 1000]), (&long, b"")] {
@@ -337,7 +342,7 @@ mod tests {
         let (mut bundle, long) = (MAGIC.to_vec(), "t".repeat(300));
         append_link(&mut bundle, "latest", "run-7");
         append_link(&mut bundle, &format!("{long}/x"), &long);
-        append_with(&mut bundle, "plot.sh", b"#!", 0o755);
+        append_with_mode(&mut bundle, "plot.sh", b"#!", 0o755);
         finish(&mut bundle);
         let bundle = Bytes::from(bundle);
         let found = members(&bundle).unwrap();
@@ -347,17 +352,17 @@ mod tests {
     }
 
     #[test]
-    fn an_environment_is_its_texts_and_nothing_else() {
+    fn invalid_environment_entries_are_skipped() {
         let content = b"A=1\0B=x=y\0=none\0none\0\xff=1\0C=\0";
-        assert_eq!(environment(content), ["A=1", "B=x=y", "C="]);
-        assert!(environment(&vec![b'='; MAX_ENVIRONMENT + 1]).is_empty());
+        assert_eq!(decode_environment(content), ["A=1", "B=x=y", "C="]);
+        assert!(decode_environment(&vec![b'='; MAX_ENVIRONMENT + 1]).is_empty());
     }
 
     #[test]
     fn paths_stay_below_the_root() {
-        assert_eq!(normal("/../../a//b/./c/..").unwrap(), "a/b");
-        assert_eq!(normal("..").unwrap(), "");
-        assert_eq!(normal("a\0b"), None);
-        assert_eq!(normal(&"a".repeat(MAX_PATH + 1)), None);
+        assert_eq!(normalize_path("/../../a//b/./c/..").unwrap(), "a/b");
+        assert_eq!(normalize_path("..").unwrap(), "");
+        assert_eq!(normalize_path("a\0b"), None);
+        assert_eq!(normalize_path(&"a".repeat(MAX_PATH + 1)), None);
     }
 }

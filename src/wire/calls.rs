@@ -7,9 +7,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::errno::CallError;
 use crate::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use crate::wire::function::FunctionLimits;
-use crate::wire::jobs::{JobMessage, JobRecord, JobRequest, RankEnd, RankSummary};
+use crate::wire::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
 use crate::wire::load::NodeLoad;
-use crate::wire::mpi::RankSeat;
+use crate::wire::mpi::RankAssignment;
 use crate::wire::records::{CallRow, ListRows};
 
 /// Inputs, outputs and logs up to this many bytes travel with the message.
@@ -29,11 +29,11 @@ pub enum CallEntry {
 pub struct TreeContext {
     pub root: CallId,
     /// The coordinator of the root call. The tree is aborted if that node is lost.
-    pub home: NodeId,
+    pub coordinator: NodeId,
     /// The fencing token of a durable call, or 0 for other calls.
-    pub term: u32,
+    pub fencing_token: u32,
     /// The time until the tree's deadline when the message was sent, in milliseconds.
-    pub left_ms: u64,
+    pub remaining_ms: u64,
     /// The number of ancestors of this call.
     pub depth: u32,
     /// W3C trace id of the tree.
@@ -65,18 +65,18 @@ pub struct StartCall {
     pub args: Vec<String>,
     pub tree: TreeContext,
     /// The calls between the root and this one, ending with its parent.
-    pub above: Vec<CallId>,
+    pub ancestors: Vec<CallId>,
     /// Whether the call may queue on the receiver if no run permit is free.
     pub may_queue: bool,
     /// For a rank of an MPI job: its assignment, and the ticket of the instance permit that the
     /// receiver has reserved for it.
-    pub seat: Option<(RankSeat, u64)>,
+    pub rank_assignment: Option<(RankAssignment, u64)>,
 }
 
 /// The work that one node did for one function of a tree. The root's record aggregates these.
 #[derive(Archive, Serialize, Deserialize, serde::Serialize, Clone, PartialEq, Eq, Debug)]
 pub struct FunctionWork {
-    #[serde(serialize_with = "as_text")]
+    #[serde(serialize_with = "serialize_node")]
     pub node: NodeId,
     /// The function's name, or `name@table-index` for a call through a function pointer.
     pub function: String,
@@ -86,7 +86,7 @@ pub struct FunctionWork {
     pub busy_us: u64,
 }
 
-fn as_text<S: serde::Serializer>(node: &NodeId, s: S) -> Result<S::Ok, S::Error> {
+fn serialize_node<S: serde::Serializer>(node: &NodeId, s: S) -> Result<S::Ok, S::Error> {
     s.collect_str(node)
 }
 
@@ -96,7 +96,7 @@ pub enum PayloadRef {
     /// This many bytes of the message's body, after those of the preceding fields.
     Inline(u64),
     /// On the node that produced it.
-    At(PayloadLocation),
+    Remote(PayloadLocation),
     /// In the record of a durable call.
     Recorded(RecordedBytes),
 }
@@ -104,7 +104,7 @@ pub enum PayloadRef {
 /// A byte range in the record of a durable call.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordedBytes {
-    pub from: u64,
+    pub offset: u64,
     pub len: u64,
 }
 
@@ -123,7 +123,7 @@ impl PayloadRef {
     pub fn len(&self) -> u64 {
         match self {
             Self::Inline(len) => *len,
-            Self::At(at) => at.len,
+            Self::Remote(at) => at.len,
             Self::Recorded(bytes) => bytes.len,
         }
     }
@@ -158,18 +158,18 @@ pub struct CallDone {
     /// The sender's guest clock, in nanoseconds since 1970. Older nodes send a message counter.
     pub clock: u64,
     /// The sender's current capacity.
-    pub room: RoomReport,
+    pub capacity: CapacityReport,
     /// How the rank exited, if the call was a rank of a job.
-    pub rank: Option<RankEnd>,
+    pub rank: Option<RankExitReport>,
 }
 
 /// A node's current capacity, which is piggybacked on every response.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct RoomReport {
+pub struct CapacityReport {
     /// The number of calls that it can start immediately.
-    pub free_slots: u32,
+    pub free_run_permits: u32,
     /// The number of additional instances that it can hold.
-    pub free_places: u32,
+    pub free_instance_permits: u32,
     /// Calls that are running and not blocked.
     pub running: u32,
     /// Calls that have started and not completed.
@@ -182,9 +182,9 @@ pub enum CallMessage {
     /// Starts a call. The body is its input.
     Start(StartCall),
     /// The sender has admitted the call and holds an instance permit for it.
-    Accepted(CallId, Attempt, RoomReport),
+    Accepted(CallId, Attempt, CapacityReport),
     /// The sender did not admit the call, for lack of capacity or of a quorum.
-    Refused(CallId, Attempt, CallError, RoomReport),
+    Rejected(CallId, Attempt, CallError, CapacityReport),
     Done(CallDone),
     /// Cancels this attempt, all earlier ones, and their descendants. It may overtake the `Start`
     /// of that attempt.
@@ -192,11 +192,11 @@ pub enum CallMessage {
     /// Cancels every call of the tree with this root, up to and including this fencing token.
     CancelTree(CallId, u32),
     /// Cancels all descendants of this call, which may itself have completed.
-    CancelBelow(CallId),
+    CancelDescendants(CallId),
     /// Stores a copy of this record. The body has the inline output, then the inline log.
-    Keep(Box<CallRecord>),
+    StoreRecord(Box<CallRecord>),
     /// This call or one of its descendants is queued for a global lock.
-    Involved(CallId),
+    WaitsForLock(CallId),
     /// A message about this job.
     Job(CallId, JobMessage),
 }
@@ -220,11 +220,11 @@ pub struct CallRecord {
     /// The parent, if the call was chained.
     pub parent: Option<CallId>,
     /// The call's coordinator.
-    pub home: NodeId,
-    pub home_incarnation: Incarnation,
+    pub coordinator: NodeId,
+    pub coordinator_incarnation: Incarnation,
     /// The log index that opened the coordinator's session. The coordinator does not report the
     /// call's outcome once that session has ended.
-    pub home_session: u64,
+    pub coordinator_session: u64,
     /// The node that runs or ran it.
     pub node: Option<NodeId>,
     pub attempt: Attempt,
@@ -253,14 +253,14 @@ pub enum CallRequest {
     /// Cancels every call of the tree with this root, up to and including this fencing token, and
     /// rejects further ones. The reply is `Done` once none runs on the receiver and their locks are
     /// released.
-    Clear(CallId, u32),
+    FenceTree(CallId, u32),
     /// Cancels the call if the receiver coordinates or runs it.
     Cancel(CallId),
     /// Lists the receiver's live calls, ordered by time and id. The fields are the maximum number,
     /// an optional user, and the position after which to start.
     List(u32, Option<String>, Option<(u64, CallId)>),
     /// Lists the non-durable calls that the receiver remembers or coordinates.
-    Recorded(ListRows),
+    ListRecords(ListRows),
     /// The sender is stopping, and the receiver should fetch this user's payload of this size. The
     /// reply is `Done` once the receiver has it.
     TakeOver(String, PayloadKey, u64),
@@ -305,7 +305,7 @@ pub enum CallBulk {
     /// The input of this attempt, which the receiver dispatched.
     Input(CallId, Attempt),
     /// An output or log that the receiver stores.
-    Kept(PayloadKey),
+    Payload(PayloadKey),
 }
 
 /// The response to a [`CallRequest`].
@@ -321,13 +321,13 @@ pub enum CallReply {
     /// The response to [`CallRequest::ListRecords`].
     Rows(Vec<CallRow>),
     /// The request has not completed yet and should be repeated.
-    NotYet,
+    Pending,
     /// The receiver has capacity for only this many ranks.
-    NoRoom(u32),
+    InsufficientCapacity(u32),
     /// The body has data from the requested offset. The flag is set at the end of the stream.
-    Text(bool),
+    Data(bool),
     /// All bytes before this offset were accepted.
-    Taken(u64),
+    AcceptedUpTo(u64),
     /// The response to [`CallRequest::Completed`].
     Completed(Vec<CallId>),
 }

@@ -4,7 +4,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::{BlobHash, Incarnation, NodeId};
 use crate::wire::function::{FunctionEntry, FunctionPut};
-use crate::wire::locks::{LockAnswer, LockCommand};
+use crate::wire::locks::{LockCommand, LockResponse};
 use crate::wire::members::{KeyHash, MemberCommand};
 use crate::wire::shards::ShardCommand;
 use crate::wire::users::UserCommand;
@@ -38,7 +38,7 @@ pub enum ConsensusCommand {
         /// The public key that it presents, which must be registered for it if any key is.
         key: Option<KeyHash>,
         /// The random id of its Raft log. A different id means that the log was lost.
-        birth: u64,
+        log_id: u64,
     },
     /// Ends a session. The leader proposes it when a session is not renewed, and a node when it
     /// stops.
@@ -52,7 +52,7 @@ pub enum ConsensusCommand {
     Shards(Box<ShardCommand>),
     Lock(Box<LockCommand>),
     /// Registers a function that has settings.
-    PutFunctionWith(Box<FunctionPut>),
+    PutFunctionWithSettings(Box<FunctionPut>),
 }
 
 /// The state machine's response to a [`ConsensusCommand`].
@@ -60,13 +60,13 @@ pub enum ConsensusCommand {
 pub enum CommandResponse {
     Done,
     NotFound,
-    Refused(String),
+    Rejected(String),
     /// The node has joined with this id.
     Joined(NodeId),
     /// The command would exceed a quota of the user, which the text names.
     OverQuota(String),
     /// The response to [`ConsensusCommand::Lock`].
-    Lock(Box<LockAnswer>),
+    Lock(Box<LockResponse>),
 }
 
 /// Identifies a session. One incarnation of a node may have several in succession.
@@ -112,7 +112,7 @@ pub struct RenewalRequest {
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ConsensusMessage {
     /// A fragment of a Raft message. Its data is the body.
-    Raft(MessagePart),
+    Raft(RaftFragmentHeader),
     /// The sender's proposals, forwarded to the leader.
     Propose(Vec<LogProposal>),
     Renew(RenewalRequest),
@@ -124,34 +124,34 @@ pub enum ConsensusMessage {
     },
     /// Presents the sender's log id, if it has not been admitted yet or has no leader.
     JoinRequest {
-        birth: u64,
+        log_id: u64,
         /// Whether the sender is bootstrapping the cluster. Otherwise only the leader may admit it.
-        founds: bool,
+        is_bootstrap: bool,
     },
     /// The response to [`ConsensusMessage::JoinRequest`], and to Raft messages from removed nodes.
-    JoinAnswer(JoinVerdict),
+    JoinResponse(JoinVerdict),
 }
 
 /// Whether a node may participate in Raft.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum JoinVerdict {
     /// The log id does not conflict with any known one.
-    Noted,
+    Accepted,
     /// The node had a different log before.
-    Lost,
+    LogLost,
     /// The node was removed from the cluster.
     Removed,
 }
 
 /// The header of one fragment of a Raft message. Fragments are consecutive on the stream.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MessagePart {
+pub struct RaftFragmentHeader {
     /// A number that is unique to the Raft message.
     pub message: u64,
     /// The index of this fragment, from 0.
-    pub part: u32,
+    pub index: u32,
     /// The number of fragments, at least 1.
-    pub parts: u32,
+    pub count: u32,
 }
 
 /// A request whose response is a [`ConsensusResponse`].
@@ -166,7 +166,7 @@ pub enum ConsensusRequest {
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ConsensusAnswer {
+pub enum ConsensusResponse {
     /// The node's applied index.
     Applied(u64),
 }

@@ -42,13 +42,13 @@ impl FunctionLimits {
     /// Largest linear memory, in bytes: all of a 32-bit address space.
     pub const MAX_MEMORY: u64 = 4 << 30;
     /// The minimum number of bytes retained of a rank's log, which is a job's main output.
-    pub const RANK_LOG: u64 = 16 << 20;
+    pub const MIN_RANK_LOG: u64 = 16 << 20;
     /// The minimum number of bytes that a rank may print for a client that follows the running job.
-    pub const RANK_PRINTS: u64 = 16 << 30;
+    pub const MIN_RANK_STREAM: u64 = 16 << 30;
 
     /// The number of bytes retained of a rank's log.
     pub fn rank_log(&self) -> u64 {
-        self.log.max(Self::RANK_LOG)
+        self.log.max(Self::MIN_RANK_LOG)
     }
 }
 
@@ -194,7 +194,7 @@ impl std::str::FromStr for RetryCause {
 }
 
 /// A day, in seconds.
-const DAY: u64 = 24 * 3600;
+const SECONDS_PER_DAY: u64 = 24 * 3600;
 
 fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
     *number == T::default()
@@ -202,15 +202,15 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
 
 impl FunctionSettings {
     /// Maximum size of the JSON form, in bytes, because it is part of a Raft log entry.
-    pub const MAX: usize = 12 << 10;
+    pub const MAX_JSON_BYTES: usize = 12 << 10;
     /// Maximum number of concurrent threads of one call, including the main thread.
     pub const MAX_THREADS: u32 = 4_096;
     /// The environment variable with which a job overrides the `threads` setting for its ranks.
     pub const THREADS_VARIABLE: &str = "FAASM_THREADS";
 
     /// How long the record of a durable call is retained, in milliseconds.
-    pub fn keep_ms(&self) -> u64 {
-        1000 * if self.keep_s == 0 { DAY } else { self.keep_s }
+    pub fn retention_ms(&self) -> u64 {
+        1000 * if self.keep_s == 0 { SECONDS_PER_DAY } else { self.keep_s }
     }
 
     /// The stored form. It is JSON so that later versions can add fields.
@@ -220,8 +220,8 @@ impl FunctionSettings {
 
     /// Parses and validates the stored form. Errors never quote a value, which could be a secret.
     pub fn from_json(text: &str) -> Result<Self, String> {
-        if text.len() > Self::MAX {
-            let (len, max) = (text.len(), Self::MAX);
+        if text.len() > Self::MAX_JSON_BYTES {
+            let (len, max) = (text.len(), Self::MAX_JSON_BYTES);
             return Err(format!("the function settings take {len} bytes, but the limit is {max}"));
         }
         let settings: Self = serde_json::from_str(text).map_err(|error| {
@@ -277,14 +277,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_are_read_back_and_errors_tell_no_secret() {
+    fn settings_round_trip_and_errors_leak_no_secrets() {
         let text = r#"{"environment":{"A":"1=2"},"secrets":{"KEY":"hidden"},"directory":"run"}"#;
         let settings = FunctionSettings::from_json(text).unwrap();
         assert_eq!(settings.to_json(), text);
         assert_eq!(FunctionSettings::from_json("{}"), Ok(FunctionSettings::default()));
         for bad in [r#"{"secrets":"hidden"}"#, r#"{"secrets":{"A=":"hidden"}}"#, "hidden"] {
-            let why = FunctionSettings::from_json(bad).unwrap_err();
-            assert!(!why.contains("hidden"), "{why}");
+            let reason = FunctionSettings::from_json(bad).unwrap_err();
+            assert!(!reason.contains("hidden"), "{reason}");
         }
     }
 }

@@ -87,8 +87,8 @@ impl HelloFields<'_> {
     }
 }
 
-fn malformed(why: String) -> MalformedMessage {
-    MalformedMessage { what: "hello", why }
+fn malformed(reason: String) -> MalformedMessage {
+    MalformedMessage { what: "hello", reason }
 }
 
 #[cfg(test)]
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_is_refused_and_no_changed_byte_panics() {
+    fn truncation_is_rejected_and_corruption_does_not_panic() {
         let bytes = hello().encode();
         for len in 0..bytes.len() {
             assert!(decode(&bytes[..len]).is_err(), "{len} bytes were taken");

@@ -11,7 +11,7 @@ pub enum JobMessage {
     /// The body is text that this rank printed.
     Printed(u32),
     /// This rank handles errors itself, so the failure of another rank does not abort the job.
-    Tolerates(u32),
+    ToleratesFailures(u32),
     /// Releases the instance permits that are reserved under this ticket.
     Release(u64),
 }
@@ -21,11 +21,11 @@ pub enum JobMessage {
 pub enum JobRequest {
     Reserve(ReserveRanks),
     /// The body is the job's stdin from this offset. The flag marks the end of the input.
-    Type(u64, bool),
+    WriteStdin(u64, bool),
     /// Reads the job's stdin from this offset. Only the node of rank 0 may send it.
-    Typed(u64),
+    ReadStdin(u64),
     /// The sender is about to change the job's files, and waits for the `Done` reply.
-    Writes,
+    WillWriteFiles,
 }
 
 /// Reserves instance permits for ranks of a job, either for all of them or for none.
@@ -42,7 +42,7 @@ pub struct ReserveRanks {
 
 /// The suffix of a rank's error that says where the rank was. The launcher splits it at " waited in
 /// " to group the ranks.
-pub fn waited(rank: u32, call: Option<&str>) -> String {
+pub fn rank_location_suffix(rank: u32, call: Option<&str>) -> String {
     match call {
         Some(call) => format!("; rank {rank} waited in {call}"),
         None => format!("; rank {rank} waited in non-MPI code"),
@@ -51,18 +51,18 @@ pub fn waited(rank: u32, call: Option<&str>) -> String {
 
 /// The text around the number of written files that the client did not download. Released clients
 /// parse it, so it must not change.
-const WROTE: (&str, &str) = ("files that its ranks wrote: ", ", kept for 10 minutes");
+const WRITTEN_FILES_NOTE: (&str, &str) = ("files that its ranks wrote: ", ", kept for 10 minutes");
 
 /// Appends the number of files that the ranks wrote to a job's note.
-pub fn wrote(said: &str, files: usize) -> String {
-    let separator = if said.is_empty() { "" } else { "; " };
-    format!("{said}{separator}{}{files}{}", WROTE.0, WROTE.1)
+pub fn note_written_files(note: &str, files: usize) -> String {
+    let separator = if note.is_empty() { "" } else { "; " };
+    format!("{note}{separator}{}{files}{}", WRITTEN_FILES_NOTE.0, WRITTEN_FILES_NOTE.1)
 }
 
 /// Extracts the number that [`note_written_files`] added, if any.
-pub fn written(note: &str) -> Option<usize> {
-    let (_, rest) = note.rsplit_once(WROTE.0)?;
-    rest.strip_suffix(WROTE.1)?.parse().ok()
+pub fn parse_written_files(note: &str) -> Option<usize> {
+    let (_, rest) = note.rsplit_once(WRITTEN_FILES_NOTE.0)?;
+    rest.strip_suffix(WRITTEN_FILES_NOTE.1)?.parse().ok()
 }
 
 /// The traffic from one rank to another.
@@ -81,18 +81,18 @@ pub struct SentTraffic {
 pub struct JobAbort {
     /// The code passed to `MPI_Abort`, or `None` if a rank failed.
     pub code: Option<i32>,
-    pub why: String,
+    pub reason: String,
 }
 
 /// How a rank exited.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
-pub struct RankEnd {
+pub struct RankExitReport {
     /// Whether it called `MPI_Init`.
-    pub begun: bool,
+    pub initialized: bool,
     /// Whether it called `MPI_Finalize`.
     pub finalized: bool,
     /// Whether it handled failures: it queried the failed ranks, or continued without them.
-    pub dealt: bool,
+    pub handled_failures: bool,
     /// Why its job was aborted, if it was.
     pub aborted: Option<JobAbort>,
     pub sent: Vec<SentTraffic>,
@@ -114,7 +114,7 @@ pub struct JobRecord {
     /// The number of ranks.
     pub ranks: u32,
     /// The current attempt, numbered like [`Attempt`](crate::id::Attempt).
-    pub epoch: u32,
+    pub attempt: u32,
     /// A human-readable description of what the job is waiting for or how it ended. It may be
     /// empty.
     pub note: String,
@@ -140,8 +140,8 @@ mod tests {
 
     #[test]
     fn how_many_files_ranks_wrote_is_read_from_a_record() {
-        assert_eq!(written(&wrote("", 3)), Some(3));
-        assert_eq!(written(&wrote("rank 1 failed", 12)), Some(12));
-        assert_eq!(written("rank 1 failed"), None);
+        assert_eq!(parse_written_files(&note_written_files("", 3)), Some(3));
+        assert_eq!(parse_written_files(&note_written_files("rank 1 failed", 12)), Some(12));
+        assert_eq!(parse_written_files("rank 1 failed"), None);
     }
 }

@@ -3,13 +3,13 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::calls::RoomReport;
+use super::calls::CapacityReport;
 use crate::id::Incarnation;
 
 /// Maximum number of the sender's module fingerprints, which keeps a datagram below 1,150 bytes.
 pub const MAX_MODULES: usize = 64;
 /// The same limit for a datagram that also carries rumors.
-pub const FEW_MODULES: usize = 8;
+pub const MAX_MODULES_WITH_RUMORS: usize = 8;
 /// Maximum number of other nodes in one datagram.
 pub const MAX_RUMORS: usize = 30;
 /// The number of module fingerprints in a rumor.
@@ -20,9 +20,9 @@ pub const RUMOR_TAGS: usize = 4;
 pub struct NodeLoad {
     /// Increases with every report of one incarnation, so that a reordered report can be dropped.
     pub seq: u64,
-    pub room: RoomReport,
+    pub capacity: CapacityReport,
     /// The total number of run permits.
-    pub slots: u32,
+    pub run_permits: u32,
     /// Calls waiting for a run permit.
     pub queued: u32,
     /// Calls that have started and not completed.
@@ -47,8 +47,8 @@ pub struct LoadRumor {
     pub incarnation: u32,
     /// The age of the report in milliseconds, accumulated over the nodes that relayed it.
     pub age_ms: u16,
-    pub free_slots: u16,
-    pub free_places: u16,
+    pub free_run_permits: u16,
+    pub free_instance_permits: u16,
     pub running: u16,
     pub accepting: bool,
     /// The first 2 bytes of the hashes of its most recently used modules, padded with 0.
@@ -65,14 +65,14 @@ pub struct LoadReport {
 
 impl LoadRumor {
     /// Whether the rumor is about this incarnation of its node.
-    pub fn is_of_life(&self, incarnation: Incarnation) -> bool {
+    pub fn matches_incarnation(&self, incarnation: Incarnation) -> bool {
         self.incarnation == incarnation.0 as u32
     }
 
-    pub fn room(&self) -> RoomReport {
-        RoomReport {
-            free_slots: self.free_slots.into(),
-            free_places: self.free_places.into(),
+    pub fn capacity(&self) -> CapacityReport {
+        CapacityReport {
+            free_run_permits: self.free_run_permits.into(),
+            free_instance_permits: self.free_instance_permits.into(),
             running: self.running.into(),
             // A lower bound, since a rumor does not count blocked calls.
             live: self.running.into(),
@@ -90,15 +90,16 @@ mod tests {
             node: 1,
             incarnation: 1,
             age_ms: 0,
-            free_slots: 0,
-            free_places: 0,
+            free_run_permits: 0,
+            free_instance_permits: 0,
             running: 0,
             accepting: true,
             tags: [0; RUMOR_TAGS],
         };
         let own = |modules| NodeLoad { modules: vec![0; modules], ..NodeLoad::default() };
         let alone = LoadReport { own: own(MAX_MODULES), rumors: Vec::new() };
-        let full = LoadReport { own: own(FEW_MODULES), rumors: vec![rumor; MAX_RUMORS] };
+        let full =
+            LoadReport { own: own(MAX_MODULES_WITH_RUMORS), rumors: vec![rumor; MAX_RUMORS] };
         for report in [alone, full] {
             let len = crate::wire::encode(&report).len();
             assert!(len <= 1_150, "{len} bytes");

@@ -44,7 +44,7 @@ pub enum LockCommand {
     /// Acquires a lock, or joins its queue.
     Acquire { key: StateKey, mode: LockMode, holder: LockOwner },
     /// Leaves the queue, or releases the lock if it has been granted in the meantime.
-    GiveUp { key: StateKey, holder: LockOwner },
+    Withdraw { key: StateKey, holder: LockOwner },
     /// Releases a lock that is held in this mode.
     Release { key: StateKey, mode: LockMode, holder: LockOwner },
     /// Removes all locks, requests and awaits of these completed calls.
@@ -57,7 +57,7 @@ pub enum LockCommand {
 
 /// The response to a [`LockCommand`].
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LockAnswer {
+pub enum LockResponse {
     /// The lock was granted with this token, or, for a release, was held with it.
     Granted(FencingToken),
     /// The request was queued, or the await recorded. A later log entry grants the lock.

@@ -42,7 +42,7 @@ impl TokenHash {
     }
 
     /// The id by which users refer to the token: the first 12 hexadecimal digits of its hash.
-    pub fn name(&self) -> String {
+    pub fn short_id(&self) -> String {
         self.0.iter().take(6).map(|byte| format!("{byte:02x}")).collect()
     }
 }
@@ -71,7 +71,7 @@ pub struct ClusterMember {
 /// The certificate authority of the cluster. Its key is part of the replicated state, so that any
 /// node can admit another one.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq)]
-pub struct ClusterAuthority {
+pub struct ClusterCa {
     /// Starts at 1 and increases with each rotation.
     pub generation: u64,
     /// Its certificate, in PEM.
@@ -82,7 +82,7 @@ pub struct ClusterAuthority {
     pub previous: Option<String>,
 }
 
-impl std::fmt::Debug for ClusterAuthority {
+impl std::fmt::Debug for ClusterCa {
     /// Leaves the private key out.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Authority").field("generation", &self.generation).finish_non_exhaustive()
@@ -104,10 +104,10 @@ pub struct JoinToken {
 pub enum MemberCommand {
     /// The first command of a cluster, which defines its initial members. It has no effect
     /// afterwards.
-    Found {
+    Bootstrap {
         members: Vec<ClusterMember>,
         /// The certificate authority, if the proposer has its key.
-        authority: Option<ClusterAuthority>,
+        ca: Option<ClusterCa>,
         /// Hash of the first admin's token.
         admin: Option<TokenHash>,
         /// The proposer's current time, in milliseconds since 1970.
@@ -144,12 +144,12 @@ pub enum MemberCommand {
         key: KeyHash,
     },
     /// Revokes all keys of a node except this one.
-    KeepKey {
+    RetainKey {
         node: NodeId,
         /// The key, which must already be registered.
         key: KeyHash,
     },
     /// Replaces the certificate authority with the next generation, or with the same one to drop
     /// `previous`.
-    SetAuthority(ClusterAuthority),
+    SetCa(ClusterCa),
 }

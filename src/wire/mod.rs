@@ -15,7 +15,7 @@ pub mod consensus;
 pub mod function;
 pub mod hello;
 pub mod jobs;
-pub mod late;
+pub mod lazy_upload;
 pub mod load;
 pub mod locks;
 pub mod members;
@@ -45,15 +45,15 @@ pub const PROTOCOL_MAX: u16 = 10;
 
 /// Maximum size of a message's archive, excluding its body, in bytes. It is checked before
 /// allocation.
-pub const MAX_HEAD: usize = 1 << 20;
+pub const MAX_ARCHIVE_BYTES: usize = 1 << 20;
 
 /// Bytes that do not decode as the expected message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("malformed {what}: {why}")]
+#[error("malformed {what}: {reason}")]
 pub struct MalformedMessage {
     /// The message that was expected.
     pub what: &'static str,
-    pub why: String,
+    pub reason: String,
 }
 
 /// A type that can be sent.
@@ -81,7 +81,7 @@ pub fn encode<T: WireEncode>(message: &T) -> AlignedVec {
 }
 
 /// Redacts memory addresses from an error text, because the text is sent to the peer.
-fn without_addresses(text: &str) -> String {
+fn redact_addresses(text: &str) -> String {
     let mut parts = text.split("0x");
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {
@@ -99,8 +99,10 @@ where
         for<'a> CheckBytes<HighValidator<'a, Error>> + Deserialize<T, HighDeserializer<Error>>,
 {
     let read = |bytes: &[u8]| {
-        rkyv::from_bytes::<T, Error>(bytes)
-            .map_err(|error| MalformedMessage { what, why: without_addresses(&error.to_string()) })
+        rkyv::from_bytes::<T, Error>(bytes).map_err(|error| MalformedMessage {
+            what,
+            reason: redact_addresses(&error.to_string()),
+        })
     };
     if bytes.as_ptr().align_offset(AlignedVec::<16>::ALIGNMENT) == 0 {
         return read(bytes);
@@ -115,9 +117,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_tell_no_addresses() {
+    fn errors_do_not_leak_addresses() {
         let text = "ptr 0x7ffd01ab size 5 in range 0x7ffd0000..0x7ffd00ff (at 0x1)";
-        assert_eq!(without_addresses(text), "ptr 0x? size 5 in range 0x?..0x? (at 0x?)");
-        assert_eq!(without_addresses("invalid discriminant"), "invalid discriminant");
+        assert_eq!(redact_addresses(text), "ptr 0x? size 5 in range 0x?..0x? (at 0x?)");
+        assert_eq!(redact_addresses("invalid discriminant"), "invalid discriminant");
     }
 }

@@ -6,12 +6,12 @@ use wasmparser::{ExternalKind, Parser, Payload};
 /// Maximum size of a module, in bytes. Compilation needs many times as much memory.
 pub const MAX_MODULE: usize = 128 << 20;
 /// A call begins at one of these exports.
-const ENTRIES: [&str; 3] = ["_start", "main", "__main_void"];
+const ENTRY_POINTS: [&str; 3] = ["_start", "main", "__main_void"];
 
 /// Why a file cannot be used as a function, and the remedy. Each message is a predicate, to which
 /// the caller prefixes the subject, such as the file's name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UnfitModule {
+pub enum InvalidModule {
     #[error("is empty; upload a WebAssembly module, such as one built by `faasm build`")]
     Empty,
     /// Over [`MAX_MODULE`].
@@ -37,7 +37,7 @@ pub enum UnfitModule {
         "is not a WebAssembly module (it does not begin with \\0asm); use `faasm build` to \
          compile source files"
     )]
-    Foreign,
+    NotWasm,
     #[error(
         "is a WebAssembly component, but a function must be a core module for WASI preview 1; \
          compile it for wasm32-wasip1 instead of wasm32-wasip2"
@@ -65,47 +65,47 @@ pub enum UnfitModule {
 }
 
 /// Checks from its first bytes that a file is a core module.
-pub fn check_format(bytes: &[u8]) -> Result<(), UnfitModule> {
+pub fn check_format(bytes: &[u8]) -> Result<(), InvalidModule> {
     Err(match bytes {
-        [] => UnfitModule::Empty,
+        [] => InvalidModule::Empty,
         // Two bytes of version, then two of the layer.
-        [0, b'a', b's', b'm', _, _, 1, 0, ..] => UnfitModule::Component,
+        [0, b'a', b's', b'm', _, _, 1, 0, ..] => InvalidModule::Component,
         [0, b'a', b's', b'm', ..] => return Ok(()),
-        [0x7f, b'E', b'L', b'F', ..] => UnfitModule::Native("ELF"),
-        [0xce | 0xcf, 0xfa, 0xed, 0xfe, ..] => UnfitModule::Native("Mach-O"),
-        [b'M', b'Z', ..] => UnfitModule::Native("Windows"),
-        [0x1f, 0x8b, ..] => UnfitModule::Compressed("gzip"),
-        [b'P', b'K', 3, 4, ..] => UnfitModule::Compressed("zip"),
-        [0xfd, b'7', b'z', b'X', b'Z', ..] => UnfitModule::Compressed("xz"),
-        [0x28, 0xb5, 0x2f, 0xfd, ..] => UnfitModule::Compressed("zstd"),
-        _ if bytes.starts_with(b"(module") || bytes.starts_with(b";;") => UnfitModule::Text,
-        _ => UnfitModule::Foreign,
+        [0x7f, b'E', b'L', b'F', ..] => InvalidModule::Native("ELF"),
+        [0xce | 0xcf, 0xfa, 0xed, 0xfe, ..] => InvalidModule::Native("Mach-O"),
+        [b'M', b'Z', ..] => InvalidModule::Native("Windows"),
+        [0x1f, 0x8b, ..] => InvalidModule::Compressed("gzip"),
+        [b'P', b'K', 3, 4, ..] => InvalidModule::Compressed("zip"),
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => InvalidModule::Compressed("xz"),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => InvalidModule::Compressed("zstd"),
+        _ if bytes.starts_with(b"(module") || bytes.starts_with(b";;") => InvalidModule::Text,
+        _ => InvalidModule::NotWasm,
     })
 }
 
 /// Checks that a file is a module with an entry point. The cost is linear in the number of sections
 /// and functions.
-pub fn check_program(bytes: &[u8]) -> Result<(), UnfitModule> {
+pub fn check_program(bytes: &[u8]) -> Result<(), InvalidModule> {
     check_format(bytes)?;
-    let damaged = |error: wasmparser::BinaryReaderError| UnfitModule::Damaged(error.to_string());
+    let damaged = |error: wasmparser::BinaryReaderError| InvalidModule::Damaged(error.to_string());
     let mut has_entry = false;
-    let mut otherwise = UnfitModule::NoEntry;
+    let mut no_entry_error = InvalidModule::NoEntry;
     for payload in Parser::new(0).parse_all(bytes) {
         match payload.map_err(damaged)? {
             Payload::ExportSection(exports) => {
                 for export in exports {
                     let export = export.map_err(damaged)?;
                     has_entry |=
-                        export.kind == ExternalKind::Func && ENTRIES.contains(&export.name);
+                        export.kind == ExternalKind::Func && ENTRY_POINTS.contains(&export.name);
                 }
             }
             Payload::CustomSection(section) => match section.name() {
-                "dylink.0" => return Err(UnfitModule::Library),
-                "linking" => otherwise = UnfitModule::Object,
+                "dylink.0" => return Err(InvalidModule::Library),
+                "linking" => no_entry_error = InvalidModule::Object,
                 _ => {}
             },
             _ => {}
         }
     }
-    if has_entry { Ok(()) } else { Err(otherwise) }
+    if has_entry { Ok(()) } else { Err(no_entry_error) }
 }

@@ -32,12 +32,12 @@ pub struct SpanQuery {
     /// Excludes calls accepted before this time, in microseconds since 1970, because they belong to
     /// an earlier user of the same name.
     pub since_us: u64,
-    pub most: u32,
+    pub limit: u32,
 }
 
 impl SpanQuery {
     /// Whether the subject selects this call.
-    pub fn fits(&self, call: CallId, root: CallId, is_job: bool) -> bool {
+    pub fn matches(&self, call: CallId, root: CallId, is_job: bool) -> bool {
         match self.subject {
             SpanSubject::Tree(id) => id == root || id == call,
             SpanSubject::Jobs => is_job,
@@ -56,7 +56,7 @@ pub struct SpanRow {
     /// The number of its ancestors.
     pub depth: u32,
     /// The number of earlier attempts.
-    pub tries: u32,
+    pub prior_attempts: u32,
     /// Its function, as `user/name`.
     pub function: String,
     pub node: NodeId,
@@ -69,13 +69,13 @@ pub struct SpanRow {
     /// Its rank, if it is one.
     pub rank: Option<u32>,
     /// The MPI call in which the rank is blocked.
-    pub waits_in: Option<String>,
+    pub blocked_in: Option<String>,
 }
 
 /// The traffic between the ranks in one attempt of a job.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct TrafficMatrix {
-    pub epoch: u32,
+    pub attempt: u32,
     /// The number of ranks in the job.
     pub ranks: u32,
     /// The non-empty cells, identified by the first ranks of the sending and receiving groups.
@@ -84,11 +84,11 @@ pub struct TrafficMatrix {
 
 impl TrafficMatrix {
     /// Maximum number of rows and columns. More would not be distinguishable on a screen.
-    const SIDE: u32 = 64;
+    const MAX_SIDE: u32 = 64;
 
     /// How many neighbouring ranks share a row and a column in a job of this size.
-    pub fn group(ranks: u32) -> u32 {
-        ranks.div_ceil(Self::SIDE).max(1)
+    pub fn group_size(ranks: u32) -> u32 {
+        ranks.div_ceil(Self::MAX_SIDE).max(1)
     }
 }
 

@@ -10,14 +10,14 @@ pub const MAX_RANKS: u32 = 4096;
 /// Maximum size of an eager message, whose data travels with its envelope, in bytes.
 pub const MAX_EAGER: usize = 16 << 10;
 /// Maximum length of the reason for an abort, in bytes.
-pub const MAX_WHY: usize = 1 << 10;
+pub const MAX_ABORT_REASON: usize = 1 << 10;
 
 /// Assigns a call its rank in an MPI job.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub struct RankSeat {
+pub struct RankAssignment {
     /// The job's root call.
     pub world: CallId,
-    pub epoch: u32,
+    pub attempt: u32,
     pub rank: u32,
     /// The node of each rank.
     pub nodes: Vec<NodeId>,
@@ -30,7 +30,7 @@ pub struct RankSeat {
 pub struct WorldId {
     /// The job's root call.
     pub world: CallId,
-    pub epoch: u32,
+    pub attempt: u32,
 }
 
 /// The sender and the receiver of a message, as ranks in `MPI_COMM_WORLD`.
@@ -42,7 +42,7 @@ pub struct RankRoute {
 
 /// The envelope by which a message is matched with a receive.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MessageMark {
+pub struct MpiEnvelope {
     /// The communicator's context.
     pub context: u64,
     /// The sender's rank in the communicator.
@@ -54,21 +54,21 @@ pub struct MessageMark {
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct MpiMessage {
     pub world: WorldId,
-    pub what: MpiTold,
+    pub kind: MpiMessageKind,
 }
 
 /// The content of an [`MpiMessage`]. A *message number* identifies a send on its sender.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum MpiTold {
+pub enum MpiMessageKind {
     /// An eager message, whose data is the body. The number is 0 unless the sender waits for
     /// `Received`.
-    Eager(RankRoute, MessageMark, u64),
+    Eager(RankRoute, MpiEnvelope, u64),
     /// Announces a rendezvous message by its size and number. The data stays with the sender.
-    Ask(RankRoute, MessageMark, u64, u64),
+    RequestToSend(RankRoute, MpiEnvelope, u64, u64),
     /// The message with this number was received.
-    Taken(RankRoute, u64),
+    Received(RankRoute, u64),
     /// The receiver had no capacity for the message with this number.
-    Refused(RankRoute, u64),
+    Rejected(RankRoute, u64),
     /// Returns flow control credit for this many bytes of eager messages.
     Credit(RankRoute, u64),
     /// The sender cancels the message with this number.
@@ -76,19 +76,19 @@ pub enum MpiTold {
     /// The message was cancelled before it was received.
     Cancelled(RankRoute, u64),
     /// This rank has exited, and whether it called `MPI_Finalize`.
-    Ended(u32, bool),
+    RankExited(u32, bool),
     /// The job is aborted with this code and reason.
     Abort(i32, String),
     /// The communicator with this context is revoked.
     Revoke(u64),
     /// The sender has no ranks of this job.
-    Absent,
+    NoLocalRanks,
     /// A rank failed in a collective. The fields are the rank, the context, the tag and the error
     /// class.
-    Parted(u32, u64, i32, i32),
+    CollectiveFailed(u32, u64, i32, i32),
     /// The body is the data of an announced message, sent unrequested now that there is credit for
     /// it.
-    Fill(RankRoute, u64),
+    DeferredData(RankRoute, u64),
 }
 
 /// Opens a bulk stream on which the receiver pulls the data of a rendezvous message.
@@ -100,5 +100,5 @@ pub struct MpiPull {
     /// The message number.
     pub number: u64,
     /// The number of bytes to transfer, at most.
-    pub most: u64,
+    pub max_bytes: u64,
 }

@@ -10,7 +10,7 @@ use super::shards::StateKey;
 use crate::id::{CallId, NodeId};
 
 /// Maximum size of the body of a [`RowRequest`] or its response, in bytes.
-pub const MAX_ROW_PIECE: usize = 512 << 10;
+pub const MAX_ROW_FRAGMENT: usize = 512 << 10;
 /// Maximum number of rows in one page of a listing.
 pub const MAX_ROWS: u32 = 1_000;
 
@@ -24,7 +24,7 @@ pub enum RowPhase {
     /// Its coordinator is running it or has queued it.
     Running,
     /// It completed with result 0.
-    Ended,
+    Succeeded,
     /// It completed with another result, or with an error.
     Failed,
 }
@@ -44,10 +44,10 @@ pub struct CallRow {
     pub requested_us: u64,
     pub phase: RowPhase,
     /// Incremented for each new coordinator, so that writes by earlier ones are rejected.
-    pub term: u32,
+    pub fencing_token: u32,
     /// The number of attempts started before the current one.
-    pub tries: u32,
-    pub home: NodeId,
+    pub prior_attempts: u32,
+    pub coordinator: NodeId,
     /// The coordinator's session, or 0 if the call has no coordinator.
     pub session: u64,
     /// When it is due, in milliseconds since 1970.
@@ -55,25 +55,25 @@ pub struct CallRow {
     /// When it completed, in milliseconds since 1970. For a schedule, see [`CallRow::writer`].
     pub ended_ms: u64,
     /// How long the row is retained after completion, in milliseconds.
-    pub keep_ms: u64,
+    pub retention_ms: u64,
     /// Its result, or a negative error code.
     pub code: i32,
     /// The node that ran it, once it has completed.
     pub node: NodeId,
     /// The size of the spec, in bytes.
-    pub order: u64,
+    pub spec_len: u64,
     /// The size of the outcome, in bytes.
-    pub end: u64,
+    pub outcome_len: u64,
 }
 
 impl CallRow {
-    pub fn is_over(&self) -> bool {
-        matches!(self.phase, RowPhase::Ended | RowPhase::Failed)
+    pub fn is_completed(&self) -> bool {
+        matches!(self.phase, RowPhase::Succeeded | RowPhase::Failed)
     }
 
     /// Whether this node coordinates the call in this session.
-    pub fn is_of(&self, home: NodeId, session: u64) -> bool {
-        (self.home, self.session) == (home, session)
+    pub fn is_coordinated_by(&self, coordinator: NodeId, session: u64) -> bool {
+        (self.coordinator, self.session) == (coordinator, session)
     }
 
     /// The request that last staged or replaced the spec of a schedule. A schedule never completes,
@@ -99,12 +99,13 @@ pub struct RowWriter {
 
 impl ListRows {
     /// Whether a row matches the filter, regardless of the page.
-    pub fn fits(&self, row: &CallRow) -> bool {
-        self.asks_for(&row.user, &row.name, row.phase) && self.schedules != row.schedule.is_empty()
+    pub fn matches(&self, row: &CallRow) -> bool {
+        self.matches_call(&row.user, &row.name, row.phase)
+            && self.schedules != row.schedule.is_empty()
     }
 
     /// Whether calls of this user and function are listed in this phase.
-    pub fn asks_for(&self, user: &str, name: &str, phase: RowPhase) -> bool {
+    pub fn matches_call(&self, user: &str, name: &str, phase: RowPhase) -> bool {
         (self.user.is_empty() || user == self.user)
             && (self.name.is_empty() || name == self.name)
             && (self.phases.is_empty() || self.phases.contains(&phase))
@@ -113,12 +114,12 @@ impl ListRows {
 
     /// Sorts rows with the newest first and applies the limit. Of two rows for one call, a
     /// completed one wins.
-    pub fn cut(&self, rows: &mut Vec<CallRow>) {
+    pub fn sort_and_truncate(&self, rows: &mut Vec<CallRow>) {
         rows.sort_unstable_by_key(|row| {
-            std::cmp::Reverse((row.requested_us, row.call, row.is_over()))
+            std::cmp::Reverse((row.requested_us, row.call, row.is_completed()))
         });
         rows.dedup_by_key(|row| row.call);
-        rows.truncate(self.most as usize);
+        rows.truncate(self.limit as usize);
     }
 }
 
@@ -142,36 +143,36 @@ pub enum RowOp {
     /// Reads the row and the beginning of its outcome.
     Get,
     /// Reads the spec, or else the outcome, from this offset.
-    Read { order: bool, from: u64 },
+    Read { spec: bool, offset: u64 },
     /// Creates the row unless it exists. The body is the spec, or its first fragment if the row is
     /// [`RowPhase::Preparing`].
     Accept(Box<CallRow>),
     /// Appends a fragment to the spec while the row is being prepared, and otherwise to the
     /// outcome.
-    More { term: u32, from: u64 },
+    Append { fencing_token: u32, offset: u64 },
     /// The spec is complete, so the call can be acknowledged.
-    Prepared { term: u32 },
+    Prepared { fencing_token: u32 },
     /// Completes the call. The body is the last fragment of the outcome, at this offset.
-    End { term: u32, from: u64, ended_ms: u64, code: i32, node: NodeId },
+    Complete { fencing_token: u32, offset: u64, ended_ms: u64, code: i32, node: NodeId },
     /// Transfers the call to another coordinator, with the next fencing token.
-    Take { term: u32, home: NodeId, session: u64, tries: u32 },
+    TakeOver { fencing_token: u32, coordinator: NodeId, session: u64, prior_attempts: u32 },
     /// Makes the call wait until it is due again.
-    Again { term: u32, due_ms: u64, tries: u32 },
+    Reschedule { fencing_token: u32, due_ms: u64, prior_attempts: u32 },
     /// Deletes the row of a call that was not acknowledged.
-    Withdraw { term: u32 },
+    Withdraw { fencing_token: u32 },
     /// The coordinator is about to start another attempt with the same fencing token, after
     /// `prior_attempts` earlier ones.
-    Retry { term: u32, tries: u32 },
+    Retry { fencing_token: u32, prior_attempts: u32 },
     /// Stages a fragment of a schedule's next spec, while the current spec stays in force. The
     /// first fragment discards what another writer has staged.
-    Stage { writer: RowWriter, from: u64 },
+    Stage { writer: RowWriter, offset: u64 },
     /// Atomically replaces the schedule that has this fencing token. The new spec is the `staged`
     /// bytes of the new row's writer, followed by the body.
-    Replace { term: u32, staged: u64, new: Box<CallRow> },
+    Replace { fencing_token: u32, staged: u64, new: Box<CallRow> },
 }
 
 impl RowOp {
-    pub fn reads(&self) -> bool {
+    pub fn is_read_only(&self) -> bool {
         matches!(self, Self::Get | Self::Read { .. })
     }
 
@@ -179,49 +180,49 @@ impl RowOp {
     pub fn needs_quota(&self) -> bool {
         matches!(
             self,
-            Self::Accept(_) | Self::More { .. } | Self::Stage { .. } | Self::Replace { .. }
+            Self::Accept(_) | Self::Append { .. } | Self::Stage { .. } | Self::Replace { .. }
         )
     }
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum RowAnswer {
+pub enum RowResponse {
     /// The row does not exist, or has been deleted.
     Missing,
     /// The operation has taken effect, and this is the row.
     Done(CallRow),
     /// The operation lost to another request, or the call has another coordinator.
-    Other(CallRow),
+    Conflict(CallRow),
 }
 
 /// A change to rows, as the primary has decided and logged it.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum RowChange {
     /// Replaces the row, and updates its spec or outcome from the body.
-    Put(CallRow, RowBytes),
+    Put(CallRow, RowBodyUpdate),
     /// Deletes these rows.
-    Forget(Vec<CallId>),
+    Delete(Vec<CallId>),
 }
 
 /// How the body of a change updates the row's spec and outcome.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RowBytes {
+pub enum RowBodyUpdate {
     /// There is no body, and both are kept.
     Keep,
     /// There is no body, and the outcome is discarded.
-    NoEnd,
+    ClearOutcome,
     /// The body is appended to the spec.
-    Order,
+    AppendSpec,
     /// The body is appended to the outcome.
-    End,
+    AppendOutcome,
     /// The body completes the outcome, and the spec is discarded.
-    LastEnd,
+    FinishOutcome,
     /// The body replaces the outcome.
-    NewEnd,
+    ReplaceOutcome,
     /// The body is a whole spec, which replaces the old one and whatever was staged.
-    NewOrder,
+    ReplaceSpec,
     /// The body completes the staged spec, which replaces the old one.
-    StagedOrder,
+    CommitStagedSpec,
 }
 
 /// A request to list rows, newest first.
@@ -237,5 +238,5 @@ pub struct ListRows {
     pub schedules: bool,
     /// The position of the last row of the previous page.
     pub after: Option<(u64, CallId)>,
-    pub most: u32,
+    pub limit: u32,
 }

@@ -18,7 +18,7 @@ pub const MAX_REASON: usize = 512;
 
 /// The bits of a [`ReplicaEpoch`] below the shard's epoch: 24 for the node's incarnation, and 8 for
 /// the attempts within it.
-const START_BITS: u32 = 32;
+const RESTART_BITS: u32 = 32;
 
 /// The epoch of one primary, as it appears in the log. The high bits are the shard's epoch from
 /// Raft. The low bits count the restarts of the primary's node, and its attempts after disk
@@ -40,17 +40,17 @@ const START_BITS: u32 = 32;
     Hash,
     Debug,
 )]
-pub struct ReplicaTerm(pub u64);
+pub struct ReplicaEpoch(pub u64);
 
-impl ReplicaTerm {
+impl ReplicaEpoch {
     /// The epoch of a primary in this incarnation and attempt. Attempts count from 0.
-    pub fn new(epoch: u64, start: Incarnation, attempt: u8) -> Self {
-        let starts = (start.0 << 8) & ((1 << START_BITS) - 1);
-        Self((epoch << START_BITS) | starts | u64::from(attempt))
+    pub fn new(shard_epoch: u64, incarnation: Incarnation, attempt: u8) -> Self {
+        let starts = (incarnation.0 << 8) & ((1 << RESTART_BITS) - 1);
+        Self((shard_epoch << RESTART_BITS) | starts | u64::from(attempt))
     }
 
-    pub fn epoch(self) -> u64 {
-        self.0 >> START_BITS
+    pub fn shard_epoch(self) -> u64 {
+        self.0 >> RESTART_BITS
     }
 
     pub fn attempt(self) -> u8 {
@@ -74,29 +74,29 @@ impl ReplicaTerm {
     Debug,
 )]
 pub struct LogPoint {
-    pub term: ReplicaTerm,
+    pub epoch: ReplicaEpoch,
     /// The record's sequence number, from 1. 0 is the position before the first record.
     pub seq: u64,
 }
 
 /// The header of a record.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
-pub struct RecordHead {
+pub struct ReplicaRecordHeader {
     /// The epoch of the primary that created it.
-    pub term: ReplicaTerm,
+    pub epoch: ReplicaEpoch,
     /// The size of its data, in bytes.
     pub len: u32,
 }
 
 /// The state of a replica's log.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct HeldLog {
+pub struct ReplicaLogStatus {
     /// Its last record.
     pub last: LogPoint,
     /// The sequence number up to which it knows the records to be committed.
-    pub known: u64,
+    pub committed: u64,
     /// Its values are incomplete, so it needs a diff and cannot become the primary.
-    pub blank: bool,
+    pub needs_diff: bool,
 }
 
 /// A message between two replicas of a shard.
@@ -104,11 +104,11 @@ pub struct HeldLog {
 pub struct ReplicaMessage {
     pub shard: ShardId,
     /// The primary's epoch, which followers echo.
-    pub term: ReplicaTerm,
+    pub epoch: ReplicaEpoch,
     /// Chosen by the primary each time it restarts replication to a follower, and echoed by the
     /// follower, so that stale responses can be ignored.
     pub round: u64,
-    pub what: ReplicaMessageKind,
+    pub kind: ReplicaMessageKind,
 }
 
 /// Ordered messages from the replicas on one node to those on another. The body is the
@@ -116,9 +116,9 @@ pub struct ReplicaMessage {
 #[derive(Archive, Serialize, Deserialize, Clone, Default, PartialEq, Eq, Debug)]
 pub struct ReplicaBatch {
     /// At most [`MAX_BATCH`].
-    pub all: Vec<ReplicaMessage>,
+    pub messages: Vec<ReplicaMessage>,
     /// The size of each message's body.
-    pub lens: Vec<u32>,
+    pub body_lens: Vec<u32>,
 }
 
 /// The content of a [`ReplicaMessage`].
@@ -127,40 +127,40 @@ pub enum ReplicaMessageKind {
     /// A new primary queries a replica's log. The response is [`ReplicaMessageKind::Position`].
     Probe,
     /// A new primary fetches records that it lacks. The response is [`ReplicaMessageKind::Tail`].
-    Fetch(HeldLog),
+    Fetch(ReplicaLogStatus),
     /// Records that follow `prev`, with their data in the body. The response is
     /// [`ReplicaMessageKind::Ack`] once they are durable, or [`ReplicaMessageKind::Behind`]. If the
     /// last record is a write that came from the receiving node, the body may omit that write's
     /// data.
     Append {
         prev: LogPoint,
-        records: Vec<RecordHead>,
+        records: Vec<ReplicaRecordHeader>,
         /// Everything up to here is committed.
         commit: u64,
         /// Every replica that the primary tracks has the log up to here, so it may be compacted.
-        keep: u64,
+        compact_through: u64,
     },
     /// Starts to bring a replica up to date with a diff against the primary's values as of `base`
     /// or later. The response is [`ReplicaMessageKind::DiffRequest`].
-    Begin { base: LogPoint },
+    BeginDiff { base: LogPoint },
     /// The requested part of the diff. The store defines the body.
-    Part { number: u64 },
+    DiffPart { number: u64 },
     /// The response to [`ReplicaMessageKind::Probe`].
-    Position(HeldLog),
+    Position(ReplicaLogStatus),
     /// The response to [`ReplicaMessageKind::Fetch`]: records that follow `prev`, with their data
     /// in the body.
-    Tail { prev: LogPoint, records: Vec<RecordHead> },
+    Tail { prev: LogPoint, records: Vec<ReplicaRecordHeader> },
     /// The response to [`ReplicaMessageKind::Fetch`] if the log does not reach back that far.
     TailGone,
     /// The follower's log matches the primary's and is durable up to this sequence number.
     Ack { through: u64 },
     /// The appended records do not connect to the follower's log.
-    Behind(HeldLog),
+    Behind(ReplicaLogStatus),
     /// Requests the next part of a diff. The store defines the body. The response is
     /// [`ReplicaMessageKind::DiffPart`].
-    Want { number: u64 },
+    DiffRequest { number: u64 },
     /// A replica has started, or has not heard from the primary of this shard epoch for a while.
     Hello,
     /// The replica's disk has failed.
-    Failed { why: String },
+    Failed { reason: String },
 }

@@ -9,12 +9,12 @@ use crate::id::NodeId;
 /// stored.
 pub const SHARDS: u16 = 128;
 /// The number of replicas of a shard, if the cluster has that many nodes.
-pub const COPIES: usize = 3;
+pub const SHARD_REPLICAS: usize = 3;
 /// Maximum length of a key, in bytes.
 pub const MAX_KEY: usize = 512;
 
 /// The prefix of the keys that store file trees. It cannot occur in a user's key.
-pub const FILES: char = '\0';
+pub const FILE_KEY_PREFIX: char = '\0';
 /// The bit of a piece's random number that is set if compaction wrote the piece.
 pub const COMPACTED_PIECE: u64 = 1 << 63;
 
@@ -65,15 +65,15 @@ impl StateKey {
     }
 
     /// Whether the key stores part of a file tree.
-    pub fn is_of_files(&self) -> bool {
-        let rest = self.key.strip_prefix(FILES);
+    pub fn is_file_key(&self) -> bool {
+        let rest = self.key.strip_prefix(FILE_KEY_PREFIX);
         rest.is_some_and(|rest| (1..MAX_KEY).contains(&rest.len()) && !rest.contains('\0'))
     }
 
     /// Whether the value is one that compaction of a file tree writes: a new log, the pointer to
     /// it, or a pack. These replace bytes that the user already has, so the quota never stops them.
     pub fn is_compaction_output(&self) -> bool {
-        let Some((_, name)) = self.key.rsplit_once('/').filter(|_| self.is_of_files()) else {
+        let Some((_, name)) = self.key.rsplit_once('/').filter(|_| self.is_file_key()) else {
             return false;
         };
         match name.split('-').collect::<Vec<_>>()[..] {
@@ -133,7 +133,7 @@ impl ShardEntry {
 pub struct ShardChange {
     pub shard: ShardId,
     /// 0 if the shard has not been created yet.
-    pub was: u64,
+    pub expected_revision: u64,
     pub step: ShardStep,
 }
 
@@ -141,9 +141,9 @@ pub struct ShardChange {
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ShardStep {
     /// Creates an empty shard on these nodes. The first is the primary, and all are in sync.
-    Found { targets: Vec<NodeId> },
+    Create { targets: Vec<NodeId> },
     /// Changes which nodes should have a replica, or which should be the primary.
-    Aim { targets: Vec<NodeId> },
+    SetTargets { targets: Vec<NodeId> },
     /// Makes this in-sync replica the primary, in the next epoch. It is proposed by the leader
     /// after the primary's session has ended, or by the primary to hand over.
     Promote { owner: NodeId },

@@ -11,14 +11,14 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::consensus::SessionId;
 use super::locks::LockProof;
-use super::records::{CallRow, ListRows, RowAnswer, RowRequest};
+use super::records::{CallRow, ListRows, RowRequest, RowResponse};
 use super::shards::{ShardSet, StateKey};
 use crate::id::NodeId;
 
 /// The size of a chunk, which is the unit of change detection, in bytes.
 pub const CHUNK: u64 = 4 << 10;
 /// Maximum number of bytes of a value in one message.
-pub const MAX_PIECE: usize = 1 << 20;
+pub const MAX_FRAGMENT: usize = 1 << 20;
 /// Maximum number of bytes staged for one push.
 pub const MAX_STAGED: u64 = 16 << 30;
 /// Maximum number of extents in one message. Together with [`MAX_FRAGMENT`] bytes of data, they fit
@@ -33,7 +33,7 @@ pub const MAX_VALUE: u64 = 1 << 40;
 
 /// The duration of the read lease that [`ValueOp::LeasedStat`] grants, counted from when the
 /// request was sent. A write may have to wait for it to expire.
-pub const PROMISE: Duration = Duration::from_millis(10);
+pub const READ_LEASE_DURATION: Duration = Duration::from_millis(10);
 
 /// A version of a value.
 #[derive(
@@ -65,7 +65,7 @@ pub struct WriteId {
     /// shards.
     pub number: u64,
     /// All lower numbers have received their responses, which the shard may therefore forget.
-    pub settled: u64,
+    pub acknowledged_below: u64,
 }
 
 /// How far a write's number may be ahead of the oldest write without a response.
@@ -106,13 +106,13 @@ pub enum ValueOp {
     /// Reads up to [`MAX_FRAGMENT`] bytes, from offset `off`, of the first `limit` elements
     /// appended since the last clear. The response is [`OwnerResponse::Pulled`], whose extent is
     /// relative to the first element.
-    Appended { most: u64, off: u64, at: Option<ValueVersion> },
+    Appended { limit: u64, off: u64, at: Option<ValueVersion> },
     /// Changes the value. The response is [`OwnerResponse::Written`].
     Write { id: WriteId, write: WriteOp },
     /// Reads the metadata of a file tree's value, with a read lease for `node`: no other node
     /// observes a newer version within [`READ_LEASE_DURATION`] of the request. The response is
     /// [`OwnerResponse::LeasedStat`].
-    Watch { node: NodeId },
+    LeasedStat { node: NodeId },
     /// An operation on a durable call. The response is [`OwnerResponse::Row`].
     Row(Box<RowRequest>),
 }
@@ -126,7 +126,7 @@ pub struct PullOp {
     /// generation.
     pub since: Option<ValueVersion>,
     /// Ranges of chunks (first and count) to include even if they have not changed.
-    pub also: Vec<(u64, u64)>,
+    pub extra_chunks: Vec<(u64, u64)>,
     /// The version to read at, from an earlier fragment. If it is no longer available, the response
     /// is [`OpRejection::Retry`].
     pub at: Option<ValueVersion>,
@@ -148,7 +148,7 @@ pub enum WriteOp {
     /// Discards all appended elements, which leaves the value empty.
     ClearAppended,
     /// Deletes the value if the precondition holds.
-    Delete { only: WriteCondition },
+    Delete { condition: WriteCondition },
     /// Discards the data staged for this push.
     Unstage { push: u64 },
     /// Like `Append`, but allowed when the quota is exhausted. Only for the log of a file tree,
@@ -170,7 +170,7 @@ pub struct PushOp {
     pub create: bool,
     /// Whether to zero every byte that is not written.
     pub replace: bool,
-    pub only: WriteCondition,
+    pub condition: WriteCondition,
 }
 
 /// The precondition of a write.
@@ -190,14 +190,14 @@ pub enum WriteCondition {
 
 /// The response to an [`OwnerRequest`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum OwnerAnswer {
+pub enum OwnerResponse {
     Stat(ValueStat),
     Pulled(PulledBytes),
     Written(WriteOutcome),
-    Refused(OpRefusal),
-    Watched(ValueStat),
+    Rejected(OpRejection),
+    LeasedStat(ValueStat),
     /// The body has data from the call's spec or outcome.
-    Row(Box<RowAnswer>),
+    Row(Box<RowResponse>),
 }
 
 /// The metadata of a value.
@@ -224,7 +224,7 @@ pub struct PulledBytes {
     pub extents: Vec<ByteExtent>,
     /// The offset up to which the range has been covered, and from which the next request
     /// continues.
-    pub done: u64,
+    pub next_offset: u64,
 }
 
 /// The result of a successful write.
@@ -235,14 +235,14 @@ pub struct WriteOutcome {
     /// The value's length at that version.
     pub len: u64,
     /// The offset of an appended element.
-    pub at: u64,
+    pub offset: u64,
     /// The partially written chunks, with the hashes of their new contents.
-    pub parts: Vec<(u64, u128)>,
+    pub partial_chunks: Vec<(u64, u128)>,
 }
 
 /// Why an operation was rejected.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum OpRefusal {
+pub enum OpRejection {
     /// The value does not exist.
     Missing,
     /// The value already exists.
@@ -253,7 +253,7 @@ pub enum OpRefusal {
     /// exists.
     Mismatch(Option<ValueVersion>),
     /// The version to read or the staged data is no longer available, so the transfer must restart.
-    Again,
+    Retry,
     /// Another call holds the write lock.
     Locked,
     /// The request's fencing token is out of date.
@@ -282,7 +282,7 @@ pub struct ListValues {
     pub prefix: String,
     /// Only keys after this one, ordered by user and key.
     pub after: Option<StateKey>,
-    pub most: u32,
+    pub limit: u32,
 }
 
 /// An entry of a listing.
@@ -294,12 +294,12 @@ pub struct ListedValue {
 
 /// A request to a node's state service.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum NodeQuestion {
+pub enum StateNodeRequest {
     /// An operation for the primary of a key.
-    Ask(OwnerRequest),
+    Owner(OwnerRequest),
     List(ListValues),
     /// Queries whether the node has this value cached.
-    Copy(StateKey),
+    Cached(StateKey),
     /// Exchanges storage usage. It has the bytes of up to [`MAX_USERS`] users on the sender's
     /// shards, and requests their bytes on the receiver's.
     Usage(Vec<(String, u64)>),
@@ -309,13 +309,13 @@ pub enum NodeQuestion {
 
 /// The response to a [`StateNodeRequest`].
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
-pub enum NodeAnswer {
+pub enum StateNodeResponse {
     /// The response of the primary of a key.
-    Answer(OwnerAnswer),
+    Owner(OwnerResponse),
     /// The values in order, and the shards that the listing covers.
     Listed { values: Vec<ListedValue>, shards: ShardSet },
     /// If the value is cached: its resident bytes, and whether it is mapped.
-    Copy(Option<(u64, bool)>),
+    Cached(Option<(u64, bool)>),
     /// The bytes used by each of the requested users.
     Usage(Vec<u64>),
     /// The rows, and the shards that the listing covers.

@@ -52,8 +52,8 @@ pub enum TarError {
     NotUtf8(String),
 }
 
-fn damaged(why: impl ToString) -> TarError {
-    TarError::Damaged(why.to_string())
+fn damaged(reason: impl ToString) -> TarError {
+    TarError::Damaged(reason.to_string())
 }
 
 /// What a member of an archive is.
@@ -62,7 +62,7 @@ pub enum TarKind {
     /// A regular file.
     File,
     /// A directory.
-    Folder,
+    Directory,
     /// A symbolic link to this path.
     Link(String),
     /// A hard link to the member with this path.
@@ -87,7 +87,7 @@ pub struct TarMember {
 
 impl TarMember {
     /// The headers that precede its content, in the pax format.
-    pub fn head(&self) -> Vec<u8> {
+    pub fn pax_header(&self) -> Vec<u8> {
         let mut entry = EntryBuilder::new_ustar();
         let (seconds, nanos) = (self.modified / SECOND, self.modified % SECOND);
         let head = self.fill(&mut entry);
@@ -99,14 +99,14 @@ impl TarMember {
     }
 
     /// The same in the GNU format, which has no fractions of a second.
-    pub fn gnu_head(&self) -> Vec<u8> {
+    pub fn gnu_header(&self) -> Vec<u8> {
         self.fill(&mut EntryBuilder::new_gnu()).finish_bytes()
     }
 
     fn fill<'a>(&self, entry: &'a mut EntryBuilder) -> &'a mut EntryBuilder {
         let (kind, target) = match &self.kind {
             TarKind::File => (EntryType::Regular, ""),
-            TarKind::Folder => (EntryType::Directory, ""),
+            TarKind::Directory => (EntryType::Directory, ""),
             TarKind::Link(target) => (EntryType::Symlink, target.as_str()),
             TarKind::HardLink(target) => (EntryType::Link, target.as_str()),
             TarKind::Special => (EntryType::Fifo, ""),
@@ -137,7 +137,7 @@ pub fn relative(path: &str) -> Option<String> {
 
 /// An item that [`TarReader`] produces.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TarPiece {
+pub enum TarEvent {
     /// A member begins. Its content follows as `Bytes` and `Hole`, [`TarMember::size`] bytes in all.
     Member(TarMember),
     /// The next bytes of the content.
@@ -166,7 +166,7 @@ pub struct TarReader {
     parts: VecDeque<MemberPart>,
     /// The time that a global pax header gives to the members after it.
     modified: Option<u64>,
-    has_begun: bool,
+    has_started: bool,
     is_closed: bool,
     has_ended: bool,
 }
@@ -186,7 +186,7 @@ impl Default for TarReader {
             needed: 0,
             parts: VecDeque::new(),
             modified: None,
-            has_begun: false,
+            has_started: false,
             is_closed: false,
             has_ended: false,
         }
@@ -195,7 +195,7 @@ impl Default for TarReader {
 
 impl TarReader {
     /// Adds the next bytes of the archive. They are copied only if earlier ones are still unread.
-    pub fn take(&mut self, bytes: Bytes) {
+    pub fn feed(&mut self, bytes: Bytes) {
         if self.input.is_empty() || self.has_ended {
             self.input = bytes;
         } else {
@@ -215,7 +215,7 @@ impl TarReader {
 
     /// The next event, or `None` if more input is needed, which never happens after
     /// [`close`](Self::close).
-    pub fn next_piece(&mut self) -> Result<Option<TarPiece>, TarError> {
+    pub fn next_event(&mut self) -> Result<Option<TarEvent>, TarError> {
         let next = match self.advance() {
             Ok(None) if self.is_closed && self.parts.is_empty() && self.input.is_empty() => {
                 Err(TarError::MissingEnd)
@@ -225,16 +225,18 @@ impl TarReader {
         };
         next.map_err(|error| {
             let found = COMPRESSIONS.iter().find(|(magic, _)| self.input.starts_with(magic));
-            found.filter(|_| !self.has_begun).map_or(error, |(_, name)| TarError::Compressed(name))
+            found
+                .filter(|_| !self.has_started)
+                .map_or(error, |(_, name)| TarError::Compressed(name))
         })
     }
 
-    fn advance(&mut self) -> Result<Option<TarPiece>, TarError> {
+    fn advance(&mut self) -> Result<Option<TarEvent>, TarError> {
         while !self.has_ended {
             let Some(part) = self.parts.front_mut() else {
                 let before = self.input.len();
-                match self.header()? {
-                    Some(member) => return Ok(Some(TarPiece::Member(member))),
+                match self.read_header()? {
+                    Some(member) => return Ok(Some(TarEvent::Member(member))),
                     None if self.input.len() == before && !self.has_ended => return Ok(None),
                     None => continue,
                 }
@@ -245,24 +247,24 @@ impl TarReader {
                 }
                 MemberPart::Hole(len) => {
                     self.parts.pop_front();
-                    return Ok(Some(TarPiece::Hole(len)));
+                    return Ok(Some(TarEvent::Hole(len)));
                 }
                 _ if self.input.is_empty() => return Ok(None),
                 MemberPart::Data(len) => {
                     let bytes = split(&mut self.input, len);
                     *part = MemberPart::Data(len - bytes.len() as u64);
-                    return Ok(Some(TarPiece::Bytes(bytes)));
+                    return Ok(Some(TarEvent::Bytes(bytes)));
                 }
                 MemberPart::Skipped(len) => {
                     *part = MemberPart::Skipped(len - split(&mut self.input, len).len() as u64);
                 }
             }
         }
-        Ok(Some(TarPiece::End))
+        Ok(Some(TarEvent::End))
     }
 
     /// Reads the next headers, if they are complete, and returns the member that they describe, if any.
-    fn header(&mut self) -> Result<Option<TarMember>, TarError> {
+    fn read_header(&mut self) -> Result<Option<TarMember>, TarError> {
         if self.input.len() < self.needed.max(HEADER_SIZE) {
             return Ok(None);
         }
@@ -287,20 +289,20 @@ impl TarReader {
             }
             ParseEvent::End { .. } => return Err(damaged("a member is missing")),
             ParseEvent::GlobalExtensions { consumed, pax_data } => {
-                self.global(pax_data, consumed)?;
+                self.apply_global_header(pax_data, consumed)?;
                 (consumed, None)
             }
-            ParseEvent::Entry { consumed, entry } => (consumed, self.member(&entry, None)?),
+            ParseEvent::Entry { consumed, entry } => (consumed, self.queue_member(&entry, None)?),
             ParseEvent::SparseEntry { consumed, entry, sparse_map, real_size } => {
-                (consumed, self.member(&entry, Some((&sparse_map, real_size)))?)
+                (consumed, self.queue_member(&entry, Some((&sparse_map, real_size)))?)
             }
         };
         self.input.advance(consumed);
-        (self.needed, self.has_begun) = (0, true);
+        (self.needed, self.has_started) = (0, true);
         Ok(member)
     }
 
-    fn global(&mut self, records: &[u8], consumed: usize) -> Result<(), TarError> {
+    fn apply_global_header(&mut self, records: &[u8], consumed: usize) -> Result<(), TarError> {
         // The parser drops the extended headers that precede a global one.
         if consumed != HEADER_SIZE + records.len().next_multiple_of(HEADER_SIZE) {
             return Err(damaged("a global header separates a member from its extended header"));
@@ -314,7 +316,7 @@ impl TarReader {
     }
 
     /// Queues the content of a member. A volume label is not a member.
-    fn member(
+    fn queue_member(
         &mut self,
         entry: &ParsedEntry<'_>,
         sparse: Option<(&[SparseEntry], u64)>,
@@ -324,20 +326,20 @@ impl TarReader {
         let seconds = if entry.mtime > i64::MAX as u64 { 0 } else { entry.mtime };
         let modified = pax_time(records)?.or(self.modified);
         let modified = modified.unwrap_or(seconds.saturating_mul(SECOND));
-        let path = text(&entry.path)?;
-        let target = || text(entry.link_target.as_deref().unwrap_or_default());
+        let path = decode_name(&entry.path)?;
+        let target = || decode_name(entry.link_target.as_deref().unwrap_or_default());
         // As in GNU tar, directories and links have no content, whatever size they state.
         let (kind, stored) = match entry.entry_type {
             EntryType::Regular | EntryType::Continuous if path.ends_with('/') => {
-                (Some(TarKind::Folder), 0)
+                (Some(TarKind::Directory), 0)
             }
             EntryType::Regular | EntryType::Continuous => (Some(TarKind::File), entry.size),
             EntryType::GnuSparse if sparse.is_some() => (Some(TarKind::File), entry.size),
-            EntryType::Directory => (Some(TarKind::Folder), 0),
+            EntryType::Directory => (Some(TarKind::Directory), 0),
             EntryType::Symlink => (Some(TarKind::Link(target()?)), 0),
             EntryType::Link => (Some(TarKind::HardLink(target()?)), 0),
             // A directory of an incremental archive, followed by a list of its names.
-            EntryType::Other(b'D') => (Some(TarKind::Folder), entry.size),
+            EntryType::Other(b'D') => (Some(TarKind::Directory), entry.size),
             EntryType::Other(b'V') => (None, entry.size),
             _ => (Some(TarKind::Special), entry.size),
         };
@@ -429,7 +431,7 @@ fn nanoseconds(text: &str) -> Option<u64> {
     }
 }
 
-fn text(bytes: &[u8]) -> Result<String, TarError> {
+fn decode_name(bytes: &[u8]) -> Result<String, TarError> {
     let name = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
     let lossy = || String::from_utf8_lossy(name).chars().take(100).collect();
     String::from_utf8(name.to_vec()).map_err(|_| TarError::NotUtf8(lossy()))

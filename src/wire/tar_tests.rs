@@ -10,7 +10,7 @@ fn member(path: &str, kind: TarKind, size: u64, modified: u64) -> TarMember {
 fn members() -> Vec<TarMember> {
     let long = format!("{}line\nbreak", "subdir/".repeat(20));
     vec![
-        member("a/", TarKind::Folder, 0, 5 * SECOND),
+        member("a/", TarKind::Directory, 0, 5 * SECOND),
         member("a/empty", TarKind::File, 0, 1_700_000_000 * SECOND + 7),
         member(&long, TarKind::File, 512, 0),
         member("ä b", TarKind::File, 700, 1),
@@ -21,7 +21,7 @@ fn members() -> Vec<TarMember> {
 
 fn archive() -> Vec<u8> {
     let blocks = |member: &TarMember| {
-        [member.head(), vec![7; member.size as usize], vec![0; padding(member.size)]].concat()
+        [member.pax_header(), vec![7; member.size as usize], vec![0; padding(member.size)]].concat()
     };
     members().iter().flat_map(blocks).chain(END).collect()
 }
@@ -30,13 +30,13 @@ fn read(archive: &[u8], step: usize) -> Result<Vec<(TarMember, Vec<u8>)>, TarErr
     let (mut reader, mut found) = (TarReader::default(), Vec::new());
     let mut input = archive.chunks(step);
     loop {
-        match reader.next_piece()? {
-            Some(TarPiece::Member(member)) => found.push((member, Vec::new())),
-            Some(TarPiece::Bytes(bytes)) => found.last_mut().unwrap().1.extend(bytes),
-            Some(TarPiece::Hole(len)) => found.last_mut().unwrap().1.extend(vec![0; len as usize]),
-            Some(TarPiece::End) => return Ok(found),
+        match reader.next_event()? {
+            Some(TarEvent::Member(member)) => found.push((member, Vec::new())),
+            Some(TarEvent::Bytes(bytes)) => found.last_mut().unwrap().1.extend(bytes),
+            Some(TarEvent::Hole(len)) => found.last_mut().unwrap().1.extend(vec![0; len as usize]),
+            Some(TarEvent::End) => return Ok(found),
             None => match input.next() {
-                Some(bytes) => reader.take(Bytes::copy_from_slice(bytes)),
+                Some(bytes) => reader.feed(Bytes::copy_from_slice(bytes)),
                 None => reader.close(),
             },
         }
@@ -55,10 +55,10 @@ fn members_are_read_as_written_however_the_input_is_split() {
 #[test]
 fn sizes_beyond_the_octal_field_are_kept() {
     let huge = member("huge", TarKind::File, (1 << 33) + 5, 0);
-    for head in [huge.head(), huge.gnu_head()] {
+    for head in [huge.pax_header(), huge.gnu_header()] {
         let mut reader = TarReader::default();
-        reader.take(head.into());
-        assert_eq!(reader.next_piece(), Ok(Some(TarPiece::Member(huge.clone()))));
+        reader.feed(head.into());
+        assert_eq!(reader.next_event(), Ok(Some(TarEvent::Member(huge.clone()))));
     }
 }
 

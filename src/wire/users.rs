@@ -99,7 +99,7 @@ pub struct UserSettings {
 
 impl UserSettings {
     /// Maximum size of the JSON form, in bytes, because it is part of a Raft log entry.
-    pub const MAX: usize = 12 << 10;
+    pub const MAX_JSON_BYTES: usize = 12 << 10;
 
     /// The stored form. It is JSON so that later versions can add fields.
     pub fn to_json(&self) -> String {
@@ -108,8 +108,8 @@ impl UserSettings {
 
     /// Parses the stored form.
     pub fn from_json(text: &str) -> Result<Self, String> {
-        if text.len() > Self::MAX {
-            let (len, max) = (text.len(), Self::MAX);
+        if text.len() > Self::MAX_JSON_BYTES {
+            let (len, max) = (text.len(), Self::MAX_JSON_BYTES);
             return Err(format!("the user settings take {len} bytes, but the limit is {max}"));
         }
         serde_json::from_str(text).map_err(|error| format!("invalid user settings: {error}"))
@@ -147,7 +147,7 @@ pub enum UserCommand {
         /// The current time, in milliseconds since 1970.
         now_ms: u64,
         /// Whether to reject the command if the user exists.
-        new: bool,
+        must_be_new: bool,
     },
     /// Removes a user with their tokens and functions.
     Remove {

@@ -29,8 +29,8 @@ async fn assert_nothing_left(cluster: &Cluster, nodes: usize) {
             let load = handles.scheduler.load();
             handles.functions.live() == 0
                 && load.live == 0
-                && load.room.free_slots == load.slots - load.slots / 4
-                && load.room.running == 0
+                && load.capacity.free_run_permits == load.run_permits - load.run_permits / 4
+                && load.capacity.running == 0
                 && load.queued == 0
         })
         .await;
@@ -174,7 +174,7 @@ async fn cancelling_the_root_ends_the_tree_on_all_nodes() {
     })
     .await;
     assert_eq!(
-        cluster.node(2).handles().records.living(None, None, 100).await.expect("listed").len(),
+        cluster.node(2).handles().records.list_active(None, None, 100).await.expect("listed").len(),
         31
     );
     cluster.node(1).handles().records.cancel(call).await.expect("cancelled through another node");

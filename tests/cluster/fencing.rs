@@ -11,7 +11,9 @@ use faasm::id::CallId;
 use faasm::state::global::{Destination, GlobalTier, StateError};
 use faasm::wire::locks::{LockMode, LockProof};
 use faasm::wire::shards::StateKey;
-use faasm::wire::state::{ByteExtent, OpRefusal, PullOp, PushOp, ValueOp, WriteCondition, WriteOp};
+use faasm::wire::state::{
+    ByteExtent, OpRejection, PullOp, PushOp, ValueOp, WriteCondition, WriteOp,
+};
 
 fn key() -> Arc<StateKey> {
     Arc::new(StateKey { user: "alice".into(), key: "fenced".into() })
@@ -29,25 +31,25 @@ async fn push(
     node: &Arc<dyn GlobalTier>,
     proof: Option<LockProof>,
     text: &'static str,
-) -> Option<OpRefusal> {
+) -> Option<OpRejection> {
     let push = PushOp {
         staged: None,
         extents: vec![ByteExtent { off: 0, len: text.len() as u64 }],
         len: Some(text.len() as u64),
         create: true,
         replace: true,
-        only: WriteCondition::Any,
+        condition: WriteCondition::Any,
     };
     match node.write(to(proof), WriteOp::Push(push), Bytes::from(text)).await {
         Ok(_) => None,
-        Err(StateError::Refused(refusal)) => Some(refusal),
+        Err(StateError::Rejected(refusal)) => Some(refusal),
         Err(error) => panic!("{error}"),
     }
 }
 
 async fn read(node: &Arc<dyn GlobalTier>, proof: Option<LockProof>) -> Result<Bytes, StateError> {
     let range = ByteExtent { off: 0, len: 1 << 20 };
-    let pull = ValueOp::Pull(PullOp { range, since: None, also: Vec::new(), at: None });
+    let pull = ValueOp::Pull(PullOp { range, since: None, extra_chunks: Vec::new(), at: None });
     node.read(to(proof), pull).await.map(|(_, bytes)| bytes)
 }
 
@@ -66,7 +68,7 @@ async fn owners_refuse_whoever_lost_the_lock_and_whoever_has_none() {
 
     let old = lock(&consensus(0), 1, LockMode::Write).await;
     assert_eq!(push(&one, Some(old), "by the first").await, None);
-    assert_eq!(push(&two, None, "by nobody").await, Some(OpRefusal::Locked));
+    assert_eq!(push(&two, None, "by nobody").await, Some(OpRejection::Locked));
     consensus(0).unlock(&key(), LockMode::Write, CallId(1)).expect("it is held");
 
     let new = lock(&consensus(1), 2, LockMode::Write).await;
@@ -76,23 +78,23 @@ async fn owners_refuse_whoever_lost_the_lock_and_whoever_has_none() {
         let consensus = consensus(at);
         wait_until("the grant is known", || consensus.applied_index() >= new.token).await;
     }
-    assert_eq!(push(&one, Some(old), "too late").await, Some(OpRefusal::LockLost));
+    assert_eq!(push(&one, Some(old), "too late").await, Some(OpRejection::LockLost));
     assert_eq!(&read(&two, Some(new)).await.expect("it reads")[..], b"by the first");
     consensus(1).unlock(&key(), LockMode::Write, CallId(2)).expect("it is held");
 
     // The lock is free again, and the owner remembers who was there last, by a read alone.
     let late = read(&one, Some(old)).await;
-    assert_eq!(late, Err(StateError::Refused(OpRefusal::LockLost)));
+    assert_eq!(late, Err(StateError::Rejected(OpRejection::LockLost)));
     // Nobody took it since the last one, of whom something is still under way.
     for at in 0..3 {
         let consensus = consensus(at);
-        wait_until("its end is known", || consensus.write_locked(&key()).is_none()).await;
+        wait_until("its end is known", || consensus.write_lock_token(&key()).is_none()).await;
     }
     assert_eq!(push(&two, None, "by nobody").await, None);
-    assert_eq!(push(&two, Some(new), "too late").await, Some(OpRefusal::LockLost));
+    assert_eq!(push(&two, Some(new), "too late").await, Some(OpRejection::LockLost));
     assert_eq!(&read(&one, None).await.expect("it reads")[..], b"by nobody");
     let reader = lock(&consensus(2), 3, LockMode::Read).await;
-    assert_eq!(push(&global(2), Some(reader), "by a reader").await, Some(OpRefusal::ReadLock));
-    assert_eq!(push(&one, Some(old), "too late").await, Some(OpRefusal::LockLost));
+    assert_eq!(push(&global(2), Some(reader), "by a reader").await, Some(OpRejection::ReadLock));
+    assert_eq!(push(&one, Some(old), "too late").await, Some(OpRejection::LockLost));
     assert_eq!(&read(&one, None).await.expect("it reads")[..], b"by nobody");
 }

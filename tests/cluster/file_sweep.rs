@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use faasm::files::change::{PutCondition, ROOT};
-use faasm::files::put::{FileUpload, PutPlace};
+use faasm::files::put::{FileUpload, PutDestination};
 use faasm::files::{FileTrees, TreeMount};
 use faasm::id::{CallId, Name};
 use faasm::state::tree_sweep::TreeSweep;
@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use crate::common::cluster::Cluster;
 
-fn place(name: &str) -> PutPlace {
+fn place(name: &str) -> PutDestination {
     let (mode, modified, only) = (None, None, PutCondition::Any);
-    PutPlace { folder: ROOT, name: name.to_owned(), mode, modified, only }
+    PutDestination { directory: ROOT, name: name.to_owned(), mode, modified, condition: only }
 }
 
 async fn upload(mount: &Arc<TreeMount>) -> FileUpload {
     let mut upload = FileUpload::new(mount.clone());
-    upload.piece(Bytes::from(vec![7; 300_000])).await.expect("a piece");
+    upload.add_piece(Bytes::from(vec![7; 300_000])).await.expect("a piece");
     upload
 }
 
@@ -26,24 +26,29 @@ async fn only_what_no_tree_needs_is_removed_at_the_second_look() {
     let cluster = Cluster::builder().start().await;
     let trees = cluster.node(0).handles().files.clone();
     let (user, lost, lives) = (Name::new("alice").expect("a name"), CallId(1), CallId(2));
-    let home = trees.of_user(&user);
+    let home = trees.user_tree(&user);
     home.refresh().await.expect("the tree");
     upload(&home).await.finish(place("kept")).await.expect("a file");
     // As when the node is lost in between.
     std::mem::forget(upload(&home).await);
     for job in [lost, lives] {
-        let tree = trees.of_job(&user, job, 1);
-        tree.put_short(place("a"), Bytes::from_static(b"x")).await.expect("a file of a job");
+        let tree = trees.job_tree(&user, job, 1);
+        tree.put_small(place("a"), Bytes::from_static(b"x")).await.expect("a file of a job");
     }
     let knows = move |job| -> futures_util::future::BoxFuture<'static, bool> {
         Box::pin(std::future::ready(job == lives))
     };
     let mut sweep = TreeSweep::new(trees.clone(), Box::new(knows));
-    assert_eq!(sweep.look().await, 0, "what is new may be needed in a moment");
-    assert_eq!(sweep.look().await, 2, "the piece of no file, and the log of the job that is gone");
-    assert_eq!(sweep.look().await, 0);
-    let file = home.look(|tree| tree.folder(ROOT).expect("a folder").get("kept")).expect("it");
-    let (copy, mut bytes) = (home.file(file).expect("a file"), vec![0; 300_000]);
+    assert_eq!(sweep.run_pass().await, 0, "what is new may be needed in a moment");
+    assert_eq!(
+        sweep.run_pass().await,
+        2,
+        "the piece of no file, and the log of the job that is gone"
+    );
+    assert_eq!(sweep.run_pass().await, 0);
+    let file =
+        home.with_tree(|tree| tree.directory(ROOT).expect("a folder").get("kept")).expect("it");
+    let (copy, mut bytes) = (home.open_file(file).expect("a file"), vec![0; 300_000]);
     assert_eq!(home.read_file(&copy, 0, &mut bytes).await.expect("its bytes"), 300_000);
     assert!(bytes.iter().all(|byte| *byte == 7));
 }

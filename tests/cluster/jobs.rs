@@ -388,7 +388,10 @@ fn a_job_waits_in_line_for_room_and_says_so() {
     });
     let ps = String::from_utf8(cluster.faasm(&["ps"]).stdout).expect("text");
     assert!(ps.contains("waiting for capacity for 20 ranks"), "{ps}");
-    assert!(job(&cluster, 2, &third).note.contains("waiting behind 1 job"), "in the order of asking");
+    assert!(
+        job(&cluster, 2, &third).note.contains("waiting behind 1 job"),
+        "in the order of asking"
+    );
     assert_eq!(cluster.record(1, &second, "0s").phase, "queued");
     let late = cluster.invoke(1, "job", "mpi=20&timeout=1s&arg=ring", b"");
     assert!(late.text().contains("waiting"), "{}", late.text());

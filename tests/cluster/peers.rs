@@ -37,7 +37,7 @@ async fn start(cluster: &Cluster) -> StartCall {
     start.wasm = BlobHash::of(&wasm);
     start.version = entry.expect("it is registered").version;
     (start.entry, start.args) = (CallEntry::Main, Vec::new());
-    start.tree.left_ms = 60_000;
+    start.tree.remaining_ms = 60_000;
     start
 }
 

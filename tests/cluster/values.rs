@@ -84,7 +84,12 @@ fn conditions(cluster: &Processes) {
     assert_eq!(ok(cluster, 1, &["state", "get", "alice/pipe"]), "of a pipe");
     put(cluster, 1, &["state", "put", "alice/empty", "-"], b"").expect("made");
     assert_eq!(ok(cluster, 2, &["state", "get", "alice/empty", "--len", "5"]), "");
-    refused(cluster, 2, &["state", "get", "alice/empty", "--offset", "1"], "range is outside the content");
+    refused(
+        cluster,
+        2,
+        &["state", "get", "alice/empty", "--offset", "1"],
+        "range is outside the content",
+    );
     let again = put(cluster, 2, &["state", "put", "alice/n", "-", "--if-none-match", "*"], b"two");
     assert!(again.expect_err("made twice").contains("If-None-Match"));
     let info = json(cluster, 3, &["state", "info", "alice/n"]);

@@ -19,16 +19,16 @@ pub struct Source {
 }
 
 impl ModuleSource for Source {
-    fn blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
         let found = self.blobs.lock().get(&hash).cloned();
         Box::pin(std::future::ready(found.ok_or_else(|| format!("no blob {hash}"))))
     }
 
-    fn recorded(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {
+    fn recorded_artifact(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {
         None
     }
 
-    fn record(self: Arc<Self>, _: BlobHash, _: u64, _: Bytes) {}
+    fn record_artifact(self: Arc<Self>, _: BlobHash, _: u64, _: Bytes) {}
 }
 
 /// A call that chains none.
@@ -57,8 +57,8 @@ impl CallHost for Alone {
     fn error_text(&self, _: u32) -> Result<String, Errno> {
         Err(Errno::Inval)
     }
-    fn waiting(&self) {}
-    fn resumed(&self) {}
-    fn long_running(&self) {}
-    fn started(&self) {}
+    fn on_blocked(&self) {}
+    fn on_resumed(&self) {}
+    fn on_long_running(&self) {}
+    fn on_started(&self) {}
 }

@@ -17,8 +17,8 @@ use crate::state::global::{Destination, GlobalLocks, GlobalTier, LockError, Stat
 use crate::wire::locks::{LockMode, LockProof};
 use crate::wire::shards::StateKey;
 use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_PIECE, OpRefusal, OwnerAnswer, PullOp, PulledBytes, PushOp, ValueOp,
-    ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome, chunk_hash,
+    ByteExtent, CHUNK, MAX_FRAGMENT, OpRejection, OwnerResponse, PullOp, PulledBytes, PushOp,
+    ValueOp, ValueStat, ValueVersion, WriteCondition, WriteOp, WriteOutcome, chunk_hash,
 };
 
 /// One value.
@@ -159,24 +159,28 @@ impl Memory {
         self.goes_on.notify_waiters();
     }
 
-    fn fenced(values: &mut Values, to: &Destination) -> Result<(), OpRefusal> {
+    fn fenced(values: &mut Values, to: &Destination) -> Result<(), OpRejection> {
         let Some(proof) = to.proof else { return Ok(()) };
         let seen = values.fences.entry((*to.key).clone()).or_default();
         if proof.token < *seen {
-            return Err(OpRefusal::LockLost);
+            return Err(OpRejection::LockLost);
         }
         *seen = proof.token;
         Ok(())
     }
 
-    fn do_read(&self, to: &Destination, op: ValueOp) -> Result<(OwnerAnswer, Bytes), OpRefusal> {
+    fn do_read(
+        &self,
+        to: &Destination,
+        op: ValueOp,
+    ) -> Result<(OwnerResponse, Bytes), OpRejection> {
         let mut values = self.values.lock();
         Self::fenced(&mut values, to)?;
         let hidden = self.hidden.load(Ordering::SeqCst);
-        let kept = values.kept.get(&*to.key).filter(|_| !hidden).ok_or(OpRefusal::Missing)?;
+        let kept = values.kept.get(&*to.key).filter(|_| !hidden).ok_or(OpRejection::Missing)?;
         match op {
-            ValueOp::Stat | ValueOp::Watch { .. } => Ok((
-                OwnerAnswer::Stat(ValueStat {
+            ValueOp::Stat | ValueOp::LeasedStat { .. } => Ok((
+                OwnerResponse::Stat(ValueStat {
                     version: kept.version(),
                     len: kept.bytes.len() as u64,
                     appended: kept.elements.len() as u64,
@@ -185,29 +189,34 @@ impl Memory {
                 Bytes::new(),
             )),
             ValueOp::Pull(pull) => self.do_pull(kept, pull),
-            ValueOp::Appended { most, off, .. } => {
+            ValueOp::Appended { limit: most, off, .. } => {
                 let count = kept.elements.len().min(most as usize);
                 let end = count.checked_sub(1).map_or(0, |last| kept.elements[last]);
                 let start = end.min(off as usize);
-                let end = end.min(start + MAX_PIECE);
+                let end = end.min(start + MAX_FRAGMENT);
                 let body = Bytes::copy_from_slice(&kept.bytes[start..end]);
                 let extents = vec![ByteExtent { off, len: body.len() as u64 }];
                 let (version, len) = (kept.version(), kept.bytes.len() as u64);
                 Ok((
-                    OwnerAnswer::Pulled(PulledBytes { version, len, extents, done: end as u64 }),
+                    OwnerResponse::Pulled(PulledBytes {
+                        version,
+                        len,
+                        extents,
+                        next_offset: end as u64,
+                    }),
                     body,
                 ))
             }
-            ValueOp::Write { .. } | ValueOp::Row(_) => Err(OpRefusal::Invalid("no read".into())),
+            ValueOp::Write { .. } | ValueOp::Row(_) => Err(OpRejection::Invalid("no read".into())),
         }
     }
 
-    fn do_pull(&self, kept: &Kept, pull: PullOp) -> Result<(OwnerAnswer, Bytes), OpRefusal> {
+    fn do_pull(&self, kept: &Kept, pull: PullOp) -> Result<(OwnerResponse, Bytes), OpRejection> {
         let too_old = pull.at.is_some_and(|at| at != kept.version());
         let again = self.again.load(Ordering::SeqCst);
         if too_old || (pull.at.is_some() && again > 0) {
             self.again.store(again.saturating_sub(1), Ordering::SeqCst);
-            return Err(OpRefusal::Again);
+            return Err(OpRejection::Retry);
         }
         let len = kept.bytes.len() as u64;
         let end = pull.range.end().unwrap_or(u64::MAX).min(len);
@@ -218,10 +227,11 @@ impl Memory {
             let newer = pull.since.is_none_or(|since| {
                 since.generation != kept.generation || kept.changed[chunk as usize] > since.seq
             });
-            let named = pull.also.iter().any(|(first, n)| (*first..first + n).contains(&chunk));
+            let named =
+                pull.extra_chunks.iter().any(|(first, n)| (*first..first + n).contains(&chunk));
             let to = (done + CHUNK).min(len);
             if newer || named {
-                if body.len() as u64 + (to - done) > MAX_PIECE as u64 {
+                if body.len() as u64 + (to - done) > MAX_FRAGMENT as u64 {
                     break;
                 }
                 body.extend_from_slice(&kept.bytes[done as usize..to as usize]);
@@ -234,8 +244,8 @@ impl Memory {
         }
         self.pulled.fetch_add(body.len() as u64, Ordering::SeqCst);
         let done = if done >= end { done.max(pull.range.end().unwrap_or(u64::MAX)) } else { done };
-        let pulled = PulledBytes { version: kept.version(), len, extents, done };
-        Ok((OwnerAnswer::Pulled(pulled), body.into()))
+        let pulled = PulledBytes { version: kept.version(), len, extents, next_offset: done };
+        Ok((OwnerResponse::Pulled(pulled), body.into()))
     }
 
     fn do_write(
@@ -243,7 +253,7 @@ impl Memory {
         to: &Destination,
         write: WriteOp,
         body: Bytes,
-    ) -> Result<(u64, WriteOutcome), OpRefusal> {
+    ) -> Result<(u64, WriteOutcome), OpRejection> {
         let mut values = self.values.lock();
         let values = &mut *values;
         Self::fenced(values, to)?;
@@ -251,14 +261,14 @@ impl Memory {
         values.number += 1;
         let number = values.number;
         if let WriteOp::Unstage { push } = write {
-            values.staged.remove(&push).ok_or(OpRefusal::Missing)?;
+            values.staged.remove(&push).ok_or(OpRejection::Missing)?;
             return Ok((
                 number,
                 WriteOutcome {
                     version: ValueVersion { generation: 0, seq: 0 },
                     len: 0,
-                    at: 0,
-                    parts: Vec::new(),
+                    offset: 0,
+                    partial_chunks: Vec::new(),
                 },
             ));
         }
@@ -266,7 +276,10 @@ impl Memory {
             let push = if push == 0 { number } else { push };
             values.staged.entry(push).or_default().extend(cut(&extents, &body));
             let version = ValueVersion { generation: 0, seq: 0 };
-            return Ok((number, WriteOutcome { version, len: 0, at: 0, parts: Vec::new() }));
+            return Ok((
+                number,
+                WriteOutcome { version, len: 0, offset: 0, partial_chunks: Vec::new() },
+            ));
         }
         values.seq += 1;
         let seq = values.seq;
@@ -279,16 +292,17 @@ impl Memory {
             elements: Vec::new(),
         };
         match &write {
-            WriteOp::Create { .. } if there => return Err(OpRefusal::Exists),
-            WriteOp::Push(push) if !there && !push.create => return Err(OpRefusal::Missing),
-            WriteOp::Delete { .. } if !there => return Err(OpRefusal::Missing),
+            WriteOp::Create { .. } if there => return Err(OpRejection::Exists),
+            WriteOp::Push(push) if !there && !push.create => return Err(OpRejection::Missing),
+            WriteOp::Delete { .. } if !there => return Err(OpRejection::Missing),
             _ => {}
         }
         let kept = values.kept.entry((*to.key).clone()).or_insert_with(fresh);
-        if let WriteOp::Push(PushOp { only: WriteCondition::Generation(generation), .. }) = write
+        if let WriteOp::Push(PushOp { condition: WriteCondition::Generation(generation), .. }) =
+            write
             && generation != kept.generation
         {
-            return Err(OpRefusal::Stale);
+            return Err(OpRejection::Stale);
         }
         kept.seq = seq;
         let (mut at, mut parts) = (0, Vec::new());
@@ -313,8 +327,12 @@ impl Memory {
             }
             WriteOp::Delete { .. } | WriteOp::Stage { .. } | WriteOp::Unstage { .. } => {}
         }
-        let written =
-            WriteOutcome { version: kept.version(), len: kept.bytes.len() as u64, at, parts };
+        let written = WriteOutcome {
+            version: kept.version(),
+            len: kept.bytes.len() as u64,
+            offset: at,
+            partial_chunks: parts,
+        };
         Ok((number, written))
     }
 }
@@ -369,10 +387,10 @@ impl GlobalTier for Memory {
         &self,
         to: Destination,
         op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>> {
+    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>> {
         async move {
             self.enter().await;
-            self.do_read(&to, op).map_err(StateError::Refused)
+            self.do_read(&to, op).map_err(StateError::Rejected)
         }
         .boxed()
     }
@@ -386,7 +404,7 @@ impl GlobalTier for Memory {
         async move {
             self.enter().await;
             let deletes = matches!(write, WriteOp::Delete { .. });
-            let written = self.do_write(&to, write, body).map_err(StateError::Refused)?;
+            let written = self.do_write(&to, write, body).map_err(StateError::Rejected)?;
             if deletes {
                 self.delete(&to.key);
             }
@@ -448,11 +466,11 @@ impl GlobalLocks for Locks {
         async move { result }.boxed()
     }
 
-    fn circle(&self, _waits: BTreeMap<CallId, Vec<CallId>>) -> BoxFuture<'_, Vec<CallId>> {
+    fn find_cycle(&self, _waits: BTreeMap<CallId, Vec<CallId>>) -> BoxFuture<'_, Vec<CallId>> {
         async { Vec::new() }.boxed()
     }
 
-    fn stands(&self, key: &StateKey, call: CallId, proof: LockProof) -> bool {
+    fn is_held(&self, key: &StateKey, call: CallId, proof: LockProof) -> bool {
         self.held.lock().get(key).is_some_and(|held| *held == (call, proof))
     }
 }

@@ -7,13 +7,14 @@ use bytes::Bytes;
 use faasm::config::FunctionOptions;
 use faasm::id::{BlobHash, CallId, FunctionKey, NodeId};
 use faasm::instance::{
-    CallControl, CallDescription, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome,
+    CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
+    TerminationReason,
 };
 use faasm::mpi::context;
 use faasm::mpi::engine::{RankEndpoint, RankTraffic, RankWorld};
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits};
-use faasm::wire::mpi::RankSeat;
+use faasm::wire::mpi::RankAssignment;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
@@ -24,7 +25,7 @@ use crate::linked::{Linked, linked};
 const PATIENCE: Duration = Duration::from_secs(300);
 
 /// A rank that was begun, and where its end is told.
-type Started = (Arc<CallControl>, mpsc::Receiver<JobOutcome>);
+type Started = (Arc<CallControl>, mpsc::Receiver<TaskOutcome>);
 
 /// Gives a rank its way to the others.
 type Sits<'r> = Box<dyn Fn(u32, &Arc<CallControl>) -> Arc<RankEndpoint> + 'r>;
@@ -127,8 +128,8 @@ impl Ranks {
             .map(|rank| {
                 let (done, outcome) = mpsc::channel();
                 let control = CallControl::new();
-                let seat = context::seat(endpoint(rank, &control));
-                self.functions.run(FunctionJob {
+                let seat = context::new_rank_state(endpoint(rank, &control));
+                self.functions.run(CallTask {
                     call: Arc::new(CallDescription {
                         call: CallId::random(),
                         key: FunctionKey::new("tester", "f").expect("a name"),
@@ -155,7 +156,7 @@ impl Ranks {
     fn job(&self, ranks: u32) -> Sits<'_> {
         let world = match &self.placed {
             Placed::Here => RankWorld::local(ranks, self.control.handle().clone()),
-            Placed::Apart => RankWorld::apart(ranks, self.control.handle().clone()),
+            Placed::Apart => RankWorld::without_shared_memory(ranks, self.control.handle().clone()),
             Placed::On(on) => {
                 assert_eq!(on.len(), ranks as usize, "each rank has a place");
                 let world = CallId::random();
@@ -163,7 +164,7 @@ impl Ranks {
                 let nodes: Vec<_> = on.iter().map(|node| NodeId(*node)).collect();
                 return Box::new(move |rank, control| {
                     let node = self.nodes.iter().find(|node| node.id == nodes[rank as usize]);
-                    let seat = RankSeat { world, epoch: 1, rank, nodes: nodes.clone() };
+                    let seat = RankAssignment { world, attempt: 1, rank, nodes: nodes.clone() };
                     node.expect("there is such a node")
                         .worlds
                         .endpoint(&seat, control)
@@ -175,7 +176,7 @@ impl Ranks {
     }
 
     /// Runs a program on so many ranks; what came of each.
-    pub fn run(&self, program: &str, ranks: u32, args: &[&str]) -> Vec<JobOutcome> {
+    pub fn run(&self, program: &str, ranks: u32, args: &[&str]) -> Vec<TaskOutcome> {
         let wasm = Bytes::from(std::fs::read(guest(program)).expect("the guest was compiled"));
         self.run_module(program, &wasm, ranks, args)
     }
@@ -187,17 +188,17 @@ impl Ranks {
         wasm: &Bytes,
         ranks: u32,
         args: &[&str],
-    ) -> Vec<JobOutcome> {
+    ) -> Vec<TaskOutcome> {
         let started = self.start(wasm.clone(), ranks, args);
         let until = Instant::now() + PATIENCE;
-        let mut ended: Vec<JobOutcome> = Vec::new();
+        let mut ended: Vec<TaskOutcome> = Vec::new();
         for (rank, (_, outcome)) in started.iter().enumerate() {
             let left = until.saturating_duration_since(Instant::now());
             if let Ok(outcome) = outcome.recv_timeout(left) {
                 ended.push(outcome);
                 continue;
             }
-            started.iter().for_each(|(control, _)| control.end(EndReason::Cancelled));
+            started.iter().for_each(|(control, _)| control.terminate(TerminationReason::Cancelled));
             let others = started[rank..].iter();
             let others = others.filter_map(|(_, o)| o.recv_timeout(Duration::from_secs(5)).ok());
             let logs: Vec<String> = (ended.into_iter().chain(others).enumerate())
@@ -217,13 +218,13 @@ impl Ranks {
         ranks: u32,
         args: &[&str],
         patience: Duration,
-    ) -> Vec<JobOutcome> {
+    ) -> Vec<TaskOutcome> {
         let started = self.start(wasm.clone(), ranks, args);
         let until = Instant::now() + patience;
         let ended = started.into_iter().map(|(control, outcome)| {
             let left = until.saturating_duration_since(Instant::now());
             outcome.recv_timeout(left).unwrap_or_else(|_| {
-                control.end(EndReason::Cancelled);
+                control.terminate(TerminationReason::Cancelled);
                 outcome.recv_timeout(Duration::from_secs(10)).expect("a cancelled rank ends")
             })
         });

@@ -120,7 +120,10 @@ fn clients_over_tls_follow_a_new_authority_or_are_told_and_old_join_tokens_are_v
     });
 
     let text = faasm(&cluster, &["cert", "rotate", "--authority"]);
-    assert!(text.contains("join tokens are no longer valid") && text.contains("faasm cert ca"), "{text}");
+    assert!(
+        text.contains("join tokens are no longer valid") && text.contains("faasm cert ca"),
+        "{text}"
+    );
     // While the one before vouches for the new one, who only knows that one gets in.
     assert_eq!(elsewhere(&["nodes"]), (true, String::new()));
     wait_for("the authority before is not trusted", PATIENCE, || {

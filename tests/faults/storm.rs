@@ -121,9 +121,15 @@ fn no_panic(cluster: &Processes, node: usize) {
     let log = cluster.dir().join(format!("n{node}/node.log"));
     let text = std::fs::read_to_string(log).expect("a log");
     let bad = |line: &&str| {
-        ["panicked", "fatal error; stopping", "a connection task panicked", "cannot continue", "a network task failed"]
-            .iter()
-            .any(|word| line.contains(word))
+        [
+            "panicked",
+            "fatal error; stopping",
+            "a connection task panicked",
+            "cannot continue",
+            "a network task failed",
+        ]
+        .iter()
+        .any(|word| line.contains(word))
     };
     let lines: Vec<_> = text.lines().filter(bad).take(5).collect();
     assert!(lines.is_empty(), "n{node} failed:\n{}", lines.join("\n"));

@@ -13,7 +13,7 @@ use faasm::config::FunctionOptions;
 use faasm::files::{FileTrees, TreeMount};
 use faasm::id::{BlobHash, CallId, FunctionKey, Name};
 use faasm::instance::{
-    CallControl, CallDescription, FunctionJob, FunctionSetup, Functions, JobOutcome,
+    CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
 };
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
@@ -27,16 +27,16 @@ const PATIENCE: Duration = Duration::from_secs(120);
 struct Trees(Mutex<HashMap<Name, Arc<TreeMount>>>);
 
 impl FileTrees for Trees {
-    fn of_user(&self, user: &Name) -> Arc<TreeMount> {
+    fn user_tree(&self, user: &Name) -> Arc<TreeMount> {
         let new = || TreeMount::in_memory(ByteBudget::new(1 << 30));
         self.0.lock().entry(user.clone()).or_insert_with(new).clone()
     }
 
-    fn of_job(&self, user: &Name, _: CallId, _: u32) -> Arc<TreeMount> {
-        self.of_user(user)
+    fn job_tree(&self, user: &Name, _: CallId, _: u32) -> Arc<TreeMount> {
+        self.user_tree(user)
     }
 
-    fn forget_job(&self, _: &Name, _: (CallId, u32), _: bool) {}
+    fn delete_job_tree(&self, _: &Name, _: (CallId, u32), _: bool) {}
 }
 
 struct World {
@@ -76,7 +76,7 @@ impl World {
         args: &[&str],
         input: &'static [u8],
         settings: FunctionSettings,
-    ) -> JobOutcome {
+    ) -> TaskOutcome {
         let wasm = Bytes::from(std::fs::read(guest(module)).expect("the guest was compiled"));
         let (wasm, size, bytes) = (BlobHash::of(&wasm), wasm.len() as u64, wasm);
         self.source.blobs.lock().insert(wasm, bytes);
@@ -90,7 +90,7 @@ impl World {
             settings: Arc::new(settings),
         };
         let (done, outcome) = mpsc::channel();
-        self.functions.run(FunctionJob {
+        self.functions.run(CallTask {
             call: Arc::new(CallDescription {
                 call: CallId::random(),
                 key: FunctionKey::new(user, "f").expect("a name"),

@@ -11,10 +11,11 @@ use faasm::config::FunctionOptions;
 use faasm::errno::Errno;
 use faasm::id::{BlobHash, CallId, FunctionKey, Name};
 use faasm::instance::{
-    CallControl, CallDescription, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome,
+    CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
+    TerminationReason,
 };
 use faasm::state::access::{
-    FetchRequest, MissingValue, PushContent, StateHost, StateSpace, UpcomingWrite, ValuePart,
+    MissingValue, PullScope, PushContent, StateHost, StateProvider, ValuePart, ValueWriteScope,
 };
 use faasm::state::local::{LocalTier, LocalTierSetup};
 use faasm::wire::calls::CallEntry;
@@ -60,9 +61,9 @@ impl World {
             locks: Arc::new(Locks::default()),
             memory: 1 << 30,
             user_memory: 1 << 30,
-            copies: 1 << 16,
+            max_values: 1 << 16,
             threads: 2,
-            patience: Duration::from_secs(10),
+            timeout: Duration::from_secs(10),
             runtime: control.handle().clone(),
         });
         Self { functions, source, control, memory, local, _dir: dir }
@@ -86,7 +87,7 @@ impl World {
         };
         let (done, outcome) = mpsc::channel();
         let control = CallControl::new();
-        self.functions.run(FunctionJob {
+        self.functions.run(CallTask {
             call: Arc::new(CallDescription {
                 call: CallId::random(),
                 key: FunctionKey::new(user, "f").expect("a name"),
@@ -120,11 +121,11 @@ impl World {
 
 struct Started {
     control: Arc<CallControl>,
-    outcome: mpsc::Receiver<JobOutcome>,
+    outcome: mpsc::Receiver<TaskOutcome>,
 }
 
 impl Started {
-    fn wait(self) -> JobOutcome {
+    fn wait(self) -> TaskOutcome {
         self.outcome.recv_timeout(PATIENCE).expect("a call gave no outcome")
     }
 
@@ -164,7 +165,7 @@ fn values_may_be_larger_than_an_instance() {
     let mut moved = world.memory.moved();
     moved.0 %= 4096;
     assert_eq!(moved, (0, 4096), "more than one chunk was pushed");
-    assert_eq!(world.local.copy(&key("large")).map(|(_, mapped)| mapped), Some(false));
+    assert_eq!(world.local.residency(&key("large")).map(|(_, mapped)| mapped), Some(false));
 }
 
 #[test]
@@ -193,13 +194,13 @@ fn no_later_instance_sees_a_value_however_the_one_before_ended() {
         if how == "loop" {
             let secret = || world.memory.bytes(&key("secret")).is_some_and(|b| b.starts_with(b"t"));
             wait_until("the secret is written", secret);
-            let mapped = || world.local.copy(&key("secret")).is_some_and(|(_, mapped)| mapped);
+            let mapped = || world.local.residency(&key("secret")).is_some_and(|(_, mapped)| mapped);
             assert!(mapped());
-            call.control.end(EndReason::Cancelled);
+            call.control.terminate(TerminationReason::Cancelled);
         }
         let ended = call.wait().result;
         assert_eq!(ended.is_ok(), how == "end", "{how}: {ended:?}");
-        assert_eq!(world.local.copy(&key("secret")).map(|(_, mapped)| mapped), Some(false));
+        assert_eq!(world.local.residency(&key("secret")).map(|(_, mapped)| mapped), Some(false));
         world.start("other", "state", &["peek"]).succeeds();
         world.memory.delete(&key("secret"));
         world.control.block_on(world.host().delete("secret")).unwrap_err();
@@ -211,7 +212,7 @@ fn a_pointer_to_a_deleted_value_outlives_what_fails_afterwards() {
     let world = World::new(4);
     world.memory.put(&key("gone"), &[1; 100]);
     let call = world.start("tester", "state", &["deleted"]);
-    let mapped = || world.local.copy(&key("gone")).is_some_and(|(_, mapped)| mapped);
+    let mapped = || world.local.residency(&key("gone")).is_some_and(|(_, mapped)| mapped);
     wait_until("it is mapped", mapped);
     world.memory.delete(&key("gone"));
     world.memory.put(&key("go"), b"on");
@@ -224,25 +225,25 @@ fn a_reader_survives_whatever_happens_to_its_value() {
     world.memory.put(&key("changing"), &vec![1; 250_000]);
     let reader = world.start("tester", "state", &["reader"]);
     wait_until("it has a pointer", || world.memory.bytes(&key("reading")).is_some());
-    assert!(world.local.copy(&key("changing")).is_some_and(|(_, mapped)| mapped));
+    assert!(world.local.residency(&key("changing")).is_some_and(|(_, mapped)| mapped));
     world.control.block_on(async {
         for round in 0..50 {
             let host = world.host();
             for len in [1, 300_000, 0, 70_000] {
                 let mut writer =
-                    host.begin_write("changing", UpcomingWrite::All(len)).await.unwrap();
+                    host.begin_write("changing", ValueWriteScope::All(len)).await.unwrap();
                 writer.write(0, &vec![2; len as usize]).unwrap();
                 writer.finish();
-                host.push("changing", PushContent::Chunks).await.unwrap();
+                host.push("changing", PushContent::ChangedChunks).await.unwrap();
                 world.memory.put(&key("changing"), &vec![3; 1 + round]);
-                host.pull("changing", FetchRequest::All).await.unwrap();
+                host.pull("changing", PullScope::All).await.unwrap();
             }
             host.delete("changing").await.unwrap();
-            let value = host.value("changing", MissingValue::Create(1), None).await.unwrap();
+            let value = host.open_value("changing", MissingValue::Create(1), None).await.unwrap();
             value.fill(ValuePart { off: 0, len: 1 }, false).await.unwrap();
         }
     });
-    reader.control.end(EndReason::Cancelled);
+    reader.control.terminate(TerminationReason::Cancelled);
     let ended = reader.wait().result.unwrap_err();
     assert_eq!(ended.code, Errno::Cancelled, "{}", ended.detail);
 }

@@ -10,7 +10,8 @@ use faasm::config::FunctionOptions;
 use faasm::errno::Errno;
 use faasm::id::{BlobHash, CallId, FunctionKey};
 use faasm::instance::{
-    CallControl, CallDescription, EndReason, FunctionJob, FunctionSetup, Functions, JobOutcome,
+    CallControl, CallDescription, CallTask, FunctionSetup, Functions, TaskOutcome,
+    TerminationReason,
 };
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
@@ -67,7 +68,7 @@ impl NetworkWorld {
         &self,
         rules: &[&str],
         args: &[&str],
-    ) -> (Arc<CallControl>, mpsc::Receiver<JobOutcome>) {
+    ) -> (Arc<CallControl>, mpsc::Receiver<TaskOutcome>) {
         let network = rules.iter().map(|rule| (*rule).to_owned()).collect();
         let settings = FunctionSettings { network, ..FunctionSettings::default() };
         let entry = FunctionEntry {
@@ -81,7 +82,7 @@ impl NetworkWorld {
         };
         let (done, outcome) = mpsc::channel();
         let control = CallControl::new();
-        self.functions.run(FunctionJob {
+        self.functions.run(CallTask {
             call: Arc::new(CallDescription {
                 call: CallId::random(),
                 key: FunctionKey::new("alice", "f").expect("a name"),
@@ -187,7 +188,7 @@ fn a_call_that_waits_holds_no_thread_and_can_be_cancelled() {
     let (control, outcome) = start();
     let mut client = listener.accept().expect("a client").0;
     client.read_exact(&mut bytes).expect("64 bytes");
-    control.end(EndReason::Cancelled);
+    control.terminate(TerminationReason::Cancelled);
     let outcome = outcome.recv_timeout(PATIENCE).expect("an outcome");
     assert_eq!(outcome.result.map_err(|error| error.code), Err(Errno::Cancelled));
     assert_eq!(client.read(&mut bytes).expect("an end"), 0, "its sockets are closed");

@@ -5,25 +5,27 @@ use faasm::consensus::fuzzing as consensus;
 use faasm::errno::{CallError, Errno};
 use faasm::id::{Attempt, BlobHash, CallId, ClusterId, Incarnation, NodeId};
 use faasm::net::{CertificateAuthority, fuzzing as net};
-use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, LackingBlobs};
+use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MissingBlobs};
 use faasm::wire::calls::{
     CallBulk, CallDone, CallEntry, CallMessage, CallPhase, CallRecord, CallReply, CallRequest,
-    CallSummary, CallTimes, FunctionWork, PayloadKey, PayloadKind, PayloadLocation, PayloadRef,
-    RoomReport, StartCall, TreeContext,
+    CallSummary, CallTimes, CapacityReport, FunctionWork, PayloadKey, PayloadKind, PayloadLocation,
+    PayloadRef, StartCall, TreeContext,
 };
 use faasm::wire::consensus::{
-    ConsensusAnswer, ConsensusCommand, ConsensusMessage, ConsensusRequest, LogProposal,
-    MessagePart, RenewalRequest, RequestId, SessionId,
+    ConsensusCommand, ConsensusMessage, ConsensusRequest, ConsensusResponse, LogProposal,
+    RaftFragmentHeader, RenewalRequest, RequestId, SessionId,
 };
 use faasm::wire::function::{FunctionEntry, FunctionLimits, PlacementPolicy, UploadOptions};
 use faasm::wire::hello::HelloMessage;
 use faasm::wire::jobs::{
-    JobAbort, JobMessage, JobRecord, JobRequest, JobTraffic, RankEnd, RankSummary, ReserveRanks,
-    SentTraffic,
+    JobAbort, JobMessage, JobRecord, JobRequest, JobTraffic, RankExitReport, RankSummary,
+    ReserveRanks, SentTraffic,
 };
 use faasm::wire::load::{LoadReport, LoadRumor, NodeLoad};
 use faasm::wire::members::{KeyHash, MemberCommand, TokenHash};
-use faasm::wire::mpi::{MessageMark, MpiMessage, MpiPull, MpiTold, RankRoute, RankSeat, WorldId};
+use faasm::wire::mpi::{
+    MpiEnvelope, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, RankRoute, WorldId,
+};
 use faasm::wire::records::{CallRow, ListRows, RowPhase};
 use faasm::wire::tar::{END, TarKind, TarMember, padding};
 use faasm::wire::users::UserCommand;
@@ -39,13 +41,14 @@ const RUMOR: LoadRumor = LoadRumor {
     node: 4,
     incarnation: 1,
     age_ms: 120,
-    free_slots: 3,
-    free_places: 900,
+    free_run_permits: 3,
+    free_instance_permits: 900,
     running: 5,
     accepting: true,
     tags: [1, 2, 0, 0],
 };
-const ROOM: RoomReport = RoomReport { free_slots: 4, free_places: 100, running: 1, live: 2 };
+const ROOM: CapacityReport =
+    CapacityReport { free_run_permits: 4, free_instance_permits: 100, running: 1, live: 2 };
 
 fn bytes<T: WireEncode>(message: &T) -> Vec<u8> {
     encode(message).to_vec()
@@ -66,22 +69,22 @@ pub fn start(input_len: u64) -> StartCall {
         args: vec!["one".into(), "an argument that is stored out of line".into()],
         tree: TreeContext {
             root: CALL,
-            home: NODE,
-            term: 1,
-            left_ms: 5_000,
+            coordinator: NODE,
+            fencing_token: 1,
+            remaining_ms: 5_000,
             depth: 1,
             trace: 7,
             caller_span: 0,
             clock: 99,
         },
-        above: vec![CALL],
+        ancestors: vec![CALL],
         may_queue: true,
-        seat: None,
+        rank_assignment: None,
     }
 }
 
-fn seat() -> RankSeat {
-    RankSeat { world: CALL, epoch: 1, rank: 2, nodes: vec![NODE; 4] }
+fn seat() -> RankAssignment {
+    RankAssignment { world: CALL, attempt: 1, rank: 2, nodes: vec![NODE; 4] }
 }
 
 fn reserve() -> ReserveRanks {
@@ -101,7 +104,7 @@ pub fn done(output: u64) -> CallDone {
         attempt: Attempt(0),
         result: Err(CallError::new(Errno::Failed, "it stopped at an unreachable instruction")),
         output: PayloadRef::Inline(output),
-        log: PayloadRef::At(PayloadLocation {
+        log: PayloadRef::Remote(PayloadLocation {
             node: NODE,
             incarnation: Incarnation(1),
             attempt: Attempt(0),
@@ -110,21 +113,21 @@ pub fn done(output: u64) -> CallDone {
         times: TIMES,
         work,
         clock: 100,
-        room: ROOM,
+        capacity: ROOM,
         rank: Some(rank_end()),
     }
 }
 
-fn rank_end() -> RankEnd {
+fn rank_end() -> RankExitReport {
     let sent = vec![SentTraffic { to: 1, messages: 2, bytes: 3 }];
-    let aborted = Some(JobAbort { code: Some(-1), why: "rank 1 called MPI_Abort".into() });
-    RankEnd { begun: true, finalized: false, dealt: false, aborted, sent }
+    let aborted = Some(JobAbort { code: Some(-1), reason: "rank 1 called MPI_Abort".into() });
+    RankExitReport { initialized: true, finalized: false, handled_failures: false, aborted, sent }
 }
 
 fn job() -> JobRecord {
     JobRecord {
         ranks: 4,
-        epoch: 1,
+        attempt: 1,
         note: "rank 2 on n2 called MPI_Abort with 3".into(),
         nodes: vec![(NODE, 4)],
         traffic: vec![JobTraffic { from: 0, to: 1, messages: 2, bytes: 3 }],
@@ -141,24 +144,24 @@ pub fn row() -> CallRow {
         schedule: String::new(),
         requested_us: 5,
         phase: RowPhase::Running,
-        term: 1,
-        tries: 0,
-        home: NODE,
+        fencing_token: 1,
+        prior_attempts: 0,
+        coordinator: NODE,
         session: 3,
         due_ms: 0,
         ended_ms: 0,
-        keep_ms: 1_000,
+        retention_ms: 1_000,
         code: 0,
         node: NODE,
-        order: 10,
-        end: 0,
+        spec_len: 10,
+        outcome_len: 0,
     }
 }
 
 fn list_rows() -> ListRows {
     let (user, name) = ("alice".into(), String::new());
     let phases = vec![RowPhase::Failed];
-    ListRows { user, name, phases, schedules: false, after: Some((5, CALL)), most: 10 }
+    ListRows { user, name, phases, schedules: false, after: Some((5, CALL)), limit: 10 }
 }
 
 pub fn record() -> CallRecord {
@@ -168,9 +171,9 @@ pub fn record() -> CallRecord {
         user: "alice".into(),
         name: "wordcount".into(),
         parent: Some(CallId(5)),
-        home: NODE,
-        home_incarnation: Incarnation(1),
-        home_session: 3,
+        coordinator: NODE,
+        coordinator_incarnation: Incarnation(1),
+        coordinator_session: 3,
         node: Some(NodeId(3)),
         attempt: Attempt(1),
         phase: CallPhase::Done,
@@ -224,7 +227,7 @@ pub fn proposals() -> Vec<LogProposal> {
             incarnation: Incarnation(1),
             http: "127.0.0.1:8081".into(),
             key: Some(KeyHash([3; 32])),
-            birth: 77,
+            log_id: 77,
         },
         ConsensusCommand::PutFunction {
             user: "alice".into(),
@@ -262,7 +265,7 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
     let hashes: Vec<_> = (0..9_u8).map(|n| BlobHash::of(&[n])).collect();
     [
         vec![
-            bytes(&ConsensusMessage::Raft(MessagePart { message: 1, part: 0, parts: 2 })),
+            bytes(&ConsensusMessage::Raft(RaftFragmentHeader { message: 1, index: 0, count: 2 })),
             bytes(&ConsensusMessage::Propose(proposals())),
             bytes(&ConsensusMessage::Renew(renewal)),
             bytes(&ConsensusMessage::Renewed { session, number: 4 }),
@@ -271,7 +274,7 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
         vec![
             bytes(&CallMessage::Start(start(4))),
             bytes(&CallMessage::Accepted(CALL, Attempt(0), ROOM)),
-            bytes(&CallMessage::Refused(
+            bytes(&CallMessage::Rejected(
                 CALL,
                 Attempt(0),
                 CallError::new(Errno::Full, "the node has no slot free"),
@@ -280,69 +283,72 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
             bytes(&CallMessage::Done(done(4))),
             bytes(&CallMessage::Cancel(CALL, Attempt(0))),
             bytes(&CallMessage::CancelTree(CALL, 1)),
-            bytes(&CallMessage::CancelBelow(CALL)),
-            bytes(&CallMessage::Keep(Box::new(record()))),
-            bytes(&CallMessage::Involved(CALL)),
-            bytes(&CallMessage::Start(StartCall { seat: Some((seat(), 17)), ..start(4) })),
+            bytes(&CallMessage::CancelDescendants(CALL)),
+            bytes(&CallMessage::StoreRecord(Box::new(record()))),
+            bytes(&CallMessage::WaitsForLock(CALL)),
+            bytes(&CallMessage::Start(StartCall {
+                rank_assignment: Some((seat(), 17)),
+                ..start(4)
+            })),
             bytes(&CallMessage::Job(CALL, JobMessage::Printed(3))),
-            bytes(&CallMessage::Job(CALL, JobMessage::Tolerates(3))),
+            bytes(&CallMessage::Job(CALL, JobMessage::ToleratesFailures(3))),
             bytes(&CallMessage::Job(CALL, JobMessage::Release(17))),
         ],
         vec![
-            bytes(&CallRequest::Clear(CALL, 1)),
-            bytes(&CallRequest::Recorded(list_rows())),
+            bytes(&CallRequest::FenceTree(CALL, 1)),
+            bytes(&CallRequest::ListRecords(list_rows())),
             bytes(&CallRequest::Lookup(CALL)),
             bytes(&CallRequest::Cancel(CALL)),
             bytes(&CallRequest::List(100, None, Some((5, CALL)))),
             bytes(&CallRequest::Job(CALL, JobRequest::Reserve(reserve()))),
             bytes(&CallRequest::Follow(CALL, Attempt(0), 9)),
-            bytes(&CallRequest::Job(CALL, JobRequest::Type(9, true))),
-            bytes(&CallRequest::Job(CALL, JobRequest::Typed(9))),
+            bytes(&CallRequest::Job(CALL, JobRequest::WriteStdin(9, true))),
+            bytes(&CallRequest::Job(CALL, JobRequest::ReadStdin(9))),
         ],
         vec![
             bytes(&CallReply::Done),
-            bytes(&CallReply::NoRoom(3)),
-            bytes(&CallReply::Text(true)),
-            bytes(&CallReply::Taken(9)),
+            bytes(&CallReply::InsufficientCapacity(3)),
+            bytes(&CallReply::Data(true)),
+            bytes(&CallReply::AcceptedUpTo(9)),
             bytes(&CallReply::Record(Box::new(record()))),
             bytes(&CallReply::Rows(vec![row()])),
             bytes(&CallReply::Calls(vec![summary(); 4])),
         ],
-        vec![bytes(&CallBulk::Input(CALL, Attempt(0))), bytes(&CallBulk::Kept(KEPT))],
+        vec![bytes(&CallBulk::Input(CALL, Attempt(0))), bytes(&CallBulk::Payload(KEPT))],
         vec![
             bytes(&BlobBulk::Fetch(BlobHash::of(b"x"))),
             bytes(&BlobBulk::Store(BlobHash::of(b"x"), 1 << 20)),
         ],
-        vec![bytes(&BulkReply::Found(7)), bytes(&BulkReply::refused("the disk is full, it says"))],
+        vec![bytes(&BulkReply::Found(7)), bytes(&BulkReply::rejected("the disk is full, it says"))],
         vec![bytes(&HaveBlobs(hashes.clone()))],
-        vec![bytes(&LackingBlobs(hashes))],
+        vec![bytes(&MissingBlobs(hashes))],
         vec![bytes(&LoadReport {
-            own: NodeLoad { seq: 5, room: ROOM, modules: vec![1, 2, 3], ..NodeLoad::default() },
+            own: NodeLoad { seq: 5, capacity: ROOM, modules: vec![1, 2, 3], ..NodeLoad::default() },
             rumors: vec![RUMOR],
         })],
-        vec![bytes(&ConsensusAnswer::Applied(9))],
+        vec![bytes(&ConsensusResponse::Applied(9))],
         mpi().iter().map(bytes).collect(),
-        vec![bytes(&MpiPull { world: WORLD, route: ROUTE, number: 7, most: 1 << 20 })],
+        vec![bytes(&MpiPull { world: WORLD, route: ROUTE, number: 7, max_bytes: 1 << 20 })],
     ]
 }
 
-const WORLD: WorldId = WorldId { world: CALL, epoch: 1 };
+const WORLD: WorldId = WorldId { world: CALL, attempt: 1 };
 const ROUTE: RankRoute = RankRoute { from: 0, to: 1 };
 
 fn mpi() -> Vec<MpiMessage> {
-    let mark = MessageMark { context: 4, source: 0, tag: 9 };
+    let mark = MpiEnvelope { context: 4, source: 0, tag: 9 };
     [
-        MpiTold::Eager(ROUTE, mark, 3),
-        MpiTold::Ask(ROUTE, mark, 1 << 20, 4),
-        MpiTold::Taken(ROUTE, 3),
-        MpiTold::Credit(ROUTE, 4096),
-        MpiTold::Cancelled(ROUTE, 4),
-        MpiTold::Ended(1, true),
-        MpiTold::Abort(5, "rank 0 called MPI_Abort with 5".to_owned()),
-        MpiTold::Revoke(8),
-        MpiTold::Absent,
+        MpiMessageKind::Eager(ROUTE, mark, 3),
+        MpiMessageKind::RequestToSend(ROUTE, mark, 1 << 20, 4),
+        MpiMessageKind::Received(ROUTE, 3),
+        MpiMessageKind::Credit(ROUTE, 4096),
+        MpiMessageKind::Cancelled(ROUTE, 4),
+        MpiMessageKind::RankExited(1, true),
+        MpiMessageKind::Abort(5, "rank 0 called MPI_Abort with 5".to_owned()),
+        MpiMessageKind::Revoke(8),
+        MpiMessageKind::NoLocalRanks,
     ]
-    .map(|what| MpiMessage { world: WORLD, what })
+    .map(|what| MpiMessage { world: WORLD, kind: what })
     .into()
 }
 
@@ -409,8 +415,11 @@ pub fn options_files() -> Vec<Vec<u8>> {
 /// For the target `identity_file`.
 pub fn identity_files() -> Vec<Vec<u8>> {
     let dir = tempfile::tempdir().expect("a folder");
-    let made =
-        faasm::consensus::membership::identity::load_and_bump(dir.path(), NodeId(1), ClusterId(1));
+    let made = faasm::consensus::membership::identity::next_incarnation(
+        dir.path(),
+        NodeId(1),
+        ClusterId(1),
+    );
     made.expect("an identity");
     vec![std::fs::read(dir.path().join("identity.json")).expect("the file")]
 }
@@ -422,7 +431,7 @@ pub fn log_entries() -> Vec<Vec<u8>> {
 
 /// For the target `image`.
 pub fn images() -> Vec<Vec<u8>> {
-    vec![consensus::image(&log_entries()), consensus::image(&[])]
+    vec![consensus::build_snapshot(&log_entries()), consensus::build_snapshot(&[])]
 }
 
 /// For the target `snapshot_file`.
@@ -555,7 +564,7 @@ pub fn raft() -> Vec<Vec<u8>> {
     };
     let mut whole = Vec::new();
     for kind in super::raft::KINDS {
-        whole.extend(message(0, &consensus::raft_bytes(&super::raft::usual(kind, 1, 1))));
+        whole.extend(message(0, &consensus::encode_raft_message(&super::raft::usual(kind, 1, 1))));
         whole.extend(message(2, b""));
     }
     whole.extend(heads()[0].iter().flat_map(|head| message(1, head)));
@@ -567,13 +576,13 @@ pub fn archives() -> Vec<Vec<u8>> {
     let mut archive = Vec::new();
     let long = "folder/".repeat(30);
     for (path, kind, size) in [
-        ("a", TarKind::Folder, 0),
+        ("a", TarKind::Directory, 0),
         ("a/f", TarKind::File, 700),
         (&*long, TarKind::Link(long.clone()), 0),
         ("same", TarKind::HardLink("a/f".to_owned()), 0),
     ] {
         let member = TarMember { path: path.to_owned(), kind, mode: 0o644, size, modified: 7 };
-        archive.extend(member.head());
+        archive.extend(member.pax_header());
         archive.resize(archive.len() + size as usize + padding(size), 0);
     }
     archive.extend(END);

@@ -10,8 +10,8 @@ use faasm::errno::{CallError, Errno};
 use faasm::gateway::upload::check_module;
 use faasm::id::{BlobHash, CallId, FunctionKey};
 use faasm::instance::{
-    CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, FunctionSetup,
-    Functions, ModuleSource,
+    CallControl, CallDescription, CallHost, CallTask, ChainTarget, FunctionSetup, Functions,
+    ModuleSource, TerminationReason,
 };
 use faasm::wire::calls::CallEntry;
 use faasm::wire::function::{FunctionEntry, FunctionLimits};
@@ -31,15 +31,15 @@ fn alone<T: Send + 'static>() -> BoxFuture<'static, Result<T, Errno>> {
 }
 
 impl ModuleSource for Nothing {
-    fn blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
         Box::pin(std::future::ready(Err(format!("there is no blob {hash}"))))
     }
 
-    fn recorded(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {
+    fn recorded_artifact(&self, _: &BlobHash, _: u64) -> Option<BlobHash> {
         None
     }
 
-    fn record(self: Arc<Self>, _: BlobHash, _: u64, _: Bytes) {}
+    fn record_artifact(self: Arc<Self>, _: BlobHash, _: u64, _: Bytes) {}
 }
 
 impl CallHost for Nothing {
@@ -67,10 +67,10 @@ impl CallHost for Nothing {
         Err(Errno::Inval)
     }
 
-    fn waiting(&self) {}
-    fn resumed(&self) {}
-    fn long_running(&self) {}
-    fn started(&self) {}
+    fn on_blocked(&self) {}
+    fn on_resumed(&self) {}
+    fn on_long_running(&self) {}
+    fn on_started(&self) {}
 }
 
 struct World {
@@ -144,7 +144,7 @@ fn run(input: &[u8], given: Bytes, limit: Duration) -> Result<u8, String> {
     };
     let (done, outcome) = mpsc::channel();
     let control = CallControl::new();
-    WORLD.functions.run(FunctionJob {
+    WORLD.functions.run(CallTask {
         call: Arc::new(CallDescription {
             call: CallId::random(),
             key: FunctionKey::new("tester", "function").expect("a name"),
@@ -163,7 +163,7 @@ fn run(input: &[u8], given: Bytes, limit: Duration) -> Result<u8, String> {
         done: Box::new(move |outcome| drop(done.send(outcome))),
     });
     let ended = outcome.recv_timeout(limit).or_else(|_| {
-        control.end(EndReason::Cancelled);
+        control.terminate(TerminationReason::Cancelled);
         outcome.recv_timeout(PATIENCE)
     });
     let ended = ended.unwrap_or_else(|_| panic!("it does not end: {input:02x?}"));

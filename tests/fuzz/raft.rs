@@ -52,7 +52,7 @@ pub fn usual(kind: MessageType, term: u64, last: u64) -> Message {
         MessageType::MsgSnapshot => {
             let data = super::corpus::log_entries();
             let index = data.len() as u64;
-            message.mut_snapshot().data = consensus::image(&data).into();
+            message.mut_snapshot().data = consensus::build_snapshot(&data).into();
             let meta = message.mut_snapshot().mut_metadata();
             (meta.index, meta.term) = (index, term);
             meta.mut_conf_state().set_voters(vec![1, 2, 3]);

@@ -10,13 +10,13 @@ use faasm::config::{ClusterConfig, NodeOptions};
 use faasm::consensus::fuzzing as consensus;
 use faasm::id::{BlobHash, ClusterId, NodeId};
 use faasm::net::{CertName, fuzzing as net};
-use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, LackingBlobs};
+use faasm::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MissingBlobs};
 use faasm::wire::calls::{CallBulk, CallMessage, CallReply, CallRequest};
-use faasm::wire::consensus::{ConsensusAnswer, ConsensusMessage, ConsensusRequest};
+use faasm::wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 use faasm::wire::hello::{HelloMessage, PREFIX_LEN};
 use faasm::wire::load::LoadReport;
 use faasm::wire::mpi::{MpiMessage, MpiPull};
-use faasm::wire::tar::{TarPiece, TarReader};
+use faasm::wire::tar::{TarEvent, TarReader};
 use faasm::wire::{decode, encode};
 
 /// Taken, or refused with this text.
@@ -44,11 +44,11 @@ pub fn message(kind: u8, head: &[u8]) -> Verdict {
         6 => archive!(BlobBulk, head),
         7 => archive!(BulkReply, head),
         8 => archive!(HaveBlobs, head),
-        9 => archive!(LackingBlobs, head),
+        9 => archive!(MissingBlobs, head),
         10 => archive!(LoadReport, head),
         12 => archive!(MpiMessage, head),
         13 => archive!(MpiPull, head),
-        _ => archive!(ConsensusAnswer, head),
+        _ => archive!(ConsensusResponse, head),
     }
     Ok(())
 }
@@ -86,7 +86,7 @@ pub fn hello(input: &[u8]) -> Verdict {
 
 /// A certificate, in DER.
 pub fn certificate(input: &[u8]) -> Verdict {
-    CertName::of(&input.into()).map(drop).map_err(|error| error.to_string())
+    CertName::from_der(&input.into()).map(drop).map_err(|error| error.to_string())
 }
 
 /// What a Raft member is sent by a peer: the first byte chooses a follower or a leader; then
@@ -96,15 +96,15 @@ pub fn raft(input: &[u8]) -> Verdict {
     let [role, rest @ ..] = input else { return Err("too short".to_owned()) };
     let mut member = match role % 2 {
         0 => consensus::FuzzedMember::new()?,
-        _ => consensus::FuzzedMember::leading()?,
+        _ => consensus::FuzzedMember::elected()?,
     };
     let mut rest = rest;
     while let [low, high, kind, after @ ..] = rest {
         let len = usize::from(u16::from_le_bytes([*low, *high])).min(after.len());
         let (one, others) = after.split_at(len);
         match kind % 3 {
-            0 => member.raft(one)?,
-            1 => member.take(one, Bytes::new())?,
+            0 => member.receive_raft(one)?,
+            1 => member.receive(one, Bytes::new())?,
             _ => member.tick()?,
         }
         rest = others;
@@ -122,7 +122,7 @@ pub fn http(input: &[u8]) -> Verdict {
     }
     SERVER.with(|(runtime, readers)| {
         let answer = runtime.block_on(readers.serve(input));
-        assert_eq!(readers.held(), 0, "a request that is over holds bytes of bodies");
+        assert_eq!(readers.reserved_bytes(), 0, "a request that is over holds bytes of bodies");
         let text = String::from_utf8_lossy(&answer).into_owned();
         match text.contains(" 200 OK\r\n") {
             true => Ok(()),
@@ -170,7 +170,7 @@ pub fn options_file(input: &[u8]) -> Verdict {
 pub fn identity_file(input: &[u8]) -> Verdict {
     in_file("identity.json", input, |path| {
         let dir = path.parent().expect("a folder");
-        faasm::consensus::membership::identity::load_and_bump(dir, NodeId(1), ClusterId(1))
+        faasm::consensus::membership::identity::next_incarnation(dir, NodeId(1), ClusterId(1))
             .map(drop)
             .map_err(|error| error.to_string())
     })
@@ -183,7 +183,7 @@ pub fn log_entry(input: &[u8]) -> Verdict {
 
 /// An image of the state, as a snapshot holds it.
 pub fn image(input: &[u8]) -> Verdict {
-    consensus::read_image(input)
+    consensus::read_snapshot(input)
 }
 
 /// A snapshot file: all of it.
@@ -211,9 +211,9 @@ pub const BLOB: &[u8] = b"a blob of some bytes";
 pub fn archive(input: &[u8]) -> Verdict {
     let mut reader = TarReader::default();
     for piece in input.chunks(700) {
-        reader.take(bytes::Bytes::copy_from_slice(piece));
-        while let Some(piece) = reader.next_piece().map_err(|error| error.to_string())? {
-            if let TarPiece::End = piece {
+        reader.feed(bytes::Bytes::copy_from_slice(piece));
+        while let Some(piece) = reader.next_event().map_err(|error| error.to_string())? {
+            if let TarEvent::End = piece {
                 return Ok(());
             }
         }

@@ -18,15 +18,15 @@ use tokio::runtime::Handle;
 use super::fabric::{blob, soon};
 use crate::blobs::BlobError;
 use crate::blobs::bucket::BlobBucket;
-use crate::blobs::keys::Keys;
-use crate::blobs::shared::BucketStore;
+use crate::blobs::bucket_store::BucketStore;
+use crate::blobs::credentials::S3Credentials;
 use crate::config::{BlobOptions, S3Options};
 use crate::id::BlobHash;
 
 /// A node over a bucket that is in memory.
 async fn node(bucket: &Arc<InMemory>) -> (Arc<BucketStore>, TempDir) {
     let dir = tempfile::tempdir().unwrap();
-    let bucket = BlobBucket::over(bucket.clone(), "bucket `b`".to_owned(), "some/prefix");
+    let bucket = BlobBucket::from_store(bucket.clone(), "bucket `b`".to_owned(), "some/prefix");
     let shared = BucketStore::start(
         bucket,
         dir.path().to_owned(),
@@ -64,7 +64,7 @@ async fn what_one_node_puts_another_gets_and_caches() {
 }
 
 #[tokio::test]
-async fn a_damaged_object_is_never_given_to_anybody() {
+async fn a_corrupt_object_is_never_returned() {
     let bucket = Arc::new(InMemory::new());
     let (one, _dir) = node(&bucket).await;
     let (two, dir) = node(&bucket).await;
@@ -92,12 +92,12 @@ async fn a_damaged_object_is_never_given_to_anybody() {
 }
 
 #[tokio::test]
-async fn a_service_that_cannot_be_reached_is_named_and_costs_no_longer_than_allowed() {
+async fn an_unreachable_service_is_named_and_the_deadline_is_kept() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let options = options(listener.local_addr().unwrap());
     // It takes connections, and closes them.
     let broken = tokio::spawn(async move { while listener.accept().await.is_ok() {} });
-    let keys = Keys::of("id", "secret");
+    let keys = S3Credentials::from_static("id", "secret");
     let bucket = BlobBucket::open(&options, &keys).unwrap();
     assert_eq!(bucket.probe().await, Ok(()), "a node starts without it");
     let dir = tempfile::tempdir().unwrap();
@@ -110,8 +110,8 @@ async fn a_service_that_cannot_be_reached_is_named_and_costs_no_longer_than_allo
     .await;
     let shared = Arc::new(shared.unwrap());
     let error = shared.put(blob(1, 10), soon()).await.unwrap_err();
-    let BlobError::Unavailable(why) = &error else { panic!("{error}") };
-    assert!(why.contains("`blobs` at http://127.0.0.1:"), "{why}");
+    let BlobError::Unavailable(reason) = &error else { panic!("{error}") };
+    assert!(reason.contains("`blobs` at http://127.0.0.1:"), "{reason}");
     let error = shared.get(BlobHash::of(b"x"), soon()).await.unwrap_err();
     assert!(matches!(error, BlobError::Unavailable(_)), "{error}");
     let error = shared.put(blob(1, 10), Instant::now() + Duration::from_millis(1)).await;
@@ -130,37 +130,37 @@ fn options(at: std::net::SocketAddr) -> S3Options {
 
 /// An S3 service on loopback, for keys that may not list the bucket.
 #[derive(Default)]
-struct Service {
+struct MockS3Service {
     objects: Mutex<BTreeMap<String, Bytes>>,
     /// If set, every request fails with this status and error code.
-    refuses: Option<(StatusCode, &'static str)>,
+    rejection: Option<(StatusCode, &'static str)>,
     /// Whether the keys may write.
-    writes: bool,
+    can_write: bool,
     /// The delay after each chunk of an upload.
     pause: Duration,
 }
 
-impl Service {
+impl MockS3Service {
     async fn start(self) -> S3Options {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
         let service = Arc::new(self);
         let answer = move |request: Request<Body>| {
             let service = service.clone();
-            async move { service.answer(request).await }
+            async move { service.respond(request).await }
         };
         let router = axum::Router::new().fallback(answer);
         tokio::spawn(async move { axum::serve(listener, router).await });
         options(at)
     }
 
-    async fn answer(&self, request: Request<Body>) -> Response {
+    async fn respond(&self, request: Request<Body>) -> Response {
         let error = |status: StatusCode, code: &str| {
             (status, format!("<Error><Code>{code}</Code></Error>")).into_response()
         };
         let denied = || error(StatusCode::FORBIDDEN, "AccessDenied");
         let (head, body) = request.into_parts();
-        if let Some((status, code)) = self.refuses {
+        if let Some((status, code)) = self.rejection {
             return error(status, code);
         }
         let name = head.uri.path().to_owned();
@@ -171,26 +171,26 @@ impl Service {
                 bytes.extend_from_slice(&piece.unwrap());
                 tokio::time::sleep(self.pause).await;
             }
-            if !self.writes {
+            if !self.can_write {
                 return denied();
             }
             self.objects.lock().insert(name, bytes.into());
             return [("etag", "\"x\"")].into_response();
         }
         let Some(bytes) = self.objects.lock().get(&name).cloned() else { return denied() };
-        let about = [("etag", "\"x\""), ("last-modified", "Tue, 01 Jul 2025 00:00:00 GMT")];
+        let headers = [("etag", "\"x\""), ("last-modified", "Tue, 01 Jul 2025 00:00:00 GMT")];
         if head.headers.contains_key("range") {
             let range = [("content-range", format!("bytes 0-0/{}", bytes.len()))];
-            return (StatusCode::PARTIAL_CONTENT, about, range, bytes.slice(..1)).into_response();
+            return (StatusCode::PARTIAL_CONTENT, headers, range, bytes.slice(..1)).into_response();
         }
-        (about, bytes).into_response()
+        (headers, bytes).into_response()
     }
 }
 
 #[tokio::test]
-async fn keys_that_may_not_list_the_bucket_will_do() {
-    let options = Service { writes: true, ..Service::default() }.start().await;
-    let bucket = BlobBucket::open(&options, &Keys::of("id", "secret")).unwrap();
+async fn credentials_do_not_need_the_list_permission() {
+    let options = MockS3Service { can_write: true, ..MockS3Service::default() }.start().await;
+    let bucket = BlobBucket::open(&options, &S3Credentials::from_static("id", "secret")).unwrap();
     for _ in 0..2 {
         assert_eq!(bucket.probe().await, Ok(()));
     }
@@ -203,36 +203,47 @@ async fn keys_that_may_not_list_the_bucket_will_do() {
 }
 
 #[tokio::test]
-async fn keys_that_are_wrong_or_may_not_write_are_told_from_those() {
-    let refusing = |status, code| Service { refuses: Some((status, code)), ..Service::default() };
+async fn invalid_expired_and_read_only_credentials_are_distinguished() {
+    let rejecting = |status, code| MockS3Service {
+        rejection: Some((status, code)),
+        ..MockS3Service::default()
+    };
     let services = [
         (
-            refusing(StatusCode::FORBIDDEN, "InvalidAccessKeyId"),
+            rejecting(StatusCode::FORBIDDEN, "InvalidAccessKeyId"),
             "AWS_SECRET_ACCESS_KEY were rejected",
         ),
         (
-            refusing(StatusCode::FORBIDDEN, "SignatureDoesNotMatch"),
+            rejecting(StatusCode::FORBIDDEN, "SignatureDoesNotMatch"),
             "AWS_SECRET_ACCESS_KEY were rejected",
         ),
-        (refusing(StatusCode::BAD_REQUEST, "ExpiredToken"), "have expired"),
-        (Service::default(), "need s3:GetObject and s3:PutObject for `faasm/*`"),
+        (rejecting(StatusCode::BAD_REQUEST, "ExpiredToken"), "have expired"),
+        (MockS3Service::default(), "need s3:GetObject and s3:PutObject for `faasm/*`"),
     ];
-    for (service, said) in services {
-        let bucket = BlobBucket::open(&service.start().await, &Keys::of("id", "secret")).unwrap();
+    for (service, expected) in services {
+        let bucket =
+            BlobBucket::open(&service.start().await, &S3Credentials::from_static("id", "secret"))
+                .unwrap();
         let error = bucket.probe().await.unwrap_err();
         assert!(matches!(error, BlobError::Bucket(_)), "{error}");
-        assert!(error.to_string().contains(said), "{error}");
+        assert!(error.to_string().contains(expected), "{error}");
     }
 }
 
 #[tokio::test]
-async fn sending_a_blob_may_take_longer_than_silence_in_an_answer() {
+async fn an_upload_may_take_longer_than_the_read_timeout() {
     let pause = Duration::from_millis(20);
-    let options = Service { writes: true, pause, ..Service::default() }.start().await;
-    let silence = Duration::from_millis(300);
-    let bucket = BlobBucket::patient(&options, &Keys::of("id", "secret"), silence).unwrap();
+    let options =
+        MockS3Service { can_write: true, pause, ..MockS3Service::default() }.start().await;
+    let read_timeout = Duration::from_millis(300);
+    let bucket = BlobBucket::with_read_timeout(
+        &options,
+        &S3Credentials::from_static("id", "secret"),
+        read_timeout,
+    )
+    .unwrap();
     let bytes = blob(1, 20 << 20);
-    let begun = Instant::now();
+    let started = Instant::now();
     bucket.put(&BlobHash::of(&bytes), bytes).await.unwrap();
-    assert!(begun.elapsed() > silence, "it was sent in {:?}", begun.elapsed());
+    assert!(started.elapsed() > read_timeout, "it was sent in {:?}", started.elapsed());
 }

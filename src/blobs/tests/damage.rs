@@ -13,7 +13,7 @@ fn flip(path: &Path, at: usize) {
     fs::write(path, file).unwrap();
 }
 
-fn cut(path: &Path, len: u64) {
+fn truncate(path: &Path, len: u64) {
     fs::File::options().write(true).open(path).unwrap().set_len(len).unwrap();
 }
 
@@ -27,11 +27,11 @@ async fn a_damaged_file_is_found_on_read_and_healed_from_another_copy() {
     let damages: [(&str, &dyn Fn()); 7] = [
         ("a bit of the blob", &|| flip(&path, 5000)),
         ("a bit of the header", &|| flip(&path, 9)),
-        ("all after a page", &|| cut(&path, 4096)),
-        ("a byte too many", &|| cut(&path, whole.len() as u64 + 1)),
-        ("everything", &|| cut(&path, 0)),
+        ("all after a page", &|| truncate(&path, 4096)),
+        ("a byte too many", &|| truncate(&path, whole.len() as u64 + 1)),
+        ("everything", &|| truncate(&path, 0)),
         ("the file", &|| fs::remove_file(&path).unwrap()),
-        ("its length, which no blob may have", &|| cut(&path, MAX_BLOB + 17)),
+        ("its length, which no blob may have", &|| truncate(&path, MAX_BLOB + 17)),
     ];
     for (what, damage) in damages {
         damage();

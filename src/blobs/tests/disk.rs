@@ -6,8 +6,8 @@ use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, soon};
 use crate::blobs::BlobError;
-use crate::blobs::disk::{BlobDisk, ReadBlob, WriteDurability};
-use crate::blobs::format::HEADER;
+use crate::blobs::disk::{BlobDisk, BlobReadResult, WriteDurability};
+use crate::blobs::format::HEADER_LEN;
 use crate::id::{BlobHash, NodeId};
 
 /// All files below a directory.
@@ -18,7 +18,7 @@ fn files(dir: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_unfinished_writes_left_is_removed_at_start_and_strange_files_are_not_listed() {
+async fn startup_removes_temporary_files_and_ignores_unknown_files() {
     let dir = tempfile::tempdir().unwrap();
     let (disk, found) = BlobDisk::open(dir.path().to_owned(), 0, Handle::current()).await.unwrap();
     assert_eq!(found, []);
@@ -29,11 +29,11 @@ async fn what_unfinished_writes_left_is_removed_at_start_and_strange_files_are_n
     fs::write(sub.join(format!("{}#27", BlobHash::of(b"other"))), "half").unwrap();
     fs::write(sub.join("notes.txt"), "no blob, though long enough for one").unwrap();
     let too_short = BlobHash([hash.0[0]; 32]).to_string();
-    fs::write(sub.join(&too_short), vec![0; HEADER - 1]).unwrap();
+    fs::write(sub.join(&too_short), vec![0; HEADER_LEN - 1]).unwrap();
     let (disk, found) = BlobDisk::open(dir.path().to_owned(), 0, Handle::current()).await.unwrap();
     let found: Vec<_> = found.iter().map(|found| (found.hash, found.len)).collect();
     assert_eq!(found, [(hash, 5)]);
-    assert_eq!(disk.read(&hash).await, Ok(ReadBlob::Good("whole".into())));
+    assert_eq!(disk.read(&hash).await, Ok(BlobReadResult::Valid("whole".into())));
     let mut left = files(dir.path());
     left.sort();
     let mut expected = [hash.to_string(), "notes.txt".to_owned(), too_short];
@@ -46,14 +46,15 @@ async fn a_directory_that_cannot_be_used_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("blobs");
     fs::write(&path, "a file").unwrap();
-    let Err(BlobError::Io(why)) = BlobDisk::open(path.clone(), 0, Handle::current()).await else {
+    let Err(BlobError::Io(reason)) = BlobDisk::open(path.clone(), 0, Handle::current()).await
+    else {
         panic!("it was used")
     };
-    assert!(why.contains(path.to_str().unwrap()), "{why}");
+    assert!(reason.contains(path.to_str().unwrap()), "{reason}");
 }
 
 #[tokio::test]
-async fn a_disk_that_refuses_costs_one_copy_or_the_put_and_the_error_says_so() {
+async fn a_put_tolerates_one_failing_disk_and_reports_two() {
     let cluster = FabricCluster::start(3).await;
     let bytes = blob(1, 1000);
     let hash = BlobHash::of(&bytes);
@@ -67,9 +68,9 @@ async fn a_disk_that_refuses_costs_one_copy_or_the_put_and_the_error_says_so() {
     assert_eq!(through.put(bytes.clone(), soon()).await, Ok(hash));
     broken(3);
     let error = through.put(bytes, soon()).await.unwrap_err();
-    let BlobError::TooFewCopies { have: 1, need: 2, why } = &error else { panic!("{error}") };
-    assert!(why.contains("n2: rejected: blob store I/O error"), "{why}");
-    assert!(why.contains("n3: rejected: blob store I/O error"), "{why}");
+    let BlobError::TooFewReplicas { have: 1, need: 2, reason } = &error else { panic!("{error}") };
+    assert!(reason.contains("n2: rejected: blob store I/O error"), "{reason}");
+    assert!(reason.contains("n3: rejected: blob store I/O error"), "{reason}");
 }
 
 /// Set in the child process that runs [`a_full_disk`]. The test simulates a full disk with a file
@@ -98,9 +99,9 @@ async fn a_full_disk() {
     let large = blob(1, 1 << 20);
     for durability in [WriteDurability::Synced, WriteDurability::Relaxed] {
         let error = disk.write(&BlobHash::of(&large), large.clone(), durability).await;
-        let Err(BlobError::Io(why)) = error else { panic!("it was written") };
-        assert!(why.contains("File too large"), "{why}");
+        let Err(BlobError::Io(reason)) = error else { panic!("it was written") };
+        assert!(reason.contains("File too large"), "{reason}");
     }
-    assert_eq!(disk.read(&BlobHash::of(&large)).await, Ok(ReadBlob::Missing));
+    assert_eq!(disk.read(&BlobHash::of(&large)).await, Ok(BlobReadResult::Missing));
     disk.write(&BlobHash::of(b"small"), "small".into(), WriteDurability::Synced).await.unwrap();
 }

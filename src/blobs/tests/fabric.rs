@@ -19,11 +19,11 @@ use crate::blobs::remote::{BlobSink, RemoteBlobs, RemoteStream};
 use crate::blobs::serve::BlobServer;
 use crate::blobs::store::BlobStore;
 use crate::blobs::transfer_error::TransferError;
-use crate::blobs::{BlobPlace, Blobs};
+use crate::blobs::{BlobBackend, Blobs};
 use crate::config::BlobOptions;
 use crate::id::{BlobHash, Incarnation, NodeId};
 use crate::net::{Peer, PeerStatus, PeerTable, RequestError, SendError};
-use crate::wire::blobs::{BlobBulk, HaveBlobs, LackingBlobs};
+use crate::wire::blobs::{BlobBulk, HaveBlobs, MissingBlobs};
 use crate::wire::encode;
 
 /// How a misbehaving node handles a stream.
@@ -153,9 +153,9 @@ impl RemoteBlobs for FabricPort {
     ) -> BoxFuture<'_, Result<Vec<BlobHash>, TransferError>> {
         Box::pin(async move {
             let FabricNode::Up(server) = self.fabric.node(of)? else {
-                return Err(RequestError::Bad(of, "scripted".to_owned()).into());
+                return Err(RequestError::Failed(of, "scripted".to_owned()).into());
             };
-            let LackingBlobs(lacking) = server.lacking(&encode(&HaveBlobs(hashes)))?;
+            let MissingBlobs(lacking) = server.lacking(&encode(&HaveBlobs(hashes)))?;
             Ok(lacking)
         })
     }
@@ -212,7 +212,7 @@ impl FabricCluster {
             .await
             .unwrap();
         let server = BlobServer::new(store.local.clone(), Duration::from_secs(5));
-        let blobs = Blobs::over(store, server.clone(), &self.options).await.unwrap();
+        let blobs = Blobs::with_store(store, server.clone(), &self.options).await.unwrap();
         self.blobs.insert(me, blobs);
         self.fabric.set(me, Some(FabricNode::Up(server)));
     }
@@ -237,7 +237,7 @@ impl FabricCluster {
     }
 
     pub fn store(&self, id: NodeId) -> &Arc<BlobStore> {
-        let BlobPlace::Nodes(store, _) = &self.blobs[&id].place else { panic!("not on nodes") };
+        let BlobBackend::Nodes(store, _) = &self.blobs[&id].backend else { panic!("not on nodes") };
         store
     }
 
@@ -266,9 +266,9 @@ pub fn blob(seed: u8, len: usize) -> Bytes {
 }
 
 /// Waits for a condition, which `what` describes.
-pub async fn until(what: &str, is_so: impl Fn() -> bool) {
+pub async fn until(what: &str, condition: impl Fn() -> bool) {
     let deadline = soon();
-    while !is_so() {
+    while !condition() {
         assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }

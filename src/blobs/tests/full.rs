@@ -62,7 +62,7 @@ fn staged(cluster: &FabricCluster, id: NodeId) -> Vec<String> {
 }
 
 #[test]
-fn a_full_disk_refuses_puts_and_all_else_goes_on() {
+fn a_full_disk_rejects_puts_but_still_serves_gets() {
     on_a_small_disk("full_disk");
 }
 
@@ -96,8 +96,8 @@ async fn full_disk() {
         let (disk, _) = BlobDisk::open(dir.clone(), 0, Handle::current()).await.unwrap();
         let large = blob(99, 7_000_000);
         for durability in [WriteDurability::Synced, WriteDurability::Relaxed] {
-            let refused = disk.write(&BlobHash::of(&large), large.clone(), durability).await;
-            assert!(matches!(refused, Err(BlobError::Full(_))), "{refused:?}");
+            let rejected = disk.write(&BlobHash::of(&large), large.clone(), durability).await;
+            assert!(matches!(rejected, Err(BlobError::Full(_))), "{rejected:?}");
         }
         assert!(staged(&cluster, N1).is_empty(), "half a file was left");
         fs::remove_dir_all(dir).unwrap();
@@ -105,7 +105,7 @@ async fn full_disk() {
 }
 
 #[test]
-fn a_node_whose_disk_is_full_costs_the_others_nothing() {
+fn one_full_disk_does_not_affect_the_other_nodes() {
     on_a_small_disk("one_full_disk");
 }
 
@@ -126,13 +126,13 @@ async fn one_full_disk() {
     // Two of three are needed, and one is full.
     cluster.down(N2).await;
     let error = cluster.blobs[&N1].put(blob(99, 900_000), soon()).await.unwrap_err();
-    let BlobError::Full(why) = &error else { panic!("{error}") };
-    assert!(why.contains("n3: disk full") && why.contains("n2"), "{why}");
+    let BlobError::Full(reason) = &error else { panic!("{error}") };
+    assert!(reason.contains("n3: disk full") && reason.contains("n2"), "{reason}");
     assert!(staged(&cluster, N3).is_empty());
 }
 
 #[test]
-fn cached_blobs_make_room_for_those_that_must_stay() {
+fn cached_blobs_are_evicted_for_a_put() {
     on_a_small_disk("cache_on_a_small_disk");
 }
 

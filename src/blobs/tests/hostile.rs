@@ -13,21 +13,21 @@ use crate::blobs::serve::BlobServer;
 use crate::blobs::transfer::{TransferBudget, receive_reply, send_reply};
 use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
-use crate::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MAX_HAVE};
+use crate::wire::blobs::{BlobBulk, BulkReply, HaveBlobs, MAX_HAVE_HASHES};
 use crate::wire::encode;
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 
 /// A standalone server that aborts a stalled transfer after `timeout`.
-async fn server(patience: Duration) -> (BlobServer, LocalBlobs, tempfile::TempDir) {
+async fn server(timeout: Duration) -> (BlobServer, LocalBlobs, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let roles = Arc::new(|_: &BlobHash| BlobRole::Target);
     let local =
         LocalBlobs::open(dir.path().to_owned(), roles, &BlobOptions::default(), Handle::current())
             .await
             .unwrap();
-    (BlobServer::new(local.clone(), patience), local, dir)
+    (BlobServer::new(local.clone(), timeout), local, dir)
 }
 
 fn store(server: &BlobServer, hash: BlobHash, len: u64) -> RemoteStream {
@@ -37,13 +37,13 @@ fn store(server: &BlobServer, hash: BlobHash, len: u64) -> RemoteStream {
 }
 
 /// Waits until the server is ready to receive.
-async fn go(stream: &mut RemoteStream) {
-    assert_eq!(receive_reply(&mut stream.recv).await, Ok(BulkReply::Go));
+async fn expect_go(stream: &mut RemoteStream) {
+    assert_eq!(receive_reply(&mut stream.recv).await, Ok(BulkReply::Proceed));
 }
 
-async fn refusal(stream: &mut RemoteStream) -> String {
+async fn rejection(stream: &mut RemoteStream) -> String {
     match receive_reply(&mut stream.recv).await {
-        Ok(BulkReply::Refused(why)) => why,
+        Ok(BulkReply::Rejected(reason)) => reason,
         other => panic!("not rejected: {other:?}"),
     }
 }
@@ -56,12 +56,12 @@ async fn a_stream_that_no_honest_peer_opens_is_an_error() {
         [encode(&BlobBulk::Store(hash, MAX_BLOB + 1)), encode(&BlobBulk::Store(hash, u64::MAX))];
     for head in heads {
         let error = server.accept(N2, &head, pipe().1).unwrap_err();
-        assert!(error.why.contains("exceeds the limit"), "{error}");
+        assert!(error.reason.contains("exceeds the limit"), "{error}");
     }
     assert!(server.accept(N2, b"no message", pipe().1).is_err());
     assert!(server.lacking(b"no message").is_err());
-    assert!(server.lacking(&encode(&HaveBlobs(vec![hash; MAX_HAVE + 1]))).is_err());
-    assert_eq!(local.after(None, 1), []);
+    assert!(server.lacking(&encode(&HaveBlobs(vec![hash; MAX_HAVE_HASHES + 1]))).is_err());
+    assert_eq!(local.list_after(None, 1), []);
 }
 
 #[tokio::test]
@@ -70,28 +70,28 @@ async fn bytes_that_are_not_the_blob_or_not_all_of_it_are_not_kept() {
     let hash = BlobHash::of(b"honest");
 
     let mut wrong = store(&server, hash, 6);
-    go(&mut wrong).await;
+    expect_go(&mut wrong).await;
     wrong.send.write_all(b"hOnest").await.unwrap();
-    assert!(refusal(&mut wrong).await.contains("does not match the blob's hash"));
+    assert!(rejection(&mut wrong).await.contains("does not match the blob's hash"));
 
     let mut short = store(&server, hash, 6);
-    go(&mut short).await;
+    expect_go(&mut short).await;
     short.send.write_all(b"hon").await.unwrap();
     short.send.shutdown().await.unwrap();
-    assert!(refusal(&mut short).await.contains("ended at byte 3 of 6"));
+    assert!(rejection(&mut short).await.contains("ended at byte 3 of 6"));
 
     // The right bytes under a wrong length, and then bytes without end: reading stops at the
     // length.
     let mut endless = store(&server, hash, 300_000);
-    go(&mut endless).await;
+    expect_go(&mut endless).await;
     let mut written = 0;
     while endless.send.write_all(&[7; 1 << 16]).await.is_ok() {
         written += 1 << 16;
         assert!(written < 1 << 20, "it goes on reading");
     }
-    assert!(refusal(&mut endless).await.contains("does not match the blob's hash"));
+    assert!(rejection(&mut endless).await.contains("does not match the blob's hash"));
 
-    assert_eq!(local.after(None, 1), []);
+    assert_eq!(local.list_after(None, 1), []);
     let left = walk(dir.path());
     assert!(left.is_empty(), "{left:?}");
 }
@@ -102,57 +102,57 @@ fn walk(dir: &std::path::Path) -> Vec<std::path::PathBuf> {
 }
 
 #[tokio::test]
-async fn a_peer_that_stalls_is_given_up_and_its_room_is_free_again() {
+async fn a_stalled_transfer_times_out() {
     let (server, local, _dir) = server(Duration::from_millis(500)).await;
     let hash = BlobHash::of(b"honest");
     for _ in 0..2 {
         // The peer announces a blob and sends nothing.
         let mut stalled = store(&server, hash, 6);
-        go(&mut stalled).await;
-        assert!(refusal(&mut stalled).await.contains("timed out while receiving"));
+        expect_go(&mut stalled).await;
+        assert!(rejection(&mut stalled).await.contains("timed out while receiving"));
     }
-    assert_eq!(local.after(None, 1), []);
+    assert_eq!(local.list_after(None, 1), []);
 }
 
 #[tokio::test]
-async fn more_transfers_than_admitted_are_turned_away_and_later_ones_served() {
+async fn transfers_beyond_the_limit_are_rejected_and_later_ones_served() {
     let (server, local, _dir) = server(Duration::from_secs(60)).await;
     let hash = BlobHash::of(b"honest");
     let mut waiting: Vec<RemoteStream> = (0..256).map(|_| store(&server, hash, 6)).collect();
-    let mut refused = store(&server, hash, 6);
-    assert!(receive_reply(&mut refused.recv).await.is_err(), "the 257th was served");
+    let mut rejected = store(&server, hash, 6);
+    assert!(receive_reply(&mut rejected.recv).await.is_err(), "the 257th was served");
     let mut first = waiting.pop().unwrap();
-    go(&mut first).await;
+    expect_go(&mut first).await;
     first.send.write_all(b"honest").await.unwrap();
     assert_eq!(receive_reply(&mut first.recv).await, Ok(BulkReply::Stored));
     assert_eq!(first.recv.read(&mut [0]).await.unwrap(), 0);
     let mut next = store(&server, hash, 6);
-    go(&mut next).await;
+    expect_go(&mut next).await;
     next.send.write_all(b"honest").await.unwrap();
     assert_eq!(receive_reply(&mut next.recv).await, Ok(BulkReply::Stored));
-    assert_eq!(local.after(None, 9), [hash]);
+    assert_eq!(local.list_after(None, 9), [hash]);
 }
 
 #[tokio::test]
-async fn nothing_is_to_be_sent_before_there_is_room_for_it() {
+async fn go_is_withheld_until_memory_is_available() {
     let (server, _local, _dir) = server(Duration::from_secs(60)).await;
     let hash = BlobHash::of(b"honest");
     let mut first = store(&server, hash, MAX_BLOB);
     let mut second = store(&server, hash, MAX_BLOB);
-    go(&mut first).await;
-    go(&mut second).await;
+    expect_go(&mut first).await;
+    expect_go(&mut second).await;
     let mut third = store(&server, hash, 6);
-    let mut answer = Box::pin(go(&mut third));
+    let mut answer = Box::pin(expect_go(&mut third));
     assert!(futures_util::poll!(&mut answer).is_pending());
     drop(first);
     answer.await;
 }
 
 #[tokio::test]
-async fn the_bytes_on_their_way_are_bounded() {
+async fn the_bytes_in_flight_are_bounded() {
     let budget = TransferBudget::new();
-    let (first, second) = (budget.take(MAX_BLOB).await, budget.take(MAX_BLOB).await);
-    let mut third = Box::pin(budget.take(1));
+    let (first, second) = (budget.acquire(MAX_BLOB).await, budget.acquire(MAX_BLOB).await);
+    let mut third = Box::pin(budget.acquire(1));
     assert!(futures_util::poll!(&mut third).is_pending(), "the budget admitted a third transfer");
     drop(first);
     assert!(futures_util::poll!(&mut third).is_ready());
@@ -173,7 +173,7 @@ async fn get_from(script: StreamScript, within: Duration) -> String {
 }
 
 /// Replies to a fetch with `reply`, waits for the response, sends `bytes` and closes the stream.
-fn answer(reply: BulkReply, bytes: &'static [u8]) -> StreamScript {
+fn reply_with(reply: BulkReply, bytes: &'static [u8]) -> StreamScript {
     Arc::new(move |_, mut stream| {
         let reply = reply.clone();
         Box::pin(async move {
@@ -196,7 +196,7 @@ async fn a_peer_that_lies_about_a_blob_is_named_and_nothing_of_it_is_kept() {
         (BulkReply::Stored, b"honest", "n2: malformed"),
     ];
     for (reply, bytes, expected) in lies {
-        let error = get_from(answer(reply, bytes), long).await;
+        let error = get_from(reply_with(reply, bytes), long).await;
         assert!(error.contains(expected), "{error}");
     }
     let garbage: StreamScript = Arc::new(|_, mut stream| {
@@ -209,7 +209,7 @@ async fn a_peer_that_lies_about_a_blob_is_named_and_nothing_of_it_is_kept() {
 }
 
 #[tokio::test]
-async fn a_peer_that_never_ends_its_blob_costs_the_deadline_and_is_named() {
+async fn a_fetch_from_a_stalled_peer_times_out_and_names_it() {
     let silent: StreamScript = Arc::new(|_, stream| {
         Box::pin(async move {
             let _held = stream;
@@ -238,7 +238,7 @@ async fn an_honest_node_is_asked_after_one_that_lies() {
     let [a, b, c] = cluster.blobs[&N1].targets(&hash)[..] else { panic!("not three targets") };
     std::fs::remove_file(cluster.file(c, &hash)).unwrap();
     cluster.down(a).await;
-    cluster.fabric.script(a, answer(BulkReply::Found(5000), b"too few"));
+    cluster.fabric.script(a, reply_with(BulkReply::Found(5000), b"too few"));
     assert_eq!(cluster.blobs[&c].get(hash, soon()).await, Ok(bytes));
     until("it is healed", || cluster.file(c, &hash).exists()).await;
     assert!(cluster.has(b, &hash));

@@ -33,8 +33,8 @@ async fn put(blobs: &Blobs, bytes: &Bytes) -> BlobHash {
     loop {
         match blobs.put(bytes.clone(), soon()).await {
             Ok(hash) => return hash,
-            Err(BlobError::TooFewCopies { why, .. }) if Instant::now() < until => {
-                assert!(why.contains("timed out"), "{why}");
+            Err(BlobError::TooFewReplicas { reason, .. }) if Instant::now() < until => {
+                assert!(reason.contains("timed out"), "{reason}");
             }
             Err(error) => panic!("a put is not lost: {error}"),
         }
@@ -77,7 +77,7 @@ impl BlobLoad {
         *self.nodes.lock() = nodes.collect();
     }
 
-    async fn more(&self, count: usize) {
+    async fn wait_for_more(&self, count: usize) {
         let before = self.stored.lock().len();
         until("more blobs are stored", || {
             assert!(self.tasks.iter().all(|task| !task.is_finished()), "a client failed");
@@ -124,13 +124,13 @@ async fn grow_and_shrink(copies: usize) {
     let load = BlobLoad::start();
     let mut ids = vec![NodeId(1)];
     load.use_nodes(&cluster, &ids);
-    load.more(20).await;
+    load.wait_for_more(20).await;
     for id in 2..=5 {
         cluster.up(NodeId(id)).await;
         ids.push(NodeId(id));
         *cluster.members.lock() = ids.clone();
         load.use_nodes(&cluster, &ids);
-        load.more(20).await;
+        load.wait_for_more(20).await;
     }
     let so_far: Vec<BlobHash> = load.stored.lock().keys().copied().collect();
     settled(&cluster, so_far.iter().copied()).await;
@@ -140,7 +140,7 @@ async fn grow_and_shrink(copies: usize) {
         *cluster.members.lock() = ids.clone();
         cluster.blobs[&id].leave(soon()).await.expect("the node should hand over its blobs");
         cluster.down(id).await;
-        load.more(20).await;
+        load.wait_for_more(20).await;
     }
     let stored = load.stop().await;
     settled(&cluster, stored.keys().copied()).await;
@@ -155,12 +155,12 @@ async fn no_blob_is_lost_while_a_cluster_grows_to_five_nodes_and_shrinks_to_two(
 }
 
 #[tokio::test]
-async fn not_even_if_there_is_but_one_copy_of_each() {
+async fn no_blob_is_lost_in_membership_changes_with_a_single_replica() {
     grow_and_shrink(1).await;
 }
 
 #[tokio::test]
-async fn a_node_that_was_removed_without_a_word_is_replaced_by_the_other_copies() {
+async fn the_replicas_of_a_forcibly_removed_node_are_recreated() {
     let mut cluster = cluster(5, 3).await;
     let mut hashes = Vec::new();
     for seed in 0..20 {
@@ -172,7 +172,7 @@ async fn a_node_that_was_removed_without_a_word_is_replaced_by_the_other_copies(
 }
 
 #[tokio::test]
-async fn a_node_whose_blobs_find_no_place_says_so_and_may_stay() {
+async fn a_failed_leave_is_reported_and_can_be_cancelled() {
     let mut cluster = cluster(2, 1).await;
     let (n1, n2) = (NodeId(1), NodeId(2));
     let mut here = Vec::new();
@@ -183,12 +183,12 @@ async fn a_node_whose_blobs_find_no_place_says_so_and_may_stay() {
     cluster.down(n2).await;
     let leaving = cluster.blobs[&n1].clone();
     let error = leaving.leave(Instant::now() + Duration::from_millis(300)).await.unwrap_err();
-    let BlobError::NotElsewhere { blobs, why } = &error else { panic!("{error}") };
+    let BlobError::UnderReplicated { blobs, reason } = &error else { panic!("{error}") };
     assert_eq!(*blobs, here.len());
-    assert!(why.contains("n2"), "{why}");
+    assert!(reason.contains("n2"), "{reason}");
     // All is as before: its blobs are here to stay.
-    leaving.stay();
-    until("nothing waits for n2", || cluster.store(n1).local.surplus() == 0).await;
+    leaving.cancel_leave();
+    until("nothing waits for n2", || cluster.store(n1).local.surplus_count() == 0).await;
     assert!(here.iter().all(|hash| cluster.has(n1, hash)));
     // A node alone cannot leave, either.
     cluster.members.lock().pop();
@@ -197,7 +197,7 @@ async fn a_node_whose_blobs_find_no_place_says_so_and_may_stay() {
 }
 
 #[tokio::test]
-async fn a_copy_here_is_not_given_up_before_the_others_have_it() {
+async fn a_surplus_blob_is_retained_until_its_target_has_it() {
     let mut cluster = cluster(2, 1).await;
     let (n1, n2) = (NodeId(1), NodeId(2));
     cluster.members.lock().pop();
@@ -210,7 +210,7 @@ async fn a_copy_here_is_not_given_up_before_the_others_have_it() {
     cluster.down(n2).await;
     cluster.members.lock().push(n2);
     moved.retain(|hash| cluster.blobs[&n1].targets(hash) == [n2]);
-    until("n1 knows of n2", || cluster.store(n1).local.surplus() == moved.len()).await;
+    until("n1 knows of n2", || cluster.store(n1).local.surplus_count() == moved.len()).await;
     // A start takes nothing for cached, either.
     cluster.down(n1).await;
     cluster.up(n1).await;
@@ -220,7 +220,7 @@ async fn a_copy_here_is_not_given_up_before_the_others_have_it() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_left_takes_no_blob_any_more_unless_it_stays() {
+async fn a_node_that_has_left_rejects_blobs_until_the_leave_is_cancelled() {
     let cluster = cluster(2, 1).await;
     let (n1, n2) = (NodeId(1), NodeId(2));
     let bytes = blob(1, 900);
@@ -228,8 +228,8 @@ async fn a_node_that_has_left_takes_no_blob_any_more_unless_it_stays() {
     let remote = cluster.store(n2).rounds.remote.clone();
     cluster.members.lock().retain(|node| *node != n1);
     cluster.blobs[&n1].leave(soon()).await.expect("it has no blobs");
-    let refused = transfer::offer(&*remote, n1, hash, &bytes, soon()).await.unwrap_err();
-    assert!(refused.to_string().contains("is leaving the cluster"), "{refused}");
-    cluster.blobs[&n1].stay();
-    assert_eq!(transfer::offer(&*remote, n1, hash, &bytes, soon()).await, Ok(()));
+    let rejected = transfer::upload(&*remote, n1, hash, &bytes, soon()).await.unwrap_err();
+    assert!(rejected.to_string().contains("is leaving the cluster"), "{rejected}");
+    cluster.blobs[&n1].cancel_leave();
+    assert_eq!(transfer::upload(&*remote, n1, hash, &bytes, soon()).await, Ok(()));
 }

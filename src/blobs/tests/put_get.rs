@@ -28,7 +28,7 @@ async fn what_one_node_stored_any_other_reads_at_once() {
 }
 
 #[tokio::test]
-async fn it_outlives_the_node_it_was_stored_through() {
+async fn a_blob_outlives_the_node_it_was_stored_through() {
     let mut cluster = FabricCluster::start(5).await;
     let bytes = blob(2, 100_000);
     let hash = cluster.blobs[&N1].put(bytes.clone(), soon()).await.unwrap();
@@ -49,39 +49,42 @@ async fn a_restart_keeps_blobs() {
 }
 
 #[tokio::test]
-async fn one_target_down_is_no_matter_and_two_are_named() {
+async fn a_put_tolerates_one_target_down_and_names_two() {
     let mut cluster = FabricCluster::start(3).await;
     cluster.down(N3).await;
     let hash = cluster.blobs[&N1].put(blob(4, 1000), soon()).await.unwrap();
     assert!(cluster.has(N1, &hash) && cluster.has(N2, &hash));
     cluster.down(N2).await;
     let error = cluster.blobs[&N1].put(blob(5, 1000), soon()).await.unwrap_err();
-    let BlobError::TooFewCopies { have: 1, need: 2, why } = &error else { panic!("{error}") };
-    assert!(why.contains("n2") && why.contains("n3"), "{why}");
+    let BlobError::TooFewReplicas { have: 1, need: 2, reason } = &error else { panic!("{error}") };
+    assert!(reason.contains("n2") && reason.contains("n3"), "{reason}");
 }
 
 #[tokio::test]
-async fn a_blob_that_nobody_has_is_not_found_and_all_who_were_asked_are_named() {
+async fn a_missing_blob_reports_every_node_that_was_tried() {
     let mut cluster = FabricCluster::start(3).await;
     cluster.down(N3).await;
     let hash = BlobHash::of(b"nowhere");
     let error = cluster.blobs[&N1].get(hash, soon()).await.unwrap_err();
-    let BlobError::NotFound(of, why) = &error else { panic!("{error}") };
+    let BlobError::NotFound(of, reason) = &error else { panic!("{error}") };
     assert_eq!(*of, hash);
-    assert!(why.contains("n2: blob not found") && why.contains("n3 is not reach"), "{why}");
+    assert!(
+        reason.contains("n2: blob not found") && reason.contains("n3 is not reach"),
+        "{reason}"
+    );
 }
 
 #[tokio::test]
-async fn a_blob_that_is_too_large_is_refused_before_anything_is_stored() {
+async fn an_oversized_blob_is_rejected_before_anything_is_stored() {
     let cluster = FabricCluster::start(1).await;
     let bytes = Bytes::from(vec![0; MAX_BLOB as usize + 1]);
     let error = cluster.blobs[&N1].put(bytes, soon()).await;
-    assert_eq!(error, Err(BlobError::TooBig(MAX_BLOB + 1)));
-    assert_eq!(cluster.store(N1).local.after(None, 1), []);
+    assert_eq!(error, Err(BlobError::TooLarge(MAX_BLOB + 1)));
+    assert_eq!(cluster.store(N1).local.list_after(None, 1), []);
 }
 
 #[tokio::test]
-async fn who_need_not_keep_it_caches_it_and_drops_the_longest_unused() {
+async fn other_nodes_cache_blobs_and_evict_the_least_recently_used() {
     let options = BlobOptions { copies: 1, cache_bytes: 2500, ..BlobOptions::default() };
     let mut cluster = FabricCluster::with_options(2, options).await;
     let mut hashes = Vec::new();
@@ -128,7 +131,7 @@ async fn a_blob_larger_than_the_cache_is_read_and_not_kept() {
 }
 
 #[tokio::test]
-async fn many_who_want_the_same_blob_fetch_it_once() {
+async fn concurrent_gets_share_one_fetch() {
     let cluster = FabricCluster::with_options(
         2,
         BlobOptions { copies: 1, cache_bytes: 1 << 20, ..BlobOptions::default() },
@@ -138,8 +141,8 @@ async fn many_who_want_the_same_blob_fetch_it_once() {
     let hash = cluster.blobs[&N1].put(bytes.clone(), soon()).await.unwrap();
     let target = cluster.blobs[&N1].targets(&hash)[0];
     let other = if target == N1 { N2 } else { N1 };
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = asked.clone();
+    let fetches = Arc::new(AtomicUsize::new(0));
+    let count = fetches.clone();
     cluster.fabric.intercept(target, move || {
         count.fetch_add(1, Ordering::Relaxed);
         std::future::ready(())
@@ -149,16 +152,16 @@ async fn many_who_want_the_same_blob_fetch_it_once() {
     for read in futures_util::future::join_all(reads).await {
         assert_eq!(read.as_ref(), Ok(&bytes));
     }
-    assert_eq!(asked.load(Ordering::Relaxed), 1);
+    assert_eq!(fetches.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test]
-async fn a_put_that_is_given_up_is_made_all_the_same() {
+async fn a_cancelled_put_still_completes() {
     let cluster = FabricCluster::start(2).await;
     let bytes = blob(6, 200_000);
     let hash = BlobHash::of(&bytes);
-    let (begun, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (tell, wait) = (begun.clone(), go.clone());
+    let (started, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let (tell, wait) = (started.clone(), go.clone());
     cluster.fabric.intercept(N2, move || {
         let (tell, wait) = (tell.clone(), wait.clone());
         async move {
@@ -169,7 +172,7 @@ async fn a_put_that_is_given_up_is_made_all_the_same() {
     let put = cluster.blobs[&N1].put(bytes, soon());
     tokio::select! {
         done = put => panic!("n2 has not answered: {done:?}"),
-        () = begun.notified() => {}
+        () = started.notified() => {}
     }
     go.notify_one();
     until("both have it", || [N1, N2].iter().all(|node| cluster.has(*node, &hash))).await;
@@ -181,6 +184,6 @@ async fn a_target_that_does_not_answer_is_named_at_the_deadline() {
     cluster.fabric.intercept(N2, std::future::pending);
     let deadline = Instant::now() + Duration::from_millis(200);
     let error = cluster.blobs[&N1].put(blob(7, 1000), deadline).await.unwrap_err();
-    let BlobError::TooFewCopies { have: 1, need: 2, why } = &error else { panic!("{error}") };
-    assert!(why.contains("n2: timed out"), "{why}");
+    let BlobError::TooFewReplicas { have: 1, need: 2, reason } = &error else { panic!("{error}") };
+    assert!(reason.contains("n2: timed out"), "{reason}");
 }

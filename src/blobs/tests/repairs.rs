@@ -37,7 +37,7 @@ async fn a_node_that_lost_its_disk_is_given_all_it_should_have_and_no_more() {
     let targets = |hash| cluster.blobs[&N1].targets(hash).contains(&N3);
     let due = hashes.iter().filter(|hash| targets(hash)).count();
     assert!((1..12).contains(&due));
-    let held = || cluster.store(N3).local.after(None, 99);
+    let held = || cluster.store(N3).local.list_after(None, 99);
     until("n3 has its blobs", || held().len() >= due).await;
     assert!(held().iter().all(targets), "it was given blobs that are not its own");
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, until};
-use crate::blobs::disk::{BlobDisk, CheckedFile, WriteDurability};
+use crate::blobs::disk::{BlobDisk, VerifiedFile, WriteDurability};
 use crate::config::BlobOptions;
 use crate::id::{BlobHash, NodeId};
 
@@ -15,14 +15,14 @@ const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
 
 /// Options under which the nodes scrub continuously.
-fn restless() -> BlobOptions {
+fn continuous_scrub() -> BlobOptions {
     let period = Duration::from_millis(20);
     BlobOptions { scrub_rate: 1 << 30, scrub_period: period, ..BlobOptions::default() }
 }
 
 #[tokio::test]
 async fn damage_that_nobody_reads_is_found_and_healed() {
-    let cluster = FabricCluster::with_options(3, restless()).await;
+    let cluster = FabricCluster::with_options(3, continuous_scrub()).await;
     let hash = cluster.put_everywhere(N1, &blob(1, 10_000)).await;
     let path = cluster.file(N2, &hash);
     let whole = fs::read(&path).unwrap();
@@ -45,8 +45,8 @@ async fn damage_that_nobody_reads_is_found_and_healed() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_healed_now_is_healed_when_a_copy_can_be_had() {
-    let cluster = FabricCluster::with_options(3, restless()).await;
+async fn a_lost_blob_is_restored_once_a_replica_is_reachable() {
+    let cluster = FabricCluster::with_options(3, continuous_scrub()).await;
     let hash = cluster.put_everywhere(N1, &blob(1, 10_000)).await;
     let open = Arc::new(AtomicBool::new(false));
     for node in [N1, N3] {
@@ -63,8 +63,8 @@ async fn what_cannot_be_healed_now_is_healed_when_a_copy_can_be_had() {
 }
 
 #[tokio::test]
-async fn a_directory_that_cannot_be_read_costs_its_node_nothing_but_its_copies() {
-    let cluster = FabricCluster::with_options(3, restless()).await;
+async fn an_unreadable_directory_affects_only_its_own_blobs() {
+    let cluster = FabricCluster::with_options(3, continuous_scrub()).await;
     let bytes = blob(1, 10_000);
     let hash = cluster.put_everywhere(N1, &bytes).await;
     let other = (2..).map(|seed| blob(seed, 500));
@@ -89,8 +89,8 @@ async fn reading_is_paced() {
     let bytes = blob(1, 100_000);
     let hash = BlobHash::of(&bytes);
     disk.write(&hash, bytes, WriteDurability::Synced).await.unwrap();
-    let begun = Instant::now();
-    let checked = disk.check(&hash, 500_000).await.unwrap();
-    assert_eq!(checked, CheckedFile { whole: true, bytes: 100_016 });
-    assert!(begun.elapsed() >= Duration::from_millis(200), "{:?}", begun.elapsed());
+    let started = Instant::now();
+    let checked = disk.verify(&hash, 500_000).await.unwrap();
+    assert_eq!(checked, VerifiedFile { is_valid: true, bytes: 100_016 });
+    assert!(started.elapsed() >= Duration::from_millis(200), "{:?}", started.elapsed());
 }

@@ -11,27 +11,27 @@ use crate::errno::Errno;
 use crate::id::NodeId;
 use crate::wire::calls::CallPhase;
 
-const RAGE: Duration = Duration::from_secs(14);
+const FAULT_PHASE: Duration = Duration::from_secs(14);
 /// The longest deadline of a call, plus the grace for an unresponsive node and a margin.
-const SETTLE: Duration = Duration::from_secs(18);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(18);
 
 /// Runs client load while injecting faults.
-pub async fn rage(world: &Arc<CallSimWorld>) -> Result<(), String> {
+pub async fn inject_faults(world: &Arc<CallSimWorld>) -> Result<(), String> {
     // Wait until sessions are open and known to all nodes.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let from = now();
     if world.setup.faults {
         let mut state = world.state();
         state.network.loss = [0, 20, 150][state.rng.random_range(0..3)];
-        state.network.doubled = 50;
+        state.network.duplicated = 50;
     }
     let mut next_fault = from + Duration::from_millis(world.state().rng.random_range(500..4_000));
-    while now() < from + RAGE {
+    while now() < from + FAULT_PHASE {
         let pause = world.state().rng.random_range(1..150);
         tokio::time::sleep(Duration::from_millis(pause)).await;
-        world.client();
+        world.run_client_operation();
         if world.setup.faults && now() >= next_fault {
-            fault(world);
+            inject_fault(world);
             let pause = world.state().rng.random_range(50..3_000);
             next_fault = now() + Duration::from_millis(pause);
         }
@@ -42,15 +42,19 @@ pub async fn rage(world: &Arc<CallSimWorld>) -> Result<(), String> {
 
 fn check(world: &CallSimWorld) -> Result<(), String> {
     let mut state = world.state();
-    let running: Vec<NodeId> =
-        state.lives.values().filter(|life| life.runs()).map(|life| life.node).collect();
+    let running: Vec<NodeId> = state
+        .processes
+        .values()
+        .filter(|process| process.is_running())
+        .map(|process| process.node)
+        .collect();
     state.checks.check(now(), |node| running.contains(&node))
 }
 
-fn fault(world: &Arc<CallSimWorld>) {
+fn inject_fault(world: &Arc<CallSimWorld>) {
     let (choice, a, b, length) = {
         let mut state = world.state();
-        let ids: Vec<NodeId> = state.lives.keys().copied().collect();
+        let ids: Vec<NodeId> = state.processes.keys().copied().collect();
         let rng = &mut state.rng;
         let (a, b) = (ids[rng.random_range(0..ids.len())], ids[rng.random_range(0..ids.len())]);
         let length = Duration::from_millis(rng.random_range(50..6_000));
@@ -58,73 +62,78 @@ fn fault(world: &Arc<CallSimWorld>) {
     };
     world.note((choice, a.0, b.0));
     match choice {
-        0 => cut(world, a, |other| vec![(a, other), (other, a)]),
-        1 => cut(world, a, |other| vec![(a, other)]),
-        2 => cut(world, a, |other| vec![(other, a)]),
-        3 if a != b => world.state().network.cut.extend([(a, b), (b, a)]),
-        4 | 5 => world.state().network.cut.clear(),
-        6 => stand_still(world, a, length),
+        0 => partition(world, a, |other| vec![(a, other), (other, a)]),
+        1 => partition(world, a, |other| vec![(a, other)]),
+        2 => partition(world, a, |other| vec![(other, a)]),
+        3 if a != b => world.state().network.partitioned.extend([(a, b), (b, a)]),
+        4 | 5 => world.state().network.partitioned.clear(),
+        6 => pause_node(world, a, length),
         7 => {
             world.kill(a);
-            note_loss(world, a);
+            mark_lost_coordinator(world, a);
         }
         8 => start_all(world),
-        12 => stop(world, a, length / 4),
+        12 => restart_gracefully(world, a, length / 4),
         13 if a == b => lose_power(world),
         10 | 11 => world.state().network.reset(a, b),
-        _ => drop(world.state().network.cut.insert((a, b))),
+        _ => drop(world.state().network.partitioned.insert((a, b))),
     }
     world.state().checks.last_fault = Some(now() + length);
-    lost_homes(world);
+    mark_unreachable_coordinators(world);
 }
 
 /// A partitioned or paused coordinator may be declared lost.
-fn lost_homes(world: &CallSimWorld) {
+fn mark_unreachable_coordinators(world: &CallSimWorld) {
     let mut state = world.state();
-    let ids: Vec<NodeId> = state.lives.keys().copied().collect();
+    let ids: Vec<NodeId> = state.processes.keys().copied().collect();
     for id in ids {
-        let reaches = state.network.cut.iter().all(|(a, b)| *a != id && *b != id);
-        let stopped = state.lives.get(&id).is_some_and(|life| life.is_stopped());
+        let reaches = state.network.partitioned.iter().all(|(a, b)| *a != id && *b != id);
+        let stopped = state.processes.get(&id).is_some_and(|process| process.is_paused());
         if !reaches || stopped {
-            for accepted in state.checks.accepted.values_mut().filter(|a| a.home == id) {
-                accepted.home_was_lost = true;
+            for acknowledged in
+                state.checks.acknowledged.values_mut().filter(|a| a.coordinator == id)
+            {
+                acknowledged.coordinator_was_lost = true;
             }
         }
     }
 }
 
-fn note_loss(world: &CallSimWorld, node: NodeId) {
-    for accepted in world.state().checks.accepted.values_mut().filter(|a| a.home == node) {
-        accepted.home_was_lost = true;
+fn mark_lost_coordinator(world: &CallSimWorld, node: NodeId) {
+    for acknowledged in
+        world.state().checks.acknowledged.values_mut().filter(|a| a.coordinator == node)
+    {
+        acknowledged.coordinator_was_lost = true;
     }
 }
 
-fn cut(world: &CallSimWorld, of: NodeId, paths: impl Fn(NodeId) -> Vec<(NodeId, NodeId)>) {
+fn partition(world: &CallSimWorld, of: NodeId, paths: impl Fn(NodeId) -> Vec<(NodeId, NodeId)>) {
     let mut state = world.state();
-    let others: Vec<NodeId> = state.lives.keys().copied().filter(|other| *other != of).collect();
-    state.network.cut.extend(others.into_iter().flat_map(paths));
+    let others: Vec<NodeId> =
+        state.processes.keys().copied().filter(|other| *other != of).collect();
+    state.network.partitioned.extend(others.into_iter().flat_map(paths));
 }
 
-fn stand_still(world: &Arc<CallSimWorld>, node: NodeId, length: Duration) {
-    let Some(life) = world.state().lives.get(&node).cloned() else { return };
-    if !life.runs() {
+fn pause_node(world: &Arc<CallSimWorld>, node: NodeId, length: Duration) {
+    let Some(process) = world.state().processes.get(&node).cloned() else { return };
+    if !process.is_running() {
         return;
     }
-    life.stop(true);
-    world.state().checks.stood_still(node, length);
+    process.set_paused(true);
+    world.state().checks.on_paused(node, length);
     let world = world.clone();
     tokio::spawn(async move {
         tokio::time::sleep(length).await;
-        life.stop(false);
-        world.pulse();
+        process.set_paused(false);
+        world.tick();
     });
 }
 
 /// Simulates SIGTERM, followed by an immediate restart.
-fn stop(world: &Arc<CallSimWorld>, id: NodeId, grace: Duration) {
+fn restart_gracefully(world: &Arc<CallSimWorld>, id: NodeId, grace: Duration) {
     let Some(node) = world.state().nodes.get(&id).cloned() else { return };
     let world = world.clone();
-    node.life.spawn(Box::pin(async move {
+    node.process.spawn(Box::pin(async move {
         node.service.drain(grace).await;
         world.kill(id);
         world.start(id);
@@ -134,13 +143,13 @@ fn stop(world: &Arc<CallSimWorld>, id: NodeId, grace: Duration) {
 }
 
 fn lose_power(world: &Arc<CallSimWorld>) {
-    let ids: Vec<NodeId> = world.state().lives.keys().copied().collect();
+    let ids: Vec<NodeId> = world.state().processes.keys().copied().collect();
     ids.into_iter().for_each(|id| world.kill(id));
     start_all(world);
 }
 
 fn start_all(world: &Arc<CallSimWorld>) {
-    let ids: Vec<NodeId> = world.state().lives.keys().copied().collect();
+    let ids: Vec<NodeId> = world.state().processes.keys().copied().collect();
     ids.into_iter().for_each(|id| world.start(id));
 }
 
@@ -148,25 +157,29 @@ fn start_all(world: &Arc<CallSimWorld>) {
 pub async fn heal(world: &Arc<CallSimWorld>) -> Result<(), String> {
     {
         let mut state = world.state();
-        state.network.cut.clear();
-        (state.network.loss, state.network.doubled) = (0, 0);
+        state.network.partitioned.clear();
+        (state.network.loss, state.network.duplicated) = (0, 0);
     }
     start_all(world);
     let from = now();
-    let settle = if world.setup.fickle { SETTLE } else { SETTLE + Duration::from_secs(45) };
+    let settle = if world.setup.impatient_clients {
+        RECOVERY_TIMEOUT
+    } else {
+        RECOVERY_TIMEOUT + Duration::from_secs(45)
+    };
     while now() < from + settle {
         tokio::time::sleep(Duration::from_millis(500)).await;
         check(world)?;
         let idle = {
             let state = world.state();
             state.checks.open.is_empty()
-                && state.nodes.values().all(|node| node.service.records.living_here() == 0)
+                && state.nodes.values().all(|node| node.service.records.active_call_count() == 0)
         };
-        if !world.setup.fickle && idle {
+        if !world.setup.impatient_clients && idle {
             break;
         }
     }
-    records(world).await?;
+    check_records(world).await?;
     // Outputs are released by polling, some time after their parents have completed.
     tokio::time::sleep(Duration::from_secs(1)).await;
     check(world)?;
@@ -174,14 +187,14 @@ pub async fn heal(world: &Arc<CallSimWorld>) -> Result<(), String> {
     if !state.locks.parties.is_empty() {
         return Err(format!("locks or waits are left: {:?}", state.locks.parties));
     }
-    state.checks.settled(&state.nodes)
+    state.checks.check_final_state(&state.nodes)
 }
 
 /// Looks up every acknowledged call on every node.
-async fn records(world: &Arc<CallSimWorld>) -> Result<(), String> {
+async fn check_records(world: &Arc<CallSimWorld>) -> Result<(), String> {
     let calls: Vec<_> = {
         let state = world.state();
-        state.checks.accepted.iter().map(|(call, a)| (*call, a.deadline)).collect()
+        state.checks.acknowledged.iter().map(|(call, a)| (*call, a.deadline)).collect()
     };
     let nodes = world.state().nodes.clone();
     for (call, deadline) in calls {
@@ -189,10 +202,15 @@ async fn records(world: &Arc<CallSimWorld>) -> Result<(), String> {
             let record = node.service.records.record(call).await;
             match record {
                 Ok(record) if record.phase != CallPhase::Done => {
-                    return Err(format!("{call} has not ended for {}: {record:?}", node.life.node));
+                    return Err(format!(
+                        "{call} has not ended for {}: {record:?}",
+                        node.process.node
+                    ));
                 }
-                Ok(record) => world.looked(node, record).await,
-                Err(error) if error.code == Errno::NoEnt => forgotten(world, call, deadline)?,
+                Ok(record) => world.check_record(node, record).await,
+                Err(error) if error.code == Errno::NoEnt => {
+                    check_missing_record(world, call, deadline)?
+                }
                 Err(error) => return Err(format!("{call} cannot be asked about: {error}")),
             }
         }
@@ -201,16 +219,16 @@ async fn records(world: &Arc<CallSimWorld>) -> Result<(), String> {
 }
 
 /// A durable record is never lost. A non-durable one may expire, or be lost with its holders.
-fn forgotten(
+fn check_missing_record(
     world: &CallSimWorld,
     call: crate::id::CallId,
     deadline: Instant,
 ) -> Result<(), String> {
     let state = world.state();
     let old = now() > deadline + Duration::from_secs(80);
-    let accepted = state.checks.accepted.get(&call);
-    let kept = accepted.is_some_and(|accepted| accepted.reserved);
-    if !kept && (old || state.checks.last_fault.is_some()) {
+    let acknowledged = state.checks.acknowledged.get(&call);
+    let is_durable = acknowledged.is_some_and(|acknowledged| acknowledged.is_durable);
+    if !is_durable && (old || state.checks.last_fault.is_some()) {
         return Ok(());
     }
     Err(format!("{call} was acknowledged, but no node knows it"))

@@ -6,60 +6,65 @@ use std::time::Duration;
 use rand::Rng;
 
 use super::guests::{FUNCTIONS, GuestProgram};
-use super::invariants::{AcceptedCall, AttemptRun, OpenRequest};
-use super::life::NodeLife;
+use super::invariants::{AcknowledgedCall, AttemptRun, OpenRequest};
 use super::now;
+use super::process::SimNodeProcess;
 use super::world::{CallSimState, CallSimWorld, SimCallNode};
 use crate::calls::live::LiveCall;
 use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::id::{CallId, FunctionKey, NodeId};
-use crate::instance::{FunctionJob, JobOutcome};
+use crate::instance::{CallTask, TaskOutcome};
 use crate::records::InvokeRequest;
 use crate::wire::calls::{CallPhase, CallRecord};
 
 impl CallSimWorld {
     /// Records the start of an instance, and returns the number of its execution.
-    pub fn begins(&self, life: &NodeLife, job: &FunctionJob, live: Option<Arc<LiveCall>>) -> u64 {
+    pub fn on_instance_start(
+        &self,
+        process: &SimNodeProcess,
+        task: &CallTask,
+        live: Option<Arc<LiveCall>>,
+    ) -> u64 {
         let mut state = self.state();
-        let session = state.sessions.is_live(life);
+        let session = state.sessions.is_live(process);
         let Some(live) = live else {
-            state.checks.fail(format!("{} begins, and is not known to live", job.call.call));
+            state.checks.fail(format!("{} begins, and is not known to live", task.call.call));
             return 0;
         };
         let execution = AttemptRun {
-            call: job.call.call,
+            call: task.call.call,
             attempt: live.attempt,
             root: live.spec.tree.root,
-            home: live.spec.tree.home,
+            coordinator: live.spec.tree.coordinator,
             sent_by: live.caller.map(|peer| peer.node),
-            term: live.spec.tree.term,
-            session: state.sessions.opened(life.node),
-            quota: self.quota(&job.call.key.user),
+            fencing_token: live.spec.tree.fencing_token,
+            session: state.sessions.opened(process.node),
+            quota: self.quota(&task.call.key.user),
             parent_lost: None,
-            node: life.node,
-            retries: super::functions::retries(job.call.key.name.as_str()),
+            node: process.node,
+            retries: super::functions::retries(task.call.key.name.as_str()),
             deadline: clock::at(live.spec.tree.deadline).into_std(),
-            begun: now(),
+            started: now(),
             ended: None,
             killed: false,
         };
         let CallSimState { checks, sessions, .. } = &mut *state;
         let lasts = |other: &AttemptRun| sessions.opened(other.node) == other.session;
-        let number = checks.begins(execution, session, lasts);
+        let number = checks.on_start(execution, session, lasts);
         drop(state);
-        self.note((job.call.call, live.attempt, life.node.0, 'b'));
+        self.note((task.call.call, live.attempt, process.node.0, 'b'));
         number
     }
 
-    pub fn ends(&self, execution: u64, outcome: &JobOutcome) {
+    pub fn on_instance_exit(&self, execution: u64, outcome: &TaskOutcome) {
         let end = outcome.result.clone().map_err(|error| error.code);
         self.note((execution, end.as_ref().ok(), 'e'));
-        self.state().checks.ends(execution, end);
+        self.state().checks.on_exit(execution, end);
     }
 
     /// Performs a random client operation.
-    pub fn client(self: &Arc<Self>) {
+    pub fn run_client_operation(self: &Arc<Self>) {
         let Some(node) = self.any_node() else { return };
         let choice = self.state().rng.random_range(0..100);
         match choice {
@@ -76,31 +81,33 @@ impl CallSimWorld {
                     self.invoke(other, Some((key, seed)));
                 }
             }
-            80..92 => self.look_at_one(node),
-            _ => self.cancel_one(node),
+            80..92 => self.look_up_random_call(node),
+            _ => self.cancel_random_call(node),
         }
     }
 
     fn request(&self, key: Option<&(String, u64)>) -> (InvokeRequest, GuestProgram, Duration) {
         let mut state = self.state();
-        let nodes: Vec<NodeId> = state.lives.keys().copied().collect();
+        let nodes: Vec<NodeId> = state.processes.keys().copied().collect();
         let rng = &mut state.rng;
         let name = match key {
             Some((_, seed)) => FUNCTIONS[(*seed % 2) as usize],
-            None => FUNCTIONS[rng.random_range(0..if self.setup.fickle { 4 } else { 3 })],
+            None => {
+                FUNCTIONS[rng.random_range(0..if self.setup.impatient_clients { 4 } else { 3 })]
+            }
         };
         let depth = if name == "narrow" { 0 } else { rng.random_range(0..=3) };
-        let mut program = GuestProgram::draw(rng, depth);
+        let mut program = GuestProgram::random(rng, depth);
         if let Some((_, seed)) = key {
             program = GuestProgram { seed: *seed, depth: 1, padding: 0 };
         }
         let user = if rng.random() { "alice" } else { "bob" };
         let user = if key.is_some() { "alice" } else { user };
-        let timeout = match self.setup.fickle {
+        let timeout = match self.setup.impatient_clients {
             true => Duration::from_millis(rng.random_range(200..8_000)),
             false => Duration::from_secs(60),
         };
-        let pin = match self.setup.fickle && rng.random_range(0..12) == 0 {
+        let pin = match self.setup.impatient_clients && rng.random_range(0..12) == 0 {
             true => vec![nodes[rng.random_range(0..nodes.len())]],
             false => Vec::new(),
         };
@@ -123,32 +130,39 @@ impl CallSimWorld {
         let number = self.number();
         // Allow for the slowest clock.
         let due = now() + due * 100 / 90;
-        let what = format!("{what} {number} at {}", node.life.node);
-        self.state().checks.open.insert(number, OpenRequest { node: node.life.node, due, what });
+        let what = format!("{what} {number} at {}", node.process.node);
+        self.state().checks.open.insert(number, OpenRequest { node: node.process.node, due, what });
         number
     }
 
-    fn accepted(
+    fn on_acknowledged(
         &self,
-        (call, reserved): (CallId, bool),
+        (call, is_durable): (CallId, bool),
         program: GuestProgram,
         timeout: Duration,
-        home: NodeId,
+        coordinator: NodeId,
     ) {
         let deadline = now() + timeout;
         let (cancelled, seen) = (None, None);
         let mut state = self.state();
-        let home_was_lost = false;
-        let accepted =
-            AcceptedCall { program, deadline, home, cancelled, seen, home_was_lost, reserved };
-        state.checks.accepted.entry(call).or_insert(accepted);
+        let coordinator_was_lost = false;
+        let accepted = AcknowledgedCall {
+            program,
+            deadline,
+            coordinator,
+            cancelled,
+            seen,
+            coordinator_was_lost,
+            is_durable,
+        };
+        state.checks.acknowledged.entry(call).or_insert(accepted);
     }
 
-    fn refused(&self, what: &str, error: &CallError) {
+    fn on_rejected(&self, what: &str, error: &CallError) {
         let fine =
             [Errno::Full, Errno::Quota, Errno::Unavailable, Errno::TimedOut, Errno::HostLost];
         let mut state = self.state();
-        let quiet = state.checks.last_fault.is_none() && !self.setup.fickle;
+        let quiet = state.checks.last_fault.is_none() && !self.setup.impatient_clients;
         // A node that has just started has no session yet.
         let young = now() < self.zero + Duration::from_secs(1);
         let explained = fine.contains(&error.code) || error.code == Errno::NoEnt;
@@ -160,11 +174,11 @@ impl CallSimWorld {
     fn invoke(self: &Arc<Self>, node: SimCallNode, key: Option<(String, u64)>) {
         let (request, program, timeout) = self.request(key.as_ref());
         let keyed = key.is_some();
-        let leaves = {
+        let disconnects = {
             let mut state = self.state();
-            let leaves = self.setup.fickle && state.rng.random_range(0..8) == 0;
+            let disconnects = self.setup.impatient_clients && state.rng.random_range(0..8) == 0;
             let after = Duration::from_millis(state.rng.random_range(1..1_500));
-            leaves.then_some(after)
+            disconnects.then_some(after)
         };
         // A repeated request also looks up the first call's record and fetches its output, and may
         // have to wait for unresponsive nodes to time out.
@@ -174,22 +188,22 @@ impl CallSimWorld {
         };
         let open = self.open(&node, timeout + longer, what);
         let world = self.clone();
-        let life = node.life.clone();
-        life.spawn(Box::pin(async move {
+        let process = node.process.clone();
+        process.spawn(Box::pin(async move {
             let invoked = node.service.invoker.invoke(request);
-            let result = match leaves {
+            let result = match disconnects {
                 None => Some(invoked.await),
                 Some(after) => tokio::time::timeout(after, invoked).await.ok(),
             };
             world.state().checks.open.remove(&open);
             match result {
                 None => {}
-                Some(Err(error)) => world.refused("an invocation", &error),
+                Some(Err(error)) => world.on_rejected("an invocation", &error),
                 Some(Ok(finished)) => {
                     let call = finished.call;
-                    world.accepted((call, keyed), program, timeout, node.life.node);
+                    world.on_acknowledged((call, keyed), program, timeout, node.process.node);
                     let end = finished.result.clone().map_err(|error| error.code);
-                    let by = format!("to its client at {}", node.life.node);
+                    let by = format!("to its client at {}", node.process.node);
                     {
                         let mut state = world.state();
                         state.checks.seen(call, end, by);
@@ -199,7 +213,7 @@ impl CallSimWorld {
                     }
                     // The record says which attempt produced the output.
                     if let Ok(record) = node.service.records.record(call).await {
-                        world.looked(&node, record).await;
+                        world.check_record(&node, record).await;
                     }
                 }
             }
@@ -210,43 +224,45 @@ impl CallSimWorld {
         let (request, program, timeout) = self.request(key.as_ref());
         let open = self.open(&node, timeout, "submit");
         let world = self.clone();
-        let life = node.life.clone();
-        life.spawn(Box::pin(async move {
+        let process = node.process.clone();
+        process.spawn(Box::pin(async move {
             let submitted = node.service.invoker.submit(request).await;
             world.state().checks.open.remove(&open);
             match submitted {
-                Ok(call) => world.accepted((call, true), program, timeout, node.life.node),
-                Err(error) => world.refused("a submission", &error),
+                Ok(call) => {
+                    world.on_acknowledged((call, true), program, timeout, node.process.node)
+                }
+                Err(error) => world.on_rejected("a submission", &error),
             }
         }));
     }
 
     fn any_call(&self) -> Option<CallId> {
         let mut state = self.state();
-        let calls: Vec<_> = state.checks.accepted.keys().copied().collect();
+        let calls: Vec<_> = state.checks.acknowledged.keys().copied().collect();
         let newest = calls.len().saturating_sub(1);
         let at = state.rng.random_range(0..=newest);
         calls.get(at).copied()
     }
 
-    fn look_at_one(self: &Arc<Self>, node: SimCallNode) {
+    fn look_up_random_call(self: &Arc<Self>, node: SimCallNode) {
         let Some(call) = self.any_call() else { return };
         let open = self.open(&node, Duration::from_secs(4), "look");
-        let before = self.state().checks.accepted[&call].clone();
+        let before = self.state().checks.acknowledged[&call].clone();
         let world = self.clone();
-        let life = node.life.clone();
-        life.spawn(Box::pin(async move {
+        let process = node.process.clone();
+        process.spawn(Box::pin(async move {
             let record = node.service.records.record(call).await;
             world.state().checks.open.remove(&open);
-            world.state().checks.looked_up(call, &before, &record);
+            world.state().checks.check_lookup(call, &before, &record);
             if let Ok(record) = record {
-                world.looked(&node, record).await;
+                world.check_record(&node, record).await;
             }
         }));
     }
 
     /// Checks a record that a client has read.
-    pub async fn looked(&self, node: &SimCallNode, record: CallRecord) {
+    pub async fn check_record(&self, node: &SimCallNode, record: CallRecord) {
         let Some(result) = record.result.clone() else {
             if record.phase == CallPhase::Done {
                 self.state().checks.fail(format!("{} is done without a result", record.call));
@@ -254,7 +270,7 @@ impl CallSimWorld {
             return;
         };
         let end = result.map_err(|error| error.code);
-        let by = format!("in a record read at {}", node.life.node);
+        let by = format!("in a record read at {}", node.process.node);
         self.state().checks.seen(record.call, end, by);
         self.state().checks.final_attempt(record.call, record.attempt);
         if end.is_ok()
@@ -264,22 +280,22 @@ impl CallSimWorld {
         }
     }
 
-    fn cancel_one(self: &Arc<Self>, node: SimCallNode) {
-        if !self.setup.fickle {
+    fn cancel_random_call(self: &Arc<Self>, node: SimCallNode) {
+        if !self.setup.impatient_clients {
             return;
         }
         let Some(call) = self.any_call() else { return };
         let open = self.open(&node, Duration::from_secs(8), "cancel");
         let world = self.clone();
-        let life = node.life.clone();
-        life.spawn(Box::pin(async move {
+        let process = node.process.clone();
+        process.spawn(Box::pin(async move {
             let cancelled = node.service.records.cancel(call).await;
             let mut state = world.state();
             state.checks.open.remove(&open);
             let now = now();
             if cancelled.is_ok()
-                && state.checks.calm_since(now, Duration::from_secs(5))
-                && let Some(accepted) = state.checks.accepted.get_mut(&call)
+                && state.checks.is_fault_free_for(now, Duration::from_secs(5))
+                && let Some(accepted) = state.checks.acknowledged.get_mut(&call)
             {
                 accepted.cancelled.get_or_insert(now);
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::repeats::{on_node, on_three_nodes, request};
+use super::durable_calls::{on_node, on_three_nodes, request};
 use crate::clock;
 use crate::id::{FunctionKey, Name};
 use crate::records::InvokeRequest;
@@ -26,7 +26,7 @@ fn assert_deadline(function: &'static str, timeout: Option<Duration>, expected: 
         assert_eq!(state.checks.executions.len(), 4);
         for execution in &state.checks.executions {
             // The clocks of simulated nodes are up to 10 % off.
-            let given = execution.deadline - execution.begun;
+            let given = execution.deadline - execution.started;
             assert!((expected * 8 / 10..expected * 12 / 10).contains(&given), "{given:?}");
         }
     });

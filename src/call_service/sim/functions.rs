@@ -21,11 +21,11 @@ pub fn entry(key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
         return None;
     }
     KNOWN.with_borrow_mut(|known| {
-        Some(known.entry(key.to_string()).or_insert_with(|| make(name)).clone())
+        Some(known.entry(key.to_string()).or_insert_with(|| create_entry(name)).clone())
     })
 }
 
-fn make(name: &str) -> Arc<FunctionEntry> {
+fn create_entry(name: &str) -> Arc<FunctionEntry> {
     let mut limits = FunctionLimits::default();
     match name {
         "narrow" => limits.instances = 3,

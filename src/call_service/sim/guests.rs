@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::errno::{CallError, Errno};
-use crate::instance::{CallControl, CallHost, ChainTarget, JobOutcome};
+use crate::instance::{CallControl, CallHost, ChainTarget, TaskOutcome};
 use crate::wire::calls::CallTimes;
 
 /// What a call returns when a child that it needs failed.
@@ -27,7 +27,7 @@ const CHAIN: u64 = u64::MAX;
 pub enum ChildHandling {
     AwaitAll,
     AwaitAny,
-    Leave,
+    Detach,
     CancelFirst,
     Output,
 }
@@ -53,7 +53,7 @@ pub struct GuestProgram {
 }
 
 impl GuestProgram {
-    pub fn draw(rng: &mut StdRng, depth: u8) -> Self {
+    pub fn random(rng: &mut StdRng, depth: u8) -> Self {
         let padding = if rng.random_range(0..20) == 0 { 70_000 } else { 0 };
         Self { seed: rng.random(), depth, padding }
     }
@@ -83,7 +83,7 @@ impl GuestProgram {
             own: 0,
             work: if is_last { Duration::from_secs(20) } else { Duration::from_millis(1) },
             sleeps: false,
-            mode: ChildHandling::Leave,
+            mode: ChildHandling::Detach,
             children: below.into_iter().collect(),
             padding: 0,
         }
@@ -94,12 +94,12 @@ impl GuestProgram {
             return self.chain_plan();
         }
         let mut rng = StdRng::seed_from_u64(self.seed);
-        let most = if self.depth == 0 { 0 } else { 3 };
-        let count = rng.random_range(0..=most);
+        let max = if self.depth == 0 { 0 } else { 3 };
+        let count = rng.random_range(0..=max);
         let modes = [
             ChildHandling::AwaitAll,
             ChildHandling::AwaitAny,
-            ChildHandling::Leave,
+            ChildHandling::Detach,
             ChildHandling::CancelFirst,
             ChildHandling::Output,
         ];
@@ -108,7 +108,7 @@ impl GuestProgram {
             let name = FUNCTIONS.get(function).copied().filter(|name| *name != "short");
             // Calls of a function with few instances could deadlock by waiting for each other.
             let depth = if name == Some("narrow") { 0 } else { self.depth - 1 };
-            (name, GuestProgram::draw(rng, depth))
+            (name, GuestProgram::random(rng, depth))
         };
         let work = match rng.random_range(0..30) {
             0 => rng.random_range(4_000_000..7_000_000),
@@ -144,18 +144,18 @@ pub async fn run(
     host: Arc<dyn CallHost>,
     execution: u64,
     lock: Option<impl Future<Output = ()>>,
-) -> JobOutcome {
+) -> TaskOutcome {
     let plan = program.plan();
     let mut guest = Box::pin(async {
-        host.started();
+        host.on_started();
         if let Some(lock) = lock {
-            host.waiting();
+            host.on_blocked();
             lock.await;
-            host.resumed();
+            host.on_resumed();
         }
         guest(&*host, &plan).await
     });
-    let result = poll_fn(|cx| match control.poll_ended(cx) {
+    let result = poll_fn(|cx| match control.poll_terminated(cx) {
         Some(reason) => Poll::Ready(Err(reason.error())),
         None => guest.as_mut().poll(cx),
     })
@@ -164,18 +164,18 @@ pub async fn run(
     let mut output = execution.to_le_bytes().to_vec();
     output.resize(output.len() + plan.padding, 1);
     let times = CallTimes { accepted_us: 0, started_us: 1, ended_us: 2 };
-    JobOutcome { result, output: output.into(), log: Bytes::new(), times }
+    TaskOutcome { result, output: output.into(), log: Bytes::new(), times }
 }
 
 async fn guest(host: &dyn CallHost, plan: &GuestPlan) -> Result<u8, CallError> {
     if plan.sleeps {
-        host.waiting();
+        host.on_blocked();
     } else if plan.work > Duration::from_millis(20) {
-        host.long_running();
+        host.on_long_running();
     }
     tokio::time::sleep(plan.work).await;
     if plan.sleeps {
-        host.resumed();
+        host.on_resumed();
     }
     let mut handles = Vec::new();
     for (name, child) in &plan.children {
@@ -187,7 +187,7 @@ async fn guest(host: &dyn CallHost, plan: &GuestPlan) -> Result<u8, CallError> {
     }
     let mut sum = u32::from(plan.own);
     match plan.mode {
-        ChildHandling::Leave => {}
+        ChildHandling::Detach => {}
         ChildHandling::CancelFirst => {
             if let Some(first) = handles.first() {
                 let _ = host.cancel(*first);

@@ -4,26 +4,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::durable_calls::{agreed_outcome, keyed, on_three_nodes, request};
 use super::guests::GuestProgram;
-use super::repeats::{ends_for_all, keyed, on_three_nodes, request};
 use crate::calls::completion::CallPayload;
 use crate::clock;
 use crate::id::{Attempt, CallId, FunctionKey, NodeId};
 use crate::records::InvokeRequest;
 use crate::wire::calls::{PayloadKey, PayloadKind};
-use crate::wire::records::{RowAnswer, RowOp, RowRequest};
+use crate::wire::records::{RowOp, RowRequest, RowResponse};
 
 #[test]
-fn large_outputs_of_each_try_outlive_a_node_that_stops() {
+fn large_outputs_of_each_attempt_survive_a_shutdown() {
     on_three_nodes(|world, nodes| async move {
         let output = |attempt: u32| Bytes::from(vec![attempt as u8; 70_000]);
         let kind = PayloadKind::Output;
         let keep = |attempt| {
             let key = PayloadKey { call: CallId(1), attempt: Attempt(attempt), kind };
-            nodes[0].service.calls.payloads.keep_large(
+            nodes[0].service.calls.payloads.store_if_large(
                 "alice",
                 key,
-                &CallPayload::Here(output(attempt)),
+                &CallPayload::InMemory(output(attempt)),
             )
         };
         let kept = [keep(0), keep(1)];
@@ -41,7 +41,7 @@ fn large_outputs_of_each_try_outlive_a_node_that_stops() {
 }
 
 #[test]
-fn calls_that_wait_when_their_home_stops_run_elsewhere_without_retries() {
+fn queued_calls_move_without_a_retry_when_their_coordinator_shuts_down() {
     on_three_nodes(|world, nodes| async move {
         let mut calls = Vec::new();
         // Each node runs three of them at once.
@@ -57,19 +57,20 @@ fn calls_that_wait_when_their_home_stops_run_elsewhere_without_retries() {
         nodes[0].service.drain(Duration::ZERO).await;
         world.kill(NodeId(1));
         for call in calls {
-            assert_eq!(ends_for_all(&nodes[1..], call).await, Ok(0));
+            assert_eq!(agreed_outcome(&nodes[1..], call).await, Ok(0));
         }
     });
 }
 
 #[test]
-fn a_second_end_in_the_same_term_is_not_taken_for_a_repeat_of_the_first() {
+fn a_different_outcome_under_the_same_token_is_rejected() {
     on_three_nodes(|world, nodes| async move {
         let call = nodes[0].service.invoker.submit(request()).await.expect("it is accepted");
-        ends_for_all(&nodes, call).await.expect("it does well");
-        let op = RowOp::End { term: 1, from: 0, ended_ms: 1, code: -8, node: NodeId(1) };
+        agreed_outcome(&nodes, call).await.expect("it does well");
+        let op =
+            RowOp::Complete { fencing_token: 1, offset: 0, ended_ms: 1, code: -8, node: NodeId(1) };
         let late = RowRequest { call, user: "alice".to_owned(), op };
-        let (answer, _) = world.state().rows.ask(&late, &Bytes::new());
-        assert!(matches!(answer, RowAnswer::Other(_)), "{answer:?}");
+        let (answer, _) = world.state().rows.apply_request(&late, &Bytes::new());
+        assert!(matches!(answer, RowResponse::Conflict(_)), "{answer:?}");
     });
 }

@@ -9,21 +9,21 @@
 //! `FAASM_SEED=7 cargo test --lib call_service::sim` replays one seed, and `FAASM_SIM_SEEDS=5000`
 //! runs that many.
 
-mod below;
+mod call_store;
+mod cancel_descendants;
 mod chaos;
 mod clients;
 mod deadlines;
+mod durable_calls;
+mod early_cancel;
 mod functions;
 mod guests;
 mod handover;
 mod invariants;
-mod ledger;
-mod life;
 mod locks;
 mod network;
-mod overtaken;
 mod ports;
-mod repeats;
+mod process;
 mod schedules;
 mod sessions;
 mod world;
@@ -33,29 +33,33 @@ use std::time::Instant;
 
 use world::{CallFault, CallSimSetup, CallSimWorld};
 
-const SEEDS: u64 = 800;
+const DEFAULT_SEEDS: u64 = 800;
 /// The default number of seeds that are run twice to check determinism.
 const REPLAYS: u64 = 12;
 /// An injected bug must be found within this many seeds.
-const PLANTED: u64 = 100;
-const FEW: usize = 12;
+const INJECTED_BUG_SEEDS: u64 = 100;
+const MAX_FAILURES_PER_THREAD: usize = 12;
 
 /// The true time, from which the nodes' clocks drift.
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
 /// Of every eight seeds, one has neither faults nor impatient clients, and one has no faults.
-fn setup(seed: u64, plant: Option<CallFault>) -> CallSimSetup {
-    CallSimSetup { faults: seed % 8 > 1, fickle: !seed.is_multiple_of(8), plant }
+fn setup(seed: u64, bug: Option<CallFault>) -> CallSimSetup {
+    CallSimSetup {
+        faults: seed % 8 > 1,
+        impatient_clients: !seed.is_multiple_of(8),
+        injected_bug: bug,
+    }
 }
 
 /// Runs one seed: faults, then recovery. Returns a digest of all events.
-fn run(seed: u64, plant: Option<CallFault>) -> Result<u64, String> {
+fn run(seed: u64, bug: Option<CallFault>) -> Result<u64, String> {
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
@@ -63,8 +67,8 @@ fn run(seed: u64, plant: Option<CallFault>) -> Result<u64, String> {
             .build()
             .map_err(|error| error.to_string())?;
         runtime.block_on(async {
-            let world = CallSimWorld::new(seed, setup(seed, plant));
-            let mut done = chaos::rage(&world).await;
+            let world = CallSimWorld::new(seed, setup(seed, bug));
+            let mut done = chaos::inject_faults(&world).await;
             if done.is_ok() {
                 done = chaos::heal(&world).await;
             }
@@ -79,14 +83,18 @@ fn run(seed: u64, plant: Option<CallFault>) -> Result<u64, String> {
 }
 
 /// Runs seeds on all cores, and returns the first few failures of each core, sorted by seed.
-fn failures(seeds: std::ops::Range<u64>, plant: Option<CallFault>) -> Vec<(u64, String)> {
+fn failures(seeds: std::ops::Range<u64>, bug: Option<CallFault>) -> Vec<(u64, String)> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     std::thread::scope(|scope| {
         let share = |thread| {
             let seeds = seeds.clone().skip(thread as usize).step_by(threads as usize);
             scope.spawn(move || {
-                let failed = |seed| run(seed, plant).err().map(|why| (seed, why));
-                seeds.into_iter().filter_map(failed).take(FEW).collect::<Vec<_>>()
+                let failed = |seed| run(seed, bug).err().map(|reason| (seed, reason));
+                seeds
+                    .into_iter()
+                    .filter_map(failed)
+                    .take(MAX_FAILURES_PER_THREAD)
+                    .collect::<Vec<_>>()
             })
         };
         let workers: Vec<_> = (0..threads).map(share).collect();
@@ -99,52 +107,53 @@ fn failures(seeds: std::ops::Range<u64>, plant: Option<CallFault>) -> Vec<(u64, 
 
 #[test]
 fn every_call_ends_once_and_leaves_nothing() {
-    let seeds = match number("FAASM_SEED") {
+    let seeds = match env_number("FAASM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
+        None => 0..env_number("FAASM_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS),
     };
     let failed = failures(seeds, None);
     let Some((seed, _)) = failed.first() else { return };
-    let all: String = failed.iter().map(|(seed, why)| format!("seed {seed}: {why}\n")).collect();
+    let all: String =
+        failed.iter().map(|(seed, reason)| format!("seed {seed}: {reason}\n")).collect();
     panic!("{all}replay it: FAASM_SEED={seed} cargo test --lib call_service::sim::every_call");
 }
 
 #[test]
 fn a_seed_replays_the_same_run() {
-    for seed in 0..number("FAASM_SIM_REPLAYS").unwrap_or(REPLAYS) {
+    for seed in 0..env_number("FAASM_SIM_REPLAYS").unwrap_or(REPLAYS) {
         assert_eq!(run(seed, None), run(seed, None), "seed {seed}");
     }
     assert_ne!(run(3, None), run(4, None), "the digest tells runs apart");
 }
 
 /// Checks that the simulation detects an injected bug.
-fn is_found(plant: CallFault, as_what: &str) {
-    let found = (0..PLANTED).find_map(|seed| run(seed, Some(plant)).err());
-    let why = found.expect("no seed noticed it");
-    assert!(why.contains(as_what), "found something else: {why}");
+fn assert_detected(bug: CallFault, expected: &str) {
+    let found = (0..INJECTED_BUG_SEEDS).find_map(|seed| run(seed, Some(bug)).err());
+    let reason = found.expect("no seed noticed it");
+    assert!(reason.contains(expected), "found something else: {reason}");
 }
 
 #[test]
 fn a_node_that_starts_calls_without_a_session_is_found() {
-    is_found(CallFault::SessionsLast, "which has no session");
+    assert_detected(CallFault::SessionNeverExpires, "which has no session");
 }
 
 #[test]
 fn a_cancel_that_is_not_passed_on_is_found() {
-    is_found(CallFault::CancelsVanish, "its root was cancelled");
+    assert_detected(CallFault::CancelsDropped, "its root was cancelled");
 }
 
 #[test]
 fn an_instance_that_ends_without_telling_is_found() {
-    is_found(CallFault::EndsUntold, "");
+    assert_detected(CallFault::OutcomesDropped, "");
 }
 
 #[test]
 fn a_deadlock_that_is_not_reported_across_nodes_is_found() {
-    is_found(CallFault::WaitsUntold, "TimedOut");
+    assert_detected(CallFault::WaitsNotReported, "TimedOut");
 }
 
 #[test]
 fn locks_that_outlive_their_call_are_found() {
-    is_found(CallFault::LocksStay, "");
+    assert_detected(CallFault::LocksNotReleased, "");
 }

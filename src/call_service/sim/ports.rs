@@ -10,15 +10,15 @@ use tokio::sync::watch;
 
 use super::functions;
 use super::guests::{self, GuestProgram};
-use super::life::NodeLife;
 use super::locks;
 use super::network::CallPacketBody;
+use super::process::SimNodeProcess;
 use super::world::{CallFault, CallSimWorld};
-use crate::calls::ports::{CallPorts, CallTransport, FunctionRegistry, InstanceHost};
+use crate::calls::ports::{CallPorts, CallTransport, ConsensusView, InstanceHost};
 use crate::clock;
 use crate::config::CallOptions;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
-use crate::instance::FunctionJob;
+use crate::instance::CallTask;
 use crate::instance::network::NetworkPolicy;
 use crate::net::{PeerTable, RequestError, SendError};
 use crate::scheduler::Scheduler;
@@ -27,27 +27,28 @@ use crate::wire::function::FunctionEntry;
 
 struct SimPorts {
     world: Arc<CallSimWorld>,
-    life: Arc<NodeLife>,
+    process: Arc<SimNodeProcess>,
     peers: watch::Receiver<Arc<PeerTable>>,
 }
 
 /// Creates the ports of one process.
-pub fn of(
+pub fn create(
     world: &Arc<CallSimWorld>,
-    life: &Arc<NodeLife>,
+    process: &Arc<SimNodeProcess>,
     table: &watch::Sender<Arc<PeerTable>>,
     scheduler: Scheduler,
 ) -> CallPorts {
-    let node = SimPorts { world: world.clone(), life: life.clone(), peers: table.subscribe() };
+    let node =
+        SimPorts { world: world.clone(), process: process.clone(), peers: table.subscribe() };
     let node = Arc::new(node);
-    let (spawner, drawer) = (life.clone(), world.clone());
+    let (spawner, drawer) = (process.clone(), world.clone());
     CallPorts {
-        me: life.node,
-        incarnation: life.incarnation,
+        me: process.node,
+        incarnation: process.incarnation,
         options: CallOptions { record_age: Duration::from_secs(90), ..CallOptions::default() },
         scheduler,
         net: node.clone(),
-        registry: node.clone(),
+        consensus: node.clone(),
         instances: node,
         state: None,
         files: None,
@@ -62,7 +63,7 @@ pub fn of(
 }
 
 impl SimPorts {
-    async fn answer(
+    async fn exchange(
         &self,
         to: NodeId,
         what: impl FnOnce(u64) -> CallPacketBody,
@@ -70,10 +71,10 @@ impl SimPorts {
     ) -> Result<Option<(CallReply, Bytes)>, RequestError> {
         let number = self.world.number();
         let down = || SendError::Down(to, "simulated".to_owned());
-        let link = self.world.send(&self.life, to, what(number)).ok_or_else(down)?;
-        let answer = self.world.ask(&self.life, number, link);
-        match tokio::time::timeout_at(clock::at(deadline), answer).await {
-            Ok(Ok(answer)) => Ok(answer),
+        let link = self.world.send(&self.process, to, what(number)).ok_or_else(down)?;
+        let response = self.world.register_request(&self.process, number, link);
+        match tokio::time::timeout_at(clock::at(deadline), response).await {
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(_)) => Err(RequestError::Lost(to)),
             Err(_) => Err(RequestError::TimedOut(to)),
         }
@@ -86,7 +87,8 @@ impl CallTransport for SimPorts {
     }
 
     fn send(&self, to: NodeId, message: &CallMessage, body: Bytes) -> Result<(), SendError> {
-        let sent = self.world.send(&self.life, to, CallPacketBody::Message(message.clone(), body));
+        let sent =
+            self.world.send(&self.process, to, CallPacketBody::Message(message.clone(), body));
         sent.map(drop).ok_or_else(|| SendError::Down(to, "simulated".to_owned()))
     }
 
@@ -98,10 +100,10 @@ impl CallTransport for SimPorts {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<(CallReply, Bytes), RequestError>> {
         Box::pin(async move {
-            let answer = self
-                .answer(to, |number| CallPacketBody::Ask(number, request, body), deadline)
+            let response = self
+                .exchange(to, |number| CallPacketBody::Request(number, request, body), deadline)
                 .await?;
-            answer.ok_or(RequestError::Lost(to))
+            response.ok_or(RequestError::Lost(to))
         })
     }
 
@@ -113,33 +115,33 @@ impl CallTransport for SimPorts {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {
-            let answer =
-                self.answer(from, |number| CallPacketBody::Fetch(number, head), deadline).await;
+            let response =
+                self.exchange(from, |number| CallPacketBody::Fetch(number, head), deadline).await;
             if matches!(head, CallBulk::Input(..)) && self.world.breaks_stream() {
                 return Err("simulated".to_owned());
             }
-            let bytes = answer.map_err(|error| error.to_string())?;
+            let bytes = response.map_err(|error| error.to_string())?;
             let bytes = bytes.ok_or("the node no longer has the data")?.1;
             (bytes.len() as u64 == len).then_some(bytes).ok_or_else(|| "other bytes".to_owned())
         })
     }
 }
 
-impl FunctionRegistry for SimPorts {
+impl ConsensusView for SimPorts {
     fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
         functions::entry(key)
     }
 
     fn session_is_live(&self) -> bool {
-        let lasts = self.world.setup.plant == Some(CallFault::SessionsLast);
-        lasts || self.world.state().sessions.is_live(&self.life)
+        let lasts = self.world.setup.injected_bug == Some(CallFault::SessionNeverExpires);
+        lasts || self.world.state().sessions.is_live(&self.process)
     }
 
     fn sessions(&self) -> BTreeMap<NodeId, Incarnation> {
-        self.world.state().sessions.known(self.life.node)
+        self.world.state().sessions.known(self.process.node)
     }
 
-    fn keepers(&self) -> BTreeSet<NodeId> {
+    fn record_holders(&self) -> BTreeSet<NodeId> {
         self.sessions().into_keys().collect()
     }
 
@@ -147,46 +149,49 @@ impl FunctionRegistry for SimPorts {
         self.world.quota(user)
     }
 
-    fn awaits(&self, call: CallId, children: Vec<CallId>) {
-        let party = locks::party(&self.world, &self.life, call);
+    fn report_wait(&self, call: CallId, children: Vec<CallId>) {
+        let party = locks::party(&self.world, &self.process, call);
         self.world.state().locks.awaits(party, children);
     }
 
-    fn resumes(&self, call: CallId) {
+    fn report_resume(&self, call: CallId) {
         let locks = &mut self.world.state().locks;
-        locks.parties_of(&self.life, call).into_iter().for_each(|it| locks.awaits(it, Vec::new()));
+        locks
+            .parties_of(&self.process, call)
+            .into_iter()
+            .for_each(|it| locks.awaits(it, Vec::new()));
     }
 
-    fn end_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
+    fn release_locks(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
         let world = self.world.clone();
-        let parties = world.state().locks.parties_of(&self.life, call);
-        if parties.is_empty() || world.setup.plant == Some(CallFault::LocksStay) {
+        let parties = world.state().locks.parties_of(&self.process, call);
+        if parties.is_empty() || world.setup.injected_bug == Some(CallFault::LocksNotReleased) {
             return None;
         }
         Some(Box::pin(async move {
-            tokio::time::sleep(locks::COMMIT).await;
+            tokio::time::sleep(locks::COMMIT_LATENCY).await;
             world.state().locks.end(|party| parties.contains(party));
         }))
     }
 
-    fn network(&self, _: &Name) -> NetworkPolicy {
+    fn network_policy(&self, _: &Name) -> NetworkPolicy {
         NetworkPolicy::default()
     }
 
-    fn user_since(&self, _: &Name) -> u64 {
+    fn user_created_ms(&self, _: &Name) -> u64 {
         0
     }
 
     fn own_session(&self) -> Option<u64> {
-        self.session_is_live().then(|| self.world.state().sessions.opened(self.life.node))
+        self.session_is_live().then(|| self.world.state().sessions.opened(self.process.node))
     }
 
     fn session_of(&self, node: NodeId) -> Option<u64> {
-        self.world.state().sessions.heard_of(self.life.node, node)
+        self.world.state().sessions.known_session(self.process.node, node)
     }
 
     fn session_is_over(&self, node: NodeId, opened: u64) -> bool {
-        self.world.state().sessions.is_over(self.life.node, node, opened)
+        self.world.state().sessions.is_over(self.process.node, node, opened)
     }
 }
 
@@ -195,26 +200,28 @@ impl InstanceHost for SimPorts {
         self.world.size.1
     }
 
-    fn run(&self, job: FunctionJob) {
+    fn run(&self, task: CallTask) {
         let world = self.world.clone();
-        let life = self.life.clone();
+        let process = self.process.clone();
         // Look it up now, because a newer attempt may have replaced it when the task starts.
-        let node = world.state().nodes.get(&life.node).cloned();
-        let live = node.and_then(|node| node.service.calls.live(job.call.call));
+        let node = world.state().nodes.get(&process.node).cloned();
+        let live = node.and_then(|node| node.service.calls.live(task.call.call));
         let root = live.as_ref().map(|live| live.spec.tree.root);
-        self.life.spawn(Box::pin(async move {
-            let execution = world.begins(&life, &job, live);
-            let program = GuestProgram::from_input(&job.call.input);
+        self.process.spawn(Box::pin(async move {
+            let execution = world.on_instance_start(&process, &task, live);
+            let program = GuestProgram::from_input(&task.call.input);
             // Calls that wait for a lock would keep the few instances of `narrow` from its holder.
-            let locks = program.seed.is_multiple_of(4) && job.call.key.name.as_str() != "narrow";
-            let lock =
-                root.filter(|_| locks).map(|root| locks::lock(&world, &life, job.call.call, root));
-            let outcome = guests::run(program, job.control, job.host, execution, lock).await;
-            world.ends(execution, &outcome);
-            if world.setup.plant == Some(CallFault::EndsUntold) && execution % 64 == 63 {
+            let locks = program.seed.is_multiple_of(4) && task.call.key.name.as_str() != "narrow";
+            let lock = root
+                .filter(|_| locks)
+                .map(|root| locks::lock(&world, &process, task.call.call, root));
+            let outcome = guests::run(program, task.control, task.host, execution, lock).await;
+            world.on_instance_exit(execution, &outcome);
+            if world.setup.injected_bug == Some(CallFault::OutcomesDropped) && execution % 64 == 63
+            {
                 return;
             }
-            (job.done)(outcome);
+            (task.done)(outcome);
         }));
     }
 }

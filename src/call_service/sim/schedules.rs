@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
+use super::durable_calls::{on_node, on_three_nodes, request};
 use super::guests::GuestProgram;
-use super::repeats::{on_node, on_three_nodes, request};
 use super::world::SimCallNode;
 use crate::errno::CallError;
 use crate::id::Name;
 use crate::records::InvokeRequest;
 use crate::records::schedules::{self, ScheduleRule};
-use crate::wire::records::{ListRows, MAX_ROW_PIECE};
+use crate::wire::records::{ListRows, MAX_ROW_FRAGMENT};
 
 /// An input that is written in three chunks.
-const LARGE: u32 = 2 * MAX_ROW_PIECE as u32 + 1_000;
+const LARGE: u32 = 2 * MAX_ROW_FRAGMENT as u32 + 1_000;
 
 fn put(
     node: &SimCallNode,
@@ -36,8 +36,8 @@ async fn listed(node: &SimCallNode) -> Vec<String> {
 /// The due times of the calls that were made, in seconds, the oldest first.
 async fn fired(node: &SimCallNode) -> Vec<u64> {
     let (user, name, phases) = Default::default();
-    let list = ListRows { user, name, phases, schedules: false, after: None, most: 1_000 };
-    let rows = node.service.records.recorded_calls(list).await.expect("they are listed");
+    let list = ListRows { user, name, phases, schedules: false, after: None, limit: 1_000 };
+    let rows = node.service.records.list_roots(list).await.expect("they are listed");
     rows.iter().rev().map(|row| row.requested_us / 1_000_000).collect()
 }
 
@@ -51,7 +51,7 @@ fn a_replacement_that_is_killed_at_any_moment_leaves_the_old_or_the_new_schedule
                 put(&nodes[0], "@daily", padding).await.unwrap().expect("it is added");
                 let replaced = put(&nodes[0], "@weekly", padding);
                 tokio::time::sleep(Duration::from_millis(after_ms)).await;
-                world.kill(nodes[0].life.node);
+                world.kill(nodes[0].process.node);
                 let is_acknowledged = replaced.await.is_some();
                 let found = listed(&nodes[1]).await;
                 assert!(

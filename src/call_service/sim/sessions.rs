@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use super::life::NodeLife;
 use super::now;
+use super::process::SimNodeProcess;
 use crate::id::{Incarnation, NodeId};
 
 const LEASE: Duration = Duration::from_secs(3);
 /// How much later than its node the cluster ends a session.
-const LATER: Duration = Duration::from_millis(400);
+const EXPIRY_MARGIN: Duration = Duration::from_millis(400);
 
 pub struct SimSessions {
     nodes: usize,
@@ -39,24 +39,24 @@ impl SimSessions {
     }
 
     /// Whether a process may start calls.
-    pub fn is_live(&self, life: &NodeLife) -> bool {
-        let granted = self.granted.get(&life.node);
+    pub fn is_live(&self, process: &SimNodeProcess) -> bool {
+        let granted = self.granted.get(&process.node);
         granted.is_some_and(|(of, at)| {
             // By its own clock.
-            let since = now().saturating_duration_since(*at) * life.rate() / 100;
-            *of == life.incarnation && since < LEASE
+            let since = now().saturating_duration_since(*at) * process.rate() / 100;
+            *of == process.incarnation && since < LEASE
         })
     }
 
     /// Whether a process reaches a majority.
-    pub fn reaches(&self, life: &NodeLife) -> bool {
-        life.runs() && self.served.contains(&life.node)
+    pub fn has_quorum(&self, process: &SimNodeProcess) -> bool {
+        process.is_running() && self.served.contains(&process.node)
     }
 
     /// The sessions that a node has heard of.
     pub fn known(&self, node: NodeId) -> BTreeMap<NodeId, Incarnation> {
         let open = self.known.get(&node).map(|(_, open)| open.iter());
-        open.into_iter().flatten().map(|(node, (life, _))| (*node, *life)).collect()
+        open.into_iter().flatten().map(|(node, (process, _))| (*node, *process)).collect()
     }
 
     /// The number of a node's open session; 0 when there is none.
@@ -65,7 +65,7 @@ impl SimSessions {
     }
 
     /// The session of `node` that `reader` has heard of.
-    pub fn heard_of(&self, reader: NodeId, node: NodeId) -> Option<u64> {
+    pub fn known_session(&self, reader: NodeId, node: NodeId) -> Option<u64> {
         let (_, open) = self.known.get(&reader)?;
         open.get(&node).map(|(_, opened)| *opened)
     }
@@ -78,44 +78,46 @@ impl SimSessions {
     }
 
     /// Renews and expires sessions.
-    pub fn pulse(
+    pub fn tick(
         &mut self,
         now: Instant,
-        lives: &BTreeMap<NodeId, Arc<NodeLife>>,
-        cut: &BTreeSet<(NodeId, NodeId)>,
+        processes: &BTreeMap<NodeId, Arc<SimNodeProcess>>,
+        partitioned: &BTreeSet<(NodeId, NodeId)>,
         rng: &mut StdRng,
     ) {
-        let running: Vec<_> = lives.values().filter(|life| life.runs()).collect();
-        let open = |a: NodeId, b: NodeId| !cut.contains(&(a, b)) && !cut.contains(&(b, a));
-        let in_majority = |life: &Arc<NodeLife>| {
-            running.iter().filter(|other| open(life.node, other.node)).count() > self.nodes / 2
+        let running: Vec<_> = processes.values().filter(|process| process.is_running()).collect();
+        let open =
+            |a: NodeId, b: NodeId| !partitioned.contains(&(a, b)) && !partitioned.contains(&(b, a));
+        let in_majority = |process: &Arc<SimNodeProcess>| {
+            running.iter().filter(|other| open(process.node, other.node)).count() > self.nodes / 2
         };
-        let mut leaders: Vec<_> = running.iter().filter(|life| in_majority(life)).collect();
-        leaders.sort_by_key(|life| (Some(life.node) != self.leader, life.node));
+        let mut leaders: Vec<_> = running.iter().filter(|process| in_majority(process)).collect();
+        leaders.sort_by_key(|process| (Some(process.node) != self.leader, process.node));
         self.leader = leaders.first().map(|leader| leader.node);
         // The leader serves all that it reaches.
-        let reached = |life: &&&Arc<NodeLife>| self.leader.is_some_and(|at| open(at, life.node));
+        let reached =
+            |process: &&&Arc<SimNodeProcess>| self.leader.is_some_and(|at| open(at, process.node));
         let served: Vec<_> = running.iter().filter(reached).copied().cloned().collect();
-        for life in &served {
-            self.granted.insert(life.node, (life.incarnation, now));
-            let (incarnation, newest) = (life.incarnation, &mut self.newest);
-            let session = self.open.entry(life.node).or_insert((Incarnation(0), 0));
+        for process in &served {
+            self.granted.insert(process.node, (process.incarnation, now));
+            let (incarnation, newest) = (process.incarnation, &mut self.newest);
+            let session = self.open.entry(process.node).or_insert((Incarnation(0), 0));
             if session.0 != incarnation {
                 *newest += 1;
                 *session = (incarnation, *newest);
             }
         }
-        self.served = served.iter().map(|life| life.node).collect();
+        self.served = served.iter().map(|process| process.node).collect();
         if !served.is_empty() {
             let granted = &self.granted;
             self.open.retain(|node, _| {
-                granted.get(node).is_some_and(|(_, at)| now < *at + LEASE + LATER)
+                granted.get(node).is_some_and(|(_, at)| now < *at + LEASE + EXPIRY_MARGIN)
             });
         }
-        for life in &served {
+        for process in &served {
             // Nodes learn of commits with a delay.
             if rng.random_bool(0.7) {
-                self.known.insert(life.node, (self.newest, self.open.clone()));
+                self.known.insert(process.node, (self.newest, self.open.clone()));
             }
         }
     }

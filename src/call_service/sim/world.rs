@@ -11,16 +11,16 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::{Notify, oneshot, watch};
 
+use super::call_store::{SimCallStore, SimRows};
 use super::invariants::CallInvariants;
-use super::ledger::{SimLedger, SimRows};
-use super::life::NodeLife;
 use super::locks::SimLocks;
 use super::network::{CallNetwork, CallPacket, CallPacketBody};
 use super::now;
 use super::ports;
+use super::process::SimNodeProcess;
 use super::sessions::SimSessions;
 use crate::call_service::CallService;
-use crate::call_service::actor::CallUpkeep;
+use crate::call_service::actor::CallMaintenance;
 use crate::calls::pinned_outputs::StoredPayload;
 use crate::clock::skew::ClockSkew;
 use crate::id::{Name, NodeId};
@@ -36,49 +36,49 @@ const DRIFT: u32 = 10;
 pub struct CallSimSetup {
     pub faults: bool,
     /// Whether clients cancel, disconnect, and set short deadlines.
-    pub fickle: bool,
+    pub impatient_clients: bool,
     /// A bug that the simulation must detect.
-    pub plant: Option<CallFault>,
+    pub injected_bug: Option<CallFault>,
 }
 
 /// A bug that can be injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallFault {
     /// A node trusts its session after it has ended.
-    SessionsLast,
+    SessionNeverExpires,
     /// Cancellations are not forwarded to other nodes.
-    CancelsVanish,
+    CancelsDropped,
     /// Some instances terminate without reporting their outcome.
-    EndsUntold,
+    OutcomesDropped,
     /// Other nodes are not notified that a call waits for a lock.
-    WaitsUntold,
+    WaitsNotReported,
     /// A finished call does not release its locks.
-    LocksStay,
+    LocksNotReleased,
 }
 
 #[derive(Clone)]
 pub struct SimCallNode {
-    pub life: Arc<NodeLife>,
+    pub process: Arc<SimNodeProcess>,
     pub service: CallService,
     pub scheduler: Scheduler,
-    pub watch: Arc<Mutex<CallUpkeep>>,
+    pub maintenance: Arc<Mutex<CallMaintenance>>,
     pub table: watch::Sender<Arc<PeerTable>>,
 }
 
-type PendingAnswer = Option<(CallReply, Bytes)>;
+type SimResponse = Option<(CallReply, Bytes)>;
 
 /// The mutable state of a simulation.
 pub struct CallSimState {
     pub rng: StdRng,
     pub network: CallNetwork,
-    pub lives: BTreeMap<NodeId, Arc<NodeLife>>,
+    pub processes: BTreeMap<NodeId, Arc<SimNodeProcess>>,
     pub nodes: BTreeMap<NodeId, SimCallNode>,
     pub sessions: SimSessions,
     pub rows: SimRows,
     pub locks: SimLocks,
     pub checks: CallInvariants,
     pub digest: DefaultHasher,
-    asked: BTreeMap<u64, (NodeId, u64, oneshot::Sender<PendingAnswer>)>,
+    pending: BTreeMap<u64, (NodeId, u64, oneshot::Sender<SimResponse>)>,
     numbers: u64,
 }
 
@@ -96,7 +96,7 @@ impl CallSimWorld {
     pub fn new(seed: u64, setup: CallSimSetup) -> Arc<Self> {
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes = rng.random_range(1..=5);
-        let size = match setup.fickle {
+        let size = match setup.impatient_clients {
             true => (rng.random_range(2..=8), rng.random_range(6..=60)),
             false => (rng.random_range(2..=8), 4_000),
         };
@@ -104,21 +104,21 @@ impl CallSimWorld {
         let state = CallSimState {
             rng,
             network: CallNetwork::default(),
-            lives: BTreeMap::new(),
+            processes: BTreeMap::new(),
             nodes: BTreeMap::new(),
             sessions: SimSessions::new(nodes as usize),
             rows: SimRows::default(),
             locks: SimLocks::default(),
-            checks: CallInvariants::new(setup.fickle),
+            checks: CallInvariants::new(setup.impatient_clients),
             digest: DefaultHasher::new(),
-            asked: BTreeMap::new(),
+            pending: BTreeMap::new(),
             numbers: 0,
         };
         let arrivals = Notify::new();
         let world = Arc::new(Self { setup, zero, arrivals, size, state: Mutex::new(state) });
         (1..=nodes).for_each(|node| world.start(NodeId(node)));
-        tokio::spawn(world.clone().carry());
-        tokio::spawn(world.clone().pulses());
+        tokio::spawn(world.clone().deliver_packets());
+        tokio::spawn(world.clone().run_ticks());
         world
     }
 
@@ -140,7 +140,8 @@ impl CallSimWorld {
     /// Picks a running node at random.
     pub fn any_node(&self) -> Option<SimCallNode> {
         let mut state = self.state();
-        let running: Vec<_> = state.nodes.values().filter(|n| n.life.runs()).cloned().collect();
+        let running: Vec<_> =
+            state.nodes.values().filter(|n| n.process.is_running()).cloned().collect();
         if running.is_empty() {
             return None;
         }
@@ -153,35 +154,37 @@ impl CallSimWorld {
         let (incarnation, rate) = {
             let mut state = self.state();
             let rate = state.rng.random_range(100 - DRIFT..=100 + DRIFT);
-            let incarnation = match state.lives.get(&id) {
-                Some(life) if life.is_alive() => return,
-                Some(life) => life.incarnation.0 + 1,
+            let incarnation = match state.processes.get(&id) {
+                Some(process) if process.is_alive() => return,
+                Some(process) => process.incarnation.0 + 1,
                 None => state.rng.random_range(1..3),
             };
             (incarnation, rate)
         };
-        let life = NodeLife::new(id, incarnation, ClockSkew(self.zero, rate));
-        let accepting = (self.clone(), life.clone());
+        let process = SimNodeProcess::new(id, incarnation, ClockSkew(self.zero, rate));
+        let accepting = (self.clone(), process.clone());
         let scheduler = Scheduler::new(SchedulerParts {
             me: id,
-            slots: self.size.0,
+            run_permits: self.size.0,
             capacity: self.size.1,
-            queue_per_user: if self.setup.fickle { 20 } else { 10_000 },
+            queue_per_user: if self.setup.impatient_clients { 20 } else { 10_000 },
             modules: Arc::new(Vec::new),
             accepting: Arc::new(move || accepting.0.state().sessions.is_live(&accepting.1)),
         });
         let table = watch::Sender::new(Arc::new(PeerTable::new()));
-        let ports = ports::of(self, &life, &table, scheduler.clone());
-        let ledger = Arc::new(SimLedger { world: self.clone(), life: life.clone() });
-        let service = life.act(|| CallService::new(ports, None, ledger));
-        let watch = Arc::new(Mutex::new(life.act(|| CallUpkeep::new(service.clone()))));
-        let node = SimCallNode { life: life.clone(), service, scheduler, watch, table };
+        let ports = ports::create(self, &process, &table, scheduler.clone());
+        let store = Arc::new(SimCallStore { world: self.clone(), process: process.clone() });
+        let service = process.with_clock(|| CallService::new(ports, None, store));
+        let watch =
+            Arc::new(Mutex::new(process.with_clock(|| CallMaintenance::new(service.clone()))));
+        let node =
+            SimCallNode { process: process.clone(), service, scheduler, maintenance: watch, table };
         let mut state = self.state();
-        state.lives.insert(id, life.clone());
+        state.processes.insert(id, process.clone());
         state.nodes.insert(id, node.clone());
         drop(state);
-        life.spawn(Box::pin(ticks(node.clone())));
-        life.spawn(Box::pin(reports(self.clone(), node)));
+        process.spawn(Box::pin(run_maintenance(node.clone())));
+        process.spawn(Box::pin(send_load_reports(self.clone(), node)));
     }
 
     /// Kills a node: all that it had in memory is gone.
@@ -189,21 +192,21 @@ impl CallSimWorld {
         let node = {
             let mut state = self.state();
             let Some(node) = state.nodes.remove(&id) else { return };
-            node.life.kill();
-            state.network.killed(id);
-            state.asked.retain(|_, (of, _, _)| *of != id);
-            state.checks.killed(id, now());
+            node.process.kill();
+            state.network.on_killed(id);
+            state.pending.retain(|_, (of, _, _)| *of != id);
+            state.checks.on_killed(id, now());
             node
         };
-        forget(&node);
+        clear_queue(&node);
     }
 
     /// Ends the run, so that nothing of it stays in memory.
     pub fn close(&self) {
         let nodes = std::mem::take(&mut self.state().nodes);
         for node in nodes.values() {
-            node.life.kill();
-            forget(node);
+            node.process.kill();
+            clear_queue(node);
         }
     }
 
@@ -221,39 +224,44 @@ impl CallSimWorld {
 
     /// How many calls of a user may live on a node; 0 for any number.
     pub fn quota(&self, user: &Name) -> u32 {
-        if self.setup.fickle && user.as_str() == "bob" { 7 } else { 0 }
+        if self.setup.impatient_clients && user.as_str() == "bob" { 7 } else { 0 }
     }
 
     /// Registers a request, and returns the receiver of its response.
-    pub fn ask(&self, life: &NodeLife, number: u64, link: u64) -> oneshot::Receiver<PendingAnswer> {
+    pub fn register_request(
+        &self,
+        process: &SimNodeProcess,
+        number: u64,
+        link: u64,
+    ) -> oneshot::Receiver<SimResponse> {
         let (send, receive) = oneshot::channel();
-        self.state().asked.insert(number, (life.node, link, send));
+        self.state().pending.insert(number, (process.node, link, send));
         receive
     }
 
     /// Sends for a process; the connection's number, if there is one.
-    pub fn send(&self, life: &NodeLife, to: NodeId, what: CallPacketBody) -> Option<u64> {
-        if !life.is_alive() {
+    pub fn send(&self, process: &SimNodeProcess, to: NodeId, what: CallPacketBody) -> Option<u64> {
+        if !process.is_alive() {
             return None;
         }
         let mut state = self.state();
         let CallSimState { network, rng, .. } = &mut *state;
-        let link = network.send(life, to, what, now(), rng);
+        let link = network.send(process, to, what, now(), rng);
         drop(state);
         self.arrivals.notify_one();
         link
     }
 
-    async fn carry(self: Arc<Self>) {
+    async fn deliver_packets(self: Arc<Self>) {
         loop {
             loop {
                 let mut state = self.state();
-                let CallSimState { network, lives, .. } = &mut *state;
-                let Some(packet) = network.arrived(now(), lives) else { break };
+                let CallSimState { network, processes, .. } = &mut *state;
+                let Some(packet) = network.pop_arrived(now(), processes) else { break };
                 drop(state);
                 self.deliver(packet);
             }
-            let next = self.state().network.next();
+            let next = self.state().network.next_arrival();
             let next = next.unwrap_or_else(|| now() + Duration::from_secs(1));
             let _ = tokio::time::timeout_at(next.into(), self.arrivals.notified()).await;
         }
@@ -266,82 +274,90 @@ impl CallSimWorld {
         let cancels = matches!(
             what,
             CallPacketBody::Message(
-                CallMessage::Cancel(..) | CallMessage::CancelTree(..) | CallMessage::CancelBelow(_),
+                CallMessage::Cancel(..)
+                    | CallMessage::CancelTree(..)
+                    | CallMessage::CancelDescendants(_),
                 _
             )
         );
-        let involves = matches!(what, CallPacketBody::Message(CallMessage::Involved(_), _));
-        let plant = self.setup.plant;
-        if (cancels && plant == Some(CallFault::CancelsVanish))
-            || (involves && plant == Some(CallFault::WaitsUntold))
+        let involves = matches!(what, CallPacketBody::Message(CallMessage::WaitsForLock(_), _));
+        let bug = self.setup.injected_bug;
+        if (cancels && bug == Some(CallFault::CancelsDropped))
+            || (involves && bug == Some(CallFault::WaitsNotReported))
         {
             return;
         }
-        let life = node.life.clone();
-        let refused = life.act(|| match what {
-            CallPacketBody::Message(message, body) => node.service.told(from, message, body).err(),
-            CallPacketBody::Datagram(bytes) => node.scheduler.heard(from, &bytes).err(),
-            CallPacketBody::Ask(number, request, body) => match node
-                .service
-                .answer(from, request, body)
-            {
-                Ok((reply, body)) => {
-                    self.send(&node.life, from.node, CallPacketBody::Answer(number, reply, body));
-                    None
+        let process = node.process.clone();
+        let malformed = process.with_clock(|| match what {
+            CallPacketBody::Message(message, body) => {
+                node.service.on_message(from, message, body).err()
+            }
+            CallPacketBody::Datagram(bytes) => node.scheduler.handle_report(from, &bytes).err(),
+            CallPacketBody::Request(number, request, body) => {
+                match node.service.on_request(from, request, body) {
+                    Ok((reply, body)) => {
+                        self.send(
+                            &node.process,
+                            from.node,
+                            CallPacketBody::Response(number, reply, body),
+                        );
+                        None
+                    }
+                    Err(error) => Some(error),
                 }
-                Err(error) => Some(error),
-            },
+            }
             CallPacketBody::Fetch(number, head) => {
-                let bytes = node.service.calls.bytes_for(head).map(|stored| match stored {
+                let bytes = node.service.calls.bulk_payload(head).map(|stored| match stored {
                     StoredPayload::Memory(bytes) => bytes,
                     StoredPayload::Disk(_) => unreachable!("simulated nodes do not spill"),
                 });
-                self.send(&node.life, from.node, CallPacketBody::Fetched(number, bytes));
+                self.send(&node.process, from.node, CallPacketBody::Fetched(number, bytes));
                 None
             }
-            CallPacketBody::Answer(number, reply, body) => {
-                self.answered(number, Some((reply, body)));
+            CallPacketBody::Response(number, reply, body) => {
+                self.on_response(number, Some((reply, body)));
                 None
             }
             CallPacketBody::Fetched(number, bytes) => {
-                self.answered(number, bytes.map(|bytes| (CallReply::Done, bytes)));
+                self.on_response(number, bytes.map(|bytes| (CallReply::Done, bytes)));
                 None
             }
         });
-        if let Some(error) = refused {
+        if let Some(error) = malformed {
             self.state().checks.fail(format!("{to} received a malformed message: {error}"));
         }
     }
 
-    fn answered(&self, number: u64, answer: PendingAnswer) {
-        let waiting = self.state().asked.remove(&number);
+    fn on_response(&self, number: u64, response: SimResponse) {
+        let waiting = self.state().pending.remove(&number);
         if let Some((_, _, send)) = waiting {
-            let _ = send.send(answer);
+            let _ = send.send(response);
         }
     }
 
-    async fn pulses(self: Arc<Self>) {
+    async fn run_ticks(self: Arc<Self>) {
         loop {
             tokio::time::sleep(Duration::from_millis(100)).await;
-            self.pulse();
+            self.tick();
         }
     }
 
     /// Advances connections and sessions.
-    pub fn pulse(&self) {
+    pub fn tick(&self) {
         let now = now();
         let (changed, nodes, delays) = {
             let mut state = self.state();
-            let CallSimState { network, lives, rng, sessions, asked, locks, .. } = &mut *state;
-            let changed = network.pulse(now, lives, rng);
-            network.release(now, lives, rng);
-            sessions.pulse(now, lives, &network.cut, rng);
+            let CallSimState { network, processes, rng, sessions, pending, locks, .. } =
+                &mut *state;
+            let changed = network.tick(now, processes, rng);
+            network.release(now, processes, rng);
+            sessions.tick(now, processes, &network.partitioned, rng);
             locks.end(|party| sessions.opened(party.session.node) != party.session.opened);
             // A request on a closed connection gets no response.
             let lasts = |of: NodeId, link: u64| {
-                lives.keys().any(|peer| network.end(of, *peer).is_some_and(|p| p.link == link))
+                processes.keys().any(|peer| network.end(of, *peer).is_some_and(|p| p.link == link))
             };
-            asked.retain(|_, (of, link, _)| lasts(*of, *link));
+            pending.retain(|_, (of, link, _)| lasts(*of, *link));
             // A busy node notices the change late.
             let mut delay = || match rng.random_range(0..5) {
                 0 => rng.random_range(0..400_000),
@@ -354,8 +370,8 @@ impl CallSimWorld {
         for (id, delay) in changed.into_iter().zip(delays) {
             let Some(node) = nodes.get(&id) else { continue };
             node.table.send_replace(self.table(id));
-            let watch = node.watch.clone();
-            node.life.spawn(Box::pin(async move {
+            let watch = node.maintenance.clone();
+            node.process.spawn(Box::pin(async move {
                 tokio::time::sleep(Duration::from_micros(delay)).await;
                 watch.lock().peers_changed();
             }));
@@ -364,7 +380,7 @@ impl CallSimWorld {
 
     fn table(&self, at: NodeId) -> Arc<PeerTable> {
         let state = self.state();
-        let others = state.lives.keys().filter(|of| **of != at);
+        let others = state.processes.keys().filter(|of| **of != at);
         let status = |of: &NodeId| {
             let up = state.network.end(at, *of);
             (*of, PeerStatus { up, since: self.zero, rtt: None, last_error: None })
@@ -374,28 +390,28 @@ impl CallSimWorld {
 }
 
 /// Breaks the reference cycle between the queue and its calls.
-fn forget(node: &SimCallNode) {
+fn clear_queue(node: &SimCallNode) {
     let hosted: Vec<_> = node.service.calls.read(|tree| tree.hosted().cloned().collect());
     for live in hosted {
         node.scheduler.take_queued(live.spec.call);
     }
 }
 
-async fn ticks(node: SimCallNode) {
+async fn run_maintenance(node: SimCallNode) {
     loop {
         tokio::time::sleep(Duration::from_millis(20)).await;
-        node.watch.lock().tick();
+        node.maintenance.lock().tick();
     }
 }
 
-async fn reports(world: Arc<CallSimWorld>, node: SimCallNode) {
+async fn send_load_reports(world: Arc<CallSimWorld>, node: SimCallNode) {
     loop {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let peers = node.table.borrow().clone();
         let up = peers.values().filter_map(|status| status.up);
         let up = up.map(|peer| (peer.node, peer.incarnation)).collect();
-        for (to, datagram) in node.scheduler.round(node.scheduler.load(), up) {
-            world.send(&node.life, to, CallPacketBody::Datagram(datagram));
+        for (to, datagram) in node.scheduler.tick(node.scheduler.load(), up) {
+            world.send(&node.process, to, CallPacketBody::Datagram(datagram));
         }
     }
 }
@@ -403,8 +419,8 @@ async fn reports(world: Arc<CallSimWorld>, node: SimCallNode) {
 fn kind(what: &CallPacketBody) -> u8 {
     match what {
         CallPacketBody::Message(..) => 0,
-        CallPacketBody::Ask(..) => 1,
-        CallPacketBody::Answer(..) => 2,
+        CallPacketBody::Request(..) => 1,
+        CallPacketBody::Response(..) => 2,
         CallPacketBody::Fetch(..) => 4,
         CallPacketBody::Fetched(..) => 5,
         CallPacketBody::Datagram(..) => 6,

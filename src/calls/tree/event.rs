@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use crate::calls::accounts::CallPermit;
-use crate::calls::completion::{CallEnd, Completion};
+use crate::calls::completion::{CallOutcome, Completion};
 use crate::calls::live::{AttemptId, LiveCall};
 use crate::calls::spec::CallSpec;
 use crate::errno::CallError;
 use crate::id::{Attempt, CallId, Name, NodeId};
-use crate::instance::EndReason;
+use crate::instance::TerminationReason;
 use crate::scheduler::RemotePermit;
 use crate::wire::calls::CallMessage;
 
@@ -20,17 +20,17 @@ pub struct UnplacedCall {
     pub attempt: Attempt,
     /// Its permit on this node, if there was capacity.
     pub permit: Option<CallPermit>,
-    pub refused_by: Vec<NodeId>,
+    pub rejected_by: Vec<NodeId>,
 }
 
 /// The caller that waits for a call.
-pub struct CallMaker {
+pub struct CallOrigin {
     /// The call that chained it; `None` for a client.
     pub parent: Option<Arc<LiveCall>>,
     pub completion: Arc<Completion>,
     /// Receives the error if no node has capacity. Dropped as soon as some node may have admitted
     /// the call.
-    pub refusal: Option<oneshot::Sender<CallError>>,
+    pub rejection: Option<oneshot::Sender<CallError>>,
 }
 
 /// Where a call was sent. The call is lost when this connection or session ends.
@@ -51,7 +51,7 @@ pub enum CancelScope {
     /// The calls that this attempt has chained.
     Children(AttemptId),
     /// All descendants of a chained call, including those of completed children.
-    Below(CallId),
+    Descendants(CallId),
     /// The tree of this root, up to and including this fencing token.
     Tree(CallId, u32),
     User(Name),
@@ -64,35 +64,35 @@ pub enum CancelScope {
 /// has several on its stack, whose pages stay resident while it waits.
 pub enum TreeEvent {
     /// A client or a function created a call on this node.
-    Made(UnplacedCall, CallMaker),
+    Created(UnplacedCall, CallOrigin),
     /// The call could not be placed on any node.
-    NoRoom(AttemptId, CallError),
+    PlacementFailed(AttemptId, CallError),
     /// The scheduler chose another node for the call, either at once or while it was queued here.
     Routed(UnplacedCall, CallRoute, RemotePermit),
     /// A local or remote call has its permit here. The flag requests an immediate confirmation.
     Admitted(Arc<LiveCall>, bool),
     /// An attempt on this node has terminated, and its locks are released.
-    Finished(Arc<LiveCall>, Box<CallEnd>),
+    Finished(Arc<LiveCall>, Box<CallOutcome>),
     /// A node has admitted a call that was sent to it.
     Confirmed(NodeId, AttemptId),
     /// A node has rejected a call, or the call could not be sent.
-    Refused(NodeId, AttemptId, CallError),
+    Rejected(NodeId, AttemptId, CallError),
     /// A node has reported the outcome of a call.
-    Reported(CallId, Box<CallEnd>),
-    Cancel(CancelScope, EndReason),
+    Reported(CallId, Box<CallOutcome>),
+    Cancel(CancelScope, TerminationReason),
     /// The origin has cancelled an attempt, which may not have arrived yet.
     Withdrawn(AttemptId),
     /// The coordinator with this fencing token is being replaced. Its tree is aborted and never
     /// starts again.
-    Overtaken(CallId, u32),
+    Fenced(CallId, u32),
     /// This node no longer coordinates its root calls, wherever they run.
-    AbandonRoots(EndReason),
+    AbandonRoots(TerminationReason),
     /// A call or one of its descendants waits for a global lock.
     WaitsForLock(CallId),
     /// The connection to a node has closed. Has the id of the next connection, if there is one.
     Disconnected(NodeId, Option<u64>),
     /// This session of a node has ended; `None` means all its sessions.
-    SessionOver(NodeId, Option<u64>),
+    SessionEnded(NodeId, Option<u64>),
     /// Timer: confirm the calls from other nodes that are still running.
     ConfirmDue,
     /// Timer: check deadlines.
@@ -110,19 +110,19 @@ pub enum TreeEffect {
     /// Run a call here, or queue it.
     Start(Arc<LiveCall>),
     /// Abort a call that is running or queued here.
-    Stop(Arc<LiveCall>, EndReason),
+    Abort(Arc<LiveCall>, TerminationReason),
     /// Confirm to the origin that its call was admitted.
     Confirm(NodeId, AttemptId),
     /// Release the permits of a call that was not admitted after all, and notify its origin.
     Reject(Arc<LiveCall>, CallError),
     /// Send an outcome to the call's origin.
-    Report(NodeId, Arc<LiveCall>, Box<CallEnd>),
+    Report(NodeId, Arc<LiveCall>, Box<CallOutcome>),
     /// Deliver an outcome to the caller on this node.
-    Complete(Arc<CallSpec>, CallMaker, Box<CallEnd>),
+    Complete(Arc<CallSpec>, CallOrigin, Box<CallOutcome>),
     /// Make a call report its waits from now on, for deadlock detection.
-    Involve(Arc<LiveCall>),
+    TrackWaits(Arc<LiveCall>),
     /// Send a message to a node.
-    Tell(NodeId, Box<CallMessage>),
+    Notify(NodeId, Box<CallMessage>),
     /// Send a message to all connected nodes.
-    TellAll(Box<CallMessage>),
+    Broadcast(Box<CallMessage>),
 }

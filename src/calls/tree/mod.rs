@@ -35,29 +35,29 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub use event::{CallMaker, CallRoute, CancelScope, TreeEffect, TreeEvent, UnplacedCall};
+pub use event::{CallOrigin, CallRoute, CancelScope, TreeEffect, TreeEvent, UnplacedCall};
 use recent_cancels::RecentCancels;
 
-use super::completion::CallEnd;
+use super::completion::CallOutcome;
 use super::live::{AttemptId, LiveCall};
 use super::spec::CallSpec;
 use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, NodeId};
-use crate::instance::EndReason;
+use crate::instance::TerminationReason;
 use crate::scheduler::RemotePermit;
 use crate::wire::calls::CallMessage;
 
 /// A call that originated here, until its outcome is delivered.
-struct MadeCall {
+struct OriginatedCall {
     spec: Arc<CallSpec>,
     attempt: Attempt,
-    maker: CallMaker,
+    origin: CallOrigin,
     /// `None` while the call is being placed, or is on this node.
     route: Option<CallRoute>,
     /// The call keeps its local permit until the other node confirms, in case it is rejected.
-    unanswered: Option<(UnplacedCall, RemotePermit)>,
+    unconfirmed: Option<(UnplacedCall, RemotePermit)>,
     /// A cancelled call is not placed again.
-    cancelled: Option<EndReason>,
+    cancelled: Option<TerminationReason>,
 }
 
 /// An attempt on this node, until it has finished and all its children have completed.
@@ -65,9 +65,9 @@ struct HostedCall {
     live: Arc<LiveCall>,
     children: BTreeSet<CallId>,
     stage: HostedStage,
-    stopped: Option<EndReason>,
+    aborted: Option<TerminationReason>,
     /// Whether its ancestors have been notified that it waits for a lock.
-    involved: bool,
+    ancestors_notified: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,14 +81,14 @@ enum HostedStage {
 /// The calls of a node. The maps are ordered, so that simulations are deterministic.
 pub struct CallTree {
     me: NodeId,
-    made: BTreeMap<CallId, Box<MadeCall>>,
+    originated: BTreeMap<CallId, Box<OriginatedCall>>,
     hosted: BTreeMap<AttemptId, HostedCall>,
     /// Confirmations are delayed, because most calls finish first and their report replaces them.
     unconfirmed: Vec<(NodeId, AttemptId)>,
     /// Attempts that their origin cancelled before they arrived.
     withdrawn: RecentCancels,
     /// The highest fenced token of each root, stored as an attempt number.
-    overtaken: RecentCancels,
+    fenced: RecentCancels,
     effects: Vec<TreeEffect>,
 }
 
@@ -96,46 +96,48 @@ fn attempts_of(call: CallId) -> RangeInclusive<AttemptId> {
     (call, Attempt(0))..=(call, Attempt(u32::MAX))
 }
 
-fn duplicate() -> CallError {
+fn duplicate_error() -> CallError {
     CallError::new(Errno::Again, "the call is already running on this node")
 }
 
 impl CallTree {
     pub fn new(me: NodeId) -> Self {
-        let (made, hosted, unconfirmed, withdrawn, overtaken, effects) = Default::default();
-        Self { me, made, hosted, unconfirmed, withdrawn, overtaken, effects }
+        let (originated, hosted, unconfirmed, withdrawn, fenced, effects) = Default::default();
+        Self { me, originated, hosted, unconfirmed, withdrawn, fenced, effects }
     }
 
     /// Applies an event, and returns the effects to perform, in order.
     pub fn apply(&mut self, event: TreeEvent, now: Instant) -> Vec<TreeEffect> {
         match event {
-            TreeEvent::Made(call, maker) => self.make(call, maker, now),
-            TreeEvent::NoRoom(id, error) => self.complete_unstarted(id, error),
+            TreeEvent::Created(call, origin) => self.originate(call, origin, now),
+            TreeEvent::PlacementFailed(id, error) => self.complete_unstarted(id, error),
             TreeEvent::Routed(call, route, remote) => self.route(call, route, remote),
-            TreeEvent::Admitted(live, is_awaited) => self.admit(live, is_awaited, now),
-            TreeEvent::Finished(live, end) => self.finish(live, end),
+            TreeEvent::Admitted(live, confirm_now) => self.admit(live, confirm_now, now),
+            TreeEvent::Finished(live, outcome) => self.finish(live, outcome),
             TreeEvent::Confirmed(node, id) => {
-                if let Some(made) = self.sent_to(node, id) {
-                    made.unanswered = None;
-                    made.maker.refusal = None;
+                if let Some(originated) = self.sent_to(node, id) {
+                    originated.unconfirmed = None;
+                    originated.origin.rejection = None;
                 }
             }
-            TreeEvent::Refused(node, id, error) => self.refused(node, id, error),
-            TreeEvent::Reported(call, end) => self.reported(call, end),
+            TreeEvent::Rejected(node, id, error) => self.on_rejected(node, id, error),
+            TreeEvent::Reported(call, outcome) => self.on_reported(call, outcome),
             TreeEvent::Cancel(scope, reason) => self.cancel(&scope, reason),
             TreeEvent::Withdrawn(id) => self.withdraw(id, now),
-            TreeEvent::Overtaken(root, term) => self.overtake(root, term, now),
+            TreeEvent::Fenced(root, fencing_token) => self.fence(root, fencing_token, now),
             TreeEvent::AbandonRoots(reason) => self.abandon_roots(reason),
-            TreeEvent::WaitsForLock(call) => self.involve_above(call),
-            TreeEvent::Disconnected(node, next) => self.disconnected(node, next),
-            TreeEvent::SessionOver(node, over) => {
-                self.lose(|route| route.node == node && (over.is_none() || route.session == over));
+            TreeEvent::WaitsForLock(call) => self.track_ancestors(call),
+            TreeEvent::Disconnected(node, next) => self.on_disconnected(node, next),
+            TreeEvent::SessionEnded(node, session) => {
+                self.on_routes_lost(|route| {
+                    route.node == node && (session.is_none() || route.session == session)
+                });
             }
             TreeEvent::ConfirmDue => {
                 let due = self.unconfirmed.drain(..).filter(|(_, id)| self.hosted.contains_key(id));
                 self.effects.extend(due.map(|(node, id)| TreeEffect::Confirm(node, id)));
             }
-            TreeEvent::DeadlinesDue => self.end_overdue(now),
+            TreeEvent::DeadlinesDue => self.abort_overdue(now),
         }
         std::mem::take(&mut self.effects)
     }
@@ -153,75 +155,85 @@ impl CallTree {
 
     /// Returns the spec and current attempt of a call that originated here, and its node once it
     /// can no longer be rejected.
-    pub fn made(&self, call: CallId) -> Option<(&Arc<CallSpec>, Attempt, Option<NodeId>)> {
-        let made = self.made.get(&call)?;
-        let node = made.route.map_or(self.me, |route| route.node);
-        Some((&made.spec, made.attempt, made.maker.refusal.is_none().then_some(node)))
+    pub fn originated(&self, call: CallId) -> Option<(&Arc<CallSpec>, Attempt, Option<NodeId>)> {
+        let originated = self.originated.get(&call)?;
+        let node = originated.route.map_or(self.me, |route| route.node);
+        Some((
+            &originated.spec,
+            originated.attempt,
+            originated.origin.rejection.is_none().then_some(node),
+        ))
     }
 
     /// The routes of the calls on other nodes, each with whether that node has confirmed the call.
     pub fn routes(&self) -> impl Iterator<Item = (CallRoute, bool)> {
-        self.made.values().filter_map(|made| Some((made.route?, made.unanswered.is_none())))
+        self.originated
+            .values()
+            .filter_map(|originated| Some((originated.route?, originated.unconfirmed.is_none())))
     }
 
     /// Whether no call is hosted or awaited here.
     pub fn is_empty(&self) -> bool {
-        self.made.is_empty() && self.hosted.is_empty()
+        self.originated.is_empty() && self.hosted.is_empty()
     }
 
-    fn make(&mut self, call: UnplacedCall, maker: CallMaker, now: Instant) {
+    fn originate(&mut self, call: UnplacedCall, origin: CallOrigin, now: Instant) {
         let spec = call.spec.clone();
         let attempt = call.attempt;
-        if self.made.contains_key(&spec.call) {
-            let end = CallEnd::unstarted(self.me, attempt, duplicate()).into();
-            return self.effects.push(TreeEffect::Complete(spec, maker, end));
+        if self.originated.contains_key(&spec.call) {
+            let outcome = CallOutcome::unstarted(self.me, attempt, duplicate_error()).into();
+            return self.effects.push(TreeEffect::Complete(spec, origin, outcome));
         }
-        if let Some(parent) = maker.parent.as_ref().and_then(|live| self.hosted.get_mut(&live.id()))
+        if let Some(parent) =
+            origin.parent.as_ref().and_then(|live| self.hosted.get_mut(&live.id()))
         {
             parent.children.insert(spec.call);
         }
-        let cancelled = self.is_overtaken(&spec, now).then_some(EndReason::ParentLost);
-        let made = MadeCall { spec, attempt, maker, route: None, unanswered: None, cancelled };
-        self.made.insert(call.spec.call, Box::new(made));
+        let cancelled = self.is_fenced(&spec, now).then_some(TerminationReason::ParentLost);
+        let originated =
+            OriginatedCall { spec, attempt, origin, route: None, unconfirmed: None, cancelled };
+        self.originated.insert(call.spec.call, Box::new(originated));
         self.effects.push(TreeEffect::Place(call));
     }
 
     fn route(&mut self, call: UnplacedCall, route: CallRoute, remote: RemotePermit) {
         let id = (call.spec.call, call.attempt);
-        let stopped = self.hosted.remove(&id).and_then(|queued| queued.stopped);
+        let aborted = self.hosted.remove(&id).and_then(|queued| queued.aborted);
         self.start_held_back(id.0);
-        let Some(made) = self.current(id) else { return };
-        debug_assert!(made.route.is_none(), "an attempt was routed to two nodes at once");
-        if let Some(reason) = made.cancelled.or(stopped) {
+        let Some(originated) = self.current(id) else { return };
+        debug_assert!(originated.route.is_none(), "an attempt was routed to two nodes at once");
+        if let Some(reason) = originated.cancelled.or(aborted) {
             return self.complete_unstarted(id, reason.error());
         }
         // Without a permit the call cannot return to wait here, so it may queue on the other node.
         let send = TreeEffect::Send(route.node, call.spec.clone(), id.1, call.permit.is_none());
-        made.route = Some(route);
-        made.unanswered = Some((call, remote));
+        originated.route = Some(route);
+        originated.unconfirmed = Some((call, remote));
         self.effects.push(send);
     }
 
-    fn admit(&mut self, live: Arc<LiveCall>, is_awaited: bool, now: Instant) {
+    fn admit(&mut self, live: Arc<LiveCall>, confirm_now: bool, now: Instant) {
         let id = live.id();
-        if let Some(error) = self.objection(&live, now) {
-            let is_own = live.caller.is_none();
+        if let Some(error) = self.admission_error(&live, now) {
+            let is_local = live.caller.is_none();
             self.effects.push(TreeEffect::Reject(live, error.clone()));
-            if is_own {
+            if is_local {
                 self.complete_unstarted(id, error);
             }
             return;
         }
         match live.caller {
-            Some(peer) if is_awaited => self.effects.push(TreeEffect::Confirm(peer.node, id)),
+            Some(peer) if confirm_now => self.effects.push(TreeEffect::Confirm(peer.node, id)),
             Some(peer) => self.unconfirmed.push((peer.node, id)),
-            None => drop(self.current(id).and_then(|made| made.maker.refusal.take())),
+            None => {
+                drop(self.current(id).and_then(|originated| originated.origin.rejection.take()))
+            }
         }
         // The origin has abandoned all earlier attempts.
-        self.stop_attempts(id, EndReason::ParentLost);
+        self.abort_attempts(id, TerminationReason::ParentLost);
         let stage = HostedStage::HeldBack;
         let children = BTreeSet::new();
-        let hosted = HostedCall { live, children, stage, stopped: None, involved: false };
+        let hosted = HostedCall { live, children, stage, aborted: None, ancestors_notified: false };
         let replaced = self.hosted.insert(id, hosted);
         debug_assert!(replaced.is_none(), "an attempt was admitted twice");
         self.start_held_back(id.0);
@@ -229,20 +241,21 @@ impl CallTree {
 
     /// Returns the reason to reject an attempt: it was cancelled or fenced, or conflicts with
     /// another.
-    fn objection(&mut self, live: &LiveCall, now: Instant) -> Option<CallError> {
+    fn admission_error(&mut self, live: &LiveCall, now: Instant) -> Option<CallError> {
         let id = live.id();
         let cancelled = match live.caller {
-            None => self.current(id).map_or(Some(EndReason::Cancelled), |made| made.cancelled),
-            Some(_) => (self.withdrawn.covers(id.0, id.1, now)
-                || self.is_overtaken(&live.spec, now))
-            .then_some(EndReason::Cancelled),
+            None => self
+                .current(id)
+                .map_or(Some(TerminationReason::Cancelled), |originated| originated.cancelled),
+            Some(_) => (self.withdrawn.covers(id.0, id.1, now) || self.is_fenced(&live.spec, now))
+                .then_some(TerminationReason::Cancelled),
         };
         let caller = |live: &LiveCall| live.caller.map(|peer| peer.node);
         let conflicts = self.hosted.range(attempts_of(id.0)).any(|(known, hosted)| {
-            let lives_on = hosted.stage != HostedStage::Finished && hosted.stopped.is_none();
-            *known >= id || (lives_on && caller(&hosted.live) != caller(live))
+            let is_active = hosted.stage != HostedStage::Finished && hosted.aborted.is_none();
+            *known >= id || (is_active && caller(&hosted.live) != caller(live))
         });
-        cancelled.map(EndReason::error).or_else(|| conflicts.then(duplicate))
+        cancelled.map(TerminationReason::error).or_else(|| conflicts.then(duplicate_error))
     }
 
     /// Starts the oldest unfinished attempt of a call, if it is held back.
@@ -261,68 +274,71 @@ impl CallTree {
         );
     }
 
-    fn finish(&mut self, live: Arc<LiveCall>, end: Box<CallEnd>) {
+    fn finish(&mut self, live: Arc<LiveCall>, outcome: Box<CallOutcome>) {
         let id = live.id();
-        debug_assert!(end.attempt == live.attempt, "the outcome belongs to another attempt");
+        debug_assert!(outcome.attempt == live.attempt, "the outcome belongs to another attempt");
         let Some(hosted) = self.hosted.get_mut(&id) else { return };
         debug_assert!(hosted.stage == HostedStage::Started, "only a started attempt can finish");
         hosted.stage = HostedStage::Finished;
         if hosted.children.is_empty() {
             self.hosted.remove(&id);
-        } else if hosted.stopped.is_some() {
-            self.cancel(&CancelScope::Children(id), EndReason::Cancelled);
+        } else if hosted.aborted.is_some() {
+            self.cancel(&CancelScope::Children(id), TerminationReason::Cancelled);
         }
         match live.caller {
-            Some(peer) => self.effects.push(TreeEffect::Report(peer.node, live, end)),
-            None => self.complete(id.0, end),
+            Some(peer) => self.effects.push(TreeEffect::Report(peer.node, live, outcome)),
+            None => self.complete(id.0, outcome),
         }
         self.start_held_back(id.0);
     }
 
-    fn refused(&mut self, node: NodeId, id: AttemptId, error: CallError) {
-        let Some(made) = self.sent_to(node, id) else { return };
+    fn on_rejected(&mut self, node: NodeId, id: AttemptId, error: CallError) {
+        let Some(originated) = self.sent_to(node, id) else { return };
         // The ranks of a job are placed together, so a single rank is never placed again.
-        if made.cancelled.is_some() || made.spec.role.is_rank() {
-            let error = made.cancelled.map_or(error, EndReason::error);
+        if originated.cancelled.is_some() || originated.spec.role.is_rank() {
+            let error = originated.cancelled.map_or(error, TerminationReason::error);
             return self.complete_unstarted(id, error);
         }
-        let mut call = made.take_back();
-        call.refused_by.push(node);
+        let mut call = originated.take_back();
+        call.rejected_by.push(node);
         self.effects.push(TreeEffect::Place(call));
     }
 
-    fn reported(&mut self, call: CallId, mut end: Box<CallEnd>) {
-        let id = (call, end.attempt);
-        let Some(made) = self.sent_to(end.node, id) else { return };
-        match &mut end.result {
+    fn on_reported(&mut self, call: CallId, mut outcome: Box<CallOutcome>) {
+        let id = (call, outcome.attempt);
+        let Some(originated) = self.sent_to(outcome.node, id) else { return };
+        match &mut outcome.result {
             // The node is shutting down or lost its session. An attempt that only waited there does
             // not use a retry.
-            Err(error) if error.code == Errno::HostLost && end.never_began => {
-                self.refused(end.node, id, error.clone());
+            Err(error) if error.code == Errno::HostLost && outcome.never_started => {
+                self.on_rejected(outcome.node, id, error.clone());
             }
-            Err(error) if error.code == Errno::HostLost => self.retry_or_complete(call, end),
+            Err(error) if error.code == Errno::HostLost => self.retry_or_complete(call, outcome),
             Err(error)
                 if error.code == Errno::Cancelled
-                    && made.cancelled == Some(EndReason::Stopping) =>
+                    && originated.cancelled == Some(TerminationReason::Stopping) =>
             {
-                *error = EndReason::Stopping.error();
-                self.complete(call, end);
+                *error = TerminationReason::Stopping.error();
+                self.complete(call, outcome);
             }
-            _ => self.complete(call, end),
+            _ => self.complete(call, outcome),
         }
     }
 
     /// Handles a lost attempt. A retry gets a higher number, so that a late result is ignored.
-    fn retry_or_complete(&mut self, call: CallId, end: Box<CallEnd>) {
-        let made = self.made.get_mut(&call).expect("the lost call originated here");
-        debug_assert!(made.attempt == end.attempt, "only the current attempt can be lost");
-        made.maker.refusal = None;
-        let is_last = made.attempt.tries() >= made.spec.entry.options.retries;
-        if is_last || made.cancelled.is_some() || made.spec.role.is_rank() {
-            return self.complete(call, end);
+    fn retry_or_complete(&mut self, call: CallId, outcome: Box<CallOutcome>) {
+        let originated = self.originated.get_mut(&call).expect("the lost call originated here");
+        debug_assert!(
+            originated.attempt == outcome.attempt,
+            "only the current attempt can be lost"
+        );
+        originated.origin.rejection = None;
+        let is_last = originated.attempt.tries() >= originated.spec.entry.options.retries;
+        if is_last || originated.cancelled.is_some() || originated.spec.role.is_rank() {
+            return self.complete(call, outcome);
         }
-        made.attempt.0 += 1;
-        let call = UnplacedCall { refused_by: Vec::new(), ..made.take_back() };
+        originated.attempt.0 += 1;
+        let call = UnplacedCall { rejected_by: Vec::new(), ..originated.take_back() };
         self.effects.push(match call.spec.attempt_log {
             Some(_) => TreeEffect::RecordRetry(call),
             None => TreeEffect::Place(call),
@@ -331,16 +347,16 @@ impl CallTree {
 
     #[cold]
     fn complete_unstarted(&mut self, id: AttemptId, error: CallError) {
-        self.complete(id.0, CallEnd::unstarted(self.me, id.1, error).into());
+        self.complete(id.0, CallOutcome::unstarted(self.me, id.1, error).into());
     }
 
     /// Delivers the outcome of the current attempt. This is the only way out of `originated`.
-    fn complete(&mut self, call: CallId, end: Box<CallEnd>) {
-        if self.current((call, end.attempt)).is_none() {
+    fn complete(&mut self, call: CallId, outcome: Box<CallOutcome>) {
+        if self.current((call, outcome.attempt)).is_none() {
             return;
         }
-        let made = self.made.remove(&call).expect("the call has a current attempt");
-        if let Some(id) = made.maker.parent.as_ref().map(|parent| parent.id())
+        let originated = self.originated.remove(&call).expect("the call has a current attempt");
+        if let Some(id) = originated.origin.parent.as_ref().map(|parent| parent.id())
             && let Some(parent) = self.hosted.get_mut(&id)
         {
             parent.children.remove(&call);
@@ -348,49 +364,55 @@ impl CallTree {
                 self.hosted.remove(&id);
             }
         }
-        self.effects.push(TreeEffect::Complete(made.spec, made.maker, end));
+        self.effects.push(TreeEffect::Complete(originated.spec, originated.origin, outcome));
     }
 
     /// Enables wait tracking for a call's ancestors, once. At a remote parent, its node continues.
-    fn involve_above(&mut self, mut call: CallId) {
+    fn track_ancestors(&mut self, mut call: CallId) {
         loop {
             if let Some((_, hosted)) = self.hosted.range_mut(attempts_of(call)).next_back() {
-                if std::mem::replace(&mut hosted.involved, true) {
+                if std::mem::replace(&mut hosted.ancestors_notified, true) {
                     return;
                 }
                 if let Some(peer) = hosted.live.caller {
-                    let message = CallMessage::Involved(call);
-                    return self.effects.push(TreeEffect::Tell(peer.node, message.into()));
+                    let message = CallMessage::WaitsForLock(call);
+                    return self.effects.push(TreeEffect::Notify(peer.node, message.into()));
                 }
             }
-            let parent = self.made.get(&call).and_then(|made| made.maker.parent.clone());
+            let parent =
+                self.originated.get(&call).and_then(|originated| originated.origin.parent.clone());
             let Some(parent) = parent else { return };
             call = parent.spec.call;
-            self.effects.push(TreeEffect::Involve(parent));
+            self.effects.push(TreeEffect::TrackWaits(parent));
         }
     }
 
-    fn is_overtaken(&mut self, spec: &CallSpec, now: Instant) -> bool {
-        spec.tree.term > 0 && self.overtaken.covers(spec.tree.root, Attempt(spec.tree.term), now)
+    fn is_fenced(&mut self, spec: &CallSpec, now: Instant) -> bool {
+        spec.tree.fencing_token > 0
+            && self.fenced.covers(spec.tree.root, Attempt(spec.tree.fencing_token), now)
     }
 
-    fn current(&mut self, (call, attempt): AttemptId) -> Option<&mut MadeCall> {
-        self.made.get_mut(&call).map(Box::as_mut).filter(|made| made.attempt == attempt)
+    fn current(&mut self, (call, attempt): AttemptId) -> Option<&mut OriginatedCall> {
+        self.originated
+            .get_mut(&call)
+            .map(Box::as_mut)
+            .filter(|originated| originated.attempt == attempt)
     }
 
     /// Returns the call only if `id` is its current attempt and is routed to `node`.
-    fn sent_to(&mut self, node: NodeId, id: AttemptId) -> Option<&mut MadeCall> {
-        self.current(id).filter(|made| made.route.is_some_and(|route| route.node == node))
+    fn sent_to(&mut self, node: NodeId, id: AttemptId) -> Option<&mut OriginatedCall> {
+        self.current(id)
+            .filter(|originated| originated.route.is_some_and(|route| route.node == node))
     }
 }
 
-impl MadeCall {
+impl OriginatedCall {
     /// Clears the call's route, so that it can be placed again.
     fn take_back(&mut self) -> UnplacedCall {
         debug_assert!(self.route.is_some(), "only a routed call can be taken back");
         self.route = None;
-        let kept = self.unanswered.take().map(|(call, _)| (call.permit, call.refused_by));
-        let (permit, refused_by) = kept.unwrap_or_default();
-        UnplacedCall { spec: self.spec.clone(), attempt: self.attempt, permit, refused_by }
+        let kept = self.unconfirmed.take().map(|(call, _)| (call.permit, call.rejected_by));
+        let (permit, rejected_by) = kept.unwrap_or_default();
+        UnplacedCall { spec: self.spec.clone(), attempt: self.attempt, permit, rejected_by }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cancel::GRACE;
+use super::cancel::REPORT_GRACE;
 use super::*;
 use crate::calls::accounts::UserAccount;
 use crate::calls::spec::TreeSpec;
@@ -47,8 +47,8 @@ impl TreeFixture {
         let deadline = now + TIMEOUT;
         let tree = TreeSpec {
             root: FIRST.0,
-            home: ME,
-            term: 1,
+            coordinator: ME,
+            fencing_token: 1,
             deadline,
             depth: 0,
             trace: 1,
@@ -56,7 +56,7 @@ impl TreeFixture {
         };
         let scheduler = Scheduler::new(SchedulerParts {
             me: ME,
-            slots: 1,
+            run_permits: 1,
             capacity: 1,
             queue_per_user: 1,
             modules: Arc::new(Vec::new),
@@ -69,7 +69,7 @@ impl TreeFixture {
     /// With the root made here and sent to the peer.
     fn sent(retries: u32) -> Self {
         let mut node = Self::new(retries);
-        assert_eq!(node.make(node.spec.clone(), None), "place 1.0 []");
+        assert_eq!(node.create(node.spec.clone(), None), "place 1.0 []");
         assert_eq!(node.route(0), "send 1.0");
         node
     }
@@ -79,23 +79,23 @@ impl TreeFixture {
         let name = |id: AttemptId| format!("{}.{}", id.0.0, id.1.0);
         let effects = self.tree.apply(event, self.now).into_iter().map(|effect| match effect {
             TreeEffect::Place(call) => {
-                let refused: Vec<_> = call.refused_by.iter().map(|node| node.0).collect();
-                format!("place {} {refused:?}", name((call.spec.call, call.attempt)))
+                let rejected: Vec<_> = call.rejected_by.iter().map(|node| node.0).collect();
+                format!("place {} {rejected:?}", name((call.spec.call, call.attempt)))
             }
             TreeEffect::RecordRetry(call) => {
                 format!("record {}", name((call.spec.call, call.attempt)))
             }
             TreeEffect::Send(_, spec, attempt, _) => format!("send {}", name((spec.call, attempt))),
             TreeEffect::Start(live) => format!("start {}", name(live.id())),
-            TreeEffect::Stop(live, why) => format!("stop {} {why:?}", name(live.id())),
+            TreeEffect::Abort(live, reason) => format!("stop {} {reason:?}", name(live.id())),
             TreeEffect::Confirm(_, id) => format!("confirm {}", name(id)),
             TreeEffect::Reject(live, _) => format!("reject {}", name(live.id())),
             TreeEffect::Report(_, live, _) => format!("report {}", name(live.id())),
-            TreeEffect::Complete(spec, _, end) => {
-                format!("complete {} {:?}", spec.call.0, end.result.map_err(|error| error.code))
+            TreeEffect::Complete(spec, _, outcome) => {
+                format!("complete {} {:?}", spec.call.0, outcome.result.map_err(|error| error.code))
             }
-            TreeEffect::Involve(live) => format!("involve {}", name(live.id())),
-            TreeEffect::Tell(_, message) | TreeEffect::TellAll(message) => match *message {
+            TreeEffect::TrackWaits(live) => format!("involve {}", name(live.id())),
+            TreeEffect::Notify(_, message) | TreeEffect::Broadcast(message) => match *message {
                 CallMessage::Cancel(call, at) => format!("cancel {}", name((call, at))),
                 _ => "tell".to_owned(),
             },
@@ -103,18 +103,18 @@ impl TreeFixture {
         effects.collect::<Vec<_>>().join(", ")
     }
 
-    fn make(&mut self, spec: Arc<CallSpec>, parent: Option<Arc<LiveCall>>) -> String {
-        let maker = CallMaker { parent, completion: Arc::default(), refusal: None };
-        self.on(TreeEvent::Made(unplaced(spec, 0), maker))
+    fn create(&mut self, spec: Arc<CallSpec>, parent: Option<Arc<LiveCall>>) -> String {
+        let origin = CallOrigin { parent, completion: Arc::default(), rejection: None };
+        self.on(TreeEvent::Created(unplaced(spec, 0), origin))
     }
 
     fn route(&mut self, attempt: u32) -> String {
         let route = CallRoute { node: PEER.node, link: Some(PEER.link), session: Some(SESSION) };
-        let remote = self.scheduler.remote(PEER.node);
+        let remote = self.scheduler.remote_permit(PEER.node);
         self.on(TreeEvent::Routed(unplaced(self.spec.clone(), attempt), route, remote))
     }
 
-    fn of_peer(&self, attempt: u32) -> Arc<LiveCall> {
+    fn remote_attempt(&self, attempt: u32) -> Arc<LiveCall> {
         LiveCall::new(self.spec.clone(), Attempt(attempt), Some(PEER), None, None)
     }
 
@@ -128,15 +128,16 @@ impl TreeFixture {
 }
 
 fn unplaced(spec: Arc<CallSpec>, attempt: u32) -> UnplacedCall {
-    UnplacedCall { spec, attempt: Attempt(attempt), permit: None, refused_by: Vec::new() }
+    UnplacedCall { spec, attempt: Attempt(attempt), permit: None, rejected_by: Vec::new() }
 }
 
-fn success(node: NodeId, attempt: u32) -> Box<CallEnd> {
-    CallEnd { result: Ok(0), ..CallEnd::failed(node, Attempt(attempt), duplicate()) }.into()
+fn success(node: NodeId, attempt: u32) -> Box<CallOutcome> {
+    CallOutcome { result: Ok(0), ..CallOutcome::failed(node, Attempt(attempt), duplicate_error()) }
+        .into()
 }
 
 #[test]
-fn only_the_current_node_and_attempt_are_heard_and_only_once() {
+fn only_the_first_report_of_the_current_node_and_attempt_counts() {
     let mut node = TreeFixture::sent(0);
     let mut report = |from, attempt| node.on(TreeEvent::Reported(FIRST.0, success(from, attempt)));
     assert_eq!(report(NodeId(3), 0), "");
@@ -154,9 +155,9 @@ fn a_call_is_lost_with_its_connection_or_session_until_retries_run_out() {
     assert_eq!(node.on(TreeEvent::Disconnected(PEER.node, Some(6))), "place 1.1 []");
     assert_eq!(node.route(1), "send 1.1");
     assert_eq!(node.on(TreeEvent::Reported(FIRST.0, success(PEER.node, 0))), "");
-    assert_eq!(node.on(TreeEvent::SessionOver(PEER.node, Some(SESSION - 1))), "");
+    assert_eq!(node.on(TreeEvent::SessionEnded(PEER.node, Some(SESSION - 1))), "");
     assert_eq!(
-        node.on(TreeEvent::SessionOver(PEER.node, Some(SESSION))),
+        node.on(TreeEvent::SessionEnded(PEER.node, Some(SESSION))),
         "complete 1 Err(HostLost)"
     );
 }
@@ -164,59 +165,60 @@ fn a_call_is_lost_with_its_connection_or_session_until_retries_run_out() {
 #[test]
 fn a_call_that_only_waited_on_a_node_that_stops_uses_no_retry() {
     let mut node = TreeFixture::sent(0);
-    let end = CallEnd::unstarted(PEER.node, Attempt(0), EndReason::Stopping.error());
-    assert_eq!(node.on(TreeEvent::Reported(FIRST.0, end.into())), "place 1.0 [2]");
+    let outcome =
+        CallOutcome::unstarted(PEER.node, Attempt(0), TerminationReason::Stopping.error());
+    assert_eq!(node.on(TreeEvent::Reported(FIRST.0, outcome.into())), "place 1.0 [2]");
 }
 
 #[test]
 fn a_cancelled_call_is_not_placed_again_also_when_it_was_between_two_nodes() {
-    let cancel = || TreeEvent::Cancel(CancelScope::Tree(FIRST.0, 1), EndReason::Cancelled);
+    let cancel = || TreeEvent::Cancel(CancelScope::Tree(FIRST.0, 1), TerminationReason::Cancelled);
     let mut node = TreeFixture::sent(3);
     assert_eq!(node.on(cancel()), "cancel 1.0");
     assert_eq!(node.on(TreeEvent::Disconnected(PEER.node, None)), "complete 1 Err(Cancelled)");
     let mut node = TreeFixture::sent(3);
-    assert_eq!(node.on(TreeEvent::Refused(PEER.node, FIRST, duplicate())), "place 1.0 [2]");
+    assert_eq!(node.on(TreeEvent::Rejected(PEER.node, FIRST, duplicate_error())), "place 1.0 [2]");
     assert_eq!(node.on(cancel()), "");
     assert_eq!(node.route(0), "complete 1 Err(Cancelled)");
 }
 
 #[test]
-fn a_silent_node_is_given_grace_and_no_more() {
+fn an_unresponsive_node_is_abandoned_after_the_grace_period() {
     let mut node = TreeFixture::sent(0);
     node.now += TIMEOUT;
     assert_eq!(node.on(TreeEvent::DeadlinesDue), "");
-    node.now += GRACE;
+    node.now += REPORT_GRACE;
     assert_eq!(node.on(TreeEvent::DeadlinesDue), "cancel 1.0, complete 1 Err(TimedOut)");
 }
 
 #[test]
 fn a_newer_attempt_starts_when_the_older_one_has_released_its_locks() {
     let mut node = TreeFixture::new(1);
-    let [older, newer] = [0, 1].map(|attempt| node.of_peer(attempt));
+    let [older, newer] = [0, 1].map(|attempt| node.remote_attempt(attempt));
     assert_eq!(node.admit(&older), "start 1.0");
-    assert_eq!(node.admit(&node.of_peer(0)), "reject 1.0");
+    assert_eq!(node.admit(&node.remote_attempt(0)), "reject 1.0");
     assert_eq!(node.admit(&newer), "stop 1.0 ParentLost");
     assert_eq!(node.finish(&older), "report 1.0, start 1.1");
     assert_eq!(node.on(TreeEvent::ConfirmDue), "confirm 1.1");
 }
 
 #[test]
-fn what_was_withdrawn_or_overtaken_before_it_arrived_does_not_start() {
-    for event in [TreeEvent::Withdrawn(FIRST), TreeEvent::Overtaken(FIRST.0, 1)] {
+fn a_call_withdrawn_or_fenced_before_it_arrives_does_not_start() {
+    for event in [TreeEvent::Withdrawn(FIRST), TreeEvent::Fenced(FIRST.0, 1)] {
         let mut node = TreeFixture::new(0);
         assert_eq!(node.on(event), "");
-        assert_eq!(node.admit(&node.of_peer(0)), "reject 1.0");
+        assert_eq!(node.admit(&node.remote_attempt(0)), "reject 1.0");
     }
 }
 
 #[test]
-fn a_child_involves_its_parent_once_and_is_cancelled_through_it_after_its_end() {
+fn a_child_notifies_its_parent_once_and_is_cancelled_through_the_finished_parent() {
     let mut node = TreeFixture::new(0);
-    let parent = node.of_peer(0);
+    let parent = node.remote_attempt(0);
     node.admit(&parent);
     let spec = parent.child_spec(CallId(2), node.spec.function(), CallEntry::Main, "".into());
     let child = LiveCall::new(Arc::new(spec), Attempt(0), None, None, None);
-    assert_eq!(node.make(child.spec.clone(), Some(parent.clone())), "place 2.0 []");
+    assert_eq!(node.create(child.spec.clone(), Some(parent.clone())), "place 2.0 []");
     assert_eq!(node.admit(&child), "start 2.0");
     assert_eq!(node.on(TreeEvent::WaitsForLock(CallId(2))), "involve 1.0, tell");
     assert_eq!(node.on(TreeEvent::WaitsForLock(CallId(2))), "");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use super::ClusterClient;
-use super::request::{ANSWER, request};
+use super::request::{RESPONSE_TIMEOUT, request};
 use crate::api::calls::{CallView, CallsView, CancelledView, SubmittedView};
 use crate::cli::exit::CliResult;
 use crate::id::{CallId, FunctionKey};
@@ -25,9 +25,11 @@ pub struct CallQuery<'a> {
 
 impl ClusterClient {
     pub fn calls(&self, query: CallQuery<'_>) -> CliResult<CallsView> {
-        let ask = request("GET", "/v1/calls").list("phase", query.phases);
-        let ask = ask.param("limit", query.limit).list("function", query.function);
-        self.json(ask.param("after", query.after).timeout(query.timeout.unwrap_or(ANSWER)))
+        let req = request("GET", "/v1/calls").list("phase", query.phases);
+        let req = req.param("limit", query.limit).list("function", query.function);
+        self.json(
+            req.param("after", query.after).timeout(query.timeout.unwrap_or(RESPONSE_TIMEOUT)),
+        )
     }
 
     pub fn call(&self, call: &str) -> CliResult<CallView> {
@@ -36,8 +38,8 @@ impl ClusterClient {
 
     /// Returns the record when the call completes, or after `wait`. `timeout` must exceed `wait`.
     pub fn await_call(&self, call: &str, wait: Duration, timeout: Duration) -> CliResult<CallView> {
-        let ask = request("GET", format!("/v1/calls/{call}")).duration("wait", Some(wait));
-        self.json(ask.timeout(timeout))
+        let req = request("GET", format!("/v1/calls/{call}")).duration("wait", Some(wait));
+        self.json(req.timeout(timeout))
     }
 
     pub fn cancel_call(&self, call: &str) -> CliResult<CancelledView> {
@@ -50,12 +52,12 @@ impl ClusterClient {
 
     /// With `allow_failed`, also returns the output of a job that failed.
     pub fn call_output(&self, call: &str, allow_failed: bool) -> CliResult<Vec<u8>> {
-        let ask = request("GET", format!("/v1/calls/{call}/output")).flag("failed", allow_failed);
-        Ok(self.ask(ask)?.into_body())
+        let req = request("GET", format!("/v1/calls/{call}/output")).flag("failed", allow_failed);
+        Ok(self.execute(req)?.into_body())
     }
 
     pub fn call_log(&self, call: &str) -> CliResult<Vec<u8>> {
-        Ok(self.ask(request("GET", format!("/v1/calls/{call}/logs")))?.into_body())
+        Ok(self.execute(request("GET", format!("/v1/calls/{call}/logs")))?.into_body())
     }
 
     /// Streams the log until the call completes. Reading fails after `timeout`.
@@ -64,8 +66,8 @@ impl ClusterClient {
         call: &str,
         timeout: Duration,
     ) -> CliResult<ureq::BodyReader<'static>> {
-        let ask = request("GET", format!("/v1/calls/{call}/logs?follow")).timeout(timeout);
-        Ok(self.open(ask)?.into_body().into_reader())
+        let req = request("GET", format!("/v1/calls/{call}/logs?follow")).timeout(timeout);
+        Ok(self.execute_streaming(req)?.into_body().into_reader())
     }
 
     /// `T` is `SpansView`, or `serde_json::Value` to keep fields that this version does not know.

@@ -19,7 +19,8 @@ impl FromStr for FileName {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (_, path) = text.split_once('/').unwrap_or((text, ""));
-        let user = Name::of_owner(text).map_err(|error| format!("{error}; expected USER/PATH"))?;
+        let user = Name::parse_user_prefix(text)
+            .map_err(|error| format!("{error}; expected USER/PATH"))?;
         Ok(Self { user, path: path.trim_start_matches('/').to_owned() })
     }
 }
@@ -45,19 +46,19 @@ impl FileName {
     }
 
     /// Whether the path can only refer to a directory.
-    pub fn is_folder(&self) -> bool {
+    pub fn is_directory(&self) -> bool {
         self.path.is_empty() || self.path.ends_with('/')
     }
 
     /// Returns the path with a trailing slash.
-    pub fn as_folder(&self) -> Self {
-        let slash = if self.is_folder() { "" } else { "/" };
+    pub fn as_directory(&self) -> Self {
+        let slash = if self.is_directory() { "" } else { "/" };
         Self { user: self.user.clone(), path: format!("{}{slash}", self.path) }
     }
 
-    pub fn below(&self, path: &str) -> Self {
-        let Self { user, path: above } = self.as_folder();
-        Self { user, path: format!("{above}{path}") }
+    pub fn join(&self, path: &str) -> Self {
+        let Self { user, path: parent } = self.as_directory();
+        Self { user, path: format!("{parent}{path}") }
     }
 }
 
@@ -66,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_become_requests_about_the_same_file() {
+    fn paths_are_converted_to_urls() {
         let of = |text: &str| text.parse::<FileName>().unwrap();
         for (text, url, name) in [
             ("alice", "/v1/files/alice", "alice"),
@@ -76,11 +77,11 @@ mod tests {
         ] {
             assert_eq!((of(text).url().as_str(), of(text).name()), (url, name), "{text}");
         }
-        assert_eq!(of("alice").below("x").to_string(), "alice/x");
-        assert_eq!(of("alice/a").below("x/y").to_string(), "alice/a/x/y");
-        assert!(of("alice/a/").is_folder() && !of("alice/a").is_folder());
-        for wrong in ["", "/a", "a b/c", "./a"] {
-            assert!(wrong.parse::<FileName>().is_err(), "{wrong}");
+        assert_eq!(of("alice").join("x").to_string(), "alice/x");
+        assert_eq!(of("alice/a").join("x/y").to_string(), "alice/a/x/y");
+        assert!(of("alice/a/").is_directory() && !of("alice/a").is_directory());
+        for invalid in ["", "/a", "a b/c", "./a"] {
+            assert!(invalid.parse::<FileName>().is_err(), "{invalid}");
         }
     }
 }

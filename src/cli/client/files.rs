@@ -9,14 +9,14 @@ use super::streaming::BodySource;
 use super::transport::IncomingReply;
 use crate::api::calls::DeletedView;
 use crate::api::files::{FileView, FilesView, UsageView};
-use crate::api::times::moment;
+use crate::api::times::format_timestamp;
 use crate::cli::exit::CliResult;
 use crate::wire::tar::TarMember;
 
 /// Directory entries per page.
-const PAGE: usize = 10_000;
+const PAGE_SIZE: usize = 10_000;
 /// Timeout for a change that may affect many files.
-const LONG: Duration = Duration::from_secs(3600);
+const BULK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 impl ClusterClient {
     /// Returns metadata. A symbolic link is followed only if the path ends with a slash.
@@ -30,16 +30,16 @@ impl ClusterClient {
 
     /// Lists one page of a directory. `after` is empty for the first page.
     pub fn list_files(&self, path: &FileName, after: &str) -> CliResult<FilesView> {
-        self.json(request("GET", path.url()).param("most", [PAGE]).param("after", [after]))
+        self.json(request("GET", path.url()).param("most", [PAGE_SIZE]).param("after", [after]))
     }
 
     pub fn download_file(&self, path: &FileName) -> CliResult<IncomingReply> {
-        self.transfer(request("GET", path.url()), BodySource::Nothing)
+        self.transfer(request("GET", path.url()), BodySource::Empty)
     }
 
     /// Downloads a file or a directory as a tar archive.
     pub fn download_archive(&self, path: &FileName) -> CliResult<IncomingReply> {
-        self.transfer(request("GET", path.url()).query("pack"), BodySource::Nothing)
+        self.transfer(request("GET", path.url()).query("pack"), BodySource::Empty)
     }
 
     /// Uploads a file with the mode and time in `metadata`, and creates its parent directories.
@@ -49,31 +49,41 @@ impl ClusterClient {
         source: BodySource,
         metadata: Option<&TarMember>,
     ) -> CliResult<FileView> {
-        let ask = request("PUT", path.url()).query("parents");
-        let ask = ask.param("mode", metadata.map(|member| format!("{:o}", member.mode)));
-        self.transfer_json(ask.list("modified", metadata.map(|file| moment(file.modified))), source)
+        let req = request("PUT", path.url()).query("parents");
+        let req = req.param("mode", metadata.map(|member| format!("{:o}", member.mode)));
+        self.transfer_json(
+            req.list("modified", metadata.map(|file| format_timestamp(file.modified))),
+            source,
+        )
     }
 
     /// Unpacks a tar archive into a directory, which is created if necessary.
     pub fn upload_archive(&self, path: &FileName, archive: &[u8]) -> CliResult<UsageView> {
-        self.json(request("PUT", path.url()).query("unpack&parents").body(archive).timeout(LONG))
+        self.json(
+            request("PUT", path.url()).query("unpack&parents").body(archive).timeout(BULK_TIMEOUT),
+        )
     }
 
     pub fn create_directory(&self, path: &FileName, parents: bool) -> CliResult<FileView> {
-        self.json(request("PUT", path.url()).query("folder").flag("parents", parents).timeout(LONG))
+        self.json(
+            request("PUT", path.url())
+                .query("folder")
+                .flag("parents", parents)
+                .timeout(BULK_TIMEOUT),
+        )
     }
 
     /// `to` is a path among the files of the same user.
     pub fn rename_file(&self, path: &FileName, to: &str) -> CliResult<FileView> {
-        self.json(request("POST", path.url()).param("rename", [to]).timeout(LONG))
+        self.json(request("POST", path.url()).param("rename", [to]).timeout(BULK_TIMEOUT))
     }
 
     /// `to` is a path among the files of the same user.
     pub fn copy_file(&self, path: &FileName, to: &str) -> CliResult<FileView> {
-        self.json(request("POST", path.url()).param("copy", [to]).timeout(LONG))
+        self.json(request("POST", path.url()).param("copy", [to]).timeout(BULK_TIMEOUT))
     }
 
     pub fn delete_file(&self, path: &FileName, recursive: bool) -> CliResult<DeletedView> {
-        self.json(request("DELETE", path.url()).flag("recursive", recursive).timeout(LONG))
+        self.json(request("DELETE", path.url()).flag("recursive", recursive).timeout(BULK_TIMEOUT))
     }
 }

@@ -11,7 +11,7 @@ use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
 
 /// Timeout for a module to be compiled, stored and registered: the sum of the node's own limits.
-const UPLOAD: Duration = Duration::from_secs(390);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(390);
 
 impl ClusterClient {
     pub fn functions(&self, user: Option<&Name>) -> CliResult<FunctionsView> {
@@ -30,8 +30,10 @@ impl ClusterClient {
         settings: &FunctionSettings,
     ) -> CliResult<FunctionView> {
         let settings = (*settings != FunctionSettings::default()).then(|| settings.to_json());
-        let ask = request("PUT", format!("/v1/functions/{function}")).body(module).timeout(UPLOAD);
-        self.json(ask.query(&upload_query(parameters)).header(SETTINGS_HEADER, settings))
+        let req = request("PUT", format!("/v1/functions/{function}"))
+            .body(module)
+            .timeout(UPLOAD_TIMEOUT);
+        self.json(req.query(&upload_query(parameters)).header(SETTINGS_HEADER, settings))
     }
 
     pub fn delete_function(&self, function: &FunctionKey) -> CliResult<DeletedView> {

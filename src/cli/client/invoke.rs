@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ClusterClient;
-use super::request::{ClientRequest, MARGIN, request};
+use super::request::{ClientRequest, TIMEOUT_MARGIN, request};
 use super::transport::header;
 use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
@@ -60,11 +60,14 @@ impl ClusterClient {
         input: &[u8],
         deadline: Duration,
     ) -> CliResult<CallReply> {
-        let reply = self.ask(options.request(function).body(input).timeout(deadline + MARGIN))?;
+        let reply =
+            self.execute(options.request(function).body(input).timeout(deadline + TIMEOUT_MARGIN))?;
         Ok(CallReply {
             call: header(&reply, CALL_HEADER).to_owned(),
             node: header(&reply, NODE_HEADER).to_owned(),
-            result: header(&reply, RESULT_HEADER).parse().map_err(|_| missing(RESULT_HEADER))?,
+            result: header(&reply, RESULT_HEADER)
+                .parse()
+                .map_err(|_| missing_header(RESULT_HEADER))?,
             output: reply.into_body(),
         })
     }
@@ -101,14 +104,15 @@ impl ClusterClient {
 
     /// Returns the URL at which other HTTP clients can invoke a function.
     pub fn invoke_url(&self, function: &FunctionKey) -> Option<String> {
-        self.in_turn().next().map(|base| format!("{base}{}", invocation(function).path))
+        self.failover_order().next().map(|base| format!("{base}{}", invocation(function).path))
     }
 
-    fn stream(&self, ask: ClientRequest<'_>, deadline: Duration) -> CliResult<CallStream> {
-        let reply = self.open(ask.query("stream").timeout(deadline + MARGIN))?;
+    fn stream(&self, req: ClientRequest<'_>, deadline: Duration) -> CliResult<CallStream> {
+        let reply =
+            self.execute_streaming(req.query("stream").timeout(deadline + TIMEOUT_MARGIN))?;
         let call = header(&reply, CALL_HEADER).to_owned();
         if call.is_empty() {
-            return Err(missing(CALL_HEADER));
+            return Err(missing_header(CALL_HEADER));
         }
         Ok(CallStream { call, body: reply.into_body().into_reader() })
     }
@@ -145,7 +149,7 @@ fn invocation<'a>(function: &FunctionKey) -> ClientRequest<'a> {
     request("POST", format!("/v1/functions/{function}/invoke"))
 }
 
-fn missing(name: &str) -> CliError {
+fn missing_header(name: &str) -> CliError {
     let message = format!(
         "the response has no {name} header; check that the address belongs to a faasm node"
     );

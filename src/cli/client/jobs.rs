@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::ClusterClient;
-use super::request::{MARGIN, request};
+use super::request::{TIMEOUT_MARGIN, request};
 use super::streaming::BodySource;
 use super::transport::IncomingReply;
 use crate::api::calls::StdinView;
@@ -13,7 +13,7 @@ use crate::api::monitor::SpansView;
 use crate::api::query::encode;
 use crate::cli::exit::CliResult;
 use crate::id::BlobHash;
-use crate::wire::late::LatePart;
+use crate::wire::lazy_upload::LazyPartId;
 
 impl ClusterClient {
     pub fn jobs(&self, limit: usize) -> CliResult<SpansView> {
@@ -22,8 +22,8 @@ impl ClusterClient {
 
     /// Sends input for rank 0 from offset `at`; `end` closes it. The job may accept only a prefix.
     pub fn send_stdin(&self, call: &str, at: u64, bytes: &[u8], end: bool) -> CliResult<StdinView> {
-        let ask = request("PUT", format!("/v1/calls/{call}/stdin?at={at}"));
-        self.json(ask.flag("end", end).body(bytes))
+        let req = request("PUT", format!("/v1/calls/{call}/stdin?at={at}"));
+        self.json(req.flag("end", end).body(bytes))
     }
 
     /// Lists the files that the ranks wrote, optionally only since an earlier listing.
@@ -32,29 +32,34 @@ impl ClusterClient {
     }
 
     pub fn read_job_file(&self, call: &str, path: &Path) -> CliResult<Vec<u8>> {
-        Ok(self.ask(request("GET", file_url(call, path)))?.into_body())
+        Ok(self.execute(request("GET", file_url(call, path)))?.into_body())
     }
 
     pub fn download_job_file(&self, call: &str, path: &Path) -> CliResult<IncomingReply> {
-        self.transfer(request("GET", file_url(call, path)), BodySource::Nothing)
+        self.transfer(request("GET", file_url(call, path)), BodySource::Empty)
     }
 
     pub fn put_job_file(&self, call: &str, path: &Path, content: &[u8]) -> CliResult<()> {
-        self.ask(request("PUT", file_url(call, path)).query("parents").body(content)).map(drop)
+        self.execute(request("PUT", file_url(call, path)).query("parents").body(content)).map(drop)
     }
 
     pub fn delete_job_file(&self, call: &str, path: &Path) -> CliResult<()> {
-        self.ask(request("DELETE", file_url(call, path))).map(drop)
+        self.execute(request("DELETE", file_url(call, path))).map(drop)
     }
 
     /// Waits up to `wait` for ranks to need parts of files that have not been uploaded yet.
-    pub fn wanted_parts(&self, call: &str, wait: Duration) -> CliResult<WantedView> {
-        let ask = request("GET", format!("/v1/calls/{call}/wanted")).duration("wait", Some(wait));
-        self.json(ask.timeout(wait + MARGIN))
+    pub fn requested_parts(&self, call: &str, wait: Duration) -> CliResult<WantedView> {
+        let req = request("GET", format!("/v1/calls/{call}/wanted")).duration("wait", Some(wait));
+        self.json(req.timeout(wait + TIMEOUT_MARGIN))
     }
 
     /// Offers a part by its hash. The response lists the part unless the cluster has it cached.
-    pub fn offer_part(&self, call: &str, part: LatePart, hash: BlobHash) -> CliResult<WantedView> {
+    pub fn offer_part(
+        &self,
+        call: &str,
+        part: LazyPartId,
+        hash: BlobHash,
+    ) -> CliResult<WantedView> {
         self.json(request("POST", format!("/v1/calls/{call}/wanted/{part}?hash={hash}")))
     }
 
@@ -62,12 +67,12 @@ impl ClusterClient {
     pub fn put_part(
         &self,
         call: &str,
-        part: LatePart,
+        part: LazyPartId,
         bytes: &[u8],
         keep: bool,
     ) -> CliResult<WantedView> {
-        let ask = request("PUT", format!("/v1/calls/{call}/wanted/{part}"));
-        self.json(ask.flag("keep", keep).body(bytes))
+        let req = request("PUT", format!("/v1/calls/{call}/wanted/{part}"));
+        self.json(req.flag("keep", keep).body(bytes))
     }
 }
 

@@ -8,6 +8,7 @@ mod calls;
 mod file_name;
 mod files;
 mod functions;
+mod identity;
 mod invoke;
 mod jobs;
 mod nodes;
@@ -19,7 +20,6 @@ mod streaming;
 mod tests;
 mod transport;
 mod users;
-mod whose;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -32,7 +32,7 @@ pub use self::file_name::FileName;
 #[cfg(test)]
 pub use self::functions::upload_query;
 pub use self::invoke::{CallReply, CallStream, InvokeOptions, MpiOptions};
-pub use self::request::{ANSWER, MARGIN};
+pub use self::request::{RESPONSE_TIMEOUT, TIMEOUT_MARGIN};
 pub use self::schedules::NewSchedule;
 pub use self::state::VersionConditions;
 pub use self::streaming::BodySource;
@@ -41,7 +41,7 @@ use self::transport::agent;
 pub use self::users::UserOptions;
 use super::address::check_url;
 use super::cluster::layout::{self, ClusterDirectory};
-use super::cluster::lone::LoneNode;
+use super::cluster::standalone::StandaloneNode;
 use super::credentials::ClientCredentials;
 use super::exit::{CliError, CliResult, ExitCodes};
 use super::hint::quote;
@@ -63,9 +63,9 @@ pub struct ClusterClient {
     /// The id of the expected cluster, if known.
     cluster: Option<ClusterId>,
     /// The base URLs that were verified to belong to that cluster.
-    own: Arc<Mutex<Vec<String>>>,
+    verified: Arc<Mutex<Vec<String>>>,
     /// The index of the first node that responded.
-    first: OnceLock<usize>,
+    first_responsive: OnceLock<usize>,
 }
 
 impl ClusterClient {
@@ -76,13 +76,13 @@ impl ClusterClient {
         let token = globals.token.as_deref().map(token::resolve).transpose()?;
         let credentials = ClientCredentials { token, ca: globals.ca.clone() };
         match &globals.cluster {
-            Some(url) => Self::of_url(url, credentials),
-            None => Self::of_data_dir(&data_dir(&globals)?, credentials),
+            Some(url) => Self::from_url(url, credentials),
+            None => Self::from_data_dir(&data_dir(&globals)?, credentials),
         }
     }
 
     /// Creates a client for a single node.
-    pub fn of_url(url: &str, credentials: ClientCredentials) -> CliResult<Self> {
+    pub fn from_url(url: &str, credentials: ClientCredentials) -> CliResult<Self> {
         let base = check_url(url)?;
         let hint = match base.starts_with("https://") && credentials.ca.is_none() {
             true => "specify the cluster's CA certificate with --ca FILE",
@@ -95,28 +95,37 @@ impl ClusterClient {
     pub fn over_tls(base: &str, trust: TlsTrust<'_>) -> CliResult<Self> {
         let hint = "check that this is the HTTP address of a running node".to_owned();
         let agent = agent(tls::config(trust).map_err(CliError::local)?);
-        Ok(Self::with(agent, vec![base.to_owned()], hint))
+        Ok(Self::with_agent(agent, vec![base.to_owned()], hint))
     }
 
     fn new(bases: Vec<String>, hint: String, credentials: ClientCredentials) -> CliResult<Self> {
         bases.iter().try_for_each(|base| credentials.check(base))?;
-        let client = Self::with(agent(credentials.tls()?), bases, hint);
+        let client = Self::with_agent(agent(credentials.tls()?), bases, hint);
         let cluster = credentials.cluster();
         let ClientCredentials { token, ca } = credentials;
         Ok(Self { token, ca, cluster, ..client })
     }
 
-    fn with(agent: Agent, bases: Vec<String>, hint: String) -> Self {
-        let (own, first) = (Arc::default(), OnceLock::new());
-        Self { agent, bases, hint, token: None, ca: None, cluster: None, own, first }
+    fn with_agent(agent: Agent, bases: Vec<String>, hint: String) -> Self {
+        let (verified, first_responsive) = (Arc::default(), OnceLock::new());
+        Self {
+            agent,
+            bases,
+            hint,
+            token: None,
+            ca: None,
+            cluster: None,
+            verified,
+            first_responsive,
+        }
     }
 
     /// Restricts the client to the nodes of `cluster`, if given.
-    pub fn only_of(self, cluster: Option<ClusterId>) -> Self {
+    pub fn restrict_to(self, cluster: Option<ClusterId>) -> Self {
         Self { cluster: cluster.or(self.cluster), ..self }
     }
 
-    fn of_data_dir(dir: &Path, credentials: ClientCredentials) -> CliResult<Self> {
+    fn from_data_dir(dir: &Path, credentials: ClientCredentials) -> CliResult<Self> {
         let layout = ClusterDirectory::new(dir);
         let file = layout.config();
         if !file.exists() {
@@ -126,14 +135,14 @@ impl ClusterClient {
                 dir.display(),
                 quote(dir)
             );
-            let message = LoneNode::find(&layout)?.map_or(message, |node| {
+            let message = StandaloneNode::find(&layout)?.map_or(message, |node| {
                 format!("{}; use --cluster URL to connect to it", node.describe())
             });
             return Err(CliError::new(ExitCodes::Unreachable, message));
         }
         let config =
             ClusterConfig::load(&file).map_err(|error| CliError::local(error.to_string()))?;
-        let bases = config.nodes.iter().map(|node| layout.base(node)).collect();
+        let bases = config.nodes.iter().map(|node| layout.base_url(node)).collect();
         let hint = match config.nodes.iter().all(|node| node.http.ip().is_loopback()) {
             _ if crate::node::has_started(dir) => {
                 format!("see `faasm cluster status --data-dir {}`", quote(dir))
@@ -146,7 +155,7 @@ impl ClusterClient {
             false => "check that the nodes are running and reachable from this machine".to_owned(),
         };
         let client = Self::new(bases, hint, credentials.or_local(&layout)?)?;
-        Ok(client.only_of(config.cluster_id()))
+        Ok(client.restrict_to(config.cluster_id()))
     }
 }
 

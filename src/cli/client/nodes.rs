@@ -18,12 +18,12 @@ use crate::id::NodeId;
 impl ClusterClient {
     /// Succeeds if any node is running.
     pub fn check_health(&self) -> CliResult<()> {
-        self.ask(request("GET", "/healthz")).map(drop)
+        self.execute(request("GET", "/healthz")).map(drop)
     }
 
     /// Succeeds if any node accepts calls.
     pub fn check_ready(&self) -> CliResult<()> {
-        self.ask(request("GET", "/readyz")).map(drop)
+        self.execute(request("GET", "/readyz")).map(drop)
     }
 
     pub fn nodes(&self) -> CliResult<NodesView> {
@@ -71,14 +71,14 @@ impl ClusterClient {
 
     /// Returns the trusted CA certificates in PEM format, without validating them.
     pub fn ca_certs(&self) -> CliResult<Vec<u8>> {
-        Ok(self.ask(request("GET", "/v1/certs/ca"))?.into_body())
+        Ok(self.execute(request("GET", "/v1/certs/ca"))?.into_body())
     }
 
     /// With `authority`, also replaces the CA. `finish` completes that without the nodes that are
     /// down.
     pub fn rotate_certs(&self, authority: bool, finish: bool) -> CliResult<RotatedView> {
-        let ask = request("POST", "/v1/certs/rotate");
-        self.json(ask.flag("authority", authority).flag("finish", finish))
+        let req = request("POST", "/v1/certs/rotate");
+        self.json(req.flag("authority", authority).flag("finish", finish))
     }
 }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use crate::api::query::encode;
 
 /// Default timeout for a response to begin.
-pub const ANSWER: Duration = Duration::from_secs(30);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Added to the timeout of a request that asks the node to wait.
-pub const MARGIN: Duration = Duration::from_secs(10);
+pub const TIMEOUT_MARGIN: Duration = Duration::from_secs(10);
 
 /// A request that is not yet addressed to a node.
 pub struct ClientRequest<'a> {
@@ -24,7 +24,13 @@ pub struct ClientRequest<'a> {
 
 /// Creates a request with an empty body and the default timeout.
 pub fn request<'a>(method: &'static str, path: impl Into<String>) -> ClientRequest<'a> {
-    ClientRequest { method, path: path.into(), body: &[], timeout: ANSWER, headers: Vec::new() }
+    ClientRequest {
+        method,
+        path: path.into(),
+        body: &[],
+        timeout: RESPONSE_TIMEOUT,
+        headers: Vec::new(),
+    }
 }
 
 impl<'a> ClientRequest<'a> {

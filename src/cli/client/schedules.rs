@@ -25,10 +25,10 @@ impl ClusterClient {
     }
 
     pub fn put_schedule(&self, new: &NewSchedule<'_>, input: &[u8]) -> CliResult<ScheduleView> {
-        let ask = request("PUT", format!("/v1/schedules/{}/{}", new.function.user, new.name));
-        let ask = ask.param("cron", [new.cron]).param("zone", [new.zone]);
-        let ask = ask.param("function", [&new.function.name]).duration("timeout", new.timeout);
-        self.json(ask.param("arg", new.args).body(input))
+        let req = request("PUT", format!("/v1/schedules/{}/{}", new.function.user, new.name));
+        let req = req.param("cron", [new.cron]).param("zone", [new.zone]);
+        let req = req.param("function", [&new.function.name]).duration("timeout", new.timeout);
+        self.json(req.param("arg", new.args).body(input))
     }
 
     pub fn delete_schedule(&self, schedule: &FunctionKey) -> CliResult<DeletedView> {

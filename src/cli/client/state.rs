@@ -26,8 +26,8 @@ impl ClusterClient {
         after: Option<&str>,
         limit: usize,
     ) -> CliResult<ValuesView> {
-        let ask = request("GET", format!("/v1/state/{user}?limit={limit}"));
-        self.json(ask.param("prefix", [prefix]).param("after", after))
+        let req = request("GET", format!("/v1/state/{user}?limit={limit}"));
+        self.json(req.param("prefix", [prefix]).param("after", after))
     }
 
     pub fn value_info(&self, key: &StateKey) -> CliResult<InfoView> {
@@ -42,8 +42,8 @@ impl ClusterClient {
         len: Option<u64>,
         conditions: VersionConditions<'_>,
     ) -> CliResult<IncomingReply> {
-        let ask = value("GET", key, conditions).header("range", range(offset, len));
-        self.transfer(ask, BodySource::Nothing)
+        let req = value("GET", key, conditions).header("range", range(offset, len));
+        self.transfer(req, BodySource::Empty)
     }
 
     /// Replaces a value, or overwrites a part of it from `offset`.
@@ -62,7 +62,7 @@ impl ClusterClient {
         key: &StateKey,
         conditions: VersionConditions<'_>,
     ) -> CliResult<DeletedView> {
-        self.transfer_json(value("DELETE", key, conditions), BodySource::Nothing)
+        self.transfer_json(value("DELETE", key, conditions), BodySource::Empty)
     }
 
     pub fn locks(&self, user: Option<&str>) -> CliResult<LocksView> {
@@ -109,8 +109,8 @@ mod tests {
         let cases = [("a/b-_.~", "a%2Fb-_.~"), ("/a?#%", "%2Fa%3F%23%25"), ("ä b", "%C3%A4%20b")];
         for (key, encoded) in cases {
             let key = StateKey { user: "alice".into(), key: key.into() };
-            let ask = value("GET", &key, VersionConditions::default());
-            assert_eq!(ask.path, format!("/v1/state/alice/{encoded}"));
+            let req = value("GET", &key, VersionConditions::default());
+            assert_eq!(req.path, format!("/v1/state/alice/{encoded}"));
         }
     }
 

@@ -12,31 +12,31 @@ use crate::wire::function::PlacementPolicy;
 use crate::wire::users::UserRole;
 
 /// Starts a mock node that answers health checks and one other request, which its thread returns.
-fn node(answer: String) -> (String, JoinHandle<String>) {
+fn mock_node(reply: String) -> (String, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let base = format!("http://{}", listener.local_addr().unwrap());
     let serving = std::thread::spawn(move || {
         loop {
             let (mut stream, _) = listener.accept().unwrap();
             let mut request = Vec::new();
-            let mut piece = [0; 1024];
+            let mut chunk = [0; 1024];
             while !request.windows(4).any(|w| w == b"\r\n\r\n") {
-                let read = stream.read(&mut piece).unwrap();
-                request.extend_from_slice(&piece[..read]);
+                let read = stream.read(&mut chunk).unwrap();
+                request.extend_from_slice(&chunk[..read]);
             }
             if !request.starts_with(b"GET /healthz ") {
-                stream.write_all(answer.as_bytes()).unwrap();
+                stream.write_all(reply.as_bytes()).unwrap();
                 return String::from_utf8(request).unwrap();
             }
-            let well = "HTTP/1.1 200 X\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
-            stream.write_all(well.as_bytes()).unwrap();
+            let healthy = "HTTP/1.1 200 X\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+            stream.write_all(healthy.as_bytes()).unwrap();
         }
     });
     (base, serving)
 }
 
 /// Returns an address on which nothing listens.
-fn nobody() -> String {
+fn closed_address() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     format!("http://{}", listener.local_addr().unwrap())
 }
@@ -46,7 +46,7 @@ fn client(bases: Vec<String>) -> ClusterClient {
 }
 
 /// Formats an HTTP response.
-fn answer(status: u16, body: &str) -> String {
+fn response(status: u16, body: &str) -> String {
     let length = body.len();
     format!("HTTP/1.1 {status} X\r\nfaasm-result: 7\r\ncontent-length: {length}\r\n\r\n{body}")
 }
@@ -59,56 +59,60 @@ fn post() -> ClientRequest<'static> {
 }
 
 #[test]
-fn the_next_node_is_asked_when_one_is_down_or_full() {
-    let (full, first) = node(answer(503, FULL));
-    let (good, second) = node(answer(200, "yes"));
-    let reply = client(vec![nobody(), full, good]).ask(post()).unwrap();
+fn requests_fail_over_when_a_node_is_down_or_overloaded() {
+    let (full, first) = mock_node(response(503, FULL));
+    let (good, second) = mock_node(response(200, "yes"));
+    let reply = client(vec![closed_address(), full, good]).execute(post()).unwrap();
     assert_eq!((reply.body().as_slice(), header(&reply, "faasm-result")), (&b"yes"[..], "7"));
     assert!(first.join().unwrap().starts_with("POST /x "));
     assert!(second.join().unwrap().starts_with("POST /x "));
 }
 
 #[test]
-fn a_node_that_is_stopped_is_asked_last() {
+fn a_stopped_node_is_tried_last() {
     // The kernel accepts connections even for a stopped process.
     let stopped = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = format!("http://{}", stopped.local_addr().unwrap());
-    let (good, serving) = node(answer(200, "yes"));
-    let begun = std::time::Instant::now();
-    client(vec![silent, good]).ask(request("GET", "/x")).unwrap();
-    assert!(begun.elapsed() < ANSWER, "the client should not wait for the stopped node");
+    let (good, serving) = mock_node(response(200, "yes"));
+    let started = std::time::Instant::now();
+    client(vec![silent, good]).execute(request("GET", "/x")).unwrap();
+    assert!(
+        started.elapsed() < RESPONSE_TIMEOUT,
+        "the client should not wait for the stopped node"
+    );
     serving.join().unwrap();
 }
 
 #[test]
-fn an_answer_of_refusal_is_final() {
-    let (missing, serving) = node(answer(404, MISSING));
-    let error = client(vec![missing, nobody()]).ask(request("GET", "/x")).unwrap_err();
-    assert_eq!((error.exit, error.message.as_str()), (ExitCodes::Refused, "FAASM_ENOENT: none"));
+fn a_rejection_is_final() {
+    let (missing, serving) = mock_node(response(404, MISSING));
+    let error = client(vec![missing, closed_address()]).execute(request("GET", "/x")).unwrap_err();
+    assert_eq!((error.exit, error.message.as_str()), (ExitCodes::Rejected, "FAASM_ENOENT: none"));
     serving.join().unwrap();
 }
 
 #[test]
-fn a_call_that_may_have_been_made_is_not_made_again() {
-    let (broken, serving) = node(String::new());
-    let error = client(vec![broken, nobody()]).ask(post()).unwrap_err();
+fn a_call_that_may_have_started_is_not_retried() {
+    let (broken, serving) = mock_node(String::new());
+    let error = client(vec![broken, closed_address()]).execute(post()).unwrap_err();
     assert_eq!(error.exit, ExitCodes::Unreachable);
     assert!(!error.message.contains("start it"), "{error}");
     serving.join().unwrap();
-    let (broken, first) = node(String::new());
-    let (good, second) = node(answer(200, "yes"));
-    assert!(client(vec![broken, good]).ask(request("GET", "/x")).is_ok());
+    let (broken, first) = mock_node(String::new());
+    let (good, second) = mock_node(response(200, "yes"));
+    assert!(client(vec![broken, good]).execute(request("GET", "/x")).is_ok());
     first.join().unwrap();
     second.join().unwrap();
 }
 
 #[test]
-fn when_none_answers_the_error_says_what_to_do() {
-    let error = client(vec![nobody()]).ask(post()).unwrap_err();
+fn an_unreachable_cluster_error_includes_a_hint() {
+    let error = client(vec![closed_address()]).execute(post()).unwrap_err();
     assert_eq!(error.exit, ExitCodes::Unreachable);
     assert!(error.message.ends_with("; start it"), "{error}");
     let dir = tempfile::tempdir().unwrap();
-    let error = ClusterClient::of_data_dir(dir.path(), ClientCredentials::default()).err().unwrap();
+    let error =
+        ClusterClient::from_data_dir(dir.path(), ClientCredentials::default()).err().unwrap();
     assert!(error.message.contains("faasm cluster up --data-dir"), "{error}");
 }
 
@@ -122,35 +126,35 @@ fn urls_are_checked() {
 }
 
 #[test]
-fn another_cluster_on_the_same_address_is_told_nothing() {
+fn another_cluster_at_the_same_address_gets_no_request() {
     let (ours, theirs) = (ClusterId::random(), ClusterId::random());
     let pem = crate::net::CertificateAuthority::create(theirs).unwrap().cert_pem().to_owned();
     let token = || ClientCredentials { token: Some("faasm_secret".into()), ca: None };
     for shown in [pem.as_str(), "hello"] {
-        let (other, serving) = node(answer(200, shown));
+        let (other, serving) = mock_node(response(200, shown));
         let client = ClusterClient::new(vec![other], "start it".to_owned(), token()).unwrap();
-        let error = client.only_of(Some(ours)).ask(post()).unwrap_err();
+        let error = client.restrict_to(Some(ours)).execute(post()).unwrap_err();
         assert!(error.exit == ExitCodes::Unreachable && error.message.contains("not to cluster"));
-        let heard = serving.join().unwrap();
-        assert!(heard.starts_with("GET /v1/certs/ca ") && !heard.contains("faasm_secret"));
+        let received = serving.join().unwrap();
+        assert!(received.starts_with("GET /v1/certs/ca ") && !received.contains("faasm_secret"));
     }
-    let (own, serving) = node(answer(200, &pem));
+    let (own, serving) = mock_node(response(200, &pem));
     let client = ClusterClient::new(vec![own.clone()], "start it".to_owned(), token()).unwrap();
-    let client = client.only_of(Some(theirs));
-    client.check_whose(&own, ANSWER).unwrap();
+    let client = client.restrict_to(Some(theirs));
+    client.verify_cluster(&own, RESPONSE_TIMEOUT).unwrap();
     serving.join().unwrap();
-    client.check_whose(&own, ANSWER).expect("the result should be cached");
+    client.verify_cluster(&own, RESPONSE_TIMEOUT).expect("the result should be cached");
 }
 
 #[test]
-fn the_authority_beside_a_token_names_its_cluster() {
+fn the_ca_certificate_identifies_the_cluster_of_a_token() {
     let dir = tempfile::tempdir().unwrap();
     let (path, cluster) = (dir.path().join("ca.pem"), ClusterId::random());
     let authority = crate::net::CertificateAuthority::create(cluster).unwrap();
     std::fs::write(&path, authority.cert_pem()).unwrap();
     let with = |token: Option<String>| {
         let credentials = ClientCredentials { token, ca: Some(path.clone()) };
-        ClusterClient::of_url("http://127.0.0.1:1", credentials).unwrap().cluster
+        ClusterClient::from_url("http://127.0.0.1:1", credentials).unwrap().cluster
     };
     assert_eq!(with(Some("faasm_x".to_owned())), Some(cluster));
     assert_eq!(with(None), None, "without a token, no check is needed");

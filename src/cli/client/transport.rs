@@ -8,16 +8,16 @@ use ureq::tls::TlsConfig;
 use ureq::{Agent, SendBody};
 
 use super::ClusterClient;
-use super::request::{ANSWER, ClientRequest, request};
+use super::request::{ClientRequest, RESPONSE_TIMEOUT, request};
 use crate::api::MAX_URI;
 use crate::api::calls::{ErrorBody, ErrorView, ReadyView};
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::progress::{self, Progress};
 
 /// Short, because a running node accepts connections immediately.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for sending or receiving a body.
-const TRANSFER: Duration = Duration::from_secs(600);
+const BODY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum size of a response body: the largest output limit plus a margin.
 const MAX_BODY: u64 = (1 << 30) + (1 << 20);
 /// A body of at least this size shows a progress bar, and is sent only after the node has accepted
@@ -25,7 +25,7 @@ const MAX_BODY: u64 = (1 << 30) + (1 << 20);
 pub const LARGE_BODY: u64 = 1 << 20;
 /// Routes that need no authentication. They are requested without the token, because they are also
 /// used before a node's identity is verified.
-const OPEN: [&str; 3] = ["/healthz", "/readyz", "/v1/certs/ca"];
+const PUBLIC_PATHS: [&str; 3] = ["/healthz", "/readyz", "/v1/certs/ca"];
 
 /// Returns the text of a response header, or an empty string if it is missing.
 pub fn header<'a, B>(reply: &'a http::Response<B>, name: &str) -> &'a str {
@@ -33,7 +33,7 @@ pub fn header<'a, B>(reply: &'a http::Response<B>, name: &str) -> &'a str {
 }
 
 /// The error for a response body that is not the expected JSON.
-pub fn unreadable(error: impl std::fmt::Display) -> CliError {
+pub fn parse_error(error: impl std::fmt::Display) -> CliError {
     let message = format!(
         "failed to parse the response, which may be from another version of faasm: {error}"
     );
@@ -48,13 +48,13 @@ pub type IncomingReply = http::Response<ureq::Body>;
 
 /// The outer error is a transport failure; the inner one is the status and body of an error
 /// response.
-type NodeAnswer<T> = Result<Result<T, (u16, Vec<u8>)>, ureq::Error>;
+type NodeExchangeResult<T> = Result<Result<T, (u16, Vec<u8>)>, ureq::Error>;
 
 /// The outcome of a request to one node.
 enum NodeAttempt<T> {
     Done(T),
     /// The request failed, and may be sent to another node.
-    Elsewhere(CliError),
+    Retryable(CliError),
     /// The node's certificate is not signed by the trusted CA.
     Untrusted(CliError),
 }
@@ -63,50 +63,50 @@ impl ClusterClient {
     /// Returns the nodes in failover order, starting with the first that passes a quick health
     /// check. A stopped process still accepts connections, so a request to it would wait for its
     /// full timeout.
-    pub(super) fn in_turn(&self) -> impl Iterator<Item = &String> {
-        let lives = |base: &String| {
-            let ask = request("GET", "/healthz").timeout(CONNECT);
-            self.send(base, &ask).is_ok() && self.check_whose(base, CONNECT).is_ok()
+    pub(super) fn failover_order(&self) -> impl Iterator<Item = &String> {
+        let is_healthy = |base: &String| {
+            let req = request("GET", "/healthz").timeout(CONNECT_TIMEOUT);
+            self.send(base, &req).is_ok() && self.verify_cluster(base, CONNECT_TIMEOUT).is_ok()
         };
         let find = || match self.bases.len() {
             0 | 1 => 0,
-            _ => self.bases.iter().position(lives).unwrap_or(0),
+            _ => self.bases.iter().position(is_healthy).unwrap_or(0),
         };
-        let first = *self.first.get_or_init(find);
+        let first = *self.first_responsive.get_or_init(find);
         self.bases.iter().cycle().skip(first).take(self.bases.len())
     }
 
     /// Executes a request and parses the response as JSON.
-    pub(super) fn json<T: DeserializeOwned>(&self, ask: ClientRequest<'_>) -> CliResult<T> {
-        serde_json::from_slice(self.ask(ask)?.body()).map_err(unreadable)
+    pub(super) fn json<T: DeserializeOwned>(&self, req: ClientRequest<'_>) -> CliResult<T> {
+        serde_json::from_slice(self.execute(req)?.body()).map_err(parse_error)
     }
 
     /// Like [`Self::json`], but for the node with the advertised address `http`, without failover.
     pub(super) fn json_at<T: DeserializeOwned>(
         &self,
         http: &str,
-        ask: ClientRequest<'_>,
+        req: ClientRequest<'_>,
     ) -> CliResult<T> {
         let scheme = self.bases.first().and_then(|base| base.split_once("://"));
         let base = format!("{}://{http}", scheme.map_or("http", |(scheme, _)| scheme));
-        match self.try_node(&base, &ask, |base| self.whole(base, &ask))? {
-            NodeAttempt::Done(reply) => serde_json::from_slice(reply.body()).map_err(unreadable),
-            NodeAttempt::Elsewhere(error) | NodeAttempt::Untrusted(error) => Err(error),
+        match self.try_node(&base, &req, |base| self.send_buffered(base, &req))? {
+            NodeAttempt::Done(reply) => serde_json::from_slice(reply.body()).map_err(parse_error),
+            NodeAttempt::Retryable(error) | NodeAttempt::Untrusted(error) => Err(error),
         }
     }
 
     /// Executes a request and reads the response. Fails over to the next node if one is unreachable
     /// or unavailable (503). A non-idempotent request fails over only if it certainly had no
     /// effect.
-    pub(super) fn ask(&self, ask: ClientRequest<'_>) -> CliResult<ClientReply> {
-        self.ask_with(&ask, |base| self.whole(base, &ask))
+    pub(super) fn execute(&self, req: ClientRequest<'_>) -> CliResult<ClientReply> {
+        self.with_failover(&req, |base| self.send_buffered(base, &req))
     }
 
-    /// Like [`Self::ask`], but returns the body as a stream, which may be read for up to
+    /// Like [`Self::execute`], but returns the body as a stream, which may be read for up to
     /// `req.timeout`.
-    pub(super) fn open(&self, ask: ClientRequest<'_>) -> CliResult<IncomingReply> {
-        self.ask_with(&ask, |base| {
-            let mut reply = self.run(base, &ask, ask.timeout)?;
+    pub(super) fn execute_streaming(&self, req: ClientRequest<'_>) -> CliResult<IncomingReply> {
+        self.with_failover(&req, |base| {
+            let mut reply = self.run(base, &req, req.timeout)?;
             Ok(match reply.status().is_success() {
                 true => Ok(reply),
                 false => Err((reply.status().as_u16(), reply.body_mut().read_to_vec()?)),
@@ -114,33 +114,37 @@ impl ClusterClient {
         })
     }
 
-    fn whole(&self, base: &str, ask: &ClientRequest<'_>) -> NodeAnswer<ClientReply> {
-        let reply = self.send(base, ask)?;
+    fn send_buffered(
+        &self,
+        base: &str,
+        req: &ClientRequest<'_>,
+    ) -> NodeExchangeResult<ClientReply> {
+        let reply = self.send(base, req)?;
         let status = reply.status();
         Ok(if status.is_success() { Ok(reply) } else { Err((status.as_u16(), reply.into_body())) })
     }
 
-    fn ask_with<T>(
+    fn with_failover<T>(
         &self,
-        ask: &ClientRequest<'_>,
-        send: impl Fn(&str) -> NodeAnswer<T>,
+        req: &ClientRequest<'_>,
+        send: impl Fn(&str) -> NodeExchangeResult<T>,
     ) -> CliResult<T> {
-        check_length(ask)?;
-        let (mut last, mut answered) = (None, None);
-        for base in self.in_turn() {
+        check_length(req)?;
+        let (mut last, mut rejection) = (None, None);
+        for base in self.failover_order() {
             // An error from a node is more informative than a later connection failure.
-            match self.try_node(base, ask, &send)? {
+            match self.try_node(base, req, &send)? {
                 NodeAttempt::Done(reply) => return Ok(reply),
-                NodeAttempt::Elsewhere(error) if error.exit == ExitCodes::Refused => {
-                    answered.get_or_insert(error);
+                NodeAttempt::Retryable(error) if error.exit == ExitCodes::Rejected => {
+                    rejection.get_or_insert(error);
                 }
-                NodeAttempt::Elsewhere(error) => last = Some(error),
+                NodeAttempt::Retryable(error) => last = Some(error),
                 NodeAttempt::Untrusted(error) => {
-                    answered.get_or_insert(error);
+                    rejection.get_or_insert(error);
                 }
             }
         }
-        Err(match (answered, last) {
+        Err(match (rejection, last) {
             (Some(error), _) => error,
             (None, Some(error)) => CliError::new(error.exit, format!("{error}; {}", self.hint)),
             (None, None) => CliError::new(ExitCodes::Unreachable, "the cluster has no nodes"),
@@ -148,7 +152,7 @@ impl ClusterClient {
     }
 
     /// Returns an explanation if `error` means that the node's certificate failed verification.
-    fn untrusted(&self, base: &str, error: &ureq::Error) -> Option<CliError> {
+    fn untrusted_error(&self, base: &str, error: &ureq::Error) -> Option<CliError> {
         let ca = self.ca.as_ref().filter(|_| is_untrusted(error))?.display();
         let message = format!(
             "the certificate of {base} is not signed by the CA in {ca} ({error}): the node \
@@ -161,34 +165,34 @@ impl ClusterClient {
     fn try_node<T>(
         &self,
         base: &str,
-        ask: &ClientRequest<'_>,
-        send: impl Fn(&str) -> NodeAnswer<T>,
+        req: &ClientRequest<'_>,
+        send: impl Fn(&str) -> NodeExchangeResult<T>,
     ) -> CliResult<NodeAttempt<T>> {
-        if let Err(error) = self.check_whose(base, ANSWER) {
-            return Ok(NodeAttempt::Elsewhere(error));
+        if let Err(error) = self.verify_cluster(base, RESPONSE_TIMEOUT) {
+            return Ok(NodeAttempt::Retryable(error));
         }
         match send(base) {
             Ok(Ok(reply)) => Ok(NodeAttempt::Done(reply)),
             Ok(Err((status, body))) => {
-                let error = error_of(status, &body);
-                let answered = CliError::answered(&error);
+                let error = parse_error_body(status, &body);
+                let rejection = CliError::from_response(&error);
                 match status == 503 && error.call.is_none() {
-                    true => Ok(NodeAttempt::Elsewhere(answered)),
-                    false => Err(answered),
+                    true => Ok(NodeAttempt::Retryable(rejection)),
+                    false => Err(rejection),
                 }
             }
             Err(error) => {
-                if let Some(error) = self.untrusted(base, &error) {
+                if let Some(error) = self.untrusted_error(base, &error) {
                     return Ok(NodeAttempt::Untrusted(error));
                 }
-                let silent = silent(base, &error);
+                let failure = transport_error(base, &error);
                 // Every method except POST is idempotent.
-                if not_sent(&error) || ask.method != "POST" {
-                    return Ok(NodeAttempt::Elsewhere(silent));
+                if is_unsent(&error) || req.method != "POST" {
+                    return Ok(NodeAttempt::Retryable(failure));
                 }
                 // If the node is still running, it cancels the call of a disconnected client.
-                let message = format!("{silent}; the call may have started, see `faasm ps`");
-                Err(CliError::new(silent.exit, message))
+                let message = format!("{failure}; the call may have started, see `faasm ps`");
+                Err(CliError::new(failure.exit, message))
             }
         }
     }
@@ -197,9 +201,9 @@ impl ClusterClient {
     pub(super) fn send(
         &self,
         base: &str,
-        ask: &ClientRequest<'_>,
+        req: &ClientRequest<'_>,
     ) -> Result<ClientReply, ureq::Error> {
-        let (head, mut body) = self.run(base, ask, TRANSFER)?.into_parts();
+        let (head, mut body) = self.run(base, req, BODY_TIMEOUT)?.into_parts();
         let length = body.content_length().unwrap_or(0);
         let mut reader = body.with_config().limit(MAX_BODY).reader();
         let mut body = Vec::new();
@@ -211,31 +215,33 @@ impl ClusterClient {
     }
 
     /// Builds the method, URL and headers of a request to one node.
-    pub(super) fn head(&self, base: &str, ask: &ClientRequest<'_>) -> http::request::Builder {
+    pub(super) fn head(&self, base: &str, req: &ClientRequest<'_>) -> http::request::Builder {
         let mut head =
-            http::Request::builder().method(ask.method).uri(format!("{base}{}", ask.path));
-        if let Some(token) = self.token.as_ref().filter(|_| !OPEN.contains(&ask.path.as_str())) {
+            http::Request::builder().method(req.method).uri(format!("{base}{}", req.path));
+        if let Some(token) =
+            self.token.as_ref().filter(|_| !PUBLIC_PATHS.contains(&req.path.as_str()))
+        {
             head = head.header("authorization", format!("Bearer {token}"));
         }
-        ask.headers.iter().fold(head, |head, (name, value)| head.header(*name, value.as_bytes()))
+        req.headers.iter().fold(head, |head, (name, value)| head.header(*name, value.as_bytes()))
     }
 
     /// Sends a request to one node. `body_timeout` limits the time to read the response body.
     fn run(
         &self,
         base: &str,
-        ask: &ClientRequest<'_>,
-        reading: Duration,
+        req: &ClientRequest<'_>,
+        body_timeout: Duration,
     ) -> Result<IncomingReply, ureq::Error> {
-        let (head, length) = (self.head(base, ask), ask.body.len() as u64);
+        let (head, length) = (self.head(base, req), req.body.len() as u64);
         if length < LARGE_BODY {
-            let _waiting = self.waiting(base);
-            return self.exchange(head.body(ask.body)?, ask.timeout, reading);
+            let _waiting = self.show_waiting(base);
+            return self.exchange(head.body(req.body)?, req.timeout, body_timeout);
         }
         let head = head.header("expect", "100-continue").header("content-length", length);
-        let mut body = Progress::bytes("sending", length).reader(ask.body);
+        let mut body = Progress::bytes("sending", length).reader(req.body);
         let request = head.body(SendBody::from_reader(&mut body))?;
-        self.exchange(request, ask.timeout, reading)
+        self.exchange(request, req.timeout, body_timeout)
     }
 
     /// Asks one node whether it is ready. The statuses 200 and 503 have the same body.
@@ -246,43 +252,43 @@ impl ClusterClient {
 
     /// Shows a spinner while waiting for a node or a leader election, unless another indicator is
     /// active.
-    pub(super) fn waiting(&self, base: &str) -> Option<Progress> {
+    pub(super) fn show_waiting(&self, base: &str) -> Option<Progress> {
         let text = format!("waiting for {base}");
         let client = self.clone();
         let base = base.to_owned();
-        let look = move || {
-            let view = client.readiness(&base, CONNECT)?;
+        let poll = move || {
+            let view = client.readiness(&base, CONNECT_TIMEOUT)?;
             let what = if view.leader.is_some() { &base } else { "a leader election" };
             Some(format!("waiting for {what}"))
         };
-        progress::is_idle().then(|| Progress::watched(text, look))
+        progress::is_idle().then(|| Progress::polled(text, poll))
     }
 
     fn exchange(
         &self,
         request: http::Request<impl ureq::AsSendBody>,
-        within: Duration,
-        reading: Duration,
+        response_timeout: Duration,
+        body_timeout: Duration,
     ) -> Result<IncomingReply, ureq::Error> {
         let request = self
             .agent
             .configure_request(request)
-            .timeout_recv_response(Some(within))
-            .timeout_recv_body(Some(reading))
+            .timeout_recv_response(Some(response_timeout))
+            .timeout_recv_body(Some(body_timeout))
             .allow_non_standard_methods(true)
             .build();
         self.agent.run(request)
     }
 }
 
-fn check_length(ask: &ClientRequest<'_>) -> CliResult<()> {
-    if ask.path.len() < MAX_URI {
+fn check_length(req: &ClientRequest<'_>) -> CliResult<()> {
+    if req.path.len() < MAX_URI {
         return Ok(());
     }
     let message = format!(
         "the names, options and arguments total {} bytes, but must be less than {MAX_URI}; pass \
          larger data with --input",
-        ask.path.len()
+        req.path.len()
     );
     Err(CliError::new(ExitCodes::Usage, message))
 }
@@ -295,9 +301,9 @@ pub fn agent(tls: TlsConfig) -> Agent {
         .tls_config(tls)
         .proxy(None)
         .max_redirects(0)
-        .timeout_connect(Some(CONNECT))
-        .timeout_send_body(Some(TRANSFER))
-        .timeout_recv_body(Some(TRANSFER))
+        .timeout_connect(Some(CONNECT_TIMEOUT))
+        .timeout_send_body(Some(BODY_TIMEOUT))
+        .timeout_recv_body(Some(BODY_TIMEOUT))
         .user_agent(concat!("faasm/", env!("CARGO_PKG_VERSION")))
         .build()
         .new_agent()
@@ -311,7 +317,7 @@ fn is_untrusted(error: &ureq::Error) -> bool {
 }
 
 /// Converts a transport failure.
-pub fn silent(base: &str, error: &ureq::Error) -> CliError {
+pub fn transport_error(base: &str, error: &ureq::Error) -> CliError {
     let exit = match error {
         ureq::Error::Timeout(ureq::Timeout::RecvResponse) => ExitCodes::TimedOut,
         _ => ExitCodes::Unreachable,
@@ -320,7 +326,7 @@ pub fn silent(base: &str, error: &ureq::Error) -> CliError {
 }
 
 /// Whether the request certainly did not reach the node.
-pub fn not_sent(error: &ureq::Error) -> bool {
+pub fn is_unsent(error: &ureq::Error) -> bool {
     match error {
         ureq::Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,
         ureq::Error::Timeout(timeout) => {
@@ -333,7 +339,7 @@ pub fn not_sent(error: &ureq::Error) -> bool {
 
 /// Parses an error response. If it is not from a faasm node, uses the status and the start of the
 /// body.
-pub fn error_of(status: u16, body: &[u8]) -> ErrorView {
+pub fn parse_error_body(status: u16, body: &[u8]) -> ErrorView {
     serde_json::from_slice::<ErrorBody>(body).map(|body| body.error).unwrap_or_else(|_| {
         let text = String::from_utf8_lossy(body);
         let text: String = text.chars().take(200).collect();

@@ -49,8 +49,8 @@ impl ClusterClient {
         label: &str,
         expires: Option<Duration>,
     ) -> CliResult<NewTokenView> {
-        let ask = request("POST", format!("/v1/users/{user}/tokens"));
-        self.json(ask.param("label", [label]).duration("expires", expires))
+        let req = request("POST", format!("/v1/users/{user}/tokens"));
+        self.json(req.param("label", [label]).duration("expires", expires))
     }
 
     pub fn revoke_token(&self, user: &Name, id: &str) -> CliResult<DeletedView> {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use super::layout::ClusterDirectory;
-use super::process::{RunningProcess, StartedProcess};
+use super::process::{ProcessIdentity, RunningProcess};
 use super::status;
 use crate::cli::exit::CliError;
 use crate::cli::node::{STOP_GRACE, STOP_MARGIN};
@@ -15,15 +15,15 @@ use crate::cli::{GlobalArgs, out};
 use crate::id::NodeId;
 
 /// How long a node gets to stop before it is killed: its own shutdown limit plus a margin.
-const GRACE: Duration =
+const STOP_TIMEOUT: Duration =
     STOP_GRACE.saturating_add(STOP_MARGIN).saturating_add(Duration::from_secs(2));
 /// How long to wait for a killed process to exit.
-const KILLED: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The outcome of stopping a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum NodeEnd {
+pub enum NodeStopOutcome {
     /// It was not running.
     Down,
     /// It exited after SIGTERM.
@@ -36,8 +36,8 @@ pub enum NodeEnd {
     Foreign,
 }
 
-impl NodeEnd {
-    fn name(self) -> &'static str {
+impl NodeStopOutcome {
+    fn label(self) -> &'static str {
         match self {
             Self::Down => "not running",
             Self::Stopped => "stopped",
@@ -52,7 +52,7 @@ impl NodeEnd {
 struct DownView {
     node: String,
     pid: Option<i32>,
-    end: NodeEnd,
+    end: NodeStopOutcome,
 }
 
 /// Stops all nodes and keeps their data.
@@ -62,34 +62,36 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
     let ids: Vec<NodeId> = config.nodes.iter().map(|node| NodeId(node.id)).collect();
     let running: Vec<Option<RunningProcess>> = ids
         .iter()
-        .map(|id| StartedProcess::read(&layout.pid(*id)).and_then(|process| process.running()))
+        .map(|id| {
+            ProcessIdentity::read(&layout.pid_file(*id)).and_then(|process| process.running())
+        })
         .collect();
     let progress = Progress::step("stopping the nodes; running calls have 10 s to complete");
-    let mut ends = stop(&running, GRACE);
-    for (node, end) in config.nodes.iter().zip(&mut ends) {
-        if *end == NodeEnd::Down && status::look(layout, &config, node, None).up {
-            *end = NodeEnd::Foreign;
+    let mut outcomes = stop(&running, STOP_TIMEOUT);
+    for (node, end) in config.nodes.iter().zip(&mut outcomes) {
+        if *end == NodeStopOutcome::Down && status::inspect_node(layout, &config, node, None).up {
+            *end = NodeStopOutcome::Foreign;
         }
     }
     drop(progress);
     let mut views = Vec::new();
-    for ((id, running), end) in ids.iter().zip(&running).zip(ends) {
-        if end != NodeEnd::Stuck {
-            forget(layout, *id)?;
+    for ((id, running), end) in ids.iter().zip(&running).zip(outcomes) {
+        if end != NodeStopOutcome::Stuck {
+            remove_pid_file(layout, *id)?;
         }
         let pid = running.as_ref().map(|running| running.pid);
         views.push(DownView { node: id.to_string(), pid, end });
     }
     let dir = layout.root().display();
     out::report(globals, &views, format!("{}\n\nThe data remains in {dir}.", table(&views)))?;
-    if let Some(view) = views.iter().find(|view| view.end == NodeEnd::Foreign) {
+    if let Some(view) = views.iter().find(|view| view.end == NodeStopOutcome::Foreign) {
         return Err(CliError::local(format!(
             "node {} was not started by `faasm cluster`; stop its `faasm node` process \
              directly",
             view.node
         )));
     }
-    match views.iter().find(|view| view.end == NodeEnd::Stuck) {
+    match views.iter().find(|view| view.end == NodeStopOutcome::Stuck) {
         None => Ok(()),
         Some(view) => {
             Err(CliError::local(format!("node {} did not exit after SIGKILL", view.node)))
@@ -99,32 +101,32 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
 
 /// Sends SIGTERM to all processes, then SIGKILL to those that are still running after `grace`.
 /// Returns the outcome for each.
-pub fn stop(running: &[Option<RunningProcess>], grace: Duration) -> Vec<NodeEnd> {
+pub fn stop(running: &[Option<RunningProcess>], grace: Duration) -> Vec<NodeStopOutcome> {
     running.iter().flatten().for_each(RunningProcess::terminate);
     let deadline = Instant::now() + grace;
-    let asked = |running: &Option<RunningProcess>| match running {
-        None => NodeEnd::Down,
-        Some(running) if running.wait_until(deadline) => NodeEnd::Stopped,
+    let await_or_kill = |running: &Option<RunningProcess>| match running {
+        None => NodeStopOutcome::Down,
+        Some(running) if running.wait_until(deadline) => NodeStopOutcome::Stopped,
         Some(running) => {
             running.kill();
-            NodeEnd::Killed
+            NodeStopOutcome::Killed
         }
     };
-    let mut ends: Vec<NodeEnd> = running.iter().map(asked).collect();
-    let deadline = Instant::now() + KILLED;
-    for (running, end) in running.iter().zip(&mut ends) {
-        if let (Some(running), NodeEnd::Killed) = (running, *end)
+    let mut outcomes: Vec<NodeStopOutcome> = running.iter().map(await_or_kill).collect();
+    let deadline = Instant::now() + KILL_TIMEOUT;
+    for (running, end) in running.iter().zip(&mut outcomes) {
+        if let (Some(running), NodeStopOutcome::Killed) = (running, *end)
             && !running.wait_until(deadline)
         {
-            *end = NodeEnd::Stuck;
+            *end = NodeStopOutcome::Stuck;
         }
     }
-    ends
+    outcomes
 }
 
 /// Removes a node's pid file.
-pub fn forget(layout: &ClusterDirectory, id: NodeId) -> Result<(), CliError> {
-    let path = layout.pid(id);
+pub fn remove_pid_file(layout: &ClusterDirectory, id: NodeId) -> Result<(), CliError> {
+    let path = layout.pid_file(id);
     match std::fs::remove_file(&path) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(CliError::file(&path, &error))
@@ -136,7 +138,7 @@ pub fn forget(layout: &ClusterDirectory, id: NodeId) -> Result<(), CliError> {
 fn table(views: &[DownView]) -> TextTable {
     let mut table = TextTable::new(&["NODE", "PID", "RESULT"]);
     for view in views {
-        table.row([view.node.clone(), or_dash(view.pid), view.end.name().to_owned()]);
+        table.row([view.node.clone(), or_dash(view.pid), view.end.label().to_owned()]);
     }
     table
 }
@@ -153,17 +155,20 @@ mod tests {
         // The first byte shows that the script is running and has installed its traps.
         let mut out = child.stdout.take().unwrap();
         std::io::Read::read_exact(&mut out, &mut [0]).unwrap();
-        let running = StartedProcess::of(child.id()).unwrap().running();
+        let running = ProcessIdentity::from_pid(child.id()).unwrap().running();
         (child, running)
     }
 
     #[test]
-    fn processes_are_asked_and_then_killed() {
-        let (mut polite, first) = start("echo; exec sleep 60");
-        let (mut deaf, second) = start("trap '' TERM; echo; while :; do sleep 60; done");
-        let ends = stop(&[first, None, second], Duration::from_millis(500));
-        assert_eq!(ends, [NodeEnd::Stopped, NodeEnd::Down, NodeEnd::Killed]);
-        polite.wait().unwrap();
-        deaf.wait().unwrap();
+    fn processes_get_sigterm_and_then_sigkill() {
+        let (mut cooperative, first) = start("echo; exec sleep 60");
+        let (mut ignoring, second) = start("trap '' TERM; echo; while :; do sleep 60; done");
+        let outcomes = stop(&[first, None, second], Duration::from_millis(500));
+        assert_eq!(
+            outcomes,
+            [NodeStopOutcome::Stopped, NodeStopOutcome::Down, NodeStopOutcome::Killed]
+        );
+        cooperative.wait().unwrap();
+        ignoring.wait().unwrap();
     }
 }

@@ -9,7 +9,7 @@ use crate::cli::exit::CliError;
 
 /// Receives the signals that arrive after its creation.
 pub struct InterruptSignal {
-    heard: Receiver<()>,
+    received: Receiver<()>,
 }
 
 impl InterruptSignal {
@@ -20,10 +20,10 @@ impl InterruptSignal {
             tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
         let (mut terminate, mut interrupt) = {
             let _inside = runtime.enter();
-            let hear = |kind| signal(kind).map_err(failed);
-            (hear(SignalKind::terminate())?, hear(SignalKind::interrupt())?)
+            let listen = |kind| signal(kind).map_err(failed);
+            (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?)
         };
-        let (tell, heard) = sync_channel(1);
+        let (sender, received) = sync_channel(1);
         std::thread::spawn(move || {
             runtime.block_on(async {
                 tokio::select! {
@@ -32,13 +32,13 @@ impl InterruptSignal {
                 }
             });
             // The receiver is gone once the command has finished.
-            let _told = tell.send(()).is_ok();
+            let _sent = sender.send(()).is_ok();
         });
-        Ok(Self { heard })
+        Ok(Self { received })
     }
 
     /// Waits up to `time` for a signal, and returns whether one arrived.
     pub fn wait(&self, time: Duration) -> bool {
-        !matches!(self.heard.recv_timeout(time), Err(RecvTimeoutError::Timeout))
+        !matches!(self.received.recv_timeout(time), Err(RecvTimeoutError::Timeout))
     }
 }

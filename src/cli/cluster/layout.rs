@@ -21,12 +21,12 @@ use rustix::fs::{FlockOperation, flock};
 
 use crate::cli::exit::CliError;
 use crate::cli::hint::quote;
-use crate::cli::node::REMOVED;
+use crate::cli::node::REMOVED_MARKER;
 use crate::config::{ClusterConfig, NodeAddress, NodeOptions, certs_dir};
 use crate::id::NodeId;
 
 /// The entries that an interrupted `cluster up` can leave behind before it writes `cluster.toml`.
-const UNFINISHED: [&str; 7] =
+const LEFTOVER_ENTRIES: [&str; 7] =
     ["ca", "lock", "options.toml", "options.part", "cluster.part", "admin.token", "admin.new"];
 
 /// The directory of a local cluster.
@@ -72,7 +72,7 @@ impl ClusterDirectory {
     }
 
     /// The URL of a node's HTTP API.
-    pub fn base(&self, node: &NodeAddress) -> String {
+    pub fn base_url(&self, node: &NodeAddress) -> String {
         let forced = || NodeOptions::load(&self.options()).is_ok_and(|options| options.gateway.tls);
         let tls = !node.http.ip().is_loopback() || forced();
         format!("{}://{}", if tls { "https" } else { "http" }, node.http)
@@ -84,13 +84,13 @@ impl ClusterDirectory {
     }
 
     /// Whether the directory holds a cluster that `faasm cluster up` created.
-    pub fn is_made_by_up(&self) -> bool {
+    pub fn is_local_cluster(&self) -> bool {
         self.config().exists() && self.root.join("lock").exists() && self.ca().exists()
     }
 
     /// Whether the node has recorded its removal from the cluster.
     pub fn is_removed(&self, node: NodeId) -> bool {
-        self.node(node).join(REMOVED).exists()
+        self.node(node).join(REMOVED_MARKER).exists()
     }
 
     pub fn certs(&self, node: NodeId) -> PathBuf {
@@ -101,7 +101,7 @@ impl ClusterDirectory {
         self.node(node).join("node.log")
     }
 
-    pub fn pid(&self, node: NodeId) -> PathBuf {
+    pub fn pid_file(&self, node: NodeId) -> PathBuf {
         self.node(node).join("node.pid")
     }
 
@@ -133,11 +133,11 @@ impl ClusterDirectory {
 
     /// Whether the directory holds anything other than the leftovers of an interrupted
     /// `cluster up`.
-    pub fn has_strangers(&self) -> Result<bool, CliError> {
+    pub fn has_unrelated_files(&self) -> Result<bool, CliError> {
         let failed = |error| CliError::file(&self.root, &error);
         for entry in std::fs::read_dir(&self.root).map_err(failed)? {
             let name = entry.map_err(failed)?.file_name();
-            if !UNFINISHED.iter().any(|ours| name == *ours) {
+            if !LEFTOVER_ENTRIES.iter().any(|ours| name == *ours) {
                 return Ok(true);
             }
         }
@@ -168,8 +168,8 @@ mod tests {
         assert!(layout.lock().unwrap_err().message.contains("another"));
         drop(first);
         assert!(layout.lock().is_ok());
-        assert!(!layout.has_strangers().unwrap());
+        assert!(!layout.has_unrelated_files().unwrap());
         std::fs::write(dir.path().join("thesis.tex"), "").unwrap();
-        assert!(layout.has_strangers().unwrap());
+        assert!(layout.has_unrelated_files().unwrap());
     }
 }

@@ -3,20 +3,20 @@
 //! | file | responsibility |
 //! |---|---|
 //! | [`layout`] | paths in the cluster's data directory |
-//! | [`lone`] | the behavior in the data directory of a standalone node |
-//! | [`make`] | creating a cluster: addresses, CA, cluster file |
+//! | [`standalone`] | the behavior in the data directory of a standalone node |
+//! | [`create`] | creating a cluster: addresses, CA, cluster file |
 //! | [`process`] | identifying processes despite pid reuse |
-//! | [`taken`] | finding the process that occupies a node's address |
+//! | [`port_conflict`] | finding the process that occupies a node's address |
 //! | [`up`], [`down`], [`status`] | the commands |
 
+pub mod create;
 mod down;
 pub mod interrupt;
 pub mod layout;
-pub mod lone;
-pub mod make;
+mod port_conflict;
 mod process;
+pub mod standalone;
 mod status;
-mod taken;
 mod up;
 
 use clap::{Args, Subcommand};
@@ -71,7 +71,7 @@ pub fn run(globals: &GlobalArgs, args: ClusterArgs) -> Result<(), CliError> {
              {url}"
         ));
     }
-    if let Some(node) = lone::LoneNode::find(&layout)? {
+    if let Some(node) = standalone::StandaloneNode::find(&layout)? {
         return match args.command {
             ClusterCommand::Status => node.status(globals),
             _ => Err(CliError::local(node.describe())),

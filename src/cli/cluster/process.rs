@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use super::make::write_whole;
+use super::create::write_atomically;
 use crate::cli::exit::CliError;
 
 /// The identity of a process, which may have exited since.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StartedProcess {
+pub struct ProcessIdentity {
     pid: i32,
     /// In clock ticks since boot.
     start: u64,
@@ -28,9 +28,9 @@ pub struct RunningProcess {
     fd: OwnedFd,
 }
 
-impl StartedProcess {
+impl ProcessIdentity {
     /// Identifies the process that currently has this pid; `None` if it has exited.
-    pub fn of(pid: u32) -> Option<Self> {
+    pub fn from_pid(pid: u32) -> Option<Self> {
         let pid = i32::try_from(pid).ok()?;
         Some(Self { pid, start: start_time(pid)?, boot: boot()? })
     }
@@ -47,13 +47,13 @@ impl StartedProcess {
     /// Writes a pid file.
     pub fn write(&self, path: &Path) -> Result<(), CliError> {
         let line = format!("{} {} {}\n", self.pid, self.start, self.boot);
-        write_whole(path, line.as_bytes())
+        write_atomically(path, line.as_bytes())
     }
 
     /// Waits until the process has released its resources, and returns whether it did so before
     /// `deadline`. A killed process keeps its ports until its last thread has exited and its memory
     /// is unmapped, which is later than it appears to stop running.
-    pub fn wait_gone(&self, deadline: Instant) -> bool {
+    pub fn wait_released(&self, deadline: Instant) -> bool {
         let fd = Pid::from_raw(self.pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
         // Checked after opening the pidfd, as in `running`.
         let same = stat(self.pid).is_some_and(|stat| stat.start == self.start)
@@ -75,10 +75,10 @@ impl StartedProcess {
 
 impl RunningProcess {
     /// Finds the `faasm node` process that uses this data directory, regardless of who started it.
-    pub fn node_in(dir: &Path) -> Option<Self> {
+    pub fn find_node(dir: &Path) -> Option<Self> {
         let dir = dir.canonicalize().ok()?;
         std::fs::read_dir("/proc").ok()?.flatten().find_map(|entry| {
-            let process = StartedProcess::of(entry.file_name().to_str()?.parse().ok()?)?;
+            let process = ProcessIdentity::from_pid(entry.file_name().to_str()?.parse().ok()?)?;
             let line = std::fs::read(entry.path().join("cmdline")).ok()?;
             line.split(|byte| *byte == 0).find(|word| word == b"node")?;
             // Unlike a wrapper such as `sudo` or `timeout`, the node has its Raft log open.
@@ -129,14 +129,14 @@ fn timespec(time: Duration) -> Timespec {
 #[derive(Debug, PartialEq, Eq)]
 struct ProcessStat {
     /// Whether the main thread has exited, even if it has not been reaped yet.
-    ended: bool,
+    exited: bool,
     /// In clock ticks since boot.
     start: u64,
 }
 
 /// The start time of a process; `None` if it has exited, including zombies.
 fn start_time(pid: i32) -> Option<u64> {
-    stat(pid).filter(|stat| !stat.ended).map(|stat| stat.start)
+    stat(pid).filter(|stat| !stat.exited).map(|stat| stat.start)
 }
 
 fn stat(pid: i32) -> Option<ProcessStat> {
@@ -146,9 +146,9 @@ fn stat(pid: i32) -> Option<ProcessStat> {
 /// Parses `/proc/PID/stat`. The command name is in parentheses and may contain any character.
 fn parse_stat(stat: &str) -> Option<ProcessStat> {
     let mut fields = stat.get(stat.rfind(')')? + 1..)?.split_whitespace();
-    let ended = matches!(fields.next()?, "Z" | "X");
+    let exited = matches!(fields.next()?, "Z" | "X");
     // The start time is field 22, and 3 fields have been consumed.
-    Some(ProcessStat { ended, start: fields.nth(18)?.parse().ok()? })
+    Some(ProcessStat { exited, start: fields.nth(18)?.parse().ok()? })
 }
 
 fn boot() -> Option<String> {
@@ -167,11 +167,11 @@ mod tests {
         let tail = "1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 4711 20";
         assert_eq!(
             parse_stat(&format!("7 (a b) c) S {tail}")),
-            Some(ProcessStat { ended: false, start: 4711 })
+            Some(ProcessStat { exited: false, start: 4711 })
         );
         assert_eq!(
             parse_stat(&format!("7 (faasm) Z {tail}")),
-            Some(ProcessStat { ended: true, start: 4711 })
+            Some(ProcessStat { exited: true, start: 4711 })
         );
         assert_eq!(parse_stat("7 (faasm"), None);
         assert_eq!(parse_stat("7 (faasm) S 1 2"), None);
@@ -182,20 +182,20 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("node.pid");
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
-        let process = StartedProcess::of(child.id()).unwrap();
+        let process = ProcessIdentity::from_pid(child.id()).unwrap();
         process.write(&file).unwrap();
-        assert_eq!(StartedProcess::read(&file), Some(process.clone()));
+        assert_eq!(ProcessIdentity::read(&file), Some(process.clone()));
         let running = process.running().unwrap();
-        let recycled = StartedProcess { start: process.start + 1, ..process.clone() };
+        let recycled = ProcessIdentity { start: process.start + 1, ..process.clone() };
         assert!(recycled.running().is_none(), "another start time is another process");
-        let rebooted = StartedProcess { boot: "other".into(), ..process.clone() };
+        let rebooted = ProcessIdentity { boot: "other".into(), ..process.clone() };
         assert!(rebooted.running().is_none(), "another boot is another process");
-        assert!(!running.wait_until(Instant::now()) && !process.wait_gone(Instant::now()));
-        assert!(recycled.wait_gone(Instant::now()), "another process is not waited for");
+        assert!(!running.wait_until(Instant::now()) && !process.wait_released(Instant::now()));
+        assert!(recycled.wait_released(Instant::now()), "another process is not waited for");
         running.terminate();
         assert!(running.wait_until(Instant::now() + Duration::from_secs(10)));
         assert!(process.running().is_none(), "a zombie does not run");
-        assert!(process.wait_gone(Instant::now()), "nor does it hold anything");
+        assert!(process.wait_released(Instant::now()), "nor does it hold anything");
         child.wait().unwrap();
         assert!(process.running().is_none());
         running.kill();
@@ -205,10 +205,10 @@ mod tests {
     fn a_broken_pid_file_names_no_process() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("node.pid");
-        assert_eq!(StartedProcess::read(&file), None);
+        assert_eq!(ProcessIdentity::read(&file), None);
         for text in ["", "x y z", "1", "1 2", "99999999999 2 x"] {
             std::fs::write(&file, text).unwrap();
-            assert_eq!(StartedProcess::read(&file), None, "{text:?}");
+            assert_eq!(ProcessIdentity::read(&file), None, "{text:?}");
         }
     }
 }

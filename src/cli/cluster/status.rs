@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::layout::ClusterDirectory;
-use super::process::StartedProcess;
+use super::process::ProcessIdentity;
 use crate::api::calls::ReadyView;
 use crate::cli::client::ClusterClient;
 use crate::cli::credentials::ClientCredentials;
@@ -15,7 +15,7 @@ use crate::cli::{GlobalArgs, hint, out};
 use crate::config::{ClusterConfig, NodeAddress};
 use crate::id::NodeId;
 
-const PROBE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LocalNodeStatus {
@@ -53,7 +53,7 @@ impl LocalNodeStatus {
 /// Prints the status of each node, and fails unless all are ready.
 pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliError> {
     let config = layout.load()?;
-    let nodes = all(layout, &config);
+    let nodes = inspect_all(layout, &config);
     print(globals, layout, &config, &nodes)?;
     if nodes.iter().all(LocalNodeStatus::is_settled) {
         return Ok(());
@@ -69,12 +69,12 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
     Err(CliError::new(ExitCodes::Unreachable, message))
 }
 
-pub fn all(layout: &ClusterDirectory, config: &ClusterConfig) -> Vec<LocalNodeStatus> {
-    let one = |node: &NodeAddress| {
-        let started = StartedProcess::read(&layout.pid(NodeId(node.id)));
-        look(layout, config, node, started.and_then(|process| Some(process.running()?.pid)))
+pub fn inspect_all(layout: &ClusterDirectory, config: &ClusterConfig) -> Vec<LocalNodeStatus> {
+    let inspect = |node: &NodeAddress| {
+        let started = ProcessIdentity::read(&layout.pid_file(NodeId(node.id)));
+        inspect_node(layout, config, node, started.and_then(|process| Some(process.running()?.pid)))
     };
-    config.nodes.iter().map(one).collect()
+    config.nodes.iter().map(inspect).collect()
 }
 
 /// Prints a table, or JSON.
@@ -93,23 +93,24 @@ pub fn print(
 }
 
 /// Probes a node even if no process is known, because it may have been started by other means.
-pub fn look(
+pub fn inspect_node(
     layout: &ClusterDirectory,
     config: &ClusterConfig,
     node: &NodeAddress,
     pid: Option<i32>,
 ) -> LocalNodeStatus {
     let id = NodeId(node.id);
-    let said = probe(layout, config, node).filter(|said| said.node == id.to_string());
+    let readiness =
+        probe(layout, config, node).filter(|readiness| readiness.node == id.to_string());
     LocalNodeStatus {
         node: id.to_string(),
         pid,
-        up: pid.is_some() || said.is_some(),
-        ready: said.as_ref().is_some_and(|said| said.ready),
+        up: pid.is_some() || readiness.is_some(),
+        ready: readiness.as_ref().is_some_and(|readiness| readiness.ready),
         removed: layout.is_removed(id),
-        leader: said.is_some_and(|said| said.leader == Some(id.to_string())),
+        leader: readiness.is_some_and(|readiness| readiness.leader == Some(id.to_string())),
         http: node.http.to_string(),
-        url: layout.base(node),
+        url: layout.base_url(node),
         quic: node.quic.to_string(),
     }
 }
@@ -120,13 +121,13 @@ fn probe(
     config: &ClusterConfig,
     node: &NodeAddress,
 ) -> Option<ReadyView> {
-    let base = layout.base(node);
+    let base = layout.base_url(node);
     // Readiness needs no token.
     let known = ClientCredentials::default().or_local(layout).ok()?;
-    let client = ClusterClient::of_url(&base, ClientCredentials { token: None, ..known }).ok()?;
-    let client = client.only_of(config.cluster_id());
-    client.check_whose(&base, PROBE).ok()?;
-    client.readiness(&base, PROBE)
+    let client = ClusterClient::from_url(&base, ClientCredentials { token: None, ..known }).ok()?;
+    let client = client.restrict_to(config.cluster_id());
+    client.verify_cluster(&base, PROBE_TIMEOUT).ok()?;
+    client.readiness(&base, PROBE_TIMEOUT)
 }
 
 fn table(nodes: &[LocalNodeStatus]) -> TextTable {
@@ -152,15 +153,16 @@ fn table(nodes: &[LocalNodeStatus]) -> TextTable {
 
 #[cfg(test)]
 mod tests {
-    use super::super::make::{NewClusterSpec, make};
+    use super::super::create::{NewClusterSpec, create_cluster};
     use super::*;
 
     #[test]
     fn nodes_that_never_ran_are_down() {
         let dir = tempfile::tempdir().unwrap();
         let layout = ClusterDirectory::new(dir.path());
-        let config = make(&layout, &NewClusterSpec { name: "t", nodes: 2, config: None }).unwrap();
-        let nodes = all(&layout, &config);
+        let config =
+            create_cluster(&layout, &NewClusterSpec { name: "t", nodes: 2, config: None }).unwrap();
+        let nodes = inspect_all(&layout, &config);
         assert!(nodes.iter().all(|node| !node.up && !node.ready && node.pid.is_none()));
         let text = table(&nodes).to_string();
         assert!(text.contains("n2    down   -    no     no      http://127.0.0.1:"), "{text}");

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::down::{self, forget};
+use super::create::{self, NewClusterSpec};
+use super::down::{self, remove_pid_file};
 use super::interrupt::InterruptSignal;
 use super::layout::ClusterDirectory;
-use super::make::{self, NewClusterSpec};
-use super::process::{RunningProcess, StartedProcess};
-use super::{status, taken};
+use super::process::{ProcessIdentity, RunningProcess};
+use super::{port_conflict, status};
 use crate::cli::exit::CliError;
 use crate::cli::progress::Progress;
 use crate::cli::{GlobalArgs, hint, out};
@@ -23,18 +23,18 @@ use crate::telemetry::LogFormat;
 
 /// The smallest cluster that tolerates a node failure.
 const DEFAULT_NODES: usize = 3;
-const READY: Duration = Duration::from_secs(60);
-const LOOK: Duration = Duration::from_millis(50);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to wait for a killed node to release its resources; it has to unmap all its instances.
-const ENDING: Duration = Duration::from_secs(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long nodes get to stop after a failed start.
-const GIVE_UP: Duration = Duration::from_secs(5);
+const ABORT_GRACE: Duration = Duration::from_secs(5);
 /// The number of log lines shown in an error.
 const TAIL_LINES: usize = 20;
 /// The number of bytes read to find those lines.
 const TAIL_BYTES: u64 = 16 << 10;
 /// A disk with less free space counts as full, because a node writes more than this at startup.
-const FULL: u64 = 1 << 20;
+const MIN_FREE_BYTES: u64 = 1 << 20;
 
 /// Arguments of `faasm cluster up`.
 #[derive(Debug, Args)]
@@ -74,7 +74,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
     if let Err(error) = crate::node::make_private(root) {
         out::note(format_args!("faasm: warning: {error}"));
     }
-    let before = status::all(layout, &config);
+    let before = status::inspect_all(layout, &config);
     if (args.options.is_some() || args.otlp.is_some()) && before.iter().any(|node| node.up) {
         out::note(
             "faasm: warning: running nodes keep their current settings until `faasm cluster down`",
@@ -95,7 +95,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
             if globals.json { Ok(()) } else { out::line(next_steps()) }
         }
         Err(error) => {
-            give_up(layout, started);
+            stop_started(layout, started);
             Err(error)
         }
     }
@@ -105,20 +105,20 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
 fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> Result<ClusterConfig, CliError> {
     let (nodes, file) = (args.nodes.map(usize::from), args.config.as_deref());
     if let Some(options) = &args.options {
-        make::keep_options(layout, options)?;
+        create::save_options(layout, options)?;
     }
     if let Some(collector) = &args.otlp {
-        make::keep_collector(layout, collector)?;
+        create::save_collector(layout, collector)?;
     }
     let config = if layout.config().exists() {
         let config = layout.load()?;
-        make::check_fits(layout, &config, nodes, file)?;
+        create::check_matches(layout, &config, nodes, file)?;
         config
     } else {
         let nodes = nodes.unwrap_or(DEFAULT_NODES);
-        make::make(layout, &NewClusterSpec { name: "local", nodes, config: file })?
+        create::create_cluster(layout, &NewClusterSpec { name: "local", nodes, config: file })?
     };
-    make::issue_certificates(layout, &config)?;
+    create::issue_certificates(layout, &config)?;
     Ok(config)
 }
 
@@ -127,9 +127,9 @@ struct StartedNode {
     id: NodeId,
     child: Child,
     /// Captured before the child is reaped, while the pid cannot have been reused.
-    process: Option<StartedProcess>,
+    process: Option<ProcessIdentity>,
     /// The length of the log before this start.
-    log_from: u64,
+    log_offset: u64,
 }
 
 fn start_missing(
@@ -143,19 +143,20 @@ fn start_missing(
         if started.iter().any(|started| started.id == id) || layout.is_removed(id) {
             continue;
         }
-        let before = StartedProcess::read(&layout.pid(id));
-        if before.as_ref().and_then(StartedProcess::running).is_none() {
-            if before.is_some_and(|before| !before.wait_gone(Instant::now() + ENDING)) {
+        let before = ProcessIdentity::read(&layout.pid_file(id));
+        if before.as_ref().and_then(ProcessIdentity::running).is_none() {
+            if before.is_some_and(|before| !before.wait_released(Instant::now() + RELEASE_TIMEOUT))
+            {
                 let text = format!("the previous process of node {id} is still exiting; try again");
                 return Err(CliError::local(text));
             }
-            if status::look(layout, config, node, None).up {
+            if status::inspect_node(layout, config, node, None).up {
                 continue;
             }
-            taken::check_free(node)?;
+            port_conflict::check_free(node)?;
             // Record the node before anything else can fail, so that it is stopped on an error.
             started.push(start(layout, id, log)?);
-            started.last().map_or(Ok(()), |node| note(layout, node))?;
+            started.last().map_or(Ok(()), |node| write_pid_file(layout, node))?;
         }
     }
     Ok(())
@@ -172,7 +173,7 @@ fn start(
     let path = layout.log(id);
     let failed = |error| CliError::file(&path, &error);
     let log = File::options().create(true).append(true).open(&path).map_err(failed)?;
-    let log_from = log.metadata().map_err(failed)?.len();
+    let log_offset = log.metadata().map_err(failed)?.len();
     let binary = std::env::current_exe()
         .map_err(|error| CliError::local(format!("failed to locate the faasm binary: {error}")))?;
     let mut command = Command::new(&binary);
@@ -184,14 +185,14 @@ fn start(
     }
     command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
     let child = command.spawn().map_err(|error| CliError::file(&binary, &error))?;
-    let process = StartedProcess::of(child.id());
-    Ok(StartedNode { id, child, process, log_from })
+    let process = ProcessIdentity::from_pid(child.id());
+    Ok(StartedNode { id, child, process, log_offset })
 }
 
-fn note(layout: &ClusterDirectory, node: &StartedNode) -> Result<(), CliError> {
+fn write_pid_file(layout: &ClusterDirectory, node: &StartedNode) -> Result<(), CliError> {
     match &node.process {
-        Some(process) => process.write(&layout.pid(node.id)),
-        None => Err(died(layout, node)),
+        Some(process) => process.write(&layout.pid_file(node.id)),
+        None => Err(startup_error(layout, node)),
     }
 }
 
@@ -205,25 +206,25 @@ fn wait_ready(
     started: &mut Vec<StartedNode>,
     interrupt: &InterruptSignal,
 ) -> Result<Vec<status::LocalNodeStatus>, CliError> {
-    let deadline = Instant::now() + READY;
+    let deadline = Instant::now() + READY_TIMEOUT;
     let progress = Progress::step("starting the nodes");
     loop {
         start_missing(layout, config, log, started)?;
         for node in started.iter_mut() {
-            let ended = node.child.try_wait();
-            if !matches!(ended, Ok(None)) && !layout.is_removed(node.id) {
-                return Err(died(layout, node));
+            let exit_status = node.child.try_wait();
+            if !matches!(exit_status, Ok(None)) && !layout.is_removed(node.id) {
+                return Err(startup_error(layout, node));
             }
         }
-        let nodes = status::all(layout, config);
+        let nodes = status::inspect_all(layout, config);
         if nodes.iter().all(status::LocalNodeStatus::is_settled) {
             return Ok(nodes);
         }
-        progress.say(awaited(&nodes));
+        progress.set_text(progress_message(&nodes));
         if Instant::now() > deadline {
-            return Err(late(layout, config, &nodes));
+            return Err(not_ready_error(layout, config, &nodes));
         }
-        if interrupt.wait(LOOK) {
+        if interrupt.wait(POLL_INTERVAL) {
             return Err(CliError::local(
                 "interrupted; stopped the nodes that this command had started",
             ));
@@ -232,33 +233,33 @@ fn wait_ready(
 }
 
 /// The progress message for a cluster that is not ready yet.
-fn awaited(nodes: &[status::LocalNodeStatus]) -> String {
+fn progress_message(nodes: &[status::LocalNodeStatus]) -> String {
     if !nodes.iter().any(|node| node.leader) {
         return "waiting for leader election".to_owned();
     }
-    let late: Vec<_> =
+    let pending: Vec<_> =
         nodes.iter().filter(|node| !node.is_settled()).map(|node| &*node.node).collect();
-    format!("waiting for {} to be ready", late.join(", "))
+    format!("waiting for {} to be ready", pending.join(", "))
 }
 
 /// Stops the nodes that this command started.
-fn give_up(layout: &ClusterDirectory, started: Vec<StartedNode>) {
+fn stop_started(layout: &ClusterDirectory, started: Vec<StartedNode>) {
     let running: Vec<Option<RunningProcess>> = started
         .iter()
-        .map(|node| node.process.as_ref().and_then(StartedProcess::running))
+        .map(|node| node.process.as_ref().and_then(ProcessIdentity::running))
         .collect();
-    down::stop(&running, GIVE_UP);
+    down::stop(&running, ABORT_GRACE);
     for mut node in started {
         // Both can fail only if the node is already gone.
         let _gone = node.child.try_wait().is_ok();
-        let _forgotten = forget(layout, node.id).is_ok();
+        let _forgotten = remove_pid_file(layout, node.id).is_ok();
     }
 }
 
-fn died(layout: &ClusterDirectory, node: &StartedNode) -> CliError {
+fn startup_error(layout: &ClusterDirectory, node: &StartedNode) -> CliError {
     let path = layout.log(node.id);
-    let tail = tail(&path, node.log_from);
-    let full = full(layout.root());
+    let tail = tail(&path, node.log_offset);
+    let full = disk_full_hint(layout.root());
     CliError::local(format!(
         "node {} exited during startup{full}; last lines of {}:\n{tail}",
         node.id,
@@ -267,23 +268,26 @@ fn died(layout: &ClusterDirectory, node: &StartedNode) -> CliError {
 }
 
 /// A suffix for an error message if the disk is full, in which case the log may be empty.
-fn full(dir: &Path) -> String {
+fn disk_full_hint(dir: &Path) -> String {
     match rustix::fs::statvfs(dir) {
-        Ok(disk) if disk.f_bavail.saturating_mul(disk.f_frsize) < FULL => {
+        Ok(disk) if disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES => {
             format!(" (the disk that holds {} is full; free some space)", dir.display())
         }
         _ => String::new(),
     }
 }
 
-fn late(
+fn not_ready_error(
     layout: &ClusterDirectory,
     config: &ClusterConfig,
     nodes: &[status::LocalNodeStatus],
 ) -> CliError {
     let missing = config.nodes.iter().zip(nodes).filter(|(_, node)| !node.is_settled());
-    let mut message =
-        format!("nodes not ready within {} s{}:", READY.as_secs(), full(layout.root()));
+    let mut message = format!(
+        "nodes not ready within {} s{}:",
+        READY_TIMEOUT.as_secs(),
+        disk_full_hint(layout.root())
+    );
     for (address, _) in missing {
         let id = NodeId(address.id);
         let path = layout.log(id);
@@ -322,7 +326,8 @@ fn next_steps() -> String {
         "top",
         "cluster down",
     ];
-    let lines: Vec<String> = path_to_faasm().into_iter().chain(steps.map(hint::command)).collect();
+    let lines: Vec<String> =
+        path_export_line().into_iter().chain(steps.map(hint::command)).collect();
     format!(
         "\nOpen one of the HTTP addresses in a browser to watch the cluster.\n\nNext:\n  {}",
         lines.join("\n  ")
@@ -330,9 +335,9 @@ fn next_steps() -> String {
 }
 
 /// A shell command that adds this binary to `PATH`, if `faasm` is not found there.
-fn path_to_faasm() -> Option<String> {
+fn path_export_line() -> Option<String> {
     let path = std::env::var_os("PATH")?;
-    let is_found = std::env::split_paths(&path).any(|folder| folder.join("faasm").is_file());
+    let is_found = std::env::split_paths(&path).any(|directory| directory.join("faasm").is_file());
     let binary = std::env::current_exe().ok().filter(|_| !is_found)?;
     Some(format!("export PATH={}:\"$PATH\"", hint::quote(binary.parent()?)))
 }
@@ -342,7 +347,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_log_is_shown_from_where_it_began() {
+    fn the_log_tail_starts_at_the_offset() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("node.log");
         let old = "old\n";

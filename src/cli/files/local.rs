@@ -10,10 +10,10 @@ use crate::cli::out;
 use crate::wire::tar::{TarKind, TarMember};
 
 /// Larger files are uploaded individually.
-const SHORT: u64 = 1 << 20;
+const MAX_BATCHED_FILE_BYTES: u64 = 1 << 20;
 /// A batch is closed once it reaches either of these limits.
-const TOGETHER: u64 = 4 << 20;
-const MOST: usize = 2_000;
+const BATCH_BYTES: u64 = 4 << 20;
+const MAX_BATCH_FILES: usize = 2_000;
 
 /// A file, link or directory to upload.
 #[derive(Debug, Clone)]
@@ -25,71 +25,76 @@ pub struct LocalFile {
 
 /// The contents of one upload request.
 #[derive(Debug)]
-pub enum Portion {
+pub enum UploadBatch {
     /// Small files or directories, sent as an archive.
-    Many(Vec<LocalFile>),
+    Archive(Vec<LocalFile>),
     /// One large file.
-    One(LocalFile),
+    Single(LocalFile),
 }
 
 /// All files and directories of an upload.
 #[derive(Debug, Default)]
 pub struct LocalFiles {
     files: Vec<LocalFile>,
-    folders: Vec<LocalFile>,
+    directories: Vec<LocalFile>,
 }
 
-fn failed(path: &Path) -> impl Fn(std::io::Error) -> CliError {
+fn file_error(path: &Path) -> impl Fn(std::io::Error) -> CliError {
     let path = path.to_owned();
     move |error| CliError::file(&path, &error)
 }
 
-fn about(path: String, kind: TarKind, of: &Metadata) -> TarMember {
-    let seconds = u64::try_from(of.mtime()).unwrap_or(0);
-    let modified = seconds * 1_000_000_000 + u64::try_from(of.mtime_nsec()).unwrap_or(0);
-    let size = if kind == TarKind::File { of.len() } else { 0 };
-    TarMember { path, kind, mode: of.mode() & 0o7777, size, modified }
+fn tar_member(path: String, kind: TarKind, metadata: &Metadata) -> TarMember {
+    let seconds = u64::try_from(metadata.mtime()).unwrap_or(0);
+    let modified = seconds * 1_000_000_000 + u64::try_from(metadata.mtime_nsec()).unwrap_or(0);
+    let size = if kind == TarKind::File { metadata.len() } else { 0 };
+    TarMember { path, kind, mode: metadata.mode() & 0o7777, size, modified }
 }
 
 impl LocalFiles {
     /// Adds a file or a directory tree with the destination `path`. A symbolic link is followed
     /// only if it is `from` itself.
     pub fn add(&mut self, from: &Path, path: &str) -> Result<(), CliError> {
-        let of = from.metadata().map_err(failed(from))?;
-        self.add_with(from.to_owned(), path.to_owned(), &of)
+        let metadata = from.metadata().map_err(file_error(from))?;
+        self.add_entry(from.to_owned(), path.to_owned(), &metadata)
     }
 
-    fn add_with(&mut self, from: PathBuf, path: String, of: &Metadata) -> Result<(), CliError> {
-        if of.is_dir() {
-            let entries = from.read_dir().map_err(failed(&from))?;
+    fn add_entry(
+        &mut self,
+        from: PathBuf,
+        path: String,
+        metadata: &Metadata,
+    ) -> Result<(), CliError> {
+        if metadata.is_dir() {
+            let entries = from.read_dir().map_err(file_error(&from))?;
             let entries: Result<Vec<_>, _> = entries.collect();
-            let mut entries = entries.map_err(failed(&from))?;
+            let mut entries = entries.map_err(file_error(&from))?;
             entries.sort_by_key(std::fs::DirEntry::file_name);
             for entry in entries {
-                let below = entry.path();
+                let child = entry.path();
                 let name = entry.file_name();
                 let name = name.to_str().ok_or_else(|| {
                     let message = format!(
                         "{}: the file name is not valid UTF-8; rename the file",
-                        below.display()
+                        child.display()
                     );
                     CliError::local(message)
                 })?;
                 let slash = if path.is_empty() { "" } else { "/" };
-                let of = below.symlink_metadata().map_err(failed(&below))?;
-                self.add_with(below, format!("{path}{slash}{name}"), &of)?;
+                let metadata = child.symlink_metadata().map_err(file_error(&child))?;
+                self.add_entry(child, format!("{path}{slash}{name}"), &metadata)?;
             }
-            let member = about(path, TarKind::Folder, of);
-            self.folders.push(LocalFile { from, member });
+            let member = tar_member(path, TarKind::Directory, metadata);
+            self.directories.push(LocalFile { from, member });
             return Ok(());
         }
-        let kind = if of.is_symlink() {
-            let target = from.read_link().map_err(failed(&from))?;
+        let kind = if metadata.is_symlink() {
+            let target = from.read_link().map_err(file_error(&from))?;
             let target = target.into_os_string().into_string().map_err(|_| {
                 CliError::local(format!("{}: the link target is not valid UTF-8", from.display()))
             })?;
             TarKind::Link(target)
-        } else if of.is_file() {
+        } else if metadata.is_file() {
             TarKind::File
         } else {
             out::note(format_args!(
@@ -98,7 +103,7 @@ impl LocalFiles {
             ));
             return Ok(());
         };
-        self.files.push(LocalFile { from, member: about(path, kind, of) });
+        self.files.push(LocalFile { from, member: tar_member(path, kind, metadata) });
         Ok(())
     }
 
@@ -107,7 +112,7 @@ impl LocalFiles {
         let links = self.files.iter().filter(is_link).count() as u64;
         UsageView {
             files: self.files.len() as u64 - links,
-            folders: self.folders.len() as u64,
+            folders: self.directories.len() as u64,
             links,
             bytes: self.files.iter().map(|file| file.member.size).sum(),
         }
@@ -116,30 +121,30 @@ impl LocalFiles {
     /// Returns the batches of files, which can be sent in any order, and the batches of
     /// directories, which must be sent afterwards because adding files changes a directory's
     /// modification time.
-    pub fn portions(self) -> (Vec<Portion>, Vec<Portion>) {
-        let (mut portions, mut many, mut size) = (Vec::new(), Vec::new(), 0);
+    pub fn into_batches(self) -> (Vec<UploadBatch>, Vec<UploadBatch>) {
+        let (mut batches, mut batch, mut size) = (Vec::new(), Vec::new(), 0);
         for file in self.files {
-            if file.member.size > SHORT {
-                portions.push(Portion::One(file));
+            if file.member.size > MAX_BATCHED_FILE_BYTES {
+                batches.push(UploadBatch::Single(file));
                 continue;
             }
             size += file.member.size;
-            many.push(file);
-            if size >= TOGETHER || many.len() >= MOST {
-                portions.push(Portion::Many(std::mem::take(&mut many)));
+            batch.push(file);
+            if size >= BATCH_BYTES || batch.len() >= MAX_BATCH_FILES {
+                batches.push(UploadBatch::Archive(std::mem::take(&mut batch)));
                 size = 0;
             }
         }
-        if !many.is_empty() {
-            portions.push(Portion::Many(many));
+        if !batch.is_empty() {
+            batches.push(UploadBatch::Archive(batch));
         }
-        let mut folders = self.folders;
+        let mut directories = self.directories;
         let mut last = Vec::new();
-        while !folders.is_empty() {
-            let rest = folders.split_off(folders.len().min(MOST));
-            last.push(Portion::Many(std::mem::replace(&mut folders, rest)));
+        while !directories.is_empty() {
+            let rest = directories.split_off(directories.len().min(MAX_BATCH_FILES));
+            last.push(UploadBatch::Archive(std::mem::replace(&mut directories, rest)));
         }
-        (portions, last)
+        (batches, last)
     }
 }
 
@@ -148,24 +153,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_files_go_together_and_folders_last() {
+    fn small_files_go_together_and_directories_last() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, len: u64| {
             std::fs::File::create(dir.path().join(name)).unwrap().set_len(len).unwrap();
         };
         std::fs::create_dir_all(dir.path().join("sub/empty")).unwrap();
         std::os::unix::fs::symlink("../nowhere", dir.path().join("sub/link")).unwrap();
-        (0..5).for_each(|n| write(&format!("sub/f{n}"), SHORT));
-        write("long", SHORT + 1);
+        (0..5).for_each(|n| write(&format!("sub/f{n}"), MAX_BATCHED_FILE_BYTES));
+        write("long", MAX_BATCHED_FILE_BYTES + 1);
         let mut files = LocalFiles::default();
         files.add(dir.path(), "").unwrap();
-        let usage = UsageView { files: 6, folders: 3, links: 1, bytes: 6 * SHORT + 1 };
+        let usage =
+            UsageView { files: 6, folders: 3, links: 1, bytes: 6 * MAX_BATCHED_FILE_BYTES + 1 };
         assert_eq!(files.usage(), usage);
-        let (first, last) = files.portions();
-        let paths = |portion: &Portion| -> Vec<String> {
-            match portion {
-                Portion::Many(files) => files.iter().map(|f| f.member.path.clone()).collect(),
-                Portion::One(file) => vec![file.member.path.clone()],
+        let (first, last) = files.into_batches();
+        let paths = |batch: &UploadBatch| -> Vec<String> {
+            match batch {
+                UploadBatch::Archive(files) => {
+                    files.iter().map(|f| f.member.path.clone()).collect()
+                }
+                UploadBatch::Single(file) => vec![file.member.path.clone()],
             }
         };
         let first: Vec<_> = first.iter().map(paths).collect();

@@ -173,37 +173,37 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
             out::report(globals, &sent, text)
         }
         FilesCliCommand::Rm { paths, recursive, force } => {
-            let gone = |error: &CliError| force && is(error, "FAASM_ENOENT");
+            let is_ignored = |error: &CliError| force && has_error_code(error, "FAASM_ENOENT");
             for path in paths {
                 match client.delete_file(&path, recursive) {
-                    Err(error) if gone(&error) => {}
+                    Err(error) if is_ignored(&error) => {}
                     removed => drop(removed?),
                 }
             }
             Ok(())
         }
-        FilesCliCommand::Mv { paths } => moved(&client, &paths, ClusterClient::rename_file),
+        FilesCliCommand::Mv { paths } => move_or_copy(&client, &paths, ClusterClient::rename_file),
         FilesCliCommand::Cp { paths, recursive } => {
             let from = paths.split_last().map_or(&[][..], |(_, from)| from);
             for path in from.iter().filter(|_| !recursive) {
-                if client.file_info(path)?.is_folder() {
-                    return Err(folder(path));
+                if client.file_info(path)?.is_directory() {
+                    return Err(is_a_directory_error(path));
                 }
             }
-            moved(&client, &paths, ClusterClient::copy_file)
+            move_or_copy(&client, &paths, ClusterClient::copy_file)
         }
         FilesCliCommand::Stat { path } => {
-            let about = client.file_info(&path)?;
+            let metadata = client.file_info(&path)?;
             if globals.json {
-                return out::json(&about);
+                return out::json(&metadata);
             }
-            let mut table = TextTable::bare();
+            let mut table = TextTable::without_headings();
             table.row(["path".into(), path.to_string()]);
-            table.row(["kind".into(), about.kind]);
-            table.row(["size".into(), format!("{} ({})", about.size, size(about.size))]);
-            table.row(["mode".into(), about.mode]);
-            table.row(["modified".into(), about.modified]);
-            let more = [("target", about.target), ("version", about.etag)];
+            table.row(["kind".into(), metadata.kind]);
+            table.row(["size".into(), format!("{} ({})", metadata.size, size(metadata.size))]);
+            table.row(["mode".into(), metadata.mode]);
+            table.row(["modified".into(), metadata.modified]);
+            let more = [("target", metadata.target), ("version", metadata.etag)];
             for (name, value) in more.into_iter().filter_map(|(name, v)| Some((name, v?))) {
                 table.row([name.into(), value.trim_matches('"').to_owned()]);
             }
@@ -211,12 +211,12 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
         }
         FilesCliCommand::Du { path } => {
             let usage = client.file_usage(&path)?;
-            let UsageView { bytes, files, folders, links } = usage;
+            let UsageView { bytes, files, folders: directories, links } = usage;
             let text = format!(
                 "{} in {}, {} and {}",
                 size(bytes),
                 counted(files, "file"),
-                counted_as(folders, "directory", "directories"),
+                counted_as(directories, "directory", "directories"),
                 counted(links, "link")
             );
             out::report(globals, &usage, text)
@@ -224,37 +224,43 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
         FilesCliCommand::Mkdir { paths, parents } => {
             paths.iter().try_for_each(|path| client.create_directory(path, parents).map(drop))
         }
-        FilesCliCommand::Cat { paths } => paths.iter().try_for_each(|path| print(&client, path)),
+        FilesCliCommand::Cat { paths } => {
+            paths.iter().try_for_each(|path| print_file(&client, path))
+        }
     }
 }
 
-fn is(error: &CliError, code: &str) -> bool {
-    error.answer.as_ref().is_some_and(|answer| answer.code == code)
+fn has_error_code(error: &CliError, code: &str) -> bool {
+    error.response.as_ref().is_some_and(|answer| answer.code == code)
 }
 
-fn folder(path: &FileName) -> CliError {
+fn is_a_directory_error(path: &FileName) -> CliError {
     let message = format!("{path} is a directory; use -r to include its contents");
     CliError::new(ExitCodes::Usage, message)
 }
 
 /// Whether the path is a directory or a symbolic link to one.
-fn is_folder(client: &ClusterClient, path: &FileName) -> Result<bool, CliError> {
-    match client.file_info(&path.as_folder()) {
-        Ok(about) => Ok(about.is_folder()),
-        Err(error) if is(&error, "FAASM_ENOENT") || is(&error, "FAASM_EEXIST") => Ok(false),
+fn is_remote_directory(client: &ClusterClient, path: &FileName) -> Result<bool, CliError> {
+    match client.file_info(&path.as_directory()) {
+        Ok(metadata) => Ok(metadata.is_directory()),
+        Err(error)
+            if has_error_code(&error, "FAASM_ENOENT") || has_error_code(&error, "FAASM_EEXIST") =>
+        {
+            Ok(false)
+        }
         Err(error) => Err(error),
     }
 }
 
 /// Applies a move or copy to each source. The last path is the destination, or the directory to
 /// place the sources in.
-fn moved(
+fn move_or_copy(
     client: &ClusterClient,
     paths: &[FileName],
     operation: impl Fn(&ClusterClient, &FileName, &str) -> Result<FileView, CliError>,
 ) -> Result<(), CliError> {
     let Some((to, from)) = paths.split_last() else { return Ok(()) };
-    let into = to.is_folder() || is_folder(client, to)?;
+    let into = to.is_directory() || is_remote_directory(client, to)?;
     if from.len() > 1 && !into {
         let message = format!("{to} is not a directory, which multiple sources require");
         return Err(CliError::new(ExitCodes::Usage, message));
@@ -266,14 +272,14 @@ fn moved(
             );
             return Err(CliError::new(ExitCodes::Usage, message));
         }
-        let to = if into { to.below(path.name()) } else { to.clone() };
+        let to = if into { to.join(path.name()) } else { to.clone() };
         operation(client, path, &to.path)?;
     }
     Ok(())
 }
 
-fn print(client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
-    if is_folder(client, path)? {
+fn print_file(client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
+    if is_remote_directory(client, path)? {
         let message = format!(
             "{path} is a directory; list it with `faasm files ls {}`",
             hint::quote(path.to_string())
@@ -285,10 +291,10 @@ fn print(client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
 
 /// Lists a directory page by page, or shows a single file.
 fn list(globals: &GlobalArgs, client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
-    let one = client.file_info(path)?;
-    if !one.is_folder() {
-        let one = FilesView { files: vec![one], next: None };
-        return out::report(globals, &one, table(&one.files));
+    let entry = client.file_info(path)?;
+    if !entry.is_directory() {
+        let entry = FilesView { files: vec![entry], next: None };
+        return out::report(globals, &entry, table(&entry.files));
     }
     let mut all = FilesView { files: Vec::new(), next: None };
     loop {
@@ -306,7 +312,7 @@ fn list(globals: &GlobalArgs, client: &ClusterClient, path: &FileName) -> Result
 }
 
 fn table(files: &[FileView]) -> TextTable {
-    let mut table = TextTable::bare();
+    let mut table = TextTable::without_headings();
     for file in files {
         let kind = match file.kind.as_str() {
             "folder" => 'd',
@@ -320,10 +326,10 @@ fn table(files: &[FileView]) -> TextTable {
         let modified = file.modified.get(..16).unwrap_or_default().replace('T', " ");
         let name = match &file.target {
             Some(target) => format!("{} -> {target}", file.name),
-            None if file.is_folder() => format!("{}/", file.name),
+            None if file.is_directory() => format!("{}/", file.name),
             None => file.name.clone(),
         };
-        let size = if file.is_folder() { "-".to_owned() } else { size(file.size) };
+        let size = if file.is_directory() { "-".to_owned() } else { size(file.size) };
         table.row([mode, size, modified, name]);
     }
     table
@@ -334,7 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_looks_as_that_of_ls() {
+    fn a_listing_has_the_format_of_ls() {
         let file = |name: &str, kind: &str, mode: &str, target: Option<&str>| FileView {
             name: name.into(),
             kind: kind.into(),

@@ -6,21 +6,21 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
-use super::is_folder;
-use super::local::{LocalFile, LocalFiles, Portion};
+use super::is_remote_directory;
+use super::local::{LocalFile, LocalFiles, UploadBatch};
 use crate::api::files::UsageView;
 use crate::cli::client::{BodySource, ClusterClient, FileName};
 use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::progress::FilesProgress;
 use crate::wire::tar::{END, TarKind, padding};
 
-const AT_ONCE: usize = 4;
+const MAX_CONCURRENT_REQUESTS: usize = 4;
 
 /// Uploads to the last of `paths` from all the others.
 pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliError> {
     let Some((to, from)) = paths.split_last() else { return Ok(LocalFiles::default().usage()) };
-    let to: FileName = to.parse().map_err(|why: String| {
-        CliError::new(ExitCodes::Usage, format!("invalid destination {to}: {why}"))
+    let to: FileName = to.parse().map_err(|reason: String| {
+        CliError::new(ExitCodes::Usage, format!("invalid destination {to}: {reason}"))
     })?;
     if let [stdin] = from
         && stdin == "-"
@@ -28,8 +28,8 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
         let file = client.upload_file(&to, BodySource::Stdin, None)?;
         return Ok(UsageView { files: 1, folders: 0, links: 0, bytes: file.size });
     }
-    let is_one_folder = matches!(from, [one] if Path::new(one).is_dir());
-    let into = to.is_folder() || !is_one_folder && is_folder(client, &to)?;
+    let is_one_directory = matches!(from, [one] if Path::new(one).is_dir());
+    let into = to.is_directory() || !is_one_directory && is_remote_directory(client, &to)?;
     if from.len() > 1 && !into {
         let message = format!("{to} is not a directory; append a slash to create it");
         return Err(CliError::new(ExitCodes::Usage, message));
@@ -47,8 +47,8 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
         files.add(path, &name)?;
     }
     let usage = files.usage();
-    let sender = FileSender { client, to, progress: FilesProgress::of(usage.files, usage.bytes) };
-    let (first, last) = files.portions();
+    let sender = FileSender { client, to, progress: FilesProgress::new(usage.files, usage.bytes) };
+    let (first, last) = files.into_batches();
     sender.send_all(first)?;
     sender.send_all(last)?;
     Ok(usage)
@@ -62,16 +62,16 @@ struct FileSender<'a> {
 
 impl FileSender<'_> {
     /// Sends batches concurrently. No further batch is started after an error.
-    fn send_all(&self, portions: Vec<Portion>) -> Result<(), CliError> {
-        let threads = portions.len().min(AT_ONCE);
-        let (left, failed) = (Mutex::new(portions.into_iter()), Mutex::new(None));
+    fn send_all(&self, batches: Vec<UploadBatch>) -> Result<(), CliError> {
+        let threads = batches.len().min(MAX_CONCURRENT_REQUESTS);
+        let (remaining, failed) = (Mutex::new(batches.into_iter()), Mutex::new(None));
         std::thread::scope(|scope| {
             for _ in 0..threads {
                 scope.spawn(|| {
                     while failed.lock().is_none() {
-                        let next = left.lock().next();
-                        let Some(portion) = next else { return };
-                        if let Err(error) = self.send(portion) {
+                        let next = remaining.lock().next();
+                        let Some(batch) = next else { return };
+                        if let Err(error) = self.send(batch) {
                             failed.lock().get_or_insert(error);
                         }
                     }
@@ -81,14 +81,14 @@ impl FileSender<'_> {
         failed.into_inner().map_or(Ok(()), Err)
     }
 
-    fn send(&self, portion: Portion) -> Result<(), CliError> {
-        match portion {
-            Portion::One(file) => self.send_one(&file),
+    fn send(&self, batch: UploadBatch) -> Result<(), CliError> {
+        match batch {
+            UploadBatch::Single(file) => self.send_one(&file),
             // A file that is uploaded as the destination itself has no name within an archive.
-            Portion::Many(files) if files.iter().any(is_itself) => {
+            UploadBatch::Archive(files) if files.iter().any(is_destination_itself) => {
                 files.iter().try_for_each(|file| self.send_one(file))
             }
-            Portion::Many(files) => self.send_many(&files),
+            UploadBatch::Archive(files) => self.send_archive(&files),
         }
     }
 
@@ -96,20 +96,20 @@ impl FileSender<'_> {
         let LocalFile { from, member } = file;
         let to = match member.path.is_empty() {
             true => self.to.clone(),
-            false => self.to.below(&member.path),
+            false => self.to.join(&member.path),
         };
-        let source = BodySource::Shown(from.clone(), self.progress.bytes.clone());
+        let source = BodySource::TrackedFile(from.clone(), self.progress.bytes.clone());
         self.client.upload_file(&to, source, Some(member))?;
-        self.progress.more(1, 0);
+        self.progress.advance(1, 0);
         Ok(())
     }
 
-    fn send_many(&self, files: &[LocalFile]) -> Result<(), CliError> {
+    fn send_archive(&self, files: &[LocalFile]) -> Result<(), CliError> {
         let mut archive = Vec::new();
         for LocalFile { from, member } in files {
             let mut member = member.clone();
             let mut bytes = Vec::new();
-            if member.kind == TarKind::Folder {
+            if member.kind == TarKind::Directory {
                 // As in tar, `name/.` keeps a link to a directory, and fails on a file; `name` would replace both.
                 member.path.push_str("/.");
             }
@@ -120,18 +120,18 @@ impl FileSender<'_> {
                 file.take(member.size).read_to_end(&mut bytes).map_err(failed)?;
                 member.size = bytes.len() as u64;
             }
-            archive.extend(member.head());
+            archive.extend(member.pax_header());
             archive.extend_from_slice(&bytes);
             archive.resize(archive.len() + padding(member.size), 0);
         }
         archive.extend_from_slice(&END);
         let sent = self.client.upload_archive(&self.to, &archive)?;
-        self.progress.more(sent.files, sent.bytes);
+        self.progress.advance(sent.files, sent.bytes);
         Ok(())
     }
 }
 
 /// Whether a file is uploaded as the destination itself, rather than into it.
-fn is_itself(file: &LocalFile) -> bool {
+fn is_destination_itself(file: &LocalFile) -> bool {
     file.member.path.is_empty() && file.member.kind == TarKind::File
 }

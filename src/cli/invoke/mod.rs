@@ -11,8 +11,8 @@ use clap::Args;
 
 use super::client::{CallReply, ClusterClient, InvokeOptions};
 use super::exit::{CliError, ExitCodes};
-use super::functions::variable;
-use super::schedule::due_at;
+use super::functions::parse_variable;
+use super::schedule::parse_start_time;
 use super::{GlobalArgs, input, out, progress};
 use crate::api::calls::FinishedView;
 use crate::calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
@@ -84,7 +84,7 @@ pub struct CallArgs {
 pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> Result<u8, CliError> {
     let client = ClusterClient::find(globals)?;
     let (detached, delay) = (args.detached, args.later);
-    let at = args.at.as_deref().map(due_at).transpose()?;
+    let at = args.at.as_deref().map(parse_start_time).transpose()?;
     if !detached && at.is_none() && delay.is_none() {
         return call(&client, &args.function, &args.call, globals.json);
     }
@@ -118,7 +118,7 @@ pub fn call(
     let reply = client.invoke(function, &options, &input, deadline)?;
     let result = reply.result;
     match json {
-        true => out::json(&finished(reply))?,
+        true => out::json(&finished_view(reply))?,
         false => out::bytes(&reply.output)?,
     }
     Ok(result)
@@ -136,7 +136,7 @@ fn deadline(
     match client.function(function) {
         Ok(view) => Ok(default_deadline(&view.limits)),
         // If the rejection also applies to the call, the call will report it.
-        Err(error) if error.exit == ExitCodes::Refused => Ok(MAX_DEADLINE),
+        Err(error) if error.exit == ExitCodes::Rejected => Ok(MAX_DEADLINE),
         Err(error) => Err(error),
     }
 }
@@ -151,7 +151,7 @@ pub(super) fn timeout(text: &str) -> Result<Duration, String> {
 
 fn read_input(args: &CallArgs) -> Result<Vec<u8>, CliError> {
     if args.input.is_some() || args.input_file.is_some() {
-        return input::named(args.input.as_deref(), args.input_file.as_deref());
+        return input::from_args(args.input.as_deref(), args.input_file.as_deref());
     }
     let piped = piped::read(args.timeout.unwrap_or(DEFAULT_DEADLINE)).map_err(|error| {
         CliError::local(format!("failed to read stdin: {error}; use `--input ''` to ignore stdin"))
@@ -166,13 +166,13 @@ fn read_input(args: &CallArgs) -> Result<Vec<u8>, CliError> {
 }
 
 fn options(args: &CallArgs) -> Result<InvokeOptions<'_>, CliError> {
-    let variables = args.environment.iter().map(|text| variable("-e", text));
+    let variables = args.environment.iter().map(|text| parse_variable("-e", text));
     let environment = variables.collect::<Result<_, _>>()?;
     let (timeout, policy, node) = (args.timeout, args.policy, args.node);
     Ok(InvokeOptions { timeout, policy, node, environment, args: &args.args, ..Default::default() })
 }
 
-fn finished(CallReply { call, node, result, output }: CallReply) -> FinishedView {
+fn finished_view(CallReply { call, node, result, output }: CallReply) -> FinishedView {
     let text = std::str::from_utf8(&output).ok().map(str::to_owned);
     let hex = || output.iter().map(|byte| format!("{byte:02x}")).collect();
     FinishedView { call, node, result, output_hex: text.is_none().then(hex), output: text }
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_by_the_command_line() {
+    fn invalid_arguments_are_rejected() {
         for line in [
             &["a"][..],
             &["a/b", "--timeout", "5"],

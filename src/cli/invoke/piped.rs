@@ -18,42 +18,43 @@ use crate::cli::{input, out};
 
 /// How long the parent program gets to start writing. Every call from a script whose stdin stays
 /// open is delayed by this much.
-const FIRST_BYTE: Duration = Duration::from_millis(250);
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long an inherited stdin gets to reach end of file, once it has data or a known writer.
-const SHARED_END: Duration = Duration::from_secs(2);
+const INHERITED_EOF_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time, the command reports that it is waiting for stdin, even without a terminal.
-const SILENT: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(20);
+const IDLE_NOTICE_DELAY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// In bytes. Because pages can be partly filled, the writer may already block at half of this.
-const PIPE: usize = 64 << 10;
+const PIPE_CAPACITY: usize = 64 << 10;
 /// Programs that only pass their stdin on to the command that they run.
 const WRAPPERS: [&str; 6] = ["timeout", "time", "sudo", "doas", "strace", "perf"];
 
 /// Reads the input from stdin; `None` if stdin is open but does not seem to be intended for this
 /// command. A pipe that is intended for it may be idle for up to `idle_timeout`.
-pub fn read(patience: Duration) -> io::Result<Option<Vec<u8>>> {
+pub fn read(idle_timeout: Duration) -> io::Result<Option<Vec<u8>>> {
     let mut stdin = input::stdin()?;
-    let about = stdin.metadata()?;
-    if about.is_file() && stdin.stream_position()? == 0 {
+    let metadata = stdin.metadata()?;
+    if metadata.is_file() && stdin.stream_position()? == 0 {
         let bytes = input::read(&stdin);
         stdin.rewind()?;
         return bytes.map(Some);
     }
     // A terminal, /dev/null, or a file that a script has partly read.
-    if !about.file_type().is_fifo() && !about.file_type().is_socket() {
+    if !metadata.file_type().is_fifo() && !metadata.file_type().is_socket() {
         return Ok(Some(Vec::new()));
     }
     let progress = Progress::bytes("reading the input from stdin", 0);
-    let is_shared = is_parents(&about);
-    let is_fed = wait(&stdin, PollFlags::IN, FIRST_BYTE)? || is_a_stdout(&about);
-    if !is_fed || is_shared && !ends_or_fills(&stdin)? {
+    let is_shared = is_inherited(&metadata);
+    let has_writer =
+        wait(&stdin, PollFlags::IN, FIRST_BYTE_TIMEOUT)? || is_stdout_of_a_process(&metadata);
+    if !has_writer || is_shared && !wait_until_closed_or_full(&stdin)? {
         return Ok(None);
     }
-    if !wait(&stdin, PollFlags::IN, SILENT.min(patience))? {
+    if !wait(&stdin, PollFlags::IN, IDLE_NOTICE_DELAY.min(idle_timeout))? {
         out::note("faasm: waiting for input on stdin; use `--input ''` to ignore stdin");
     }
-    let bytes = input::read_stream(progress.reader(TimedPipe { pipe: &stdin, patience }))?;
-    if is_shared && bytes.len() <= PIPE {
+    let bytes = input::read_stream(progress.reader(TimedPipe { pipe: &stdin, idle_timeout }))?;
+    if is_shared && bytes.len() <= PIPE_CAPACITY {
         // A socket or another user's pipe cannot be reopened, so its data stays consumed.
         let _kept = put_back(&bytes);
     }
@@ -67,10 +68,12 @@ fn wait(pipe: &File, events: PollFlags, time: Duration) -> io::Result<bool> {
 }
 
 /// Waits, without reading, until the writer has finished or would block.
-fn ends_or_fills(pipe: &File) -> io::Result<bool> {
-    let until = Instant::now() + SHARED_END;
-    while Instant::now() < until {
-        if wait(pipe, PollFlags::RDHUP, LOOK)? || ioctl_fionread(pipe)? >= PIPE as u64 / 2 {
+fn wait_until_closed_or_full(pipe: &File) -> io::Result<bool> {
+    let deadline = Instant::now() + INHERITED_EOF_TIMEOUT;
+    while Instant::now() < deadline {
+        if wait(pipe, PollFlags::RDHUP, POLL_INTERVAL)?
+            || ioctl_fionread(pipe)? >= PIPE_CAPACITY as u64 / 2
+        {
             return Ok(true);
         }
     }
@@ -84,44 +87,45 @@ fn put_back(bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Whether the pipe is also the stdin of the script that started this command.
-fn is_parents(pipe: &Metadata) -> bool {
+fn is_inherited(pipe: &Metadata) -> bool {
     let mut process = Path::new("/proc").join(std::os::unix::process::parent_id().to_string());
     loop {
         let status = fs::read_to_string(process.join("status")).unwrap_or_default();
         let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name));
         match (field("Name:\t"), field("PPid:\t")) {
             (Some(name), Some(parent)) if WRAPPERS.contains(&name) => process.set_file_name(parent),
-            _ => return is_same(&process.join("fd/0"), pipe),
+            _ => return is_same_file(&process.join("fd/0"), pipe),
         }
     }
 }
 
 /// Whether the pipe is the stdout of some process, as in `slow | faasm invoke`.
-fn is_a_stdout(pipe: &Metadata) -> bool {
+fn is_stdout_of_a_process(pipe: &Metadata) -> bool {
     let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     // One socket is often both stdin and stdout.
-    pipe.file_type().is_fifo() && processes.any(|entry| is_same(&entry.path().join("fd/1"), pipe))
+    pipe.file_type().is_fifo()
+        && processes.any(|entry| is_same_file(&entry.path().join("fd/1"), pipe))
 }
 
-fn is_same(descriptor: &Path, pipe: &Metadata) -> bool {
+fn is_same_file(descriptor: &Path, pipe: &Metadata) -> bool {
     fs::metadata(descriptor)
-        .is_ok_and(|about| about.dev() == pipe.dev() && about.ino() == pipe.ino())
+        .is_ok_and(|metadata| metadata.dev() == pipe.dev() && metadata.ino() == pipe.ino())
 }
 
 /// A pipe whose reads have a deadline.
 struct TimedPipe<'a> {
     pipe: &'a File,
-    patience: Duration,
+    idle_timeout: Duration,
 }
 
 impl Read for TimedPipe<'_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if wait(self.pipe, PollFlags::IN, self.patience)? {
-            return self.pipe.read(into);
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if wait(self.pipe, PollFlags::IN, self.idle_timeout)? {
+            return self.pipe.read(buffer);
         }
         Err(io::Error::other(format!(
             "no data received for {:?} (`--input-file -` waits for end of file)",
-            self.patience
+            self.idle_timeout
         )))
     }
 }

@@ -5,29 +5,29 @@ use std::io::{self, IsTerminal};
 use crate::api::calls::{CallView, ErrorView};
 use crate::cli::client::{CallStream, ClusterClient};
 use crate::cli::exit::{CliError, ExitCodes};
-use crate::cli::follow::{self, PrintEnd};
+use crate::cli::follow::{self, PrintOutcome};
 use crate::cli::out;
 use crate::cli::table::{micros, or_dash};
 
 /// Follows a running call; prints its output and returns its result.
 pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Result<u8, CliError> {
-    let mut waiting = Some(follow::waiting(client, &call));
+    let mut waiting = Some(follow::show_progress(client, &call));
     let mut last_printed = None;
-    let end = follow::print(body, |piece| {
+    let end = follow::print(body, |chunk| {
         if waiting.take().is_some() {
             out::note(format_args!("faasm: call {call}"));
         }
-        last_printed = piece.last().copied();
-        out::stderr(piece);
+        last_printed = chunk.last().copied();
+        out::stderr(chunk);
         Ok(true)
     })?;
     drop(waiting);
     if last_printed.is_some_and(|byte| byte != b'\n') {
         out::stderr(b"\n");
     }
-    let record = follow::ended(client, &call);
+    let record = follow::final_record(client, &call);
     let has_result = record.as_ref().is_ok_and(|record| record.result.is_some());
-    if end == PrintEnd::Broken && !has_result {
+    if end == PrintOutcome::Interrupted && !has_result {
         let message =
             format!("the node stopped responding during the call; see `faasm status {call}`");
         return Err(CliError::new(ExitCodes::Unreachable, message));
@@ -56,7 +56,9 @@ fn result(record: &CallView) -> Result<u8, CliError> {
     let call = record.call.clone();
     match (record.result, record.error.clone()) {
         (Some(result), _) => Ok(result),
-        (None, Some(error)) => Err(CliError::answered(&ErrorView { call: Some(call), ..error })),
+        (None, Some(error)) => {
+            Err(CliError::from_response(&ErrorView { call: Some(call), ..error }))
+        }
         (None, None) => {
             let message = format!("call {call} has not completed; see `faasm status {call}`");
             Err(CliError::new(ExitCodes::TimedOut, message))

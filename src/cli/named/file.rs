@@ -12,7 +12,7 @@ use crate::config::text;
 
 /// The default cluster on this machine, unless the file gives this name to another one.
 const LOCAL: &str = "local";
-const MAX_FILE: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// How to reach a cluster: by `url` or by `data_dir`.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -46,10 +46,11 @@ pub struct ClustersFile {
 impl ClustersFile {
     /// Reads the file; a missing one is empty.
     pub fn load() -> Result<Self, CliError> {
-        let folder = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
-        let folder = folder.filter(|path| path.is_absolute()).unwrap_or(home().join(".config"));
-        let path = folder.join("faasm/config.toml");
-        let text = match text::read(&path, MAX_FILE) {
+        let directory = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
+        let directory =
+            directory.filter(|path| path.is_absolute()).unwrap_or(home().join(".config"));
+        let path = directory.join("faasm/config.toml");
+        let text = match text::read(&path, MAX_FILE_BYTES) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             text => text.map_err(|error| CliError::file(&path, &error))?,
         };
@@ -72,7 +73,7 @@ impl ClustersFile {
     }
 
     /// Returns `name` as it is capitalized in the file.
-    pub fn spelling(&self, name: &str) -> String {
+    pub fn canonical_name(&self, name: &str) -> String {
         let names = self.names();
         let known = names.get(name).or(names.iter().find(|known| known.eq_ignore_ascii_case(name)));
         known.map_or(name, |known| known).to_owned()
@@ -80,7 +81,7 @@ impl ClustersFile {
 
     pub fn get(&self, name: &str) -> Result<NamedCluster, CliError> {
         let path = self.path.display();
-        let message = match self.named.clusters.get(&self.spelling(name)) {
+        let message = match self.named.clusters.get(&self.canonical_name(name)) {
             Some(named) if named.url.is_some() != named.data_dir.is_some() => {
                 return Ok(named.clone());
             }
@@ -99,7 +100,7 @@ impl ClustersFile {
     }
 
     /// Resolves a path from the file, relative to `~` or to the file's directory.
-    pub fn path_to(&self, path: &Path) -> PathBuf {
+    pub fn resolve_path(&self, path: &Path) -> PathBuf {
         match path.strip_prefix("~") {
             Ok(rest) => home().join(rest),
             Err(_) => self.path.with_file_name("").join(path),
@@ -107,7 +108,7 @@ impl ClustersFile {
     }
 
     /// Saves a cluster under this name, and makes it the current one.
-    pub fn choose(&mut self, name: &str, cluster: NamedCluster) -> Result<(), CliError> {
+    pub fn select(&mut self, name: &str, cluster: NamedCluster) -> Result<(), CliError> {
         if self.get(name).ok().as_ref() != Some(&cluster) {
             self.drop_table(name);
             let added = NamedClusters { current: None, clusters: [(name.into(), cluster)].into() };
@@ -123,7 +124,7 @@ impl ClustersFile {
 
     /// Removes a name. If it was the current one, the local cluster becomes current.
     pub fn remove(&mut self, name: &str) -> Result<(), CliError> {
-        if self.spelling(self.current()) == name {
+        if self.canonical_name(self.current()) == name {
             self.set_current(LOCAL);
         }
         self.drop_table(name);
@@ -137,11 +138,11 @@ impl ClustersFile {
     /// intended contents, for example with inline tables, the file is regenerated.
     pub fn save(&self) -> Result<(), CliError> {
         let edited = self.lines.join("\n");
-        let is_right =
+        let is_equivalent =
             text::parse_toml(&edited).is_ok_and(|read: NamedClusters| read == self.named);
-        let text = if is_right { edited } else { as_toml(&self.named)? };
-        let folder = self.path.with_file_name("");
-        std::fs::create_dir_all(&folder).map_err(|error| CliError::file(&folder, &error))?;
+        let text = if is_equivalent { edited } else { as_toml(&self.named)? };
+        let directory = self.path.with_file_name("");
+        std::fs::create_dir_all(&directory).map_err(|error| CliError::file(&directory, &error))?;
         // Preserve a symbolic link, such as one into a dotfiles repository.
         secret::write(&self.path.canonicalize().unwrap_or(self.path.clone()), text.trim_end())
     }
@@ -149,7 +150,7 @@ impl ClustersFile {
     fn set_current(&mut self, name: &str) {
         let setting = format!("current = {}", toml::Value::from(name));
         match self.lines.iter_mut().find(|line| line.trim_start().starts_with("current")) {
-            Some(line) => *line = line.replacen(text::uncommented(line), &setting, 1),
+            Some(line) => *line = line.replacen(text::strip_comment(line), &setting, 1),
             None => self.lines.insert(0, setting),
         }
         self.named.current = Some(name.to_owned());
@@ -158,7 +159,7 @@ impl ClustersFile {
     fn drop_table(&mut self, name: &str) {
         let mut is_inside = false;
         self.lines.retain(|line| {
-            let line = text::uncommented(line);
+            let line = text::strip_comment(line);
             if line.starts_with('[') {
                 is_inside = line.replace(['"', '\'', ' '], "") == format!("[clusters.{name}]");
             }

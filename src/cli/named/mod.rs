@@ -10,7 +10,7 @@ use clap::Args;
 use serde::Serialize;
 
 use self::file::{ClustersFile, NamedCluster};
-use super::address::{base_url, variable};
+use super::address::{base_url, env_var};
 use super::credentials::ClientCredentials;
 use super::exit::{CliError, ExitCodes};
 use super::table::TextTable;
@@ -49,20 +49,20 @@ struct NamedView<'a> {
 /// Whether an option, the environment or `faasm use` names a cluster.
 pub fn is_named(globals: &GlobalArgs) -> Result<bool, CliError> {
     let named = resolve(globals)?;
-    Ok(named.cluster.is_some() || named.data_dir.is_some() || variable("FAASM_DATA_DIR").is_some())
+    Ok(named.cluster.is_some() || named.data_dir.is_some() || env_var("FAASM_DATA_DIR").is_some())
 }
 
 /// Completes the flags from the environment and the configuration file. In the result, `cluster` is
 /// an address, or `None` if a data directory is used.
 pub fn resolve(globals: &GlobalArgs) -> Result<GlobalArgs, CliError> {
-    let ClientCredentials { token, ca } = ClientCredentials::given(globals);
-    let inherited = variable("FAASM_CLUSTER");
+    let ClientCredentials { token, ca } = ClientCredentials::from_options(globals);
+    let inherited = env_var("FAASM_CLUSTER");
     let cluster =
         globals.cluster.clone().or(inherited.clone().filter(|_| globals.data_dir.is_none()));
     let mut given = GlobalArgs { cluster, token, ca, ..globals.clone() };
     let is_direct = match &given.cluster {
         Some(cluster) => Name::new(cluster).is_err(),
-        None => given.data_dir.is_some() || variable("FAASM_DATA_DIR").is_some(),
+        None => given.data_dir.is_some() || env_var("FAASM_DATA_DIR").is_some(),
     };
     if is_direct {
         return Ok(given);
@@ -74,13 +74,13 @@ pub fn resolve(globals: &GlobalArgs) -> Result<GlobalArgs, CliError> {
     let file = ClustersFile::load()?;
     let named = file.get(given.cluster.as_deref().unwrap_or(file.current()))?;
     let token = match (given.token.or(named.token), named.token_file) {
-        (None, Some(path)) => Some(token::read(&file.path_to(&path))?),
+        (None, Some(path)) => Some(token::read(&file.resolve_path(&path))?),
         (token, _) => token,
     };
     Ok(GlobalArgs {
         cluster: named.url.as_deref().map(base_url).transpose()?,
-        data_dir: named.data_dir.map(|path| file.path_to(&path)),
-        ca: given.ca.or(named.ca.map(|path| file.path_to(&path))),
+        data_dir: named.data_dir.map(|path| file.resolve_path(&path)),
+        ca: given.ca.or(named.ca.map(|path| file.resolve_path(&path))),
         token,
         json: globals.json,
     })
@@ -90,17 +90,17 @@ pub fn resolve(globals: &GlobalArgs) -> Result<GlobalArgs, CliError> {
 pub fn run(globals: &GlobalArgs, args: &UseArgs) -> Result<(), CliError> {
     let mut file = ClustersFile::load()?;
     if let Some(name) = &args.name {
-        let name = file.spelling(name.as_str());
+        let name = file.canonical_name(name.as_str());
         if args.remove {
             file.remove(&name)?;
         } else {
-            let cluster = changed(globals, file.get(&name))?;
-            file.choose(&name, cluster)?;
+            let cluster = apply_flags(globals, file.get(&name))?;
+            file.select(&name, cluster)?;
         }
         file.save()?;
     }
     for name in ["FAASM_CLUSTER", "FAASM_DATA_DIR", "FAASM_TOKEN", "FAASM_CA"] {
-        if variable(name).is_some() {
+        if env_var(name).is_some() {
             out::note(format_args!(
                 "faasm: warning: {name} is set and takes precedence; run `unset {name}`"
             ));
@@ -111,38 +111,39 @@ pub fn run(globals: &GlobalArgs, args: &UseArgs) -> Result<(), CliError> {
 
 /// Applies the flags to a saved cluster. A cluster whose location changes does not inherit the
 /// token.
-fn changed(
+fn apply_flags(
     globals: &GlobalArgs,
-    before: Result<NamedCluster, CliError>,
+    saved: Result<NamedCluster, CliError>,
 ) -> Result<NamedCluster, CliError> {
     let absolute = |path: &Path| path::absolute(path).map_err(|error| CliError::file(path, &error));
     let url = globals.cluster.as_deref().map(base_url).transpose()?;
     let data_dir = globals.data_dir.as_deref().map(absolute).transpose()?;
-    let mut cluster = match (before, &url, &data_dir) {
+    let mut cluster = match (saved, &url, &data_dir) {
         (_, Some(_), Some(_)) => {
             return Err(CliError::new(
                 ExitCodes::Usage,
                 "--cluster and --data-dir cannot be used together",
             ));
         }
-        (before, None, None) => before?,
-        (Ok(before), ..) if before.url == url && before.data_dir == data_dir => before,
+        (saved, None, None) => saved?,
+        (Ok(saved), ..) if saved.url == url && saved.data_dir == data_dir => saved,
         _ => NamedCluster { url, data_dir, ..NamedCluster::default() },
     };
     let token = globals.token.as_deref().map(token::resolve).transpose()?;
-    let typed = ClientCredentials { token, ca: globals.ca.as_deref().map(absolute).transpose()? };
-    typed.tls()?;
-    cluster.url.iter().try_for_each(|url| typed.check(url))?;
-    if typed.token.is_some() {
-        cluster.token = typed.token;
+    let credentials =
+        ClientCredentials { token, ca: globals.ca.as_deref().map(absolute).transpose()? };
+    credentials.tls()?;
+    cluster.url.iter().try_for_each(|url| credentials.check(url))?;
+    if credentials.token.is_some() {
+        cluster.token = credentials.token;
         cluster.token_file = None;
     }
-    cluster.ca = typed.ca.or(cluster.ca);
+    cluster.ca = credentials.ca.or(cluster.ca);
     Ok(cluster)
 }
 
 fn list(globals: &GlobalArgs, file: &ClustersFile) -> Result<(), CliError> {
-    let current = file.spelling(file.current());
+    let current = file.canonical_name(file.current());
     let mut views = Vec::new();
     for name in file.names() {
         let NamedCluster { url, data_dir, .. } = file.get(name)?;

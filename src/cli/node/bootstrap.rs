@@ -1,6 +1,6 @@
 //! `faasm node --bootstrap`: the first node of a new cluster.
 
-use super::home::NodeDirectory;
+use super::directory::NodeDirectory;
 use super::listen::ListenAddresses;
 use crate::cli::exit::CliError;
 use crate::cli::secret;
@@ -10,34 +10,34 @@ use crate::net::CertificateAuthority;
 use crate::wire::members::TokenHash;
 use crate::wire::token;
 
-const FIRST: NodeId = NodeId(1);
+const FIRST_NODE: NodeId = NodeId(1);
 
 /// Creates a one-node cluster: its id, its CA, the node's certificate and the admin token.
-pub fn make(
-    home: &NodeDirectory,
+pub fn create_cluster(
+    node_dir: &NodeDirectory,
     name: &str,
     listen: &ListenAddresses,
 ) -> Result<(ClusterConfig, NodeId), CliError> {
     let (http, quic) = listen.resolve()?;
     let failed = |error: crate::net::IdentityError| CliError::local(error.to_string());
     let cluster = ClusterId::random();
-    let certs = home.certs();
+    let certs = node_dir.certs();
     // Certificates left by an interrupted bootstrap were never used.
     let _gone = std::fs::remove_dir_all(&certs);
-    let authority = CertificateAuthority::create(cluster).map_err(failed)?;
+    let ca = CertificateAuthority::create(cluster).map_err(failed)?;
     let mut addrs = vec![http.ip(), quic.ip()];
     addrs.dedup();
-    authority.save(&certs).map_err(failed)?;
-    authority.issue(FIRST, &addrs).and_then(|id| id.save(&certs)).map_err(failed)?;
-    let token = token::draw();
-    secret::write(&home.admin_token(), &token)?;
+    ca.save(&certs).map_err(failed)?;
+    ca.issue(FIRST_NODE, &addrs).and_then(|id| id.save(&certs)).map_err(failed)?;
+    let token = token::generate();
+    secret::write(&node_dir.admin_token(), &token)?;
     let config = ClusterConfig {
         name: name.to_owned(),
         id: Some(cluster.to_string()),
         admin_token_hash: Some(TokenHash::of(&token).to_string()),
-        founders: vec![FIRST.0],
-        nodes: vec![NodeAddress { id: FIRST.0, quic, http }],
+        founders: vec![FIRST_NODE.0],
+        nodes: vec![NodeAddress { id: FIRST_NODE.0, quic, http }],
     };
-    home.save(&config, FIRST)?;
-    Ok((config, FIRST))
+    node_dir.save(&config, FIRST_NODE)?;
+    Ok((config, FIRST_NODE))
 }

@@ -6,38 +6,39 @@ use std::time::{Duration, Instant};
 
 use tokio::runtime::Runtime;
 
-use super::home::NodeDirectory;
+use super::directory::NodeDirectory;
 use super::listen::ListenAddresses;
 use super::{bootstrap, control_runtime, raise_file_limit};
 use crate::cli::GlobalArgs;
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
 use crate::cli::progress::Progress;
-use crate::cli::sdk::cache::ScratchFolder;
+use crate::cli::sdk::cache::ScratchDirectory;
 use crate::config::{NodeConfig, NodeOptions};
 use crate::node::Node;
 
 /// Generous, because the node only has to elect itself.
-const READY: Duration = Duration::from_secs(30);
-const LOOK: Duration = Duration::from_millis(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Short, because the node's data is discarded anyway.
-const STOP: Duration = Duration::from_millis(200);
+const STOP_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// A node on free loopback ports. Its functions, state and files are deleted when this is dropped.
 pub struct EmbeddedNode {
     running: Option<(Runtime, Node)>,
-    folder: ScratchFolder,
+    directory: ScratchDirectory,
 }
 
 impl EmbeddedNode {
     /// Starts the node and waits until it accepts calls.
     pub fn start() -> Result<Self, CliError> {
         let _progress = Progress::step("starting a node");
-        let folder = ScratchFolder::new()?;
+        let directory = ScratchDirectory::new()?;
         let free = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
         let listen = ListenAddresses { listen: None, http: free, quic: free };
-        let data_dir = folder.path().to_owned();
-        let (cluster, node) = bootstrap::make(&NodeDirectory::new(&data_dir), "faasm", &listen)?;
+        let data_dir = directory.path().to_owned();
+        let (cluster, node) =
+            bootstrap::create_cluster(&NodeDirectory::new(&data_dir), "faasm", &listen)?;
         let config = NodeConfig { cluster, node, data_dir, options: NodeOptions::default() };
         raise_file_limit();
         let runtime = control_runtime()?;
@@ -46,22 +47,22 @@ impl EmbeddedNode {
             CliError::local(format!("failed to start a temporary node: {error:#}"))
         })?;
 
-        let client = ClusterClient::find(&globals(folder.path())?)?;
-        let deadline = Instant::now() + READY;
+        let client = ClusterClient::find(&globals(directory.path())?)?;
+        let deadline = Instant::now() + READY_TIMEOUT;
         while let Err(error) = client.check_ready() {
             if Instant::now() > deadline {
                 return Err(CliError::local(format!(
                     "the temporary node did not become ready: {error}"
                 )));
             }
-            runtime.block_on(async { tokio::time::sleep(LOOK).await });
+            runtime.block_on(async { tokio::time::sleep(POLL_INTERVAL).await });
         }
-        Ok(Self { running: Some((runtime, node)), folder })
+        Ok(Self { running: Some((runtime, node)), directory })
     }
 
     /// The data directory, through which clients find the node.
     pub fn data_dir(&self) -> &Path {
-        self.folder.path()
+        self.directory.path()
     }
 
     /// The global flags that direct a command to this node.
@@ -72,13 +73,13 @@ impl EmbeddedNode {
 
 /// Also sets the token and the CA, because those in the environment belong to another cluster.
 fn globals(data_dir: &Path) -> Result<GlobalArgs, CliError> {
-    let home = NodeDirectory::new(data_dir);
-    let file = home.admin_token();
+    let node_dir = NodeDirectory::new(data_dir);
+    let file = node_dir.admin_token();
     let token = std::fs::read_to_string(&file).map_err(|error| CliError::file(&file, &error))?;
     Ok(GlobalArgs {
         data_dir: Some(data_dir.to_owned()),
         token: Some(token.trim().to_owned()),
-        ca: Some(home.certs().join("ca.pem")),
+        ca: Some(node_dir.certs().join("ca.pem")),
         ..GlobalArgs::default()
     })
 }
@@ -86,7 +87,8 @@ fn globals(data_dir: &Path) -> Result<GlobalArgs, CliError> {
 impl Drop for EmbeddedNode {
     fn drop(&mut self) {
         let Some((runtime, node)) = self.running.take() else { return };
-        let stopping = async { tokio::time::timeout(STOP, node.stop(Duration::ZERO)).await };
+        let stopping =
+            async { tokio::time::timeout(STOP_TIMEOUT, node.stop(Duration::ZERO)).await };
         let _late = runtime.block_on(stopping);
         runtime.shutdown_background();
     }

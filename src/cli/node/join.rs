@@ -3,7 +3,7 @@
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-use super::home::NodeDirectory;
+use super::directory::NodeDirectory;
 use super::listen::ListenAddresses;
 use crate::api::nodes::{JoinAnswer, JoinRequest, MemberPlaceView};
 use crate::cli::client::ClusterClient;
@@ -13,7 +13,7 @@ use crate::cli::tls::TlsTrust;
 use crate::cli::{address, secret, token};
 use crate::config::{ClusterConfig, NodeAddress};
 use crate::id::NodeId;
-use crate::net::{NewKey, NodeIdentity, authority_hash};
+use crate::net::{NewKey, NodeIdentity, ca_hash};
 
 pub struct JoinArguments<'a> {
     /// HTTP address of a member.
@@ -26,77 +26,78 @@ pub struct JoinArguments<'a> {
 
 /// Sends a join request to a member, and saves the certificate and membership from its response.
 pub fn join(
-    home: &NodeDirectory,
-    joining: &JoinArguments<'_>,
+    node_dir: &NodeDirectory,
+    args: &JoinArguments<'_>,
 ) -> Result<(ClusterConfig, NodeId), CliError> {
-    let (http, quic) = joining.listen.resolve()?;
-    let token = read_token(joining.token)?;
-    let key = keep_key(home)?;
-    let base = address::base_url(joining.member)?;
+    let (http, quic) = args.listen.resolve()?;
+    let token = read_token(args.token)?;
+    let key = load_or_create_key(node_dir)?;
+    let base = address::base_url(args.member)?;
     // Verify the CA even for plain HTTP, because another cluster may be using that address.
-    let authority = authority(&base, &token)?;
+    let ca_pem = fetch_verified_ca(&base, &token)?;
     let client = if base.starts_with("https://") {
-        ClusterClient::over_tls(&base, TlsTrust::Authority(&authority))?
+        ClusterClient::over_tls(&base, TlsTrust::Authority(&ca_pem))?
     } else {
-        ClusterClient::of_url(&base, ClientCredentials::default())?
+        ClusterClient::from_url(&base, ClientCredentials::default())?
     };
     let request = JoinRequest {
         token,
         request_pem: key.request_pem.clone(),
         quic: quic.to_string(),
         http: http.to_string(),
-        replaces: joining.replaces.map(|node| node.to_string()),
+        replaces: args.replaces.map(|node| node.to_string()),
     };
-    keep(home, key, client.join(&request)?)
+    save_membership(node_dir, key, client.join(&request)?)
 }
 
 /// The key is saved before the request, because a retry with the same key receives the same node
 /// id.
-fn keep_key(home: &NodeDirectory) -> Result<NewKey, CliError> {
+fn load_or_create_key(node_dir: &NodeDirectory) -> Result<NewKey, CliError> {
     let failed = |error: crate::net::IdentityError| CliError::local(error.to_string());
-    let path = home.root().join("join-key.pem");
+    let path = node_dir.root().join("join-key.pem");
     if let Ok(pem) = std::fs::read_to_string(&path) {
         return NewKey::from_pem(&pem).map_err(failed);
     }
-    std::fs::create_dir_all(home.root()).map_err(|error| CliError::file(home.root(), &error))?;
+    std::fs::create_dir_all(node_dir.root())
+        .map_err(|error| CliError::file(node_dir.root(), &error))?;
     let key = NewKey::generate().map_err(failed)?;
     secret::write(&path, &key.key_pem)?;
     Ok(key)
 }
 
-fn keep(
-    home: &NodeDirectory,
+fn save_membership(
+    node_dir: &NodeDirectory,
     key: NewKey,
-    answer: JoinAnswer,
+    response: JoinAnswer,
 ) -> Result<(ClusterConfig, NodeId), CliError> {
-    let node: NodeId = answer.node.parse().map_err(|_| strange(&answer.node))?;
+    let node: NodeId = response.node.parse().map_err(|_| invalid_response(&response.node))?;
     let identity =
-        NodeIdentity { ca_pem: answer.ca_pem, cert_pem: answer.cert_pem, key_pem: key.key_pem };
+        NodeIdentity { ca_pem: response.ca_pem, cert_pem: response.cert_pem, key_pem: key.key_pem };
     let name = identity.name().map_err(|error| CliError::local(error.to_string()))?;
-    if name.node != node || name.cluster.to_string() != answer.cluster {
-        return Err(strange(&name.to_string()));
+    if name.node != node || name.cluster.to_string() != response.cluster {
+        return Err(invalid_response(&name.to_string()));
     }
-    identity.save(&home.certs()).map_err(|error| CliError::local(error.to_string()))?;
-    let nodes = answer.members.iter().map(place).collect::<Result<Vec<_>, _>>()?;
+    identity.save(&node_dir.certs()).map_err(|error| CliError::local(error.to_string()))?;
+    let nodes = response.members.iter().map(parse_member).collect::<Result<Vec<_>, _>>()?;
     let config = ClusterConfig {
-        name: answer.name,
-        id: Some(answer.cluster),
+        name: response.name,
+        id: Some(response.cluster),
         admin_token_hash: None,
-        founders: answer.founders,
+        founders: response.founders,
         nodes,
     };
-    home.save(&config, node)?;
+    node_dir.save(&config, node)?;
     // The key is now stored with its certificate.
-    let _gone = std::fs::remove_file(home.root().join("join-key.pem"));
+    let _gone = std::fs::remove_file(node_dir.root().join("join-key.pem"));
     Ok((config, node))
 }
 
-fn place(view: &MemberPlaceView) -> Result<NodeAddress, CliError> {
-    let address = |text: &str| text.parse().map_err(|_| strange(text));
+fn parse_member(view: &MemberPlaceView) -> Result<NodeAddress, CliError> {
+    let address = |text: &str| text.parse().map_err(|_| invalid_response(text));
     Ok(NodeAddress { id: view.id, quic: address(&view.quic)?, http: address(&view.http)? })
 }
 
-fn strange(what: &str) -> CliError {
+fn invalid_response(what: &str) -> CliError {
     let message =
         format!("invalid join response (`{what}`); the member may be running a different version");
     CliError::new(ExitCodes::Unreachable, message)
@@ -104,26 +105,26 @@ fn strange(what: &str) -> CliError {
 
 /// Accepts a join token, or the path of a file that contains one.
 fn read_token(given: &str) -> Result<String, CliError> {
-    let why = match token::resolve(given) {
+    let reason = match token::resolve(given) {
         Ok(token) if token.starts_with("faasm_join_") => return Ok(token),
         Ok(_) => "it does not start with faasm_join_".to_owned(),
         Err(error) => error.message,
     };
     let message = format!(
         "--token is neither a join token (see `faasm nodes token`) nor a file that contains \
-         one: {why}"
+         one: {reason}"
     );
     Err(CliError::new(ExitCodes::Usage, message))
 }
 
 /// Downloads the member's CA certificate and checks it against the hash in the token. This happens
 /// before the member is trusted and before the token is sent.
-fn authority(base: &str, token: &str) -> Result<String, CliError> {
-    let pem = ClusterClient::over_tls(base, TlsTrust::Anybody)?.ca_certs()?;
-    let pem = String::from_utf8(pem).map_err(|_| strange("CA certificate"))?;
-    let named = token.rsplit('_').next().unwrap_or_default();
+fn fetch_verified_ca(base: &str, token: &str) -> Result<String, CliError> {
+    let pem = ClusterClient::over_tls(base, TlsTrust::AcceptAll)?.ca_certs()?;
+    let pem = String::from_utf8(pem).map_err(|_| invalid_response("CA certificate"))?;
+    let expected_hash = token.rsplit('_').next().unwrap_or_default();
     let certs = CertificateDer::pem_slice_iter(pem.as_bytes());
-    if certs.count() > 0 && authority_hash(&pem).is_ok_and(|hash| hash == named) {
+    if certs.count() > 0 && ca_hash(&pem).is_ok_and(|hash| hash == expected_hash) {
         return Ok(pem);
     }
     let message = format!(
@@ -131,5 +132,5 @@ fn authority(base: &str, token: &str) -> Result<String, CliError> {
          the CA has been rotated (`faasm cert rotate --authority`), which invalidates all join \
          tokens; create a new token with `faasm nodes token`"
     );
-    Err(CliError::new(ExitCodes::Refused, message))
+    Err(CliError::new(ExitCodes::Rejected, message))
 }

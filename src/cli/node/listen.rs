@@ -8,23 +8,23 @@ use clap::Args;
 
 use crate::cli::exit::{CliError, ExitCodes};
 
-const HTTP_PORT: u16 = 7001;
-const QUIC_PORT: u16 = 7101;
+const DEFAULT_HTTP_PORT: u16 = 7001;
+const DEFAULT_QUIC_PORT: u16 = 7101;
 /// How long a killed node may still hold its addresses, because the kernel frees its memory first.
-const LET_GO: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Waits briefly until both addresses are free. If they remain in use, the subsequent bind reports
 /// the error.
 pub fn wait_until_free(http: SocketAddr, quic: SocketAddr) {
     let taken =
         |bound: std::io::Result<()>| bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
-    let until = Instant::now() + LET_GO;
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
     while taken(TcpListener::bind(http).map(drop)) || taken(UdpSocket::bind(quic).map(drop)) {
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             return;
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -47,8 +47,8 @@ impl ListenAddresses {
     /// Returns the HTTP and QUIC addresses, with port 0 replaced by a free port.
     pub fn resolve(&self) -> Result<(SocketAddr, SocketAddr), CliError> {
         let ip = self.listen.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        let http = self.http.unwrap_or(SocketAddr::new(ip, HTTP_PORT));
-        let quic = self.quic.unwrap_or(SocketAddr::new(ip, QUIC_PORT));
+        let http = self.http.unwrap_or(SocketAddr::new(ip, DEFAULT_HTTP_PORT));
+        let quic = self.quic.unwrap_or(SocketAddr::new(ip, DEFAULT_QUIC_PORT));
         for (option, address) in [("--http", http), ("--quic", quic)] {
             if address.ip().is_unspecified() {
                 let message = format!(
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn free_ports_are_picked_and_addresses_of_nowhere_refused() {
+    fn free_ports_are_picked_and_wildcard_addresses_rejected() {
         let listen = ListenAddresses {
             listen: None,
             http: Some("127.0.0.1:0".parse().unwrap()),
@@ -84,11 +84,11 @@ mod tests {
         };
         let (http, quic) = listen.resolve().unwrap();
         assert!(http.port() > 0 && quic.port() > 0);
-        let nowhere = ListenAddresses {
+        let wildcard = ListenAddresses {
             listen: Some("0.0.0.0".parse().unwrap()),
             ..ListenAddresses::default()
         };
-        let error = nowhere.resolve().unwrap_err();
+        let error = wildcard.resolve().unwrap_err();
         assert!(error.message.contains("--http 0.0.0.0"), "{error}");
         let held = UdpSocket::bind("127.0.0.1:0").unwrap();
         let taken = ListenAddresses { quic: held.local_addr().ok(), ..listen };
@@ -101,7 +101,7 @@ mod tests {
         let (tcp, udp) = (tcp.unwrap(), udp.unwrap());
         let (http, quic) = (tcp.local_addr().unwrap(), udp.local_addr().unwrap());
         let killed = std::thread::spawn(move || {
-            std::thread::sleep(10 * LOOK);
+            std::thread::sleep(10 * POLL_INTERVAL);
             drop((tcp, udp));
         });
         let listen = ListenAddresses { listen: None, http: Some(http), quic: Some(quic) };

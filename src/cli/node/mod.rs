@@ -1,8 +1,8 @@
 //! `faasm node`: runs one node until it receives a stop signal.
 
 mod bootstrap;
+pub mod directory;
 pub mod embedded;
-pub mod home;
 mod join;
 pub mod listen;
 
@@ -18,12 +18,12 @@ use super::exit::{CliError, ExitCodes};
 use super::{GlobalArgs, address, hint};
 use crate::config::{ClusterConfig, NodeConfig, NodeOptions, OtlpEndpoint};
 use crate::id::NodeId;
-use crate::node::{Node, NodeEnding};
+use crate::node::{Node, NodeExitReason};
 use crate::telemetry::allocator;
 use crate::telemetry::{self, LogFormat};
 
 /// The initial size of the file descriptor table, at 8 bytes per entry.
-const DESCRIPTORS: i32 = 1 << 14;
+const RESERVED_DESCRIPTORS: i32 = 1 << 14;
 /// How long running calls get to complete when the node is stopped.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
 /// How much longer the shutdown may take before the process exits anyway: the sum of the limits of
@@ -93,7 +93,7 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> Result<(), CliError> {
     }
     let config = config(globals, args)?;
     telemetry::init_log(config.node, args.log)
-        .map_err(|why| CliError::new(ExitCodes::Usage, why))?;
+        .map_err(|reason| CliError::new(ExitCodes::Usage, reason))?;
     raise_file_limit();
     reserve_descriptors();
     if let Some(address) = config.cluster.node(config.node) {
@@ -102,9 +102,9 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> Result<(), CliError> {
     let runtime = control_runtime()?;
     allocator::suspend_huge_pages_when_idle(runtime.handle());
     allocator::release_periodically(runtime.handle(), runtime.handle());
-    let ended = runtime.block_on(live(config));
+    let result = runtime.block_on(run_until_stopped(config));
     runtime.shutdown_timeout(RUNTIME_GRACE);
-    ended
+    result
 }
 
 fn control_runtime() -> Result<tokio::runtime::Runtime, CliError> {
@@ -129,8 +129,8 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> Result<NodeConfig, CliError>
         usage("missing --data-dir, the directory in which the node stores its data".to_owned())
     })?;
     let (cluster, node) = match (&args.config, args.id) {
-        (Some(file), Some(id)) => (configured(file, id)?, id),
-        _ => at_home(globals, args, &home::NodeDirectory::new(&data_dir))?,
+        (Some(file), Some(id)) => (load_cluster_file(file, id)?, id),
+        _ => load_or_create_membership(globals, args, &directory::NodeDirectory::new(&data_dir))?,
     };
     let mut options = match &args.options {
         None => NodeOptions::default(),
@@ -141,7 +141,7 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> Result<NodeConfig, CliError>
 }
 
 /// Loads a cluster file and checks that it lists this node.
-fn configured(file: &Path, id: NodeId) -> Result<ClusterConfig, CliError> {
+fn load_cluster_file(file: &Path, id: NodeId) -> Result<ClusterConfig, CliError> {
     let usage = |message: String| CliError::new(ExitCodes::Usage, message);
     let cluster = ClusterConfig::load(file).map_err(|error| usage(error.to_string()))?;
     if cluster.node(id).is_none() {
@@ -153,37 +153,37 @@ fn configured(file: &Path, id: NodeId) -> Result<ClusterConfig, CliError> {
 }
 
 /// Loads the node's membership from its data directory, or else bootstraps or joins a cluster.
-fn at_home(
+fn load_or_create_membership(
     globals: &GlobalArgs,
     args: &NodeArgs,
-    home: &home::NodeDirectory,
+    node_dir: &directory::NodeDirectory,
 ) -> Result<(ClusterConfig, NodeId), CliError> {
-    if let Some(kept) = home.load()? {
-        return Ok(kept);
+    if let Some(saved) = node_dir.load()? {
+        return Ok(saved);
     }
-    if ClusterDirectory::new(home.root()).is_made_by_up() {
+    if ClusterDirectory::new(node_dir.root()).is_local_cluster() {
         let message = format!(
             "{} contains a local cluster; start it with `faasm cluster up --data-dir {}`, or \
              use an empty directory for a new node",
-            home.root().display(),
-            hint::quote(home.root())
+            node_dir.root().display(),
+            hint::quote(node_dir.root())
         );
         return Err(CliError::new(ExitCodes::Usage, message));
     }
     // Check this before joining, so that the cluster does not gain a member that cannot start.
-    if (args.bootstrap || args.join.is_some()) && crate::node::has_started(home.root()) {
+    if (args.bootstrap || args.join.is_some()) && crate::node::has_started(node_dir.root()) {
         let message = format!(
             "{} contains the data of a node that was started with --config; restart it with \
              --config, or use an empty directory for a new node",
-            home.root().display()
+            node_dir.root().display()
         );
         return Err(CliError::local(message));
     }
     if args.bootstrap {
-        return bootstrap::make(home, &args.name, &args.listen);
+        return bootstrap::create_cluster(node_dir, &args.name, &args.listen);
     }
     if let Some(member) = &args.join {
-        let from = address::variable("FAASM_JOIN_TOKEN");
+        let from = address::env_var("FAASM_JOIN_TOKEN");
         let token = globals.token.clone().or(from).ok_or_else(|| {
             let message =
                 "missing join token; create one with `faasm nodes token` and pass it with --token";
@@ -191,25 +191,25 @@ fn at_home(
         })?;
         let token = token.as_str();
         let (replaces, listen) = (args.replace, &args.listen);
-        return join::join(home, &join::JoinArguments { member, token, replaces, listen });
+        return join::join(node_dir, &join::JoinArguments { member, token, replaces, listen });
     }
     let message = format!(
         "{} does not belong to a node yet; create a cluster with --bootstrap, join one with \
          --join ADDR --token TOKEN, or use a cluster file with --config and --id",
-        home.root().display()
+        node_dir.root().display()
     );
     Err(CliError::new(ExitCodes::Usage, message))
 }
 
 /// The marker file in a node's data directory that records its removal from the cluster.
-pub const REMOVED: &str = "removed";
+pub const REMOVED_MARKER: &str = "removed";
 
 /// Starts the node, runs it until it is signaled, removed or fails, and stops it.
-async fn live(config: NodeConfig) -> Result<(), CliError> {
+async fn run_until_stopped(config: NodeConfig) -> Result<(), CliError> {
     // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = StopSignals::new()?;
     let id = config.node;
-    let removed = config.data_dir.join(REMOVED);
+    let removed = config.data_dir.join(REMOVED_MARKER);
     let node = tokio::select! {
         started = Node::start(config) => {
             started.map_err(|error| CliError::local(format!("failed to start node {id}: {error:#}")))?
@@ -220,19 +220,19 @@ async fn live(config: NodeConfig) -> Result<(), CliError> {
         }
     };
     tracing::info!(http = %node.http(), "node started");
-    let mut ended = Ok(());
+    let mut result = Ok(());
     tokio::select! {
         name = stop.next() => tracing::info!("received {name}; stopping"),
-        ending = node.ends() => match ending {
-            NodeEnding::Removed => {
+        ending = node.wait_for_exit() => match ending {
+            NodeExitReason::Removed => {
                 tracing::info!("node {id} was removed from the cluster; stopping");
                 if let Err(error) = std::fs::write(&removed, "") {
                     tracing::warn!(%error, "failed to write {}", removed.display());
                 }
             }
-            NodeEnding::Failed(why) => {
+            NodeExitReason::Failed(why) => {
                 tracing::error!(%why, "fatal error; stopping");
-                ended = Err(CliError::local(format!("node {id} stopped: {why}")));
+                result = Err(CliError::local(format!("node {id} stopped: {why}")));
             }
         },
     }
@@ -244,7 +244,7 @@ async fn live(config: NodeConfig) -> Result<(), CliError> {
         },
         name = stop.next() => tracing::warn!("received {name} again; exiting immediately"),
     }
-    ended
+    result
 }
 
 /// SIGTERM and SIGINT.
@@ -284,8 +284,8 @@ fn raise_file_limit() {
 /// opening the 64th file blocks for about 10 ms while the table grows, and so does each later
 /// doubling.
 fn reserve_descriptors() {
-    let allowed = getrlimit(Resource::Nofile).current.and_then(|most| i32::try_from(most).ok());
-    let last = allowed.map_or(DESCRIPTORS, |most| most.min(DESCRIPTORS)) - 1;
+    let allowed = getrlimit(Resource::Nofile).current.and_then(|max| i32::try_from(max).ok());
+    let last = allowed.map_or(RESERVED_DESCRIPTORS, |max| max.min(RESERVED_DESCRIPTORS)) - 1;
     // The table does not shrink again.
     let _closed = rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), last);
 }
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_needs_its_directory_and_its_place_in_the_cluster() {
+    fn a_node_needs_a_data_directory_and_a_listed_id() {
         let local = Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster/local.toml");
         let none = GlobalArgs::default();
         let error = config(&none, &args(&local, 1)).unwrap_err();
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn the_directory_of_another_node_is_not_joined_with() {
+    fn another_nodes_directory_cannot_bootstrap_or_join() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("identity.json"), "{}").unwrap();
         let globals = GlobalArgs {

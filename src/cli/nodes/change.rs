@@ -11,39 +11,39 @@ use crate::cli::{GlobalArgs, out};
 use crate::id::NodeId;
 use crate::plural::counted;
 
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Drains a node, and waits until nothing in the cluster depends on it.
-pub fn drain(globals: &GlobalArgs, node: NodeId, within: Duration) -> Result<(), CliError> {
+pub fn drain(globals: &GlobalArgs, node: NodeId, timeout: Duration) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
-    drain_and_wait(&client, node, within)?;
-    say(globals, node, "drained")
+    drain_and_wait(&client, node, timeout)?;
+    report_state(globals, node, "drained")
 }
 
 /// Returns a drained node to service.
 pub fn undrain(globals: &GlobalArgs, node: NodeId) -> Result<(), CliError> {
     let view = ClusterClient::find(globals)?.set_draining(node, false)?;
-    say(globals, node, &view.state)
+    report_state(globals, node, &view.state)
 }
 
 /// Drains a node if it is up, and removes it.
 pub fn remove(
     globals: &GlobalArgs,
     node: NodeId,
-    within: Duration,
+    timeout: Duration,
     force: bool,
 ) -> Result<(), CliError> {
     let client = ClusterClient::find(globals)?;
     let nodes = client.nodes()?;
     let up = nodes.nodes.iter().any(|n| n.node == node.to_string() && n.session.is_some());
     if up && !force {
-        drain_and_wait(&client, node, within)?;
+        drain_and_wait(&client, node, timeout)?;
     }
-    say(globals, node, &client.remove_node(node, force)?.state)
+    report_state(globals, node, &client.remove_node(node, force)?.state)
 }
 
-fn drain_and_wait(client: &ClusterClient, node: NodeId, within: Duration) -> Result<(), CliError> {
-    let deadline = Instant::now() + within;
+fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Result<(), CliError> {
+    let deadline = Instant::now() + timeout;
     let interrupt = InterruptSignal::watch()?;
     client.set_draining(node, true)?;
     let progress = Progress::step(format!("draining {node}"));
@@ -57,7 +57,7 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, within: Duration) -> Res
             return Ok(());
         }
         let state = client.drain_status(&view.http)?;
-        progress.say(format!("draining {node}: waiting for {}", remaining_work(&state)));
+        progress.set_text(format!("draining {node}: waiting for {}", remaining_work(&state)));
         // Require two idle polls: a request that arrived before the node started draining may not
         // have become a call yet.
         let was_idle = std::mem::replace(&mut idle, is_idle(&state));
@@ -68,14 +68,14 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, within: Duration) -> Res
             let message = format!(
                 "node {node} is still draining after {} s, waiting for {}{}; repeat the command to \
                  keep waiting; {}",
-                within.as_secs(),
+                timeout.as_secs(),
                 remaining_work(&state),
                 if state.voter { ", and it is still a voter" } else { "" },
-                otherwise(node, &state)
+                timeout_hint(node, &state)
             );
             return Err(CliError::new(ExitCodes::TimedOut, message));
         }
-        if interrupt.wait(LOOK) {
+        if interrupt.wait(POLL_INTERVAL) {
             let message = format!(
                 "interrupted; node {node} continues to drain until `faasm nodes undrain {node}`"
             );
@@ -91,7 +91,7 @@ fn remaining_work(state: &SelfView) -> String {
 
 /// Suggests an alternative to waiting. Forced removal is not suggested while data remains, because
 /// the other nodes may merely lack disk space.
-fn otherwise(node: NodeId, state: &SelfView) -> String {
+fn timeout_hint(node: NodeId, state: &SelfView) -> String {
     match state.blobs + state.shards {
         0 => {
             format!("`faasm nodes remove {node} --force` removes it without waiting for its calls")
@@ -105,11 +105,11 @@ fn otherwise(node: NodeId, state: &SelfView) -> String {
 
 /// Whether nothing in the cluster depends on the node.
 fn is_idle(state: &SelfView) -> bool {
-    let left = state.calls + state.blobs + state.shards;
-    state.draining && !state.voter && left == 0
+    let remaining = state.calls + state.blobs + state.shards;
+    state.draining && !state.voter && remaining == 0
 }
 
-fn say(globals: &GlobalArgs, node: NodeId, state: &str) -> Result<(), CliError> {
+fn report_state(globals: &GlobalArgs, node: NodeId, state: &str) -> Result<(), CliError> {
     let view = ChangedView { node: node.to_string(), state: state.to_owned() };
     out::report(globals, &view, format!("Node {node} is {state}"))
 }

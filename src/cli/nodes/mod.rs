@@ -98,7 +98,7 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> Result<(), CliError> {
         None => list(globals),
         Some(NodesCommand::Token { revoke: Some(name), .. }) => token::revoke(globals, name),
         Some(NodesCommand::Token { list: true, .. }) => token::list(globals),
-        Some(NodesCommand::Token { expires, uses, .. }) => token::make(globals, *expires, *uses),
+        Some(NodesCommand::Token { expires, uses, .. }) => token::create(globals, *expires, *uses),
         Some(NodesCommand::Drain { node, timeout }) => change::drain(globals, *node, *timeout),
         Some(NodesCommand::Undrain { node }) => change::undrain(globals, *node),
         Some(NodesCommand::Remove { node, timeout, force }) => {

@@ -9,7 +9,7 @@ use crate::cli::table::TextTable;
 use crate::cli::{GlobalArgs, out};
 
 /// Creates a join token and prints it.
-pub fn make(globals: &GlobalArgs, expires: Duration, uses: u32) -> Result<(), CliError> {
+pub fn create(globals: &GlobalArgs, expires: Duration, uses: u32) -> Result<(), CliError> {
     let request = TokenRequest { expires_s: expires.as_secs(), uses };
     let view = ClusterClient::find(globals)?.create_join_token(&request)?;
     out::report(globals, &view, &view.token)
@@ -26,7 +26,7 @@ pub fn list(globals: &GlobalArgs) -> Result<(), CliError> {
         table.row([
             token.name.clone(),
             token.uses.to_string(),
-            format!("in {} s", left(token.expires_ms)),
+            format!("in {} s", seconds_until(token.expires_ms)),
         ]);
     }
     out::line(table)
@@ -37,6 +37,6 @@ pub fn revoke(globals: &GlobalArgs, name: &str) -> Result<(), CliError> {
     if globals.json { out::json(&revoked) } else { Ok(()) }
 }
 
-fn left(expires_ms: u64) -> u64 {
+fn seconds_until(expires_ms: u64) -> u64 {
     expires_ms.saturating_sub(crate::clock::now_ms()) / 1000
 }

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::manifest::{BuildRecipe, MANIFEST, Project};
 use crate::cli::exit::CliError;
 use crate::cli::progress::Progress;
-use crate::cli::sdk::cache::ScratchFolder;
+use crate::cli::sdk::cache::ScratchDirectory;
 use crate::cli::table::size;
 use crate::cli::upload::request::read_module;
 use crate::cli::{GlobalArgs, out, sdk};
@@ -35,29 +35,29 @@ pub struct BuildArgs {
 /// Builds a project and prints the path of its module.
 pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> Result<(), CliError> {
     let project = Project::find(args.path.as_deref())?;
-    let begun = Instant::now();
-    let module = module(&project)?;
-    let here = std::env::current_dir().unwrap_or_default();
+    let started = Instant::now();
+    let module = build_module(&project)?;
+    let working_dir = std::env::current_dir().unwrap_or_default();
     let path = args.output.as_ref().unwrap_or(&project.module);
     std::fs::write(path, &module).map_err(|error| CliError::file(path, &error))?;
-    let path = path.strip_prefix(here).unwrap_or(path).to_string_lossy();
-    let seconds = begun.elapsed().as_secs_f64();
+    let path = path.strip_prefix(working_dir).unwrap_or(path).to_string_lossy();
+    let seconds = started.elapsed().as_secs_f64();
     let text = format!("Built {path} ({}) in {seconds:.1}s", size(module.len() as u64));
     out::report(globals, &serde_json::json!({ "module": path, "size": module.len() }), text)
 }
 
 /// Builds a project and returns its module. The output of the build tools goes to stderr.
-pub fn module(project: &Project) -> Result<Vec<u8>, CliError> {
+pub fn build_module(project: &Project) -> Result<Vec<u8>, CliError> {
     match &project.recipe {
         BuildRecipe::Prebuilt => read_module(&project.module),
-        BuildRecipe::Clang(sources) => clang(project, sources),
-        BuildRecipe::Cargo => cargo(project),
-        BuildRecipe::Shell(line) => shell(project, line),
+        BuildRecipe::Clang(sources) => build_with_clang(project, sources),
+        BuildRecipe::Cargo => build_with_cargo(project),
+        BuildRecipe::Shell(line) => build_with_shell(project, line),
     }
 }
 
-fn clang(project: &Project, sources: &[PathBuf]) -> Result<Vec<u8>, CliError> {
-    let scratch = ScratchFolder::new()?;
+fn build_with_clang(project: &Project, sources: &[PathBuf]) -> Result<Vec<u8>, CliError> {
+    let scratch = ScratchDirectory::new()?;
     let module = scratch.path().join(format!("{}.wasm", project.name.name));
     let wrapper = if project.ranks.is_some() { "sdk/c/faasm-mpicc" } else { "sdk/c/faasm-cc" };
     let mut command = sdk::script(wrapper)?;
@@ -67,7 +67,7 @@ fn clang(project: &Project, sources: &[PathBuf]) -> Result<Vec<u8>, CliError> {
     command.args(project.root.join("include").is_dir().then_some("-Iinclude"));
     command.args(&project.flags).arg("-o").arg(&module);
     let _progress = Progress::step(format!("compiling {}", project.name.name));
-    finish(project, &mut command)?;
+    run_tool(project, &mut command)?;
     read_module(&module)
 }
 
@@ -77,10 +77,10 @@ struct CargoArtifact {
     executable: PathBuf,
 }
 
-fn cargo(project: &Project) -> Result<Vec<u8>, CliError> {
+fn build_with_cargo(project: &Project) -> Result<Vec<u8>, CliError> {
     let mut command = sdk::script("sdk/faasm-cargo")?;
     command.args(["build", "--release", "--message-format", "json-render-diagnostics"]);
-    let messages = finish(project, command.args(&project.flags).stderr(Stdio::inherit()))?;
+    let messages = run_tool(project, command.args(&project.flags).stderr(Stdio::inherit()))?;
     let lines = messages.split(|byte| *byte == b'\n');
     let programs: Vec<CargoArtifact> =
         lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
@@ -95,14 +95,14 @@ fn cargo(project: &Project) -> Result<Vec<u8>, CliError> {
     }
 }
 
-fn shell(project: &Project, line: &str) -> Result<Vec<u8>, CliError> {
-    let sdk = sdk::files::unpacked()?.join("sdk/c");
+fn build_with_shell(project: &Project, line: &str) -> Result<Vec<u8>, CliError> {
+    let sdk = sdk::files::ensure_unpacked()?.join("sdk/c");
     let mpi = if project.ranks.is_some() { "mpi" } else { "" };
     let mut command = Command::new("sh");
     command.args(["-c", line]).stdout(std::io::stderr()).stderr(Stdio::inherit());
     command.env("CC", sdk.join(format!("faasm-{mpi}cc")));
     command.env("CXX", sdk.join(format!("faasm-{mpi}c++")));
-    finish(project, &mut command)?;
+    run_tool(project, &mut command)?;
     if !project.module.exists() {
         return Err(CliError::local(format!(
             "the build command did not create {}; specify its output with module = \"FILE\" \
@@ -115,10 +115,10 @@ fn shell(project: &Project, line: &str) -> Result<Vec<u8>, CliError> {
 
 /// Runs a build tool and returns its stdout. The tool does not get stdin, which is reserved for the
 /// function.
-fn finish(project: &Project, command: &mut Command) -> Result<Vec<u8>, CliError> {
-    let ended = command.current_dir(&project.root).stdin(Stdio::null()).output();
+fn run_tool(project: &Project, command: &mut Command) -> Result<Vec<u8>, CliError> {
+    let output = command.current_dir(&project.root).stdin(Stdio::null()).output();
     let Output { status, stdout, stderr } =
-        ended.map_err(|error| sdk::not_started(command, &error))?;
+        output.map_err(|error| sdk::spawn_error(command, &error))?;
     out::stderr(&stderr);
     match status.success() {
         true => Ok(stdout),

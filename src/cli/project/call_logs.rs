@@ -8,21 +8,21 @@ use std::time::{Duration, Instant};
 
 use crate::api::calls::CallView;
 use crate::calls::MAX_DEADLINE;
-use crate::cli::client::{ANSWER, CallQuery, ClusterClient};
+use crate::cli::client::{CallQuery, ClusterClient, RESPONSE_TIMEOUT};
 use crate::cli::exit::CliError;
 use crate::cli::out;
 use crate::id::FunctionKey;
 
 /// Each poll queries all nodes.
-const POLL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Short, because file changes are not noticed during a poll.
-const LISTING: Duration = Duration::from_secs(2);
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Only this many of the newest calls are considered.
-const NEWEST: usize = 100;
+const MAX_LISTED_CALLS: usize = 100;
 /// Further calls wait until a followed log ends.
 const MAX_FOLLOWED: usize = 16;
 /// Longer lines are split.
-const MAX_LINE: u64 = 64 << 10;
+const MAX_LINE_BYTES: u64 = 64 << 10;
 
 /// Finds new calls of a function and prints their logs to stderr, prefixing each line with the call
 /// id.
@@ -32,7 +32,7 @@ pub struct CallLogs {
     seen: HashSet<String>,
     skips_next: bool,
     followers: Vec<JoinHandle<()>>,
-    polled: Instant,
+    last_poll: Instant,
 }
 
 impl CallLogs {
@@ -43,7 +43,7 @@ impl CallLogs {
             seen: HashSet::new(),
             skips_next: false,
             followers: Vec::new(),
-            polled: Instant::now(),
+            last_poll: Instant::now(),
         }
     }
 
@@ -61,12 +61,12 @@ impl CallLogs {
     /// Checks for new calls if the poll interval has elapsed. A failed request is retried at the
     /// next poll.
     pub fn poll(&mut self) {
-        if self.polled.elapsed() < POLL {
+        if self.last_poll.elapsed() < POLL_INTERVAL {
             return;
         }
-        self.polled = Instant::now();
+        self.last_poll = Instant::now();
         let Some(calls) = self.list() else { return };
-        if self.seen.len() > 10 * NEWEST {
+        if self.seen.len() > 10 * MAX_LISTED_CALLS {
             self.seen.retain(|call| calls.contains(call));
         }
         self.followers.retain(|follower| !follower.is_finished());
@@ -81,9 +81,14 @@ impl CallLogs {
 
     /// The ids of the newest root calls, oldest first.
     fn list(&self) -> Option<Vec<String>> {
-        let (function, limit) = (Some(self.function.as_ref()?), Some(NEWEST));
-        let query =
-            CallQuery { phases: &["all"], function, limit, after: None, timeout: Some(LISTING) };
+        let (function, limit) = (Some(self.function.as_ref()?), Some(MAX_LISTED_CALLS));
+        let query = CallQuery {
+            phases: &["all"],
+            function,
+            limit,
+            after: None,
+            timeout: Some(LIST_TIMEOUT),
+        };
         let calls = self.client.calls(query).ok()?.calls.into_iter().rev();
         Some(calls.filter(|call| call.call == call.root).map(|call| call.call).collect())
     }
@@ -91,7 +96,7 @@ impl CallLogs {
 
 fn show(client: &ClusterClient, call: &str) {
     let tag = format!("[{call:.8}]");
-    let ending = match print_log(client, call, &tag) {
+    let outcome = match print_log(client, call, &tag) {
         Ok(CallView { error: Some(error), .. }) => {
             format!("failed: {}: {}", error.code, error.detail)
         }
@@ -99,16 +104,21 @@ fn show(client: &ClusterClient, call: &str) {
         Ok(_) => "is still running".to_owned(),
         Err(error) => format!("could not be followed: {error}"),
     };
-    out::note(format_args!("{tag} call {call} {ending}"));
+    out::note(format_args!("{tag} call {call} {outcome}"));
 }
 
 /// Prints a call's log until it ends, and returns the call's record.
 fn print_log(client: &ClusterClient, call: &str, tag: &str) -> Result<CallView, CliError> {
     let mut log = BufReader::new(client.follow_log(call, MAX_DEADLINE)?);
     let mut line = Vec::new();
-    while log.by_ref().take(MAX_LINE).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
+    while log
+        .by_ref()
+        .take(MAX_LINE_BYTES)
+        .read_until(b'\n', &mut line)
+        .is_ok_and(|count| count > 0)
+    {
         out::note(format_args!("{tag} {}", String::from_utf8_lossy(&line).trim_end()));
         line.clear();
     }
-    client.await_call(call, Duration::from_secs(5), ANSWER)
+    client.await_call(call, Duration::from_secs(5), RESPONSE_TIMEOUT)
 }

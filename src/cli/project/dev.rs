@@ -18,7 +18,7 @@ use crate::cli::exit::CliError;
 use crate::cli::{GlobalArgs, hint, out, sdk};
 use crate::id::FunctionKey;
 
-const LOOK: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Arguments of `faasm dev`.
 #[derive(Debug, Args)]
@@ -47,17 +47,17 @@ pub fn run(globals: &GlobalArgs, args: &DevArgs) -> Result<(), CliError> {
     session.announce()?;
 
     let mut watch = SourceWatch::default();
-    let mut is_due = true;
+    let mut needs_build = true;
     // A single source file may be in any directory, so its subdirectories are not watched.
-    let is_deep = !args.run.path.as_ref().is_some_and(|path| path.is_file())
+    let is_recursive = !args.run.path.as_ref().is_some_and(|path| path.is_file())
         || matches!(session.project.recipe, BuildRecipe::Cargo | BuildRecipe::Shell(_));
-    while !interrupt.wait(LOOK) {
+    while !interrupt.wait(POLL_INTERVAL) {
         // Editors save in several steps, so the build waits for a poll that finds no further
         // change.
-        if watch.has_changed(&session.project.root, is_deep, &session.named_files())? {
-            is_due = true;
-        } else if std::mem::take(&mut is_due)
-            && let Err(error) = session.renew()
+        if watch.has_changed(&session.project.root, is_recursive, &session.extra_watched_files())? {
+            needs_build = true;
+        } else if std::mem::take(&mut needs_build)
+            && let Err(error) = session.rebuild()
         {
             out::note(format_args!("faasm: error: {error}\nfaasm: waiting for changes"));
         }
@@ -97,7 +97,7 @@ impl DevSession<'_> {
     }
 
     /// Files that are watched regardless of their location and name.
-    fn named_files(&self) -> Vec<PathBuf> {
+    fn extra_watched_files(&self) -> Vec<PathBuf> {
         let project = &self.project;
         let mut files = match &project.recipe {
             BuildRecipe::Prebuilt => vec![project.module.clone()],
@@ -110,30 +110,30 @@ impl DevSession<'_> {
         files
     }
 
-    fn renew(&mut self) -> Result<(), CliError> {
-        let begun = Instant::now();
+    fn rebuild(&mut self) -> Result<(), CliError> {
+        let started = Instant::now();
         self.call = None;
         self.project = self.args.run.project()?;
-        let module = build::module(&self.project)?;
+        let module = build::build_module(&self.project)?;
         let function = self.args.run.upload(&self.project, &module, &self.target)?;
         self.logs.follow(&function);
-        let seconds = begun.elapsed().as_secs_f64();
+        let seconds = started.elapsed().as_secs_f64();
         out::note(format_args!("faasm: built and uploaded {function} in {seconds:.1}s"));
         if self.args.no_call { Ok(()) } else { self.start_call(&function) }
     }
 
     fn start_call(&mut self, function: &FunctionKey) -> Result<(), CliError> {
         let mut command = self.target.command();
-        command.args(self.args.run.call_line(&self.project, function)).stdin(Stdio::null());
-        let child = command.spawn().map_err(|error| sdk::not_started(&command, &error))?;
+        command.args(self.args.run.call_arguments(&self.project, function)).stdin(Stdio::null());
+        let child = command.spawn().map_err(|error| sdk::spawn_error(&command, &error))?;
         self.call = Some(CallProcess(child));
         self.logs.skip_next();
         Ok(())
     }
 
     fn show_calls(&mut self) {
-        let ended = self.call.as_mut().and_then(|call| call.0.try_wait().ok()?);
-        if let Some(code) = ended.and_then(|status| status.code()) {
+        let exit_status = self.call.as_mut().and_then(|call| call.0.try_wait().ok()?);
+        if let Some(code) = exit_status.and_then(|status| status.code()) {
             self.call = None;
             out::note(format_args!("faasm: exited with code {code}; waiting for changes"));
         }

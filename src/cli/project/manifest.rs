@@ -15,9 +15,9 @@ use crate::id::FunctionKey;
 
 /// The file that describes a project.
 pub const MANIFEST: &str = "faasm.toml";
-const MAX_MANIFEST: u64 = 1 << 20;
+const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 /// The number of ranks of an MPI program, unless specified.
-const RANKS: u32 = 4;
+const DEFAULT_RANKS: u32 = 4;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -70,33 +70,33 @@ impl Project {
         let given = path.unwrap_or(Path::new("."));
         let failed = |error| CliError::file(given, &error);
         if given.metadata().map_err(failed)?.is_dir() {
-            let folder = given.canonicalize().map_err(failed)?;
-            let mut around = folder.ancestors().filter(|_| path.is_none());
-            return Self::of_folder(
-                around.find(|up| up.join(MANIFEST).exists()).unwrap_or(&folder),
+            let directory = given.canonicalize().map_err(failed)?;
+            let mut ancestors = directory.ancestors().filter(|_| path.is_none());
+            return Self::from_directory(
+                ancestors.find(|up| up.join(MANIFEST).exists()).unwrap_or(&directory),
             );
         }
         let file = std::path::absolute(given).map_err(failed)?;
         let root = file.parent().unwrap_or(&file);
         match file.ends_with(MANIFEST) || file.ends_with("Cargo.toml") {
-            true => Self::of_folder(root),
-            false => Self::of_file(root, &file),
+            true => Self::from_directory(root),
+            false => Self::from_file(root, &file),
         }
     }
 
-    fn of_file(root: &Path, file: &Path) -> Result<Self, CliError> {
-        if file.extension().is_some_and(|ending| ending == "rs") {
+    fn from_file(root: &Path, file: &Path) -> Result<Self, CliError> {
+        if file.extension().is_some_and(|extension| extension == "rs") {
             let message = "Rust functions are built with cargo; pass the directory that contains \
                  Cargo.toml, or create a project with `faasm new hello --lang rust`";
             return Err(CliError::new(ExitCodes::Usage, message));
         }
-        let (recipe, module) = match file.file_name().filter(|_| sources::is_compiled(file)) {
+        let (recipe, module) = match file.file_name().filter(|_| sources::is_source(file)) {
             Some(name) => (BuildRecipe::Clang(vec![name.into()]), file.with_extension("wasm")),
             None => (BuildRecipe::Prebuilt, file.to_owned()),
         };
         Ok(Self {
             root: root.to_owned(),
-            name: program::name_of(&module).parse().map_err(CliError::local)?,
+            name: program::function_name(&module).parse().map_err(CliError::local)?,
             ranks: default_ranks(root, &recipe),
             recipe,
             flags: Vec::new(),
@@ -105,21 +105,21 @@ impl Project {
         })
     }
 
-    fn of_folder(root: &Path) -> Result<Self, CliError> {
+    fn from_directory(root: &Path) -> Result<Self, CliError> {
         let path = root.join(MANIFEST);
-        let wrong = |why: String| {
-            CliError::new(ExitCodes::Usage, format!("{}: {}", path.display(), why.trim_end()))
+        let invalid = |reason: String| {
+            CliError::new(ExitCodes::Usage, format!("{}: {}", path.display(), reason.trim_end()))
         };
-        let Manifest { name, ranks, build, upload } = match text::read(&path, MAX_MANIFEST) {
-            Ok(text) => toml::from_str(&text).map_err(|error| wrong(error.to_string()))?,
+        let Manifest { name, ranks, build, upload } = match text::read(&path, MAX_MANIFEST_BYTES) {
+            Ok(text) => toml::from_str(&text).map_err(|error| invalid(error.to_string()))?,
             Err(_) if !path.exists() => Manifest::default(),
             Err(error) => return Err(CliError::file(&path, &error)),
         };
         let name: FunctionName =
-            name.unwrap_or_else(|| program::name_of(root)).parse().map_err(wrong)?;
+            name.unwrap_or_else(|| program::function_name(root)).parse().map_err(invalid)?;
         let recipe = match build.command {
             Some(_) if !(build.sources.is_empty() && build.flags.is_empty()) => {
-                return Err(wrong(
+                return Err(invalid(
                     "[build] cannot combine `command` with `sources` or `flags`".into(),
                 ));
             }
@@ -127,7 +127,7 @@ impl Project {
             None if build.sources.is_empty() && root.join("Cargo.toml").exists() => {
                 BuildRecipe::Cargo
             }
-            None => BuildRecipe::Clang(sources::compiled(root, &build.sources)?),
+            None => BuildRecipe::Clang(sources::find_sources(root, &build.sources)?),
         };
         Ok(Self {
             root: root.to_owned(),
@@ -136,8 +136,8 @@ impl Project {
             ranks: ranks.or_else(|| default_ranks(root, &recipe)),
             recipe,
             flags: build.flags,
-            upload: UploadFlags::of_table(&upload, root)
-                .map_err(|why| wrong(format!("[upload]: {why}")))?,
+            upload: UploadFlags::from_table(&upload, root)
+                .map_err(|reason| invalid(format!("[upload]: {reason}")))?,
         })
     }
 
@@ -148,7 +148,7 @@ impl Project {
 
     pub fn upload_request(&self) -> Result<UploadRequest, CliError> {
         let mut request = match self.ranks {
-            Some(_) => UploadRequest::of_mpi_program(),
+            Some(_) => UploadRequest::for_mpi_program(),
             None => UploadRequest::default(),
         };
         self.upload.apply(&mut request)?;
@@ -158,5 +158,5 @@ impl Project {
 
 fn default_ranks(root: &Path, recipe: &BuildRecipe) -> Option<u32> {
     let BuildRecipe::Clang(sources) = recipe else { return None };
-    sources.iter().any(|source| sources::includes_mpi(&root.join(source))).then_some(RANKS)
+    sources.iter().any(|source| sources::includes_mpi(&root.join(source))).then_some(DEFAULT_RANKS)
 }

@@ -10,7 +10,8 @@ use crate::cli::sdk::{Language, files};
 use crate::cli::{GlobalArgs, hint, out, program};
 
 /// Names that cargo rejects for a binary, or that the SDK's crate uses.
-const TAKEN_CRATES: [&str; 6] = ["build", "deps", "examples", "incremental", "faasm", "faasm-sdk"];
+const RESERVED_CRATE_NAMES: [&str; 6] =
+    ["build", "deps", "examples", "incremental", "faasm", "faasm-sdk"];
 
 /// Arguments of `faasm new`.
 #[derive(Debug, Args)]
@@ -27,9 +28,9 @@ pub struct NewArgs {
 }
 
 pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
-    let folder = &args.directory;
-    let made = fs::create_dir_all(folder).and_then(|()| folder.canonicalize());
-    let name = program::name_of(&made.map_err(|error| CliError::file(folder, &error))?);
+    let directory = &args.directory;
+    let created = fs::create_dir_all(directory).and_then(|()| directory.canonicalize());
+    let name = program::function_name(&created.map_err(|error| CliError::file(directory, &error))?);
     let (template, main) = match args.lang {
         Language::C => ("sdk/templates/c", "main.c"),
         Language::Cxx => ("sdk/templates/c++", "main.cpp"),
@@ -38,8 +39,9 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
     };
     // Templates have the suffix `.in`, so that cargo does not treat them as packages of this
     // repository.
-    let place = |(path, text): (&str, _)| (folder.join(path.trim_end_matches(".in")), text);
-    let files: Vec<_> = files::below(template).map(place).collect();
+    let destination =
+        |(path, text): (&str, _)| (directory.join(path.trim_end_matches(".in")), text);
+    let files: Vec<_> = files::files_under(template).map(destination).collect();
     if let Some((path, _)) = files.iter().find(|(path, _)| path.symlink_metadata().is_ok()) {
         let message = format!("{} already exists; choose another directory", path.display());
         return Err(CliError::local(message));
@@ -48,28 +50,31 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
         let text = String::from_utf8_lossy(text).replace("{{name}}", &name);
         write(path, &text.replace("{{crate}}", &crate_name(&name)))?;
     }
-    if !folder.join(".gitignore").exists() {
-        write(&folder.join(".gitignore"), "/*.wasm\n/target\n")?;
+    if !directory.join(".gitignore").exists() {
+        write(&directory.join(".gitignore"), "/*.wasm\n/target\n")?;
     }
     if globals.json {
-        return out::json(&serde_json::json!({ "name": name, "folder": folder.to_string_lossy() }));
+        return out::json(
+            &serde_json::json!({ "name": name, "folder": directory.to_string_lossy() }),
+        );
     }
     out::line(format_args!(
         "Created {}. Next:\n  cd {}\n  faasm run      # build and run it once\n  \
          faasm dev      # rebuild and run it on every change\n  \
          faasm upload   # deploy it to a cluster",
-        folder.join(main).display(),
-        hint::quote(folder),
+        directory.join(main).display(),
+        hint::quote(directory),
     ))
 }
 
 fn write(path: &Path, text: &str) -> Result<(), CliError> {
-    let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
-    folder.and_then(|()| fs::write(path, text)).map_err(|error| CliError::file(path, &error))
+    let directory = path.parent().map_or(Ok(()), fs::create_dir_all);
+    directory.and_then(|()| fs::write(path, text)).map_err(|error| CliError::file(path, &error))
 }
 
 fn crate_name(function: &str) -> String {
     let name = function.replace('.', "-").to_lowercase();
-    let is_fine = name.starts_with(char::is_alphabetic) && !TAKEN_CRATES.contains(&name.as_str());
-    if is_fine { name } else { format!("function-{name}") }
+    let is_valid =
+        name.starts_with(char::is_alphabetic) && !RESERVED_CRATE_NAMES.contains(&name.as_str());
+    if is_valid { name } else { format!("function-{name}") }
 }

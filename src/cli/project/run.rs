@@ -52,18 +52,18 @@ struct JobLine {
 /// Runs a project and returns its result, which becomes the exit code.
 pub fn run(globals: &GlobalArgs, args: &RunArgs) -> Result<u8, CliError> {
     let project = args.project()?;
-    let module = build::module(&project)?;
+    let module = build::build_module(&project)?;
     let target = TargetCluster::choose(globals, args.temporary)?;
     let function = args.upload(&project, &module, &target)?;
     if target.embedded.is_some() {
-        hint::cluster_is_temporary();
+        hint::mark_cluster_temporary();
     } else if !args.call.quiet {
         out::note(format_args!("faasm: uploaded {function} to the cluster"));
     }
     if project.ranks.is_none() {
         return invoke::call(&target.client, &function, &args.call, globals.json);
     }
-    let line = JobLine::try_parse_from(args.call_line(&project, &function));
+    let line = JobLine::try_parse_from(args.call_arguments(&project, &function));
     let line = line.map_err(|error| CliError::new(ExitCodes::Usage, error.to_string()))?;
     mpirun::run(&target.globals, &line.args)
 }
@@ -96,7 +96,11 @@ impl RunArgs {
     }
 
     /// The arguments of the `invoke` or `mpirun` command that makes the call.
-    pub(super) fn call_line(&self, project: &Project, function: &FunctionKey) -> Vec<OsString> {
+    pub(super) fn call_arguments(
+        &self,
+        project: &Project,
+        function: &FunctionKey,
+    ) -> Vec<OsString> {
         let call = &self.call;
         let [command, file, node, variable] = match project.ranks {
             Some(_) => ["mpirun", "--stdin", "--hosts", "-x"],

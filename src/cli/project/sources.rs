@@ -7,22 +7,22 @@ use std::time::SystemTime;
 
 use crate::cli::exit::{CliError, ExitCodes};
 
-const COMPILED: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
+const SOURCE_EXTENSIONS: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
 /// Extensions of other build inputs. The remaining files are not watched, because builds and calls
 /// write some of them.
-const READ: &[&str] = &[
+const WATCHED_EXTENSIONS: &[&str] = &[
     "h", "hh", "hpp", "hxx", "inc", "inl", "tpp", "rs", "toml", "go", "zig", "swift", "ts", "js",
     "py", "wat", "mk", "cmake", "sh", "env",
 ];
 /// Build inputs that are recognized by their full name.
-const READ_NAMES: &[&str] = &["Makefile", "makefile", "CMakeLists.txt", "go.mod", ".env"];
+const WATCHED_NAMES: &[&str] = &["Makefile", "makefile", "CMakeLists.txt", "go.mod", ".env"];
 /// Directories that build tools write to.
-const GENERATED: &[&str] = &["target", "build", "node_modules"];
+const GENERATED_DIRECTORIES: &[&str] = &["target", "build", "node_modules"];
 /// Limited because all entries are polled several times per second.
 const MAX_ENTRIES: usize = 50_000;
 
-fn ends_in(path: &Path, endings: &[&str]) -> bool {
-    path.extension().is_some_and(|ending| endings.iter().any(|known| ending == *known))
+fn has_extension(path: &Path, extensions: &[&str]) -> bool {
+    path.extension().is_some_and(|extension| extensions.iter().any(|known| extension == *known))
 }
 
 fn is_hidden(path: &Path) -> bool {
@@ -30,8 +30,8 @@ fn is_hidden(path: &Path) -> bool {
 }
 
 /// Whether the path is a C or C++ source file.
-pub fn is_compiled(path: &Path) -> bool {
-    ends_in(path, COMPILED) && !is_hidden(path)
+pub fn is_source(path: &Path) -> bool {
+    has_extension(path, SOURCE_EXTENSIONS) && !is_hidden(path)
 }
 
 /// Whether a source has a line that includes `mpi.h`.
@@ -44,16 +44,18 @@ pub fn includes_mpi(source: &Path) -> bool {
 
 /// The source files among `named` and in its directories, relative to `root`. If `named` is empty,
 /// those directly in `root` and anywhere under `root/src`.
-pub fn compiled(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliError> {
+pub fn find_sources(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliError> {
     let mut found = Vec::new();
     if named.is_empty() {
-        found.extend(files(root, false)?);
-        found.extend(files(&root.join("src"), true)?);
-        found.retain(|file| is_compiled(file));
+        found.extend(list_files(root, false)?);
+        found.extend(list_files(&root.join("src"), true)?);
+        found.retain(|file| is_source(file));
     }
     for path in named.iter().map(|path| root.join(path)) {
         match path.metadata().map_err(|error| CliError::file(&path, &error))?.is_dir() {
-            true => found.extend(files(&path, true)?.into_iter().filter(|file| is_compiled(file))),
+            true => {
+                found.extend(list_files(&path, true)?.into_iter().filter(|file| is_source(file)))
+            }
             false => found.push(path),
         }
     }
@@ -70,27 +72,27 @@ pub fn compiled(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliError
 
 /// The files in a directory, sorted. Links to directories are not followed, because they may form
 /// cycles.
-fn files(folder: &Path, is_deep: bool) -> Result<Vec<PathBuf>, CliError> {
+fn list_files(directory: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, CliError> {
     let mut found = Vec::new();
-    let mut open = vec![folder.to_owned()];
+    let mut pending = vec![directory.to_owned()];
     let mut seen = 0;
-    while let Some(next) = open.pop() {
+    while let Some(next) = pending.pop() {
         for entry in fs::read_dir(next).into_iter().flatten().flatten() {
             let path = entry.path();
             if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 found.push(path);
-            } else if is_deep
+            } else if is_recursive
                 && !is_hidden(&path)
-                && !GENERATED.iter().any(|name| path.ends_with(name))
+                && !GENERATED_DIRECTORIES.iter().any(|name| path.ends_with(name))
             {
-                open.push(path);
+                pending.push(path);
             }
             seen += 1;
             if seen > MAX_ENTRIES {
                 return Err(CliError::local(format!(
                     "{} contains more than {MAX_ENTRIES} files; move the project into its own \
                      directory",
-                    folder.display()
+                    directory.display()
                 )));
             }
         }
@@ -120,17 +122,19 @@ impl SourceWatch {
     pub fn has_changed(
         &mut self,
         root: &Path,
-        is_deep: bool,
-        more: &[PathBuf],
+        is_recursive: bool,
+        extra: &[PathBuf],
     ) -> Result<bool, CliError> {
-        let mut watched = files(root, is_deep)?;
+        let mut watched = list_files(root, is_recursive)?;
         watched.retain(|file| {
-            is_compiled(file)
-                || ends_in(file, READ)
-                || READ_NAMES.iter().any(|name| file.ends_with(name))
+            is_source(file)
+                || has_extension(file, WATCHED_EXTENSIONS)
+                || WATCHED_NAMES.iter().any(|name| file.ends_with(name))
         });
-        let versions =
-            watched.iter().chain(more).filter_map(|file| Some((file.clone(), self.version(file)?)));
+        let versions = watched
+            .iter()
+            .chain(extra)
+            .filter_map(|file| Some((file.clone(), self.version(file)?)));
         let now: BTreeMap<_, _> = versions.collect();
         let is_same = now.keys().eq(self.known.keys())
             && now.values().zip(self.known.values()).all(|(new, old)| new.content == old.content);

@@ -21,8 +21,8 @@ impl TargetCluster {
     pub fn choose(globals: &GlobalArgs, is_temporary: bool) -> Result<Self, CliError> {
         if !is_temporary {
             let client = ClusterClient::find(globals);
-            let answers = |client: &ClusterClient| client.check_health().is_ok();
-            if named::is_named(globals)? || client.as_ref().is_ok_and(answers) {
+            let is_healthy = |client: &ClusterClient| client.check_health().is_ok();
+            if named::is_named(globals)? || client.as_ref().is_ok_and(is_healthy) {
                 return Ok(Self { globals: globals.clone(), client: client?, embedded: None });
             }
         }

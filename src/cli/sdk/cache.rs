@@ -8,18 +8,18 @@ use std::path::{Path, PathBuf};
 use crate::cli::exit::CliError;
 
 /// The cache directory, chosen in the same way as by the SDK's scripts.
-pub fn folder() -> Result<PathBuf, CliError> {
-    let named = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let folder = named("FAASM_CACHE")
-        .or_else(|| Some(named("XDG_CACHE_HOME")?.join("faasm")))
+pub fn cache_dir() -> Result<PathBuf, CliError> {
+    let from_env = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let directory = from_env("FAASM_CACHE")
+        .or_else(|| Some(from_env("XDG_CACHE_HOME")?.join("faasm")))
         .or_else(|| Some(std::env::home_dir()?.join(".cache/faasm")))
         .ok_or_else(|| {
             CliError::local("HOME is not set; set HOME or FAASM_CACHE to a directory")
         })?;
-    std::path::absolute(&folder).map_err(|error| CliError::file(&folder, &error))
+    std::path::absolute(&directory).map_err(|error| CliError::file(&directory, &error))
 }
 
-pub fn unwritable(path: &Path, error: &io::Error) -> CliError {
+pub fn write_error(path: &Path, error: &io::Error) -> CliError {
     let path = path.display();
     CliError::local(format!(
         "failed to write {path}: {error}; set FAASM_CACHE to another directory"
@@ -28,26 +28,28 @@ pub fn unwritable(path: &Path, error: &io::Error) -> CliError {
 
 /// A private directory that is removed on drop. If the process is killed first, its lock on the
 /// directory is released, and the next command that creates one removes it.
-pub struct ScratchFolder {
+pub struct ScratchDirectory {
     path: PathBuf,
     _lock: File,
 }
 
-impl ScratchFolder {
+impl ScratchDirectory {
     pub fn new() -> Result<Self, CliError> {
-        let parent = folder()?.join("scratch");
-        Self::within(&parent).map_err(|error| unwritable(&parent, &error))
+        let parent = cache_dir()?.join("scratch");
+        Self::create_in(&parent).map_err(|error| write_error(&parent, &error))
     }
 
-    fn within(parent: &Path) -> io::Result<Self> {
+    fn create_in(parent: &Path) -> io::Result<Self> {
         fs::create_dir_all(parent)?;
         // Lock the parent, so that no other process sees the new directory before it is locked.
-        let turn = File::open(parent)?;
-        turn.lock()?;
+        let parent_lock = File::open(parent)?;
+        parent_lock.lock()?;
         for entry in fs::read_dir(parent)?.flatten() {
             let is_ours = entry.file_name().to_string_lossy().starts_with("faasm-");
-            if is_ours && File::open(entry.path()).is_ok_and(|folder| folder.try_lock().is_ok()) {
-                let _next_time = fs::remove_dir_all(entry.path());
+            if is_ours
+                && File::open(entry.path()).is_ok_and(|directory| directory.try_lock().is_ok())
+            {
+                let _best_effort = fs::remove_dir_all(entry.path());
             }
         }
         let path = parent.join(format!("faasm-{:08x}", rand::random::<u32>()));
@@ -62,8 +64,8 @@ impl ScratchFolder {
     }
 }
 
-impl Drop for ScratchFolder {
+impl Drop for ScratchDirectory {
     fn drop(&mut self) {
-        let _next_time = fs::remove_dir_all(&self.path);
+        let _best_effort = fs::remove_dir_all(&self.path);
     }
 }

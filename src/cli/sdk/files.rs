@@ -5,23 +5,23 @@ use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use super::cache::{self, ScratchFolder};
+use super::cache::{self, ScratchDirectory};
 use crate::cli::exit::CliError;
 
 // `FILES` and `LINKS`, by their paths in the repository: see `scripts/package.d/embed_sdk.rs`.
 include!(concat!(env!("OUT_DIR"), "/sdk.rs"));
 
 /// The embedded files under a directory, with paths relative to it.
-pub fn below(folder: &str) -> impl Iterator<Item = (&'static str, &'static [u8])> {
+pub fn files_under(directory: &str) -> impl Iterator<Item = (&'static str, &'static [u8])> {
     FILES.iter().filter_map(move |(path, bytes)| {
-        Some((path.strip_prefix(folder)?.strip_prefix('/')?, *bytes))
+        Some((path.strip_prefix(directory)?.strip_prefix('/')?, *bytes))
     })
 }
 
 /// Unpacks any missing files and returns their root directory. Its name is a hash of the contents,
 /// so that different versions of faasm do not conflict.
-pub fn unpacked() -> Result<PathBuf, CliError> {
-    let root = cache::folder()?.join(format!("sdk-{:016x}", fingerprint()));
+pub fn ensure_unpacked() -> Result<PathBuf, CliError> {
+    let root = cache::cache_dir()?.join(format!("sdk-{:016x}", fingerprint()));
     let is_missing = |path: &str| fs::symlink_metadata(root.join(path)).is_err();
     let files: Vec<_> = FILES.iter().filter(|(path, _)| is_missing(path)).collect();
     let links: Vec<_> = LINKS.iter().filter(|(path, _)| is_missing(path)).collect();
@@ -30,16 +30,17 @@ pub fn unpacked() -> Result<PathBuf, CliError> {
     }
     // Each file is written to a temporary path and renamed, because `make -j` runs many of these
     // processes concurrently.
-    let scratch = ScratchFolder::new()?;
-    let aside = scratch.path().join("part");
-    let place = |path: &str, made: io::Result<()>| {
+    let scratch = ScratchDirectory::new()?;
+    let temporary = scratch.path().join("part");
+    let install = |path: &str, created: io::Result<()>| {
         let path = root.join(path);
-        made.and_then(|()| fs::create_dir_all(path.parent().unwrap_or(&root)))
-            .and_then(|()| fs::rename(&aside, &path))
-            .map_err(|error| cache::unwritable(&path, &error))
+        created
+            .and_then(|()| fs::create_dir_all(path.parent().unwrap_or(&root)))
+            .and_then(|()| fs::rename(&temporary, &path))
+            .map_err(|error| cache::write_error(&path, &error))
     };
-    files.iter().try_for_each(|(path, bytes)| place(path, write(&aside, bytes)))?;
-    links.iter().try_for_each(|(path, target)| place(path, symlink(target, &aside)))?;
+    files.iter().try_for_each(|(path, bytes)| install(path, write(&temporary, bytes)))?;
+    links.iter().try_for_each(|(path, target)| install(path, symlink(target, &temporary)))?;
     Ok(root)
 }
 

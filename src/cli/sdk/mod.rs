@@ -78,12 +78,12 @@ pub struct SdkArgs {}
 
 /// A command that runs an embedded script, given its path in the repository.
 pub fn script(path: &str) -> Result<Command, CliError> {
-    let mut command = Command::new(files::unpacked()?.join(path));
-    command.env("FAASM_CACHE", cache::folder()?);
+    let mut command = Command::new(files::ensure_unpacked()?.join(path));
+    command.env("FAASM_CACHE", cache::cache_dir()?);
     Ok(command)
 }
 
-pub fn not_started(command: &Command, error: &std::io::Error) -> CliError {
+pub fn spawn_error(command: &Command, error: &std::io::Error) -> CliError {
     CliError::local(format!("failed to run {}: {error}", command.get_program().display()))
 }
 
@@ -104,10 +104,10 @@ pub fn setup(args: &SetupArgs) -> Result<(), CliError> {
 
 /// Prints the directory of the C and C++ SDK.
 pub fn locate(_: &SdkArgs) -> Result<(), CliError> {
-    out::line(files::unpacked()?.join("sdk/c").display())
+    out::line(files::ensure_unpacked()?.join("sdk/c").display())
 }
 
 fn replace_process(command: &mut Command) -> Result<(), CliError> {
     let error = command.exec();
-    Err(not_started(command, &error))
+    Err(spawn_error(command, &error))
 }

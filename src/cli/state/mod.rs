@@ -18,7 +18,7 @@ use crate::id::Name;
 use crate::wire::shards::{MAX_KEY, StateKey};
 
 /// The number of values per list request.
-const PAGE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 
 /// Arguments of `faasm state`.
 #[derive(Debug, Args)]
@@ -67,7 +67,7 @@ Examples:
         #[arg(long, value_name = "SIZE", value_parser = parse_size)]
         offset: Option<u64>,
         /// Maximum number of bytes to read.
-        #[arg(long, value_name = "SIZE", value_parser = length)]
+        #[arg(long, value_name = "SIZE", value_parser = parse_length)]
         len: Option<u64>,
         #[command(flatten)]
         conditions: WriteConditions,
@@ -113,7 +113,7 @@ Example:
     },
 }
 
-fn length(text: &str) -> Result<u64, String> {
+fn parse_length(text: &str) -> Result<u64, String> {
     match parse_size(text).map_err(|error| error.to_string())? {
         0 => Err("must be at least 1 byte".to_owned()),
         length => Ok(length),
@@ -147,7 +147,7 @@ impl FromStr for ValueName {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (_, key) = text.split_once('/').ok_or("expected USER/KEY")?;
-        let user = Name::of_owner(text).map_err(|error| error.to_string())?;
+        let user = Name::parse_user_prefix(text).map_err(|error| error.to_string())?;
         let key = StateKey { user: user.to_string(), key: key.to_owned() };
         match key.is_valid() {
             true => Ok(Self(key)),
@@ -167,14 +167,14 @@ pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
             save(reply, output.as_deref())
         }
         StateCliCommand::Put { value, file, offset, conditions } => {
-            let source = BodySource::named(&file);
+            let source = BodySource::from_path(&file);
             let view = client()?.put_value(&value.0, offset, source, conditions.versions())?;
             let (size, version) = (size(view.size), view.etag.trim_matches('"'));
             out::report(globals, &view, format!("Wrote {}: {size}, version {version}", value.0))
         }
         StateCliCommand::Rm { value, conditions } => {
-            let gone = client()?.delete_value(&value.0, conditions.versions())?;
-            out::report(globals, &gone, format!("Deleted {}", gone.deleted))
+            let deleted = client()?.delete_value(&value.0, conditions.versions())?;
+            out::report(globals, &deleted, format!("Deleted {}", deleted.deleted))
         }
         StateCliCommand::Info { value } => {
             let info = client()?.value_info(&value.0)?;
@@ -186,17 +186,17 @@ pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
 /// Lists values page by page.
 fn list(
     globals: &GlobalArgs,
-    of: &str,
+    user_and_prefix: &str,
     mut after: Option<String>,
     limit: usize,
 ) -> Result<(), CliError> {
-    let (user, prefix) = of.split_once('/').unwrap_or((of, ""));
+    let (user, prefix) = user_and_prefix.split_once('/').unwrap_or((user_and_prefix, ""));
     let user = Name::new(user)
         .map_err(|error| CliError::new(super::ExitCodes::Usage, error.to_string()))?;
     let client = ClusterClient::find(globals)?;
     let mut all = ValuesView { values: Vec::new(), next: None };
     while all.values.len() < limit {
-        let page = PAGE.min(limit - all.values.len());
+        let page = PAGE_SIZE.min(limit - all.values.len());
         let more = client.values(&user, prefix, after.as_deref(), page)?;
         all.values.extend(more.values);
         all.next = more.next;

@@ -44,13 +44,15 @@ pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> Result<(), CliError> {
     match (globals.json, args.all) {
         (true, _) => out::json(&shards),
         (_, true) => out::line(shard_table(&shards.shards)),
-        _ => out::line(format!("{}\n\n{}", by_node(&shards.shards), sync(&shards.shards))),
+        _ => {
+            out::line(format!("{}\n\n{}", by_node(&shards.shards), balance_summary(&shards.shards)))
+        }
     }
 }
 
 /// The table of `faasm state info`.
 pub fn info(info: &InfoView) -> TextTable {
-    let mut table = TextTable::bare();
+    let mut table = TextTable::without_headings();
     let mut line = |name: &str, value: String| table.row([name.to_owned(), value]);
     line("value", format!("{}/{}", info.user, info.key));
     line("size", format!("{} ({})", size(info.size), counted(info.size, "byte")));
@@ -122,7 +124,7 @@ fn shard_table(shards: &[ShardView]) -> TextTable {
             shard.epoch.to_string(),
             shard.in_sync.join(" "),
             shard.targets.join(" "),
-            yes_no(as_wanted(shard)),
+            yes_no(is_balanced(shard)),
         ]);
     }
     table
@@ -145,13 +147,13 @@ fn by_node(shards: &[ShardView]) -> TextTable {
 }
 
 /// Whether all target nodes are in sync, and the first of them is the primary.
-fn as_wanted(shard: &ShardView) -> bool {
+fn is_balanced(shard: &ShardView) -> bool {
     let all = shard.targets.iter().all(|target| shard.in_sync.contains(target));
     all && shard.targets.first() == Some(&shard.owner)
 }
 
-fn sync(shards: &[ShardView]) -> String {
-    let moving = shards.iter().filter(|shard| !as_wanted(shard)).count();
+fn balance_summary(shards: &[ShardView]) -> String {
+    let moving = shards.iter().filter(|shard| !is_balanced(shard)).count();
     match (shards.len(), moving) {
         (0, _) => "No shards yet".to_owned(),
         (all, 0) => format!("{} balanced, none moving", counted(all, "shard")),
@@ -171,12 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn shards_are_counted_by_node_and_those_on_their_way_are_told() {
+    fn shards_are_counted_by_node_and_moving_ones_are_reported() {
         let shards = [shard(0, "n1", &["n1", "n2"]), shard(1, "n2", &["n2"])];
         let expected = "NODE  OWNS  IN SYNC\nn1    1     1\nn2    1     2";
         assert_eq!(by_node(&shards).to_string(), expected);
-        assert_eq!(sync(&shards), "1 of 2 shards moving");
-        assert_eq!(sync(&shards[..1]), "1 shard balanced, none moving");
+        assert_eq!(balance_summary(&shards), "1 of 2 shards moving");
+        assert_eq!(balance_summary(&shards[..1]), "1 shard balanced, none moving");
         assert!(
             shard_table(&shards).to_string().ends_with("1      n2     1      n2       n1 n2    no")
         );

@@ -5,7 +5,7 @@ use std::io::Read;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::frame::LineTone::{Failed, Heading, Plain};
+use super::frame::LineStyle::{Failed, Heading, Plain};
 use super::frame::{TopFrame, span_end, span_status};
 use crate::api::monitor::{MatrixView, SpanView, SpansView};
 use crate::cli::client::ClusterClient;
@@ -15,17 +15,17 @@ use crate::id::CallId;
 use crate::plural::counted;
 
 /// The width of a timeline row, excluding the name and the bar.
-const BESIDE: usize = 36;
+const FIXED_COLUMNS: usize = 36;
 /// Deeper calls are indented no further.
 const MAX_INDENT: usize = 16;
 /// The width of a matrix cell that shows a number.
-const CELL: usize = 9;
+const CELL_WIDTH: usize = 9;
 /// From no traffic to the maximum, for cells that are too narrow for a number.
 const SHADES: [char; 5] = ['·', '░', '▒', '▓', '█'];
 /// How long the log of a running call is read for one frame.
-const LOG_TIME: Duration = Duration::from_secs(1);
+const LOG_READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Past 16 MiB, a job's log goes only to its fastest reader, which must remain `faasm mpirun`.
-const LOG_BYTES: u64 = 8 << 20;
+const MAX_LOG_BYTES: u64 = 8 << 20;
 /// The number of trailing log lines that are shown.
 const LOG_LINES: usize = 1000;
 
@@ -60,12 +60,12 @@ fn timeline(frame: &mut TopFrame, view: &SpansView, width: usize) {
     let from = view.spans.iter().map(|span| span.times.accepted_us).min().unwrap_or(0);
     let to = view.spans.iter().map(|span| span_end(span, view.now_us)).max().unwrap_or(0);
     let names = view.spans.iter().map(|span| name(span).len()).max().unwrap_or(0);
-    let columns = width.saturating_sub(names + BESIDE).max(10);
+    let columns = width.saturating_sub(names + FIXED_COLUMNS).max(10);
     let rows = depth_first(&view.spans).into_iter().map(|span| {
         let (status, tone) = span_status(span);
         let time = span.times.accepted_us..span_end(span, view.now_us);
-        let took = micros(time.end - time.start);
-        let cells = [name(span), span.node.clone(), status, took, bar(time, from..to, columns)];
+        let duration = micros(time.end - time.start);
+        let cells = [name(span), span.node.clone(), status, duration, bar(time, from..to, columns)];
         (cells, tone, span.call.as_str())
     });
     let axis = format!("0{:>rest$}", micros(to - from), rest = columns - 1);
@@ -107,20 +107,20 @@ fn bar(part: Range<u64>, whole: Range<u64>, columns: usize) -> String {
 fn matrix(frame: &mut TopFrame, traffic: &MatrixView, width: usize) {
     let sent: BTreeMap<_, _> =
         traffic.cells.iter().map(|cell| ((cell.from, cell.to), cell.bytes)).collect();
-    let most = sent.values().copied().max().unwrap_or(0).max(1);
+    let max_bytes = sent.values().copied().max().unwrap_or(0).max(1);
     let ranks: Vec<u64> =
         (0..traffic.ranks.into()).step_by(traffic.group.max(1) as usize).collect();
-    let has_room = (ranks.len() + 1) * CELL <= width;
-    let heading = match has_room {
-        true => ranks.iter().map(|to| format!("{to:>CELL$}")).collect::<Vec<_>>().concat(),
-        false => format!("receivers in the same order; █ is {}", size(most)),
+    let shows_numbers = (ranks.len() + 1) * CELL_WIDTH <= width;
+    let heading = match shows_numbers {
+        true => ranks.iter().map(|to| format!("{to:>CELL_WIDTH$}")).collect::<Vec<_>>().concat(),
+        false => format!("receivers in the same order; █ is {}", size(max_bytes)),
     };
     frame.line(Heading, &format!("FROM\\TO {heading}"));
     for &from in &ranks {
-        let cells = ranks.iter().map(|&to| match (sent.get(&(from, to)), has_room) {
-            (Some(&bytes), true) => format!("{:>CELL$}", size(bytes)),
-            (None, true) => format!("{:>CELL$}", SHADES[0]),
-            (Some(&bytes), false) => SHADES[1 + (bytes * 3 / most) as usize].to_string(),
+        let cells = ranks.iter().map(|&to| match (sent.get(&(from, to)), shows_numbers) {
+            (Some(&bytes), true) => format!("{:>CELL_WIDTH$}", size(bytes)),
+            (None, true) => format!("{:>CELL_WIDTH$}", SHADES[0]),
+            (Some(&bytes), false) => SHADES[1 + (bytes * 3 / max_bytes) as usize].to_string(),
             (None, false) => SHADES[0].to_string(),
         });
         frame.line(Plain, &format!("{from:>7} {}", cells.collect::<String>()));
@@ -129,18 +129,18 @@ fn matrix(frame: &mut TopFrame, traffic: &MatrixView, width: usize) {
 
 /// Renders the tail of a call's log.
 pub fn log(frame: &mut TopFrame, client: &ClusterClient, call: CallId) -> Result<(), CliError> {
-    let log = client.follow_log(&call.to_string(), LOG_TIME)?;
+    let log = client.follow_log(&call.to_string(), LOG_READ_TIMEOUT)?;
     let mut bytes = Vec::new();
     // The log of a running call has no end, so the read times out; the data received until then is
     // kept.
-    let is_whole = log.take(LOG_BYTES).read_to_end(&mut bytes).is_ok();
+    let is_complete = log.take(MAX_LOG_BYTES).read_to_end(&mut bytes).is_ok();
     let text = String::from_utf8_lossy(&bytes);
     let last: Vec<_> = text.lines().rev().take(LOG_LINES).collect();
     for line in last.into_iter().rev() {
         frame.line(Plain, &console::strip_ansi_codes(line));
     }
-    let state = match is_whole {
-        true if bytes.len() as u64 == LOG_BYTES => "Use `faasm logs` for the rest of",
+    let state = match is_complete {
+        true if bytes.len() as u64 == MAX_LOG_BYTES => "Use `faasm logs` for the rest of",
         true => "End of",
         false => "Following",
     };

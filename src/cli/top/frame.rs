@@ -6,22 +6,22 @@ use crate::id::CallId;
 
 /// The highlighting of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LineTone {
+pub enum LineStyle {
     Plain,
     Heading,
-    Alive,
+    Active,
     Failed,
 }
 
 pub struct FrameLine {
     pub text: String,
-    pub tone: LineTone,
+    pub style: LineStyle,
     /// The call that Enter opens.
     pub call: Option<CallId>,
 }
 
 /// A table row: its cells, its style, and the id of its call (empty if there is none).
-pub type FrameRow<'a, const N: usize> = ([String; N], LineTone, &'a str);
+pub type FrameRow<'a, const N: usize> = ([String; N], LineStyle, &'a str);
 
 /// All lines of a view.
 #[derive(Default)]
@@ -32,8 +32,8 @@ pub struct TopFrame {
 impl TopFrame {
     /// Adds a line. Control characters are replaced, so that user-provided text cannot control the
     /// terminal.
-    pub fn line(&mut self, tone: LineTone, text: &str) {
-        self.lines.push(FrameLine { text: text.replace(char::is_control, " "), tone, call: None });
+    pub fn line(&mut self, style: LineStyle, text: &str) {
+        self.lines.push(FrameLine { text: text.replace(char::is_control, " "), style, call: None });
     }
 
     /// Adds a table and a blank line. `empty` is shown instead of a table without rows.
@@ -43,36 +43,36 @@ impl TopFrame {
         rows: impl IntoIterator<Item = FrameRow<'a, N>>,
         empty: &str,
     ) {
-        let mut table = TextTable::bare();
+        let mut table = TextTable::without_headings();
         table.row(headings.map(str::to_owned));
-        let mut marks = vec![(LineTone::Heading, None)];
-        for (cells, tone, call) in rows {
+        let mut marks = vec![(LineStyle::Heading, None)];
+        for (cells, style, call) in rows {
             table.row(cells);
-            marks.push((tone, call.parse().ok()));
+            marks.push((style, call.parse().ok()));
         }
         if marks.len() == 1 {
-            self.line(LineTone::Plain, empty);
+            self.line(LineStyle::Plain, empty);
         } else {
-            for (text, (tone, call)) in table.to_string().lines().zip(marks) {
+            for (text, (style, call)) in table.to_string().lines().zip(marks) {
                 let text = console::strip_ansi_codes(text).into_owned();
-                self.lines.push(FrameLine { text, tone, call });
+                self.lines.push(FrameLine { text, style, call });
             }
         }
-        self.line(LineTone::Plain, "");
+        self.line(LineStyle::Plain, "");
     }
 }
 
 /// The status text and style of a call.
-pub fn status(phase: &str, result: Option<u8>, error: Option<&str>) -> (String, LineTone) {
+pub fn status(phase: &str, result: Option<u8>, error: Option<&str>) -> (String, LineStyle) {
     match (result, error) {
-        (_, Some(error)) => (error.to_owned(), LineTone::Failed),
-        (Some(0), _) => ("ok".to_owned(), LineTone::Plain),
-        (Some(result), _) => (format!("returned {result}"), LineTone::Failed),
-        (None, None) => (phase.to_owned(), LineTone::Alive),
+        (_, Some(error)) => (error.to_owned(), LineStyle::Failed),
+        (Some(0), _) => ("ok".to_owned(), LineStyle::Plain),
+        (Some(result), _) => (format!("returned {result}"), LineStyle::Failed),
+        (None, None) => (phase.to_owned(), LineStyle::Active),
     }
 }
 
-pub fn span_status(span: &SpanView) -> (String, LineTone) {
+pub fn span_status(span: &SpanView) -> (String, LineStyle) {
     let error = span.error.as_ref().map(|error| error.code.as_str());
     status(span.waits_in.as_deref().unwrap_or(&span.phase), span.result, error)
 }

@@ -23,7 +23,7 @@ use crate::id::CallId;
 /// The width in columns when the output is not a terminal.
 const PLAIN_WIDTH: usize = 120;
 /// Limited because each refresh queries all nodes.
-const SHORTEST: Duration = Duration::from_millis(100);
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Arguments of `faasm top`.
 #[derive(Debug, Args)]
@@ -57,7 +57,7 @@ pub fn run(globals: &GlobalArgs, args: &TopArgs) -> Result<(), CliError> {
     let is_dumb = std::env::var_os("TERM").is_some_and(|term| term == "dumb");
     if !args.once && !is_dumb && stdin().is_terminal() && stdout().is_terminal() {
         let first = call.unwrap_or(TopView::Overview);
-        return terminal::watch(client, first, args.interval.max(SHORTEST));
+        return terminal::watch(client, first, args.interval.max(MIN_INTERVAL));
     }
     let views = call.map_or(TABS.map(|(view, _)| view).to_vec(), |call| vec![call]);
     for view in views {

@@ -11,7 +11,7 @@ use crossterm::style::Print;
 use crossterm::terminal::{self, Clear, ClearType};
 use crossterm::{cursor, execute, queue};
 
-use super::frame::{LineTone, TopFrame};
+use super::frame::{LineStyle, TopFrame};
 use super::views::{TABS, TopView};
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::CliError;
@@ -19,8 +19,8 @@ use crate::cli::progress;
 use crate::id::CallId;
 
 /// Also the maximum delay before a loaded frame is drawn.
-const POLL: Duration = Duration::from_millis(50);
-const KEYS: &str = "↑↓ select  Enter open  l log  Esc back  Space pause  q quit";
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const KEY_HELP: &str = "↑↓ select  Enter open  l log  Esc back  Space pause  q quit";
 
 type LoadedFrame = (TopView, Result<TopFrame, CliError>);
 
@@ -30,15 +30,17 @@ pub fn watch(client: ClusterClient, first: TopView, interval: Duration) -> Resul
     // usual.
     let frame = first.load(&client, body_size().0)?;
     progress::silence();
-    let (asks, asked) = sync_channel::<TopView>(1);
-    let (loads, loaded) = sync_channel(1);
+    let (requests, request_receiver) = sync_channel::<TopView>(1);
+    let (frame_sender, loaded) = sync_channel(1);
     std::thread::spawn(move || {
-        asked.iter().all(|view| loads.send((view, view.load(&client, body_size().0))).is_ok())
+        request_receiver
+            .iter()
+            .all(|view| frame_sender.send((view, view.load(&client, body_size().0))).is_ok())
     });
     let mut screen = TopScreen::new(first, 0);
     screen.show(frame);
     RawTerminal::enter()
-        .and_then(|_restores| screen.run(&asks, &loaded, interval))
+        .and_then(|_restores| screen.run(&requests, &loaded, interval))
         .map_err(|error| CliError::local(format!("terminal error: {error}")))
 }
 
@@ -79,7 +81,7 @@ struct TopScreen {
     /// The first line on the screen.
     top: usize,
     paused: bool,
-    due: Instant,
+    next_refresh: Instant,
 }
 
 impl TopScreen {
@@ -93,34 +95,34 @@ impl TopScreen {
             cursor: 0,
             top: 0,
             paused: false,
-            due: Instant::now(),
+            next_refresh: Instant::now(),
         }
     }
 
     fn run(
         &mut self,
-        asks: &SyncSender<TopView>,
+        requests: &SyncSender<TopView>,
         loaded: &Receiver<LoadedFrame>,
         interval: Duration,
     ) -> io::Result<()> {
         let mut loading = false;
         self.draw()?;
         loop {
-            if !loading && !self.paused && Instant::now() >= self.due {
-                loading = asks.try_send(self.view).is_ok();
+            if !loading && !self.paused && Instant::now() >= self.next_refresh {
+                loading = requests.try_send(self.view).is_ok();
             }
             if let Ok((view, frame)) = loaded.try_recv() {
                 loading = false;
                 if view == self.view {
                     self.error = frame.map(|frame| self.show(frame)).err();
-                    self.due = Instant::now() + interval;
+                    self.next_refresh = Instant::now() + interval;
                     self.draw()?;
                 }
             }
-            if event::poll(POLL)? {
+            if event::poll(POLL_INTERVAL)? {
                 match event::read()? {
-                    Event::Key(key) if quits(key) => return Ok(()),
-                    Event::Key(key) => self.press(key.code),
+                    Event::Key(key) if is_quit_key(key) => return Ok(()),
+                    Event::Key(key) => self.handle_key(key.code),
                     _ => {}
                 }
                 self.draw()?;
@@ -128,7 +130,7 @@ impl TopScreen {
         }
     }
 
-    fn chosen(&self) -> Option<CallId> {
+    fn selected_call(&self) -> Option<CallId> {
         self.frame.lines.get(self.cursor)?.call
     }
 
@@ -136,10 +138,10 @@ impl TopScreen {
     /// the end of a log, it follows new lines.
     fn show(&mut self, frame: TopFrame) {
         let mut calls = frame.lines.iter().map(|line| line.call);
-        let found = match (self.view, self.chosen()) {
+        let found = match (self.view, self.selected_call()) {
             (TopView::Log(_), _) if self.cursor + 1 >= self.frame.lines.len() => Some(usize::MAX),
             _ if self.frame.lines.is_empty() => calls.position(|call| call.is_some()),
-            (_, Some(chosen)) => calls.position(|call| call == Some(chosen)),
+            (_, Some(selected)) => calls.position(|call| call == Some(selected)),
             _ => None,
         };
         self.frame = frame;
@@ -155,10 +157,10 @@ impl TopScreen {
         *self = Self::new(TABS[tab].0, tab);
     }
 
-    fn press(&mut self, key: KeyCode) {
+    fn handle_key(&mut self, key: KeyCode) {
         use KeyCode::Char;
         let page = body_size().1;
-        match (key, self.chosen()) {
+        match (key, self.selected_call()) {
             (Char(digit @ '1'..='5'), _) => self.open_tab(digit as usize - '1' as usize),
             (KeyCode::Tab | KeyCode::Right, _) => self.open_tab(self.tab + 1),
             (KeyCode::BackTab | KeyCode::Left, _) => self.open_tab(self.tab + TABS.len() - 1),
@@ -186,7 +188,7 @@ impl TopScreen {
         let mut rows = vec![tabs.collect::<Vec<_>>().join(" "), String::new()];
         for (at, line) in self.frame.lines.iter().enumerate().skip(self.top).take(height) {
             let mark = if at == self.cursor { '>' } else { ' ' };
-            rows.push(format!("{mark} {}", style(line.tone).apply_to(&line.text)));
+            rows.push(format!("{mark} {}", terminal_style(line.style).apply_to(&line.text)));
         }
         rows.resize(height + 2, String::new());
         let last = match &self.error {
@@ -194,7 +196,7 @@ impl TopScreen {
             None if self.paused => {
                 console::style("Paused; press Space to resume".to_owned()).yellow()
             }
-            None => console::style(KEYS.to_owned()).dim(),
+            None => console::style(KEY_HELP.to_owned()).dim(),
         };
         rows.push(last.to_string());
         // A single write avoids flicker.
@@ -208,16 +210,16 @@ impl TopScreen {
     }
 }
 
-fn quits(key: KeyEvent) -> bool {
+fn is_quit_key(key: KeyEvent) -> bool {
     let control = key.modifiers.contains(KeyModifiers::CONTROL);
     key.code == KeyCode::Char('q') || (control && matches!(key.code, KeyCode::Char('c' | 'd')))
 }
 
-fn style(tone: LineTone) -> Style {
-    match tone {
-        LineTone::Plain => Style::new(),
-        LineTone::Heading => Style::new().bold(),
-        LineTone::Alive => Style::new().cyan(),
-        LineTone::Failed => Style::new().red(),
+fn terminal_style(line_style: LineStyle) -> Style {
+    match line_style {
+        LineStyle::Plain => Style::new(),
+        LineStyle::Heading => Style::new().bold(),
+        LineStyle::Active => Style::new().cyan(),
+        LineStyle::Failed => Style::new().red(),
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::call;
-use super::frame::LineTone::{Alive, Failed, Heading, Plain};
+use super::frame::LineStyle::{Active, Failed, Heading, Plain};
 use super::frame::{FrameRow, TopFrame, span_end, span_status, status};
 use crate::api::calls::{FunctionsView, SummaryView};
 use crate::api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
@@ -64,22 +64,22 @@ fn overview(frame: &mut TopFrame, client: &ClusterClient) -> Result<(), CliError
     let newest = |phases: &[&str], limit| {
         client.calls(CallQuery { phases, limit: Some(limit), ..CallQuery::default() })
     };
-    let mut living = newest(&["queued", "running"], 100)?;
+    let mut active = newest(&["queued", "running"], 100)?;
     // That list names each call's coordinator, which may differ from the node that runs it.
     for placed in client.calls(CallQuery::default())?.calls {
-        if let Some(call) = living.calls.iter_mut().find(|call| call.call == placed.call) {
+        if let Some(call) = active.calls.iter_mut().find(|call| call.call == placed.call) {
             call.node = placed.node;
         }
     }
-    let ended = newest(&["done"], 30)?;
-    let rows = living.calls.iter().chain(&ended.calls).map(|call| call_row(call, view.now_us));
+    let completed = newest(&["done"], 30)?;
+    let rows = active.calls.iter().chain(&completed.calls).map(|call| call_row(call, view.now_us));
     frame.table(["FUNCTION", "STATUS", "NODE", "AGE", "CALL"], rows, "No recent calls.");
     Ok(())
 }
 
 fn node_row(node: &NodeUsageView) -> FrameRow<'_, 8> {
     let usage = node.usage.as_ref();
-    let (state, tone) = match usage {
+    let (state, style) = match usage {
         None => ("down", Failed),
         Some(_) if node.member.draining => ("draining", Plain),
         Some(_) if node.member.leader => ("leader", Plain),
@@ -96,22 +96,22 @@ fn node_row(node: &NodeUsageView) -> FrameRow<'_, 8> {
         or_dash(usage.map(|usage| usage.queued)),
         or_dash(usage.and_then(|usage| usage.calls_per_s.last())),
     ];
-    (cells, tone, "")
+    (cells, style, "")
 }
 
 fn call_row(call: &SummaryView, now_us: u64) -> FrameRow<'_, 5> {
     let result = call.result.and_then(|result| u8::try_from(result).ok());
-    let (status, tone) = status(&call.phase, result, call.error.as_deref());
+    let (status, style) = status(&call.phase, result, call.error.as_deref());
     let age = micros(now_us.saturating_sub(call.since_us));
-    ([call.function.clone(), status, call.node.clone(), age, call.call.clone()], tone, &call.call)
+    ([call.function.clone(), status, call.node.clone(), age, call.call.clone()], style, &call.call)
 }
 
 fn jobs(frame: &mut TopFrame, view: &SpansView) {
     let rows = view.spans.iter().map(|job| {
-        let (status, tone) = span_status(job);
+        let (status, style) = span_status(job);
         let time = micros(span_end(job, view.now_us) - job.times.accepted_us);
         let cells = [job.function.clone(), status, or_dash(job.ranks), time, job.call.clone()];
-        (cells, tone, job.call.as_str())
+        (cells, style, job.call.as_str())
     });
     frame.table(["PROGRAM", "STATUS", "RANKS", "TIME", "JOB"], rows, "No recent MPI jobs.");
 }
@@ -136,14 +136,14 @@ fn shards(frame: &mut TopFrame, view: &ShardsView) {
     for shard in &view.shards {
         let mut in_sync = shard.in_sync.clone();
         in_sync.sort();
-        let lacking = shard.targets.iter().filter(|node| !in_sync.contains(node)).count();
-        let group = groups.entry((shard.owner.clone(), in_sync.join(","), lacking));
+        let missing = shard.targets.iter().filter(|node| !in_sync.contains(node)).count();
+        let group = groups.entry((shard.owner.clone(), in_sync.join(","), missing));
         group.or_default().push(shard.shard.to_string());
     }
-    let rows = groups.into_iter().map(|((owner, in_sync, lacking), shards)| {
+    let rows = groups.into_iter().map(|((owner, in_sync, missing), shards)| {
         let count = shards.len().to_string();
-        let tone = if lacking > 0 { Failed } else { Plain };
-        ([owner, in_sync, lacking.to_string(), count, shards.join(",")], tone, "")
+        let style = if missing > 0 { Failed } else { Plain };
+        ([owner, in_sync, missing.to_string(), count, shards.join(",")], style, "")
     });
     frame.table(["OWNER", "IN SYNC", "MISSING", "COUNT", "SHARDS"], rows, "No shards yet.");
 }
@@ -160,7 +160,7 @@ fn locks(frame: &mut TopFrame, view: &LocksView) {
         for waiter in &lock.waiters {
             let state = format!("└ waiting ({})", waiter.mode);
             let cells = [String::new(), state, waiter.node.clone(), waiter.call.clone()];
-            rows.push((cells, Alive, waiter.call.as_str()));
+            rows.push((cells, Active, waiter.call.as_str()));
         }
     }
     frame.table(["LOCK", "STATE", "NODE", "CALL"], rows, "No global lock is held.");

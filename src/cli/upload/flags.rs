@@ -9,7 +9,7 @@ use clap::{Args, Command, FromArgMatches};
 use super::request::UploadRequest;
 use crate::cli::env_file;
 use crate::cli::exit::{CliError, ExitCodes};
-use crate::cli::functions::variable;
+use crate::cli::functions::parse_variable;
 use crate::config::units::{parse_duration, parse_size};
 use crate::id::NodeId;
 use crate::wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
@@ -38,7 +38,7 @@ pub struct FunctionFlags {
     run_time: Option<Duration>,
     /// Maximum output size, or stdout to use the function's stdout as its output, or both:
     /// stdout,256MiB.
-    #[arg(long, value_name = "SIZE|stdout", value_parser = output_option, value_delimiter = ',')]
+    #[arg(long, value_name = "SIZE|stdout", value_parser = parse_output_option, value_delimiter = ',')]
     output: Vec<OutputOption>,
     /// Maximum log size.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
@@ -47,7 +47,7 @@ pub struct FunctionFlags {
     #[arg(long, value_name = "N")]
     instances: Option<u32>,
     /// Maximum number of the function's threads that run in parallel [default: the node's cores].
-    #[arg(long, value_name = "N", value_parser = thread_count())]
+    #[arg(long, value_name = "N", value_parser = thread_count_parser())]
     threads: Option<u32>,
     /// Number of retries if a call's node fails; calls then run at least once instead of at most
     /// once.
@@ -90,24 +90,24 @@ enum OutputOption {
     Stdout,
 }
 
-fn output_option(text: &str) -> Result<OutputOption, String> {
+fn parse_output_option(text: &str) -> Result<OutputOption, String> {
     match text.trim() {
         word if word.eq_ignore_ascii_case("stdout") => Ok(OutputOption::Stdout),
         size => parse_size(size)
             .map(OutputOption::Limit)
-            .map_err(|why| format!("{why}; `stdout` is also valid")),
+            .map_err(|reason| format!("{reason}; `stdout` is also valid")),
     }
 }
 
 /// The parser for `--threads`.
-pub fn thread_count() -> RangedI64ValueParser<u32> {
+pub fn thread_count_parser() -> RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(FunctionSettings::MAX_THREADS))
 }
 
 impl UploadFlags {
     /// Parses a table whose keys are the option names without leading dashes. Paths are relative to
     /// `root`.
-    pub fn of_table(table: &toml::Table, root: &Path) -> Result<Self, String> {
+    pub fn from_table(table: &toml::Table, root: &Path) -> Result<Self, String> {
         let command = Self::augment_args(Command::new("upload").no_binary_name(true));
         let known: Vec<_> = command.get_arguments().filter_map(|arg| arg.get_long()).collect();
         let plain =
@@ -142,7 +142,7 @@ impl UploadFlags {
         self.function.apply(request)?;
         request.parameters.extend(self.policy.map(|policy| ("policy", policy.to_string())));
         for text in &self.environment {
-            request.settings.environment.extend([variable("--env", text)?]);
+            request.settings.environment.extend([parse_variable("--env", text)?]);
         }
         Ok(())
     }
@@ -186,7 +186,7 @@ impl FunctionFlags {
             settings.environment.extend(env_file::read(file)?);
         }
         for text in &self.secrets {
-            settings.secrets.extend([variable("--secret", text)?]);
+            settings.secrets.extend([parse_variable("--secret", text)?]);
         }
         settings.network.extend_from_slice(&self.network);
         if !self.retry_on.is_empty() {
@@ -218,7 +218,7 @@ mod tests {
     use crate::wire::function::FunctionLimits;
 
     fn request(table: &str) -> UploadRequest {
-        let flags = UploadFlags::of_table(&table.parse().unwrap(), Path::new("")).unwrap();
+        let flags = UploadFlags::from_table(&table.parse().unwrap(), Path::new("")).unwrap();
         let mut request = UploadRequest::default();
         flags.apply(&mut request).unwrap();
         request

@@ -47,7 +47,8 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
         both => both,
     };
     let name = name.map(str::parse::<FunctionName>).transpose();
-    let name = name.map_err(|why| CliError::new(ExitCodes::Usage, format!("USER/NAME: {why}")))?;
+    let name =
+        name.map_err(|reason| CliError::new(ExitCodes::Usage, format!("USER/NAME: {reason}")))?;
     let project = Project::find(path)?;
     // If the file was omitted by mistake, do not build whatever sources happen to be here.
     if path.is_none() && !project.root.join(MANIFEST).exists() {
@@ -57,7 +58,7 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
     }
     let mut request = project.upload_request()?;
     args.flags.apply(&mut request)?;
-    let module = build::module(&project)?;
+    let module = build::build_module(&project)?;
 
     let client = ClusterClient::find(globals)?;
     let key = name.unwrap_or(project.name).key(&client)?;

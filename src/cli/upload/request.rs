@@ -12,43 +12,47 @@ use crate::cli::exit::{CliError, ExitCodes};
 use crate::cli::progress::Progress;
 use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
-use crate::wire::module::{MAX_MODULE, UnfitModule, check_format, check_program};
+use crate::wire::module::{InvalidModule, MAX_MODULE, check_format, check_program};
 
 /// Enough to identify the file format.
-const HEAD: u64 = 8;
+const HEADER_BYTES: u64 = 8;
 
 /// Reads a module and checks that it can run as a function. A file that is too large or has the
 /// wrong format is rejected without reading all of it.
 pub fn read_module(path: &Path) -> Result<Vec<u8>, CliError> {
     let failed = |error| CliError::file(path, &error);
-    let unfit = |why: UnfitModule| {
-        let detail = format!("{} {why}", path.display());
-        match why {
-            UnfitModule::TooLarge => CliError::local(detail),
+    let invalid = |reason: InvalidModule| {
+        let detail = format!("{} {reason}", path.display());
+        match reason {
+            InvalidModule::TooLarge => CliError::local(detail),
             // Use the same error as a node would, so that scripts need not care which side detected
             // it.
-            _ => CliError::answered(&ErrorView { code: "FAASM_EINVAL".into(), detail, call: None }),
+            _ => CliError::from_response(&ErrorView {
+                code: "FAASM_EINVAL".into(),
+                detail,
+                call: None,
+            }),
         }
     };
     let file = File::open(path).map_err(failed)?;
     let mut module = Vec::new();
-    (&file).take(HEAD).read_to_end(&mut module).map_err(failed)?;
+    (&file).take(HEADER_BYTES).read_to_end(&mut module).map_err(failed)?;
     let is_too_large = file.metadata().map_err(failed)?.len() > MAX_MODULE as u64;
     match check_format(&module) {
-        Ok(()) | Err(UnfitModule::Foreign) if is_too_large => Err(UnfitModule::TooLarge),
+        Ok(()) | Err(InvalidModule::NotWasm) if is_too_large => Err(InvalidModule::TooLarge),
         format => format,
     }
-    .map_err(unfit)?;
+    .map_err(invalid)?;
     // A pipe reports no length, so the size is checked again after reading.
     file.take(MAX_MODULE as u64).read_to_end(&mut module).map_err(failed)?;
     if module.len() > MAX_MODULE {
-        return Err(unfit(UnfitModule::TooLarge));
+        return Err(invalid(InvalidModule::TooLarge));
     }
-    check_program(&module).map_err(unfit)?;
+    check_program(&module).map_err(invalid)?;
     Ok(module)
 }
 
-/// `USER/NAME`, or `NAME` for a function of the authenticated user.
+/// `USER/NAME`, or `FINGERPRINT_BYTES` for a function of the authenticated user.
 #[derive(Debug, Clone)]
 pub struct FunctionName {
     user: Option<Name>,
@@ -74,7 +78,8 @@ impl FunctionName {
             Some(user) => user.to_string(),
             None => client.whoami()?.user,
         };
-        FunctionKey::new(&user, self.name.as_str()).map_err(|why| CliError::local(why.to_string()))
+        FunctionKey::new(&user, self.name.as_str())
+            .map_err(|reason| CliError::local(reason.to_string()))
     }
 }
 
@@ -88,7 +93,7 @@ pub struct UploadRequest {
 
 impl UploadRequest {
     /// A request with limits comparable to those of a native process.
-    pub fn of_mpi_program() -> Self {
+    pub fn for_mpi_program() -> Self {
         let limits =
             [("memory", "4GiB"), ("output", "1GiB"), ("log", "64MiB"), ("run_time", "24h")];
         let parameters = limits.map(|(name, value)| (name, value.to_owned())).into();
@@ -113,10 +118,10 @@ impl UploadRequest {
             let message = "--retry-on requires --retries, which sets the number of retries";
             return Err(CliError::new(ExitCodes::Usage, message));
         }
-        if self.settings.to_json().len() > FunctionSettings::MAX {
+        if self.settings.to_json().len() > FunctionSettings::MAX_JSON_BYTES {
             let message = format!(
                 "--env, --secret and --net exceed the combined limit of {} bytes",
-                FunctionSettings::MAX
+                FunctionSettings::MAX_JSON_BYTES
             );
             return Err(CliError::new(ExitCodes::Usage, message));
         }

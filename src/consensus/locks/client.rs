@@ -7,16 +7,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::request::{LockError, LockGrant, LockNews, LockRequest};
-use super::table::{LockChange, LockEnd, LockTable};
+use super::request::{LockError, LockEvent, LockGrant, LockRequest};
+use super::table::{LockChange, LockReleaseCause, LockTable};
 use crate::id::CallId;
 use crate::wire::consensus::{CommandResponse, SessionId};
-use crate::wire::locks::{LockAnswer, LockCommand, LockMode, LockOwner};
+use crate::wire::locks::{LockCommand, LockMode, LockOwner, LockResponse};
 use crate::wire::shards::StateKey;
 
 /// Maximum number of lock proposals in flight. It is below the node's limit on open proposals, to
 /// leave capacity for other commands.
-pub const MAX_FLYING: usize = 384;
+pub const MAX_IN_FLIGHT_PROPOSALS: usize = 384;
 /// Maximum number of calls with lock state. Requests from further calls fail with `Full`.
 pub const MAX_CALLERS: usize = 20_000;
 
@@ -27,15 +27,15 @@ struct PendingLockRequest {
     mode: LockMode,
     /// Before it is proposed: whether it must wait for the call's releases. Afterwards: whether no
     /// release was in flight, which makes a deadlock response final.
-    last: bool,
+    after_releases: bool,
     /// Whether the deadline has passed, so that the request is withdrawn if the lock is not free.
-    late: bool,
+    is_expired: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum LockOp {
     Acquire(PendingLockRequest),
-    GiveUp(StateKey),
+    Withdraw(StateKey),
     Release(StateKey, LockMode),
     Await(Vec<CallId>),
     Resume(u64),
@@ -44,12 +44,12 @@ enum LockOp {
 
 /// The acquisition that a call has proposed and that is not yet resolved.
 #[derive(Debug)]
-struct CurrentLockOp {
+struct CurrentAcquisition {
     request: PendingLockRequest,
     /// Whether the request is in the lock's queue. Until then, its proposal is in flight.
-    in_line: bool,
+    is_queued: bool,
     /// False once the call has withdrawn the request or has completed.
-    wanted: bool,
+    is_wanted: bool,
 }
 
 #[derive(Debug, Default)]
@@ -57,9 +57,9 @@ struct LockCaller {
     /// Operations that have not been proposed yet.
     ops: VecDeque<LockOp>,
     /// Number of proposals in flight other than releases: at most one.
-    flying: usize,
-    releasing: usize,
-    current: Option<CurrentLockOp>,
+    in_flight: usize,
+    releases_in_flight: usize,
+    current: Option<CurrentAcquisition>,
     /// The mode of each held lock, and the ticket of the request that acquired it.
     held: BTreeMap<StateKey, (LockMode, u64)>,
     awaiting: bool,
@@ -67,30 +67,30 @@ struct LockCaller {
 
 impl LockCaller {
     fn is_idle(&self) -> bool {
-        let flies = self.flying > 0 || self.releasing > 0;
-        let has = self.current.is_some() || !self.held.is_empty() || self.awaiting;
-        !flies && !has && self.ops.is_empty()
+        let has_proposals = self.in_flight > 0 || self.releases_in_flight > 0;
+        let has_state = self.current.is_some() || !self.held.is_empty() || self.awaiting;
+        !has_proposals && !has_state && self.ops.is_empty()
     }
 
     /// Whether the call has an unresolved acquisition that it has not withdrawn.
-    fn asks(&self) -> bool {
-        let wanted = self.current.as_ref().is_some_and(|current| current.wanted);
-        wanted || self.ops.iter().any(|op| matches!(op, LockOp::Acquire(_)))
+    fn is_acquiring(&self) -> bool {
+        let is_wanted = self.current.as_ref().is_some_and(|current| current.is_wanted);
+        is_wanted || self.ops.iter().any(|op| matches!(op, LockOp::Acquire(_)))
     }
 
-    fn may_go(&self, op: &LockOp) -> bool {
-        let alone = self.flying == 0 && self.releasing == 0;
+    fn can_propose(&self, op: &LockOp) -> bool {
+        let none_in_flight = self.in_flight == 0 && self.releases_in_flight == 0;
         match op {
-            LockOp::Release(..) | LockOp::GiveUp(_) => self.flying == 0,
-            LockOp::Acquire(request) if request.last => alone,
-            LockOp::Acquire(_) => self.flying == 0,
-            LockOp::End(_) if self.has_nothing() => alone,
-            LockOp::End(_) => self.flying == 0,
-            LockOp::Await(_) | LockOp::Resume(_) => alone,
+            LockOp::Release(..) | LockOp::Withdraw(_) => self.in_flight == 0,
+            LockOp::Acquire(request) if request.after_releases => none_in_flight,
+            LockOp::Acquire(_) => self.in_flight == 0,
+            LockOp::End(_) if self.has_no_lock_state() => none_in_flight,
+            LockOp::End(_) => self.in_flight == 0,
+            LockOp::Await(_) | LockOp::Resume(_) => none_in_flight,
         }
     }
 
-    fn has_nothing(&self) -> bool {
+    fn has_no_lock_state(&self) -> bool {
         self.current.is_none() && self.held.is_empty() && !self.awaiting
     }
 }
@@ -100,38 +100,50 @@ impl LockCaller {
 pub struct LockClient {
     callers: BTreeMap<CallId, LockCaller>,
     /// The proposals in flight, by number. `None` if the session has ended since.
-    flying: BTreeMap<u64, Option<(CallId, LockOp)>>,
+    in_flight: BTreeMap<u64, Option<(CallId, LockOp)>>,
     /// Calls that may have an operation to propose.
     ready: VecDeque<CallId>,
-    told: Vec<LockNews>,
+    events: Vec<LockEvent>,
 }
 
 impl LockClient {
     /// Drains the events that have been produced for calls.
-    pub fn take_told(&mut self) -> Vec<LockNews> {
-        std::mem::take(&mut self.told)
+    pub fn take_events(&mut self) -> Vec<LockEvent> {
+        std::mem::take(&mut self.events)
     }
 
     /// Accepts a call's request. `session` is this node's current session.
-    pub fn ask(&mut self, ask: LockRequest, session: Option<SessionId>) {
-        match ask {
+    pub fn submit(&mut self, lock_request: LockRequest, session: Option<SessionId>) {
+        match lock_request {
             LockRequest::Lock { ticket, call, key, mode } => {
-                let full = self.callers.len() >= MAX_CALLERS && !self.callers.contains_key(&call);
-                let asks = self.callers.get(&call).is_some_and(LockCaller::asks);
+                let is_full =
+                    self.callers.len() >= MAX_CALLERS && !self.callers.contains_key(&call);
+                let is_acquiring = self.callers.get(&call).is_some_and(LockCaller::is_acquiring);
                 let error = match session {
                     None => LockError::Lost,
-                    Some(_) if full => LockError::Full,
-                    Some(_) if asks => LockError::Deadlock,
+                    Some(_) if is_full => LockError::Full,
+                    Some(_) if is_acquiring => LockError::Deadlock,
                     Some(_) => {
-                        let request =
-                            PendingLockRequest { ticket, key, mode, last: false, late: false };
+                        let request = PendingLockRequest {
+                            ticket,
+                            key,
+                            mode,
+                            after_releases: false,
+                            is_expired: false,
+                        };
                         return self.push(call, LockOp::Acquire(request));
                     }
                 };
-                self.told.push(LockNews::Answer { ticket, call, key, mode, result: Err(error) });
+                self.events.push(LockEvent::Response {
+                    ticket,
+                    call,
+                    key,
+                    mode,
+                    result: Err(error),
+                });
             }
-            LockRequest::Late { ticket, call } => self.late(ticket, call),
-            LockRequest::GiveUp { ticket, call } => self.give_up(ticket, call),
+            LockRequest::Expire { ticket, call } => self.expire(ticket, call),
+            LockRequest::Withdraw { ticket, call } => self.withdraw(ticket, call),
             LockRequest::Unlock { call, key, mode } => {
                 let held = self.callers.get_mut(&call).and_then(|c| c.held.remove(&key));
                 if held.is_some() {
@@ -142,23 +154,23 @@ impl LockClient {
             LockRequest::Await { call, children } => self.push(call, LockOp::Await(children)),
             LockRequest::Resume { ticket, call } => {
                 let Some(caller) = self.callers.get_mut(&call) else {
-                    return self.told.push(LockNews::Done(ticket));
+                    return self.events.push(LockEvent::Done(ticket));
                 };
                 if matches!(caller.ops.back(), Some(LockOp::Await(_))) {
                     caller.ops.pop_back();
-                    return self.told.push(LockNews::Done(ticket));
+                    return self.events.push(LockEvent::Done(ticket));
                 }
                 self.push(call, LockOp::Resume(ticket));
             }
             LockRequest::End { ticket, call } => {
                 let Some(caller) = self.callers.get_mut(&call) else {
-                    return self.told.push(LockNews::Done(ticket));
+                    return self.events.push(LockEvent::Done(ticket));
                 };
                 let ops = std::mem::take(&mut caller.ops);
                 // `End` releases all locks of the call, and nothing waits for its other requests.
                 caller.ops =
                     ops.into_iter().filter(|op| matches!(op, LockOp::Release(..))).collect();
-                caller.current.iter_mut().for_each(|current| current.wanted = false);
+                caller.current.iter_mut().for_each(|current| current.is_wanted = false);
                 self.push(call, LockOp::End(ticket));
             }
         }
@@ -169,37 +181,40 @@ impl LockClient {
         self.ready.push_back(call);
     }
 
-    fn late(&mut self, ticket: u64, call: CallId) {
+    fn expire(&mut self, ticket: u64, call: CallId) {
         let Some(caller) = self.callers.get_mut(&call) else { return };
         let waiting = caller.ops.iter_mut().filter_map(|op| match op {
             LockOp::Acquire(request) => Some(request),
             _ => None,
         });
         let requests = waiting.chain(caller.current.iter_mut().map(|current| &mut current.request));
-        requests.filter(|request| request.ticket == ticket).for_each(|request| request.late = true);
-        self.time_out(call);
+        requests
+            .filter(|request| request.ticket == ticket)
+            .for_each(|request| request.is_expired = true);
+        self.time_out_if_queued(call);
     }
 
     /// Fails and withdraws the call's request if it is queued and its deadline has passed.
-    fn time_out(&mut self, call: CallId) {
+    fn time_out_if_queued(&mut self, call: CallId) {
         let current = self.callers.get(&call).and_then(|caller| caller.current.as_ref());
-        let over = |c: &&CurrentLockOp| c.in_line && c.wanted && c.request.late;
-        let Some(current) = current.filter(over) else { return };
+        let is_timed_out =
+            |c: &&CurrentAcquisition| c.is_queued && c.is_wanted && c.request.is_expired;
+        let Some(current) = current.filter(is_timed_out) else { return };
         let PendingLockRequest { ticket, key, mode, .. } = current.request.clone();
         let result = Err(LockError::TimedOut);
-        self.told.push(LockNews::Answer { ticket, call, key, mode, result });
-        self.give_up(ticket, call);
+        self.events.push(LockEvent::Response { ticket, call, key, mode, result });
+        self.withdraw(ticket, call);
     }
 
-    fn give_up(&mut self, ticket: u64, call: CallId) {
+    fn withdraw(&mut self, ticket: u64, call: CallId) {
         let Some(caller) = self.callers.get_mut(&call) else { return };
-        let asked =
+        let is_request =
             |op: &LockOp| matches!(op, LockOp::Acquire(request) if request.ticket == ticket);
-        caller.ops.retain(|op| !asked(op));
+        caller.ops.retain(|op| !is_request(op));
         if let Some(current) = caller.current.as_mut().filter(|c| c.request.ticket == ticket) {
-            if std::mem::replace(&mut current.wanted, false) {
+            if std::mem::replace(&mut current.is_wanted, false) {
                 let key = current.request.key.clone();
-                caller.ops.push_front(LockOp::GiveUp(key));
+                caller.ops.push_front(LockOp::Withdraw(key));
             }
         } else if let Some((key, mode)) = caller
             .held
@@ -208,7 +223,7 @@ impl LockClient {
             .map(|(key, (mode, _))| (key.clone(), *mode))
         {
             caller.held.remove(&key);
-            self.told.push(LockNews::Ended { call, key: key.clone(), mode });
+            self.events.push(LockEvent::Revoked { call, key: key.clone(), mode });
             caller.ops.push_back(LockOp::Release(key, mode));
         }
         self.ready.push_back(call);
@@ -216,53 +231,55 @@ impl LockClient {
 
     /// Proposes every operation that is ready. `propose` returns the proposal's number, or `None`
     /// if too many proposals are open.
-    pub fn pump(
+    pub fn propose_ready(
         &mut self,
         session: Option<SessionId>,
         mut propose: impl FnMut(LockCommand) -> Option<u64>,
     ) {
         let Some(session) = session else { return };
-        while self.flying.len() < MAX_FLYING {
+        while self.in_flight.len() < MAX_IN_FLIGHT_PROPOSALS {
             let Some(call) = self.ready.pop_front() else { return };
             let Some(caller) = self.callers.get_mut(&call) else { continue };
             while let Some(op) = caller.ops.front()
-                && caller.may_go(op)
-                && self.flying.len() < MAX_FLYING
+                && caller.can_propose(op)
+                && self.in_flight.len() < MAX_IN_FLIGHT_PROPOSALS
             {
                 if let LockOp::End(ticket) = op
-                    && caller.has_nothing()
+                    && caller.has_no_lock_state()
                 {
-                    self.told.push(LockNews::Done(*ticket));
+                    self.events.push(LockEvent::Done(*ticket));
                     caller.ops.pop_front();
                     continue;
                 }
-                let Some(number) = propose(command(op, LockOwner { call, session })) else {
+                let Some(number) = propose(to_command(op, LockOwner { call, session })) else {
                     self.ready.push_front(call);
                     return;
                 };
                 let op = caller.ops.pop_front().expect("the operation was just peeked");
                 match &op {
-                    LockOp::Release(..) => caller.releasing += 1,
+                    LockOp::Release(..) => caller.releases_in_flight += 1,
                     LockOp::Acquire(request) => {
-                        caller.flying += 1;
-                        let request =
-                            PendingLockRequest { last: caller.releasing == 0, ..request.clone() };
+                        caller.in_flight += 1;
+                        let request = PendingLockRequest {
+                            after_releases: caller.releases_in_flight == 0,
+                            ..request.clone()
+                        };
                         caller.current =
-                            Some(CurrentLockOp { request, in_line: false, wanted: true });
+                            Some(CurrentAcquisition { request, is_queued: false, is_wanted: true });
                     }
                     LockOp::Await(_) => {
-                        caller.flying += 1;
+                        caller.in_flight += 1;
                         caller.awaiting = true;
                     }
-                    _ => caller.flying += 1,
+                    _ => caller.in_flight += 1,
                 }
-                debug_assert!(caller.flying <= 1, "a call's proposals could be reordered");
-                let previous = self.flying.insert(number, Some((call, op)));
+                debug_assert!(caller.in_flight <= 1, "a call's proposals could be reordered");
+                let previous = self.in_flight.insert(number, Some((call, op)));
                 debug_assert!(previous.is_none(), "proposal number {number} was reused");
             }
             if caller.is_idle() {
                 self.callers.remove(&call);
-            } else if caller.ops.front().is_some_and(|op| caller.may_go(op)) {
+            } else if caller.ops.front().is_some_and(|op| caller.can_propose(op)) {
                 self.ready.push_back(call);
             }
         }
@@ -270,144 +287,144 @@ impl LockClient {
 
     /// Handles the response to a proposal, and returns whether it was a lock proposal. `epoch`
     /// returns the epoch of a key's shard.
-    pub fn settled(
+    pub fn on_response(
         &mut self,
         number: u64,
         response: &CommandResponse,
         epoch: impl Fn(&StateKey) -> u64,
     ) -> bool {
-        let Some(flying) = self.flying.remove(&number) else { return false };
-        let Some((call, op)) = flying else { return true };
+        let Some(proposal) = self.in_flight.remove(&number) else { return false };
+        let Some((call, op)) = proposal else { return true };
         debug_assert!(self.callers.contains_key(&call), "dropped a call with an open proposal");
         let Some(caller) = self.callers.get_mut(&call) else { return true };
         match op {
-            LockOp::Release(..) => caller.releasing -= 1,
+            LockOp::Release(..) => caller.releases_in_flight -= 1,
             LockOp::Acquire(_) => {
-                caller.flying -= 1;
-                let answer = match response {
-                    CommandResponse::Lock(answer) => Ok(**answer),
-                    CommandResponse::Refused(_) => Err(LockError::Lost),
+                caller.in_flight -= 1;
+                let outcome = match response {
+                    CommandResponse::Lock(outcome) => Ok(**outcome),
+                    CommandResponse::Rejected(_) => Err(LockError::Lost),
                     _ => Err(LockError::Unavailable(
                         "unexpected response to the lock request".into(),
                     )),
                 };
-                self.acquired(call, answer, epoch);
+                self.on_acquire_response(call, outcome, epoch);
             }
-            LockOp::GiveUp(_) => {
-                caller.flying -= 1;
+            LockOp::Withdraw(_) => {
+                caller.in_flight -= 1;
                 caller.current = None;
             }
             LockOp::Await(_) => {
-                caller.flying -= 1;
+                caller.in_flight -= 1;
                 // A wait that the cluster did not record does not need to be withdrawn.
-                caller.awaiting = *response == lock(LockAnswer::Queued);
+                caller.awaiting = *response == lock_response(LockResponse::Queued);
             }
             LockOp::Resume(ticket) => {
-                caller.flying -= 1;
+                caller.in_flight -= 1;
                 caller.awaiting = false;
-                self.told.push(LockNews::Done(ticket));
+                self.events.push(LockEvent::Done(ticket));
             }
             LockOp::End(ticket) => {
-                caller.flying -= 1;
+                caller.in_flight -= 1;
                 (caller.current, caller.awaiting) = (None, false);
                 for (key, (mode, _)) in std::mem::take(&mut caller.held) {
-                    self.told.push(LockNews::Ended { call, key, mode });
+                    self.events.push(LockEvent::Revoked { call, key, mode });
                 }
-                self.told.push(LockNews::Done(ticket));
+                self.events.push(LockEvent::Done(ticket));
             }
         }
         self.ready.push_back(call);
         true
     }
 
-    fn acquired(
+    fn on_acquire_response(
         &mut self,
         call: CallId,
-        answer: Result<LockAnswer, LockError>,
+        outcome: Result<LockResponse, LockError>,
         epoch: impl Fn(&StateKey) -> u64,
     ) {
         let Some(caller) = self.callers.get_mut(&call) else { return };
         debug_assert!(
-            caller.current.as_ref().is_some_and(|current| !current.in_line),
+            caller.current.as_ref().is_some_and(|current| !current.is_queued),
             "an acquisition was resolved before the response to its proposal"
         );
         let Some(mut current) = caller.current.take() else { return };
-        let error = match answer {
-            Ok(LockAnswer::Granted(token)) => {
+        let error = match outcome {
+            Ok(LockResponse::Granted(token)) => {
                 let epoch = epoch(&current.request.key);
-                return self.granted(call, current, LockGrant { token, epoch });
+                return self.complete_granted(call, current, LockGrant { token, epoch });
             }
-            Ok(LockAnswer::Queued) => {
-                current.in_line = true;
-                if current.wanted && !current.request.late {
-                    self.told.push(LockNews::Queued(call));
+            Ok(LockResponse::Queued) => {
+                current.is_queued = true;
+                if current.is_wanted && !current.request.is_expired {
+                    self.events.push(LockEvent::Queued(call));
                 }
                 caller.current = Some(current);
-                return self.time_out(call);
+                return self.time_out_if_queued(call);
             }
-            Ok(LockAnswer::Deadlock) if !current.request.last && current.wanted => {
+            Ok(LockResponse::Deadlock) if !current.request.after_releases && current.is_wanted => {
                 caller.ops.push_front(LockOp::Acquire(PendingLockRequest {
-                    last: true,
+                    after_releases: true,
                     ..current.request
                 }));
                 return;
             }
-            Ok(LockAnswer::Deadlock) => LockError::Deadlock,
-            Ok(LockAnswer::Full) => LockError::Full,
-            Ok(LockAnswer::NotHeld) => LockError::NotHeld,
+            Ok(LockResponse::Deadlock) => LockError::Deadlock,
+            Ok(LockResponse::Full) => LockError::Full,
+            Ok(LockResponse::NotHeld) => LockError::NotHeld,
             Err(error) => error,
         };
-        self.refused(call, current, error);
+        self.complete_rejected(call, current, error);
     }
 
-    fn granted(&mut self, call: CallId, current: CurrentLockOp, grant: LockGrant) {
+    fn complete_granted(&mut self, call: CallId, current: CurrentAcquisition, grant: LockGrant) {
         let Some(caller) = self.callers.get_mut(&call) else { return };
-        if !current.wanted {
+        if !current.is_wanted {
             // A `Withdraw` or `End` follows, which releases the lock.
             caller.current = Some(current);
             return;
         }
         let PendingLockRequest { ticket, key, mode, .. } = current.request;
         caller.held.insert(key.clone(), (mode, ticket));
-        self.told.push(LockNews::Answer { ticket, call, key, mode, result: Ok(grant) });
+        self.events.push(LockEvent::Response { ticket, call, key, mode, result: Ok(grant) });
     }
 
     /// Completes a request that was not granted. A withdrawal that has not been proposed yet is
     /// dropped, because it could release a lock that the call already held.
-    fn refused(&mut self, call: CallId, current: CurrentLockOp, error: LockError) {
+    fn complete_rejected(&mut self, call: CallId, current: CurrentAcquisition, error: LockError) {
         if let Some(caller) = self.callers.get_mut(&call) {
-            caller.ops.retain(|op| !matches!(op, LockOp::GiveUp(_)));
+            caller.ops.retain(|op| !matches!(op, LockOp::Withdraw(_)));
         }
-        if current.wanted {
+        if current.is_wanted {
             let PendingLockRequest { ticket, key, mode, .. } = current.request;
-            self.told.push(LockNews::Answer { ticket, call, key, mode, result: Err(error) });
+            self.events.push(LockEvent::Response { ticket, call, key, mode, result: Err(error) });
         }
     }
 
     /// Handles a change to a lock of this node's current session.
-    pub fn changed(&mut self, change: &LockChange, epoch: impl Fn(&StateKey) -> u64) {
+    pub fn on_change(&mut self, change: &LockChange, epoch: impl Fn(&StateKey) -> u64) {
         let (LockChange::Granted { key, holder, .. }
-        | LockChange::Ended { key, holder, .. }
-        | LockChange::Refused { key, holder }) = change;
+        | LockChange::Released { key, holder, .. }
+        | LockChange::Rejected { key, holder }) = change;
         let call = holder.call;
         let Some(caller) = self.callers.get_mut(&call) else { return };
-        let of_line = |c: &mut CurrentLockOp| c.in_line && c.request.key == **key;
+        let is_queued = |c: &mut CurrentAcquisition| c.is_queued && c.request.key == **key;
         match change {
             LockChange::Granted { token, .. } => {
                 // A request whose proposal is still in flight is resolved by the response.
-                if let Some(current) = caller.current.take_if(of_line) {
+                if let Some(current) = caller.current.take_if(is_queued) {
                     let grant = LockGrant { token: *token, epoch: epoch(key) };
-                    self.granted(call, current, grant);
+                    self.complete_granted(call, current, grant);
                 }
             }
-            LockChange::Refused { .. } => {
-                if let Some(current) = caller.current.take_if(of_line) {
-                    self.refused(call, current, LockError::Deadlock);
+            LockChange::Rejected { .. } => {
+                if let Some(current) = caller.current.take_if(is_queued) {
+                    self.complete_rejected(call, current, LockError::Deadlock);
                 }
             }
-            LockChange::Ended { mode, how, .. } => {
-                if *how != LockEnd::Released && caller.held.remove(&**key).is_some() {
-                    self.told.push(LockNews::Ended {
+            LockChange::Released { mode, cause, .. } => {
+                if *cause != LockReleaseCause::Unlock && caller.held.remove(&**key).is_some() {
+                    self.events.push(LockEvent::Revoked {
                         call,
                         key: StateKey::clone(key),
                         mode: *mode,
@@ -419,35 +436,37 @@ impl LockClient {
     }
 
     /// Revokes all locks and fails all requests, because this node's session has ended.
-    pub fn session_over(&mut self) {
+    pub fn on_session_end(&mut self) {
         self.ready.clear();
-        let flying: Vec<_> = self.flying.values_mut().filter_map(Option::take).collect();
-        for (call, op) in flying {
+        let proposal: Vec<_> = self.in_flight.values_mut().filter_map(Option::take).collect();
+        for (call, op) in proposal {
             // Acquisitions are failed below, where it is known whether they were withdrawn.
             if !matches!(op, LockOp::Acquire(_)) {
-                self.lost(call, op);
+                self.fail_op(call, op);
             }
         }
         for (call, caller) in std::mem::take(&mut self.callers) {
             for (key, (mode, _)) in caller.held {
-                self.told.push(LockNews::Ended { call, key, mode });
+                self.events.push(LockEvent::Revoked { call, key, mode });
             }
-            let current = caller.current.filter(|current| current.wanted);
+            let current = caller.current.filter(|current| current.is_wanted);
             let current = current.map(|current| LockOp::Acquire(current.request));
             for op in current.into_iter().chain(caller.ops) {
-                self.lost(call, op);
+                self.fail_op(call, op);
             }
         }
     }
 
-    fn lost(&mut self, call: CallId, op: LockOp) {
+    fn fail_op(&mut self, call: CallId, op: LockOp) {
         match op {
             LockOp::Acquire(PendingLockRequest { ticket, key, mode, .. }) => {
                 let result = Err(LockError::Lost);
-                self.told.push(LockNews::Answer { ticket, call, key, mode, result });
+                self.events.push(LockEvent::Response { ticket, call, key, mode, result });
             }
-            LockOp::Resume(ticket) | LockOp::End(ticket) => self.told.push(LockNews::Done(ticket)),
-            LockOp::GiveUp(_) | LockOp::Release(..) | LockOp::Await(_) => {}
+            LockOp::Resume(ticket) | LockOp::End(ticket) => {
+                self.events.push(LockEvent::Done(ticket))
+            }
+            LockOp::Withdraw(_) | LockOp::Release(..) | LockOp::Await(_) => {}
         }
     }
 
@@ -464,39 +483,41 @@ impl LockClient {
         for call in calls {
             let holder = LockOwner { call, session };
             let Some(caller) = self.callers.get_mut(&call) else { continue };
-            let Some(current) = caller.current.take_if(|current| current.in_line) else { continue };
+            let Some(current) = caller.current.take_if(|current| current.is_queued) else {
+                continue;
+            };
             let key = current.request.key.clone();
             if let Some((_, token)) = locks.held(&key, &holder) {
                 let grant = LockGrant { token, epoch: epoch(&key) };
-                self.granted(call, current, grant);
-            } else if locks.waits(&key, &holder) {
+                self.complete_granted(call, current, grant);
+            } else if locks.is_queued(&key, &holder) {
                 caller.current = Some(current);
             } else {
-                self.refused(call, current, LockError::Deadlock);
+                self.complete_rejected(call, current, LockError::Deadlock);
             }
             self.ready.push_back(call);
         }
-        for (key, mode, call) in locks.held_in(session) {
+        for (key, mode, call) in locks.held_in_session(session) {
             let caller = self.callers.entry(call).or_default();
             let releases = |op: &LockOp| matches!(op, LockOp::Release(of, _) if of == key);
-            let known = caller.held.contains_key(key)
+            let is_known = caller.held.contains_key(key)
                 || caller.ops.iter().any(releases)
-                || caller.releasing > 0
-                || caller.flying > 0
+                || caller.releases_in_flight > 0
+                || caller.in_flight > 0
                 || caller.current.is_some();
-            if !known {
+            if !is_known {
                 caller.held.insert(key.clone(), (mode, 0));
             }
         }
     }
 }
 
-fn command(op: &LockOp, holder: LockOwner) -> LockCommand {
+fn to_command(op: &LockOp, holder: LockOwner) -> LockCommand {
     match op {
         LockOp::Acquire(PendingLockRequest { key, mode, .. }) => {
             LockCommand::Acquire { key: key.clone(), mode: *mode, holder }
         }
-        LockOp::GiveUp(key) => LockCommand::GiveUp { key: key.clone(), holder },
+        LockOp::Withdraw(key) => LockCommand::Withdraw { key: key.clone(), holder },
         LockOp::Release(key, mode) => {
             LockCommand::Release { key: key.clone(), mode: *mode, holder }
         }
@@ -506,8 +527,8 @@ fn command(op: &LockOp, holder: LockOwner) -> LockCommand {
     }
 }
 
-fn lock(answer: LockAnswer) -> CommandResponse {
-    CommandResponse::Lock(Box::new(answer))
+fn lock_response(outcome: LockResponse) -> CommandResponse {
+    CommandResponse::Lock(Box::new(outcome))
 }
 
 #[cfg(test)]

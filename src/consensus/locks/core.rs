@@ -13,49 +13,55 @@ use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 
 /// How long a lock proposal is retried. In practice it is resent until it is applied or its session
 /// ends. A proposal that was abandoned sooner could still enter the log later.
-const TRACKED: Duration = Duration::from_secs(3600);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The size that is charged for each open lock proposal, in bytes.
-const WEIGHT: usize = 160;
+const PROPOSAL_BYTES: usize = 160;
 
 impl<D: RaftDisk> ConsensusCore<D> {
-    pub fn ask(&mut self, ask: LockRequest) {
-        self.lock_client.ask(ask, self.lease.session());
+    pub fn submit_lock_request(&mut self, request: LockRequest) {
+        self.lock_client.submit(request, self.lease.session());
     }
 
     /// See [`Consensus::find_deadlock`](crate::consensus::Consensus::find_deadlock).
-    pub fn circle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
+    pub fn find_deadlock(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
         let Some(session) = self.lease.session() else { return Vec::new() };
-        self.raft.machine().locks().circle(&LocalWaits { session, waits })
+        self.raft.machine().locks().find_cycle(&LocalWaits { session, waits })
     }
 
     /// Proposes the lock operations that are ready, and emits the pending events.
-    pub(in crate::consensus) fn serve_locks(&mut self, now: Instant, sink: EffectSink<'_>) {
+    pub(in crate::consensus) fn propose_lock_commands(
+        &mut self,
+        now: Instant,
+        sink: EffectSink<'_>,
+    ) {
         let proposals = &mut self.proposals;
-        self.lock_client.pump(self.lease.session(), |command| {
+        self.lock_client.propose_ready(self.lease.session(), |command| {
             let command = ConsensusCommand::Lock(Box::new(command));
-            proposals.open(command, WEIGHT, now + TRACKED, now).ok()
+            proposals.open(command, PROPOSAL_BYTES, now + PROPOSAL_TIMEOUT, now).ok()
         });
-        self.tell(sink);
+        self.emit_lock_events(sink);
     }
 
-    pub(in crate::consensus) fn tell(&mut self, sink: EffectSink<'_>) {
-        self.lock_client.take_told().into_iter().for_each(|told| sink(CoreEffect::Lock(told)));
+    pub(in crate::consensus) fn emit_lock_events(&mut self, sink: EffectSink<'_>) {
+        self.lock_client.take_events().into_iter().for_each(|event| sink(CoreEffect::Lock(event)));
     }
 
     /// Handles a proposal that timed out with an unknown outcome, and returns whether it was a lock
     /// proposal.
-    pub(in crate::consensus) fn lock_given_up(&mut self, number: u64) -> bool {
-        let why = CommandResponse::Refused("the lock request was not committed in time".into());
-        self.lock_client.settled(number, &why, |_| 0)
+    pub(in crate::consensus) fn on_lock_proposal_expired(&mut self, number: u64) -> bool {
+        let response =
+            CommandResponse::Rejected("the lock request was not committed in time".into());
+        self.lock_client.on_response(number, &response, |_| 0)
     }
 
-    pub(in crate::consensus) fn lock_changed(&mut self, change: &LockChange) {
+    pub(in crate::consensus) fn on_lock_change(&mut self, change: &LockChange) {
         let (LockChange::Granted { holder, .. }
-        | LockChange::Ended { holder, .. }
-        | LockChange::Refused { holder, .. }) = change;
+        | LockChange::Released { holder, .. }
+        | LockChange::Rejected { holder, .. }) = change;
         if Some(holder.session) == self.lease.session() {
             let shards = self.raft.machine().shards();
-            self.lock_client.changed(change, |key| shards.get(key.shard()).map_or(0, |s| s.epoch));
+            self.lock_client
+                .on_change(change, |key| shards.get(key.shard()).map_or(0, |s| s.epoch));
         }
     }
 

@@ -44,22 +44,22 @@ impl LocalWaits {
 }
 
 impl LockTable {
-    fn wait_of(&self, holder: &LockOwner, here: Option<&LocalWaits>) -> CallWait {
-        if let Some(wait) = here.and_then(|here| here.wait_of(holder)) {
+    fn wait_of(&self, holder: &LockOwner, local: Option<&LocalWaits>) -> CallWait {
+        if let Some(wait) = local.and_then(|local| local.wait_of(holder)) {
             return wait;
         }
-        let Some(party) = self.parties.get(holder) else { return CallWait::Free };
-        if let Some((key, number)) = &party.waits {
+        let Some(call_locks) = self.calls.get(holder) else { return CallWait::Free };
+        if let Some((key, number)) = &call_locks.queued_at {
             let Some(lock) = self.keys.get(key) else { return CallWait::Free };
-            return match lock.line.range(..number).next_back() {
-                Some((_, (before, _))) => CallWait::All(vec![*before]),
+            return match lock.queue.range(..number).next_back() {
+                Some((_, (predecessor, _))) => CallWait::All(vec![*predecessor]),
                 None => CallWait::All(lock.holders.keys().copied().collect()),
             };
         }
         let mut children = Vec::new();
-        for child in &party.awaits {
-            let waits = here.filter(|here| here.waits.contains_key(child));
-            match waits.map(|here| here.holder(*child)).or_else(|| self.party_of(*child)) {
+        for child in &call_locks.awaits {
+            let waits = local.filter(|local| local.waits.contains_key(child));
+            match waits.map(|local| local.holder(*child)).or_else(|| self.find_owner(*child)) {
                 Some(holder) => children.push(holder),
                 // The child neither holds nor waits for anything.
                 None => return CallWait::Free,
@@ -69,13 +69,17 @@ impl LockTable {
     }
 
     /// Finds a call in the table by its id. An earlier attempt may appear under another session.
-    fn party_of(&self, call: CallId) -> Option<LockOwner> {
+    fn find_owner(&self, call: CallId) -> Option<LockOwner> {
         let (low, high) = (0, u64::MAX);
-        let holder = |node, at| LockOwner {
+        let holder = |node, index| LockOwner {
             call,
-            session: SessionId { node: NodeId(node), incarnation: Incarnation(at), opened: at },
+            session: SessionId {
+                node: NodeId(node),
+                incarnation: Incarnation(index),
+                opened: index,
+            },
         };
-        let all = self.parties.range(holder(low, low)..=holder(high, high));
+        let all = self.calls.range(holder(low, low)..=holder(high, high));
         let mut all = all.map(|(holder, _)| *holder);
         all.next_back()
     }
@@ -83,13 +87,13 @@ impl LockTable {
     /// The calls that wait directly for this one, in a lock's queue or by awaiting it.
     fn dependents(&self, holder: &LockOwner) -> Vec<LockOwner> {
         let mut found = Vec::new();
-        if let Some(party) = self.parties.get(holder) {
-            let locks = party.held.iter().filter_map(|key| self.keys.get(key));
-            found.extend(locks.filter_map(|lock| Some(lock.line.first_key_value()?.1.0)));
-            if let Some((key, number)) = &party.waits
+        if let Some(call_locks) = self.calls.get(holder) {
+            let locks = call_locks.held.iter().filter_map(|key| self.keys.get(key));
+            found.extend(locks.filter_map(|lock| Some(lock.queue.first_key_value()?.1.0)));
+            if let Some((key, number)) = &call_locks.queued_at
                 && let Some(lock) = self.keys.get(key)
             {
-                found.extend(lock.line.range(number + 1..).next().map(|(_, (next, _))| *next));
+                found.extend(lock.queue.range(number + 1..).next().map(|(_, (next, _))| *next));
             }
         }
         found.extend(self.awaited.get(&holder.call).into_iter().flatten());
@@ -98,101 +102,114 @@ impl LockTable {
 
     /// A fast check that is false if `start` cannot be in a cycle. It follows the edges backwards,
     /// because few calls usually wait for `start`, while `start` may be behind a long queue.
-    pub(in crate::consensus) fn may_close_circle(&self, start: LockOwner) -> bool {
-        let wanted = match self.wait_of(&start, None) {
+    pub(in crate::consensus) fn may_close_cycle(&self, start: LockOwner) -> bool {
+        let blockers = match self.wait_of(&start, None) {
             CallWait::Free => return false,
             CallWait::All(others) | CallWait::Any(others) => BTreeSet::from_iter(others),
         };
-        let (mut seen, mut open) = (BTreeSet::from([start]), vec![start]);
-        while let Some(holder) = open.pop() {
+        let (mut seen, mut stack) = (BTreeSet::from([start]), vec![start]);
+        while let Some(holder) = stack.pop() {
             for other in self.dependents(&holder) {
-                if wanted.contains(&other) {
+                if blockers.contains(&other) {
                     return true;
                 }
                 if seen.insert(other) {
-                    open.push(other);
+                    stack.push(other);
                 }
             }
         }
         false
     }
 
-    pub(in crate::consensus) fn is_stuck(&self, start: LockOwner) -> bool {
-        self.stuck(vec![start], None).contains(&start)
+    pub(in crate::consensus) fn is_deadlocked(&self, start: LockOwner) -> bool {
+        self.deadlocked_calls(vec![start], None).contains(&start)
     }
 
     /// The deadlocked calls among `starts` and the calls that they transitively wait for.
-    fn stuck(&self, starts: Vec<LockOwner>, here: Option<&LocalWaits>) -> BTreeSet<LockOwner> {
+    fn deadlocked_calls(
+        &self,
+        starts: Vec<LockOwner>,
+        local: Option<&LocalWaits>,
+    ) -> BTreeSet<LockOwner> {
         let number = |(number, holder): (usize, &LockOwner)| (*holder, number);
         let mut numbers: BTreeMap<LockOwner, usize> =
             starts.iter().enumerate().map(number).collect();
         let mut all = starts;
         // For each call: how many more of its blockers must be able to proceed before it can, and
         // which calls wait for it.
-        let (mut needs, mut tells): (Vec<usize>, _) = (vec![], vec![Vec::new(); all.len()]);
+        let (mut remaining, mut waiters): (Vec<usize>, _) = (vec![], vec![Vec::new(); all.len()]);
         let mut free = Vec::new();
-        let mut at = 0;
-        while let Some(holder) = all.get(at).copied() {
-            let (need, others) = match self.wait_of(&holder, here) {
+        let mut index = 0;
+        while let Some(holder) = all.get(index).copied() {
+            let (need, others) = match self.wait_of(&holder, local) {
                 CallWait::Free => (0, Vec::new()),
                 CallWait::All(others) => (others.len(), others),
                 CallWait::Any(others) => (1, others),
             };
-            needs.push(need);
+            remaining.push(need);
             if need == 0 {
-                free.push(at);
+                free.push(index);
             }
             for other in others {
                 let number = *numbers.entry(other).or_insert_with(|| {
                     all.push(other);
-                    tells.push(Vec::new());
+                    waiters.push(Vec::new());
                     all.len() - 1
                 });
-                tells[number].push(at);
+                waiters[number].push(index);
             }
-            at += 1;
+            index += 1;
         }
         while let Some(number) = free.pop() {
-            for told in std::mem::take(&mut tells[number]) {
-                let Some(need) = needs.get_mut(told).filter(|need| **need > 0) else { continue };
+            for waiter in std::mem::take(&mut waiters[number]) {
+                let Some(need) = remaining.get_mut(waiter).filter(|need| **need > 0) else {
+                    continue;
+                };
                 *need -= 1;
                 if *need == 0 {
-                    free.push(told);
+                    free.push(waiter);
                 }
             }
         }
-        all.into_iter().zip(needs).filter(|(_, need)| *need > 0).map(|(holder, _)| holder).collect()
+        all.into_iter()
+            .zip(remaining)
+            .filter(|(_, need)| *need > 0)
+            .map(|(holder, _)| holder)
+            .collect()
     }
 
     /// Finds one cycle of waits and returns its locally waiting calls, ordered by id. The result is
     /// empty if there is no cycle.
-    pub fn circle(&self, here: &LocalWaits) -> Vec<CallId> {
-        let calls = here.waits.keys().map(|call| here.holder(*call)).collect();
-        let stuck = self.stuck(calls, Some(here));
-        let next = |holder: LockOwner| match self.wait_of(&holder, Some(here)) {
+    pub fn find_cycle(&self, local: &LocalWaits) -> Vec<CallId> {
+        let calls = local.waits.keys().map(|call| local.holder(*call)).collect();
+        let deadlocked = self.deadlocked_calls(calls, Some(local));
+        let next = |holder: LockOwner| match self.wait_of(&holder, Some(local)) {
             CallWait::Free => None,
             CallWait::All(others) | CallWait::Any(others) => {
-                others.into_iter().find(|other| stuck.contains(other))
+                others.into_iter().find(|other| deadlocked.contains(other))
             }
         };
         // Every deadlocked call waits for another one, so a walk with as many steps as there are
         // such calls ends inside a cycle.
-        let first = stuck.first().copied();
-        let Some(first) = stuck.iter().fold(first, |at, _| next(at?)) else { return Vec::new() };
-        let others = std::iter::successors(next(first), |at| next(*at).filter(|_| *at != first));
-        let others = others.take(stuck.len()).map(|holder| holder.call);
-        let mut circle: Vec<CallId> = others.filter(|call| here.waits.contains_key(call)).collect();
-        circle.sort_unstable();
-        circle
+        let first = deadlocked.first().copied();
+        let Some(first) = deadlocked.iter().fold(first, |index, _| next(index?)) else {
+            return Vec::new();
+        };
+        let others =
+            std::iter::successors(next(first), |index| next(*index).filter(|_| *index != first));
+        let others = others.take(deadlocked.len()).map(|holder| holder.call);
+        let mut cycle: Vec<CallId> = others.filter(|call| local.waits.contains_key(call)).collect();
+        cycle.sort_unstable();
+        cycle
     }
 
     /// The nearest call that is queued for a lock, among `start` and the calls that it transitively
     /// awaits.
-    pub(in crate::consensus) fn first_in_line_below(&self, start: LockOwner) -> Option<LockOwner> {
+    pub(in crate::consensus) fn find_victim(&self, start: LockOwner) -> Option<LockOwner> {
         let mut seen = BTreeSet::from([start]);
         let mut next = VecDeque::from([start]);
         while let Some(holder) = next.pop_front() {
-            if self.parties.get(&holder).is_some_and(|party| party.waits.is_some()) {
+            if self.calls.get(&holder).is_some_and(|call_locks| call_locks.queued_at.is_some()) {
                 return Some(holder);
             }
             if let CallWait::Any(children) = self.wait_of(&holder, None) {

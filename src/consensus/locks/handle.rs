@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use tokio::time::{timeout, timeout_at};
 
 use super::request::{LockError, LockGrant, LockListener, LockRequest};
-use super::table::LockSnapshot;
+use super::table::LockStatus;
 use crate::consensus::ProposeError;
 use crate::consensus::handle::Consensus;
 use crate::consensus::inbox::{DriverInput, LockReply};
@@ -18,23 +18,25 @@ use crate::wire::locks::{FencingToken, LockMode};
 use crate::wire::shards::StateKey;
 
 /// How long to wait for the driver's response after the caller's deadline, or for a deadlock check.
-const ANSWER: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a pending request checks whether the session has ended.
-const LOOK: Duration = Duration::from_millis(100);
+const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Withdraws a request if it is dropped before the response arrives.
 struct LockRequestGuard<'a> {
     consensus: &'a Consensus,
     ticket: u64,
     call: CallId,
-    answered: bool,
+    is_resolved: bool,
 }
 
 impl Drop for LockRequestGuard<'_> {
     fn drop(&mut self) {
-        if !self.answered {
-            self.consensus
-                .tell_driver(LockRequest::GiveUp { ticket: self.ticket, call: self.call }, None);
+        if !self.is_resolved {
+            self.consensus.send_lock_request(
+                LockRequest::Withdraw { ticket: self.ticket, call: self.call },
+                None,
+            );
         }
     }
 }
@@ -58,30 +60,30 @@ impl Consensus {
             ));
         }
         let shared = &self.inner.shared;
-        if let Err(error) = self.may_ask() {
+        if let Err(error) = self.check_running() {
             return Err(LockError::Unavailable(error.to_string()));
         }
         if !shared.session_is_live() {
             return Err(LockError::Lost);
         }
-        shared.locks.asks(call);
-        let ticket = shared.locks.ticket();
-        let (reply, mut answer) = oneshot::channel();
-        let ask = LockRequest::Lock { ticket, call, key: key.clone(), mode };
-        if !shared.locks.in_order()
-            || !self.inner.inbox.put(DriverInput::Lock(ask, Some(LockReply::Grant(reply))))
+        shared.locks.on_request(call);
+        let ticket = shared.locks.next_ticket();
+        let (reply, mut response) = oneshot::channel();
+        let request = LockRequest::Lock { ticket, call, key: key.clone(), mode };
+        if !shared.locks.is_overflow_empty()
+            || !self.inner.inbox.try_push(DriverInput::Lock(request, Some(LockReply::Grant(reply))))
         {
             return Err(LockError::Full);
         }
-        let mut asked = LockRequestGuard { consensus: self, ticket, call, answered: false };
-        let mut answered = timeout_at(deadline.into(), &mut answer).await;
-        if answered.is_err() {
-            self.tell_driver(LockRequest::Late { ticket, call }, None);
-            answered = timeout(ANSWER, answer).await;
+        let mut guard = LockRequestGuard { consensus: self, ticket, call, is_resolved: false };
+        let mut outcome = timeout_at(deadline.into(), &mut response).await;
+        if outcome.is_err() {
+            self.send_lock_request(LockRequest::Expire { ticket, call }, None);
+            outcome = timeout(RESPONSE_TIMEOUT, response).await;
         }
-        match answered {
+        match outcome {
             Ok(Ok(result)) => {
-                asked.answered = true;
+                guard.is_resolved = true;
                 result
             }
             Ok(Err(_)) => Err(LockError::Unavailable(
@@ -97,45 +99,45 @@ impl Consensus {
         if !self.inner.shared.locks.release(call, key, mode) {
             return Err(LockError::NotHeld);
         }
-        self.tell_driver(LockRequest::Unlock { call, key: key.clone(), mode }, None);
+        self.send_lock_request(LockRequest::Unlock { call, key: key.clone(), mode }, None);
         if self.inner.shared.session_is_live() { Ok(()) } else { Err(LockError::Lost) }
     }
 
     /// Records that a call is blocked until one of `children` completes, for deadlock detection.
-    pub fn awaits(&self, call: CallId, children: Vec<CallId>) {
-        self.inner.shared.locks.asks_quietly(call);
-        self.tell_driver(LockRequest::Await { call, children }, None);
+    pub fn begin_await(&self, call: CallId, children: Vec<CallId>) {
+        self.inner.shared.locks.register_call(call);
+        self.send_lock_request(LockRequest::Await { call, children }, None);
     }
 
     /// Records that a call no longer awaits other calls. The future resolves when that has been
     /// applied, or when this node's session ends.
-    pub fn resumes(&self, call: CallId) -> BoxFuture<'static, ()> {
-        let ticket = self.inner.shared.locks.ticket();
+    pub fn end_await(&self, call: CallId) -> BoxFuture<'static, ()> {
+        let ticket = self.inner.shared.locks.next_ticket();
         let (reply, done) = oneshot::channel();
-        self.tell_driver(LockRequest::Resume { ticket, call }, Some(LockReply::Done(reply)));
-        self.done(done)
+        self.send_lock_request(LockRequest::Resume { ticket, call }, Some(LockReply::Done(reply)));
+        self.wait_for_lock_request(done)
     }
 
     /// Releases the locks of a completed call and withdraws its requests. Returns `None` if the
     /// call never used locks. The future resolves when the release has been applied, or when this
     /// node's session ends.
     pub fn end_call(&self, call: CallId) -> Option<BoxFuture<'static, ()>> {
-        if !self.inner.shared.locks.ends(call) {
+        if !self.inner.shared.locks.remove_call(call) {
             return None;
         }
-        let ticket = self.inner.shared.locks.ticket();
+        let ticket = self.inner.shared.locks.next_ticket();
         let (reply, done) = oneshot::channel();
-        self.tell_driver(LockRequest::End { ticket, call }, Some(LockReply::Done(reply)));
-        Some(self.done(done))
+        self.send_lock_request(LockRequest::End { ticket, call }, Some(LockReply::Done(reply)));
+        Some(self.wait_for_lock_request(done))
     }
 
-    fn done(&self, mut done: oneshot::Receiver<()>) -> BoxFuture<'static, ()> {
+    fn wait_for_lock_request(&self, mut done: oneshot::Receiver<()>) -> BoxFuture<'static, ()> {
         let shared = self.inner.shared.clone();
         Box::pin(async move {
             while shared.session_is_live() {
                 // A closed channel means that the driver has stopped, so the session has ended or
                 // soon will.
-                if timeout(LOOK, &mut done).await.is_ok() {
+                if timeout(SESSION_CHECK_INTERVAL, &mut done).await.is_ok() {
                     return;
                 }
             }
@@ -145,49 +147,52 @@ impl Consensus {
     /// Lists up to `max` locks from this node's replica of the table.
     pub async fn locks(
         &self,
-        most: usize,
+        max: usize,
         deadline: Instant,
-    ) -> Result<Vec<LockSnapshot>, ProposeError> {
-        let (reply, answer) = oneshot::channel();
-        self.may_ask()?;
-        if !self.inner.inbox.put(DriverInput::Locks(most, reply)) {
+    ) -> Result<Vec<LockStatus>, ProposeError> {
+        let (reply, response) = oneshot::channel();
+        self.check_running()?;
+        if !self.inner.inbox.try_push(DriverInput::ListLocks(max, reply)) {
             return Err(ProposeError::Full);
         }
-        let silent =
+        let no_response =
             || ProposeError::NoQuorum("the consensus service on this node did not respond".into());
-        timeout_at(deadline.into(), answer).await.map_err(|_| silent())?.map_err(|_| silent())
+        timeout_at(deadline.into(), response)
+            .await
+            .map_err(|_| no_response())?
+            .map_err(|_| no_response())
     }
 
     /// Looks for a cycle in `waits`, which only this node knows about, combined with the replicated
     /// waits. Returns this node's calls in one such cycle, or nothing if none was found.
-    pub async fn circle(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
-        let (reply, answer) = oneshot::channel();
-        if !self.inner.shared.locks.are_used()
-            || !self.inner.inbox.put(DriverInput::Circle(waits, reply))
+    pub async fn find_deadlock(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
+        let (reply, response) = oneshot::channel();
+        if !self.inner.shared.locks.is_in_use()
+            || !self.inner.inbox.try_push(DriverInput::FindDeadlock(waits, reply))
         {
             return Vec::new();
         }
-        timeout(ANSWER, answer).await.ok().and_then(Result::ok).unwrap_or_default()
+        timeout(RESPONSE_TIMEOUT, response).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     /// The token of the key's write lock, if it is held according to this node's replica.
-    pub fn write_locked(&self, key: &StateKey) -> Option<FencingToken> {
-        self.inner.shared.locks.write_locked(key)
+    pub fn write_lock_token(&self, key: &StateKey) -> Option<FencingToken> {
+        self.inner.shared.locks.write_lock_token(key)
     }
 
     /// Adds a listener for the locks of this node's calls.
-    pub fn listen_to_locks(&self, listener: Arc<dyn LockListener>) {
-        self.inner.shared.locks.listen(listener);
+    pub fn add_lock_listener(&self, listener: Arc<dyn LockListener>) {
+        self.inner.shared.locks.add_listener(listener);
     }
 
     /// Sends a request to the driver. If the inbox is full, the request goes to the overflow queue,
     /// as do all later ones until the driver has drained it.
-    fn tell_driver(&self, ask: LockRequest, reply: Option<LockReply>) {
+    fn send_lock_request(&self, request: LockRequest, reply: Option<LockReply>) {
         let locks = &self.inner.shared.locks;
-        if !locks.in_order() {
-            locks.later(ask, reply);
-        } else if let Err((ask, reply)) = self.inner.inbox.put_lock(ask, reply) {
-            locks.later(ask, reply);
+        if !locks.is_overflow_empty() {
+            locks.push_overflow(request, reply);
+        } else if let Err((request, reply)) = self.inner.inbox.try_push_lock(request, reply) {
+            locks.push_overflow(request, reply);
         }
     }
 }

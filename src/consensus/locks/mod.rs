@@ -25,8 +25,8 @@
 //! | `client`, `core` | proposing the requests of this node's calls, in a safe order |
 //! | `handle`, `request`, `shared` | the interface to the rest of the node |
 
-pub(super) mod changes;
 pub(super) mod client;
+pub(super) mod commands;
 pub(super) mod core;
 pub(super) mod cycles;
 pub(super) mod handle;

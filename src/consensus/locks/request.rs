@@ -11,9 +11,9 @@ pub enum LockRequest {
     Lock { ticket: u64, call: CallId, key: StateKey, mode: LockMode },
     /// The deadline of this request has passed. It succeeds if the lock is free, and otherwise
     /// times out instead of waiting in the queue.
-    Late { ticket: u64, call: CallId },
+    Expire { ticket: u64, call: CallId },
     /// Withdraws this request, and releases the lock if it has been granted in the meantime.
-    GiveUp { ticket: u64, call: CallId },
+    Withdraw { ticket: u64, call: CallId },
     /// Releases a lock. It produces no event.
     Unlock { call: CallId, key: StateKey, mode: LockMode },
     /// The call is blocked until one of these calls completes.
@@ -28,13 +28,13 @@ pub enum LockRequest {
 /// driver's thread.
 pub trait LockListener: Send + Sync {
     /// A call has requested a lock.
-    fn asks(&self, _call: CallId) {}
+    fn on_request(&self, _call: CallId) {}
     /// A call's request has been queued.
-    fn queued(&self, _call: CallId) {}
+    fn on_queued(&self, _call: CallId) {}
     /// A lock was released other than by [`LockRequest::Unlock`]: its call completed, the session
     /// ended, or the request was withdrawn after it was granted. This is called before another call
     /// on this node is granted the lock.
-    fn ended(&self, _call: CallId, _key: &StateKey, _mode: LockMode) {}
+    fn on_revoked(&self, _call: CallId, _key: &StateKey, _mode: LockMode) {}
 }
 
 /// Why a lock was not granted.
@@ -71,9 +71,9 @@ pub struct LockGrant {
 
 /// An output of the lock client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LockNews {
+pub enum LockEvent {
     /// The outcome of [`LockRequest::Lock`].
-    Answer {
+    Response {
         ticket: u64,
         call: CallId,
         key: StateKey,
@@ -85,5 +85,5 @@ pub enum LockNews {
     /// The request with this ticket has taken effect.
     Done(u64),
     /// A lock was released other than by [`LockRequest::Unlock`].
-    Ended { call: CallId, key: StateKey, mode: LockMode },
+    Revoked { call: CallId, key: StateKey, mode: LockMode },
 }

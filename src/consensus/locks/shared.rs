@@ -18,103 +18,103 @@ use crate::wire::shards::StateKey;
 #[derive(Default)]
 pub struct LocalLockTable {
     /// The tokens of all write locks in the cluster.
-    writing: DashMap<Arc<StateKey>, FencingToken>,
+    write_locks: DashMap<Arc<StateKey>, FencingToken>,
     /// This node's calls that have used locks, with the locks that they hold.
     calls: DashMap<CallId, Vec<(StateKey, LockMode)>>,
     tickets: AtomicU64,
     listeners: RwLock<Vec<Arc<dyn LockListener>>>,
     /// Requests that did not fit into the driver's inbox: at most a few per call.
-    late: Mutex<VecDeque<(LockRequest, Option<LockReply>)>>,
-    late_len: AtomicUsize,
+    overflow: Mutex<VecDeque<(LockRequest, Option<LockReply>)>>,
+    overflow_len: AtomicUsize,
 }
 
 impl LocalLockTable {
-    pub fn ticket(&self) -> u64 {
+    pub fn next_ticket(&self) -> u64 {
         self.tickets.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// Registers a call as a user of locks, and notifies the listeners of its request.
-    pub fn asks(&self, call: CallId) {
-        self.asks_quietly(call);
-        self.listeners.read().iter().for_each(|listener| listener.asks(call));
+    pub fn on_request(&self, call: CallId) {
+        self.register_call(call);
+        self.listeners.read().iter().for_each(|listener| listener.on_request(call));
     }
 
     /// Registers a call as a user of locks.
-    pub fn asks_quietly(&self, call: CallId) {
+    pub fn register_call(&self, call: CallId) {
         self.calls.entry(call).or_default();
     }
 
     /// Whether any call of this node uses locks.
-    pub fn are_used(&self) -> bool {
+    pub fn is_in_use(&self) -> bool {
         !self.calls.is_empty()
     }
 
-    pub fn queued(&self, call: CallId) {
-        self.listeners.read().iter().for_each(|listener| listener.queued(call));
+    pub fn on_queued(&self, call: CallId) {
+        self.listeners.read().iter().for_each(|listener| listener.on_queued(call));
     }
 
-    pub fn holds(&self, call: CallId, key: StateKey, mode: LockMode) {
+    pub fn on_granted(&self, call: CallId, key: StateKey, mode: LockMode) {
         // A call that has completed in the meantime is no longer in the table.
         if let Some(mut held) = self.calls.get_mut(&call) {
             held.push((key, mode));
         }
     }
 
-    pub fn ended(&self, call: CallId, key: &StateKey, mode: LockMode) {
+    pub fn on_revoked(&self, call: CallId, key: &StateKey, mode: LockMode) {
         self.release(call, key, mode);
-        self.listeners.read().iter().for_each(|listener| listener.ended(call, key, mode));
+        self.listeners.read().iter().for_each(|listener| listener.on_revoked(call, key, mode));
     }
 
     /// Removes a lock from those that a call holds, and returns whether it was held.
     pub fn release(&self, call: CallId, key: &StateKey, mode: LockMode) -> bool {
         let Some(mut held) = self.calls.get_mut(&call) else { return false };
         let before = held.len();
-        held.retain(|(of, how)| of != key || *how != mode);
+        held.retain(|(held_key, held_mode)| held_key != key || *held_mode != mode);
         held.len() < before
     }
 
     /// Removes a call, and returns whether it had used locks.
-    pub fn ends(&self, call: CallId) -> bool {
+    pub fn remove_call(&self, call: CallId) -> bool {
         self.calls.remove(&call).is_some()
     }
 
-    pub fn write_locked(&self, key: &StateKey) -> Option<FencingToken> {
-        self.writing.get(key).map(|token| *token)
+    pub fn write_lock_token(&self, key: &StateKey) -> Option<FencingToken> {
+        self.write_locks.get(key).map(|token| *token)
     }
 
-    pub fn listen(&self, listener: Arc<dyn LockListener>) {
+    pub fn add_listener(&self, listener: Arc<dyn LockListener>) {
         self.listeners.write().push(listener);
     }
 
     /// Whether a request can go directly to the inbox without overtaking an earlier one.
-    pub fn in_order(&self) -> bool {
-        self.late_len.load(Ordering::Acquire) == 0
+    pub fn is_overflow_empty(&self) -> bool {
+        self.overflow_len.load(Ordering::Acquire) == 0
     }
 
     /// Queues a request until the driver next drains the overflow queue.
-    pub fn later(&self, ask: LockRequest, reply: Option<LockReply>) {
-        let mut late = self.late.lock();
-        late.push_back((ask, reply));
-        self.late_len.store(late.len(), Ordering::Release);
+    pub fn push_overflow(&self, request: LockRequest, reply: Option<LockReply>) {
+        let mut overflow = self.overflow.lock();
+        overflow.push_back((request, reply));
+        self.overflow_len.store(overflow.len(), Ordering::Release);
     }
 
-    pub fn take_late(&self) -> VecDeque<(LockRequest, Option<LockReply>)> {
-        if self.in_order() {
+    pub fn take_overflow(&self) -> VecDeque<(LockRequest, Option<LockReply>)> {
+        if self.is_overflow_empty() {
             return VecDeque::new();
         }
-        let mut late = self.late.lock();
-        self.late_len.store(0, Ordering::Release);
-        std::mem::take(&mut *late)
+        let mut overflow = self.overflow.lock();
+        self.overflow_len.store(0, Ordering::Release);
+        std::mem::take(&mut *overflow)
     }
 
     /// Updates the write locks after a change to the lock table.
-    pub fn change(&self, change: LockChange) {
+    pub fn apply_change(&self, change: LockChange) {
         match change {
             LockChange::Granted { key, mode: LockMode::Write, token, .. } => {
-                self.writing.insert(key, token);
+                self.write_locks.insert(key, token);
             }
-            LockChange::Ended { key, mode: LockMode::Write, .. } => {
-                drop(self.writing.remove(&*key))
+            LockChange::Released { key, mode: LockMode::Write, .. } => {
+                drop(self.write_locks.remove(&*key))
             }
             _ => {}
         }
@@ -122,11 +122,11 @@ impl LocalLockTable {
 
     /// Replaces the write locks with those of `locks`.
     pub fn replace(&self, locks: &LockTable) {
-        let mut writing = std::collections::HashMap::new();
-        for (key, token) in locks.write_locked() {
-            self.writing.insert(key.clone(), token);
-            writing.insert(key.clone(), token);
+        let mut current = std::collections::HashMap::new();
+        for (key, token) in locks.write_locks() {
+            self.write_locks.insert(key.clone(), token);
+            current.insert(key.clone(), token);
         }
-        self.writing.retain(|key, _| writing.contains_key(key));
+        self.write_locks.retain(|key, _| current.contains_key(key));
     }
 }

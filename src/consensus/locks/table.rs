@@ -12,7 +12,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::CallId;
 use crate::wire::consensus::SessionId;
-use crate::wire::locks::{FencingToken, LockAnswer, LockMode, LockOwner};
+use crate::wire::locks::{FencingToken, LockMode, LockOwner, LockResponse};
 use crate::wire::shards::StateKey;
 
 /// Maximum number of held locks and queued requests in the cluster. Every node keeps them in
@@ -23,17 +23,17 @@ pub const MAX_USER_LOCKS: usize = 10_000;
 /// Maximum number of await edges in the wait-for graph.
 pub const MAX_AWAITS: usize = 50_000;
 /// Maximum number of calls that one call awaits at once. A larger await is not recorded.
-pub const MAX_CHILDREN: usize = 256;
+pub const MAX_AWAITED_CHILDREN: usize = 256;
 
 /// Why a lock was released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LockEnd {
+pub enum LockReleaseCause {
     /// The holder unlocked it.
-    Released,
+    Unlock,
     /// The holder completed, or withdrew its request after it was granted.
-    Call,
+    CallEnded,
     /// The session of the holder's node ended.
-    Session,
+    SessionEnded,
 }
 
 /// A change to the lock table.
@@ -42,9 +42,9 @@ pub enum LockChange {
     /// A request was granted, either immediately or from the queue.
     Granted { key: Arc<StateKey>, mode: LockMode, holder: LockOwner, token: FencingToken },
     /// A holder lost the lock.
-    Ended { key: Arc<StateKey>, mode: LockMode, holder: LockOwner, how: LockEnd },
+    Released { key: Arc<StateKey>, mode: LockMode, holder: LockOwner, cause: LockReleaseCause },
     /// A queued request was removed to break a deadlock.
-    Refused { key: Arc<StateKey>, holder: LockOwner },
+    Rejected { key: Arc<StateKey>, holder: LockOwner },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(in crate::consensus) struct HeldLock {
     pub(in crate::consensus) mode: LockMode,
     pub(in crate::consensus) holders: BTreeMap<LockOwner, FencingToken>,
     /// The waiting requests, by sequence number.
-    pub(in crate::consensus) line: BTreeMap<u64, (LockOwner, LockMode)>,
+    pub(in crate::consensus) queue: BTreeMap<u64, (LockOwner, LockMode)>,
 }
 
 /// The locks that a call holds and waits for.
@@ -60,7 +60,7 @@ pub(in crate::consensus) struct HeldLock {
 pub(in crate::consensus) struct CallLocks {
     pub(in crate::consensus) held: BTreeSet<Arc<StateKey>>,
     /// The key that it is queued for, and its sequence number in that queue.
-    pub(in crate::consensus) waits: Option<(Arc<StateKey>, u64)>,
+    pub(in crate::consensus) queued_at: Option<(Arc<StateKey>, u64)>,
     /// The calls that it awaits. It resumes when any of them completes.
     pub(in crate::consensus) awaits: Vec<CallId>,
 }
@@ -68,22 +68,22 @@ pub(in crate::consensus) struct CallLocks {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LockTable {
     pub(in crate::consensus) keys: BTreeMap<Arc<StateKey>, HeldLock>,
-    pub(in crate::consensus) parties: BTreeMap<LockOwner, CallLocks>,
+    pub(in crate::consensus) calls: BTreeMap<LockOwner, CallLocks>,
     /// For each awaited call, the calls that await it.
     pub(in crate::consensus) awaited: BTreeMap<CallId, BTreeSet<LockOwner>>,
     /// The number of held locks and queued requests, per user.
-    users: BTreeMap<String, usize>,
+    per_user: BTreeMap<String, usize>,
     /// The sum of `per_user`.
     count: usize,
     /// The number of await edges.
-    awaits: usize,
+    await_count: usize,
     /// The last sequence number given to a request.
-    next: u64,
+    last_sequence: u64,
 }
 
 /// A view of one lock, for status reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LockSnapshot {
+pub struct LockStatus {
     pub key: StateKey,
     pub mode: LockMode,
     /// The calls that hold it, with their tokens.
@@ -94,14 +94,14 @@ pub struct LockSnapshot {
 
 impl LockTable {
     /// Lists up to `max` locks in key order.
-    pub fn view(&self, most: usize) -> Vec<LockSnapshot> {
-        let view = |(key, lock): (&Arc<StateKey>, &HeldLock)| LockSnapshot {
+    pub fn view(&self, max: usize) -> Vec<LockStatus> {
+        let view = |(key, lock): (&Arc<StateKey>, &HeldLock)| LockStatus {
             key: StateKey::clone(key),
             mode: lock.mode,
             holders: lock.holders.iter().map(|(holder, token)| (*holder, *token)).collect(),
-            waiters: lock.line.values().copied().collect(),
+            waiters: lock.queue.values().copied().collect(),
         };
-        self.keys.iter().take(most).map(view).collect()
+        self.keys.iter().take(max).map(view).collect()
     }
 
     /// The mode and token with which `holder` holds the lock, if it does.
@@ -111,26 +111,26 @@ impl LockTable {
     }
 
     /// Whether `holder` is queued for the lock.
-    pub fn waits(&self, key: &StateKey, holder: &LockOwner) -> bool {
-        let waits = self.parties.get(holder).and_then(|party| party.waits.as_ref());
-        waits.is_some_and(|(of, _)| **of == *key)
+    pub fn is_queued(&self, key: &StateKey, holder: &LockOwner) -> bool {
+        let queued_at = self.calls.get(holder).and_then(|call_locks| call_locks.queued_at.as_ref());
+        queued_at.is_some_and(|(queued_key, _)| **queued_key == *key)
     }
 
     /// The locks that are held for writing, and their tokens.
-    pub fn write_locked(&self) -> impl Iterator<Item = (&Arc<StateKey>, FencingToken)> {
+    pub fn write_locks(&self) -> impl Iterator<Item = (&Arc<StateKey>, FencingToken)> {
         let writing = self.keys.iter().filter(|(_, lock)| lock.mode == LockMode::Write);
         writing.filter_map(|(key, lock)| Some((key, *lock.holders.values().next()?)))
     }
 
     /// The locks that calls of a session hold.
-    pub fn held_in(
+    pub fn held_in_session(
         &self,
         session: SessionId,
     ) -> impl Iterator<Item = (&StateKey, LockMode, CallId)> + use<'_> {
-        let of = move |(holder, _): &(&LockOwner, &CallLocks)| holder.session == session;
-        let parties = self.parties.iter().filter(of);
-        let held =
-            parties.flat_map(|(holder, party)| party.held.iter().map(move |key| (holder, key)));
+        let in_session = move |(holder, _): &(&LockOwner, &CallLocks)| holder.session == session;
+        let parties = self.calls.iter().filter(in_session);
+        let held = parties
+            .flat_map(|(holder, call_locks)| call_locks.held.iter().map(move |key| (holder, key)));
         held.filter_map(|(holder, key)| Some((&**key, self.keys.get(key)?.mode, holder.call)))
     }
 
@@ -142,33 +142,35 @@ impl LockTable {
         mode: LockMode,
         holder: LockOwner,
         changes: &mut Vec<LockChange>,
-    ) -> LockAnswer {
-        let party = self.parties.get(&holder);
-        if party.is_some_and(|party| party.held.contains(&key) || party.waits.is_some()) {
-            return LockAnswer::Deadlock;
+    ) -> LockResponse {
+        let call_locks = self.calls.get(&holder);
+        if call_locks.is_some_and(|call_locks| {
+            call_locks.held.contains(&key) || call_locks.queued_at.is_some()
+        }) {
+            return LockResponse::Deadlock;
         }
-        let of_user = self.users.get(&key.user).copied().unwrap_or(0);
-        if self.count >= MAX_LOCKS || of_user >= MAX_USER_LOCKS {
-            return LockAnswer::Full;
+        let user_count = self.per_user.get(&key.user).copied().unwrap_or(0);
+        if self.count >= MAX_LOCKS || user_count >= MAX_USER_LOCKS {
+            return LockResponse::Full;
         }
         let known = self.keys.get_key_value(&key).map(|(key, _)| key.clone());
         let key = known.unwrap_or_else(|| Arc::new(key));
-        let new = || HeldLock { mode, holders: BTreeMap::new(), line: BTreeMap::new() };
+        let new = || HeldLock { mode, holders: BTreeMap::new(), queue: BTreeMap::new() };
         let lock = self.keys.entry(key.clone()).or_insert_with(new);
-        self.next += 1;
-        lock.line.insert(self.next, (holder, mode));
-        self.parties.entry(holder).or_default().waits = Some((key.clone(), self.next));
-        self.counted(&key.user, true);
+        self.last_sequence += 1;
+        lock.queue.insert(self.last_sequence, (holder, mode));
+        self.calls.entry(holder).or_default().queued_at = Some((key.clone(), self.last_sequence));
+        self.adjust_count(&key.user, true);
         let before = changes.len();
         self.grant(index, &key, changes);
         if let Some(LockChange::Granted { token, .. }) = changes.get(before) {
-            return LockAnswer::Granted(*token);
+            return LockResponse::Granted(*token);
         }
-        if self.may_close_circle(holder) && self.is_stuck(holder) {
-            self.leave_line(&holder);
-            return LockAnswer::Deadlock;
+        if self.may_close_cycle(holder) && self.is_deadlocked(holder) {
+            self.dequeue(&holder);
+            return LockResponse::Deadlock;
         }
-        LockAnswer::Queued
+        LockResponse::Queued
     }
 
     pub fn release(
@@ -178,98 +180,99 @@ impl LockTable {
         mode: LockMode,
         holder: LockOwner,
         changes: &mut Vec<LockChange>,
-    ) -> LockAnswer {
+    ) -> LockResponse {
         match self.held(key, &holder) {
             Some((held, token)) if held == mode => {
-                self.let_go(key, &holder, LockEnd::Released, changes);
+                self.remove_holder(key, &holder, LockReleaseCause::Unlock, changes);
                 self.grant(index, key, changes);
-                LockAnswer::Granted(token)
+                LockResponse::Granted(token)
             }
-            _ => LockAnswer::NotHeld,
+            _ => LockResponse::NotHeld,
         }
     }
 
     /// Withdraws a request, and releases the lock if it has been granted in the meantime.
-    pub fn give_up(
+    pub fn withdraw(
         &mut self,
         index: u64,
         key: &StateKey,
         holder: LockOwner,
         changes: &mut Vec<LockChange>,
     ) {
-        if self.waits(key, &holder) {
-            self.leave_line(&holder);
+        if self.is_queued(key, &holder) {
+            self.dequeue(&holder);
         } else {
-            self.let_go(key, &holder, LockEnd::Call, changes);
+            self.remove_holder(key, &holder, LockReleaseCause::CallEnded, changes);
         }
         self.grant(index, key, changes);
     }
 
     /// Removes all locks, requests and awaits of these calls.
-    pub fn end(
+    pub fn end_calls(
         &mut self,
         index: u64,
         holders: &[LockOwner],
-        how: LockEnd,
+        cause: LockReleaseCause,
         changes: &mut Vec<LockChange>,
     ) {
         // All of them leave the queues before any lock is granted, so that none of them gets one.
         let mut keys = BTreeSet::new();
         for holder in holders {
-            let Some(party) = self.parties.get(holder) else { continue };
-            keys.extend(party.waits.iter().map(|(key, _)| key.clone()));
-            keys.extend(party.held.iter().cloned());
-            let held: Vec<_> = party.held.iter().cloned().collect();
-            self.leave_line(holder);
-            held.iter().for_each(|key| self.let_go(key, holder, how, changes));
+            let Some(call_locks) = self.calls.get(holder) else { continue };
+            keys.extend(call_locks.queued_at.iter().map(|(key, _)| key.clone()));
+            keys.extend(call_locks.held.iter().cloned());
+            let held: Vec<_> = call_locks.held.iter().cloned().collect();
+            self.dequeue(holder);
+            held.iter().for_each(|key| self.remove_holder(key, holder, cause, changes));
             self.set_awaits(holder, Vec::new());
         }
         keys.iter().for_each(|key| self.grant(index, key, changes));
     }
 
     /// Removes all locks, requests and awaits of a session that has ended.
-    pub fn session_over(&mut self, index: u64, session: SessionId, changes: &mut Vec<LockChange>) {
-        let of = |holder: &&LockOwner| holder.session == session;
-        let holders: Vec<LockOwner> = self.parties.keys().filter(of).copied().collect();
-        self.end(index, &holders, LockEnd::Session, changes);
+    pub fn end_session(&mut self, index: u64, session: SessionId, changes: &mut Vec<LockChange>) {
+        let in_session = |holder: &&LockOwner| holder.session == session;
+        let holders: Vec<LockOwner> = self.calls.keys().filter(in_session).copied().collect();
+        self.end_calls(index, &holders, LockReleaseCause::SessionEnded, changes);
     }
 
     /// Replaces the calls that `holder` awaits. If that causes a deadlock, queued requests are
     /// rejected until it is resolved. Returns false if the await exceeds a limit and is not
     /// recorded.
-    pub fn awaits(
+    pub fn record_await(
         &mut self,
         index: u64,
         holder: LockOwner,
         children: Vec<CallId>,
         changes: &mut Vec<LockChange>,
     ) -> bool {
-        let known = self.parties.get(&holder).map_or(0, |party| party.awaits.len());
-        let total = self.awaits - known + children.len();
-        if children.len() > MAX_CHILDREN || (!children.is_empty() && total > MAX_AWAITS) {
+        let known = self.calls.get(&holder).map_or(0, |call_locks| call_locks.awaits.len());
+        let total = self.await_count - known + children.len();
+        if children.len() > MAX_AWAITED_CHILDREN || (!children.is_empty() && total > MAX_AWAITS) {
             self.set_awaits(&holder, Vec::new());
             return false;
         }
         self.set_awaits(&holder, children);
-        while self.may_close_circle(holder) && self.is_stuck(holder) {
-            let Some(victim) = self.first_in_line_below(holder) else { break };
-            let waits = self.parties.get(&victim).and_then(|party| party.waits.clone());
-            let Some((key, _)) = waits else { break };
-            self.leave_line(&victim);
-            changes.push(LockChange::Refused { key: key.clone(), holder: victim });
+        while self.may_close_cycle(holder) && self.is_deadlocked(holder) {
+            let Some(victim) = self.find_victim(holder) else { break };
+            let queued_at =
+                self.calls.get(&victim).and_then(|call_locks| call_locks.queued_at.clone());
+            let Some((key, _)) = queued_at else { break };
+            self.dequeue(&victim);
+            changes.push(LockChange::Rejected { key: key.clone(), holder: victim });
             self.grant(index, &key, changes);
         }
         true
     }
 
     fn set_awaits(&mut self, holder: &LockOwner, children: Vec<CallId>) {
-        let none = children.is_empty();
-        if none && !self.parties.contains_key(holder) {
+        let is_empty = children.is_empty();
+        if is_empty && !self.calls.contains_key(holder) {
             return;
         }
-        let party = self.parties.entry(*holder).or_default();
-        let before = std::mem::replace(&mut party.awaits, children.clone());
-        self.awaits = self.awaits - before.len() + children.len();
+        let call_locks = self.calls.entry(*holder).or_default();
+        let before = std::mem::replace(&mut call_locks.awaits, children.clone());
+        self.await_count = self.await_count - before.len() + children.len();
         for child in before {
             if let Some(waiting) = self.awaited.get_mut(&child) {
                 waiting.remove(holder);
@@ -281,7 +284,7 @@ impl LockTable {
         for child in children {
             self.awaited.entry(child).or_default().insert(*holder);
         }
-        self.forget_party(holder);
+        self.remove_if_idle(holder);
     }
 
     /// Grants the lock to as many requests from the head of its queue as are compatible.
@@ -289,46 +292,46 @@ impl LockTable {
         let Some((key, _)) = self.keys.get_key_value(key) else { return };
         let key = key.clone();
         let Some(lock) = self.keys.get_mut(&key) else { return };
-        while let Some((_, (holder, mode))) = lock.line.first_key_value() {
+        while let Some((_, (holder, mode))) = lock.queue.first_key_value() {
             let (holder, mode) = (*holder, *mode);
             let shared = lock.mode == LockMode::Read && mode == LockMode::Read;
             if !(lock.holders.is_empty() || shared) {
                 break;
             }
-            lock.line.pop_first();
+            lock.queue.pop_first();
             lock.mode = mode;
             lock.holders.insert(holder, index);
             debug_assert!(
                 mode == LockMode::Read || lock.holders.len() == 1,
                 "granted a write lock that has other holders"
             );
-            let party = self.parties.entry(holder).or_default();
-            party.waits = None;
-            party.held.insert(key.clone());
+            let call_locks = self.calls.entry(holder).or_default();
+            call_locks.queued_at = None;
+            call_locks.held.insert(key.clone());
             let token = index;
             changes.push(LockChange::Granted { key: key.clone(), mode, holder, token });
         }
-        if lock.holders.is_empty() && lock.line.is_empty() {
+        if lock.holders.is_empty() && lock.queue.is_empty() {
             self.keys.remove(&key);
         }
     }
 
     /// Removes the call's queued request, if it has one.
-    fn leave_line(&mut self, holder: &LockOwner) {
-        let Some(party) = self.parties.get_mut(holder) else { return };
-        let Some((key, number)) = party.waits.take() else { return };
+    fn dequeue(&mut self, holder: &LockOwner) {
+        let Some(call_locks) = self.calls.get_mut(holder) else { return };
+        let Some((key, sequence)) = call_locks.queued_at.take() else { return };
         if let Some(lock) = self.keys.get_mut(&key) {
-            lock.line.remove(&number);
+            lock.queue.remove(&sequence);
         }
-        self.counted(&key.user, false);
-        self.forget_party(holder);
+        self.adjust_count(&key.user, false);
+        self.remove_if_idle(holder);
     }
 
-    fn let_go(
+    fn remove_holder(
         &mut self,
         key: &StateKey,
         holder: &LockOwner,
-        how: LockEnd,
+        cause: LockReleaseCause,
         changes: &mut Vec<LockChange>,
     ) {
         let Some(lock) = self.keys.get_mut(key) else { return };
@@ -336,38 +339,39 @@ impl LockTable {
         if lock.holders.remove(holder).is_none() {
             return;
         }
-        if let Some(party) = self.parties.get_mut(holder)
-            && let Some(key) = party.held.take(key)
+        if let Some(call_locks) = self.calls.get_mut(holder)
+            && let Some(key) = call_locks.held.take(key)
         {
-            changes.push(LockChange::Ended { key, mode, holder: *holder, how });
+            changes.push(LockChange::Released { key, mode, holder: *holder, cause });
         }
-        self.counted(&key.user, false);
-        self.forget_party(holder);
+        self.adjust_count(&key.user, false);
+        self.remove_if_idle(holder);
     }
 
-    fn forget_party(&mut self, holder: &LockOwner) {
-        let empty = |p: &CallLocks| p.held.is_empty() && p.waits.is_none() && p.awaits.is_empty();
-        if self.parties.get(holder).is_some_and(empty) {
-            self.parties.remove(holder);
+    fn remove_if_idle(&mut self, holder: &LockOwner) {
+        let empty =
+            |p: &CallLocks| p.held.is_empty() && p.queued_at.is_none() && p.awaits.is_empty();
+        if self.calls.get(holder).is_some_and(empty) {
+            self.calls.remove(holder);
         }
     }
 
     /// Increments or decrements the number of locks and requests that count towards the limits.
-    fn counted(&mut self, user: &str, more: bool) {
-        if more {
+    fn adjust_count(&mut self, user: &str, increment: bool) {
+        if increment {
             self.count += 1;
-            match self.users.get_mut(user) {
+            match self.per_user.get_mut(user) {
                 Some(count) => *count += 1,
-                None => drop(self.users.insert(user.to_owned(), 1)),
+                None => drop(self.per_user.insert(user.to_owned(), 1)),
             }
             return;
         }
-        debug_assert!(self.users.contains_key(user), "removed a lock that was never counted");
+        debug_assert!(self.per_user.contains_key(user), "removed a lock that was never counted");
         self.count -= 1;
-        if let Some(count) = self.users.get_mut(user) {
+        if let Some(count) = self.per_user.get_mut(user) {
             *count -= 1;
             if *count == 0 {
-                self.users.remove(user);
+                self.per_user.remove(user);
             }
         }
     }
@@ -375,53 +379,62 @@ impl LockTable {
 
 /// The serialized form of the lock table in a Raft snapshot.
 #[derive(Archive, Serialize, Deserialize, Default)]
-pub struct LocksImage {
-    keys: Vec<LockKeyImage>,
+pub struct LockTableSnapshot {
+    keys: Vec<LockKeySnapshot>,
     awaits: Vec<(LockOwner, Vec<CallId>)>,
-    next: u64,
+    last_sequence: u64,
 }
 
 #[derive(Archive, Serialize, Deserialize)]
-struct LockKeyImage {
+struct LockKeySnapshot {
     key: StateKey,
     mode: LockMode,
     holders: Vec<(LockOwner, FencingToken)>,
-    line: Vec<(u64, LockOwner, LockMode)>,
+    queue: Vec<(u64, LockOwner, LockMode)>,
 }
 
 impl LockTable {
-    pub fn image(&self) -> LocksImage {
-        let key = |(key, lock): (&Arc<StateKey>, &HeldLock)| LockKeyImage {
+    pub fn snapshot(&self) -> LockTableSnapshot {
+        let key = |(key, lock): (&Arc<StateKey>, &HeldLock)| LockKeySnapshot {
             key: StateKey::clone(key),
             mode: lock.mode,
             holders: lock.holders.iter().map(|(holder, token)| (*holder, *token)).collect(),
-            line: lock.line.iter().map(|(at, (holder, mode))| (*at, *holder, *mode)).collect(),
+            queue: lock
+                .queue
+                .iter()
+                .map(|(sequence, (holder, mode))| (*sequence, *holder, *mode))
+                .collect(),
         };
-        let awaits = self.parties.iter().filter(|(_, party)| !party.awaits.is_empty());
-        LocksImage {
+        let awaits = self.calls.iter().filter(|(_, call_locks)| !call_locks.awaits.is_empty());
+        LockTableSnapshot {
             keys: self.keys.iter().map(key).collect(),
-            awaits: awaits.map(|(holder, party)| (*holder, party.awaits.clone())).collect(),
-            next: self.next,
+            awaits: awaits
+                .map(|(holder, call_locks)| (*holder, call_locks.awaits.clone()))
+                .collect(),
+            last_sequence: self.last_sequence,
         }
     }
 
-    pub fn restore(image: LocksImage) -> Self {
-        let mut locks = Self { next: image.next, ..Self::default() };
-        for LockKeyImage { key, mode, holders, line } in image.keys {
+    pub fn restore(snapshot: LockTableSnapshot) -> Self {
+        let mut locks = Self { last_sequence: snapshot.last_sequence, ..Self::default() };
+        for LockKeySnapshot { key, mode, holders, queue } in snapshot.keys {
             let key = Arc::new(key);
             for (holder, _) in &holders {
-                locks.parties.entry(*holder).or_default().held.insert(key.clone());
-                locks.counted(&key.user, true);
+                locks.calls.entry(*holder).or_default().held.insert(key.clone());
+                locks.adjust_count(&key.user, true);
             }
-            for (number, holder, _) in &line {
-                locks.parties.entry(*holder).or_default().waits = Some((key.clone(), *number));
-                locks.counted(&key.user, true);
+            for (number, holder, _) in &queue {
+                locks.calls.entry(*holder).or_default().queued_at = Some((key.clone(), *number));
+                locks.adjust_count(&key.user, true);
             }
-            let line = line.into_iter().map(|(at, holder, mode)| (at, (holder, mode))).collect();
+            let queue = queue
+                .into_iter()
+                .map(|(sequence, holder, mode)| (sequence, (holder, mode)))
+                .collect();
             let holders = holders.into_iter().collect();
-            locks.keys.insert(key, HeldLock { mode, holders, line });
+            locks.keys.insert(key, HeldLock { mode, holders, queue });
         }
-        for (holder, children) in image.awaits {
+        for (holder, children) in snapshot.awaits {
             locks.set_awaits(&holder, children);
         }
         locks

@@ -24,16 +24,16 @@ use crate::id::NodeId;
 use crate::wire::consensus::JoinVerdict;
 
 /// Ticks between the join requests of a node that is bootstrapping.
-const OFTEN: u32 = 2;
+const BOOTSTRAP_RETRY_TICKS: u32 = 2;
 /// Ticks without a leader after which an admitted member sends join requests.
-const SELDOM: u32 = 40;
+const LEADERLESS_PROBE_TICKS: u32 = 40;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum AdmissionStage {
     /// Participating in Raft.
-    In,
+    Admitted,
     /// Waiting for a majority of `witnesses` to record the log id.
-    Founding { witnesses: Vec<NodeId>, noted: BTreeSet<NodeId> },
+    Bootstrapping { witnesses: Vec<NodeId>, confirmed: BTreeSet<NodeId> },
     /// Waiting for the leader's response.
     Joining,
 }
@@ -42,7 +42,7 @@ enum AdmissionStage {
 #[derive(Debug)]
 pub struct MemberAdmission {
     me: NodeId,
-    birth: u64,
+    log_id: u64,
     stage: AdmissionStage,
     witnessed: BTreeMap<NodeId, u64>,
     ticks: u32,
@@ -54,122 +54,128 @@ impl MemberAdmission {
     /// persisted earlier.
     pub fn new(
         me: NodeId,
-        birth: u64,
-        blank: bool,
-        founds: Option<&GroupConfig>,
+        log_id: u64,
+        is_log_empty: bool,
+        bootstrap_config: Option<&GroupConfig>,
         witnessed: BTreeMap<NodeId, u64>,
     ) -> Self {
-        let stage = match founds {
-            _ if !blank => AdmissionStage::In,
-            Some(conf) => AdmissionStage::Founding {
+        let stage = match bootstrap_config {
+            _ if !is_log_empty => AdmissionStage::Admitted,
+            Some(conf) => AdmissionStage::Bootstrapping {
                 witnesses: conf.voters().iter().copied().filter(|id| *id != me).collect(),
-                noted: BTreeSet::new(),
+                confirmed: BTreeSet::new(),
             },
             None => AdmissionStage::Joining,
         };
-        Self { me, birth, stage, witnessed, ticks: 0 }
+        Self { me, log_id, stage, witnessed, ticks: 0 }
     }
 
-    pub fn birth(&self) -> u64 {
-        self.birth
+    pub fn log_id(&self) -> u64 {
+        self.log_id
     }
 
-    pub fn admitted(&self) -> bool {
-        self.stage == AdmissionStage::In
+    pub fn is_admitted(&self) -> bool {
+        self.stage == AdmissionStage::Admitted
     }
 
     /// Whether this node is waiting to bootstrap its log.
-    pub fn founds(&self) -> bool {
-        matches!(self.stage, AdmissionStage::Founding { .. })
+    pub fn is_bootstrapping(&self) -> bool {
+        matches!(self.stage, AdmissionStage::Bootstrapping { .. })
     }
 
     /// Whether a majority of the witnesses have recorded the log id.
-    pub fn may_found(&self) -> bool {
+    pub fn can_bootstrap(&self) -> bool {
         match &self.stage {
-            AdmissionStage::Founding { witnesses, noted } => {
-                let heard = witnesses.iter().filter(|id| noted.contains(id)).count();
-                witnesses.is_empty() || 2 * heard > witnesses.len()
+            AdmissionStage::Bootstrapping { witnesses, confirmed } => {
+                let confirmations = witnesses.iter().filter(|id| confirmed.contains(id)).count();
+                witnesses.is_empty() || 2 * confirmations > witnesses.len()
             }
-            AdmissionStage::In | AdmissionStage::Joining => false,
+            AdmissionStage::Admitted | AdmissionStage::Joining => false,
         }
     }
 
     /// The witnesses that have not responded yet.
-    pub fn missing(&self) -> Vec<NodeId> {
+    pub fn missing_witnesses(&self) -> Vec<NodeId> {
         match &self.stage {
-            AdmissionStage::Founding { witnesses, noted } => {
-                witnesses.iter().copied().filter(|id| !noted.contains(id)).collect()
+            AdmissionStage::Bootstrapping { witnesses, confirmed } => {
+                witnesses.iter().copied().filter(|id| !confirmed.contains(id)).collect()
             }
-            AdmissionStage::In | AdmissionStage::Joining => Vec::new(),
+            AdmissionStage::Admitted | AdmissionStage::Joining => Vec::new(),
         }
     }
 
     /// Admits this node after it has bootstrapped its log.
-    pub fn founded(&mut self) {
-        debug_assert!(self.may_found(), "bootstrapped without a majority of the witnesses");
-        self.stage = AdmissionStage::In;
+    pub fn on_bootstrapped(&mut self) {
+        debug_assert!(self.can_bootstrap(), "bootstrapped without a majority of the witnesses");
+        self.stage = AdmissionStage::Admitted;
     }
 
     /// Returns the nodes to send a join request to at this tick. `known` lists all known nodes.
-    pub fn tick(&mut self, leader: bool, known: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
+    pub fn tick(&mut self, has_leader: bool, known: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         self.ticks += 1;
         match &self.stage {
-            AdmissionStage::Founding { .. } if self.ticks >= OFTEN => {
+            AdmissionStage::Bootstrapping { .. } if self.ticks >= BOOTSTRAP_RETRY_TICKS => {
                 self.ticks = 0;
-                self.missing()
+                self.missing_witnesses()
             }
-            AdmissionStage::In if leader => {
+            AdmissionStage::Admitted if has_leader => {
                 self.ticks = 0;
                 Vec::new()
             }
-            AdmissionStage::In if self.ticks >= SELDOM => {
+            AdmissionStage::Admitted if self.ticks >= LEADERLESS_PROBE_TICKS => {
                 self.ticks = 0;
                 known.filter(|id| *id != self.me).collect()
             }
-            AdmissionStage::In | AdmissionStage::Founding { .. } | AdmissionStage::Joining => {
-                Vec::new()
-            }
+            AdmissionStage::Admitted
+            | AdmissionStage::Bootstrapping { .. }
+            | AdmissionStage::Joining => Vec::new(),
         }
     }
 
     /// Returns the node to send a join request to, if a Raft message from `from` calls for one.
-    pub fn heard(&self, from: NodeId) -> Option<NodeId> {
+    pub fn on_raft_message(&self, from: NodeId) -> Option<NodeId> {
         (self.stage == AdmissionStage::Joining).then_some(from)
     }
 
     /// Whether a node's log id differs from the one witnessed here, or from the one `recorded` in
     /// the replicated state.
-    pub fn contradicts(&self, from: NodeId, birth: u64, recorded: Option<u64>) -> bool {
-        let other = |known: &u64| *known != birth;
-        self.witnessed.get(&from).is_some_and(other) || recorded.as_ref().is_some_and(other)
+    pub fn contradicts(&self, from: NodeId, log_id: u64, recorded: Option<u64>) -> bool {
+        let differs = |known: &u64| *known != log_id;
+        self.witnessed.get(&from).is_some_and(differs) || recorded.as_ref().is_some_and(differs)
     }
 
     /// Records a node's log id. If it is new, returns the table that must be persisted before the
     /// response is sent.
-    pub fn note(&mut self, from: NodeId, birth: u64) -> Option<&BTreeMap<NodeId, u64>> {
-        debug_assert!(!self.contradicts(from, birth, None), "witnessed two log ids for {from}");
+    pub fn witness(&mut self, from: NodeId, log_id: u64) -> Option<&BTreeMap<NodeId, u64>> {
+        debug_assert!(!self.contradicts(from, log_id, None), "witnessed two log ids for {from}");
         if self.witnessed.contains_key(&from) || self.witnessed.len() >= MAX_NODES {
             return None;
         }
-        self.witnessed.insert(from, birth);
+        self.witnessed.insert(from, log_id);
         Some(&self.witnessed)
     }
 
-    pub fn noted(&self, from: NodeId, birth: u64) -> bool {
-        self.witnessed.get(&from) == Some(&birth)
+    pub fn has_witnessed(&self, from: NodeId, log_id: u64) -> bool {
+        self.witnessed.get(&from) == Some(&log_id)
     }
 
     /// Handles a response to this node's join request.
-    pub fn answered(&mut self, from: NodeId, verdict: JoinVerdict) -> Result<(), FatalError> {
+    pub fn on_join_response(
+        &mut self,
+        from: NodeId,
+        verdict: JoinVerdict,
+    ) -> Result<(), FatalError> {
         match verdict {
             JoinVerdict::Removed => return Err(FatalError::Removed(self.me)),
-            JoinVerdict::Lost => return Err(FatalError::Lost { node: self.me, by: from }),
-            JoinVerdict::Noted => {}
+            JoinVerdict::LogLost => {
+                return Err(FatalError::LogReplaced { node: self.me, by: from });
+            }
+            JoinVerdict::Accepted => {}
         }
         match &mut self.stage {
-            AdmissionStage::In => {}
-            AdmissionStage::Founding { noted, .. } => drop(noted.insert(from)),
-            AdmissionStage::Joining => self.stage = AdmissionStage::In,
+            AdmissionStage::Admitted => {}
+            AdmissionStage::Bootstrapping { confirmed, .. } => drop(confirmed.insert(from)),
+            AdmissionStage::Joining => self.stage = AdmissionStage::Admitted,
         }
         Ok(())
     }
@@ -183,60 +189,61 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    fn founder(me: u64, voters: &[u64]) -> MemberAdmission {
+    fn initial_member(me: u64, voters: &[u64]) -> MemberAdmission {
         let conf = GroupConfig::new(nodes(voters), vec![]);
         MemberAdmission::new(NodeId(me), me, true, Some(&conf), BTreeMap::new())
     }
 
     #[test]
-    fn a_founder_waits_for_its_witnesses() {
-        assert!(founder(1, &[1]).may_found());
-        let mut node = founder(1, &[1, 2, 3]);
+    fn an_initial_member_waits_for_its_witnesses() {
+        assert!(initial_member(1, &[1]).can_bootstrap());
+        let mut node = initial_member(1, &[1, 2, 3]);
         assert_eq!(node.tick(false, [].into_iter()), nodes(&[]));
         assert_eq!(node.tick(false, [].into_iter()), nodes(&[2, 3]));
-        node.answered(NodeId(2), JoinVerdict::Noted).unwrap();
-        node.answered(NodeId(9), JoinVerdict::Noted).unwrap();
-        assert!(!node.may_found(), "a lost log could have been witnessed by the other voter");
-        assert_eq!(node.missing(), nodes(&[3]));
-        node.answered(NodeId(3), JoinVerdict::Noted).unwrap();
-        assert!(node.may_found() && !node.admitted());
-        let mut follower = founder(4, &[1, 2, 3]);
-        follower.answered(NodeId(1), JoinVerdict::Noted).unwrap();
-        assert!(!follower.may_found());
-        follower.answered(NodeId(3), JoinVerdict::Noted).unwrap();
-        assert!(follower.may_found());
+        node.on_join_response(NodeId(2), JoinVerdict::Accepted).unwrap();
+        node.on_join_response(NodeId(9), JoinVerdict::Accepted).unwrap();
+        assert!(!node.can_bootstrap(), "a lost log could have been witnessed by the other voter");
+        assert_eq!(node.missing_witnesses(), nodes(&[3]));
+        node.on_join_response(NodeId(3), JoinVerdict::Accepted).unwrap();
+        assert!(node.can_bootstrap() && !node.is_admitted());
+        let mut follower = initial_member(4, &[1, 2, 3]);
+        follower.on_join_response(NodeId(1), JoinVerdict::Accepted).unwrap();
+        assert!(!follower.can_bootstrap());
+        follower.on_join_response(NodeId(3), JoinVerdict::Accepted).unwrap();
+        assert!(follower.can_bootstrap());
     }
 
     #[test]
-    fn a_second_birth_is_contradicted_by_whoever_knows_the_first() {
-        let mut witness = founder(2, &[1, 2, 3]);
+    fn a_second_log_id_contradicts_the_first() {
+        let mut witness = initial_member(2, &[1, 2, 3]);
         assert!(!witness.contradicts(NodeId(1), 7, None));
-        assert!(witness.note(NodeId(1), 7).is_some());
-        assert!(witness.note(NodeId(1), 7).is_none() && witness.noted(NodeId(1), 7));
+        assert!(witness.witness(NodeId(1), 7).is_some());
+        assert!(witness.witness(NodeId(1), 7).is_none() && witness.has_witnessed(NodeId(1), 7));
         assert!(witness.contradicts(NodeId(1), 8, None));
         assert!(witness.contradicts(NodeId(3), 8, Some(9)), "the state knows it");
-        let mut lost = founder(1, &[1, 2, 3]);
-        let why = lost.answered(NodeId(2), JoinVerdict::Lost).unwrap_err().to_string();
-        assert!(why.contains("data directory") && why.contains("--replace n1"), "{why}");
+        let mut lost = initial_member(1, &[1, 2, 3]);
+        let reason =
+            lost.on_join_response(NodeId(2), JoinVerdict::LogLost).unwrap_err().to_string();
+        assert!(reason.contains("data directory") && reason.contains("--replace n1"), "{reason}");
     }
 
     #[test]
-    fn a_joiner_asks_whoever_leads_it() {
+    fn a_joining_node_sends_its_request_to_the_leader() {
         let mut node = MemberAdmission::new(NodeId(8), 1, true, None, BTreeMap::new());
-        assert!(!node.admitted());
-        assert_eq!(node.heard(NodeId(2)), Some(NodeId(2)));
-        node.answered(NodeId(2), JoinVerdict::Noted).unwrap();
-        assert!(node.admitted() && node.heard(NodeId(2)).is_none());
+        assert!(!node.is_admitted());
+        assert_eq!(node.on_raft_message(NodeId(2)), Some(NodeId(2)));
+        node.on_join_response(NodeId(2), JoinVerdict::Accepted).unwrap();
+        assert!(node.is_admitted() && node.on_raft_message(NodeId(2)).is_none());
     }
 
     #[test]
-    fn without_a_leader_for_long_it_asks_all_to_join() {
+    fn a_leaderless_node_probes_all_known_nodes() {
         let mut node = MemberAdmission::new(NodeId(1), 1, false, None, BTreeMap::new());
         let known = || nodes(&[1, 2, 3]).into_iter();
-        for _ in 1..SELDOM {
+        for _ in 1..LEADERLESS_PROBE_TICKS {
             assert!(node.tick(false, known()).is_empty());
         }
         assert_eq!(node.tick(false, known()), nodes(&[2, 3]));
-        assert!((0..SELDOM * 2).all(|_| node.tick(true, known()).is_empty()));
+        assert!((0..LEADERLESS_PROBE_TICKS * 2).all(|_| node.tick(true, known()).is_empty()));
     }
 }

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::{ClusterId, Incarnation, NodeId};
 
-const FILE: &str = "identity.json";
+const IDENTITY_FILE: &str = "identity.json";
 /// Format version of the file.
 const FORMAT: u32 = 1;
 /// Maximum number of bytes read from the file.
-const MAX_FILE: u64 = 4096;
+const MAX_FILE_BYTES: u64 = 4096;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -28,47 +28,47 @@ struct DataIdentity {
 pub enum DataIdentityError {
     /// The directory belongs to another node or cluster.
     #[error(
-        "{path} belongs to {found}, not to {wanted}; use a different --data-dir, or start the \
+        "{path} belongs to {found}, not to {expected}; use a different --data-dir, or start the \
          node that the directory belongs to"
     )]
-    Foreign { path: PathBuf, found: String, wanted: String },
+    Foreign { path: PathBuf, found: String, expected: String },
     /// The file is invalid.
     #[error(
-        "{path} is corrupt ({why}); restore it from a backup and do not recreate it, because a \
+        "{path} is corrupt ({reason}); restore it from a backup and do not recreate it, because a \
          node that has lost its history must not vote again"
     )]
-    Damaged { path: PathBuf, why: String },
+    Corrupt { path: PathBuf, reason: String },
     #[error("failed to read or write {path}: {error}")]
     Io { path: PathBuf, error: std::io::Error },
 }
 
 /// Whether a node has been started with this directory.
-pub fn is_of_a_node(dir: &Path) -> bool {
-    dir.join(FILE).exists()
+pub fn has_identity(dir: &Path) -> bool {
+    dir.join(IDENTITY_FILE).exists()
 }
 
 /// Checks that `dir` is unused or belongs to this node and cluster, then increments and returns the
 /// incarnation. Blocks until the new incarnation is durable.
-pub fn load_and_bump(
+pub fn next_incarnation(
     dir: &Path,
     node: NodeId,
     cluster: ClusterId,
 ) -> Result<Incarnation, DataIdentityError> {
-    let path = dir.join(FILE);
+    let path = dir.join(IDENTITY_FILE);
     let io = |error| DataIdentityError::Io { path: path.clone(), error };
     fs::create_dir_all(dir).map_err(io)?;
-    let before = match read(&path).map_err(io)? {
+    let previous = match read(&path).map_err(io)? {
         None => 0,
         Some(text) => check(&path, &text, node, cluster)?,
     };
-    let incarnation = before.checked_add(1).ok_or_else(|| DataIdentityError::Damaged {
+    let incarnation = previous.checked_add(1).ok_or_else(|| DataIdentityError::Corrupt {
         path: path.clone(),
-        why: format!("incarnation {before} is out of range"),
+        reason: format!("incarnation {previous} is out of range"),
     })?;
     let identity =
         DataIdentity { format: FORMAT, cluster: cluster.to_string(), node: node.0, incarnation };
     let text = serde_json::to_string(&identity).map_err(|error| io(error.into()))?;
-    replace(dir, &path, text.as_bytes()).map_err(io)?;
+    replace_atomically(dir, &path, text.as_bytes()).map_err(io)?;
     Ok(Incarnation(incarnation))
 }
 
@@ -79,7 +79,7 @@ fn read(path: &Path) -> std::io::Result<Option<String>> {
         file => file?,
     };
     let mut text = String::new();
-    file.take(MAX_FILE).read_to_string(&mut text)?;
+    file.take(MAX_FILE_BYTES).read_to_string(&mut text)?;
     Ok(Some(text))
 }
 
@@ -89,32 +89,32 @@ fn check(
     node: NodeId,
     cluster: ClusterId,
 ) -> Result<u64, DataIdentityError> {
-    let damaged = |why: String| DataIdentityError::Damaged { path: path.to_owned(), why };
+    let corrupt = |reason: String| DataIdentityError::Corrupt { path: path.to_owned(), reason };
     let found: DataIdentity =
-        serde_json::from_str(text).map_err(|error| damaged(error.to_string()))?;
+        serde_json::from_str(text).map_err(|error| corrupt(error.to_string()))?;
     if found.format != FORMAT {
-        let why = format!(
+        let reason = format!(
             "its format version is {}, but this build supports only {FORMAT}",
             found.format
         );
-        return Err(damaged(why));
+        return Err(corrupt(reason));
     }
     if found.node != node.0 || found.cluster != cluster.to_string() {
         return Err(DataIdentityError::Foreign {
             path: path.to_owned(),
             found: format!("n{} of cluster {}", found.node, found.cluster),
-            wanted: format!("{node} of cluster {cluster}"),
+            expected: format!("{node} of cluster {cluster}"),
         });
     }
     Ok(found.incarnation)
 }
 
-fn replace(dir: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let beside = path.with_extension("new");
-    let mut file = File::create(&beside)?;
+fn replace_atomically(dir: &Path, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    let temporary = path.with_extension("new");
+    let mut file = File::create(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    fs::rename(&beside, path)?;
+    fs::rename(&temporary, path)?;
     File::open(dir)?.sync_all()
 }
 
@@ -125,15 +125,15 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId(7);
 
     #[test]
-    fn a_number_of_starts_that_cannot_be_is_damage() {
+    fn an_overflowing_incarnation_is_corruption() {
         let dir = tempfile::tempdir().unwrap();
-        load_and_bump(dir.path(), NodeId(1), CLUSTER).unwrap();
-        let path = dir.path().join(FILE);
+        next_incarnation(dir.path(), NodeId(1), CLUSTER).unwrap();
+        let path = dir.path().join(IDENTITY_FILE);
         let text = fs::read_to_string(&path).unwrap();
         let last = u64::MAX.to_string();
         fs::write(&path, text.replace("\"incarnation\":1", &format!("\"incarnation\":{last}")))
             .unwrap();
-        let error = load_and_bump(dir.path(), NodeId(1), CLUSTER).unwrap_err().to_string();
+        let error = next_incarnation(dir.path(), NodeId(1), CLUSTER).unwrap_err().to_string();
         assert!(error.contains(&last), "{error}");
     }
 
@@ -141,30 +141,30 @@ mod tests {
     fn each_start_is_counted() {
         let dir = tempfile::tempdir().unwrap();
         for start in 1..=3 {
-            let got = load_and_bump(dir.path(), NodeId(2), CLUSTER).unwrap();
+            let got = next_incarnation(dir.path(), NodeId(2), CLUSTER).unwrap();
             assert_eq!(got, Incarnation(start));
         }
     }
 
     #[test]
-    fn another_nodes_or_clusters_directory_is_refused_and_left_alone() {
+    fn a_foreign_directory_is_rejected_and_unchanged() {
         let dir = tempfile::tempdir().unwrap();
-        load_and_bump(dir.path(), NodeId(2), CLUSTER).unwrap();
-        let before = fs::read(dir.path().join(FILE)).unwrap();
+        next_incarnation(dir.path(), NodeId(2), CLUSTER).unwrap();
+        let previous = fs::read(dir.path().join(IDENTITY_FILE)).unwrap();
         for (node, cluster) in [(NodeId(3), CLUSTER), (NodeId(2), ClusterId(8))] {
-            let error = load_and_bump(dir.path(), node, cluster).unwrap_err().to_string();
+            let error = next_incarnation(dir.path(), node, cluster).unwrap_err().to_string();
             assert!(error.contains("belongs to n2 of cluster") && error.contains("--data-dir"));
         }
-        assert_eq!(fs::read(dir.path().join(FILE)).unwrap(), before);
+        assert_eq!(fs::read(dir.path().join(IDENTITY_FILE)).unwrap(), previous);
     }
 
     #[test]
     fn a_damaged_file_is_an_error_and_not_a_first_start() {
         let dir = tempfile::tempdir().unwrap();
         for bad in ["", "{", "{\"format\":9}", "\u{0}"] {
-            fs::write(dir.path().join(FILE), bad).unwrap();
-            let error = load_and_bump(dir.path(), NodeId(2), CLUSTER).unwrap_err();
-            assert!(matches!(error, DataIdentityError::Damaged { .. }), "{error}");
+            fs::write(dir.path().join(IDENTITY_FILE), bad).unwrap();
+            let error = next_incarnation(dir.path(), NodeId(2), CLUSTER).unwrap_err();
+            assert!(matches!(error, DataIdentityError::Corrupt { .. }), "{error}");
         }
     }
 }

@@ -9,86 +9,86 @@ use crate::wire::consensus::{CommandResponse, ConsensusMessage, JoinVerdict};
 impl<D: RaftDisk> ConsensusCore<D> {
     /// Whether to process a Raft message from `from`. Queues a join request if this node is waiting
     /// for admission, and a `Removed` verdict if the sender has left the cluster.
-    pub(in crate::consensus) fn may_speak(&mut self, from: NodeId) -> bool {
-        if let Some(leader) = self.admission.heard(from) {
-            let birth = self.admission.birth();
+    pub(in crate::consensus) fn admit_raft_message(&mut self, from: NodeId) -> bool {
+        if let Some(leader) = self.admission.on_raft_message(from) {
+            let log_id = self.admission.log_id();
             self.join_messages
-                .insert(leader, ConsensusMessage::JoinRequest { birth, founds: false });
+                .insert(leader, ConsensusMessage::JoinRequest { log_id, is_bootstrap: false });
         }
-        if self.is_out(from) {
-            self.join_messages.insert(from, ConsensusMessage::JoinAnswer(JoinVerdict::Removed));
+        if self.has_left(from) {
+            self.join_messages.insert(from, ConsensusMessage::JoinResponse(JoinVerdict::Removed));
             return false;
         }
-        self.admission.admitted()
+        self.admission.is_admitted()
     }
 
     /// Whether a node has been removed from both the member table and the Raft configuration.
-    fn is_out(&self, node: NodeId) -> bool {
+    fn has_left(&self, node: NodeId) -> bool {
         let machine = self.raft.machine();
         machine.members().was_removed(node) && !machine.conf().contains(node)
     }
 
     /// Queues the join requests that are due at this tick.
-    pub(in crate::consensus) fn ask_to_join(&mut self) {
+    pub(in crate::consensus) fn queue_join_requests(&mut self) {
         let machine = self.raft.machine();
         let known = machine.conf().all().chain(machine.members().all().keys().copied());
-        let whom = self.admission.tick(self.raft.hears_leader(), known);
-        let (birth, founds) = (self.admission.birth(), self.admission.founds());
-        if founds && !whom.is_empty() {
-            tracing::debug!(missing = ?whom, "bootstrap is waiting for other initial voters");
+        let recipients = self.admission.tick(self.raft.has_leader_contact(), known);
+        let (log_id, is_bootstrap) = (self.admission.log_id(), self.admission.is_bootstrapping());
+        if is_bootstrap && !recipients.is_empty() {
+            tracing::debug!(missing = ?recipients, "bootstrap is waiting for other initial voters");
         }
-        for node in whom {
-            self.join_messages.insert(node, ConsensusMessage::JoinRequest { birth, founds });
+        for node in recipients {
+            self.join_messages.insert(node, ConsensusMessage::JoinRequest { log_id, is_bootstrap });
         }
     }
 
-    pub(in crate::consensus) fn answer_join_request(
+    pub(in crate::consensus) fn on_join_request(
         &mut self,
         from: NodeId,
-        birth: u64,
-        founds: bool,
+        log_id: u64,
+        is_bootstrap: bool,
     ) {
-        let recorded = self.raft.machine().birth(from);
-        let verdict = if self.is_out(from) {
+        let recorded = self.raft.machine().log_id(from);
+        let verdict = if self.has_left(from) {
             JoinVerdict::Removed
-        } else if self.admission.contradicts(from, birth, recorded) {
-            JoinVerdict::Lost
-        } else if founds {
-            if let Some(births) = self.admission.note(from, birth)
-                && let Err(fatal) = self.raft.witness(births)
+        } else if self.admission.contradicts(from, log_id, recorded) {
+            JoinVerdict::LogLost
+        } else if is_bootstrap {
+            if let Some(log_ids) = self.admission.witness(from, log_id)
+                && let Err(fatal) = self.raft.witness(log_ids)
             {
                 self.fatal = Some(fatal);
                 return;
             }
-            if !self.admission.noted(from, birth) {
+            if !self.admission.has_witnessed(from, log_id) {
                 return;
             }
-            JoinVerdict::Noted
-        } else if self.raft.leads_firmly() {
-            JoinVerdict::Noted
+            JoinVerdict::Accepted
+        } else if self.raft.is_established_leader() {
+            JoinVerdict::Accepted
         } else {
             return;
         };
-        self.join_messages.insert(from, ConsensusMessage::JoinAnswer(verdict));
+        self.join_messages.insert(from, ConsensusMessage::JoinResponse(verdict));
     }
 
-    pub(in crate::consensus) fn answered(&mut self, from: NodeId, verdict: JoinVerdict) {
-        if let Err(fatal) = self.admission.answered(from, verdict) {
+    pub(in crate::consensus) fn on_join_response(&mut self, from: NodeId, verdict: JoinVerdict) {
+        if let Err(fatal) = self.admission.on_join_response(from, verdict) {
             self.fatal = Some(fatal);
         }
     }
 
     /// Handles the response to the proposal that opens this node's session. A rejection is fatal
     /// unless the node was removed, in which case it participates for as long as it is a voter.
-    pub(in crate::consensus) fn session_answered(
+    pub(in crate::consensus) fn on_open_session_response(
         &self,
-        answer: CommandResponse,
+        response: CommandResponse,
     ) -> Result<(), FatalError> {
-        match answer {
-            CommandResponse::Refused(why)
+        match response {
+            CommandResponse::Rejected(reason)
                 if !self.raft.machine().members().was_removed(self.me) =>
             {
-                Err(FatalError::Refused(why))
+                Err(FatalError::Rejected(reason))
             }
             _ => Ok(()),
         }
@@ -96,7 +96,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
 
     /// Sends the queued join requests and responses. An error means that this node must stop, for
     /// example because it was removed.
-    pub(in crate::consensus) fn still_in(
+    pub(in crate::consensus) fn flush_admission(
         &mut self,
         sink: EffectSink<'_>,
     ) -> Result<(), FatalError> {
@@ -108,7 +108,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
         // A removed voter participates until the configuration change that removes it is applied.
         let machine = self.raft.machine();
-        if machine.members().was_removed(self.me) && !machine.conf().votes(self.me) {
+        if machine.members().was_removed(self.me) && !machine.conf().is_voter(self.me) {
             return Err(FatalError::Removed(self.me));
         }
         Ok(())

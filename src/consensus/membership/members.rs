@@ -8,7 +8,7 @@ use crate::config::{ClusterConfig, NodeAddress};
 use crate::id::NodeId;
 use crate::wire::consensus::CommandResponse;
 use crate::wire::members::{
-    ClusterAuthority, ClusterMember, JoinToken, KeyHash, MemberCommand, TokenHash,
+    ClusterCa, ClusterMember, JoinToken, KeyHash, MemberCommand, TokenHash,
 };
 
 /// Maximum number of nodes in a cluster. It also bounds the per-node replicated state: sessions and
@@ -17,7 +17,7 @@ pub const MAX_NODES: usize = 256;
 /// Maximum number of outstanding join tokens.
 pub const MAX_JOIN_TOKENS: usize = 1000;
 /// Maximum length of a node's address, in bytes.
-pub const MAX_ADDRESS: usize = 256;
+pub const MAX_ADDRESS_BYTES: usize = 256;
 /// A node has at most two keys: the current one and, during a rotation, its replacement.
 const MAX_KEYS: usize = 2;
 
@@ -25,22 +25,22 @@ const MAX_KEYS: usize = 2;
 #[derive(Archive, Serialize, Deserialize, Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberTable {
     /// The members at bootstrap; empty before it.
-    founders: Vec<NodeId>,
+    initial_members: Vec<NodeId>,
     members: BTreeMap<NodeId, ClusterMember>,
     /// The highest node id ever assigned. Any id up to it that is not a member has been removed.
-    newest: u64,
+    highest_id: u64,
     join_tokens: Vec<JoinToken>,
-    authority: Option<ClusterAuthority>,
+    ca: Option<ClusterCa>,
 }
 
 impl MemberTable {
     /// Whether the cluster has been bootstrapped. Until then, the settings define the members.
-    pub fn founded(&self) -> bool {
-        !self.founders.is_empty()
+    pub fn is_bootstrapped(&self) -> bool {
+        !self.initial_members.is_empty()
     }
 
-    pub fn founders(&self) -> &[NodeId] {
-        &self.founders
+    pub fn initial_members(&self) -> &[NodeId] {
+        &self.initial_members
     }
 
     pub fn all(&self) -> &BTreeMap<NodeId, ClusterMember> {
@@ -52,12 +52,12 @@ impl MemberTable {
     }
 
     pub fn was_removed(&self, node: NodeId) -> bool {
-        self.founded() && node.0 <= self.newest && !self.members.contains_key(&node)
+        self.is_bootstrapped() && node.0 <= self.highest_id && !self.members.contains_key(&node)
     }
 
     /// The certificate authority, if the cluster has its key.
-    pub fn authority(&self) -> Option<&ClusterAuthority> {
-        self.authority.as_ref()
+    pub fn ca(&self) -> Option<&ClusterCa> {
+        self.ca.as_ref()
     }
 
     /// The join tokens that have uses left, which may include expired ones.
@@ -67,12 +67,12 @@ impl MemberTable {
 
     /// Checks that a node may open a session with this key, and returns whether the table changed.
     /// The first key that an initial member presents is trusted and recorded.
-    pub(in crate::consensus) fn opens(
+    pub(in crate::consensus) fn authorize_session(
         &mut self,
         node: NodeId,
         key: Option<KeyHash>,
     ) -> Result<bool, String> {
-        if !self.founded() {
+        if !self.is_bootstrapped() {
             return Ok(false);
         }
         let Some(member) = self.members.get_mut(&node) else {
@@ -95,13 +95,13 @@ impl MemberTable {
 
     /// Applies a command. Unless the response is [`CommandResponse::Done`] or
     /// [`CommandResponse::Joined`], nothing changes except that expired join tokens may be dropped.
-    pub(in crate::consensus) fn change(&mut self, command: MemberCommand) -> CommandResponse {
+    pub(in crate::consensus) fn apply(&mut self, command: MemberCommand) -> CommandResponse {
         match command {
-            MemberCommand::Found { members, authority, .. } => self.found(members, authority),
+            MemberCommand::Bootstrap { members, ca, .. } => self.bootstrap(members, ca),
             MemberCommand::PutJoinToken(token) => self.put_join_token(token),
             MemberCommand::RemoveJoinToken(name) => {
                 let before = self.join_tokens.len();
-                self.join_tokens.retain(|token| token.hash.name() != name);
+                self.join_tokens.retain(|token| token.hash.short_id() != name);
                 done_if(self.join_tokens.len() < before)
             }
             MemberCommand::Join { token, key, quic, http, replaces, now_ms } => {
@@ -118,47 +118,45 @@ impl MemberTable {
             },
             MemberCommand::Remove { node } => self.remove(node),
             MemberCommand::AddKey { node, key } => self.add_key(node, key),
-            MemberCommand::KeepKey { node, key } => match self.members.get_mut(&node) {
+            MemberCommand::RetainKey { node, key } => match self.members.get_mut(&node) {
                 Some(member) if member.keys.contains(&key) => {
                     member.keys = vec![key];
                     CommandResponse::Done
                 }
                 Some(_) => {
-                    CommandResponse::Refused(format!("the key is not registered for node {node}"))
+                    CommandResponse::Rejected(format!("the key is not registered for node {node}"))
                 }
                 None => CommandResponse::NotFound,
             },
-            MemberCommand::SetAuthority(authority) => self.set_authority(authority),
+            MemberCommand::SetCa(ca) => self.set_ca(ca),
         }
     }
 
-    fn found(
-        &mut self,
-        members: Vec<ClusterMember>,
-        authority: Option<ClusterAuthority>,
-    ) -> CommandResponse {
-        if self.founded() {
-            return CommandResponse::Refused("the cluster has already been bootstrapped".into());
+    fn bootstrap(&mut self, members: Vec<ClusterMember>, ca: Option<ClusterCa>) -> CommandResponse {
+        if self.is_bootstrapped() {
+            return CommandResponse::Rejected("the cluster has already been bootstrapped".into());
         }
         if members.is_empty() || members.len() > MAX_NODES {
-            return CommandResponse::Refused(format!("a cluster must have 1 to {MAX_NODES} nodes"));
+            return CommandResponse::Rejected(format!(
+                "a cluster must have 1 to {MAX_NODES} nodes"
+            ));
         }
-        self.founders = members.iter().map(|member| member.node).collect();
-        self.newest = self.founders.iter().map(|node| node.0).max().unwrap_or(0);
+        self.initial_members = members.iter().map(|member| member.node).collect();
+        self.highest_id = self.initial_members.iter().map(|node| node.0).max().unwrap_or(0);
         self.members = members.into_iter().map(|member| (member.node, member)).collect();
-        self.authority = authority;
+        self.ca = ca;
         CommandResponse::Done
     }
 
     fn put_join_token(&mut self, token: JoinToken) -> CommandResponse {
         if token.uses == 0 {
-            return CommandResponse::Refused("a join token must allow at least one use".into());
+            return CommandResponse::Rejected("a join token must allow at least one use".into());
         }
         if self.join_tokens.len() >= MAX_JOIN_TOKENS {
-            let why = format!(
+            let reason = format!(
                 "the limit of {MAX_JOIN_TOKENS} join tokens has been reached; revoke some first"
             );
-            return CommandResponse::Refused(why);
+            return CommandResponse::Rejected(reason);
         }
         self.join_tokens.retain(|old| old.hash != token.hash);
         self.join_tokens.push(token);
@@ -179,23 +177,23 @@ impl MemberTable {
             return CommandResponse::Joined(member.node);
         }
         self.join_tokens.retain(|token| token.expires_ms > now_ms);
-        let Some(at) = self.join_tokens.iter().position(|known| known.hash == token) else {
-            let why = "the join token is unknown, expired, used up, or older than the current \
+        let Some(index) = self.join_tokens.iter().position(|known| known.hash == token) else {
+            let reason = "the join token is unknown, expired, used up, or older than the current \
                        certificate authority; ask an admin to create one with `faasm nodes token`";
-            return CommandResponse::Refused(why.into());
+            return CommandResponse::Rejected(reason.into());
         };
-        if joiner.quic.len() > MAX_ADDRESS || joiner.http.len() > MAX_ADDRESS {
-            return CommandResponse::Refused(format!(
-                "a node address must be at most {MAX_ADDRESS} bytes long"
+        if joiner.quic.len() > MAX_ADDRESS_BYTES || joiner.http.len() > MAX_ADDRESS_BYTES {
+            return CommandResponse::Rejected(format!(
+                "a node address must be at most {MAX_ADDRESS_BYTES} bytes long"
             ));
         }
-        let taken = |member: &&ClusterMember| {
+        let conflicts = |member: &&ClusterMember| {
             Some(member.node) != replaces
                 && (member.quic == joiner.quic || member.http == joiner.http)
         };
-        if let Some(other) = self.members.values().find(taken) {
+        if let Some(other) = self.members.values().find(conflicts) {
             let (node, quic, http) = (other.node, &other.quic, &other.http);
-            return CommandResponse::Refused(format!(
+            return CommandResponse::Rejected(format!(
                 "node {node} already uses that address (QUIC {quic}, HTTP {http}); remove \
                  {node} first, or replace it with `--replace {node}`"
             ));
@@ -204,22 +202,22 @@ impl MemberTable {
             return CommandResponse::NotFound;
         }
         if self.members.len() >= MAX_NODES && replaces.is_none() {
-            return CommandResponse::Refused(format!(
+            return CommandResponse::Rejected(format!(
                 "the cluster has reached its limit of {MAX_NODES} nodes"
             ));
         }
         if let Some(node) = replaces {
             self.members.remove(&node);
         }
-        self.newest += 1;
-        joiner.node = NodeId(self.newest);
+        self.highest_id += 1;
+        joiner.node = NodeId(self.highest_id);
         self.members.insert(joiner.node, joiner);
-        self.use_token(at);
-        CommandResponse::Joined(NodeId(self.newest))
+        self.use_token(index);
+        CommandResponse::Joined(NodeId(self.highest_id))
     }
 
-    fn use_token(&mut self, at: usize) {
-        if let Some(token) = self.join_tokens.get_mut(at) {
+    fn use_token(&mut self, index: usize) {
+        if let Some(token) = self.join_tokens.get_mut(index) {
             token.uses -= 1;
         }
         self.join_tokens.retain(|token| token.uses > 0);
@@ -230,7 +228,7 @@ impl MemberTable {
             return CommandResponse::NotFound;
         }
         if self.members.len() == 1 {
-            return CommandResponse::Refused(format!(
+            return CommandResponse::Rejected(format!(
                 "cannot remove node {node}: it is the only node in the cluster"
             ));
         }
@@ -239,9 +237,9 @@ impl MemberTable {
     }
 
     fn add_key(&mut self, node: NodeId, key: KeyHash) -> CommandResponse {
-        let taken = |member: &ClusterMember| member.node != node && member.keys.contains(&key);
-        if self.members.values().any(taken) {
-            return CommandResponse::Refused(
+        let conflicts = |member: &ClusterMember| member.node != node && member.keys.contains(&key);
+        if self.members.values().any(conflicts) {
+            return CommandResponse::Rejected(
                 "the key is already registered for another node".into(),
             );
         }
@@ -254,26 +252,24 @@ impl MemberTable {
         CommandResponse::Done
     }
 
-    fn set_authority(&mut self, authority: ClusterAuthority) -> CommandResponse {
-        let now = self.authority.as_ref().map_or(0, |old| old.generation);
-        let same = self.authority.as_ref().is_some_and(|old| {
-            old.generation == authority.generation
-                && old.cert_pem == authority.cert_pem
-                && authority.previous.is_none()
+    fn set_ca(&mut self, ca: ClusterCa) -> CommandResponse {
+        let current = self.ca.as_ref().map_or(0, |old| old.generation);
+        let completes_rotation = self.ca.as_ref().is_some_and(|old| {
+            old.generation == ca.generation && old.cert_pem == ca.cert_pem && ca.previous.is_none()
         });
-        if !same && authority.generation != now + 1 {
-            let why = format!(
-                "the certificate authority was changed concurrently; its generation is now {now}"
+        if !completes_rotation && ca.generation != current + 1 {
+            let reason = format!(
+                "the certificate authority was changed concurrently; its generation is now {current}"
             );
-            return CommandResponse::Refused(why);
+            return CommandResponse::Rejected(reason);
         }
-        self.authority = Some(authority);
+        self.ca = Some(ca);
         CommandResponse::Done
     }
 }
 
 /// The members that the settings define.
-pub fn configured(cluster: &ClusterConfig) -> Vec<ClusterMember> {
+pub fn configured_members(cluster: &ClusterConfig) -> Vec<ClusterMember> {
     let member = |node: &NodeAddress| ClusterMember {
         node: NodeId(node.id),
         quic: node.quic.to_string(),

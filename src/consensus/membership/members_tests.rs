@@ -15,8 +15,8 @@ fn member(node: u64) -> ClusterMember {
     }
 }
 
-fn authority(generation: u64, previous: Option<&str>) -> ClusterAuthority {
-    ClusterAuthority {
+fn ca(generation: u64, previous: Option<&str>) -> ClusterCa {
+    ClusterCa {
         generation,
         cert_pem: format!("cert {generation}"),
         key_pem: "key".into(),
@@ -24,23 +24,23 @@ fn authority(generation: u64, previous: Option<&str>) -> ClusterAuthority {
     }
 }
 
-fn founded(count: u64) -> MemberTable {
+fn bootstrapped(count: u64) -> MemberTable {
     let mut members = MemberTable::default();
-    let found = MemberCommand::Found {
+    let found = MemberCommand::Bootstrap {
         members: (1..=count).map(member).collect(),
-        authority: Some(authority(1, None)),
+        ca: Some(ca(1, None)),
         admin: None,
         now_ms: 1,
     };
-    assert_eq!(members.change(found.clone()), CommandResponse::Done);
-    assert!(matches!(members.change(found), CommandResponse::Refused(_)));
+    assert_eq!(members.apply(found.clone()), CommandResponse::Done);
+    assert!(matches!(members.apply(found), CommandResponse::Rejected(_)));
     members
 }
 
 fn token(members: &mut MemberTable, uses: u32) -> TokenHash {
     let hash = TokenHash::of("t");
     let token = JoinToken { hash, expires_ms: 1000, uses };
-    assert_eq!(members.change(MemberCommand::PutJoinToken(token)), CommandResponse::Done);
+    assert_eq!(members.apply(MemberCommand::PutJoinToken(token)), CommandResponse::Done);
     hash
 }
 
@@ -58,98 +58,101 @@ fn join(n: u8, token: TokenHash, now_ms: u64) -> MemberCommand {
 
 #[test]
 fn a_join_uses_up_its_token_and_a_repeat_gets_the_same_id() {
-    let mut members = founded(3);
+    let mut members = bootstrapped(3);
     let token = token(&mut members, 1);
-    assert_eq!(members.change(join(9, token, 10)), CommandResponse::Joined(NodeId(4)));
-    assert_eq!(members.change(join(9, token, 10)), CommandResponse::Joined(NodeId(4)));
-    assert!(matches!(members.change(join(8, token, 10)), CommandResponse::Refused(_)));
+    assert_eq!(members.apply(join(9, token, 10)), CommandResponse::Joined(NodeId(4)));
+    assert_eq!(members.apply(join(9, token, 10)), CommandResponse::Joined(NodeId(4)));
+    assert!(matches!(members.apply(join(8, token, 10)), CommandResponse::Rejected(_)));
     assert_eq!(members.get(NodeId(4)).unwrap().keys, [key(9)]);
     assert!(members.join_tokens().is_empty());
 }
 
 #[test]
-fn a_token_that_is_unknown_revoked_or_expired_lets_nobody_in() {
-    let mut members = founded(1);
-    let refused = |answer| matches!(answer, CommandResponse::Refused(_));
-    assert!(refused(members.change(join(9, TokenHash::of("guess"), 10))));
+fn an_unknown_revoked_or_expired_token_is_rejected() {
+    let mut members = bootstrapped(1);
+    let rejected = |answer| matches!(answer, CommandResponse::Rejected(_));
+    assert!(rejected(members.apply(join(9, TokenHash::of("guess"), 10))));
     let good = token(&mut members, 5);
-    assert!(refused(members.change(join(9, good, 1000))));
+    assert!(rejected(members.apply(join(9, good, 1000))));
     token(&mut members, 5);
-    assert_eq!(members.change(MemberCommand::RemoveJoinToken(good.name())), CommandResponse::Done);
-    assert!(refused(members.change(join(9, good, 10))));
+    assert_eq!(
+        members.apply(MemberCommand::RemoveJoinToken(good.short_id())),
+        CommandResponse::Done
+    );
+    assert!(rejected(members.apply(join(9, good, 10))));
     assert_eq!(members.all().len(), 1);
 }
 
 #[test]
-fn ids_are_never_given_again() {
-    let mut members = founded(2);
+fn node_ids_are_never_reused() {
+    let mut members = bootstrapped(2);
     let token = token(&mut members, 5);
-    members.change(join(9, token, 10));
-    assert_eq!(members.change(MemberCommand::Remove { node: NodeId(3) }), CommandResponse::Done);
+    members.apply(join(9, token, 10));
+    assert_eq!(members.apply(MemberCommand::Remove { node: NodeId(3) }), CommandResponse::Done);
     assert!(members.was_removed(NodeId(3)) && !members.was_removed(NodeId(4)));
-    assert_eq!(members.change(join(9, token, 10)), CommandResponse::Joined(NodeId(4)));
-    assert!(members.opens(NodeId(3), None).unwrap_err().contains("was removed"));
+    assert_eq!(members.apply(join(9, token, 10)), CommandResponse::Joined(NodeId(4)));
+    assert!(members.authorize_session(NodeId(3), None).unwrap_err().contains("was removed"));
 }
 
 #[test]
-fn an_address_that_is_taken_is_refused_unless_its_node_is_replaced() {
-    let mut members = founded(2);
+fn an_address_that_is_taken_is_rejected_unless_its_node_is_replaced() {
+    let mut members = bootstrapped(2);
     let token = token(&mut members, 5);
     let mut command = join(1, token, 10);
-    let CommandResponse::Refused(why) = members.change(command.clone()) else { panic!() };
-    assert!(why.contains("--replace n1"), "{why}");
+    let CommandResponse::Rejected(reason) = members.apply(command.clone()) else { panic!() };
+    assert!(reason.contains("--replace n1"), "{reason}");
     if let MemberCommand::Join { replaces, .. } = &mut command {
         *replaces = Some(NodeId(1));
     }
-    assert_eq!(members.change(command), CommandResponse::Joined(NodeId(3)));
+    assert_eq!(members.apply(command), CommandResponse::Joined(NodeId(3)));
     assert!(members.was_removed(NodeId(1)));
 }
 
 #[test]
-fn the_first_key_that_a_founder_shows_is_its_own_from_then_on() {
-    let mut members = founded(2);
-    assert_eq!(members.opens(NodeId(1), Some(key(1))), Ok(true));
-    assert_eq!(members.opens(NodeId(1), Some(key(1))), Ok(false));
-    assert!(members.opens(NodeId(1), Some(key(2))).is_err());
+fn the_first_key_of_an_initial_member_is_pinned() {
+    let mut members = bootstrapped(2);
+    assert_eq!(members.authorize_session(NodeId(1), Some(key(1))), Ok(true));
+    assert_eq!(members.authorize_session(NodeId(1), Some(key(1))), Ok(false));
+    assert!(members.authorize_session(NodeId(1), Some(key(2))).is_err());
 }
 
 #[test]
 fn a_key_is_rotated_by_adding_the_new_one_and_dropping_the_old() {
-    let mut members = founded(2);
+    let mut members = bootstrapped(2);
     let (node, other) = (NodeId(1), NodeId(2));
     for n in 1..=3 {
         assert_eq!(
-            members.change(MemberCommand::AddKey { node, key: key(n) }),
+            members.apply(MemberCommand::AddKey { node, key: key(n) }),
             CommandResponse::Done
         );
     }
     assert_eq!(members.get(node).unwrap().keys, [key(1), key(3)]);
     let stolen = MemberCommand::AddKey { node: other, key: key(3) };
-    assert!(matches!(members.change(stolen), CommandResponse::Refused(_)));
-    assert_eq!(members.change(MemberCommand::KeepKey { node, key: key(3) }), CommandResponse::Done);
+    assert!(matches!(members.apply(stolen), CommandResponse::Rejected(_)));
+    assert_eq!(
+        members.apply(MemberCommand::RetainKey { node, key: key(3) }),
+        CommandResponse::Done
+    );
     assert_eq!(members.get(node).unwrap().keys, [key(3)]);
-    let gone = MemberCommand::KeepKey { node, key: key(1) };
-    assert!(matches!(members.change(gone), CommandResponse::Refused(_)));
+    let gone = MemberCommand::RetainKey { node, key: key(1) };
+    assert!(matches!(members.apply(gone), CommandResponse::Rejected(_)));
 }
 
 #[test]
 fn the_authority_is_replaced_one_generation_at_a_time() {
-    let mut members = founded(1);
-    let mut set = |authority| members.change(MemberCommand::SetAuthority(authority));
-    assert!(matches!(set(authority(3, None)), CommandResponse::Refused(_)));
-    assert_eq!(set(authority(2, Some("cert 1"))), CommandResponse::Done);
-    assert!(matches!(set(authority(2, Some("cert 0"))), CommandResponse::Refused(_)));
-    assert_eq!(set(authority(2, None)), CommandResponse::Done);
-    assert_eq!(members.authority().unwrap().previous, None);
+    let mut members = bootstrapped(1);
+    let mut set = |authority| members.apply(MemberCommand::SetCa(authority));
+    assert!(matches!(set(ca(3, None)), CommandResponse::Rejected(_)));
+    assert_eq!(set(ca(2, Some("cert 1"))), CommandResponse::Done);
+    assert!(matches!(set(ca(2, Some("cert 0"))), CommandResponse::Rejected(_)));
+    assert_eq!(set(ca(2, None)), CommandResponse::Done);
+    assert_eq!(members.ca().unwrap().previous, None);
 }
 
 #[test]
-fn the_last_node_stays() {
-    let mut members = founded(1);
+fn the_last_node_cannot_be_removed() {
+    let mut members = bootstrapped(1);
     let remove = MemberCommand::Remove { node: NodeId(1) };
-    assert!(matches!(members.change(remove), CommandResponse::Refused(_)));
-    assert_eq!(
-        members.change(MemberCommand::Remove { node: NodeId(7) }),
-        CommandResponse::NotFound
-    );
+    assert!(matches!(members.apply(remove), CommandResponse::Rejected(_)));
+    assert_eq!(members.apply(MemberCommand::Remove { node: NodeId(7) }), CommandResponse::NotFound);
 }

@@ -14,7 +14,7 @@ pub const MAX_USERS: usize = 10_000;
 /// Maximum number of tokens per user.
 pub const MAX_TOKENS: usize = 100;
 /// Maximum length of a token's label, in bytes.
-pub const MAX_LABEL: usize = 64;
+pub const MAX_LABEL_BYTES: usize = 64;
 /// The name of the admin that is created with the cluster.
 pub const FIRST_ADMIN: &str = "admin";
 
@@ -35,7 +35,7 @@ impl UserTable {
     }
 
     /// The user of a token, unless the token is unknown or has expired.
-    pub fn owner(&self, token: TokenHash, now_ms: u64) -> Option<(&Name, &UserEntry)> {
+    pub fn authenticate(&self, token: TokenHash, now_ms: u64) -> Option<(&Name, &UserEntry)> {
         let (name, user) = self.users.get_key_value(self.tokens.get(&token)?)?;
         let valid = |known: &&UserToken| {
             known.hash == token && (known.expires_ms == 0 || known.expires_ms > now_ms)
@@ -44,12 +44,12 @@ impl UserTable {
     }
 
     /// Whether every request needs a token, which is so once a user besides the first admin exists.
-    pub fn tokens_needed(&self) -> bool {
+    pub fn requires_tokens(&self) -> bool {
         self.users.keys().any(|name| name.as_str() != FIRST_ADMIN)
     }
 
     /// Creates the first admin.
-    pub(crate) fn found(&mut self, token: Option<TokenHash>, now_ms: u64) {
+    pub(crate) fn bootstrap(&mut self, token: Option<TokenHash>, now_ms: u64) {
         let name = Name::new(FIRST_ADMIN).expect("the name of the first admin is valid");
         let token = token.map(|hash| UserToken {
             hash,
@@ -69,13 +69,13 @@ impl UserTable {
     }
 
     /// Whether an admin other than `except` has a token, so that the cluster can still be managed.
-    fn admin_can_enter(&self, but: Option<&Name>) -> bool {
-        let others = self.users.iter().filter(|(name, _)| Some(*name) != but);
+    fn has_admin_token(&self, except: Option<&Name>) -> bool {
+        let others = self.users.iter().filter(|(name, _)| Some(*name) != except);
         others.into_iter().any(|(_, user)| user.role == UserRole::Admin && !user.tokens.is_empty())
     }
 
     /// Applies a command. Nothing changes unless the response is [`CommandResponse::Done`].
-    pub(crate) fn change(&mut self, command: UserCommand) -> CommandResponse {
+    pub(crate) fn apply(&mut self, command: UserCommand) -> CommandResponse {
         let name = match &command {
             UserCommand::Put { name, .. }
             | UserCommand::Remove { name }
@@ -85,11 +85,11 @@ impl UserTable {
         };
         let name = match Name::new(name) {
             Ok(name) => name,
-            Err(error) => return CommandResponse::Refused(error.to_string()),
+            Err(error) => return CommandResponse::Rejected(error.to_string()),
         };
         match command {
-            UserCommand::Put { role, quotas, now_ms, new, .. } => {
-                self.put(name, role, quotas, now_ms, new)
+            UserCommand::Put { role, quotas, now_ms, must_be_new, .. } => {
+                self.put(name, role, quotas, now_ms, must_be_new)
             }
             UserCommand::Remove { .. } => self.remove(&name),
             UserCommand::PutToken { token, .. } => self.put_token(&name, token),
@@ -104,30 +104,32 @@ impl UserTable {
         role: UserRole,
         quotas: UserQuotas,
         now_ms: u64,
-        new: bool,
+        must_be_new: bool,
     ) -> CommandResponse {
         if role != UserRole::Admin
             && self.users.get(&name).is_some_and(|u| u.role == UserRole::Admin)
         {
             if self.is_last_admin(&name) {
-                return last_admin(&name);
+                return last_admin_error(&name);
             }
-            if !self.admin_can_enter(Some(&name)) {
-                return last_token(&name);
+            if !self.has_admin_token(Some(&name)) {
+                return last_token_error(&name);
             }
         }
         let full = self.users.len() >= MAX_USERS;
-        let locked_out = !self.admin_can_enter(None);
+        let locked_out = !self.has_admin_token(None);
         match self.users.get_mut(&name) {
-            Some(_) if new => CommandResponse::Refused(format!("user {name} already exists")),
+            Some(_) if must_be_new => {
+                CommandResponse::Rejected(format!("user {name} already exists"))
+            }
             Some(user) => {
                 (user.role, user.quotas) = (role, quotas);
                 CommandResponse::Done
             }
-            None if full => CommandResponse::Refused(format!(
+            None if full => CommandResponse::Rejected(format!(
                 "the cluster has reached its limit of {MAX_USERS} users"
             )),
-            None if locked_out => CommandResponse::Refused(
+            None if locked_out => CommandResponse::Rejected(
                 "adding a user makes tokens mandatory, but no admin has a token; create one \
                  first with `faasm user token admin`"
                     .to_owned(),
@@ -148,16 +150,16 @@ impl UserTable {
                 user.settings = Arc::new(settings);
                 CommandResponse::Done
             }
-            Err(why) => CommandResponse::Refused(why),
+            Err(reason) => CommandResponse::Rejected(reason),
         }
     }
 
     fn remove(&mut self, name: &Name) -> CommandResponse {
         if self.is_last_admin(name) {
-            return last_admin(name);
+            return last_admin_error(name);
         }
-        if !self.admin_can_enter(Some(name)) {
-            return last_token(name);
+        if !self.has_admin_token(Some(name)) {
+            return last_token_error(name);
         }
         let Some(user) = self.users.remove(name) else { return CommandResponse::NotFound };
         user.tokens.iter().for_each(|token| drop(self.tokens.remove(&token.hash)));
@@ -170,20 +172,20 @@ impl UserTable {
     }
 
     fn put_token(&mut self, name: &Name, token: UserToken) -> CommandResponse {
-        if token.label.len() > MAX_LABEL {
-            return CommandResponse::Refused(format!(
-                "a token label must be at most {MAX_LABEL} bytes long"
+        if token.label.len() > MAX_LABEL_BYTES {
+            return CommandResponse::Rejected(format!(
+                "a token label must be at most {MAX_LABEL_BYTES} bytes long"
             ));
         }
         if self.tokens.contains_key(&token.hash) {
-            return CommandResponse::Refused("the token already exists".into());
+            return CommandResponse::Rejected("the token already exists".into());
         }
         let Some(user) = self.users.get_mut(name) else { return CommandResponse::NotFound };
         if user.tokens.len() >= MAX_TOKENS {
-            let why = format!(
+            let reason = format!(
                 "user {name} has reached the limit of {MAX_TOKENS} tokens; revoke some first"
             );
-            return CommandResponse::Refused(why);
+            return CommandResponse::Rejected(reason);
         }
         self.tokens.insert(token.hash, name.clone());
         user.tokens.push(token);
@@ -191,39 +193,40 @@ impl UserTable {
     }
 
     fn remove_token(&mut self, name: &Name, token: &str) -> CommandResponse {
-        let others_enter = self.admin_can_enter(Some(name)) || !self.tokens_needed();
+        let has_other_access = self.has_admin_token(Some(name)) || !self.requires_tokens();
         let Some(user) = self.users.get_mut(name) else { return CommandResponse::NotFound };
-        let gone = |known: &UserToken| token.is_empty() || known.hash.name() == token;
-        if !user.tokens.iter().any(gone) {
+        let is_revoked = |known: &UserToken| token.is_empty() || known.hash.short_id() == token;
+        if !user.tokens.iter().any(is_revoked) {
             return CommandResponse::NotFound;
         }
-        if user.role == UserRole::Admin && !others_enter && user.tokens.iter().all(gone) {
-            return last_token(name);
+        if user.role == UserRole::Admin && !has_other_access && user.tokens.iter().all(is_revoked) {
+            return last_token_error(name);
         }
-        for token in user.tokens.extract_if(.., |known| gone(known)) {
+        for token in user.tokens.extract_if(.., |known| is_revoked(known)) {
             self.tokens.remove(&token.hash);
         }
         CommandResponse::Done
     }
 
-    pub(in crate::consensus) fn image(&self) -> Vec<(String, UserEntry)> {
+    pub(in crate::consensus) fn snapshot(&self) -> Vec<(String, UserEntry)> {
         self.users.iter().map(|(name, user)| (name.to_string(), user.clone())).collect()
     }
 
     /// The settings of each user who has any, as JSON. A snapshot stores them separately.
     pub(in crate::consensus) fn settings(&self) -> impl Iterator<Item = (String, String)> {
-        let with = self.users.iter().filter(|(_, user)| *user.settings != UserSettings::default());
-        with.map(|(name, user)| (name.to_string(), user.settings.to_json()))
+        let customized =
+            self.users.iter().filter(|(_, user)| *user.settings != UserSettings::default());
+        customized.map(|(name, user)| (name.to_string(), user.settings.to_json()))
     }
 
     /// Restores the table from a snapshot. `settings` looks up a user's settings. Fails if a name
     /// or the settings are invalid.
     pub(in crate::consensus) fn restore(
-        image: Vec<(String, UserEntry)>,
+        snapshot: Vec<(String, UserEntry)>,
         mut settings: impl FnMut(&str) -> Option<String>,
     ) -> Result<Self, String> {
         let mut users = Self::default();
-        for (name, mut user) in image {
+        for (name, mut user) in snapshot {
             if let Some(text) = settings(&name) {
                 user.settings = Arc::new(UserSettings::from_json(&text)?);
             }
@@ -235,16 +238,16 @@ impl UserTable {
     }
 }
 
-fn last_admin(name: &Name) -> CommandResponse {
-    CommandResponse::Refused(format!("user {name} is the only admin; create another admin first"))
+fn last_admin_error(name: &Name) -> CommandResponse {
+    CommandResponse::Rejected(format!("user {name} is the only admin; create another admin first"))
 }
 
-fn last_token(name: &Name) -> CommandResponse {
-    let why = format!(
+fn last_token_error(name: &Name) -> CommandResponse {
+    let reason = format!(
         "no admin could authenticate without the tokens of user {name}; create another admin \
          token first"
     );
-    CommandResponse::Refused(why)
+    CommandResponse::Rejected(reason)
 }
 
 #[cfg(test)]

@@ -10,127 +10,133 @@ fn token(text: &str, expires_ms: u64) -> UserToken {
 
 fn put(user: &str, role: UserRole) -> UserCommand {
     let quotas = UserQuotas::default();
-    UserCommand::Put { name: user.into(), role, quotas, now_ms: 5, new: true }
+    UserCommand::Put { name: user.into(), role, quotas, now_ms: 5, must_be_new: true }
 }
 
-fn give(user: &str, token: UserToken) -> UserCommand {
+fn add_token(user: &str, token: UserToken) -> UserCommand {
     UserCommand::PutToken { name: user.into(), token }
 }
 
-fn founded() -> UserTable {
+fn bootstrapped() -> UserTable {
     let mut users = UserTable::default();
-    users.found(Some(TokenHash::of("first")), 1);
+    users.bootstrap(Some(TokenHash::of("first")), 1);
     users
 }
 
 #[test]
 fn a_new_cluster_has_one_admin_and_needs_no_tokens_until_a_user_is_made() {
-    let mut users = founded();
-    let (owner, admin) = users.owner(TokenHash::of("first"), 10).unwrap();
+    let mut users = bootstrapped();
+    let (owner, admin) = users.authenticate(TokenHash::of("first"), 10).unwrap();
     assert_eq!((owner.as_str(), admin.role), (FIRST_ADMIN, UserRole::Admin));
-    assert!(!users.tokens_needed());
-    assert_eq!(users.change(put("alice", UserRole::User)), CommandResponse::Done);
-    assert!(users.tokens_needed());
-    assert!(matches!(users.change(put("alice", UserRole::User)), CommandResponse::Refused(_)));
+    assert!(!users.requires_tokens());
+    assert_eq!(users.apply(put("alice", UserRole::User)), CommandResponse::Done);
+    assert!(users.requires_tokens());
+    assert!(matches!(users.apply(put("alice", UserRole::User)), CommandResponse::Rejected(_)));
 }
 
 #[test]
-fn a_token_is_its_users_until_it_expires_or_is_revoked_or_the_user_goes() {
-    let mut users = founded();
-    users.change(put("alice", UserRole::User));
-    assert_eq!(users.change(give("alice", token("a", 100))), CommandResponse::Done);
-    assert_eq!(users.change(give("alice", token("b", 0))), CommandResponse::Done);
+fn a_token_is_valid_until_expiry_revocation_or_user_removal() {
+    let mut users = bootstrapped();
+    users.apply(put("alice", UserRole::User));
+    assert_eq!(users.apply(add_token("alice", token("a", 100))), CommandResponse::Done);
+    assert_eq!(users.apply(add_token("alice", token("b", 0))), CommandResponse::Done);
     let owner = |users: &UserTable, text: &str, now| {
-        users.owner(TokenHash::of(text), now).map(|(name, _)| name.to_string())
+        users.authenticate(TokenHash::of(text), now).map(|(name, _)| name.to_string())
     };
     assert_eq!(owner(&users, "a", 99).as_deref(), Some("alice"));
     assert_eq!(owner(&users, "a", 100), None);
     assert_eq!(owner(&users, "b", u64::MAX).as_deref(), Some("alice"));
     assert_eq!(owner(&users, "c", 1), None);
     let revoke =
-        UserCommand::RemoveToken { name: "alice".into(), token: TokenHash::of("b").name() };
-    assert_eq!(users.change(revoke.clone()), CommandResponse::Done);
-    assert_eq!(users.change(revoke), CommandResponse::NotFound);
+        UserCommand::RemoveToken { name: "alice".into(), token: TokenHash::of("b").short_id() };
+    assert_eq!(users.apply(revoke.clone()), CommandResponse::Done);
+    assert_eq!(users.apply(revoke), CommandResponse::NotFound);
     assert_eq!(owner(&users, "b", 1), None);
-    assert_eq!(users.change(UserCommand::Remove { name: "alice".into() }), CommandResponse::Done);
+    assert_eq!(users.apply(UserCommand::Remove { name: "alice".into() }), CommandResponse::Done);
     assert_eq!(owner(&users, "a", 1), None);
     assert_eq!(users.tokens.len(), 1);
 }
 
 #[test]
 fn a_token_of_one_user_cannot_be_given_to_another() {
-    let mut users = founded();
-    users.change(put("bob", UserRole::User));
-    assert!(matches!(users.change(give("bob", token("first", 0))), CommandResponse::Refused(_)));
-    assert_eq!(users.owner(TokenHash::of("first"), 1).unwrap().0.as_str(), FIRST_ADMIN);
+    let mut users = bootstrapped();
+    users.apply(put("bob", UserRole::User));
+    assert!(matches!(
+        users.apply(add_token("bob", token("first", 0))),
+        CommandResponse::Rejected(_)
+    ));
+    assert_eq!(users.authenticate(TokenHash::of("first"), 1).unwrap().0.as_str(), FIRST_ADMIN);
 }
 
 #[test]
 fn the_last_admin_stays_an_admin() {
-    let mut users = founded();
+    let mut users = bootstrapped();
     let change = |users: &mut UserTable, role| {
         let quotas = UserQuotas::default();
         let name = FIRST_ADMIN.to_owned();
-        users.change(UserCommand::Put { name, role, quotas, now_ms: 1, new: false })
+        users.apply(UserCommand::Put { name, role, quotas, now_ms: 1, must_be_new: false })
     };
-    assert!(matches!(change(&mut users, UserRole::User), CommandResponse::Refused(_)));
+    assert!(matches!(change(&mut users, UserRole::User), CommandResponse::Rejected(_)));
     let remove = UserCommand::Remove { name: FIRST_ADMIN.into() };
-    assert!(matches!(users.change(remove.clone()), CommandResponse::Refused(_)));
-    users.change(put("root", UserRole::Admin));
+    assert!(matches!(users.apply(remove.clone()), CommandResponse::Rejected(_)));
+    users.apply(put("root", UserRole::Admin));
     assert!(
-        matches!(users.change(remove.clone()), CommandResponse::Refused(_)),
+        matches!(users.apply(remove.clone()), CommandResponse::Rejected(_)),
         "root has no token"
     );
-    assert!(matches!(change(&mut users, UserRole::User), CommandResponse::Refused(_)));
-    users.change(give("root", token("root", 0)));
-    assert_eq!(users.change(remove), CommandResponse::Done);
-    assert_eq!(users.owner(TokenHash::of("first"), 1), None);
+    assert!(matches!(change(&mut users, UserRole::User), CommandResponse::Rejected(_)));
+    users.apply(add_token("root", token("root", 0)));
+    assert_eq!(users.apply(remove), CommandResponse::Done);
+    assert_eq!(users.authenticate(TokenHash::of("first"), 1), None);
 }
 
 #[test]
-fn an_admin_can_always_enter() {
+fn the_last_admin_token_cannot_be_revoked() {
     let mut users = UserTable::default();
-    users.found(None, 1);
-    assert!(matches!(users.change(put("alice", UserRole::User)), CommandResponse::Refused(_)));
-    users.change(give(FIRST_ADMIN, token("one", 0)));
+    users.bootstrap(None, 1);
+    assert!(matches!(users.apply(put("alice", UserRole::User)), CommandResponse::Rejected(_)));
+    users.apply(add_token(FIRST_ADMIN, token("one", 0)));
     let revoke = |token: String| UserCommand::RemoveToken { name: FIRST_ADMIN.into(), token };
     assert_eq!(
-        users.change(revoke(String::new())),
+        users.apply(revoke(String::new())),
         CommandResponse::Done,
         "tokens are not required yet"
     );
-    users.change(give(FIRST_ADMIN, token("one", 0)));
-    assert_eq!(users.change(put("alice", UserRole::User)), CommandResponse::Done);
-    users.change(give(FIRST_ADMIN, token("two", 0)));
-    assert!(matches!(users.change(revoke(String::new())), CommandResponse::Refused(_)));
-    let first = TokenHash::of("one").name();
-    assert_eq!(users.change(revoke(first)), CommandResponse::Done);
+    users.apply(add_token(FIRST_ADMIN, token("one", 0)));
+    assert_eq!(users.apply(put("alice", UserRole::User)), CommandResponse::Done);
+    users.apply(add_token(FIRST_ADMIN, token("two", 0)));
+    assert!(matches!(users.apply(revoke(String::new())), CommandResponse::Rejected(_)));
+    let first = TokenHash::of("one").short_id();
+    assert_eq!(users.apply(revoke(first)), CommandResponse::Done);
     assert!(matches!(
-        users.change(revoke(TokenHash::of("two").name())),
-        CommandResponse::Refused(_)
+        users.apply(revoke(TokenHash::of("two").short_id())),
+        CommandResponse::Rejected(_)
     ));
-    assert!(users.owner(TokenHash::of("two"), 1).is_some());
+    assert!(users.authenticate(TokenHash::of("two"), 1).is_some());
 }
 
 #[test]
 fn names_and_numbers_are_bounded() {
-    let mut users = founded();
-    assert!(matches!(users.change(put("../x", UserRole::User)), CommandResponse::Refused(_)));
-    users.change(put("alice", UserRole::User));
+    let mut users = bootstrapped();
+    assert!(matches!(users.apply(put("../x", UserRole::User)), CommandResponse::Rejected(_)));
+    users.apply(put("alice", UserRole::User));
     for n in 0..MAX_TOKENS {
-        assert_eq!(users.change(give("alice", token(&n.to_string(), 0))), CommandResponse::Done);
+        assert_eq!(
+            users.apply(add_token("alice", token(&n.to_string(), 0))),
+            CommandResponse::Done
+        );
     }
-    assert!(matches!(users.change(give("alice", token("x", 0))), CommandResponse::Refused(_)));
-    let long = UserToken { label: "x".repeat(MAX_LABEL + 1), ..token("y", 0) };
-    assert!(matches!(users.change(give("admin", long)), CommandResponse::Refused(_)));
+    assert!(matches!(users.apply(add_token("alice", token("x", 0))), CommandResponse::Rejected(_)));
+    let long = UserToken { label: "x".repeat(MAX_LABEL_BYTES + 1), ..token("y", 0) };
+    assert!(matches!(users.apply(add_token("admin", long)), CommandResponse::Rejected(_)));
 }
 
 #[test]
-fn a_snapshot_brings_all_back() {
-    let mut users = founded();
-    users.change(put("alice", UserRole::User));
-    users.change(give("alice", token("a", 0)));
-    let restored = UserTable::restore(users.image(), |_| None).unwrap();
+fn a_snapshot_restores_the_table() {
+    let mut users = bootstrapped();
+    users.apply(put("alice", UserRole::User));
+    users.apply(add_token("alice", token("a", 0)));
+    let restored = UserTable::restore(users.snapshot(), |_| None).unwrap();
     assert_eq!(restored, users);
-    assert_eq!(restored.owner(TokenHash::of("a"), 1).unwrap().0, &name("alice"));
+    assert_eq!(restored.authenticate(TokenHash::of("a"), 1).unwrap().0, &name("alice"));
 }

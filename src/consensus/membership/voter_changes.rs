@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::voters::{self, NodeStandings, VoterPlan};
+use super::voters::{self, VoterHealthMap, VoterPlan};
 use crate::consensus::machine::StateMachine;
 use crate::consensus::raft::log::RaftDisk;
 use crate::consensus::raft::node::RaftNode;
@@ -14,23 +14,29 @@ use crate::id::NodeId;
 #[derive(Debug)]
 pub struct VoterPlanner {
     me: NodeId,
-    patience: Duration,
+    replace_after: Duration,
     /// When each node without a session was first seen to be down.
-    down: BTreeMap<NodeId, Instant>,
+    down_since: BTreeMap<NodeId, Instant>,
     /// The number of leadership transfers attempted to each node.
-    asked: BTreeMap<NodeId, u32>,
-    waits: Option<String>,
+    transfer_attempts: BTreeMap<NodeId, u32>,
+    blocked_reason: Option<String>,
 }
 
 impl VoterPlanner {
     /// A voter that has been down for `replace_after` is replaced.
-    pub fn new(me: NodeId, patience: Duration) -> Self {
-        Self { me, patience, down: BTreeMap::new(), asked: BTreeMap::new(), waits: None }
+    pub fn new(me: NodeId, replace_after: Duration) -> Self {
+        Self {
+            me,
+            replace_after,
+            down_since: BTreeMap::new(),
+            transfer_attempts: BTreeMap::new(),
+            blocked_reason: None,
+        }
     }
 
     /// Why a pending change of the voters cannot be made yet.
-    pub fn waits(&self) -> Option<&str> {
-        self.waits.as_deref()
+    pub fn blocked_reason(&self) -> Option<&str> {
+        self.blocked_reason.as_deref()
     }
 
     /// Takes the next step, if there is one. `is_leader` is true only for a leader that has applied
@@ -38,67 +44,67 @@ impl VoterPlanner {
     pub fn tick<D: RaftDisk>(
         &mut self,
         raft: &mut RaftNode<D>,
-        leads: bool,
-        stops: bool,
+        is_leader: bool,
+        is_stopping: bool,
         now: Instant,
     ) {
-        if !leads {
-            self.down.clear();
-            self.asked.clear();
-            self.waits = None;
+        if !is_leader {
+            self.down_since.clear();
+            self.transfer_attempts.clear();
+            self.blocked_reason = None;
             return;
         }
-        if raft.changes_voters() || raft.hands_over() {
+        if raft.has_pending_conf_change() || raft.is_transferring_leadership() {
             return;
         }
-        if raft.machine().conf().joint() {
+        if raft.machine().conf().is_joint() {
             // An earlier leader entered the joint configuration, so this one has to leave it.
-            raft.end_change();
+            raft.leave_joint();
             return;
         }
-        let nodes = self.standings(raft.machine(), &raft.caught_up(), now);
-        let plan = if stops {
+        let nodes = self.node_health(raft.machine(), &raft.caught_up(), now);
+        let plan = if is_stopping {
             let to = voters::successor(self.me, raft.machine().conf(), &nodes);
-            to.map_or(VoterPlan::Rest, VoterPlan::HandOver)
+            to.map_or(VoterPlan::NoChange, VoterPlan::TransferLeadership)
         } else {
-            voters::next(self.me, raft.machine().conf(), &nodes, self.patience)
+            voters::next_step(self.me, raft.machine().conf(), &nodes, self.replace_after)
         };
-        let waits = match &plan {
-            VoterPlan::Wait(why) => Some(why.clone()),
+        let blocked_reason = match &plan {
+            VoterPlan::Wait(reason) => Some(reason.clone()),
             _ => None,
         };
-        if waits.is_some() && waits != self.waits {
-            tracing::warn!(why = waits.as_deref(), "cannot change the voters yet");
+        if blocked_reason.is_some() && blocked_reason != self.blocked_reason {
+            tracing::warn!(reason = blocked_reason.as_deref(), "cannot change the voters yet");
         }
-        self.waits = waits;
+        self.blocked_reason = blocked_reason;
         match plan {
-            VoterPlan::Rest | VoterPlan::Wait(_) => {}
+            VoterPlan::NoChange | VoterPlan::Wait(_) => {}
             VoterPlan::Change(changes) => {
                 let taken = raft.change_voters(&changes);
                 tracing::info!(?changes, taken, "proposing a Raft configuration change");
             }
-            VoterPlan::HandOver(to) => {
+            VoterPlan::TransferLeadership(to) => {
                 tracing::info!(%to, "transferring leadership");
-                *self.asked.entry(to).or_default() += 1;
-                raft.hand_over(to);
+                *self.transfer_attempts.entry(to).or_default() += 1;
+                raft.transfer_leadership(to);
             }
         }
     }
 
-    fn standings(
+    fn node_health(
         &mut self,
         machine: &StateMachine,
         caught_up: &[NodeId],
         now: Instant,
-    ) -> NodeStandings {
-        let mut nodes = machine.standings();
-        self.down.retain(|id, _| nodes.get(id).is_some_and(|node| !node.live));
+    ) -> VoterHealthMap {
+        let mut nodes = machine.node_health();
+        self.down_since.retain(|id, _| nodes.get(id).is_some_and(|node| !node.live));
         for (id, node) in &mut nodes {
             node.caught_up = caught_up.contains(id);
-            node.asked = self.asked.get(id).copied().unwrap_or_default();
+            node.transfer_attempts = self.transfer_attempts.get(id).copied().unwrap_or_default();
             if !node.live {
-                let since = *self.down.entry(*id).or_insert(now);
-                node.down = now.saturating_duration_since(since);
+                let since = *self.down_since.entry(*id).or_insert(now);
+                node.downtime = now.saturating_duration_since(since);
             }
         }
         nodes

@@ -19,7 +19,7 @@ pub const MAX_VOTERS: usize = 5;
 
 /// The leader's view of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct NodeStanding {
+pub struct VoterHealth {
     pub member: bool,
     /// Whether an admin is draining it.
     pub draining: bool,
@@ -28,46 +28,46 @@ pub struct NodeStanding {
     /// Whether it has all or nearly all committed entries.
     pub caught_up: bool,
     /// How long it has been without a session.
-    pub down: Duration,
+    pub downtime: Duration,
     /// The number of unsuccessful attempts to transfer leadership to it.
-    pub asked: u32,
+    pub transfer_attempts: u32,
 }
 
-impl NodeStanding {
-    fn stays(&self) -> bool {
+impl VoterHealth {
+    fn is_staying(&self) -> bool {
         self.member && !self.draining
     }
 
-    fn well(&self) -> bool {
-        self.stays() && self.live && self.caught_up
+    fn is_healthy(&self) -> bool {
+        self.is_staying() && self.live && self.caught_up
     }
 }
 
 /// The health of all members, and of all nodes in the Raft configuration.
-pub type NodeStandings = BTreeMap<NodeId, NodeStanding>;
+pub type VoterHealthMap = BTreeMap<NodeId, VoterHealth>;
 
 /// Derives the health of the nodes from the replicated state. `live` tells which have a session.
 /// They are assumed to have caught up, because only the leader tracks their progress.
-pub fn standings(
+pub fn node_health(
     conf: &GroupConfig,
     members: &MemberTable,
     live: impl Fn(NodeId) -> bool,
-) -> NodeStandings {
+) -> VoterHealthMap {
     let known = members.all().keys().copied().chain(conf.all());
-    let standing = |id: NodeId| {
+    let health = |id: NodeId| {
         let live = live(id);
         let member = members.get(id);
-        NodeStanding {
+        VoterHealth {
             // Before the bootstrap, the nodes in the initial configuration are the members.
-            member: member.is_some() || !members.founded(),
+            member: member.is_some() || !members.is_bootstrapped(),
             draining: member.is_some_and(|member| member.draining),
             live,
             caught_up: live,
-            down: Duration::ZERO,
-            asked: 0,
+            downtime: Duration::ZERO,
+            transfer_attempts: 0,
         }
     };
-    known.map(|id| (id, standing(id))).collect()
+    known.map(|id| (id, health(id))).collect()
 }
 
 /// The new role of a node in the Raft configuration.
@@ -81,17 +81,17 @@ pub enum VoterChange {
 /// What the leader does next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum VoterPlan {
-    Rest,
+    NoChange,
     /// A change is needed but cannot be made yet, for this reason.
     Wait(String),
     /// Makes these changes atomically.
     Change(Vec<VoterChange>),
     /// Transfers leadership to this node.
-    HandOver(NodeId),
+    TransferLeadership(NodeId),
 }
 
 /// The number of voters for a cluster of this size.
-pub fn wanted(nodes: usize) -> usize {
+pub fn target_voter_count(nodes: usize) -> usize {
     match nodes {
         0 => 0,
         1 | 2 => 1,
@@ -102,82 +102,91 @@ pub fn wanted(nodes: usize) -> usize {
 
 /// Plans the next step of the leader `me`. A voter that has been down for `replace_after` is
 /// replaced.
-pub fn next(
+pub fn next_step(
     me: NodeId,
     conf: &GroupConfig,
-    nodes: &NodeStandings,
-    patience: Duration,
+    nodes: &VoterHealthMap,
+    replace_after: Duration,
 ) -> VoterPlan {
     let unknown = nodes.iter().find(|(id, node)| node.member && !conf.contains(**id));
     if let Some((id, _)) = unknown {
         return VoterPlan::Change(vec![VoterChange::Learner(*id)]);
     }
-    let voters = desired(me, conf, nodes, patience);
+    let voters = desired_voters(me, conf, nodes, replace_after);
     debug_assert!(voters.len() <= MAX_VOTERS, "planned too many voters: {voters:?}");
-    if voters.is_empty() || same(&voters, conf.voters()) {
-        return match conf.learners().iter().find(|id| !at(nodes, **id).member) {
-            Some(gone) => VoterPlan::Change(vec![VoterChange::Remove(*gone)]),
-            None => VoterPlan::Rest,
+    if voters.is_empty() || is_same_set(&voters, conf.voters()) {
+        return match conf.learners().iter().find(|id| !health_of(nodes, **id).member) {
+            Some(removed) => VoterPlan::Change(vec![VoterChange::Remove(*removed)]),
+            None => VoterPlan::NoChange,
         };
     }
-    if let Err(why) = works(&voters, nodes) {
-        return VoterPlan::Wait(why);
+    if let Err(reason) = check_live_majority(&voters, nodes) {
+        return VoterPlan::Wait(reason);
     }
     if !voters.contains(&me) {
-        return yield_to(me, conf, nodes, &voters);
+        return demote_leader(me, conf, nodes, &voters);
     }
-    VoterPlan::Change(changes(conf, nodes, &voters))
+    VoterPlan::Change(changes_to(conf, nodes, &voters))
 }
 
 /// Checks that a live majority exists both before and after a node's removal. Live nodes are
 /// assumed to have caught up.
-pub fn removable(node: NodeId, conf: &GroupConfig, nodes: &NodeStandings) -> Result<(), String> {
-    if !conf.votes(node) {
+pub fn check_removable(
+    node: NodeId,
+    conf: &GroupConfig,
+    nodes: &VoterHealthMap,
+) -> Result<(), String> {
+    if !conf.is_voter(node) {
         return Ok(());
     }
-    works(conf.voters(), nodes).map_err(|why| format!("cannot remove node {node} now: {why}"))?;
+    check_live_majority(conf.voters(), nodes)
+        .map_err(|reason| format!("cannot remove node {node} now: {reason}"))?;
     let mut after = nodes.clone();
-    after.insert(node, NodeStanding { member: false, ..at(nodes, node) });
-    let voters = desired(node, conf, &after, Duration::MAX);
-    works(&voters, &after).map_err(|why| format!("cannot remove node {node} now: {why}"))
+    after.insert(node, VoterHealth { member: false, ..health_of(nodes, node) });
+    let voters = desired_voters(node, conf, &after, Duration::MAX);
+    check_live_majority(&voters, &after)
+        .map_err(|reason| format!("cannot remove node {node} now: {reason}"))
 }
 
 /// Chooses a healthy voter to take over from a leader that is stopping or being demoted. Voters to
 /// which a transfer has already failed come last, because they may have crashed unnoticed.
-pub fn successor(me: NodeId, conf: &GroupConfig, nodes: &NodeStandings) -> Option<NodeId> {
-    let others = conf.voters().iter().copied().filter(|id| *id != me && at(nodes, *id).well());
-    others.min_by_key(|id| (at(nodes, *id).asked, *id))
+pub fn successor(me: NodeId, conf: &GroupConfig, nodes: &VoterHealthMap) -> Option<NodeId> {
+    let others =
+        conf.voters().iter().copied().filter(|id| *id != me && health_of(nodes, *id).is_healthy());
+    others.min_by_key(|id| (health_of(nodes, *id).transfer_attempts, *id))
 }
 
-fn at(nodes: &NodeStandings, id: NodeId) -> NodeStanding {
+fn health_of(nodes: &VoterHealthMap, id: NodeId) -> VoterHealth {
     nodes.get(&id).copied().unwrap_or_default()
 }
 
-fn same(a: &[NodeId], b: &[NodeId]) -> bool {
+fn is_same_set(a: &[NodeId], b: &[NodeId]) -> bool {
     a.len() == b.len() && a.iter().all(|id| b.contains(id))
 }
 
 /// Chooses the voters, in this order of preference: current voters that stay, healthy learners,
 /// voters that have been down for too long, and voters that are leaving.
-fn desired(
+fn desired_voters(
     me: NodeId,
     conf: &GroupConfig,
-    nodes: &NodeStandings,
-    patience: Duration,
+    nodes: &VoterHealthMap,
+    replace_after: Duration,
 ) -> Vec<NodeId> {
-    let staying = nodes.iter().filter(|(_, node)| node.stays());
-    let wanted = wanted(staying.clone().count());
+    let staying = nodes.iter().filter(|(_, node)| node.is_staying());
+    let target_count = target_voter_count(staying.clone().count());
     let mut kept: Vec<NodeId> =
-        conf.voters().iter().copied().filter(|id| at(nodes, *id).stays()).collect();
-    kept.sort_by_key(|id| (*id != me, !at(nodes, *id).live, *id));
-    let (old, lost): (Vec<NodeId>, Vec<NodeId>) =
-        kept.into_iter().partition(|id| at(nodes, *id).live || at(nodes, *id).down < patience);
-    let spare = staying.clone().filter(|(id, node)| node.well() && !conf.voters().contains(id));
+        conf.voters().iter().copied().filter(|id| health_of(nodes, *id).is_staying()).collect();
+    kept.sort_by_key(|id| (*id != me, !health_of(nodes, *id).live, *id));
+    let (old, lost): (Vec<NodeId>, Vec<NodeId>) = kept.into_iter().partition(|id| {
+        health_of(nodes, *id).live || health_of(nodes, *id).downtime < replace_after
+    });
+    let spare =
+        staying.clone().filter(|(id, node)| node.is_healthy() && !conf.voters().contains(id));
     let spare = spare.map(|(id, _)| *id);
-    let coming = staying.clone().any(|(_, node)| node.live && !node.caught_up);
-    let leaving = leaving(me, conf, nodes, patience, coming);
+    let is_replacement_pending = staying.clone().any(|(_, node)| node.live && !node.caught_up);
+    let leaving = leaving_voters(me, conf, nodes, replace_after, is_replacement_pending);
     let voters = old.into_iter().chain(spare).chain(lost).chain(leaving);
-    let mut voters: Vec<NodeId> = voters.take(wanted).collect();
+    let mut voters: Vec<NodeId> = voters.take(target_count).collect();
     // Voters are added in pairs, so that their number stays odd.
     if voters.len() > conf.voters().len() && voters.len().is_multiple_of(2) {
         let new = |id: &NodeId| !conf.voters().contains(id);
@@ -192,28 +201,30 @@ fn desired(
 /// The leaving voters that may keep their vote until they can be replaced: draining ones that are
 /// still running, and removed ones while a replacement is catching up. Without them the group would
 /// tolerate one failure fewer, and a failure may already have happened unnoticed.
-fn leaving(
+fn leaving_voters(
     me: NodeId,
     conf: &GroupConfig,
-    nodes: &NodeStandings,
-    patience: Duration,
-    coming: bool,
+    nodes: &VoterHealthMap,
+    replace_after: Duration,
+    is_replacement_pending: bool,
 ) -> Vec<NodeId> {
-    let stays = |id: &NodeId| {
-        let node = at(nodes, *id);
-        !node.stays() && (node.live || node.down < patience) && (node.member || coming)
+    let keeps_vote = |id: &NodeId| {
+        let node = health_of(nodes, *id);
+        !node.is_staying()
+            && (node.live || node.downtime < replace_after)
+            && (node.member || is_replacement_pending)
     };
-    let mut leaving: Vec<NodeId> = conf.voters().iter().copied().filter(stays).collect();
-    leaving.sort_by_key(|id| (*id != me, !at(nodes, *id).live, *id));
+    let mut leaving: Vec<NodeId> = conf.voters().iter().copied().filter(keeps_vote).collect();
+    leaving.sort_by_key(|id| (*id != me, !health_of(nodes, *id).live, *id));
     leaving
 }
 
 /// Checks that a majority of these voters is live.
-fn works(voters: &[NodeId], nodes: &NodeStandings) -> Result<(), String> {
-    if GroupConfig::new(voters.to_vec(), Vec::new()).quorum(|id| at(nodes, id).live) {
+fn check_live_majority(voters: &[NodeId], nodes: &VoterHealthMap) -> Result<(), String> {
+    if GroupConfig::new(voters.to_vec(), Vec::new()).has_quorum(|id| health_of(nodes, id).live) {
         return Ok(());
     }
-    let down = voters.iter().filter(|id| !at(nodes, **id).live).map(NodeId::to_string);
+    let down = voters.iter().filter(|id| !health_of(nodes, **id).live).map(NodeId::to_string);
     let down: Vec<String> = down.collect();
     Err(format!(
         "the voters would have no live majority: {} of {} down ({}); start or remove those \
@@ -226,13 +237,18 @@ fn works(voters: &[NodeId], nodes: &NodeStandings) -> Result<(), String> {
 
 /// Plans the demotion of the leader. It first transfers leadership to another voter. If no voter
 /// can take over, a learner is promoted first.
-fn yield_to(me: NodeId, conf: &GroupConfig, nodes: &NodeStandings, voters: &[NodeId]) -> VoterPlan {
+fn demote_leader(
+    me: NodeId,
+    conf: &GroupConfig,
+    nodes: &VoterHealthMap,
+    voters: &[NodeId],
+) -> VoterPlan {
     if let Some(successor) = successor(me, conf, nodes) {
-        return VoterPlan::HandOver(successor);
+        return VoterPlan::TransferLeadership(successor);
     }
     let mut both = voters.to_vec();
     both.push(me);
-    let changes: Vec<VoterChange> = changes(conf, nodes, &both)
+    let changes: Vec<VoterChange> = changes_to(conf, nodes, &both)
         .into_iter()
         .filter(|change| matches!(change, VoterChange::Voter(_)))
         .collect();
@@ -244,11 +260,15 @@ fn yield_to(me: NodeId, conf: &GroupConfig, nodes: &NodeStandings, voters: &[Nod
     VoterPlan::Change(changes)
 }
 
-fn changes(conf: &GroupConfig, nodes: &NodeStandings, voters: &[NodeId]) -> Vec<VoterChange> {
+fn changes_to(conf: &GroupConfig, nodes: &VoterHealthMap, voters: &[NodeId]) -> Vec<VoterChange> {
     let new =
         voters.iter().filter(|id| !conf.voters().contains(id)).map(|id| VoterChange::Voter(*id));
     let old = conf.voters().iter().filter(|id| !voters.contains(id)).map(|id| {
-        if at(nodes, *id).member { VoterChange::Learner(*id) } else { VoterChange::Remove(*id) }
+        if health_of(nodes, *id).member {
+            VoterChange::Learner(*id)
+        } else {
+            VoterChange::Remove(*id)
+        }
     });
     new.chain(old).collect()
 }

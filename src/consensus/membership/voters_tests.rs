@@ -1,13 +1,13 @@
 use super::*;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const WELL: NodeStanding = NodeStanding {
+const REPLACE_AFTER: Duration = Duration::from_secs(60);
+const HEALTHY: VoterHealth = VoterHealth {
     member: true,
     draining: false,
     live: true,
     caught_up: true,
-    down: Duration::ZERO,
-    asked: 0,
+    downtime: Duration::ZERO,
+    transfer_attempts: 0,
 };
 
 fn ids(ids: &[u64]) -> Vec<NodeId> {
@@ -18,20 +18,20 @@ fn conf(voters: &[u64], learners: &[u64]) -> GroupConfig {
     GroupConfig::new(ids(voters), ids(learners))
 }
 
-fn all_well(count: u64) -> NodeStandings {
-    (1..=count).map(|id| (NodeId(id), WELL)).collect()
+fn all_healthy(count: u64) -> VoterHealthMap {
+    (1..=count).map(|id| (NodeId(id), HEALTHY)).collect()
 }
 
-fn set(nodes: &mut NodeStandings, id: u64, change: impl Fn(&mut NodeStanding)) {
+fn set(nodes: &mut VoterHealthMap, id: u64, change: impl Fn(&mut VoterHealth)) {
     change(nodes.get_mut(&NodeId(id)).unwrap());
 }
 
-fn down(nodes: &mut NodeStandings, id: u64, seconds: u64) {
-    set(nodes, id, |node| (node.live, node.down) = (false, Duration::from_secs(seconds)));
+fn down(nodes: &mut VoterHealthMap, id: u64, seconds: u64) {
+    set(nodes, id, |node| (node.live, node.downtime) = (false, Duration::from_secs(seconds)));
 }
 
-fn plan(leader: u64, conf: &GroupConfig, nodes: &NodeStandings) -> VoterPlan {
-    next(NodeId(leader), conf, nodes, PATIENCE)
+fn plan(leader: u64, conf: &GroupConfig, nodes: &VoterHealthMap) -> VoterPlan {
+    next_step(NodeId(leader), conf, nodes, REPLACE_AFTER)
 }
 
 fn voters(changes: &[u64]) -> VoterPlan {
@@ -40,55 +40,59 @@ fn voters(changes: &[u64]) -> VoterPlan {
 
 #[test]
 fn a_member_follows_at_once_and_votes_when_it_has_caught_up() {
-    let mut nodes = all_well(3);
+    let mut nodes = all_healthy(3);
     set(&mut nodes, 2, |node| node.caught_up = false);
     set(&mut nodes, 3, |node| node.live = false);
     let learner = |id| VoterPlan::Change(vec![VoterChange::Learner(NodeId(id))]);
     assert_eq!(plan(1, &conf(&[1], &[]), &nodes), learner(2));
     assert_eq!(plan(1, &conf(&[1], &[2]), &nodes), learner(3));
-    assert_eq!(plan(1, &conf(&[1], &[2, 3]), &nodes), VoterPlan::Rest);
+    assert_eq!(plan(1, &conf(&[1], &[2, 3]), &nodes), VoterPlan::NoChange);
     set(&mut nodes, 2, |node| node.caught_up = true);
-    assert_eq!(plan(1, &conf(&[1], &[2, 3]), &nodes), VoterPlan::Rest, "two are worse than one");
-    assert_eq!(plan(1, &conf(&[1], &[2, 3]), &all_well(3)), voters(&[2, 3]));
+    assert_eq!(
+        plan(1, &conf(&[1], &[2, 3]), &nodes),
+        VoterPlan::NoChange,
+        "two are worse than one"
+    );
+    assert_eq!(plan(1, &conf(&[1], &[2, 3]), &all_healthy(3)), voters(&[2, 3]));
 }
 
 #[test]
 fn the_number_of_voters_goes_with_the_number_of_nodes() {
-    assert_eq!(plan(1, &conf(&[1], &[2]), &all_well(2)), VoterPlan::Rest);
-    assert_eq!(plan(1, &conf(&[1, 2, 3], &[4]), &all_well(4)), VoterPlan::Rest);
-    assert_eq!(plan(2, &conf(&[1, 2, 3], &[4, 5]), &all_well(5)), voters(&[4, 5]));
-    assert_eq!(plan(2, &conf(&[1, 2, 3, 4, 5], &[6, 7]), &all_well(7)), VoterPlan::Rest);
+    assert_eq!(plan(1, &conf(&[1], &[2]), &all_healthy(2)), VoterPlan::NoChange);
+    assert_eq!(plan(1, &conf(&[1, 2, 3], &[4]), &all_healthy(4)), VoterPlan::NoChange);
+    assert_eq!(plan(2, &conf(&[1, 2, 3], &[4, 5]), &all_healthy(5)), voters(&[4, 5]));
+    assert_eq!(plan(2, &conf(&[1, 2, 3, 4, 5], &[6, 7]), &all_healthy(7)), VoterPlan::NoChange);
 }
 
 #[test]
-fn a_dead_voter_is_replaced_after_the_time_and_only_by_a_node_that_is_well() {
+fn a_dead_voter_is_replaced_after_the_delay_and_only_by_a_healthy_node() {
     let group = conf(&[1, 2, 3], &[4]);
-    let mut nodes = all_well(4);
+    let mut nodes = all_healthy(4);
     down(&mut nodes, 3, 59);
-    assert_eq!(plan(1, &group, &nodes), VoterPlan::Rest);
+    assert_eq!(plan(1, &group, &nodes), VoterPlan::NoChange);
     down(&mut nodes, 3, 60);
     let replaced =
         VoterPlan::Change(vec![VoterChange::Voter(NodeId(4)), VoterChange::Learner(NodeId(3))]);
     assert_eq!(plan(1, &group, &nodes), replaced);
-    let bad: [fn(&mut NodeStanding); 3] =
+    let bad: [fn(&mut VoterHealth); 3] =
         [|n| n.live = false, |n| n.caught_up = false, |n| n.draining = true];
     for bad in bad {
         let mut nodes = nodes.clone();
         set(&mut nodes, 4, bad);
-        assert_eq!(plan(1, &group, &nodes), VoterPlan::Rest);
+        assert_eq!(plan(1, &group, &nodes), VoterPlan::NoChange);
     }
     down(&mut nodes, 3, 0);
     assert_eq!(
-        plan(1, &conf(&[1, 2, 4], &[3]), &all_well(4)),
-        VoterPlan::Rest,
+        plan(1, &conf(&[1, 2, 4], &[3]), &all_healthy(4)),
+        VoterPlan::NoChange,
         "it stays replaced"
     );
 }
 
 #[test]
-fn who_drains_or_was_removed_gives_way_at_once() {
+fn a_draining_or_removed_voter_is_replaced_immediately() {
     let group = conf(&[1, 2, 3], &[4]);
-    let mut nodes = all_well(4);
+    let mut nodes = all_healthy(4);
     set(&mut nodes, 2, |node| node.draining = true);
     let drained =
         VoterPlan::Change(vec![VoterChange::Voter(NodeId(4)), VoterChange::Learner(NodeId(2))]);
@@ -104,89 +108,100 @@ fn who_drains_or_was_removed_gives_way_at_once() {
 }
 
 #[test]
-fn a_leader_that_leaves_hands_over_first() {
-    let mut nodes = all_well(4);
+fn a_leaving_leader_transfers_leadership_first() {
+    let mut nodes = all_healthy(4);
     set(&mut nodes, 1, |node| node.draining = true);
     down(&mut nodes, 2, 1);
-    assert_eq!(plan(1, &conf(&[1, 2, 3], &[4]), &nodes), VoterPlan::HandOver(NodeId(3)));
-    let mut two = all_well(2);
+    assert_eq!(plan(1, &conf(&[1, 2, 3], &[4]), &nodes), VoterPlan::TransferLeadership(NodeId(3)));
+    let mut two = all_healthy(2);
     set(&mut two, 1, |node| node.member = false);
     assert_eq!(plan(1, &conf(&[1], &[2]), &two), voters(&[2]), "there must be another voter");
-    assert_eq!(plan(1, &conf(&[1, 2], &[]), &two), VoterPlan::HandOver(NodeId(2)));
+    assert_eq!(plan(1, &conf(&[1, 2], &[]), &two), VoterPlan::TransferLeadership(NodeId(2)));
     let gone = VoterPlan::Change(vec![VoterChange::Remove(NodeId(1))]);
     assert_eq!(plan(2, &conf(&[1, 2], &[]), &two), gone);
 }
 
 #[test]
-fn nothing_is_changed_into_a_group_that_cannot_work() {
+fn no_change_loses_the_live_majority() {
     let group = conf(&[1, 2, 3], &[]);
-    let mut nodes = all_well(3);
+    let mut nodes = all_healthy(3);
     down(&mut nodes, 3, 100);
     set(&mut nodes, 2, |node| node.member = false);
     // Two nodes remain, so only the leader votes.
     let alone = vec![VoterChange::Remove(NodeId(2)), VoterChange::Learner(NodeId(3))];
     assert_eq!(plan(1, &group, &nodes), VoterPlan::Change(alone));
     let group = conf(&[1, 2, 3, 4, 5], &[]);
-    let mut nodes = all_well(5);
+    let mut nodes = all_healthy(5);
     down(&mut nodes, 4, 1);
     down(&mut nodes, 5, 1);
-    assert!(removable(NodeId(4), &group, &nodes).is_ok());
+    assert!(check_removable(NodeId(4), &group, &nodes).is_ok());
     down(&mut nodes, 3, 1);
-    let why = removable(NodeId(4), &group, &nodes).unwrap_err();
-    assert!(why.contains("cannot remove node n4 now") && why.contains("n3, n4, n5"), "{why}");
-    assert!(removable(NodeId(6), &group, &nodes).is_ok(), "it does not vote");
+    let reason = check_removable(NodeId(4), &group, &nodes).unwrap_err();
+    assert!(
+        reason.contains("cannot remove node n4 now") && reason.contains("n3, n4, n5"),
+        "{reason}"
+    );
+    assert!(check_removable(NodeId(6), &group, &nodes).is_ok(), "it does not vote");
 }
 
 /// From any configuration and any health of the nodes, each change keeps a live majority, promotes
 /// only healthy nodes and keeps the leader as a voter, and the changes converge.
 #[test]
-fn every_path_ends_at_rest() {
+fn random_configurations_converge() {
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
     for seed in 0..20_000 {
         let mut rng = StdRng::seed_from_u64(seed);
         let count = rng.random_range(1..=8);
-        let mut nodes = all_well(count);
+        let mut nodes = all_healthy(count);
         for node in nodes.values_mut() {
             node.member = rng.random_range(0..5) > 0;
             node.draining = rng.random_range(0..6) == 0;
             node.live = rng.random_range(0..5) > 0;
             node.caught_up = rng.random_range(0..6) > 0;
-            node.down = Duration::from_secs(if node.live { 0 } else { rng.random_range(0..120) });
+            node.downtime =
+                Duration::from_secs(if node.live { 0 } else { rng.random_range(0..120) });
         }
         let mut group = random_group(&mut rng, count);
-        let Some(mut leader) = group.voters().iter().copied().find(|id| at(&nodes, *id).live)
+        let Some(mut leader) =
+            group.voters().iter().copied().find(|id| health_of(&nodes, *id).live)
         else {
             continue;
         };
-        if works(group.voters(), &nodes).is_err() {
+        if check_live_majority(group.voters(), &nodes).is_err() {
             continue;
         }
-        let rested = (0..30).any(|_| match next(leader, &group, &nodes, PATIENCE) {
-            VoterPlan::Rest | VoterPlan::Wait(_) => true,
-            VoterPlan::HandOver(to) => {
-                assert!(group.voters().contains(&to) && at(&nodes, to).well());
+        let converged = (0..30).any(|_| match next_step(leader, &group, &nodes, REPLACE_AFTER) {
+            VoterPlan::NoChange | VoterPlan::Wait(_) => true,
+            VoterPlan::TransferLeadership(to) => {
+                assert!(group.voters().contains(&to) && health_of(&nodes, to).is_healthy());
                 leader = to;
                 false
             }
             VoterPlan::Change(changes) => {
                 let new = apply(&group, &changes);
                 assert!(new.voters().contains(&leader), "seed {seed}: {group:?} {changes:?}");
-                assert!(works(new.voters(), &nodes).is_ok(), "seed {seed}: {changes:?}");
+                assert!(
+                    check_live_majority(new.voters(), &nodes).is_ok(),
+                    "seed {seed}: {changes:?}"
+                );
                 let added = new.voters().iter().filter(|id| !group.voters().contains(id));
-                assert!(added.into_iter().all(|id| at(&nodes, *id).well()), "seed {seed}");
+                assert!(
+                    added.into_iter().all(|id| health_of(&nodes, *id).is_healthy()),
+                    "seed {seed}"
+                );
                 group = new;
                 false
             }
         });
-        assert!(rested, "seed {seed} does not converge: {group:?} {nodes:?}");
+        assert!(converged, "seed {seed} does not converge: {group:?} {nodes:?}");
     }
 }
 
 fn random_group(rng: &mut rand::rngs::StdRng, count: u64) -> GroupConfig {
     use rand::Rng;
-    let most = MAX_VOTERS.min(usize::try_from(count).unwrap());
-    let voters = rng.random_range(1..=most);
+    let max = MAX_VOTERS.min(usize::try_from(count).unwrap());
+    let voters = rng.random_range(1..=max);
     let mut all: Vec<u64> = (1..=count).collect();
     let mut chosen = Vec::new();
     for _ in 0..voters {

@@ -9,14 +9,14 @@ use crate::wire::consensus::{CommandResponse, RequestId};
 
 /// The maximum span of one node's pending proposal numbers. Proposers enforce it, so nobody is
 /// waiting for a proposal below the window.
-pub const WINDOW: u64 = 1024;
+pub const DEDUP_WINDOW: u64 = 1024;
 
-/// The responses to the last [`WINDOW`] proposals of a node's latest incarnation.
+/// The responses to the last [`DEDUP_WINDOW`] proposals of a node's latest incarnation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecentAnswers {
+pub struct RecentResponses {
     incarnation: Incarnation,
-    newest: u64,
-    given: BTreeMap<u64, (u64, CommandResponse)>,
+    highest_number: u64,
+    responses: BTreeMap<u64, (u64, CommandResponse)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,24 +24,25 @@ pub enum ProposalStatus {
     /// Not applied yet.
     Fresh,
     /// Already applied at this index, with this response.
-    Before(u64, CommandResponse),
+    Duplicate(u64, CommandResponse),
     /// From an earlier incarnation or below the window. Nobody is waiting for it.
     Stale,
 }
 
-impl RecentAnswers {
+impl RecentResponses {
     pub fn new(incarnation: Incarnation) -> Self {
-        Self { incarnation, newest: 0, given: BTreeMap::new() }
+        Self { incarnation, highest_number: 0, responses: BTreeMap::new() }
     }
 
-    /// Rebuilds the cache from the output of [`RecentAnswers::list`].
+    /// Rebuilds the cache from the output of [`RecentResponses::list`].
     pub fn restore(
         incarnation: Incarnation,
-        newest: u64,
-        given: impl IntoIterator<Item = (u64, u64, CommandResponse)>,
+        highest_number: u64,
+        responses: impl IntoIterator<Item = (u64, u64, CommandResponse)>,
     ) -> Self {
-        let given = given.into_iter().map(|(number, index, r)| (number, (index, r))).collect();
-        Self { incarnation, newest, given }
+        let responses =
+            responses.into_iter().map(|(number, index, r)| (number, (index, r))).collect();
+        Self { incarnation, highest_number, responses }
     }
 
     /// The latest incarnation that has proposed a command.
@@ -50,26 +51,26 @@ impl RecentAnswers {
     }
 
     /// The highest proposal number applied for this incarnation.
-    pub fn newest(&self) -> u64 {
-        self.newest
+    pub fn highest_number(&self) -> u64 {
+        self.highest_number
     }
 
     /// The number, log index and response of each cached proposal, ordered by number.
     pub fn list(&self) -> impl Iterator<Item = (u64, u64, CommandResponse)> {
-        self.given.iter().map(|(number, (index, response))| (*number, *index, response.clone()))
+        self.responses.iter().map(|(number, (index, response))| (*number, *index, response.clone()))
     }
 
-    pub fn seen(&self, id: RequestId) -> ProposalStatus {
+    pub fn status(&self, id: RequestId) -> ProposalStatus {
         if id.incarnation > self.incarnation {
             return ProposalStatus::Fresh;
         }
         if id.incarnation < self.incarnation {
             return ProposalStatus::Stale;
         }
-        if let Some((index, response)) = self.given.get(&id.number) {
-            return ProposalStatus::Before(*index, response.clone());
+        if let Some((index, response)) = self.responses.get(&id.number) {
+            return ProposalStatus::Duplicate(*index, response.clone());
         }
-        if id.number.saturating_add(WINDOW) <= self.newest {
+        if id.number.saturating_add(DEDUP_WINDOW) <= self.highest_number {
             ProposalStatus::Stale
         } else {
             ProposalStatus::Fresh
@@ -78,16 +79,16 @@ impl RecentAnswers {
 
     /// Caches the response to a [`ProposalStatus::Fresh`] proposal. A newer incarnation clears the
     /// cache.
-    pub fn note(&mut self, id: RequestId, index: u64, response: CommandResponse) {
-        debug_assert_eq!(self.seen(id), ProposalStatus::Fresh, "executed a proposal twice");
+    pub fn record(&mut self, id: RequestId, index: u64, response: CommandResponse) {
+        debug_assert_eq!(self.status(id), ProposalStatus::Fresh, "executed a proposal twice");
         if id.incarnation > self.incarnation {
             *self = Self::new(id.incarnation);
         }
-        self.newest = self.newest.max(id.number);
-        self.given.insert(id.number, (index, response));
-        let lowest = self.newest.saturating_sub(WINDOW - 1);
-        while self.given.first_key_value().is_some_and(|(number, _)| *number < lowest) {
-            self.given.pop_first();
+        self.highest_number = self.highest_number.max(id.number);
+        self.responses.insert(id.number, (index, response));
+        let lowest = self.highest_number.saturating_sub(DEDUP_WINDOW - 1);
+        while self.responses.first_key_value().is_some_and(|(number, _)| *number < lowest) {
+            self.responses.pop_first();
         }
     }
 }
@@ -102,44 +103,50 @@ mod tests {
     }
 
     #[test]
-    fn a_repeat_gets_the_first_answer() {
-        let mut answers = RecentAnswers::new(Incarnation(1));
-        assert_eq!(answers.seen(id(1, 1)), ProposalStatus::Fresh);
-        answers.note(id(1, 1), 7, CommandResponse::NotFound);
-        assert_eq!(answers.seen(id(1, 1)), ProposalStatus::Before(7, CommandResponse::NotFound));
-        assert_eq!(answers.seen(id(1, 2)), ProposalStatus::Fresh);
+    fn a_duplicate_gets_the_original_response() {
+        let mut responses = RecentResponses::new(Incarnation(1));
+        assert_eq!(responses.status(id(1, 1)), ProposalStatus::Fresh);
+        responses.record(id(1, 1), 7, CommandResponse::NotFound);
+        assert_eq!(
+            responses.status(id(1, 1)),
+            ProposalStatus::Duplicate(7, CommandResponse::NotFound)
+        );
+        assert_eq!(responses.status(id(1, 2)), ProposalStatus::Fresh);
     }
 
     #[test]
     fn numbers_may_come_in_any_order_inside_the_window() {
-        let mut answers = RecentAnswers::new(Incarnation(1));
-        answers.note(id(1, WINDOW), 5, CommandResponse::Done);
-        assert_eq!(answers.seen(id(1, 1)), ProposalStatus::Fresh);
-        answers.note(id(1, WINDOW + 1), 6, CommandResponse::Done);
-        assert_eq!(answers.seen(id(1, 1)), ProposalStatus::Stale);
-        assert_eq!(answers.seen(id(1, 2)), ProposalStatus::Fresh);
+        let mut responses = RecentResponses::new(Incarnation(1));
+        responses.record(id(1, DEDUP_WINDOW), 5, CommandResponse::Done);
+        assert_eq!(responses.status(id(1, 1)), ProposalStatus::Fresh);
+        responses.record(id(1, DEDUP_WINDOW + 1), 6, CommandResponse::Done);
+        assert_eq!(responses.status(id(1, 1)), ProposalStatus::Stale);
+        assert_eq!(responses.status(id(1, 2)), ProposalStatus::Fresh);
     }
 
     #[test]
     fn the_window_is_bounded() {
-        let mut answers = RecentAnswers::new(Incarnation(1));
-        for number in 1..=3 * WINDOW {
-            answers.note(id(1, number), number, CommandResponse::Done);
+        let mut responses = RecentResponses::new(Incarnation(1));
+        for number in 1..=3 * DEDUP_WINDOW {
+            responses.record(id(1, number), number, CommandResponse::Done);
         }
-        assert_eq!(answers.list().count() as u64, WINDOW);
-        assert_eq!(answers.seen(id(1, 2 * WINDOW)), ProposalStatus::Stale);
-        assert_eq!(answers.seen(id(1, 2 * WINDOW + 1)), {
-            ProposalStatus::Before(2 * WINDOW + 1, CommandResponse::Done)
+        assert_eq!(responses.list().count() as u64, DEDUP_WINDOW);
+        assert_eq!(responses.status(id(1, 2 * DEDUP_WINDOW)), ProposalStatus::Stale);
+        assert_eq!(responses.status(id(1, 2 * DEDUP_WINDOW + 1)), {
+            ProposalStatus::Duplicate(2 * DEDUP_WINDOW + 1, CommandResponse::Done)
         });
     }
 
     #[test]
-    fn a_newer_life_ends_the_older_one() {
-        let mut answers = RecentAnswers::new(Incarnation(1));
-        answers.note(id(1, 1), 5, CommandResponse::Done);
-        assert_eq!(answers.seen(id(2, 1)), ProposalStatus::Fresh);
-        answers.note(id(2, 1), 6, CommandResponse::NotFound);
-        assert_eq!(answers.seen(id(1, 2)), ProposalStatus::Stale);
-        assert_eq!(answers.seen(id(2, 1)), ProposalStatus::Before(6, CommandResponse::NotFound));
+    fn a_newer_incarnation_supersedes_the_older_one() {
+        let mut responses = RecentResponses::new(Incarnation(1));
+        responses.record(id(1, 1), 5, CommandResponse::Done);
+        assert_eq!(responses.status(id(2, 1)), ProposalStatus::Fresh);
+        responses.record(id(2, 1), 6, CommandResponse::NotFound);
+        assert_eq!(responses.status(id(1, 2)), ProposalStatus::Stale);
+        assert_eq!(
+            responses.status(id(2, 1)),
+            ProposalStatus::Duplicate(6, CommandResponse::NotFound)
+        );
     }
 }

@@ -14,15 +14,15 @@ use super::log::{DiskError, DiskWrite, RaftDisk};
 use crate::consensus::metrics;
 
 /// The maximum number of writes performed before the driver is notified.
-const MAX_BATCH: usize = 1024;
+const MAX_BATCH_WRITES: usize = 1024;
 /// A batch that takes longer is logged, to help diagnose a slow cluster.
-const LONG: Duration = Duration::from_secs(1);
+const SLOW_WRITE_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// Storage that performs writes synchronously.
 pub trait BlockingStore: Send + 'static {
     /// Performs one write. With `sync`, this write and all earlier ones are durable on return. A
     /// snapshot is always synced.
-    fn carry_out(&mut self, write: &DiskWrite, sync: bool) -> Result<(), DiskError>;
+    fn perform_write(&mut self, write: &DiskWrite, sync: bool) -> Result<(), DiskError>;
 }
 
 /// Called after each batch of writes, whether it succeeded or failed.
@@ -52,44 +52,45 @@ impl DiskThread {
     pub fn start(store: impl BlockingStore, notify: DurableNotify) -> Result<Self, DiskError> {
         let (queue, writes) = channel();
         let progress = Arc::<DiskProgress>::default();
-        let theirs = progress.clone();
+        let thread_progress = progress.clone();
         let work = move || {
-            let work = || DiskWorker { store, progress: theirs.clone(), notify }.run(&writes);
+            let work =
+                || DiskWorker { store, progress: thread_progress.clone(), notify }.run(&writes);
             // After a panic it is unknown what is durable.
             if catch_unwind(AssertUnwindSafe(work)).is_err() {
-                theirs.fail(ended());
+                thread_progress.fail(thread_panicked());
             }
         };
         let thread = std::thread::Builder::new().name("faasm-raft-disk".into()).spawn(work);
         let thread = thread.map_err(|error| DiskError::Io {
             what: "starting the disk thread".into(),
-            why: error.to_string(),
+            reason: error.to_string(),
         })?;
         Ok(Self { queue: Some(queue), submitted: 0, progress, thread: Some(thread) })
     }
 }
 
-fn ended() -> DiskError {
+fn thread_panicked() -> DiskError {
     DiskError::Io {
         what: "writing the log".into(),
-        why: "the disk thread panicked; see stderr".into(),
+        reason: "the disk thread panicked; see stderr".into(),
     }
 }
 
 impl RaftDisk for DiskThread {
-    fn submit(&mut self, mark: u64, write: DiskWrite) -> Result<(), DiskError> {
-        if write.syncs() {
-            self.submitted = mark;
+    fn submit(&mut self, sequence: u64, write: DiskWrite) -> Result<(), DiskError> {
+        if write.needs_sync() {
+            self.submitted = sequence;
         }
-        let sent = self.queue.as_ref().is_some_and(|queue| queue.send((mark, write)).is_ok());
-        if sent { Ok(()) } else { self.durable().and_then(|_| Err(ended())) }
+        let sent = self.queue.as_ref().is_some_and(|queue| queue.send((sequence, write)).is_ok());
+        if sent { Ok(()) } else { self.durable().and_then(|_| Err(thread_panicked())) }
     }
 
     fn durable(&mut self) -> Result<u64, DiskError> {
         self.progress.state.lock().durable()
     }
 
-    fn settle(&mut self) -> Result<(), DiskError> {
+    fn flush(&mut self) -> Result<(), DiskError> {
         let mut state = self.progress.state.lock();
         while state.durable()? < self.submitted {
             self.progress.changed.wait(&mut state);
@@ -132,20 +133,20 @@ impl<S: BlockingStore> DiskWorker<S> {
     fn run(mut self, writes: &Receiver<(u64, DiskWrite)>) {
         while let Ok(first) = writes.recv() {
             let mut batch = vec![first];
-            batch.extend(writes.try_iter().take(MAX_BATCH - 1));
-            let began = Instant::now();
+            batch.extend(writes.try_iter().take(MAX_BATCH_WRITES - 1));
+            let started = Instant::now();
             let written = self.write(&batch);
-            let took = began.elapsed();
+            let took = started.elapsed();
             ::metrics::histogram!(metrics::DISK_SECONDS).record(took.as_secs_f64());
-            if took >= LONG {
+            if took >= SLOW_WRITE_THRESHOLD {
                 tracing::warn!(?took, writes = batch.len(), "slow write to the Raft log");
             }
             let failed = written.is_err();
             match written {
                 Ok(()) => {
-                    let synced = batch.iter().rev().find(|(_, write)| write.syncs());
-                    if let Some((mark, _)) = synced {
-                        self.progress.state.lock().durable = *mark;
+                    let synced = batch.iter().rev().find(|(_, write)| write.needs_sync());
+                    if let Some((sequence, _)) = synced {
+                        self.progress.state.lock().durable = *sequence;
                         self.progress.changed.notify_all();
                     }
                 }
@@ -161,8 +162,8 @@ impl<S: BlockingStore> DiskWorker<S> {
     fn write(&mut self, batch: &[(u64, DiskWrite)]) -> Result<(), DiskError> {
         for (at, (_, write)) in batch.iter().enumerate() {
             // Only the last write that needs a sync performs one; it covers the earlier writes.
-            let shared = batch[at + 1..].iter().any(|(_, later)| later.syncs());
-            self.store.carry_out(write, write.syncs() && !shared)?;
+            let syncs_later = batch[at + 1..].iter().any(|(_, later)| later.needs_sync());
+            self.store.perform_write(write, write.needs_sync() && !syncs_later)?;
         }
         Ok(())
     }
@@ -183,10 +184,10 @@ mod tests {
     }
 
     impl BlockingStore for GatedStore {
-        fn carry_out(&mut self, _: &DiskWrite, sync: bool) -> Result<(), DiskError> {
+        fn perform_write(&mut self, _: &DiskWrite, sync: bool) -> Result<(), DiskError> {
             let _ = self.open.recv();
             self.written.lock().push(sync);
-            if self.fails { Err(ended()) } else { Ok(()) }
+            if self.fails { Err(thread_panicked()) } else { Ok(()) }
         }
     }
 
@@ -194,13 +195,13 @@ mod tests {
 
     fn disk(fails: bool) -> Test {
         let (opener, open) = sync_channel(100);
-        let (told, heard) = channel();
+        let (notifier, notified) = channel();
         let written = Arc::<Mutex<Vec<bool>>>::default();
         let gate = GatedStore { open, written: written.clone(), fails };
         let notify = Box::new(move || {
-            let _ = told.send(());
+            let _ = notifier.send(());
         });
-        (DiskThread::start(gate, notify).unwrap(), opener, written, heard)
+        (DiskThread::start(gate, notify).unwrap(), opener, written, notified)
     }
 
     fn append(sync: bool) -> DiskWrite {
@@ -208,21 +209,21 @@ mod tests {
     }
 
     #[test]
-    fn nothing_waits_for_a_write_and_those_that_wait_share_a_sync() {
-        let (mut disk, open, written, heard) = disk(false);
+    fn submit_does_not_block_and_queued_writes_share_a_sync() {
+        let (mut disk, open, written, notified) = disk(false);
         disk.submit(1, append(true)).unwrap();
         assert_eq!(disk.durable(), Ok(0), "it is not written yet, and this does not wait for it");
         open.send(()).unwrap();
-        heard.recv().unwrap();
+        notified.recv().unwrap();
         assert_eq!(disk.durable(), Ok(1));
         // The first of these may be taken alone; the others then share one sync.
-        for mark in 2..=9 {
-            disk.submit(mark, append(true)).unwrap();
+        for sequence in 2..=9 {
+            disk.submit(sequence, append(true)).unwrap();
         }
         disk.submit(9, append(false)).unwrap();
         assert_eq!(disk.durable(), Ok(1));
         (0..9).for_each(|_| open.send(()).unwrap());
-        disk.settle().unwrap();
+        disk.flush().unwrap();
         assert_eq!(disk.durable(), Ok(9));
         drop(disk);
         let syncs = written.lock().iter().filter(|sync| **sync).count();
@@ -230,24 +231,24 @@ mod tests {
     }
 
     #[test]
-    fn what_was_submitted_is_written_before_it_ends() {
+    fn drop_flushes_submitted_writes() {
         let (mut disk, open, written, _heard) = disk(false);
-        (1..=20).for_each(|mark| disk.submit(mark, append(true)).unwrap());
+        (1..=20).for_each(|sequence| disk.submit(sequence, append(true)).unwrap());
         (0..20).for_each(|_| open.send(()).unwrap());
         drop(disk);
         assert_eq!(written.lock().len(), 20);
     }
 
     #[test]
-    fn a_failure_is_told_to_whoever_asks_and_ends_the_writing() {
-        let (mut disk, open, written, heard) = disk(true);
+    fn a_failure_is_reported_and_stops_further_writes() {
+        let (mut disk, open, written, notified) = disk(true);
         let at = LogPosition { index: 1, term: 1 };
         disk.submit(1, DiskWrite::Compact { snapshot: at, data: Default::default(), base: at })
             .unwrap();
         open.send(()).unwrap();
-        heard.recv().unwrap();
-        assert_eq!(disk.durable(), Err(ended()));
-        assert_eq!(disk.settle(), Err(ended()));
+        notified.recv().unwrap();
+        assert_eq!(disk.durable(), Err(thread_panicked()));
+        assert_eq!(disk.flush(), Err(thread_panicked()));
         drop(open);
         while disk.submit(2, append(true)).is_ok() {
             std::thread::yield_now();

@@ -11,7 +11,7 @@ use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize};
 use super::disk_thread::BlockingStore;
 use super::log::{DiskError, DiskWrite, LoadedLog, LogPosition};
 use super::snapshot_file;
-use crate::consensus::confirmed::{Beside, Confirmed};
+use crate::consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
 use crate::id::NodeId;
 
 /// The only group in the engine.
@@ -26,7 +26,7 @@ const PURGE_SIZE: ReadableSize = ReadableSize::mb(32);
 const KEY_FORMAT: &[u8] = b"format";
 const KEY_HARD_STATE: &[u8] = b"hard-state";
 const KEY_BASE: &[u8] = b"base";
-const KEY_BIRTH: &[u8] = b"birth";
+const KEY_LOG_ID: &[u8] = b"birth";
 const KEY_WITNESSED: &[u8] = b"witnessed";
 const KEY_SNAPSHOT: &[u8] = b"snapshot";
 const KEY_WRITES: &[u8] = b"writes";
@@ -44,19 +44,19 @@ impl MessageExt for LogEntries {
 pub struct EngineDisk {
     engine: Engine,
     dir: PathBuf,
-    birth: u64,
+    log_id: u64,
     witnessed: BTreeMap<NodeId, u64>,
     /// The current position of the log, written to `marker_file` after each sync.
-    now: Confirmed,
-    beside: Beside,
+    marker: DurabilityMarker,
+    marker_file: DurabilityMarkerFile,
 }
 
 impl EngineDisk {
     /// Opens or creates the log in `dir`. Blocks on disk I/O.
     pub fn open(dir: &Path) -> Result<(Self, LoadedLog), DiskError> {
-        let io = |what: &str, why: String| DiskError::Io { what: what.into(), why };
+        let io = |what: &str, reason: String| DiskError::Io { what: what.into(), reason };
         std::fs::create_dir_all(dir)
-            .map_err(|e| DiskError::of("creating the log directory", &e))?;
+            .map_err(|e| DiskError::from_io("creating the log directory", &e))?;
         let path = dir.join("log");
         let config = Config {
             dir: path
@@ -69,37 +69,38 @@ impl EngineDisk {
             enable_log_recycle: false,
             ..Config::default()
         };
-        let engine = Engine::open(config).map_err(|error| opening(&path, error))?;
-        let (beside, before) = Beside::open(&dir.join("confirmed"))
-            .map_err(|error| DiskError::of("opening the durability marker", &error))?;
-        let (birth, witnessed, now) = (rand::random(), BTreeMap::new(), Confirmed::default());
-        let mut disk = Self { engine, dir: dir.to_owned(), birth, witnessed, now, beside };
-        let loaded = disk.load(before)?;
+        let engine = Engine::open(config).map_err(|error| open_error(&path, error))?;
+        let (marker_file, stored_marker) = DurabilityMarkerFile::open(&dir.join("confirmed"))
+            .map_err(|error| DiskError::from_io("opening the durability marker", &error))?;
+        let (log_id, witnessed, marker) =
+            (rand::random(), BTreeMap::new(), DurabilityMarker::default());
+        let mut disk = Self { engine, dir: dir.to_owned(), log_id, witnessed, marker, marker_file };
+        let loaded = disk.load(stored_marker)?;
         Ok((disk, loaded))
     }
 
-    fn load(&mut self, before: Option<Confirmed>) -> Result<LoadedLog, DiskError> {
-        match self.number(KEY_FORMAT)? {
-            None if before.is_some() => return Err(self.forgot()),
+    fn load(&mut self, stored_marker: Option<DurabilityMarker>) -> Result<LoadedLog, DiskError> {
+        match self.read_u64(KEY_FORMAT)? {
+            None if stored_marker.is_some() => return Err(self.lost_data_error()),
             None => {
-                self.first_write()?;
-                return Ok(LoadedLog { birth: self.birth, ..LoadedLog::default() });
+                self.initialize()?;
+                return Ok(LoadedLog { log_id: self.log_id, ..LoadedLog::default() });
             }
             Some(FORMAT) => {}
             Some(other) => {
-                let why = format!(
+                let reason = format!(
                     "unsupported format version {other}; this build reads version {FORMAT}"
                 );
-                return Err(self.corrupt(&why));
+                return Err(self.corrupt(&reason));
             }
         }
-        self.birth =
-            self.number(KEY_BIRTH)?.ok_or_else(|| self.corrupt("the log id is missing"))?;
-        self.witnessed = self.births()?;
-        let hard_state: HardState = self.message(KEY_HARD_STATE)?.unwrap_or_default();
-        self.recall(&hard_state, before)?;
-        let base = self.position(KEY_BASE)?.unwrap_or_default();
-        let snapshot = match self.position(KEY_SNAPSHOT)? {
+        self.log_id =
+            self.read_u64(KEY_LOG_ID)?.ok_or_else(|| self.corrupt("the log id is missing"))?;
+        self.witnessed = self.read_witnessed()?;
+        let hard_state: HardState = self.read_message(KEY_HARD_STATE)?.unwrap_or_default();
+        self.verify_marker(&hard_state, stored_marker)?;
+        let base = self.read_position(KEY_BASE)?.unwrap_or_default();
+        let snapshot = match self.read_position(KEY_SNAPSHOT)? {
             Some(at) => Some((at, snapshot_file::read(&self.dir, at)?)),
             None => None,
         };
@@ -118,37 +119,46 @@ impl EngineDisk {
             self.engine
                 .fetch_entries_to::<LogEntries>(GROUP, first, last + 1, None, &mut entries)
                 .map_err(|error| match error {
-                    raft_engine::Error::Io(error) => DiskError::of("reading the log", &error),
+                    raft_engine::Error::Io(error) => DiskError::from_io("reading the log", &error),
                     damage => self.corrupt(&damage.to_string()),
                 })?;
         }
-        let (birth, witnessed) = (self.birth, self.witnessed.clone());
-        Ok(LoadedLog { hard_state, base, entries, snapshot, birth, witnessed })
+        let (log_id, witnessed) = (self.log_id, self.witnessed.clone());
+        Ok(LoadedLog { hard_state, base, entries, snapshot, log_id, witnessed })
     }
 
     /// Checks that the log contains everything that the marker records, and resumes the write
     /// count.
-    fn recall(&mut self, hard: &HardState, before: Option<Confirmed>) -> Result<(), DiskError> {
-        let writes = self.number(KEY_WRITES)?;
-        self.note(hard);
-        let before = before.unwrap_or_default();
-        if !self.now.has(writes, &before) {
-            return Err(self.forgot());
+    fn verify_marker(
+        &mut self,
+        hard_state: &HardState,
+        stored_marker: Option<DurabilityMarker>,
+    ) -> Result<(), DiskError> {
+        let writes = self.read_u64(KEY_WRITES)?;
+        self.update_marker(hard_state);
+        let stored_marker = stored_marker.unwrap_or_default();
+        if !self.marker.covers(writes, &stored_marker) {
+            return Err(self.lost_data_error());
         }
-        self.now.writes = writes.unwrap_or_default().max(before.writes);
+        self.marker.writes = writes.unwrap_or_default().max(stored_marker.writes);
         Ok(())
     }
 
-    fn note(&mut self, hard: &HardState) {
-        let writes = self.now.writes;
-        self.now = Confirmed { writes, term: hard.term, vote: hard.vote, commit: hard.commit };
+    fn update_marker(&mut self, hard_state: &HardState) {
+        let writes = self.marker.writes;
+        self.marker = DurabilityMarker {
+            writes,
+            term: hard_state.term,
+            vote: hard_state.vote,
+            commit: hard_state.commit,
+        };
     }
 
-    fn forgot(&self) -> DiskError {
+    fn lost_data_error(&self) -> DiskError {
         self.corrupt("data that this node has acknowledged is missing")
     }
 
-    fn first_write(&mut self) -> Result<(), DiskError> {
+    fn initialize(&mut self) -> Result<(), DiskError> {
         let mut batch = LogBatch::default();
         self.put_constants(&mut batch)?;
         self.commit(&mut batch, true)
@@ -156,53 +166,53 @@ impl EngineDisk {
 
     fn put_constants(&self, batch: &mut LogBatch) -> Result<(), DiskError> {
         put(batch, KEY_FORMAT, FORMAT.to_be_bytes().to_vec())?;
-        put(batch, KEY_BIRTH, self.birth.to_be_bytes().to_vec())?;
-        put(batch, KEY_WITNESSED, births(&self.witnessed))
+        put(batch, KEY_LOG_ID, self.log_id.to_be_bytes().to_vec())?;
+        put(batch, KEY_WITNESSED, encode_witnessed(&self.witnessed))
     }
 
-    fn births(&self) -> Result<BTreeMap<NodeId, u64>, DiskError> {
+    fn read_witnessed(&self) -> Result<BTreeMap<NodeId, u64>, DiskError> {
         let bytes = self.engine.get(GROUP, KEY_WITNESSED).unwrap_or_default();
         let (pairs, rest) = bytes.as_chunks::<16>();
         if !rest.is_empty() {
             return Err(self.corrupt("the table of witnessed log ids has an invalid size"));
         }
         let pair = |bytes: &[u8; 16]| {
-            let (node, birth) = bytes.split_first_chunk::<8>()?;
-            let birth = u64::from_be_bytes(birth.try_into().ok()?);
-            Some((NodeId(u64::from_be_bytes(*node)), birth))
+            let (node, log_id) = bytes.split_first_chunk::<8>()?;
+            let log_id = u64::from_be_bytes(log_id.try_into().ok()?);
+            Some((NodeId(u64::from_be_bytes(*node)), log_id))
         };
         Ok(pairs.iter().filter_map(pair).collect())
     }
 
     fn commit(&mut self, batch: &mut LogBatch, sync: bool) -> Result<(), DiskError> {
-        self.now.writes += 1;
-        put(batch, KEY_WRITES, self.now.writes.to_be_bytes().to_vec())?;
+        self.marker.writes += 1;
+        put(batch, KEY_WRITES, self.marker.writes.to_be_bytes().to_vec())?;
         // raft-engine panics if an fsync fails. That must become a fatal error rather than a driver
         // restart, because it is then unknown what is durable.
         let written = catch_unwind(AssertUnwindSafe(|| self.engine.write(batch, sync)));
         let written = written.map_err(|_| DiskError::Io {
             what: "syncing the log".into(),
-            why: "raft-engine panicked; see stderr".into(),
+            reason: "raft-engine panicked; see stderr".into(),
         })?;
-        written.map_err(|error| failed("writing the log", error))?;
+        written.map_err(|error| engine_error("writing the log", error))?;
         if sync {
-            self.beside.write(&self.now);
+            self.marker_file.write(&self.marker);
         }
         Ok(())
     }
 
-    fn number(&self, key: &[u8]) -> Result<Option<u64>, DiskError> {
+    fn read_u64(&self, key: &[u8]) -> Result<Option<u64>, DiskError> {
         let Some(bytes) = self.engine.get(GROUP, key) else { return Ok(None) };
         let bytes =
             bytes.try_into().map_err(|_| self.corrupt("a stored integer has an invalid size"))?;
         Ok(Some(u64::from_be_bytes(bytes)))
     }
 
-    fn message<M: protobuf::Message>(&self, key: &[u8]) -> Result<Option<M>, DiskError> {
+    fn read_message<M: protobuf::Message>(&self, key: &[u8]) -> Result<Option<M>, DiskError> {
         self.engine.get_message(GROUP, key).map_err(|error| self.corrupt(&error.to_string()))
     }
 
-    fn position(&self, key: &[u8]) -> Result<Option<LogPosition>, DiskError> {
+    fn read_position(&self, key: &[u8]) -> Result<Option<LogPosition>, DiskError> {
         let Some(bytes) = self.engine.get(GROUP, key) else { return Ok(None) };
         let parts = bytes.split_first_chunk::<8>().and_then(|(index, rest)| {
             Some((u64::from_be_bytes(*index), u64::from_be_bytes(rest.try_into().ok()?)))
@@ -212,21 +222,21 @@ impl EngineDisk {
         Ok(Some(LogPosition { index, term }))
     }
 
-    fn corrupt(&self, why: &str) -> DiskError {
+    fn corrupt(&self, reason: &str) -> DiskError {
         let what = self.dir.join("log").display().to_string();
-        DiskError::Corrupt { what, why: why.to_owned() }
+        DiskError::Corrupt { what, reason: reason.to_owned() }
     }
 
     fn reset(&mut self, hard_state: &HardState, snapshot: LogPosition) -> Result<(), DiskError> {
         let mut batch = LogBatch::default();
         batch.add_command(GROUP, Command::Clean);
         self.put_constants(&mut batch)?;
-        put(&mut batch, KEY_HARD_STATE, bytes(hard_state)?)?;
-        self.note(hard_state);
+        put(&mut batch, KEY_HARD_STATE, encode_protobuf(hard_state)?)?;
+        self.update_marker(hard_state);
         put_position(&mut batch, KEY_BASE, snapshot)?;
         put_position(&mut batch, KEY_SNAPSHOT, snapshot)?;
         self.commit(&mut batch, true)?;
-        self.tidy(snapshot)
+        self.purge_old_files(snapshot)
     }
 
     fn compact(&mut self, snapshot: LogPosition, base: LogPosition) -> Result<(), DiskError> {
@@ -235,27 +245,27 @@ impl EngineDisk {
         put_position(&mut batch, KEY_BASE, base)?;
         put_position(&mut batch, KEY_SNAPSHOT, snapshot)?;
         self.commit(&mut batch, true)?;
-        self.tidy(snapshot)
+        self.purge_old_files(snapshot)
     }
 
-    fn tidy(&self, snapshot: LogPosition) -> Result<(), DiskError> {
+    fn purge_old_files(&self, snapshot: LogPosition) -> Result<(), DiskError> {
         snapshot_file::remove_others(&self.dir, Some(snapshot));
         let purged = self.engine.purge_expired_files();
-        purged.map(drop).map_err(|error| failed("deleting old log files", error))
+        purged.map(drop).map_err(|error| engine_error("deleting old log files", error))
     }
 }
 
 impl BlockingStore for EngineDisk {
-    fn carry_out(&mut self, write: &DiskWrite, sync: bool) -> Result<(), DiskError> {
+    fn perform_write(&mut self, write: &DiskWrite, sync: bool) -> Result<(), DiskError> {
         match write {
             DiskWrite::Append { hard_state, entries, .. } => {
                 let mut batch = LogBatch::default();
                 batch
                     .add_entries::<LogEntries>(GROUP, entries)
-                    .map_err(|error| failed("appending entries", error))?;
+                    .map_err(|error| engine_error("appending entries", error))?;
                 if let Some(hard_state) = hard_state {
-                    put(&mut batch, KEY_HARD_STATE, bytes(hard_state)?)?;
-                    self.note(hard_state);
+                    put(&mut batch, KEY_HARD_STATE, encode_protobuf(hard_state)?)?;
+                    self.update_marker(hard_state);
                 }
                 self.commit(&mut batch, sync)
             }
@@ -267,10 +277,10 @@ impl BlockingStore for EngineDisk {
                 snapshot_file::write(&self.dir, *snapshot, data)?;
                 self.compact(*snapshot, *base)
             }
-            DiskWrite::Witness(all) => {
-                self.witnessed.clone_from(all);
+            DiskWrite::Witness(log_ids) => {
+                self.witnessed.clone_from(log_ids);
                 let mut batch = LogBatch::default();
-                put(&mut batch, KEY_WITNESSED, births(all))?;
+                put(&mut batch, KEY_WITNESSED, encode_witnessed(log_ids))?;
                 self.commit(&mut batch, true)
             }
         }
@@ -278,45 +288,47 @@ impl BlockingStore for EngineDisk {
 }
 
 fn put(batch: &mut LogBatch, key: &[u8], value: Vec<u8>) -> Result<(), DiskError> {
-    batch.put(GROUP, key.to_vec(), value).map_err(|error| failed("storing a value", error))
+    batch.put(GROUP, key.to_vec(), value).map_err(|error| engine_error("storing a value", error))
 }
 
 fn put_position(batch: &mut LogBatch, key: &[u8], at: LogPosition) -> Result<(), DiskError> {
     put(batch, key, [at.index.to_be_bytes(), at.term.to_be_bytes()].concat())
 }
 
-fn births(all: &BTreeMap<NodeId, u64>) -> Vec<u8> {
-    all.iter()
-        .flat_map(|(node, birth)| [node.0.to_be_bytes(), birth.to_be_bytes()].concat())
+fn encode_witnessed(log_ids: &BTreeMap<NodeId, u64>) -> Vec<u8> {
+    log_ids
+        .iter()
+        .flat_map(|(node, log_id)| [node.0.to_be_bytes(), log_id.to_be_bytes()].concat())
         .collect()
 }
 
-fn bytes<M: protobuf::Message>(message: &M) -> Result<Vec<u8>, DiskError> {
-    message
-        .write_to_bytes()
-        .map_err(|error| DiskError::Io { what: "encoding a value".into(), why: error.to_string() })
+fn encode_protobuf<M: protobuf::Message>(message: &M) -> Result<Vec<u8>, DiskError> {
+    message.write_to_bytes().map_err(|error| DiskError::Io {
+        what: "encoding a value".into(),
+        reason: error.to_string(),
+    })
 }
 
-fn failed(what: &str, error: raft_engine::Error) -> DiskError {
+fn engine_error(what: &str, error: raft_engine::Error) -> DiskError {
     match error {
-        raft_engine::Error::Io(error) => DiskError::of(what, &error),
+        raft_engine::Error::Io(error) => DiskError::from_io(what, &error),
         // The engine returns this only if the disk is full, after it has tried a new file.
-        raft_engine::Error::TryAgain(why) => DiskError::Full { what: what.into(), why },
-        other => DiskError::Io { what: what.into(), why: other.to_string() },
+        raft_engine::Error::TryAgain(reason) => DiskError::Full { what: what.into(), reason },
+        other => DiskError::Io { what: what.into(), reason: other.to_string() },
     }
 }
 
-fn opening(path: &Path, error: raft_engine::Error) -> DiskError {
+fn open_error(path: &Path, error: raft_engine::Error) -> DiskError {
     match error {
-        raft_engine::Error::Corruption(why) => {
-            DiskError::Corrupt { what: path.display().to_string(), why }
+        raft_engine::Error::Corruption(reason) => {
+            DiskError::Corrupt { what: path.display().to_string(), reason }
         }
         // The engine tried to truncate a corrupt file other than the last one, which it has opened
         // read-only.
         raft_engine::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
-            DiskError::Corrupt { what: path.display().to_string(), why: error.to_string() }
+            DiskError::Corrupt { what: path.display().to_string(), reason: error.to_string() }
         }
-        other => failed(&format!("opening {}", path.display()), other),
+        other => engine_error(&format!("opening {}", path.display()), other),
     }
 }
 

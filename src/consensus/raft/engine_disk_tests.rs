@@ -20,22 +20,22 @@ fn hard(term: u64, commit: u64) -> HardState {
 
 fn open(dir: &Path) -> (EngineDisk, LoadedLog) {
     let (disk, loaded) = EngineDisk::open(dir).unwrap();
-    loaded.check().unwrap();
+    loaded.validate().unwrap();
     (disk, loaded)
 }
 
-fn refused(dir: &Path) -> DiskError {
+fn open_error_of(dir: &Path) -> DiskError {
     EngineDisk::open(dir).map(|_| ()).unwrap_err()
 }
 
 fn append(disk: &mut EngineDisk, hard_state: &HardState, entries: &[Entry]) {
     let (hard_state, entries) = (Some(hard_state.clone()), entries.to_vec());
-    disk.carry_out(&DiskWrite::Append { hard_state, entries, sync: true }, true).unwrap();
+    disk.perform_write(&DiskWrite::Append { hard_state, entries, sync: true }, true).unwrap();
 }
 
 fn compact(disk: &mut EngineDisk, snapshot: LogPosition, base: LogPosition) {
     let data = b"state".as_slice().into();
-    disk.carry_out(&DiskWrite::Compact { snapshot, data, base }, true).unwrap();
+    disk.perform_write(&DiskWrite::Compact { snapshot, data, base }, true).unwrap();
 }
 
 fn at(index: u64, term: u64) -> LogPosition {
@@ -59,7 +59,7 @@ fn a_new_log_is_empty_and_stays_so() {
 }
 
 #[test]
-fn entries_that_were_removed_and_are_there_again_are_removed_again() {
+fn compacted_entries_that_reappear_are_compacted_again() {
     for last in [8, 12] {
         let dir = tempfile::tempdir().unwrap();
         let (mut disk, _) = open(dir.path());
@@ -80,7 +80,7 @@ fn entries_that_were_removed_and_are_there_again_are_removed_again() {
 }
 
 #[test]
-fn entries_and_hard_state_survive_a_restart_and_a_conflict_cuts_off() {
+fn entries_hard_state_and_truncation_survive_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (mut disk, _) = open(dir.path());
     append(&mut disk, &hard(1, 2), &entries(1..=5, 1));
@@ -108,13 +108,13 @@ fn compaction_and_its_snapshot_survive_a_restart() {
 }
 
 #[test]
-fn a_received_snapshot_takes_the_place_of_the_whole_log() {
+fn a_received_snapshot_replaces_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let (mut disk, _) = open(dir.path());
     append(&mut disk, &hard(1, 2), &entries(1..=30, 1));
     let data = b"theirs".as_slice().into();
     let reset = DiskWrite::Reset { hard_state: hard(3, 20), snapshot: at(20, 3), data };
-    disk.carry_out(&reset, true).unwrap();
+    disk.perform_write(&reset, true).unwrap();
     append(&mut disk, &hard(3, 21), &entries(21..=22, 3));
     drop(disk);
     let (_, loaded) = open(dir.path());
@@ -142,7 +142,7 @@ fn a_torn_tail_costs_the_last_write_only() {
     let whole = written(dir.path());
     let last = DiskWrite::Append { hard_state: None, entries: entries(4..=4, 1), sync: true };
     // The write was never synced, so it was never acknowledged.
-    disk.carry_out(&last, false).unwrap();
+    disk.perform_write(&last, false).unwrap();
     drop(disk);
     let file = fs::OpenOptions::new().write(true).open(log_file(dir.path())).unwrap();
     file.set_len(whole + 9).unwrap();
@@ -154,7 +154,7 @@ fn a_torn_tail_costs_the_last_write_only() {
 }
 
 #[test]
-fn a_log_that_lost_what_was_confirmed_is_refused_at_every_start() {
+fn a_log_that_lost_acknowledged_data_is_rejected_at_every_start() {
     let damages: [fn(&mut Vec<u8>, usize); 4] = [
         |bytes, first| bytes[first + 20] ^= 1,
         |bytes, first| bytes.truncate(first + 20),
@@ -173,14 +173,14 @@ fn a_log_that_lost_what_was_confirmed_is_refused_at_every_start() {
         damage(&mut bytes, first);
         fs::write(log_file(dir.path()), bytes).unwrap();
         for _ in 0..2 {
-            let text = refused(dir.path()).to_string();
+            let text = open_error_of(dir.path()).to_string();
             assert!(text.contains("is corrupt") && text.contains("--replace"), "{text}");
         }
     }
 }
 
 #[test]
-fn the_log_of_a_release_that_noted_nothing_is_opened_as_before() {
+fn a_log_from_a_release_without_markers_can_be_opened() {
     let dir = tempfile::tempdir().unwrap();
     let (mut disk, _) = open(dir.path());
     append(&mut disk, &hard(3, 2), &entries(1..=3, 1));
@@ -210,7 +210,7 @@ fn written(dir: &Path) -> u64 {
 }
 
 #[test]
-fn a_corrupt_snapshot_is_refused_and_named() {
+fn a_corrupt_snapshot_is_rejected_with_its_path() {
     let dir = tempfile::tempdir().unwrap();
     let (mut disk, _) = open(dir.path());
     append(&mut disk, &hard(1, 3), &entries(1..=3, 1));
@@ -221,7 +221,7 @@ fn a_corrupt_snapshot_is_refused_and_named() {
     let mut bytes = fs::read(&file).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&file, bytes).unwrap();
-    let text = refused(dir.path()).to_string();
+    let text = open_error_of(dir.path()).to_string();
     assert!(text.contains("checksum does not match"), "{text}");
     assert!(text.contains(&file.display().to_string()) && text.contains("--replace"), "{text}");
 }
@@ -230,7 +230,7 @@ fn a_corrupt_snapshot_is_refused_and_named() {
 fn two_processes_do_not_share_a_log() {
     let dir = tempfile::tempdir().unwrap();
     let (_disk, _) = open(dir.path());
-    assert!(matches!(refused(dir.path()), DiskError::Io { .. }));
+    assert!(matches!(open_error_of(dir.path()), DiskError::Io { .. }));
 }
 
 /// The same data as in `tests/cluster/upgrade.rs`, where nodes show no token that has expired.
@@ -249,6 +249,6 @@ fn the_log_of_the_first_release_is_read_and_has_its_join_token_for_two_nodes() {
         }
     }
     let tokens = machine.members().join_tokens().iter();
-    let tokens: Vec<_> = tokens.map(|token| (token.hash.name(), token.uses)).collect();
+    let tokens: Vec<_> = tokens.map(|token| (token.hash.short_id(), token.uses)).collect();
     assert_eq!(tokens, [("79ef89583ae3".to_owned(), 2)]);
 }

@@ -10,7 +10,7 @@ pub enum FatalError {
     Disk(#[from] DiskError),
     /// A newer build wrote an entry or a snapshot.
     #[error("{0}: the cluster runs a newer version of faasm; upgrade this node")]
-    Entry(#[from] MalformedMessage),
+    UnsupportedFormat(#[from] MalformedMessage),
     /// raft-rs rejected its configuration.
     #[error("failed to initialize Raft: {0}")]
     Raft(String),
@@ -21,7 +21,7 @@ pub enum FatalError {
          not vote again. Restore the original directory (never an older copy), or remove the \
          node from the cluster"
     )]
-    Forgot {
+    LogTruncated {
         node: NodeId,
         /// The last index of the local log.
         last: u64,
@@ -37,7 +37,7 @@ pub enum FatalError {
          --data-dir DIR`, where ADDR is the HTTP address of a running node and TOKEN is the \
          output of `faasm nodes token`"
     )]
-    Lost {
+    LogReplaced {
         node: NodeId,
         /// The peer that recorded the earlier log id.
         by: NodeId,
@@ -49,5 +49,5 @@ pub enum FatalError {
     Removed(NodeId),
     /// The cluster rejected this node's session, for example because it knows a later incarnation.
     #[error("the cluster rejected this node: {0}")]
-    Refused(String),
+    Rejected(String),
 }

@@ -12,7 +12,7 @@ use crate::id::NodeId;
 
 /// A follower that lags by at most this many entries counts as caught up, because some entries are
 /// always in flight.
-const NEAR: u64 = 256;
+const MAX_CAUGHT_UP_LAG: u64 = 256;
 
 impl<D: RaftDisk> RaftNode<D> {
     /// On the leader, the members that have (nearly) all committed entries.
@@ -21,14 +21,14 @@ impl<D: RaftDisk> RaftNode<D> {
         // The probe state counts too: a follower that has installed a snapshot stays in it until
         // the next entry, which may take a long time. A follower that has acknowledged nothing is
         // never caught up, however short the log is.
-        let near = |progress: &Progress| {
+        let is_caught_up = |progress: &Progress| {
             progress.state != ProgressState::Snapshot
                 && progress.matched > 0
-                && progress.matched + NEAR >= commit
+                && progress.matched + MAX_CAUGHT_UP_LAG >= commit
         };
         let all = self.raw.raft.prs().iter();
         let mut nodes: Vec<NodeId> = all
-            .filter(|(id, progress)| **id == me || near(progress))
+            .filter(|(id, progress)| **id == me || is_caught_up(progress))
             .map(|(id, _)| NodeId(*id))
             .collect();
         nodes.sort_unstable();
@@ -36,7 +36,7 @@ impl<D: RaftDisk> RaftNode<D> {
     }
 
     /// Whether the log may contain a configuration change that has not been applied.
-    pub fn changes_voters(&self) -> bool {
+    pub fn has_pending_conf_change(&self) -> bool {
         self.raw.raft.has_pending_conf()
     }
 
@@ -60,22 +60,22 @@ impl<D: RaftDisk> RaftNode<D> {
     }
 
     /// Proposes to leave the joint configuration.
-    pub fn end_change(&mut self) -> bool {
+    pub fn leave_joint(&mut self) -> bool {
         self.raw.propose_conf_change(Vec::new(), ConfChangeV2::default()).is_ok()
     }
 
-    pub fn hands_over(&self) -> bool {
+    pub fn is_transferring_leadership(&self) -> bool {
         self.raw.raft.lead_transferee.is_some()
     }
 
     /// Transfers leadership to a voter and notifies the other members. Proposals are dropped during
     /// the transfer, for at most an election timeout.
-    pub fn hand_over(&mut self, to: NodeId) {
+    pub fn transfer_leadership(&mut self, to: NodeId) {
         self.raw.transfer_leader(to.0);
-        self.term_claims.hands_over(self.term(), to.0);
+        self.term_claims.record_transfer(self.term(), to.0);
         let others = self.raw.raft.prs().iter().map(|(id, _)| *id);
         let others = others.filter(|id| *id != self.raw.raft.id && *id != to.0);
-        let news = others.map(|other| RaftMessage {
+        let notices = others.map(|other| RaftMessage {
             msg_type: MessageType::MsgTransferLeader,
             from: self.raw.raft.id,
             to: other,
@@ -83,18 +83,18 @@ impl<D: RaftDisk> RaftNode<D> {
             index: to.0,
             ..RaftMessage::default()
         });
-        self.news = news.collect();
+        self.transfer_notices = notices.collect();
     }
 
     /// Returns whether `message` is a leadership transfer notice. If it comes from the current
     /// leader, the successor is recorded, so that its higher term is accepted without waiting for
     /// an election timeout.
-    pub(in crate::consensus) fn takes_news(&mut self, message: &RaftMessage) -> bool {
-        let news = message.get_msg_type() == MessageType::MsgTransferLeader;
+    pub(in crate::consensus) fn consume_transfer_notice(&mut self, message: &RaftMessage) -> bool {
+        let is_notice = message.get_msg_type() == MessageType::MsgTransferLeader;
         let raft = &self.raw.raft;
-        if news && message.from == raft.leader_id && message.term == raft.term {
-            self.term_claims.hands_over(message.term, message.index);
+        if is_notice && message.from == raft.leader_id && message.term == raft.term {
+            self.term_claims.record_transfer(message.term, message.index);
         }
-        news
+        is_notice
     }
 }

@@ -24,7 +24,7 @@ impl GroupConfig {
     }
 
     /// The initial configuration according to a configuration file.
-    pub fn of(cluster: &ClusterConfig) -> Self {
+    pub fn from_cluster(cluster: &ClusterConfig) -> Self {
         let voters = cluster.voters();
         let nodes = cluster.nodes.iter().map(|node| NodeId(node.id));
         let learners = nodes.filter(|node| !voters.contains(node)).collect();
@@ -46,17 +46,17 @@ impl GroupConfig {
     }
 
     /// Whether a voter change is in progress (joint consensus).
-    pub fn joint(&self) -> bool {
+    pub fn is_joint(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
     /// Whether `node` is an incoming or outgoing voter.
-    pub fn votes(&self, node: NodeId) -> bool {
+    pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.outgoing.contains(&node)
     }
 
     pub fn contains(&self, node: NodeId) -> bool {
-        self.votes(node) || self.learners.contains(&node) || self.learners_next.contains(&node)
+        self.is_voter(node) || self.learners.contains(&node) || self.learners_next.contains(&node)
     }
 
     /// All voters and learners, sorted by id.
@@ -75,9 +75,10 @@ impl GroupConfig {
 
     /// Whether the nodes that satisfy `has` are a majority of the voters and, in a joint
     /// configuration, of the outgoing voters.
-    pub fn quorum(&self, has: impl Fn(NodeId) -> bool) -> bool {
-        let most = |of: &[NodeId]| 2 * of.iter().filter(|node| has(**node)).count() > of.len();
-        most(&self.voters) && (!self.joint() || most(&self.outgoing))
+    pub fn has_quorum(&self, has: impl Fn(NodeId) -> bool) -> bool {
+        let is_majority =
+            |voters: &[NodeId]| 2 * voters.iter().filter(|node| has(**node)).count() > voters.len();
+        is_majority(&self.voters) && (!self.is_joint() || is_majority(&self.outgoing))
     }
 }
 
@@ -126,21 +127,21 @@ mod tests {
     }
 
     #[test]
-    fn it_survives_the_way_through_raft() {
+    fn conversion_to_conf_state_round_trips() {
         let mut conf = GroupConfig::new(nodes(&[1, 2, 4]), nodes(&[5]));
         conf.outgoing = nodes(&[1, 2, 3]);
         conf.learners_next = nodes(&[3]);
         conf.auto_leave = true;
         assert_eq!(GroupConfig::from(&ConfState::from(&conf)), conf);
         assert_eq!(conf.all().collect::<Vec<_>>(), nodes(&[1, 2, 3, 4, 5]));
-        assert!(conf.joint() && conf.votes(NodeId(3)) && !conf.votes(NodeId(5)));
+        assert!(conf.is_joint() && conf.is_voter(NodeId(3)) && !conf.is_voter(NodeId(5)));
     }
 
     #[test]
-    fn while_it_changes_majorities_of_both_are_needed() {
+    fn a_joint_configuration_needs_both_majorities() {
         let mut conf = GroupConfig::new(nodes(&[3, 4, 5]), vec![]);
         conf.outgoing = nodes(&[1, 2, 3]);
-        let quorum = |ids: &[u64]| conf.quorum(|node| ids.contains(&node.0));
+        let quorum = |ids: &[u64]| conf.has_quorum(|node| ids.contains(&node.0));
         assert!(quorum(&[2, 3, 4]) && !quorum(&[3, 4, 5]) && !quorum(&[1, 2, 3]));
     }
 }

@@ -41,14 +41,14 @@ pub enum DiskWrite {
 }
 
 impl DiskWrite {
-    pub fn syncs(&self) -> bool {
+    pub fn needs_sync(&self) -> bool {
         !matches!(self, Self::Append { sync: false, .. })
     }
 
     /// The approximate size in bytes.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Append { entries, .. } => entries.iter().map(size).sum(),
+            Self::Append { entries, .. } => entries.iter().map(entry_size).sum(),
             Self::Reset { data, .. } | Self::Compact { data, .. } => data.len(),
             Self::Witness(_) => 0,
         }
@@ -60,43 +60,43 @@ impl DiskWrite {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
     /// `what` describes the failed operation, as in "writing the log".
-    #[error("Raft log I/O error while {what}: {why}")]
-    Io { what: String, why: String },
+    #[error("Raft log I/O error while {what}: {reason}")]
+    Io { what: String, reason: String },
     /// The disk is out of space. The existing data is intact.
     #[error(
-        "the disk is full ({what}: {why}); free some space and restart this node; no data was \
+        "the disk is full ({what}: {reason}); free some space and restart this node; no data was \
          lost"
     )]
-    Full { what: String, why: String },
+    Full { what: String, reason: String },
     /// `what` names the corrupt file.
     #[error(
-        "{what} is corrupt ({why}); neither this node's data nor an older backup of it can be \
+        "{what} is corrupt ({reason}); neither this node's data nor an older backup of it can be \
          used. Replace the node with a new one that has an empty data directory: `faasm node \
          --join ADDR --token TOKEN --replace N`"
     )]
-    Corrupt { what: String, why: String },
+    Corrupt { what: String, reason: String },
 }
 
 impl DiskError {
     /// Classifies an I/O error of the operation `what`.
-    pub fn of(what: impl Into<String>, error: &std::io::Error) -> Self {
-        let (what, why) = (what.into(), error.to_string());
+    pub fn from_io(what: impl Into<String>, error: &std::io::Error) -> Self {
+        let (what, reason) = (what.into(), error.to_string());
         match error.kind() {
-            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::Full { what, why },
-            _ => Self::Io { what, why },
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Self::Full { what, reason },
+            _ => Self::Io { what, reason },
         }
     }
 }
 
 /// Durable storage for the log. Writes are performed asynchronously and in order.
 pub trait RaftDisk {
-    /// Queues a write. If the write [needs a sync](DiskWrite::syncs), `sequence` must be greater
+    /// Queues a write. If the write [needs a sync](DiskWrite::needs_sync), `sequence` must be greater
     /// than that of every earlier write that does.
-    fn submit(&mut self, mark: u64, write: DiskWrite) -> Result<(), DiskError>;
+    fn submit(&mut self, sequence: u64, write: DiskWrite) -> Result<(), DiskError>;
     /// The sequence number up to which all writes are durable.
     fn durable(&mut self) -> Result<u64, DiskError>;
     /// Blocks until all writes that need a sync are durable.
-    fn settle(&mut self) -> Result<(), DiskError>;
+    fn flush(&mut self) -> Result<(), DiskError>;
 }
 
 /// The contents of the disk at startup.
@@ -109,7 +109,7 @@ pub struct LoadedLog {
     pub entries: Vec<Entry>,
     pub snapshot: Option<(LogPosition, Vec<u8>)>,
     /// A random id, generated when the log was created.
-    pub birth: u64,
+    pub log_id: u64,
     /// The log ids of other nodes that this node has witnessed.
     pub witnessed: BTreeMap<NodeId, u64>,
 }
@@ -125,8 +125,8 @@ impl LoadedLog {
 
     /// Checks that the hard state, the entries and the snapshot are consistent. raft-rs would panic
     /// on some inconsistencies.
-    pub fn check(&self) -> Result<(), DiskError> {
-        let corrupt = |why: String| DiskError::Corrupt { what: "the Raft log".into(), why };
+    pub fn validate(&self) -> Result<(), DiskError> {
+        let corrupt = |reason: String| DiskError::Corrupt { what: "the Raft log".into(), reason };
         let mut last = self.base;
         for entry in &self.entries {
             if entry.index != last.index + 1 || entry.term < last.term {
@@ -159,8 +159,8 @@ pub struct MemLog {
     base: LogPosition,
     entries: VecDeque<Entry>,
     bytes: usize,
-    offered: RefCell<Option<Snapshot>>,
-    wanted: Cell<bool>,
+    offered_snapshot: RefCell<Option<Snapshot>>,
+    snapshot_requested: Cell<bool>,
 }
 
 impl MemLog {
@@ -169,10 +169,10 @@ impl MemLog {
             hard_state: loaded.hard_state.clone(),
             conf,
             base: loaded.base,
-            bytes: loaded.entries.iter().map(size).sum(),
+            bytes: loaded.entries.iter().map(entry_size).sum(),
             entries: loaded.entries.iter().cloned().collect(),
-            offered: RefCell::new(None),
-            wanted: Cell::new(false),
+            offered_snapshot: RefCell::new(None),
+            snapshot_requested: Cell::new(false),
         }
     }
 
@@ -203,12 +203,12 @@ impl MemLog {
         let Some(first) = entries.first() else { return };
         while self.last() >= first.index {
             match self.entries.pop_back() {
-                Some(entry) => self.bytes -= size(&entry),
+                Some(entry) => self.bytes -= entry_size(&entry),
                 None => break,
             }
         }
         debug_assert_eq!(first.index - 1, self.last(), "appended entries must continue the log");
-        self.bytes += entries.iter().map(size).sum::<usize>();
+        self.bytes += entries.iter().map(entry_size).sum::<usize>();
         self.entries.extend(entries.iter().cloned());
     }
 
@@ -218,7 +218,7 @@ impl MemLog {
         self.entries.clear();
         self.bytes = 0;
         self.conf = conf;
-        self.offered.replace(None);
+        self.offered_snapshot.replace(None);
     }
 
     /// Discards the entries up to and including `base`.
@@ -226,7 +226,7 @@ impl MemLog {
         while self.base.index < base.index {
             match self.entries.pop_front() {
                 Some(entry) => {
-                    self.bytes -= size(&entry);
+                    self.bytes -= entry_size(&entry);
                     self.base = LogPosition { index: entry.index, term: entry.term };
                 }
                 None => break,
@@ -240,14 +240,14 @@ impl MemLog {
 
     /// Returns whether raft-rs has requested a snapshot that was unavailable, and clears the
     /// request.
-    pub fn take_wanted(&self) -> bool {
-        self.wanted.take()
+    pub fn take_snapshot_request(&self) -> bool {
+        self.snapshot_requested.take()
     }
 
     /// Provides a snapshot for the next request from raft-rs. It is used only once, because it is
     /// large and the next follower should get a newer one.
-    pub fn offer(&self, snapshot: Snapshot) {
-        self.offered.replace(Some(snapshot));
+    pub fn offer_snapshot(&self, snapshot: Snapshot) {
+        self.offered_snapshot.replace(Some(snapshot));
     }
 }
 
@@ -301,7 +301,7 @@ impl Storage for MemLog {
     }
 
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
-        match self.offered.take() {
+        match self.offered_snapshot.take() {
             // An older snapshot is useless, because the entries after it have been compacted.
             Some(snapshot)
                 if snapshot.get_metadata().index >= request_index.max(self.base.index) =>
@@ -309,14 +309,14 @@ impl Storage for MemLog {
                 Ok(snapshot)
             }
             _ => {
-                self.wanted.set(true);
+                self.snapshot_requested.set(true);
                 Err(StorageError::SnapshotTemporarilyUnavailable.into())
             }
         }
     }
 }
 
-fn size(entry: &Entry) -> usize {
+fn entry_size(entry: &Entry) -> usize {
     entry.data.len() + std::mem::size_of::<Entry>()
 }
 

@@ -12,20 +12,20 @@ use raft::{Raft, StateRole};
 use super::fatal_error::FatalError;
 use super::group_config::GroupConfig;
 use super::log::MemLog;
-use crate::consensus::image;
 use crate::consensus::machine::StateMachine;
+use crate::consensus::snapshot;
 use crate::id::NodeId;
 use crate::wire::MalformedMessage;
 
 /// A message's term may exceed this value or the local term, whichever is greater, by at most
-/// [`TERM_STEP`]. Real elections never get that far, and a term near `u64::MAX` would overflow at
+/// [`MAX_TERM_JUMP`]. Real elections never get that far, and a term near `u64::MAX` would overflow at
 /// every start.
-const PLAUSIBLE_TERM: u64 = 1 << 62;
-/// See [`PLAUSIBLE_TERM`].
-const TERM_STEP: u64 = 1 << 32;
+const MAX_PLAUSIBLE_TERM: u64 = 1 << 62;
+/// See [`MAX_PLAUSIBLE_TERM`].
+const MAX_TERM_JUMP: u64 = 1 << 32;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MessageRefusal {
+pub enum RaftMessageRejection {
     /// Ignore the message, as if it had been lost.
     Drop(String),
     /// The message proves that this member cannot continue.
@@ -34,7 +34,7 @@ pub enum MessageRefusal {
 
 /// Decodes a Raft message from `from` and performs the checks that need no Raft state.
 pub fn parse(from: NodeId, me: NodeId, bytes: &[u8]) -> Result<RaftMessage, MalformedMessage> {
-    let malformed = |why: String| MalformedMessage { what: "Raft message", why };
+    let malformed = |reason: String| MalformedMessage { what: "Raft message", reason };
     let mut message = RaftMessage::default();
     message.merge_from_bytes(bytes).map_err(|error| malformed(error.to_string()))?;
     if message.to != me.0 {
@@ -43,29 +43,29 @@ pub fn parse(from: NodeId, me: NodeId, bytes: &[u8]) -> Result<RaftMessage, Malf
     if message.from != from.0 {
         return Err(malformed(format!("sent by {from}, but claims to be from n{}", message.from)));
     }
-    if !is_taken(message.get_msg_type()) {
+    if !is_peer_message(message.get_msg_type()) {
         return Err(malformed(format!(
             "message type {:?} is not allowed from a peer",
             message.get_msg_type()
         )));
     }
-    let is_question = message.get_msg_type() == MessageType::MsgReadIndex;
-    if (message.term == 0) != is_question {
+    let is_read_request = message.get_msg_type() == MessageType::MsgReadIndex;
+    if (message.term == 0) != is_read_request {
         let kind = message.get_msg_type();
         return Err(malformed(format!("invalid term {} for {kind:?}", message.term)));
     }
     if message.priority != 0 || message.deprecated_priority != 0 {
         return Err(malformed("election priority is not supported".to_owned()));
     }
-    let reads =
+    let is_read =
         matches!(message.get_msg_type(), MessageType::MsgReadIndex | MessageType::MsgReadIndexResp);
-    if reads && message.entries.len() != 1 {
+    if is_read && message.entries.len() != 1 {
         return Err(malformed(format!("expected 1 read context, found {}", message.entries.len())));
     }
     Ok(message)
 }
 
-fn is_taken(kind: MessageType) -> bool {
+fn is_peer_message(kind: MessageType) -> bool {
     use MessageType as T;
     matches!(
         kind,
@@ -86,16 +86,22 @@ fn is_taken(kind: MessageType) -> bool {
 }
 
 /// Checks a message against the current Raft state before raft-rs handles it.
-pub fn admit(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRefusal> {
+pub fn admit(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), RaftMessageRejection> {
     if message.term < raft.term && message.term != 0 {
         return Ok(());
     }
-    check(message.term <= raft.term.max(PLAUSIBLE_TERM).saturating_add(TERM_STEP), || {
-        format!("term {} is implausibly far ahead of the local term {}", message.term, raft.term)
-    })?;
-    if leads(message.get_msg_type()) && message.term == raft.term {
+    ensure(
+        message.term <= raft.term.max(MAX_PLAUSIBLE_TERM).saturating_add(MAX_TERM_JUMP),
+        || {
+            format!(
+                "term {} is implausibly far ahead of the local term {}",
+                message.term, raft.term
+            )
+        },
+    )?;
+    if is_leader_message(message.get_msg_type()) && message.term == raft.term {
         let known = raft.leader_id;
-        check(known == raft::INVALID_ID || known == message.from, || {
+        ensure(known == raft::INVALID_ID || known == message.from, || {
             format!("n{} is already the leader of term {}", known, raft.term)
         })?;
     }
@@ -103,18 +109,18 @@ pub fn admit(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRe
         // raft-rs would forward the request under the requester's id, which the leader would
         // reject. The requester retries anyway.
         MessageType::MsgReadIndex => {
-            check(raft.state == StateRole::Leader, || "this node is not the leader".to_owned())
+            ensure(raft.state == StateRole::Leader, || "this node is not the leader".to_owned())
         }
-        MessageType::MsgHeartbeat => heartbeat(raft, message),
-        MessageType::MsgAppend => append(raft, message),
+        MessageType::MsgHeartbeat => check_heartbeat(raft, message),
+        MessageType::MsgAppend => check_append(raft, message),
         MessageType::MsgAppendResponse if !message.reject => {
             let last = raft.raft_log.last_index();
-            check(message.index <= last, || {
+            ensure(message.index <= last, || {
                 format!("acknowledged index {} is beyond the last log index {last}", message.index)
             })
         }
-        MessageType::MsgSnapshot => snapshot(message),
-        MessageType::MsgTimeoutNow => check(message.from == raft.leader_id, || {
+        MessageType::MsgSnapshot => check_snapshot(message),
+        MessageType::MsgTimeoutNow => ensure(message.from == raft.leader_id, || {
             format!("leadership transfer from n{}, which is not the leader", message.from)
         }),
         _ => Ok(()),
@@ -122,50 +128,54 @@ pub fn admit(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRe
 }
 
 /// Whether only the leader of a term sends this message type.
-fn leads(kind: MessageType) -> bool {
+fn is_leader_message(kind: MessageType) -> bool {
     use MessageType as T;
     matches!(kind, T::MsgAppend | T::MsgHeartbeat | T::MsgSnapshot)
 }
 
 /// The commit index in a heartbeat never exceeds what the follower has acknowledged, so a greater
 /// one proves that the follower has lost entries.
-fn heartbeat(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRefusal> {
+fn check_heartbeat(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), RaftMessageRejection> {
     let last = raft.raft_log.last_index();
     if message.commit <= last {
         return Ok(());
     }
     let node = NodeId(raft.id);
-    Err(MessageRefusal::Fatal(FatalError::Forgot { node, last, confirmed: message.commit }))
+    Err(RaftMessageRejection::Fatal(FatalError::LogTruncated {
+        node,
+        last,
+        confirmed: message.commit,
+    }))
 }
 
-fn append(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), MessageRefusal> {
+fn check_append(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), RaftMessageRejection> {
     let mut index = message.index;
     let mut term = message.log_term;
     // raft-rs reports term 0 for an index beyond the log, so it would treat such a position as a
     // match.
-    check((index == 0) == (term == 0), || {
+    ensure((index == 0) == (term == 0), || {
         format!("invalid previous entry (index {index}, term {term})")
     })?;
     for entry in message.get_entries() {
-        check(is_known(entry), || {
+        ensure(is_supported_entry(entry), || {
             format!("entry {} has an unsupported type or is malformed", entry.index)
         })?;
         let follows = Some(entry.index) == index.checked_add(1) && entry.term >= term.max(1);
-        check(follows && entry.term <= message.term, || {
+        ensure(follows && entry.term <= message.term, || {
             format!("entry ({}, {}) cannot follow ({index}, {term})", entry.index, entry.term)
         })?;
         (index, term) = (entry.index, entry.term);
     }
     let committed = raft.raft_log.committed;
     let first = raft.store().base().index + 1;
-    let clash = message.get_entries().iter().find(|entry| {
+    let conflict = message.get_entries().iter().find(|entry| {
         (first..=committed).contains(&entry.index)
             && raft.raft_log.term(entry.index).is_ok_and(|term| term != entry.term)
     });
-    check(clash.is_none(), || "append conflicts with a committed entry".to_owned())
+    ensure(conflict.is_none(), || "append conflicts with a committed entry".to_owned())
 }
 
-fn is_known(entry: &Entry) -> bool {
+fn is_supported_entry(entry: &Entry) -> bool {
     match entry.get_entry_type() {
         EntryType::EntryNormal => true,
         EntryType::EntryConfChangeV2 => {
@@ -175,29 +185,32 @@ fn is_known(entry: &Entry) -> bool {
     }
 }
 
-fn snapshot(message: &RaftMessage) -> Result<(), MessageRefusal> {
+fn check_snapshot(message: &RaftMessage) -> Result<(), RaftMessageRejection> {
     let data = &message.get_snapshot().data;
-    let machine = StateMachine::restore(data).map_err(|error| match image::is_newer(data) {
-        true => MessageRefusal::Fatal(FatalError::Entry(error)),
-        false => MessageRefusal::Drop(error.to_string()),
-    })?;
+    let machine =
+        StateMachine::restore(data).map_err(|error| match snapshot::is_newer_format(data) {
+            true => RaftMessageRejection::Fatal(FatalError::UnsupportedFormat(error)),
+            false => RaftMessageRejection::Drop(error.to_string()),
+        })?;
     let meta = message.get_snapshot().get_metadata();
     let (index, term) = (meta.index, meta.term);
-    check(machine.applied() == index, || {
+    ensure(machine.applied() == index, || {
         format!("snapshot for index {index} contains the state at index {}", machine.applied())
     })?;
-    check(index > 0 && (1..=message.term).contains(&term), || {
+    ensure(index > 0 && (1..=message.term).contains(&term), || {
         format!("invalid snapshot position ({index}, {term}) in term {}", message.term)
     })?;
-    check(is_group(meta.get_conf_state()), || "snapshot has an invalid configuration".to_owned())?;
-    check(GroupConfig::from(meta.get_conf_state()) == *machine.conf(), || {
+    ensure(is_valid_config(meta.get_conf_state()), || {
+        "snapshot has an invalid configuration".to_owned()
+    })?;
+    ensure(GroupConfig::from(meta.get_conf_state()) == *machine.conf(), || {
         format!("configuration in the metadata of snapshot {index} does not match its contents")
     })
 }
 
 /// Whether `conf` has voters and gives each member one role, or a valid pair of roles in a joint
 /// configuration.
-fn is_group(conf: &ConfState) -> bool {
+fn is_valid_config(conf: &ConfState) -> bool {
     let set = |ids: &[u64]| -> Option<BTreeSet<u64>> {
         let set: BTreeSet<u64> = ids.iter().copied().filter(|id| *id != 0).collect();
         (set.len() == ids.len()).then_some(set)
@@ -218,8 +231,8 @@ fn is_group(conf: &ConfState) -> bool {
         && (!conf.auto_leave || !outgoing.is_empty())
 }
 
-fn check(holds: bool, why: impl FnOnce() -> String) -> Result<(), MessageRefusal> {
-    if holds { Ok(()) } else { Err(MessageRefusal::Drop(why())) }
+fn ensure(condition: bool, reason: impl FnOnce() -> String) -> Result<(), RaftMessageRejection> {
+    if condition { Ok(()) } else { Err(RaftMessageRejection::Drop(reason())) }
 }
 
 #[cfg(test)]

@@ -44,46 +44,46 @@ fn append(index: u64, log_term: u64, entries: Vec<Entry>) -> RaftMessage {
 }
 
 #[test]
-fn a_peer_speaks_in_its_own_name_to_this_node_and_sends_no_local_messages() {
+fn forged_misaddressed_and_local_messages_are_rejected() {
     let good = message(MessageType::MsgHeartbeat);
     assert_eq!(parsed(&good), Ok(good.clone()));
     let mut foreign = good.clone();
     foreign.from = 3;
-    assert!(parsed(&foreign).unwrap_err().why.contains("claims to be from n3"));
+    assert!(parsed(&foreign).unwrap_err().reason.contains("claims to be from n3"));
     let mut stray = good;
     stray.to = 3;
-    assert!(parsed(&stray).unwrap_err().why.contains("addressed to n3"));
+    assert!(parsed(&stray).unwrap_err().reason.contains("addressed to n3"));
     for kind in [MessageType::MsgHup, MessageType::MsgPropose, MessageType::MsgBeat] {
         assert!(parsed(&message(kind)).is_err(), "{kind:?} was taken");
     }
     assert!(parsed(&message(MessageType::MsgReadIndex)).is_err(), "raft-rs would panic on it");
     let mut without_term = message(MessageType::MsgAppend);
     without_term.term = 0;
-    assert!(parsed(&without_term).unwrap_err().why.contains("term 0"));
-    let mut question = message(MessageType::MsgReadIndex);
-    question.entries.push(Entry::default());
-    assert!(parsed(&question).unwrap_err().why.contains("term 2"), "raft-rs would panic on it");
+    assert!(parsed(&without_term).unwrap_err().reason.contains("term 0"));
+    let mut request = message(MessageType::MsgReadIndex);
+    request.entries.push(Entry::default());
+    assert!(parsed(&request).unwrap_err().reason.contains("term 2"), "raft-rs would panic on it");
     let mut preferred = message(MessageType::MsgRequestPreVote);
     preferred.priority = -1;
-    assert!(parsed(&preferred).unwrap_err().why.contains("priority"), "so would it on this");
+    assert!(parsed(&preferred).unwrap_err().reason.contains("priority"), "so would it on this");
     assert!(parse(NodeId(2), ME, b"\xff").is_err());
 }
 
 #[test]
-fn a_heartbeat_that_tells_of_a_lost_log_is_fatal() {
+fn a_heartbeat_that_reveals_log_loss_is_fatal() {
     let node = follower();
     let mut heartbeat = message(MessageType::MsgHeartbeat);
     heartbeat.commit = 3;
     assert_eq!(admit(&node.raft, &heartbeat), Ok(()));
     heartbeat.commit = 4;
-    let forgot = FatalError::Forgot { node: ME, last: 3, confirmed: 4 };
-    assert_eq!(admit(&node.raft, &heartbeat), Err(MessageRefusal::Fatal(forgot)));
+    let forgot = FatalError::LogTruncated { node: ME, last: 3, confirmed: 4 };
+    assert_eq!(admit(&node.raft, &heartbeat), Err(RaftMessageRejection::Fatal(forgot)));
     heartbeat.term = 1;
     assert_eq!(admit(&node.raft, &heartbeat), Ok(()), "raft-rs ignores an older term");
 }
 
 #[test]
-fn appends_must_be_contiguous_plain_and_leave_the_committed_alone() {
+fn invalid_appends_are_dropped() {
     let node = follower();
     assert_eq!(admit(&node.raft, &append(2, 1, vec![entry(3, 2), entry(4, 2)])), Ok(()));
     let mut change = entry(4, 2);
@@ -99,8 +99,11 @@ fn appends_must_be_contiguous_plain_and_leave_the_committed_alone() {
         append(0, 1, vec![entry(1, 1)]),
     ];
     for message in bad {
-        let refused = admit(&node.raft, &message);
-        assert!(matches!(refused, Err(MessageRefusal::Drop(_))), "{message:?}: {refused:?}");
+        let rejected = admit(&node.raft, &message);
+        assert!(
+            matches!(rejected, Err(RaftMessageRejection::Drop(_))),
+            "{message:?}: {rejected:?}"
+        );
     }
 }
 
@@ -109,16 +112,16 @@ fn nobody_acknowledges_what_was_never_sent() {
     let node = follower();
     let mut response = message(MessageType::MsgAppendResponse);
     response.index = 4;
-    assert!(matches!(admit(&node.raft, &response), Err(MessageRefusal::Drop(_))));
+    assert!(matches!(admit(&node.raft, &response), Err(RaftMessageRejection::Drop(_))));
     response.index = 3;
     assert_eq!(admit(&node.raft, &response), Ok(()));
 }
 
 #[test]
-fn a_snapshot_must_hold_what_it_says() {
+fn a_snapshot_must_match_its_metadata() {
     let node = follower();
     let machine =
-        StateMachine::begin(9, GroupConfig::new([1, 2, 3].map(NodeId).to_vec(), Vec::new()));
+        StateMachine::bootstrap(9, GroupConfig::new([1, 2, 3].map(NodeId).to_vec(), Vec::new()));
     let mut offer = message(MessageType::MsgSnapshot);
     offer.mut_snapshot().data = machine.snapshot().into();
     offer.mut_snapshot().mut_metadata().index = 9;
@@ -128,15 +131,21 @@ fn a_snapshot_must_hold_what_it_says() {
     for term in [0, 3] {
         let mut other = offer.clone();
         other.mut_snapshot().mut_metadata().term = term;
-        assert!(matches!(admit(&node.raft, &other), Err(MessageRefusal::Drop(_))), "term {term}");
+        assert!(
+            matches!(admit(&node.raft, &other), Err(RaftMessageRejection::Drop(_))),
+            "term {term}"
+        );
     }
     let mut damaged = offer.clone();
     damaged.mut_snapshot().data = vec![1, 9].into();
-    assert!(matches!(admit(&node.raft, &damaged), Err(MessageRefusal::Drop(_))));
+    assert!(matches!(admit(&node.raft, &damaged), Err(RaftMessageRejection::Drop(_))));
     offer.mut_snapshot().mut_metadata().index = 10;
-    assert!(matches!(admit(&node.raft, &offer), Err(MessageRefusal::Drop(_))));
+    assert!(matches!(admit(&node.raft, &offer), Err(RaftMessageRejection::Drop(_))));
     offer.mut_snapshot().data = vec![9, 9].into();
-    assert!(matches!(admit(&node.raft, &offer), Err(MessageRefusal::Fatal(FatalError::Entry(_)))));
+    assert!(matches!(
+        admit(&node.raft, &offer),
+        Err(RaftMessageRejection::Fatal(FatalError::UnsupportedFormat(_)))
+    ));
 }
 
 #[test]
@@ -147,7 +156,7 @@ fn a_group_has_voters_and_nobody_twice() {
         conf.set_learners(learners.to_vec());
         conf.set_voters_outgoing(outgoing.to_vec());
         conf.set_learners_next(next.to_vec());
-        is_group(&conf)
+        is_valid_config(&conf)
     };
     assert!(group(&[1, 2, 3], &[4], &[], &[]));
     assert!(group(&[1, 2], &[4], &[1, 2, 3], &[3]), "while it changes");
@@ -159,16 +168,16 @@ fn a_group_has_voters_and_nobody_twice() {
 }
 
 #[test]
-fn a_term_has_one_leader_and_no_term_is_beyond_all_others() {
+fn a_second_leader_and_an_implausible_term_are_rejected() {
     let mut node = follower();
     let heartbeat = message(MessageType::MsgHeartbeat);
     node.raft.leader_id = 3;
-    assert!(matches!(admit(&node.raft, &heartbeat), Err(MessageRefusal::Drop(_))));
+    assert!(matches!(admit(&node.raft, &heartbeat), Err(RaftMessageRejection::Drop(_))));
     node.raft.leader_id = 2;
     assert_eq!(admit(&node.raft, &heartbeat), Ok(()));
     let mut vote = message(MessageType::MsgRequestVote);
     vote.term = u64::MAX;
-    assert!(matches!(admit(&node.raft, &vote), Err(MessageRefusal::Drop(_))));
+    assert!(matches!(admit(&node.raft, &vote), Err(RaftMessageRejection::Drop(_))));
     vote.term = 1 << 60;
     assert_eq!(admit(&node.raft, &vote), Ok(()));
 }
@@ -176,12 +185,12 @@ fn a_term_has_one_leader_and_no_term_is_beyond_all_others() {
 /// raft-rs would forward the request under the requester's id, and the leader would reject it as
 /// forged.
 #[test]
-fn a_follower_does_not_pass_questions_on() {
+fn a_follower_does_not_forward_read_index_requests() {
     let mut node = follower();
     node.raft.leader_id = 3;
-    let mut question = message(MessageType::MsgReadIndex);
-    question.term = 0;
-    question.entries.push(Entry::default());
-    let question = parsed(&question).unwrap();
-    assert!(matches!(admit(&node.raft, &question), Err(MessageRefusal::Drop(_))));
+    let mut request = message(MessageType::MsgReadIndex);
+    request.term = 0;
+    request.entries.push(Entry::default());
+    let request = parsed(&request).unwrap();
+    assert!(matches!(admit(&node.raft, &request), Err(RaftMessageRejection::Drop(_))));
 }

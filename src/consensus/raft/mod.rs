@@ -24,17 +24,18 @@
 //! | `proposals`, `proposal_results`, `dedup` | retransmission and deduplication of proposals |
 //! | `reads` | linearizable reads |
 //! | `group_config`, `group_changes` | the voter configuration and leadership transfer |
-//! | `founding`, `starting_stopping` | bootstrap and graceful shutdown |
+//! | `bootstrap`, `lifecycle` | bootstrap and graceful shutdown |
 //! | `transport`, `frames` | message delivery and fragmentation |
 
+pub(super) mod bootstrap;
 pub(super) mod dedup;
 pub(super) mod disk_thread;
 pub(super) mod engine_disk;
 pub(super) mod fatal_error;
-pub(super) mod founding;
 pub(super) mod frames;
 pub(super) mod group_changes;
 pub(super) mod group_config;
+pub(super) mod lifecycle;
 pub(super) mod log;
 pub(super) mod message_checks;
 pub(super) mod node;
@@ -43,7 +44,6 @@ pub(super) mod proposals;
 pub(super) mod reads;
 pub(super) mod slog_bridge;
 pub(super) mod snapshot_file;
-pub(super) mod starting_stopping;
 pub(super) mod term_checks;
 pub(super) mod timeouts;
 pub(super) mod transport;

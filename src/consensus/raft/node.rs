@@ -10,15 +10,15 @@ use raft::eraftpb::{
 };
 use raft::{Config, RawNode, ReadState, SnapshotStatus, StateRole};
 
+use super::bootstrap::initial_log;
 use super::fatal_error::FatalError;
-use super::founding::begin;
 use super::group_config::GroupConfig;
 use super::log::{DiskWrite, LoadedLog, LogPosition, MemLog, RaftDisk};
 use super::message_checks;
-use super::message_checks::MessageRefusal;
+use super::message_checks::RaftMessageRejection;
 use super::slog_bridge;
 use super::term_checks::TermClaims;
-use super::timeouts::{LONGEST, RaftTimeouts};
+use super::timeouts::{MAX_BACKOFF_FACTOR, RaftTimeouts};
 use super::writer::RaftLogWriter;
 use crate::consensus::entry;
 use crate::consensus::machine::{AppliedEntry, StateMachine};
@@ -31,24 +31,24 @@ const HEARTBEAT_TICKS: usize = 2;
 /// The minimum election timeout. The randomized timeout of a follower is up to twice as long.
 const ELECTION_TICKS: usize = 10;
 /// The number of ticks without contact after which the leader is presumed dead.
-const SILENT_TICKS: usize = 2 * ELECTION_TICKS;
+const LEADER_SILENCE_TICKS: usize = 2 * ELECTION_TICKS;
 /// The entry bytes per append message, chosen so that several fit into one network message.
-const MAX_APPEND: u64 = 256 << 10;
+const MAX_APPEND_BYTES: u64 = 256 << 10;
 /// The limit on in-flight append messages per follower.
-const MAX_INFLIGHT: usize = 64;
+const MAX_INFLIGHT_APPENDS: usize = 64;
 /// Beyond this limit, proposals are dropped and resent later.
-const MAX_UNCOMMITTED: u64 = 64 << 20;
+const MAX_UNCOMMITTED_BYTES: u64 = 64 << 20;
 /// The entry bytes applied per step, so that messages are not starved.
-const MAX_APPLY: u64 = 4 << 20;
+const MAX_APPLY_BYTES: u64 = 4 << 20;
 /// The log size that triggers a snapshot regardless of the number of entries.
-const MAX_LOG: usize = 16 << 20;
+const MAX_LOG_BYTES: usize = 16 << 20;
 
 #[derive(Debug, Clone)]
 pub struct RaftSettings {
     pub me: NodeId,
     /// The configuration with which this member bootstraps an empty log. If `None`, it waits to be
     /// added to an existing group.
-    pub founds: Option<GroupConfig>,
+    pub initial_config: Option<GroupConfig>,
     /// The number of applied entries between snapshots.
     pub snapshot_after: u64,
     /// Seeds the randomized election timeouts.
@@ -57,13 +57,13 @@ pub struct RaftSettings {
 
 /// The output of one Raft step.
 #[derive(Debug, Default)]
-pub struct MemberStep {
+pub struct RaftStepOutput {
     /// The applied entries, in log order.
     pub applied: Vec<AppliedEntry>,
     /// Reads that may proceed once their index is applied.
     pub reads: Vec<ReadState>,
     /// The applied configuration changes, with their log indexes.
-    pub groups: Vec<(u64, GroupConfig)>,
+    pub config_changes: Vec<(u64, GroupConfig)>,
     /// Whether a snapshot replaced the entire state.
     pub restored: bool,
 }
@@ -72,20 +72,20 @@ pub struct RaftNode<D: RaftDisk> {
     pub(in crate::consensus) raw: RawNode<MemLog>,
     pub(in crate::consensus) writer: RaftLogWriter<D>,
     machine: StateMachine,
-    snapshot_at: u64,
+    snapshot_index: u64,
     snapshot_after: u64,
-    snapshots: u64,
+    snapshot_count: u64,
     timeouts: RaftTimeouts,
     pub(in crate::consensus) term_claims: TermClaims,
     /// Outgoing leadership transfer notices, which are sent in addition to the messages of raft-rs.
-    pub(in crate::consensus) news: Vec<RaftMessage>,
+    pub(in crate::consensus) transfer_notices: Vec<RaftMessage>,
     settings: RaftSettings,
 }
 
 impl<D: RaftDisk> RaftNode<D> {
     /// Recovers from the log that was loaded from `disk`.
     pub fn open(settings: &RaftSettings, disk: D, loaded: LoadedLog) -> Result<Self, FatalError> {
-        loaded.check()?;
+        loaded.validate()?;
         let machine = match &loaded.snapshot {
             Some((_, data)) => StateMachine::restore(data)?,
             None => StateMachine::default(),
@@ -95,37 +95,37 @@ impl<D: RaftDisk> RaftNode<D> {
         let mut node = Self {
             raw,
             writer: RaftLogWriter::new(disk),
-            snapshot_at: machine.applied(),
+            snapshot_index: machine.applied(),
             machine,
             snapshot_after: settings.snapshot_after.max(1),
-            snapshots: 0,
+            snapshot_count: 0,
             timeouts: RaftTimeouts::new(settings.seed ^ settings.me.0, range),
             term_claims: TermClaims::default(),
-            news: Vec::new(),
+            transfer_notices: Vec::new(),
             settings: settings.clone(),
         };
-        node.begun()?;
+        node.start_election_timer()?;
         Ok(node)
     }
 
     /// Initializes an empty log with the group's first configuration.
-    pub fn found(&mut self, conf: GroupConfig) -> Result<(), FatalError> {
+    pub fn bootstrap(&mut self, conf: GroupConfig) -> Result<(), FatalError> {
         debug_assert_eq!(self.log().last(), 0, "only an empty log can be bootstrapped");
-        let (loaded, begin) = begin(conf);
+        let (loaded, begin) = initial_log(conf);
         self.writer.write_through(begin)?;
-        self.look(&mut |_| ())?;
-        if let Some((at, data)) = &loaded.snapshot {
+        self.poll_disk(&mut |_| ())?;
+        if let Some((position, data)) = &loaded.snapshot {
             self.machine = StateMachine::restore(data)?;
-            self.snapshot_at = at.index;
+            self.snapshot_index = position.index;
         }
         self.raw = raw_node(&self.settings, &loaded, &self.machine)?;
-        self.begun()
+        self.start_election_timer()
     }
 
-    fn begun(&mut self) -> Result<(), FatalError> {
+    fn start_election_timer(&mut self) -> Result<(), FatalError> {
         self.enforce_timeout();
         let conf = self.machine.conf();
-        if conf.voters() == [self.settings.me] && !conf.joint() {
+        if conf.voters() == [self.settings.me] && !conf.is_joint() {
             // A sole voter does not need to wait for an election timeout.
             self.raw.campaign().map_err(|error| FatalError::Raft(error.to_string()))?;
         }
@@ -133,8 +133,8 @@ impl<D: RaftDisk> RaftNode<D> {
     }
 
     /// Persists the log ids of other nodes. They are durable on return.
-    pub fn witness(&mut self, births: &BTreeMap<NodeId, u64>) -> Result<(), FatalError> {
-        Ok(self.writer.write_through(DiskWrite::Witness(births.clone()))?)
+    pub fn witness(&mut self, log_ids: &BTreeMap<NodeId, u64>) -> Result<(), FatalError> {
+        Ok(self.writer.write_through(DiskWrite::Witness(log_ids.clone()))?)
     }
 
     pub fn machine(&self) -> &StateMachine {
@@ -146,8 +146,8 @@ impl<D: RaftDisk> RaftNode<D> {
     }
 
     /// The number of snapshots written since startup, including received ones.
-    pub fn snapshots(&self) -> u64 {
-        self.snapshots
+    pub fn snapshot_count(&self) -> u64 {
+        self.snapshot_count
     }
 
     pub fn term(&self) -> u64 {
@@ -158,13 +158,13 @@ impl<D: RaftDisk> RaftNode<D> {
         self.raw.raft.raft_log.committed
     }
 
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
     /// Whether this member is the leader and has applied an entry of its own term.
-    pub fn leads_firmly(&self) -> bool {
-        self.leads() && self.raw.raft.apply_to_current_term()
+    pub fn is_established_leader(&self) -> bool {
+        self.is_leader() && self.raw.raft.apply_to_current_term()
     }
 
     /// The leader, as far as this member knows.
@@ -177,13 +177,14 @@ impl<D: RaftDisk> RaftNode<D> {
 
     /// Whether this member is the leader or has had recent contact with it. The leader id alone is
     /// not enough, because a learner never clears it.
-    pub fn hears_leader(&self) -> bool {
-        self.leads() || self.leader().is_some() && self.raw.raft.election_elapsed < SILENT_TICKS
+    pub fn has_leader_contact(&self) -> bool {
+        self.is_leader()
+            || self.leader().is_some() && self.raw.raft.election_elapsed < LEADER_SILENCE_TICKS
     }
 
     /// Whether the member has stopped participating because its disk is making no progress.
-    pub fn stands_still(&self) -> bool {
-        self.writer.is_stuck()
+    pub fn is_stalled(&self) -> bool {
+        self.writer.is_stalled()
     }
 
     /// Advances the logical clock. Ticks do not count towards the election timeout while writes are
@@ -191,7 +192,7 @@ impl<D: RaftDisk> RaftNode<D> {
     pub fn tick(&mut self) {
         self.writer.tick();
         self.term_claims.tick();
-        if self.writer.is_stuck() || !(self.leads() || self.writer.is_idle()) {
+        if self.writer.is_stalled() || !(self.is_leader() || self.writer.is_idle()) {
             return;
         }
         self.raw.tick();
@@ -200,19 +201,21 @@ impl<D: RaftDisk> RaftNode<D> {
 
     /// Handles a message. An invalid message is dropped; an error is fatal.
     pub fn step(&mut self, message: RaftMessage) -> Result<(), FatalError> {
-        if self.writer.is_stuck() || self.writer.is_full() && carries(&message) {
+        if self.writer.is_stalled() || self.writer.is_full() && has_payload(&message) {
             // Backpressure: treat the message as lost.
             return Ok(());
         }
         match message_checks::admit(&self.raw.raft, &message) {
             Ok(()) => {}
-            Err(MessageRefusal::Fatal(fatal)) => return Err(fatal),
-            Err(MessageRefusal::Drop(why)) => {
-                tracing::warn!(from = message.from, %why, "dropped an invalid Raft message");
+            Err(RaftMessageRejection::Fatal(fatal)) => return Err(fatal),
+            Err(RaftMessageRejection::Drop(reason)) => {
+                tracing::warn!(from = message.from, %reason, "dropped an invalid Raft message");
                 return Ok(());
             }
         }
-        if !self.term_claims.believes(&self.raw.raft, &message) || self.takes_news(&message) {
+        if !self.term_claims.admit(&self.raw.raft, &message)
+            || self.consume_transfer_notice(&message)
+        {
             return Ok(());
         }
         if let Err(error) = self.raw.step(message) {
@@ -225,23 +228,23 @@ impl<D: RaftDisk> RaftNode<D> {
     /// Appends a proposal if this member is the leader and the disk has capacity. An appended
     /// proposal may still fail to commit.
     pub fn propose(&mut self, proposal: &LogProposal) -> bool {
-        let room = !self.writer.is_stuck() && !self.writer.is_full();
-        room && self.raw.propose(Vec::new(), entry::encode_entry(proposal)).is_ok()
+        let has_capacity = !self.writer.is_stalled() && !self.writer.is_full();
+        has_capacity && self.raw.propose(Vec::new(), entry::encode_entry(proposal)).is_ok()
     }
 
-    /// Requests a read index. The result appears in [`MemberStep::reads`] unless the request is
+    /// Requests a read index. The result appears in [`RaftStepOutput::reads`] unless the request is
     /// lost.
     pub fn read_index(&mut self, context: Vec<u8>) {
         self.raw.read_index(context);
     }
 
     /// Reports that a message could not be sent to `node`.
-    pub fn unreachable(&mut self, node: NodeId) {
+    pub fn report_unreachable(&mut self, node: NodeId) {
         self.raw.report_unreachable(node.0);
     }
 
     /// Reports the outcome of a snapshot transfer. Until then, raft-rs sends `node` no entries.
-    pub fn snapshot_sent(&mut self, node: NodeId, arrived: bool) {
+    pub fn report_snapshot(&mut self, node: NodeId, arrived: bool) {
         let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.raw.report_snapshot(node.0, status);
     }
@@ -253,13 +256,16 @@ impl<D: RaftDisk> RaftNode<D> {
     /// Processes one `Ready` and submits its writes to the disk. Votes and acknowledgements must
     /// survive a crash, so they are held until the writes are durable. Other messages are sent
     /// immediately.
-    pub fn process(&mut self, send: &mut dyn FnMut(RaftMessage)) -> Result<MemberStep, FatalError> {
-        let mut step = MemberStep::default();
+    pub fn process_ready(
+        &mut self,
+        send: &mut dyn FnMut(RaftMessage),
+    ) -> Result<RaftStepOutput, FatalError> {
+        let mut step = RaftStepOutput::default();
         let mut ready = self.raw.ready();
         ready.take_messages().into_iter().for_each(&mut *send);
         if !ready.snapshot().is_empty() {
             let hard_state = ready.hs().cloned();
-            self.install(ready.snapshot(), hard_state)?;
+            self.install_snapshot(ready.snapshot(), hard_state)?;
             step.restored = true;
         }
         self.persist(ready.hs(), ready.entries(), ready.must_sync())?;
@@ -269,21 +275,21 @@ impl<D: RaftDisk> RaftNode<D> {
         step.reads = ready.take_read_states();
         let committed = ready.take_committed_entries();
         self.apply(&committed, &mut step)?;
-        self.writer.stepped(ready.number(), step.restored);
+        self.writer.record_ready(ready.number(), step.restored);
         self.raw.advance_append_async(ready);
-        self.look(send)?;
+        self.poll_disk(send)?;
         self.offer_snapshot();
         Ok(step)
     }
 
     /// Sends the messages whose writes have become durable, and reports those writes to raft-rs.
-    pub fn look(&mut self, send: &mut dyn FnMut(RaftMessage)) -> Result<(), FatalError> {
-        self.news.drain(..).for_each(&mut *send);
-        if let Some(number) = self.writer.done(send)? {
+    pub fn poll_disk(&mut self, send: &mut dyn FnMut(RaftMessage)) -> Result<(), FatalError> {
+        self.transfer_notices.drain(..).for_each(&mut *send);
+        if let Some(number) = self.writer.release_durable(send)? {
             self.raw.on_persist_ready(number);
         }
         // A received snapshot counts as applied once raft-rs knows that it is durable.
-        if !self.writer.is_reset() {
+        if !self.writer.is_installing_snapshot() {
             self.raw.advance_apply();
         }
         self.enforce_timeout();
@@ -291,7 +297,7 @@ impl<D: RaftDisk> RaftNode<D> {
     }
 
     fn enforce_timeout(&mut self) {
-        self.timeouts.enforce(&mut self.raw, self.writer.took());
+        self.timeouts.enforce(&mut self.raw, self.writer.last_latency_ticks());
     }
 
     fn persist(
@@ -312,28 +318,28 @@ impl<D: RaftDisk> RaftNode<D> {
         Ok(self.writer.write(DiskWrite::Append { hard_state, entries, sync })?)
     }
 
-    fn install(
+    fn install_snapshot(
         &mut self,
         snapshot: &Snapshot,
         hard_state: Option<HardState>,
     ) -> Result<(), FatalError> {
         let meta = snapshot.get_metadata();
-        let at = LogPosition { index: meta.index, term: meta.term };
+        let position = LogPosition { index: meta.index, term: meta.term };
         let machine = StateMachine::restore(&snapshot.data)?;
         let mut hard_state = hard_state.unwrap_or_else(|| self.log().hard_state().clone());
-        hard_state.commit = hard_state.commit.max(at.index);
+        hard_state.commit = hard_state.commit.max(position.index);
         let log = self.raw.mut_store();
         log.set_hard_state(hard_state.clone());
-        log.reset(at, ConfState::from(machine.conf()));
+        log.reset(position, ConfState::from(machine.conf()));
         let data = snapshot.data.clone();
-        self.writer.write(DiskWrite::Reset { hard_state, snapshot: at, data })?;
+        self.writer.write(DiskWrite::Reset { hard_state, snapshot: position, data })?;
         self.machine = machine;
-        self.snapshot_at = at.index;
-        self.snapshots += 1;
+        self.snapshot_index = position.index;
+        self.snapshot_count += 1;
         Ok(())
     }
 
-    fn apply(&mut self, entries: &[Entry], step: &mut MemberStep) -> Result<(), FatalError> {
+    fn apply(&mut self, entries: &[Entry], step: &mut RaftStepOutput) -> Result<(), FatalError> {
         for entry in entries {
             debug_assert_eq!(
                 entry.index - 1,
@@ -344,7 +350,9 @@ impl<D: RaftDisk> RaftNode<D> {
                 EntryType::EntryNormal if !entry.data.is_empty() => {
                     step.applied.push(self.machine.apply(entry.index, &entry.data)?);
                 }
-                EntryType::EntryConfChangeV2 => step.groups.extend(self.reconfigure(entry)?),
+                EntryType::EntryConfChangeV2 => {
+                    step.config_changes.extend(self.reconfigure(entry)?)
+                }
                 EntryType::EntryNormal | EntryType::EntryConfChange => {
                     self.machine.skip(entry.index);
                 }
@@ -356,7 +364,7 @@ impl<D: RaftDisk> RaftNode<D> {
     fn reconfigure(&mut self, entry: &Entry) -> Result<Option<(u64, GroupConfig)>, FatalError> {
         let malformed = |error: protobuf::ProtobufError| MalformedMessage {
             what: "Raft configuration change",
-            why: error.to_string(),
+            reason: error.to_string(),
         };
         let mut change = ConfChangeV2::default();
         change.merge_from_bytes(&entry.data).map_err(malformed)?;
@@ -380,22 +388,22 @@ impl<D: RaftDisk> RaftNode<D> {
     /// snapshot.
     pub fn maybe_snapshot(&mut self) -> Result<(), FatalError> {
         let index = self.machine.applied();
-        let since = index - self.snapshot_at;
-        let many = since >= self.snapshot_after;
-        let large = self.log().bytes() > MAX_LOG && since > 0;
-        if !many && !large || !self.writer.has_snapshot() {
+        let since = index - self.snapshot_index;
+        let is_due = since >= self.snapshot_after;
+        let is_oversized = self.log().bytes() > MAX_LOG_BYTES && since > 0;
+        if !is_due && !is_oversized || !self.writer.is_snapshot_durable() {
             return Ok(());
         }
-        let Some(at) = self.position(index) else { return Ok(()) };
+        let Some(position) = self.position(index) else { return Ok(()) };
         // Keep some entries, so that a slightly lagging follower does not need a snapshot.
-        let keep = if large { 0 } else { self.snapshot_after / 4 };
+        let keep = if is_oversized { 0 } else { self.snapshot_after / 4 };
         let base = index.saturating_sub(keep).max(self.log().base().index);
         let Some(base) = self.position(base) else { return Ok(()) };
         let data = self.machine.snapshot().into();
-        self.writer.write(DiskWrite::Compact { snapshot: at, data, base })?;
+        self.writer.write(DiskWrite::Compact { snapshot: position, data, base })?;
         self.raw.mut_store().compact(base);
-        self.snapshot_at = index;
-        self.snapshots += 1;
+        self.snapshot_index = index;
+        self.snapshot_count += 1;
         Ok(())
     }
 
@@ -406,21 +414,21 @@ impl<D: RaftDisk> RaftNode<D> {
 
     /// Creates a snapshot of the current state if raft-rs has requested one for a follower.
     fn offer_snapshot(&mut self) {
-        if !self.log().take_wanted() {
+        if !self.log().take_snapshot_request() {
             return;
         }
-        let Some(at) = self.position(self.machine.applied()) else { return };
+        let Some(position) = self.position(self.machine.applied()) else { return };
         let mut snapshot = Snapshot::default();
         snapshot.data = self.machine.snapshot().into();
-        snapshot.mut_metadata().index = at.index;
-        snapshot.mut_metadata().term = at.term;
+        snapshot.mut_metadata().index = position.index;
+        snapshot.mut_metadata().term = position.term;
         snapshot.mut_metadata().set_conf_state(ConfState::from(self.machine.conf()));
         tracing::info!(
-            index = at.index,
+            index = position.index,
             bytes = snapshot.compute_size(),
             "created a snapshot for a follower"
         );
-        self.log().offer(snapshot);
+        self.log().offer_snapshot(snapshot);
     }
 }
 
@@ -434,11 +442,11 @@ fn raw_node(
         applied: machine.applied(),
         election_tick: ELECTION_TICKS,
         heartbeat_tick: HEARTBEAT_TICKS,
-        max_election_tick: LONGEST * 2 * ELECTION_TICKS + 1,
-        max_size_per_msg: MAX_APPEND,
-        max_inflight_msgs: MAX_INFLIGHT,
-        max_uncommitted_size: MAX_UNCOMMITTED,
-        max_committed_size_per_ready: MAX_APPLY,
+        max_election_tick: MAX_BACKOFF_FACTOR * 2 * ELECTION_TICKS + 1,
+        max_size_per_msg: MAX_APPEND_BYTES,
+        max_inflight_msgs: MAX_INFLIGHT_APPENDS,
+        max_uncommitted_size: MAX_UNCOMMITTED_BYTES,
+        max_committed_size_per_ready: MAX_APPLY_BYTES,
         check_quorum: true,
         pre_vote: true,
         ..Config::default()
@@ -449,6 +457,6 @@ fn raw_node(
 }
 
 /// Whether handling `message` would write entries or a snapshot.
-fn carries(message: &RaftMessage) -> bool {
+fn has_payload(message: &RaftMessage) -> bool {
     !message.get_entries().is_empty() || message.get_msg_type() == MessageType::MsgSnapshot
 }

@@ -10,7 +10,7 @@ use crate::wire::consensus::{CommandResponse, RequestId};
 use crate::wire::shards::StateKey;
 
 impl<D: RaftDisk> ConsensusCore<D> {
-    pub(in crate::consensus) fn settle(
+    pub(in crate::consensus) fn complete_proposal(
         &mut self,
         id: RequestId,
         index: u64,
@@ -18,24 +18,24 @@ impl<D: RaftDisk> ConsensusCore<D> {
         now: Instant,
         sink: EffectSink<'_>,
     ) -> Result<(), FatalError> {
-        let Some((number, open)) = self.proposals.applied(id, now) else { return Ok(()) };
-        if self.opening == Some(number) {
-            self.opening = None;
-            self.lease.open_settled();
-            return self.session_answered(response);
+        let Some((number, latency)) = self.proposals.complete(id, now) else { return Ok(()) };
+        if self.open_session_proposal == Some(number) {
+            self.open_session_proposal = None;
+            self.lease.on_open_finished();
+            return self.on_open_session_response(response);
         }
         let shards = self.raft.machine().shards();
         let epoch = |key: &StateKey| shards.get(key.shard()).map_or(0, |shard| shard.epoch);
-        if self.lock_client.settled(number, &response, epoch) {
+        if self.lock_client.on_response(number, &response, epoch) {
             return Ok(());
         }
-        sink(CoreEffect::Settled(number, AppliedCommand { index, response }, open));
+        sink(CoreEffect::ProposalApplied(number, AppliedCommand { index, response }, latency));
         Ok(())
     }
 
     /// Handles an installed snapshot. The entries that it covers were not applied individually, so
     /// proposal results and session changes are recovered from the state machine.
-    pub(in crate::consensus) fn restored(
+    pub(in crate::consensus) fn on_snapshot_installed(
         &mut self,
         now: Instant,
         sink: EffectSink<'_>,
@@ -43,18 +43,18 @@ impl<D: RaftDisk> ConsensusCore<D> {
         sink(CoreEffect::Restored);
         let session = self.raft.machine().session(self.me).map(|session| session.id);
         if self.lease.session() != session {
-            self.lock_client.session_over();
-            self.lease.session().into_iter().for_each(|old| self.lease.ended(old));
-            session.into_iter().for_each(|new| self.lease.opened(new));
+            self.lock_client.on_session_end();
+            self.lease.session().into_iter().for_each(|old| self.lease.on_ended(old));
+            session.into_iter().for_each(|new| self.lease.on_opened(new));
         }
         for number in self.proposals.numbers() {
             let id = self.proposals.id(number);
-            if let Some((index, response)) = self.raft.machine().answer(id) {
-                self.settle(id, index, response, now, sink)?;
+            if let Some((index, response)) = self.raft.machine().cached_response(id) {
+                self.complete_proposal(id, index, response, now, sink)?;
             }
         }
         self.reconcile_locks();
-        self.tell(sink);
+        self.emit_lock_events(sink);
         Ok(())
     }
 }

@@ -7,21 +7,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::dedup::WINDOW;
+use super::dedup::DEDUP_WINDOW;
 use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::{ConsensusCommand, LogProposal, MAX_PROPOSALS, RequestId};
 
 /// Further proposals are rejected with `ProposalsFull`.
-pub const MAX_OPEN: usize = 512;
+pub const MAX_PENDING_PROPOSALS: usize = 512;
 /// The proposal bytes per message, well below the message size limit.
-pub const MAX_BATCH: usize = 256 << 10;
+pub const MAX_BATCH_BYTES: usize = 256 << 10;
 /// A pending proposal is resent after this interval, because a message or a log entry can be lost
 /// without a leader change.
-pub const RESEND: Duration = Duration::from_secs(1);
+pub const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether peer `from` may submit `proposal`. A peer must use its own node id, and can expire only
 /// its own session.
-pub fn may_propose(from: NodeId, proposal: &LogProposal) -> bool {
+pub fn can_propose(from: NodeId, proposal: &LogProposal) -> bool {
     let own = match &proposal.command {
         ConsensusCommand::ExpireSession { session } => session.node == from,
         _ => true,
@@ -37,34 +37,34 @@ pub struct ProposalsFull;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProposalBatch {
     pub to: NodeId,
-    /// At most [`MAX_PROPOSALS`] proposals and [`MAX_BATCH`] bytes.
+    /// At most [`MAX_PROPOSALS`] proposals and [`MAX_BATCH_BYTES`] bytes.
     pub proposals: Vec<LogProposal>,
 }
 
 #[derive(Debug)]
-struct OpenProposal {
+struct PendingProposal {
     command: ConsensusCommand,
     bytes: usize,
     deadline: Instant,
-    since: Instant,
+    submitted: Instant,
     sent: Option<Instant>,
 }
 
 /// The pending proposals of one incarnation of a node.
 #[derive(Debug)]
-pub struct OpenProposals {
+pub struct PendingProposals {
     node: NodeId,
     incarnation: Incarnation,
     numbers: Arc<AtomicU64>,
-    open: BTreeMap<u64, OpenProposal>,
+    open: BTreeMap<u64, PendingProposal>,
     leader: Option<NodeId>,
 }
 
-impl OpenProposals {
+impl PendingProposals {
     /// `last_number` is the last proposal number of this incarnation. It is shared so that a
     /// restarted driver does not reuse numbers.
-    pub fn new(node: NodeId, incarnation: Incarnation, numbers: Arc<AtomicU64>) -> Self {
-        Self { node, incarnation, numbers, open: BTreeMap::new(), leader: None }
+    pub fn new(node: NodeId, incarnation: Incarnation, last_number: Arc<AtomicU64>) -> Self {
+        Self { node, incarnation, numbers: last_number, open: BTreeMap::new(), leader: None }
     }
 
     pub fn len(&self) -> usize {
@@ -90,16 +90,19 @@ impl OpenProposals {
     ) -> Result<u64, ProposalsFull> {
         let next = self.numbers.load(Ordering::Relaxed) + 1;
         let lowest = self.open.first_key_value().map_or(next, |(number, _)| *number);
-        if self.open.len() >= MAX_OPEN || next - lowest >= WINDOW {
+        if self.open.len() >= MAX_PENDING_PROPOSALS || next - lowest >= DEDUP_WINDOW {
             return Err(ProposalsFull);
         }
         let number = self.next_id().number;
-        self.open.insert(number, OpenProposal { command, bytes, deadline, since: now, sent: None });
+        self.open.insert(
+            number,
+            PendingProposal { command, bytes, deadline, submitted: now, sent: None },
+        );
         Ok(number)
     }
 
     /// If the leader has changed, marks all pending proposals for resending.
-    pub fn leader_is(&mut self, leader: Option<NodeId>) {
+    pub fn set_leader(&mut self, leader: Option<NodeId>) {
         if self.leader != leader {
             self.leader = leader;
             self.open.values_mut().for_each(|open| open.sent = None);
@@ -107,12 +110,12 @@ impl OpenProposals {
     }
 
     /// Completes the proposal with this id. Returns its number and latency if it was pending.
-    pub fn applied(&mut self, id: RequestId, now: Instant) -> Option<(u64, Duration)> {
+    pub fn complete(&mut self, id: RequestId, now: Instant) -> Option<(u64, Duration)> {
         if id != self.id(id.number) {
             return None;
         }
         let open = self.open.remove(&id.number)?;
-        Some((id.number, now.saturating_duration_since(open.since)))
+        Some((id.number, now.saturating_duration_since(open.submitted)))
     }
 
     /// The numbers of all pending proposals.
@@ -122,30 +125,34 @@ impl OpenProposals {
 
     /// Removes the proposals whose deadline has passed, and returns their numbers.
     pub fn expire(&mut self, now: Instant) -> Vec<u64> {
-        let late = |open: &OpenProposal| open.deadline <= now;
-        let numbers: Vec<u64> =
-            self.open.iter().filter(|(_, open)| late(open)).map(|(number, _)| *number).collect();
-        self.open.retain(|_, open| !late(open));
+        let is_expired = |open: &PendingProposal| open.deadline <= now;
+        let numbers: Vec<u64> = self
+            .open
+            .iter()
+            .filter(|(_, open)| is_expired(open))
+            .map(|(number, _)| *number)
+            .collect();
+        self.open.retain(|_, open| !is_expired(open));
         numbers
     }
 
     /// Returns the proposals that are due, in order, and marks them as sent.
-    pub fn batches(&mut self, now: Instant) -> Vec<ProposalBatch> {
+    pub fn take_due_batches(&mut self, now: Instant) -> Vec<ProposalBatch> {
         let Some(to) = self.leader else { return Vec::new() };
         let (node, incarnation) = (self.node, self.incarnation);
         let mut batches: Vec<ProposalBatch> = Vec::new();
         let mut bytes = 0;
         for (&number, open) in &mut self.open {
-            if open.sent.is_some_and(|sent| now.saturating_duration_since(sent) < RESEND) {
+            if open.sent.is_some_and(|sent| now.saturating_duration_since(sent) < RESEND_INTERVAL) {
                 continue;
             }
             open.sent = Some(now);
             let id = RequestId { node, incarnation, number };
             let proposal = LogProposal { id, command: open.command.clone() };
-            let room = |batch: &&mut ProposalBatch| {
-                batch.proposals.len() < MAX_PROPOSALS && bytes + open.bytes <= MAX_BATCH
+            let has_capacity = |batch: &&mut ProposalBatch| {
+                batch.proposals.len() < MAX_PROPOSALS && bytes + open.bytes <= MAX_BATCH_BYTES
             };
-            match batches.last_mut().filter(room) {
+            match batches.last_mut().filter(has_capacity) {
                 Some(batch) => batch.proposals.push(proposal),
                 None => {
                     bytes = 0;

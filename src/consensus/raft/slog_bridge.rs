@@ -18,13 +18,13 @@ impl Drain for SlogBridge {
         // raft-rs logs every vote and election at info level. That is useful only for debugging, so
         // info and debug records are lowered by one level.
         match record.level() {
-            Level::Critical | Level::Error => tracing::error!("{}", text(record, values)),
-            Level::Warning => tracing::warn!("{}", text(record, values)),
+            Level::Critical | Level::Error => tracing::error!("{}", format_record(record, values)),
+            Level::Warning => tracing::warn!("{}", format_record(record, values)),
             Level::Info if tracing::enabled!(tracing::Level::DEBUG) => {
-                tracing::debug!("{}", text(record, values));
+                tracing::debug!("{}", format_record(record, values));
             }
             Level::Debug | Level::Trace if tracing::enabled!(tracing::Level::TRACE) => {
-                tracing::trace!("{}", text(record, values));
+                tracing::trace!("{}", format_record(record, values));
             }
             _ => {}
         }
@@ -32,7 +32,7 @@ impl Drain for SlogBridge {
     }
 }
 
-fn text(record: &Record<'_>, values: &OwnedKVList) -> String {
+fn format_record(record: &Record<'_>, values: &OwnedKVList) -> String {
     let mut text = SlogText(format!("{}", record.msg()));
     // Writing into a string cannot fail.
     let _ = record.kv().serialize(record, &mut text);

@@ -12,38 +12,41 @@ use super::log::{DiskError, LogPosition};
 
 const MAGIC: &[u8; 8] = b"faasmSNP";
 const VERSION: u32 = 1;
-const HEADER: usize = 68;
+const HEADER_BYTES: usize = 68;
 const PREFIX: &str = "snapshot-";
 
 /// Writes a snapshot; durable on return.
 pub fn write(dir: &Path, at: LogPosition, data: &[u8]) -> Result<(), DiskError> {
     let path = path(dir, at);
-    let beside = path.with_extension("new");
-    let all = || -> std::io::Result<()> {
-        let mut file = File::create(&beside)?;
+    let temporary = path.with_extension("new");
+    let write_atomically = || -> std::io::Result<()> {
+        let mut file = File::create(&temporary)?;
         file.write_all(&header(at, data))?;
         file.write_all(data)?;
         file.sync_all()?;
-        fs::rename(&beside, &path)?;
+        fs::rename(&temporary, &path)?;
         File::open(dir)?.sync_all()
     };
-    all().map_err(|error| DiskError::of(format!("writing {}", path.display()), &error))
+    write_atomically()
+        .map_err(|error| DiskError::from_io(format!("writing {}", path.display()), &error))
 }
 
 /// Reads and verifies a snapshot.
 pub fn read(dir: &Path, at: LogPosition) -> Result<Vec<u8>, DiskError> {
     let path = path(dir, at);
-    let corrupt =
-        |why: &str| DiskError::Corrupt { what: path.display().to_string(), why: why.to_owned() };
+    let corrupt = |reason: &str| DiskError::Corrupt {
+        what: path.display().to_string(),
+        reason: reason.to_owned(),
+    };
     let mut data = fs::read(&path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => corrupt(&error.to_string()),
         // The file may be intact, so an I/O error must not be reported as corruption.
-        _ => DiskError::of(format!("reading {}", path.display()), &error),
+        _ => DiskError::from_io(format!("reading {}", path.display()), &error),
     })?;
-    if data.len() < HEADER {
+    if data.len() < HEADER_BYTES {
         return Err(corrupt("the header is truncated"));
     }
-    let stored: Vec<u8> = data.drain(..HEADER).collect();
+    let stored: Vec<u8> = data.drain(..HEADER_BYTES).collect();
     if stored[..8] != MAGIC[..] {
         return Err(corrupt("not a snapshot file"));
     }
@@ -74,7 +77,7 @@ fn path(dir: &Path, at: LogPosition) -> PathBuf {
 }
 
 fn header(at: LogPosition, data: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(HEADER);
+    let mut bytes = Vec::with_capacity(HEADER_BYTES);
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&VERSION.to_be_bytes());
     for number in [at.index, at.term, data.len() as u64] {
@@ -105,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn every_damaged_byte_and_every_cut_is_found() {
+    fn corruption_and_truncation_are_detected_at_every_byte() {
         let dir = tempfile::tempdir().unwrap();
         write(dir.path(), AT, b"state").unwrap();
         let file = path(dir.path(), AT);

@@ -20,18 +20,18 @@ use raft::eraftpb::{Message as RaftMessage, MessageType};
 use raft::{CAMPAIGN_TRANSFER, INVALID_ID, Raft, StateRole, Storage};
 
 /// A claim lapses unless it is repeated within this many ticks.
-const LATELY: u64 = 20;
+const CLAIM_TTL_TICKS: u64 = 20;
 /// How long a single peer must persist before its first claim is accepted.
-const PATIENCE: u64 = 100;
+const INITIAL_DELAY_TICKS: u64 = 100;
 /// The limit on doublings of the delay, at which it amounts to days.
-const MAX_DOUBLED: u32 = 14;
+const MAX_DOUBLINGS: u32 = 14;
 const MAX_PEERS: usize = 4096;
 
 #[derive(Debug, Clone, Copy)]
 struct TermClaim {
     first: u64,
     last: u64,
-    believed: u32,
+    times_accepted: u32,
 }
 
 /// The higher terms that peers have claimed.
@@ -49,39 +49,43 @@ impl TermClaims {
     }
 
     /// Records that the leader of `term` is transferring leadership to `to`.
-    pub fn hands_over(&mut self, term: u64, to: u64) {
+    pub fn record_transfer(&mut self, term: u64, to: u64) {
         self.successor = Some((term, to));
     }
 
     /// Records any claim in `message`, and returns whether its term allows it to be handled.
-    pub fn believes<S: Storage>(&mut self, raft: &Raft<S>, message: &RaftMessage) -> bool {
-        if message.term <= raft.term || !raises(message) || !is_settled(raft) {
+    pub fn admit<S: Storage>(&mut self, raft: &Raft<S>, message: &RaftMessage) -> bool {
+        if message.term <= raft.term || !raises_term(message) || !has_live_leader(raft) {
             return true;
         }
         if self.successor == Some((raft.term, message.from)) {
             return true;
         }
-        let Some(claim) = self.claim(message.from) else { return false };
-        if self.outnumbered(raft) {
+        let Some(claim) = self.record_claim(message.from) else { return false };
+        if self.is_outnumbered(raft) {
             return true;
         }
-        let patience = PATIENCE << claim.believed.min(MAX_DOUBLED);
-        if claim.last - claim.first < patience {
+        let delay = INITIAL_DELAY_TICKS << claim.times_accepted.min(MAX_DOUBLINGS);
+        if claim.last - claim.first < delay {
             return false;
         }
-        let believed = claim.believed + 1;
-        self.peers.insert(message.from, TermClaim { first: self.now, last: self.now, believed });
+        let times_accepted = claim.times_accepted + 1;
+        self.peers
+            .insert(message.from, TermClaim { first: self.now, last: self.now, times_accepted });
         true
     }
 
-    fn claim(&mut self, from: u64) -> Option<TermClaim> {
+    fn record_claim(&mut self, from: u64) -> Option<TermClaim> {
         let now = self.now;
         if self.peers.len() >= MAX_PEERS && !self.peers.contains_key(&from) {
             return None;
         }
-        let claim =
-            self.peers.entry(from).or_insert(TermClaim { first: now, last: now, believed: 0 });
-        if now - claim.last > LATELY {
+        let claim = self.peers.entry(from).or_insert(TermClaim {
+            first: now,
+            last: now,
+            times_accepted: 0,
+        });
+        if now - claim.last > CLAIM_TTL_TICKS {
             claim.first = now;
         }
         claim.last = now;
@@ -89,9 +93,10 @@ impl TermClaims {
     }
 
     /// Whether the voters without a recent claim are too few for a quorum.
-    fn outnumbered<S: Storage>(&self, raft: &Raft<S>) -> bool {
-        let claims =
-            |id: &u64| self.peers.get(id).is_some_and(|claim| self.now - claim.last <= LATELY);
+    fn is_outnumbered<S: Storage>(&self, raft: &Raft<S>) -> bool {
+        let claims = |id: &u64| {
+            self.peers.get(id).is_some_and(|claim| self.now - claim.last <= CLAIM_TTL_TICKS)
+        };
         let others = raft.prs().iter().map(|(id, _)| *id).filter(|id| !claims(id)).collect();
         !raft.prs().has_quorum(&others)
     }
@@ -99,7 +104,7 @@ impl TermClaims {
 
 /// Whether raft-rs would adopt the message's term. While it is in contact with a leader, it already
 /// ignores vote requests that are not part of a leadership transfer.
-fn raises(message: &RaftMessage) -> bool {
+fn raises_term(message: &RaftMessage) -> bool {
     match message.get_msg_type() {
         MessageType::MsgRequestPreVote => false,
         MessageType::MsgRequestPreVoteResponse => message.reject,
@@ -108,7 +113,8 @@ fn raises(message: &RaftMessage) -> bool {
     }
 }
 
-fn is_settled<S: Storage>(raft: &Raft<S>) -> bool {
-    let hears = raft.leader_id != INVALID_ID && raft.election_elapsed < raft.election_timeout();
-    raft.state == StateRole::Leader || hears
+fn has_live_leader<S: Storage>(raft: &Raft<S>) -> bool {
+    let has_contact =
+        raft.leader_id != INVALID_ID && raft.election_elapsed < raft.election_timeout();
+    raft.state == StateRole::Leader || has_contact
 }

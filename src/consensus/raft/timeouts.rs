@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 /// The limit on a candidate's exponential backoff. A candidate also waits longer if its own disk is
 /// slow: the voters' disks are probably slow too, and a candidate that restarts its election before
 /// their votes arrive can never win.
-pub const LONGEST: usize = 4;
+pub const MAX_BACKOFF_FACTOR: usize = 4;
 
 pub struct RaftTimeouts {
     rng: StdRng,
@@ -30,7 +30,7 @@ impl RaftTimeouts {
 
     /// Sets the election timeout, drawing a new one if the term, role or leader has changed.
     /// `disk_latency` is the duration of the last disk write, in ticks.
-    pub fn enforce<S: Storage>(&mut self, raw: &mut RawNode<S>, disk: usize) {
+    pub fn enforce<S: Storage>(&mut self, raw: &mut RawNode<S>, disk_latency: usize) {
         let state = (raw.raft.term, raw.raft.state, raw.raft.leader_id);
         if self.drawn_for != Some(state) {
             self.drawn_for = Some(state);
@@ -39,12 +39,13 @@ impl RaftTimeouts {
                 self.elections = 0;
             }
             if raw.raft.state == StateRole::Candidate {
-                self.current *= LONGEST.min(1 << self.elections.min(8));
+                self.current *= MAX_BACKOFF_FACTOR.min(1 << self.elections.min(8));
                 self.elections += 1;
             }
         }
-        let patience = if raw.raft.state == StateRole::Candidate { 2 * disk } else { 0 };
-        let most = LONGEST * self.range.end();
-        raw.raft.set_randomized_election_timeout(most.min(self.current + patience));
+        let disk_allowance =
+            if raw.raft.state == StateRole::Candidate { 2 * disk_latency } else { 0 };
+        let limit = MAX_BACKOFF_FACTOR * self.range.end();
+        raw.raft.set_randomized_election_timeout(limit.min(self.current + disk_allowance));
     }
 }

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 
 use crate::id::NodeId;
 use crate::net::{Net, SendError, ServiceId};
-use crate::wire::consensus::{ConsensusAnswer, ConsensusMessage, ConsensusRequest};
+use crate::wire::consensus::{ConsensusMessage, ConsensusRequest, ConsensusResponse};
 
 /// An unreliable transport: messages may be lost.
 pub trait RaftTransport: Send + Sync + 'static {
@@ -19,9 +19,9 @@ pub trait RaftTransport: Send + Sync + 'static {
         to: NodeId,
         request: ConsensusRequest,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<ConsensusAnswer, String>>;
+    ) -> BoxFuture<'static, Result<ConsensusResponse, String>>;
     /// The reason why `node` is unreachable, or `None` if it is reachable.
-    fn why_down(&self, node: NodeId) -> Option<String>;
+    fn unreachable_reason(&self, node: NodeId) -> Option<String>;
 }
 
 pub struct NetTransport(pub Net);
@@ -36,7 +36,7 @@ impl RaftTransport for NetTransport {
         to: NodeId,
         request: ConsensusRequest,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<ConsensusAnswer, String>> {
+    ) -> BoxFuture<'static, Result<ConsensusResponse, String>> {
         let net = self.0.clone();
         Box::pin(async move {
             let reply = net.request(to, ServiceId::Consensus, &request, Bytes::new(), deadline);
@@ -46,7 +46,7 @@ impl RaftTransport for NetTransport {
         })
     }
 
-    fn why_down(&self, node: NodeId) -> Option<String> {
+    fn unreachable_reason(&self, node: NodeId) -> Option<String> {
         let peers = self.0.peers().borrow().clone();
         match peers.get(&node) {
             None => Some("not a known peer".into()),

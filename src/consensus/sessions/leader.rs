@@ -17,10 +17,10 @@ use crate::id::NodeId;
 use crate::wire::consensus::{RenewalRequest, SessionId};
 
 /// The limit on unconfirmed rounds. Older rounds are dropped, and their nodes renew again.
-const MAX_ROUNDS: usize = 64;
+const MAX_PENDING_ROUNDS: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct SessionRenewal {
+struct SessionTimer {
     id: SessionId,
     renewed: Instant,
     applied: u64,
@@ -33,52 +33,52 @@ struct SessionRenewal {
 /// The leader's session timers. Empty on all other members.
 #[derive(Debug)]
 pub struct LeaderSessions {
-    length: Duration,
-    leads: bool,
-    leases: BTreeMap<NodeId, SessionRenewal>,
-    waiting: BTreeMap<NodeId, RenewalRequest>,
+    ttl: Duration,
+    is_leader: bool,
+    leases: BTreeMap<NodeId, SessionTimer>,
+    queued_renewals: BTreeMap<NodeId, RenewalRequest>,
     rounds: BTreeMap<u64, Vec<RenewalRequest>>,
     round: u64,
-    looked: Option<Instant>,
+    last_check: Option<Instant>,
 }
 
 impl LeaderSessions {
     /// Starts as a non-leader. Confirmation rounds are numbered from `number_base + 1`.
-    pub fn new(length: Duration, after: u64) -> Self {
+    pub fn new(ttl: Duration, number_base: u64) -> Self {
         Self {
-            length,
-            leads: false,
+            ttl,
+            is_leader: false,
             leases: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            queued_renewals: BTreeMap::new(),
             rounds: BTreeMap::new(),
-            round: after,
-            looked: None,
+            round: number_base,
+            last_check: None,
         }
     }
 
-    pub fn leads(&self) -> bool {
-        self.leads
+    pub fn is_leader(&self) -> bool {
+        self.is_leader
     }
 
     /// Starts granting renewals and gives every session a full TTL. Call it once this member is the
     /// leader and has applied an entry of its own term.
-    pub fn lead(&mut self, sessions: impl IntoIterator<Item = SessionId>, now: Instant) {
-        self.depose();
-        self.leads = true;
-        self.looked = Some(now);
-        sessions.into_iter().for_each(|id| self.opened(id, now));
+    pub fn become_leader(&mut self, sessions: impl IntoIterator<Item = SessionId>, now: Instant) {
+        self.step_down();
+        self.is_leader = true;
+        self.last_check = Some(now);
+        sessions.into_iter().for_each(|id| self.on_opened(id, now));
     }
 
-    pub fn depose(&mut self) {
-        self.leads = false;
+    pub fn step_down(&mut self) {
+        self.is_leader = false;
         self.leases.clear();
-        self.waiting.clear();
+        self.queued_renewals.clear();
         self.rounds.clear();
     }
 
-    pub fn opened(&mut self, id: SessionId, now: Instant) {
-        if self.leads {
-            let lease = SessionRenewal {
+    pub fn on_opened(&mut self, id: SessionId, now: Instant) {
+        if self.is_leader {
+            let lease = SessionTimer {
                 id,
                 renewed: now,
                 applied: id.opened,
@@ -89,34 +89,34 @@ impl LeaderSessions {
         }
     }
 
-    pub fn ended(&mut self, id: SessionId) {
+    pub fn on_ended(&mut self, id: SessionId) {
         if self.leases.get(&id.node).is_some_and(|lease| lease.id == id) {
             self.leases.remove(&id.node);
         }
     }
 
-    /// Queues a renewal request, which [`LeaderSessions::confirmed`] may later grant.
+    /// Queues a renewal request, which [`LeaderSessions::on_confirmed`] may later grant.
     pub fn renew(&mut self, renewal: RenewalRequest) {
-        if self.renewable(&renewal) {
-            self.waiting.insert(renewal.session.node, renewal);
+        if self.is_renewable(&renewal) {
+            self.queued_renewals.insert(renewal.session.node, renewal);
         }
     }
 
-    fn renewable(&self, renewal: &RenewalRequest) -> bool {
+    fn is_renewable(&self, renewal: &RenewalRequest) -> bool {
         let lease = self.leases.get(&renewal.session.node);
         lease.is_some_and(|lease| lease.id == renewal.session && lease.expiring.is_none())
     }
 
     /// Starts a round of leadership confirmation and returns its number, if any renewals are
     /// queued.
-    pub fn ask(&mut self) -> Option<u64> {
-        if self.waiting.is_empty() {
+    pub fn start_round(&mut self) -> Option<u64> {
+        if self.queued_renewals.is_empty() {
             return None;
         }
         self.round += 1;
-        let renewals = std::mem::take(&mut self.waiting).into_values().collect();
+        let renewals = std::mem::take(&mut self.queued_renewals).into_values().collect();
         self.rounds.insert(self.round, renewals);
-        if self.rounds.len() > MAX_ROUNDS {
+        if self.rounds.len() > MAX_PENDING_ROUNDS {
             self.rounds.pop_first();
         }
         Some(self.round)
@@ -124,12 +124,12 @@ impl LeaderSessions {
 
     /// Handles a majority's confirmation of leadership for `round`. Returns the renewals that are
     /// granted, including those of earlier rounds.
-    pub fn confirmed(&mut self, round: u64, now: Instant) -> Vec<RenewalRequest> {
+    pub fn on_confirmed(&mut self, round: u64, now: Instant) -> Vec<RenewalRequest> {
         let later = self.rounds.split_off(&round.saturating_add(1));
         let confirmed = std::mem::replace(&mut self.rounds, later);
         let mut granted = Vec::new();
         for renewal in confirmed.into_values().flatten() {
-            if !self.renewable(&renewal) {
+            if !self.is_renewable(&renewal) {
                 continue;
             }
             if let Some(lease) = self.leases.get_mut(&renewal.session.node) {
@@ -145,33 +145,33 @@ impl LeaderSessions {
     /// Returns the sessions whose expiry should be proposed now. An expiry without an outcome is
     /// returned again after a timeout, because the proposal may have been lost.
     pub fn expire(&mut self, now: Instant) -> Vec<SessionId> {
-        if !self.leads {
+        if !self.is_leader {
             debug_assert!(self.leases.is_empty(), "only the leader tracks sessions");
             return Vec::new();
         }
-        let patience = self.length + self.length / 10;
+        let timeout = self.ttl + self.ttl / 10;
         let paused =
-            self.looked.is_some_and(|at| now.saturating_duration_since(at) > self.length / 3);
-        self.looked = Some(now);
+            self.last_check.is_some_and(|at| now.saturating_duration_since(at) > self.ttl / 3);
+        self.last_check = Some(now);
         if paused {
             // This process was paused, so renewals sent in the meantime may still be unread.
             self.leases.values_mut().for_each(|lease| lease.renewed = now);
             return Vec::new();
         }
-        let mut over = Vec::new();
+        let mut expired = Vec::new();
         for lease in self.leases.values_mut() {
             let since = lease.expiring.unwrap_or(lease.renewed);
-            if now.saturating_duration_since(since) >= patience {
+            if now.saturating_duration_since(since) >= timeout {
                 lease.is_expiry_retry = lease.expiring.replace(now).is_some();
-                over.push(lease.id);
+                expired.push(lease.id);
             }
         }
-        over
+        expired
     }
 
     /// Reports that an expiry could not be appended to the log. Renewals resume until the next
     /// attempt, unless an earlier attempt was appended and may still commit.
-    pub fn not_proposed(&mut self, id: SessionId) {
+    pub fn on_expiry_not_proposed(&mut self, id: SessionId) {
         if let Some(lease) = self.leases.get_mut(&id.node)
             && lease.id == id
             && !lease.is_expiry_retry
@@ -181,7 +181,7 @@ impl LeaderSessions {
     }
 
     /// The lowest applied index among the live nodes, according to their renewals.
-    pub fn slowest(&self) -> Option<u64> {
+    pub fn min_applied(&self) -> Option<u64> {
         self.leases.values().map(|lease| lease.applied).min()
     }
 }

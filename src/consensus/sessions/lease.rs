@@ -9,8 +9,8 @@ use crate::id::{Incarnation, NodeId};
 use crate::wire::consensus::{RenewalRequest, SessionId};
 
 /// Renewals are frequent enough that several can be lost.
-const RENEWALS: u32 = 6;
-const MAX_UNANSWERED: usize = 64;
+const RENEWALS_PER_TTL: u32 = 6;
+const MAX_PENDING_RENEWALS: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionAction {
@@ -25,7 +25,7 @@ pub enum SessionAction {
 pub struct SessionLease {
     node: NodeId,
     incarnation: Incarnation,
-    length: Duration,
+    ttl: Duration,
     session: Option<SessionId>,
     opening: bool,
     closed: bool,
@@ -38,17 +38,17 @@ pub struct SessionLease {
 
 impl SessionLease {
     /// Starts without a session. Renewals are numbered from `number_base + 1`.
-    pub fn new(node: NodeId, incarnation: Incarnation, length: Duration, after: u64) -> Self {
+    pub fn new(node: NodeId, incarnation: Incarnation, ttl: Duration, number_base: u64) -> Self {
         Self {
             node,
             incarnation,
-            length,
+            ttl,
             session: None,
             opening: false,
             closed: false,
             live_until: None,
             leader: None,
-            number: after,
+            number: number_base,
             sent: BTreeMap::new(),
             last_sent: None,
         }
@@ -65,22 +65,22 @@ impl SessionLease {
 
     /// Handles the opening of any node's session. Sessions of this node's earlier incarnations,
     /// which reappear when the log is replayed, are ignored.
-    pub fn opened(&mut self, id: SessionId) {
+    pub fn on_opened(&mut self, id: SessionId) {
         if id.node == self.node && id.incarnation == self.incarnation {
-            self.forget();
+            self.clear();
             self.session = Some(id);
         }
     }
 
     /// Handles the end of any node's session.
-    pub fn ended(&mut self, id: SessionId) {
+    pub fn on_ended(&mut self, id: SessionId) {
         if self.session == Some(id) {
-            self.forget();
+            self.clear();
         }
     }
 
     /// Reports that the proposal to open the session was applied or has failed.
-    pub fn open_settled(&mut self) {
+    pub fn on_open_finished(&mut self) {
         self.opening = false;
     }
 
@@ -92,7 +92,7 @@ impl SessionLease {
         self.session
     }
 
-    fn forget(&mut self) {
+    fn clear(&mut self) {
         self.session = None;
         self.live_until = None;
         self.sent.clear();
@@ -101,7 +101,7 @@ impl SessionLease {
 
     /// Returns the action that is due, if any. Call it at every tick and after every change.
     /// `applied` is reported to the leader in the renewal.
-    pub fn next(
+    pub fn next_action(
         &mut self,
         leader: Option<NodeId>,
         applied: u64,
@@ -119,25 +119,25 @@ impl SessionLease {
         let changed = std::mem::replace(&mut self.leader, leader) != leader;
         let due = self
             .last_sent
-            .is_none_or(|at| now.saturating_duration_since(at) >= self.length / RENEWALS);
+            .is_none_or(|at| now.saturating_duration_since(at) >= self.ttl / RENEWALS_PER_TTL);
         let leader = leader.filter(|_| changed || due)?;
         self.number += 1;
         self.sent.insert(self.number, now);
         self.last_sent = Some(now);
-        if self.sent.len() > MAX_UNANSWERED {
+        if self.sent.len() > MAX_PENDING_RENEWALS {
             self.sent.pop_first();
         }
         Some(SessionAction::Renew(leader, RenewalRequest { session, number: self.number, applied }))
     }
 
     /// Extends the lease after the leader has granted renewal `number`.
-    pub fn renewed(&mut self, session: SessionId, number: u64) {
+    pub fn on_renewed(&mut self, session: SessionId, number: u64) {
         if self.closed || self.session != Some(session) {
             return;
         }
         let Some(sent) = self.sent.get(&number).copied() else { return };
         self.sent = self.sent.split_off(&(number + 1));
-        let until = sent + self.length;
+        let until = sent + self.ttl;
         self.live_until = Some(self.live_until.map_or(until, |old| old.max(until)));
     }
 }

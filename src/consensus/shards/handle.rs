@@ -21,7 +21,7 @@ impl Consensus {
     /// Whether this node may serve a shard as its primary in this epoch: its session is live, and
     /// the table names it. Both are needed, because the node may have lost the shard between two
     /// sessions.
-    pub fn owns(&self, id: ShardId, epoch: u64) -> bool {
+    pub fn is_primary(&self, id: ShardId, epoch: u64) -> bool {
         // The order matters: a session becomes live only after all earlier entries are published.
         self.session_is_live()
             && self
@@ -62,7 +62,7 @@ impl Consensus {
 
     /// Waits until this node has applied a log index. Returns false if the deadline passes first.
     pub async fn wait_applied(&self, index: u64, deadline: Instant) -> bool {
-        let mut applied = self.applied();
+        let mut applied = self.watch_applied();
         let wait = applied.wait_for(|now| *now >= index);
         matches!(timeout_at(deadline.into(), wait).await, Ok(Ok(_)))
     }

@@ -14,7 +14,7 @@ use super::table::ShardTable;
 use crate::id::NodeId;
 use crate::rendezvous;
 use crate::wire::shards::{
-    COPIES, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
+    SHARD_REPLICAS, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
 
 /// The leader's view of a member.
@@ -25,40 +25,44 @@ pub struct MemberHealth {
     /// Whether an admin is draining it.
     pub draining: bool,
     /// How long it has been without a session.
-    pub down: Duration,
+    pub downtime: Duration,
 }
 
 pub type ShardNodes = BTreeMap<NodeId, MemberHealth>;
 
 /// Plans the next changes, or returns `None` if there are none. The replicas of a node that has
 /// been down for `replace_after` are moved. Missing shards are created only if `can_create` is set.
-pub fn next(
+pub fn next_changes(
     shards: &ShardTable,
     nodes: &ShardNodes,
-    patience: Duration,
-    found: bool,
+    replace_after: Duration,
+    can_create: bool,
 ) -> Option<ShardCommand> {
-    let targets = aim(shards, nodes, patience);
+    let targets = plan_targets(shards, nodes, replace_after);
     let mut urgent = Vec::new();
     let mut others = Vec::new();
     for (id, targets) in targets {
         match shards.get(id) {
-            None if found => {
+            None if can_create => {
                 let live = |node: &NodeId| nodes.get(node).is_some_and(|node| node.live);
                 let targets: Vec<_> = targets.into_iter().filter(live).collect();
                 if !targets.is_empty() {
-                    let step = ShardStep::Found { targets };
-                    others.push(ShardChange { shard: id, was: 0, step });
+                    let step = ShardStep::Create { targets };
+                    others.push(ShardChange { shard: id, expected_revision: 0, step });
                 }
             }
             None => {}
             Some(shard) => {
-                let steps = steps(shard, &targets, nodes);
+                let steps = plan_steps(shard, &targets, nodes);
                 let promotes = matches!(steps.first(), Some(ShardStep::Promote { .. }));
                 let stalled = lacks_quorum(shard, |node| is_live(nodes, node));
                 let list = if promotes || stalled { &mut urgent } else { &mut others };
                 let numbered = (shard.revision..).zip(steps);
-                list.extend(numbered.map(|(was, step)| ShardChange { shard: id, was, step }));
+                list.extend(numbered.map(|(expected_revision, step)| ShardChange {
+                    shard: id,
+                    expected_revision,
+                    step,
+                }));
             }
         }
     }
@@ -68,21 +72,21 @@ pub fn next(
 }
 
 /// Plans the steps for one shard. Each step applies to the result of the previous one.
-fn steps(shard: &ShardEntry, targets: &[NodeId], nodes: &ShardNodes) -> Vec<ShardStep> {
+fn plan_steps(shard: &ShardEntry, targets: &[NodeId], nodes: &ShardNodes) -> Vec<ShardStep> {
     let live = |node: &NodeId| nodes.get(node).is_some_and(|node| node.live);
     let mut shard = shard.clone();
     let mut steps = Vec::new();
     if !live(&shard.owner) {
-        let heirs = shard.targets.iter().filter(|node| shard.in_sync.contains(node));
-        let heir = heirs.chain(&shard.in_sync).find(|node| live(node)).copied();
+        let preferred = shard.targets.iter().filter(|node| shard.in_sync.contains(node));
+        let successor = preferred.chain(&shard.in_sync).find(|node| live(node)).copied();
         // Without a live in-sync replica, the shard is unavailable until one returns.
-        if let Some(owner) = heir {
+        if let Some(owner) = successor {
             steps.push(ShardStep::Promote { owner });
             shard.owner = owner;
         }
     }
     if shard.targets != targets {
-        steps.push(ShardStep::Aim { targets: targets.to_vec() });
+        steps.push(ShardStep::SetTargets { targets: targets.to_vec() });
         shard.targets = targets.to_vec();
     }
     let complete = targets.iter().all(|node| shard.in_sync.contains(node));
@@ -98,24 +102,24 @@ fn steps(shard: &ShardEntry, targets: &[NodeId], nodes: &ShardNodes) -> Vec<Shar
 }
 
 /// Chooses the target nodes of each shard. The first is the preferred primary.
-pub fn aim(
+pub fn plan_targets(
     shards: &ShardTable,
     nodes: &ShardNodes,
-    patience: Duration,
+    replace_after: Duration,
 ) -> BTreeMap<ShardId, Vec<NodeId>> {
-    let (candidates, copies) = candidates(nodes, patience);
-    let mut plan = ShardPlan::new(shards, &candidates, copies);
-    plan.fill(&candidates, copies);
+    let (candidates, replica_count) = candidates(nodes, replace_after);
+    let mut plan = ShardPlan::new(shards, &candidates, replica_count);
+    plan.fill(&candidates, replica_count);
     // Balancing would move replicas back to the nodes that are down, which have the fewest.
     if candidates.iter().all(|node| is_live(nodes, *node)) {
-        plan.level_copies(&candidates, copies);
+        plan.balance_replicas(&candidates, replica_count);
     } else {
         plan.restore_quorums(shards, nodes, &candidates);
     }
-    plan.level_owners(&candidates);
+    plan.balance_primaries(&candidates);
     debug_assert!(
-        plan.targets.values().all(|targets| targets.len() == copies),
-        "a shard was not planned with {copies} replicas"
+        plan.targets.values().all(|targets| targets.len() == replica_count),
+        "a shard was not planned with {replica_count} replicas"
     );
     plan.targets
 }
@@ -152,19 +156,23 @@ pub fn restore_quorum(
 }
 
 /// The nodes that are eligible for replicas, and the number of replicas per shard.
-fn candidates(nodes: &ShardNodes, patience: Duration) -> (Vec<NodeId>, usize) {
-    let pick = |which: &dyn Fn(&MemberHealth) -> bool| -> Vec<NodeId> {
-        nodes.iter().filter(|(_, node)| which(node)).map(|(id, _)| *id).collect()
+fn candidates(nodes: &ShardNodes, replace_after: Duration) -> (Vec<NodeId>, usize) {
+    let pick = |predicate: &dyn Fn(&MemberHealth) -> bool| -> Vec<NodeId> {
+        nodes.iter().filter(|(_, node)| predicate(node)).map(|(id, _)| *id).collect()
     };
-    let mut stay = pick(&|node| !node.draining);
-    if stay.is_empty() {
-        stay = pick(&|_| true);
+    let mut staying = pick(&|node| !node.draining);
+    if staying.is_empty() {
+        staying = pick(&|_| true);
     }
-    let copies = COPIES.min(stay.len());
-    let well = pick(&|node| !node.draining && (node.live || node.down < patience));
+    let replica_count = SHARD_REPLICAS.min(staying.len());
+    let healthy = pick(&|node| !node.draining && (node.live || node.downtime < replace_after));
     // If too few nodes are healthy, wait for those that are down. Reducing the number of replicas
     // would reduce the number of failures that an acknowledged write survives.
-    if well.len() >= copies && !well.is_empty() { (well, copies) } else { (stay, copies) }
+    if healthy.len() >= replica_count && !healthy.is_empty() {
+        (healthy, replica_count)
+    } else {
+        (staying, replica_count)
+    }
 }
 
 /// The rendezvous hash of a shard and a node.
@@ -179,13 +187,13 @@ struct ShardPlan {
 
 impl ShardPlan {
     /// Starts from the current targets that are still candidates.
-    fn new(shards: &ShardTable, candidates: &[NodeId], copies: usize) -> Self {
+    fn new(shards: &ShardTable, candidates: &[NodeId], replica_count: usize) -> Self {
         let (mut targets, mut in_sync) = (BTreeMap::new(), BTreeMap::new());
         for id in (0..SHARDS).map(ShardId) {
             let shard = shards.get(id);
             let kept = shard.map(|shard| shard.targets.clone()).unwrap_or_default();
             let mut kept: Vec<_> = kept.into_iter().filter(|n| candidates.contains(n)).collect();
-            kept.truncate(copies);
+            kept.truncate(replica_count);
             targets.insert(id, kept);
             in_sync.insert(id, shard.map(|shard| shard.in_sync.clone()).unwrap_or_default());
         }
@@ -201,15 +209,15 @@ impl ShardPlan {
     }
 
     /// Assigns nodes to the replicas that have none.
-    fn fill(&mut self, candidates: &[NodeId], copies: usize) {
+    fn fill(&mut self, candidates: &[NodeId], replica_count: usize) {
         let mut loads = self.loads(candidates);
-        let most = share(usize::from(SHARDS) * copies, candidates.len());
+        let max_load = fair_share(usize::from(SHARDS) * replica_count, candidates.len());
         for (id, nodes) in &mut self.targets {
-            while nodes.len() < copies {
+            while nodes.len() < replica_count {
                 let load = |node: &NodeId| loads.get(node).copied().unwrap_or(0);
                 let free = candidates.iter().filter(|node| !nodes.contains(node));
                 let best = free.max_by_key(|node| {
-                    let over = load(node).saturating_sub(most - 1);
+                    let over = load(node).saturating_sub(max_load - 1);
                     (std::cmp::Reverse(over), weight(*id, **node))
                 });
                 let best = *best.expect("there are at least as many candidates as replicas");
@@ -233,11 +241,11 @@ impl ShardPlan {
     }
 
     /// Moves replicas from nodes that have more than their share to the least loaded nodes.
-    fn level_copies(&mut self, candidates: &[NodeId], copies: usize) {
-        let most = share(usize::from(SHARDS) * copies, candidates.len());
+    fn balance_replicas(&mut self, candidates: &[NodeId], replica_count: usize) {
+        let max_load = fair_share(usize::from(SHARDS) * replica_count, candidates.len());
         loop {
             let loads = self.loads(candidates);
-            let over = loads.iter().find(|(_, load)| **load > most).map(|(node, _)| *node);
+            let over = loads.iter().find(|(_, load)| **load > max_load).map(|(node, _)| *node);
             let least = loads.iter().min_by_key(|(_, load)| **load);
             let (Some(from), Some(to)) = (over, least.map(|(node, _)| *node)) else { return };
             let moves = |(_, nodes): &(&ShardId, &mut Vec<NodeId>)| {
@@ -258,17 +266,19 @@ impl ShardPlan {
 
     /// Reorders targets until no node is the preferred primary of more than its share of shards.
     /// This takes a chain of changes if a node has no shard in common with an underloaded one.
-    fn level_owners(&mut self, candidates: &[NodeId]) {
-        let most = share(usize::from(SHARDS), candidates.len());
+    fn balance_primaries(&mut self, candidates: &[NodeId]) {
+        let max_load = fair_share(usize::from(SHARDS), candidates.len());
         loop {
             let mut loads: BTreeMap<NodeId, usize> = candidates.iter().map(|n| (*n, 0)).collect();
             for owner in self.targets.values().filter_map(|nodes| nodes.first()) {
                 *loads.entry(*owner).or_default() += 1;
             }
-            let Some(from) = loads.iter().find(|(_, load)| **load > most).map(|(n, _)| *n) else {
+            let Some(from) = loads.iter().find(|(_, load)| **load > max_load).map(|(n, _)| *n)
+            else {
                 return;
             };
-            let Some(chain) = self.chain(from, |node| loads.get(&node).is_some_and(|l| *l < most))
+            let Some(chain) =
+                self.find_chain(from, |node| loads.get(&node).is_some_and(|l| *l < max_load))
             else {
                 return;
             };
@@ -282,29 +292,29 @@ impl ShardPlan {
 
     /// Finds the shortest chain of changes that moves one primary's worth of load from `from` to a
     /// node with capacity. Each change makes another of a shard's targets its preferred primary.
-    fn chain(
+    fn find_chain(
         &self,
         from: NodeId,
-        has_room: impl Fn(NodeId) -> bool,
+        has_capacity: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<(ShardId, NodeId)>> {
-        let mut came: BTreeMap<NodeId, (ShardId, NodeId)> = BTreeMap::new();
-        let mut next = VecDeque::from([from]);
-        while let Some(node) = next.pop_front() {
-            if node != from && has_room(node) {
+        let mut predecessors: BTreeMap<NodeId, (ShardId, NodeId)> = BTreeMap::new();
+        let mut queue = VecDeque::from([from]);
+        while let Some(node) = queue.pop_front() {
+            if node != from && has_capacity(node) {
                 let mut chain = Vec::new();
                 let mut at = node;
-                while let Some((shard, before)) = came.get(&at).filter(|_| at != from) {
+                while let Some((shard, previous)) = predecessors.get(&at).filter(|_| at != from) {
                     chain.push((*shard, at));
-                    at = *before;
+                    at = *previous;
                 }
                 return Some(chain);
             }
             let owned = self.targets.iter().filter(|(_, nodes)| nodes.first() == Some(&node));
             for (id, nodes) in owned {
                 for other in nodes.iter().skip(1) {
-                    if *other != from && !came.contains_key(other) {
-                        came.insert(*other, (*id, node));
-                        next.push_back(*other);
+                    if *other != from && !predecessors.contains_key(other) {
+                        predecessors.insert(*other, (*id, node));
+                        queue.push_back(*other);
                     }
                 }
             }
@@ -314,8 +324,8 @@ impl ShardPlan {
 }
 
 /// The fair share of `total` for one of `nodes`, rounded up.
-fn share(much: usize, many: usize) -> usize {
-    much.div_ceil(many.max(1)).max(1)
+fn fair_share(total: usize, nodes: usize) -> usize {
+    total.div_ceil(nodes.max(1)).max(1)
 }
 
 #[cfg(test)]

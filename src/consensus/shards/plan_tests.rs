@@ -1,11 +1,11 @@
 use super::*;
 use crate::consensus::membership::members::MemberTable;
-use crate::consensus::shards::table::ShardJudge;
+use crate::consensus::shards::table::ShardChangeContext;
 use crate::wire::members::{ClusterMember, MemberCommand};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const REPLACE_AFTER: Duration = Duration::from_secs(60);
 
-fn well(all: impl IntoIterator<Item = u64>) -> ShardNodes {
+fn healthy(all: impl IntoIterator<Item = u64>) -> ShardNodes {
     let health = MemberHealth { live: true, ..MemberHealth::default() };
     all.into_iter().map(|id| (NodeId(id), health)).collect()
 }
@@ -16,7 +16,7 @@ struct ShardPlanFixture {
     members: MemberTable,
     /// Replicas copied during the last `settle`.
     copied: usize,
-    handed: usize,
+    handovers: usize,
 }
 
 impl ShardPlanFixture {
@@ -31,18 +31,23 @@ impl ShardPlanFixture {
         let mut members = MemberTable::default();
         let members_of = (1..=9).map(member).collect();
         let (authority, admin, now_ms) = (None, None, 0);
-        members.change(MemberCommand::Found { members: members_of, authority, admin, now_ms });
-        Self { shards: ShardTable::default(), members, copied: 0, handed: 0 }
+        members.apply(MemberCommand::Bootstrap {
+            members: members_of,
+            ca: authority,
+            admin,
+            now_ms,
+        });
+        Self { shards: ShardTable::default(), members, copied: 0, handovers: 0 }
     }
 
-    fn makes(&mut self, change: &ShardChange, nodes: &ShardNodes, proposer: NodeId) {
+    fn apply(&mut self, change: &ShardChange, nodes: &ShardNodes, proposer: NodeId) {
         let live = |node| nodes.get(&node).is_some_and(|node: &MemberHealth| node.live);
-        let judge = ShardJudge { members: &self.members, live: &live, proposer };
-        self.shards.change(change, judge).unwrap();
+        let judge = ShardChangeContext { members: &self.members, live: &live, proposer };
+        self.shards.apply_change(change, judge).unwrap();
     }
 
     /// Lets each primary admit a target, or hand over to the preferred primary.
-    fn owners_act(&mut self, nodes: &ShardNodes) {
+    fn run_primaries(&mut self, nodes: &ShardNodes) {
         let all: Vec<_> = self.shards.iter().map(|(id, s)| (id, ShardEntry::clone(s))).collect();
         for (id, shard) in all {
             let live = |node: &NodeId| nodes.get(node).is_some_and(|node| node.live);
@@ -57,30 +62,30 @@ impl ShardPlanFixture {
                     ShardStep::Admit { node: *node }
                 }
                 None if shard.owner != first && shard.in_sync.contains(&first) && live(&first) => {
-                    self.handed += 1;
+                    self.handovers += 1;
                     ShardStep::Promote { owner: first }
                 }
                 None => continue,
             };
-            let change = ShardChange { shard: id, was: shard.revision, step };
-            self.makes(&change, nodes, shard.owner);
+            let change = ShardChange { shard: id, expected_revision: shard.revision, step };
+            self.apply(&change, nodes, shard.owner);
         }
     }
 
     /// Runs until nothing changes, and returns the numbers of replicas copied and of handovers.
     fn settle(&mut self, nodes: &ShardNodes) -> (usize, usize) {
-        (self.copied, self.handed) = (0, 0);
+        (self.copied, self.handovers) = (0, 0);
         for _ in 0..50 {
             let before = self.shards.clone();
-            if let Some(command) = next(&self.shards, nodes, PATIENCE, true) {
+            if let Some(command) = next_changes(&self.shards, nodes, REPLACE_AFTER, true) {
                 assert!(command.changes.len() <= usize::from(SHARDS));
                 for change in &command.changes {
-                    self.makes(change, nodes, NodeId(99));
+                    self.apply(change, nodes, NodeId(99));
                 }
             }
-            self.owners_act(nodes);
+            self.run_primaries(nodes);
             if self.shards == before {
-                return (self.copied, self.handed);
+                return (self.copied, self.handovers);
             }
         }
         panic!("the plan does not converge");
@@ -109,17 +114,17 @@ impl ShardPlanFixture {
 }
 
 #[test]
-fn shards_are_founded_once_it_is_time_on_the_nodes_that_live() {
-    let mut nodes = well(1..=3);
-    assert_eq!(next(&ShardTable::default(), &nodes, PATIENCE, false), None);
+fn shards_are_created_on_live_nodes_when_allowed() {
+    let mut nodes = healthy(1..=3);
+    assert_eq!(next_changes(&ShardTable::default(), &nodes, REPLACE_AFTER, false), None);
     nodes.get_mut(&NodeId(3)).unwrap().live = false;
-    let command = next(&ShardTable::default(), &nodes, PATIENCE, true).unwrap();
+    let command = next_changes(&ShardTable::default(), &nodes, REPLACE_AFTER, true).unwrap();
     assert_eq!(command.changes.len(), usize::from(SHARDS));
     for change in &command.changes {
-        let ShardStep::Found { targets } = &change.step else { panic!("{change:?}") };
+        let ShardStep::Create { targets } = &change.step else { panic!("{change:?}") };
         let mut targets = targets.clone();
         targets.sort_unstable();
-        assert_eq!((change.was, targets), (0, vec![NodeId(1), NodeId(2)]));
+        assert_eq!((change.expected_revision, targets), (0, vec![NodeId(1), NodeId(2)]));
     }
 }
 
@@ -128,35 +133,39 @@ fn shards_are_founded_once_it_is_time_on_the_nodes_that_live() {
 fn from_one_node_to_seven_and_back_to_three_the_load_is_even_and_little_moves() {
     let mut world = ShardPlanFixture::new();
     let all = usize::from(SHARDS);
-    world.settle(&well([1]));
-    assert_eq!(world.owned(&well([1])), (all, all));
+    world.settle(&healthy([1]));
+    assert_eq!(world.owned(&healthy([1])), (all, all));
     for count in 2..=7 {
-        let nodes = well(1..=count);
+        let nodes = healthy(1..=count);
         let (copied, handed) = world.settle(&nodes);
         let (few, many) = world.copies(&nodes);
-        let total = all * COPIES.min(count as usize);
+        let total = all * SHARD_REPLICAS.min(count as usize);
         let share = total.div_ceil(count as usize);
         assert!(many <= share && few + 6 >= share, "{count} nodes: {few} to {many} of {share}");
-        let (few, most) = world.owned(&nodes);
+        let (few, max) = world.owned(&nodes);
         let owns = all.div_ceil(count as usize);
-        assert!(most <= owns && few + 6 >= owns, "{count} nodes own {few} to {most} of {owns}");
+        assert!(max <= owns && few + 6 >= owns, "{count} nodes own {few} to {max} of {owns}");
         assert!(copied <= share, "{copied} copies for node {count}, whose share is {share}");
         assert!(handed <= 2 * owns, "{handed} of {owns} were handed over for node {count}");
-        assert_eq!(next(&world.shards, &nodes, PATIENCE, true), None, "the plan has converged");
+        assert_eq!(
+            next_changes(&world.shards, &nodes, REPLACE_AFTER, true),
+            None,
+            "the plan has converged"
+        );
     }
     for count in (3..=6).rev() {
-        let mut nodes = well(1..=count);
-        nodes.extend(well([count + 1]));
+        let mut nodes = healthy(1..=count);
+        nodes.extend(healthy([count + 1]));
         let before = world.copies(&nodes).1;
         nodes.get_mut(&NodeId(count + 1)).unwrap().draining = true;
         let (copied, _) = world.settle(&nodes);
         nodes.remove(&NodeId(count + 1));
         let (few, many) = world.copies(&nodes);
-        let share = (all * COPIES).div_ceil(count as usize);
+        let share = (all * SHARD_REPLICAS).div_ceil(count as usize);
         assert!(many <= share && few + 6 >= share, "{count} nodes: {few} to {many} of {share}");
-        let (few, most) = world.owned(&nodes);
+        let (few, max) = world.owned(&nodes);
         let owns = all.div_ceil(count as usize);
-        assert!(most <= owns && few + 6 >= owns, "{count} nodes own {few} to {most} of {owns}");
+        assert!(max <= owns && few + 6 >= owns, "{count} nodes own {few} to {max} of {owns}");
         assert!(copied <= before + 6, "{copied} copies, and the node had {before}");
         let left = world.shards.iter().all(|(_, s)| !s.in_sync.contains(&NodeId(count + 1)));
         assert!(left, "a node that drains has nothing left");
@@ -164,21 +173,25 @@ fn from_one_node_to_seven_and_back_to_three_the_load_is_even_and_little_moves() 
 }
 
 #[test]
-fn when_an_owners_session_ends_its_shards_go_to_live_members_of_the_set_at_once() {
+fn shards_fail_over_when_the_session_of_their_primary_ends() {
     let mut world = ShardPlanFixture::new();
-    let mut nodes = well(1..=3);
+    let mut nodes = healthy(1..=3);
     world.settle(&nodes);
     nodes.get_mut(&NodeId(2)).unwrap().live = false;
-    let command = next(&world.shards, &nodes, PATIENCE, true).unwrap();
+    let command = next_changes(&world.shards, &nodes, REPLACE_AFTER, true).unwrap();
     let owned: Vec<_> =
         world.shards.iter().filter(|(_, s)| s.owner == NodeId(2)).map(|(id, _)| id).collect();
     for (id, shard) in world.shards.iter().filter(|(id, _)| owned.contains(id)) {
         let of = command.changes.iter().filter(|change| change.shard == id);
-        let heir = shard.targets.iter().copied().find(|node| *node != NodeId(2)).unwrap();
+        let successor = shard.targets.iter().copied().find(|node| *node != NodeId(2)).unwrap();
         let (was, drop) = (shard.revision, ShardStep::Drop { node: NodeId(2) });
         let expected = [
-            ShardChange { shard: id, was, step: ShardStep::Promote { owner: heir } },
-            ShardChange { shard: id, was: was + 1, step: drop },
+            ShardChange {
+                shard: id,
+                expected_revision: was,
+                step: ShardStep::Promote { owner: successor },
+            },
+            ShardChange { shard: id, expected_revision: was + 1, step: drop },
         ];
         assert_eq!(of.cloned().collect::<Vec<_>>(), expected);
     }
@@ -193,26 +206,26 @@ fn when_an_owners_session_ends_its_shards_go_to_live_members_of_the_set_at_once(
 }
 
 #[test]
-fn a_node_that_is_down_for_long_gives_its_copies_to_a_spare_one() {
+fn replicas_of_a_dead_node_move_to_a_spare() {
     let mut world = ShardPlanFixture::new();
-    let mut nodes = well(1..=4);
+    let mut nodes = healthy(1..=4);
     world.settle(&nodes);
     let had = world.shards.iter().filter(|(_, s)| s.in_sync.contains(&NodeId(4))).count();
     *nodes.get_mut(&NodeId(4)).unwrap() =
-        MemberHealth { live: false, draining: false, down: PATIENCE };
+        MemberHealth { live: false, draining: false, downtime: REPLACE_AFTER };
     assert_eq!(world.settle(&nodes).0, had);
     nodes.remove(&NodeId(4));
     assert_eq!(world.copies(&nodes), (128, 128));
 }
 
 #[test]
-fn no_copy_is_given_up_for_want_of_nodes() {
+fn the_replica_count_is_kept_when_too_few_nodes_are_live() {
     let mut world = ShardPlanFixture::new();
-    let mut nodes = well(1..=3);
+    let mut nodes = healthy(1..=3);
     world.settle(&nodes);
     for id in [2, 3] {
         *nodes.get_mut(&NodeId(id)).unwrap() =
-            MemberHealth { live: false, draining: false, down: 2 * PATIENCE };
+            MemberHealth { live: false, draining: false, downtime: 2 * REPLACE_AFTER };
     }
     world.settle(&nodes);
     for (_, shard) in world.shards.iter() {
@@ -225,7 +238,7 @@ fn no_copy_is_given_up_for_want_of_nodes() {
 fn shards_below_their_write_quorum_are_replicated_at_once_and_no_others_move() {
     for (count, down) in [(5, [1, 2]), (5, [3, 5]), (4, [2, 4]), (7, [1, 6])] {
         let mut world = ShardPlanFixture::new();
-        let mut nodes = well(1..=count);
+        let mut nodes = healthy(1..=count);
         world.settle(&nodes);
         let before = world.shards.clone();
         for id in down {
@@ -237,15 +250,15 @@ fn shards_below_their_write_quorum_are_replicated_at_once_and_no_others_move() {
         for (id, shard) in world.shards.iter() {
             assert!(live(&shard.in_sync) >= shard.quorum(), "{id} takes no writes: {shard:?}");
             assert_eq!(live(&shard.in_sync), shard.in_sync.len(), "{id} waits for a dead node");
-            assert_eq!(shard.targets.len(), COPIES);
+            assert_eq!(shard.targets.len(), SHARD_REPLICAS);
             let old = &before.get(id).unwrap().targets;
             let moved = shard.targets.iter().any(|node| !old.contains(node));
             assert_eq!(moved, live(old) == 1, "{id} was on {old:?}: {shard:?}");
         }
 
-        let nodes = well(1..=count);
+        let nodes = healthy(1..=count);
         world.settle(&nodes);
-        let share = (usize::from(SHARDS) * COPIES).div_ceil(count as usize);
+        let share = (usize::from(SHARDS) * SHARD_REPLICAS).div_ceil(count as usize);
         assert!(world.copies(&nodes).1 <= share, "the load is even when the nodes are back");
     }
 }

@@ -14,45 +14,51 @@ use crate::wire::shards::ShardCommand;
 
 /// How long a new leader waits for all members to have sessions before it creates the shards on
 /// those that do.
-const FOUND_WITHOUT: Duration = Duration::from_secs(2);
+const CREATE_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// A batch that has not been applied after this long is considered lost.
-const LOST_AFTER: Duration = Duration::from_secs(1);
+const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leader's state for changing shards. It is empty on all other nodes.
 #[derive(Debug)]
 pub struct ShardProposer {
-    patience: Duration,
-    down: BTreeMap<NodeId, Instant>,
-    leads_since: Option<Instant>,
-    flying: Option<(RequestId, Instant)>,
-    due: bool,
+    replace_after: Duration,
+    down_since: BTreeMap<NodeId, Instant>,
+    leader_since: Option<Instant>,
+    in_flight: Option<(RequestId, Instant)>,
+    needs_planning: bool,
 }
 
 impl ShardProposer {
     /// The replicas of a node that has been down for `replace_after` are moved to other nodes.
-    pub fn new(patience: Duration) -> Self {
-        Self { patience, down: BTreeMap::new(), leads_since: None, flying: None, due: false }
+    pub fn new(replace_after: Duration) -> Self {
+        Self {
+            replace_after,
+            down_since: BTreeMap::new(),
+            leader_since: None,
+            in_flight: None,
+            needs_planning: false,
+        }
     }
 
     /// Resets the state when this node gains or loses leadership.
-    pub fn leads(&mut self, leads: bool, now: Instant) {
-        self.down.clear();
-        self.flying = None;
-        self.leads_since = leads.then_some(now);
-        self.due = leads;
+    pub fn set_leader(&mut self, is_leader: bool, now: Instant) {
+        self.down_since.clear();
+        self.in_flight = None;
+        self.leader_since = is_leader.then_some(now);
+        self.needs_planning = is_leader;
     }
 
     pub fn tick(&mut self) {
-        self.due = true;
+        self.needs_planning = true;
     }
 
-    pub fn applied(&mut self, id: RequestId, changes: &[MachineChange]) {
-        self.flying.take_if(|(flying, _)| *flying == id);
-        self.due |= changes.iter().any(|change| {
+    pub fn on_applied(&mut self, id: RequestId, changes: &[MachineChange]) {
+        self.in_flight.take_if(|(in_flight, _)| *in_flight == id);
+        self.needs_planning |= changes.iter().any(|change| {
             matches!(
                 change,
-                MachineChange::Opened(_)
-                    | MachineChange::Ended(_)
+                MachineChange::SessionOpened(_)
+                    | MachineChange::SessionEnded(_)
                     | MachineChange::Members(_)
                     | MachineChange::Shards(_)
             )
@@ -60,36 +66,38 @@ impl ShardProposer {
     }
 
     /// Returns the batch to propose now, if there is one.
-    pub fn next(&mut self, machine: &StateMachine, now: Instant) -> Option<ShardCommand> {
-        let since = self.leads_since?;
-        let late =
-            |(_, at): &mut (RequestId, Instant)| now.saturating_duration_since(*at) >= LOST_AFTER;
-        self.flying.take_if(late);
-        if !std::mem::take(&mut self.due) || self.flying.is_some() {
+    pub fn next_batch(&mut self, machine: &StateMachine, now: Instant) -> Option<ShardCommand> {
+        let since = self.leader_since?;
+        let is_timed_out = |(_, at): &mut (RequestId, Instant)| {
+            now.saturating_duration_since(*at) >= BATCH_TIMEOUT
+        };
+        self.in_flight.take_if(is_timed_out);
+        if !std::mem::take(&mut self.needs_planning) || self.in_flight.is_some() {
             return None;
         }
-        if !machine.members().founded() {
+        if !machine.members().is_bootstrapped() {
             return None;
         }
-        let nodes = self.nodes(machine, now);
-        let all_here = nodes.values().all(|node| node.live);
-        let found = all_here || now.saturating_duration_since(since) >= FOUND_WITHOUT;
-        plan::next(machine.shards(), &nodes, self.patience, found)
+        let nodes = self.node_health(machine, now);
+        let all_live = nodes.values().all(|node| node.live);
+        let can_create = all_live || now.saturating_duration_since(since) >= CREATE_GRACE_PERIOD;
+        plan::next_changes(machine.shards(), &nodes, self.replace_after, can_create)
     }
 
     /// Records that a batch was proposed with this id.
-    pub fn proposed(&mut self, id: RequestId, now: Instant) {
-        self.flying = Some((id, now));
+    pub fn on_proposed(&mut self, id: RequestId, now: Instant) {
+        self.in_flight = Some((id, now));
     }
 
-    fn nodes(&mut self, machine: &StateMachine, now: Instant) -> ShardNodes {
+    fn node_health(&mut self, machine: &StateMachine, now: Instant) -> ShardNodes {
         let members = machine.members().all();
-        self.down.retain(|node, _| members.contains_key(node) && machine.session(*node).is_none());
+        self.down_since
+            .retain(|node, _| members.contains_key(node) && machine.session(*node).is_none());
         let health = |(id, member): (&NodeId, &crate::wire::members::ClusterMember)| {
             let live = machine.session(*id).is_some();
-            let since = if live { now } else { *self.down.entry(*id).or_insert(now) };
-            let down = now.saturating_duration_since(since);
-            (*id, MemberHealth { live, draining: member.draining, down })
+            let since = if live { now } else { *self.down_since.entry(*id).or_insert(now) };
+            let downtime = now.saturating_duration_since(since);
+            (*id, MemberHealth { live, draining: member.draining, downtime })
         };
         members.iter().map(health).collect()
     }

@@ -8,7 +8,7 @@ use crate::id::NodeId;
 use crate::plural::counted;
 use crate::wire::MalformedMessage;
 use crate::wire::shards::{
-    COPIES, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
+    SHARD_REPLICAS, SHARDS, ShardChange, ShardCommand, ShardEntry, ShardId, ShardStep,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -19,7 +19,7 @@ pub struct ShardTable {
 
 /// The context in which a change is validated.
 #[derive(Clone, Copy)]
-pub struct ShardJudge<'a> {
+pub struct ShardChangeContext<'a> {
     pub members: &'a MemberTable,
     /// Whether a node has a live session.
     pub live: &'a dyn Fn(NodeId) -> bool,
@@ -48,18 +48,18 @@ impl ShardTable {
         (0..SHARDS).map(ShardId).filter(differs).collect()
     }
 
-    pub(in crate::consensus) fn image(&self) -> Vec<(ShardId, ShardEntry)> {
+    pub(in crate::consensus) fn snapshot(&self) -> Vec<(ShardId, ShardEntry)> {
         self.iter().map(|(id, shard)| (id, ShardEntry::clone(shard))).collect()
     }
 
     pub(in crate::consensus) fn restore(
-        image: Vec<(ShardId, ShardEntry)>,
+        snapshot: Vec<(ShardId, ShardEntry)>,
     ) -> Result<Self, MalformedMessage> {
         let mut shards = Self::default();
-        for (id, shard) in image {
+        for (id, shard) in snapshot {
             if id.0 >= SHARDS || !shard.in_sync.contains(&shard.owner) {
-                let why = format!("{id} is out of range, or its primary is not in sync");
-                return Err(MalformedMessage { what: "state snapshot", why });
+                let reason = format!("{id} is out of range, or its primary is not in sync");
+                return Err(MalformedMessage { what: "state snapshot", reason });
             }
             shards.put(id, shard);
         }
@@ -73,38 +73,47 @@ impl ShardTable {
     }
 
     /// Applies the valid changes of a command. The error is that of the first invalid one.
-    pub fn apply(&mut self, command: &ShardCommand, judge: ShardJudge<'_>) -> Result<(), String> {
+    pub fn apply(
+        &mut self,
+        command: &ShardCommand,
+        context: ShardChangeContext<'_>,
+    ) -> Result<(), String> {
         if command.changes.len() > usize::from(SHARDS) {
             return Err(format!("a command can change at most {SHARDS} shards"));
         }
-        let mut refused = Ok(());
+        let mut result = Ok(());
         for change in &command.changes {
-            let made = self.change(change, judge);
-            refused = refused.and(made);
+            let outcome = self.apply_change(change, context);
+            result = result.and(outcome);
         }
-        refused
+        result
     }
 
     /// Validates and applies one change.
-    pub fn change(&mut self, change: &ShardChange, judge: ShardJudge<'_>) -> Result<(), String> {
+    pub fn apply_change(
+        &mut self,
+        change: &ShardChange,
+        context: ShardChangeContext<'_>,
+    ) -> Result<(), String> {
         let id = change.shard;
         if id.0 >= SHARDS {
             return Err(format!("{id} does not exist"));
         }
-        let now = self.get(id).cloned();
-        let revision = now.as_ref().map_or(0, |shard| shard.revision);
-        if revision != change.was {
-            return Err(format!("{id} has revision {revision}, not {}", change.was));
+        let current = self.get(id).cloned();
+        let revision = current.as_ref().map_or(0, |shard| shard.revision);
+        if revision != change.expected_revision {
+            return Err(format!("{id} has revision {revision}, not {}", change.expected_revision));
         }
-        let after = match (now, &change.step) {
-            (None, ShardStep::Found { targets }) => found(targets, judge)?,
+        let after = match (current, &change.step) {
+            (None, ShardStep::Create { targets }) => create_shard(targets, context)?,
             (None, _) => return Err(format!("{id} has not been created yet")),
-            (Some(_), ShardStep::Found { .. }) => {
+            (Some(_), ShardStep::Create { .. }) => {
                 return Err(format!("{id} has already been created"));
             }
             (Some(shard), step) => {
                 let mut shard = ShardEntry::clone(&shard);
-                step_of(&mut shard, step, judge).map_err(|why| format!("{id}: {why}"))?;
+                apply_step(&mut shard, step, context)
+                    .map_err(|reason| format!("{id}: {reason}"))?;
                 shard.revision += 1;
                 shard
             }
@@ -114,41 +123,45 @@ impl ShardTable {
     }
 
     /// The shards whose only in-sync replica is on this node.
-    pub fn only_at(&self, node: NodeId) -> Vec<ShardId> {
+    pub fn held_only_by(&self, node: NodeId) -> Vec<ShardId> {
         self.iter().filter(|(_, shard)| shard.in_sync == [node]).map(|(id, _)| id).collect()
     }
 
     /// Checks that removing a member loses no data. A node without a session can always be removed,
     /// since a node that has failed permanently could otherwise never be.
-    pub fn allow_removal(&self, node: NodeId, judge: ShardJudge<'_>) -> Result<(), String> {
-        let only = self.only_at(node).len();
-        if only == 0 || judge.members.all().len() < 2 || !(judge.live)(node) {
+    pub fn check_removable(
+        &self,
+        node: NodeId,
+        context: ShardChangeContext<'_>,
+    ) -> Result<(), String> {
+        let count = self.held_only_by(node).len();
+        if count == 0 || context.members.all().len() < 2 || !(context.live)(node) {
             return Ok(());
         }
         Err(format!(
             "node {node} has the only in-sync replica of {}; drain it and wait until the data has \
              been copied to other nodes",
-            counted(only, "state shard")
+            counted(count, "state shard")
         ))
     }
 
     /// The number of shards that have an in-sync replica on this node.
-    pub fn kept_by(&self, node: NodeId) -> usize {
+    pub fn in_sync_count(&self, node: NodeId) -> usize {
         self.iter().filter(|(_, shard)| shard.in_sync.contains(&node)).count()
     }
 
     /// Removes nodes that are not members any more from all shards.
-    pub fn keep_members(&mut self, judge: ShardJudge<'_>) {
+    pub fn retain_members(&mut self, context: ShardChangeContext<'_>) {
         let nodes = self.iter().flat_map(|(_, shard)| shard.in_sync.iter().chain(&shard.targets));
-        let gone: BTreeSet<NodeId> =
-            nodes.copied().filter(|node| judge.members.get(*node).is_none()).collect();
-        gone.into_iter().for_each(|node| self.remove(node, judge));
+        let removed: BTreeSet<NodeId> =
+            nodes.copied().filter(|node| context.members.get(*node).is_none()).collect();
+        removed.into_iter().for_each(|node| self.remove(node, context));
     }
 
     /// Removes a former member from all shards. Where it was the primary, an in-sync replica is
     /// promoted, preferably a live one. Where it had the only in-sync replica, the data is lost,
     /// and another member starts with an empty shard.
-    pub fn remove(&mut self, node: NodeId, judge: ShardJudge<'_>) {
+    pub fn remove(&mut self, node: NodeId, context: ShardChangeContext<'_>) {
         let touched = |(_, shard): &(ShardId, &Arc<ShardEntry>)| {
             shard.in_sync.contains(&node) || shard.targets.contains(&node)
         };
@@ -158,23 +171,23 @@ impl ShardTable {
             shard.in_sync.retain(|member| *member != node);
             shard.targets.retain(|member| *member != node);
             let known = shard.in_sync.iter().chain(&shard.targets).copied();
-            let mut heirs = known.chain(judge.members.all().keys().copied());
-            let heir = if shard.in_sync.is_empty() {
-                heirs.next()
+            let mut candidates = known.chain(context.members.all().keys().copied());
+            let successor = if shard.in_sync.is_empty() {
+                candidates.next()
             } else {
-                let live = shard.in_sync.iter().find(|member| (judge.live)(**member));
+                let live = shard.in_sync.iter().find(|member| (context.live)(**member));
                 live.or(shard.in_sync.first()).copied()
             };
             // The last member is never removed.
-            let Some(heir) = heir else { continue };
+            let Some(successor) = successor else { continue };
             if shard.in_sync.is_empty() {
-                shard.in_sync.push(heir);
+                shard.in_sync.push(successor);
             }
             if shard.targets.is_empty() {
-                shard.targets.push(heir);
+                shard.targets.push(successor);
             }
             if shard.owner == node {
-                shard.owner = heir;
+                shard.owner = successor;
                 shard.epoch += 1;
             }
             shard.revision += 1;
@@ -183,19 +196,23 @@ impl ShardTable {
     }
 }
 
-fn found(targets: &[NodeId], judge: ShardJudge<'_>) -> Result<ShardEntry, String> {
-    check_targets(targets, judge)?;
+fn create_shard(targets: &[NodeId], context: ShardChangeContext<'_>) -> Result<ShardEntry, String> {
+    check_targets(targets, context)?;
     let owner = *targets.first().ok_or("the shard has no targets")?;
     let (in_sync, targets) = (targets.to_vec(), targets.to_vec());
     Ok(ShardEntry { epoch: 1, revision: 1, owner, in_sync, targets })
 }
 
-fn step_of(shard: &mut ShardEntry, step: &ShardStep, judge: ShardJudge<'_>) -> Result<(), String> {
-    let by_owner = judge.proposer == shard.owner;
+fn apply_step(
+    shard: &mut ShardEntry,
+    step: &ShardStep,
+    context: ShardChangeContext<'_>,
+) -> Result<(), String> {
+    let by_primary = context.proposer == shard.owner;
     match step {
-        ShardStep::Found { .. } => return Err("the shard has already been created".into()),
-        ShardStep::Aim { targets } => {
-            check_targets(targets, judge)?;
+        ShardStep::Create { .. } => return Err("the shard has already been created".into()),
+        ShardStep::SetTargets { targets } => {
+            check_targets(targets, context)?;
             shard.targets.clone_from(targets);
         }
         ShardStep::Promote { owner } => {
@@ -205,17 +222,17 @@ fn step_of(shard: &mut ShardEntry, step: &ShardStep, judge: ShardJudge<'_>) -> R
             if !shard.in_sync.contains(owner) {
                 return Err(format!("node {owner} is not in sync"));
             }
-            if !by_owner && (judge.live)(shard.owner) {
+            if !by_primary && (context.live)(shard.owner) {
                 return Err(format!("the session of the primary, node {}, is live", shard.owner));
             }
-            if !(judge.live)(*owner) {
+            if !(context.live)(*owner) {
                 return Err(format!("node {owner} has no live session"));
             }
             shard.owner = *owner;
             shard.epoch += 1;
         }
         ShardStep::Admit { node } => {
-            if !by_owner {
+            if !by_primary {
                 return Err(format!("only the primary, node {}, can admit replicas", shard.owner));
             }
             if !shard.targets.contains(node) {
@@ -224,7 +241,7 @@ fn step_of(shard: &mut ShardEntry, step: &ShardStep, judge: ShardJudge<'_>) -> R
             if shard.in_sync.contains(node) {
                 return Err(format!("node {node} is already in sync"));
             }
-            if !(judge.live)(*node) {
+            if !(context.live)(*node) {
                 return Err(format!("node {node} has no live session"));
             }
             shard.in_sync.push(*node);
@@ -236,7 +253,7 @@ fn step_of(shard: &mut ShardEntry, step: &ShardStep, judge: ShardJudge<'_>) -> R
             if !shard.in_sync.contains(node) {
                 return Err(format!("node {node} is not in sync"));
             }
-            if !by_owner && (judge.live)(*node) && shard.targets.contains(node) {
+            if !by_primary && (context.live)(*node) && shard.targets.contains(node) {
                 return Err(format!(
                     "node {node} is a live target, so only the primary can drop it"
                 ));
@@ -251,15 +268,15 @@ fn step_of(shard: &mut ShardEntry, step: &ShardStep, judge: ShardJudge<'_>) -> R
     Ok(())
 }
 
-fn check_targets(targets: &[NodeId], judge: ShardJudge<'_>) -> Result<(), String> {
-    if targets.is_empty() || targets.len() > COPIES {
-        return Err(format!("a shard must have 1 to {COPIES} replicas"));
+fn check_targets(targets: &[NodeId], context: ShardChangeContext<'_>) -> Result<(), String> {
+    if targets.is_empty() || targets.len() > SHARD_REPLICAS {
+        return Err(format!("a shard must have 1 to {SHARD_REPLICAS} replicas"));
     }
-    for (at, node) in targets.iter().enumerate() {
-        if judge.members.get(*node).is_none() {
+    for (index, node) in targets.iter().enumerate() {
+        if context.members.get(*node).is_none() {
             return Err(format!("node {node} is not a member"));
         }
-        if targets.iter().take(at).any(|other| other == node) {
+        if targets.iter().take(index).any(|other| other == node) {
             return Err(format!("node {node} is listed twice"));
         }
     }

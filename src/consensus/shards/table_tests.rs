@@ -28,18 +28,18 @@ impl ShardsFixture {
             draining: false,
         };
         let mut members = MemberTable::default();
-        members.change(MemberCommand::Found {
+        members.apply(MemberCommand::Bootstrap {
             members: (1..=5).map(member).collect(),
-            authority: None,
+            ca: None,
             admin: None,
             now_ms: 0,
         });
         Self { members, down: vec![], shards: ShardTable::default() }
     }
 
-    fn founded() -> Self {
+    fn created() -> Self {
         let mut cluster = Self::new();
-        cluster.does(1, ShardStep::Found { targets: ids(&[1, 2, 3]) }).unwrap();
+        cluster.apply(1, ShardStep::Create { targets: ids(&[1, 2, 3]) }).unwrap();
         cluster
     }
 
@@ -47,99 +47,106 @@ impl ShardsFixture {
         ShardEntry::clone(self.shards.get(ONE).unwrap())
     }
 
-    fn does(&mut self, proposer: u64, step: ShardStep) -> Result<(), String> {
-        let was = self.shards.get(ONE).map_or(0, |shard| shard.revision);
-        self.does_from(was, proposer, step)
+    fn apply(&mut self, proposer: u64, step: ShardStep) -> Result<(), String> {
+        let revision = self.shards.get(ONE).map_or(0, |shard| shard.revision);
+        self.apply_at_revision(revision, proposer, step)
     }
 
-    fn does_from(&mut self, was: u64, proposer: u64, step: ShardStep) -> Result<(), String> {
+    fn apply_at_revision(
+        &mut self,
+        revision: u64,
+        proposer: u64,
+        step: ShardStep,
+    ) -> Result<(), String> {
         let live = |node| !self.down.contains(&node);
-        let judge = ShardJudge { members: &self.members, live: &live, proposer: n(proposer) };
-        self.shards.change(&ShardChange { shard: ONE, was, step }, judge)
+        let context =
+            ShardChangeContext { members: &self.members, live: &live, proposer: n(proposer) };
+        self.shards
+            .apply_change(&ShardChange { shard: ONE, expected_revision: revision, step }, context)
     }
 
     fn remove(&mut self, node: u64) {
-        self.members.change(MemberCommand::Remove { node: n(node) });
+        self.members.apply(MemberCommand::Remove { node: n(node) });
         let live = |node| !self.down.contains(&node);
-        let judge = ShardJudge { members: &self.members, live: &live, proposer: n(1) };
-        self.shards.remove(n(node), judge);
+        let context = ShardChangeContext { members: &self.members, live: &live, proposer: n(1) };
+        self.shards.remove(n(node), context);
     }
 }
 
 #[test]
-fn a_shard_is_founded_once_and_all_of_its_copies_are_in_sync() {
-    let mut cluster = ShardsFixture::founded();
+fn a_shard_is_created_once_with_all_replicas_in_sync() {
+    let mut cluster = ShardsFixture::created();
     let targets = ids(&[1, 2, 3]);
     let shard =
         ShardEntry { epoch: 1, revision: 1, owner: n(1), in_sync: targets.clone(), targets };
     assert_eq!(cluster.shard(), shard);
-    assert!(cluster.does(1, ShardStep::Found { targets: ids(&[4]) }).is_err());
-    assert!(cluster.does_from(0, 1, ShardStep::Found { targets: ids(&[4]) }).is_err());
+    assert!(cluster.apply(1, ShardStep::Create { targets: ids(&[4]) }).is_err());
+    assert!(cluster.apply_at_revision(0, 1, ShardStep::Create { targets: ids(&[4]) }).is_err());
     assert_eq!(cluster.shard(), shard);
 }
 
 #[test]
-fn a_change_made_from_an_older_state_is_refused() {
-    let mut cluster = ShardsFixture::founded();
-    cluster.does(4, ShardStep::Aim { targets: ids(&[1, 2, 4]) }).unwrap();
+fn a_change_made_from_an_older_state_is_rejected() {
+    let mut cluster = ShardsFixture::created();
+    cluster.apply(4, ShardStep::SetTargets { targets: ids(&[1, 2, 4]) }).unwrap();
     assert_eq!(cluster.shard().revision, 2);
-    let aim = ShardStep::Aim { targets: ids(&[1, 2, 5]) };
-    assert!(cluster.does_from(1, 4, aim).unwrap_err().contains("revision 2"));
+    let aim = ShardStep::SetTargets { targets: ids(&[1, 2, 5]) };
+    assert!(cluster.apply_at_revision(1, 4, aim).unwrap_err().contains("revision 2"));
     assert_eq!(cluster.shard().targets, ids(&[1, 2, 4]));
 }
 
 #[test]
-fn only_members_and_none_of_them_twice_have_copies() {
-    let mut cluster = ShardsFixture::founded();
+fn targets_must_be_distinct_members() {
+    let mut cluster = ShardsFixture::created();
     for bad in [&[][..], &[1, 1], &[1, 9], &[1, 2, 3, 4]] {
-        assert!(cluster.does(1, ShardStep::Aim { targets: ids(bad) }).is_err(), "{bad:?}");
+        assert!(cluster.apply(1, ShardStep::SetTargets { targets: ids(bad) }).is_err(), "{bad:?}");
     }
 }
 
 #[test]
-fn another_owns_it_only_by_the_owners_word_or_after_its_session() {
-    let mut cluster = ShardsFixture::founded();
+fn promotion_needs_a_handover_or_an_ended_session() {
+    let mut cluster = ShardsFixture::created();
     let promote = |id| ShardStep::Promote { owner: n(id) };
-    assert!(cluster.does(2, promote(2)).unwrap_err().contains("is live"));
-    assert!(cluster.does(1, promote(4)).unwrap_err().contains("not in sync"));
-    cluster.does(1, promote(2)).unwrap();
+    assert!(cluster.apply(2, promote(2)).unwrap_err().contains("is live"));
+    assert!(cluster.apply(1, promote(4)).unwrap_err().contains("not in sync"));
+    cluster.apply(1, promote(2)).unwrap();
     assert_eq!((cluster.shard().owner, cluster.shard().epoch), (n(2), 2));
     cluster.down = ids(&[2, 3]);
-    assert!(cluster.does(1, promote(3)).unwrap_err().contains("no live session"));
-    cluster.does(1, promote(1)).unwrap();
+    assert!(cluster.apply(1, promote(3)).unwrap_err().contains("no live session"));
+    cluster.apply(1, promote(1)).unwrap();
     assert_eq!((cluster.shard().owner, cluster.shard().epoch), (n(1), 3));
 }
 
 #[test]
-fn only_the_owner_lets_a_target_into_the_set() {
-    let mut cluster = ShardsFixture::founded();
+fn only_the_primary_admits_a_target() {
+    let mut cluster = ShardsFixture::created();
     let admit = |id| ShardStep::Admit { node: n(id) };
-    assert!(cluster.does(1, admit(4)).unwrap_err().contains("not a target"));
-    cluster.does(5, ShardStep::Aim { targets: ids(&[1, 2, 4]) }).unwrap();
-    assert!(cluster.does(4, admit(4)).unwrap_err().contains("only the primary"));
-    assert!(cluster.does(1, admit(2)).unwrap_err().contains("already"));
-    cluster.does(1, admit(4)).unwrap();
+    assert!(cluster.apply(1, admit(4)).unwrap_err().contains("not a target"));
+    cluster.apply(5, ShardStep::SetTargets { targets: ids(&[1, 2, 4]) }).unwrap();
+    assert!(cluster.apply(4, admit(4)).unwrap_err().contains("only the primary"));
+    assert!(cluster.apply(1, admit(2)).unwrap_err().contains("already"));
+    cluster.apply(1, admit(4)).unwrap();
     assert_eq!(cluster.shard().in_sync, ids(&[1, 2, 3, 4]));
-    cluster.does(5, ShardStep::Drop { node: n(3) }).unwrap();
+    cluster.apply(5, ShardStep::Drop { node: n(3) }).unwrap();
     assert_eq!(cluster.shard().in_sync, ids(&[1, 2, 4]));
 }
 
 #[test]
-fn nobody_leaves_the_set_who_is_needed() {
-    let mut cluster = ShardsFixture::founded();
+fn a_needed_replica_cannot_be_dropped() {
+    let mut cluster = ShardsFixture::created();
     let drop = |id| ShardStep::Drop { node: n(id) };
-    assert!(cluster.does(2, drop(1)).unwrap_err().contains("is the primary"));
-    assert!(cluster.does(2, drop(3)).unwrap_err().contains("live target"), "the leader may not");
-    cluster.does(1, drop(3)).unwrap();
+    assert!(cluster.apply(2, drop(1)).unwrap_err().contains("is the primary"));
+    assert!(cluster.apply(2, drop(3)).unwrap_err().contains("live target"), "the leader may not");
+    cluster.apply(1, drop(3)).unwrap();
     cluster.down = ids(&[2]);
-    assert!(cluster.does(5, drop(2)).unwrap_err().contains("quorum of 2"));
-    assert!(cluster.does(1, drop(2)).unwrap_err().contains("quorum of 2"));
+    assert!(cluster.apply(5, drop(2)).unwrap_err().contains("quorum of 2"));
+    assert!(cluster.apply(1, drop(2)).unwrap_err().contains("quorum of 2"));
     assert_eq!(cluster.shard().in_sync, ids(&[1, 2]));
 }
 
 #[test]
 fn a_node_that_leaves_the_cluster_leaves_every_shard() {
-    let mut cluster = ShardsFixture::founded();
+    let mut cluster = ShardsFixture::created();
     cluster.down = ids(&[2]);
     cluster.remove(1);
     let shard = cluster.shard();
@@ -153,9 +160,9 @@ fn a_node_that_leaves_the_cluster_leaves_every_shard() {
 }
 
 #[test]
-fn an_image_gives_the_same_table_and_a_damaged_one_an_error() {
-    let cluster = ShardsFixture::founded();
-    assert_eq!(ShardTable::restore(cluster.shards.image()).unwrap(), cluster.shards);
+fn a_snapshot_restores_the_table_unless_it_is_corrupt() {
+    let cluster = ShardsFixture::created();
+    assert_eq!(ShardTable::restore(cluster.shards.snapshot()).unwrap(), cluster.shards);
     let bad = vec![(ShardId(SHARDS), cluster.shard())];
     assert!(ShardTable::restore(bad).is_err());
     let bad = vec![(ONE, ShardEntry { owner: n(4), ..cluster.shard() })];
@@ -163,10 +170,10 @@ fn an_image_gives_the_same_table_and_a_damaged_one_an_error() {
 }
 
 #[test]
-fn it_is_known_which_shards_changed() {
+fn changed_shards_are_reported() {
     let mut cluster = ShardsFixture::new();
     let before = cluster.shards.clone();
-    cluster.does(1, ShardStep::Found { targets: ids(&[1]) }).unwrap();
+    cluster.apply(1, ShardStep::Create { targets: ids(&[1]) }).unwrap();
     assert_eq!(cluster.shards.changed_since(&before), [ONE]);
     assert_eq!(cluster.shards.changed_since(&cluster.shards), []);
 }

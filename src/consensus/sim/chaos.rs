@@ -10,35 +10,35 @@ use crate::consensus::testnet;
 use crate::id::NodeId;
 
 const SECOND: u64 = 1_000_000;
-const RAGE: u64 = 15 * SECOND;
+const FAULT_PERIOD: u64 = 15 * SECOND;
 /// The time after healing within which every node must have a session and every client a response.
-const RECOVERY: u64 = 12 * SECOND;
+const RECOVERY_TIME: u64 = 12 * SECOND;
 /// The additional time within which the Raft configuration must converge.
-const SETTLE: u64 = 8 * SECOND;
+const CONVERGENCE_TIME: u64 = 8 * SECOND;
 
 /// Injects random faults while clients generate load.
-pub fn rage(world: &mut ConsensusSimWorld) -> Result<(), String> {
+pub fn inject_faults(world: &mut ConsensusSimWorld) -> Result<(), String> {
     world.network.loss = [0, 20, 150][world.rng.random_range(0..3)];
-    world.network.doubled = 30;
-    world.network.late = 30;
+    world.network.duplicated = 30;
+    world.network.delayed = 30;
     let mut next_fault = world.rng.random_range(SECOND..4 * SECOND);
-    while world.now < RAGE {
+    while world.now < FAULT_PERIOD {
         let pause = world.rng.random_range(1_000..150_000);
-        world.pass(world.now + pause)?;
+        world.run_until(world.now + pause)?;
         match world.rng.random_range(0..8) {
             4.. => lockers::act(world)?,
             0 => world.read()?,
             _ => world.propose()?,
         }
         if world.now >= next_fault {
-            fault(world)?;
+            inject_fault(world)?;
             next_fault = world.now + world.rng.random_range(50_000..2 * SECOND);
         }
     }
     Ok(())
 }
 
-fn fault(world: &mut ConsensusSimWorld) -> Result<(), String> {
+fn inject_fault(world: &mut ConsensusSimWorld) -> Result<(), String> {
     let ids = world.ids();
     let id = ids[world.rng.random_range(0..ids.len())];
     let kinds = if world.setup.operators { 18 } else { 12 };
@@ -77,7 +77,7 @@ fn fault(world: &mut ConsensusSimWorld) -> Result<(), String> {
 fn stall(world: &mut ConsensusSimWorld, id: NodeId, length: u64) {
     let until = world.now + length;
     if let Some(node) = world.nodes.get_mut(&id) {
-        node.stalled = until;
+        node.stalled_until = until;
     }
 }
 
@@ -85,7 +85,7 @@ fn stall(world: &mut ConsensusSimWorld, id: NodeId, length: u64) {
 /// applied everywhere and the dead node's session has ended.
 pub fn kill_the_leader(world: &mut ConsensusSimWorld) -> Result<u64, String> {
     let up = 6 * SECOND + world.rng.random_range(0..SECOND);
-    world.pass(up)?;
+    world.run_until(up)?;
     let dead = world.leader().ok_or("no leader after 6 seconds")?;
     world.kill(dead);
     let killed = world.now;
@@ -94,25 +94,27 @@ pub fn kill_the_leader(world: &mut ConsensusSimWorld) -> Result<u64, String> {
     while world.now < killed + 20 * SECOND {
         let done = survivors.iter().all(|id| {
             world.nodes[id].core.as_ref().is_some_and(|core| {
-                let made = core.machine().functions().contains_key(&testnet::key("after"));
-                let over = core.machine().session(dead).is_none();
-                made && over && core.live_until().is_some_and(|until| until > world.clock(*id))
+                let is_applied = core.machine().functions().contains_key(&testnet::key("after"));
+                let has_expired = core.machine().session(dead).is_none();
+                is_applied
+                    && has_expired
+                    && core.live_until().is_some_and(|until| until > world.clock(*id))
             })
         });
         if done {
             return Ok(world.now - killed);
         }
-        world.pass(world.now + 10_000)?;
+        world.run_until(world.now + 10_000)?;
     }
     Err("the cluster did not recover within 20 seconds of the leader's crash".into())
 }
 
 /// Starts a cluster on slow disks, and checks that each node keeps its session under load.
-pub fn wait_for_disks(world: &mut ConsensusSimWorld) -> Result<(), String> {
-    world.pass(25 * SECOND)?;
+pub fn run_on_slow_disks(world: &mut ConsensusSimWorld) -> Result<(), String> {
+    world.run_until(25 * SECOND)?;
     for _ in 0..400 {
         world.propose()?;
-        world.pass(world.now + SECOND / 20)?;
+        world.run_until(world.now + SECOND / 20)?;
         for id in world.ids() {
             let until = world.nodes[&id].core.as_ref().and_then(|core| core.live_until());
             if until.is_none_or(|until| until <= world.clock(id)) {
@@ -124,16 +126,16 @@ pub fn wait_for_disks(world: &mut ConsensusSimWorld) -> Result<(), String> {
 }
 
 /// An operator removes the node that lost its disk.
-fn take_out_the_lost(world: &mut ConsensusSimWorld) -> Result<(), String> {
+fn remove_wiped_nodes(world: &mut ConsensusSimWorld) -> Result<(), String> {
     for id in world.ids() {
         if world.nodes[&id].wiped {
-            if world.nodes[&id].out.is_none() {
+            if world.nodes[&id].fatal_error.is_none() {
                 return Err(format!("{id} is still running after it lost its disk"));
             }
-            operator::take_out(world, id)?;
+            operator::force_remove(world, id)?;
         }
     }
-    world.pass(world.now + SETTLE)
+    world.run_until(world.now + CONVERGENCE_TIME)
 }
 
 /// Heals all faults, and checks that the cluster recovers and that all nodes converge.
@@ -145,13 +147,13 @@ pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), String> {
         world.end_if_closing(id);
         world.start(id)?;
     }
-    world.pass(world.now + RECOVERY)?;
+    world.run_until(world.now + RECOVERY_TIME)?;
     lockers::end_all(world)?;
-    take_out_the_lost(world)?;
+    remove_wiped_nodes(world)?;
     for id in world.ids() {
         // A node that was removed before it received any entry is rejected by the network layer.
-        let never = world.removed.contains(&id) && world.nodes[&id].last == 0;
-        if never || world.nodes[&id].out.is_some() {
+        let never_joined = world.removed.contains(&id) && world.nodes[&id].last_index == 0;
+        if never_joined || world.nodes[&id].fatal_error.is_some() {
             world.kill(id);
             continue;
         }
@@ -159,11 +161,11 @@ pub fn heal(world: &mut ConsensusSimWorld) -> Result<(), String> {
         let core = world.nodes[&id].core.as_ref();
         let live = core.and_then(|core| core.live_until()).is_some_and(|until| until > clock);
         if !live {
-            return Err(format!("{id} has no live session {RECOVERY} µs after healing"));
+            return Err(format!("{id} has no live session {RECOVERY_TIME} µs after healing"));
         }
         world.propose_at(id, testnet::put("last"))?;
     }
     // A slow disk needs a few syncs before everything is applied everywhere.
-    world.pass(world.now + 2 * SECOND + 6 * world.setup.sync.1)?;
-    world.invariants.healed(&world.nodes)
+    world.run_until(world.now + 2 * SECOND + 6 * world.setup.sync.1)?;
+    world.invariants.after_healing(&world.nodes)
 }

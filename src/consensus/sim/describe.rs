@@ -6,8 +6,12 @@ use crate::id::NodeId;
 impl ConsensusSimWorld {
     pub fn describe(&self) -> String {
         let line = |(id, node): (&NodeId, &SimRaftNode)| {
-            let (life, last) = (node.life, node.last);
-            let out = node.out.as_ref().map(|out| format!(", stopped: {out}")).unwrap_or_default();
+            let (starts, last) = (node.starts, node.last_index);
+            let out = node
+                .fatal_error
+                .as_ref()
+                .map(|out| format!(", stopped: {out}"))
+                .unwrap_or_default();
             let wiped = if node.wiped { ", disk replaced" } else { "" };
             let core = node.core.as_ref().map_or_else(
                 || "not running".to_owned(),
@@ -20,7 +24,7 @@ impl ConsensusSimWorld {
                     format!("{:?}, sessions {sessions:?}, draining {drain:?}", core.status())
                 },
             );
-            format!("\n  {id}: start {life}, {last} entries{wiped}{out}, {core}")
+            format!("\n  {id}: start {starts}, {last} entries{wiped}{out}, {core}")
         };
         let nodes: String = self.nodes.iter().map(line).collect();
         format!("\n  at {} µs, removed: {:?}{nodes}", self.now, self.removed)

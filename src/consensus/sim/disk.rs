@@ -14,8 +14,8 @@ use crate::consensus::raft::log::{DiskError, DiskWrite, LoadedLog, LogPosition, 
 use crate::id::NodeId;
 
 #[derive(Default)]
-struct SimPlatter {
-    durable: SimDiskImage,
+struct SimRaftDiskState {
+    durable: SimDurableLog,
     /// The unsynced writes, with their marks.
     unsynced: Vec<(u64, DiskWrite)>,
     /// The marks up to which writes have been submitted and synced.
@@ -28,33 +28,33 @@ struct SimPlatter {
     /// The log as the process sees it, including compacted entries.
     history: BTreeMap<u64, (u64, Bytes)>,
     lies: bool,
-    birth: u64,
+    log_id: u64,
     dying: bool,
 }
 
 #[derive(Default, Clone)]
-struct SimDiskImage {
+struct SimDurableLog {
     hard_state: HardState,
     base: LogPosition,
     entries: Vec<Entry>,
     snapshot: Option<LogPosition>,
-    saved: Vec<u8>,
+    snapshot_data: Vec<u8>,
     witnessed: BTreeMap<NodeId, u64>,
 }
 
 /// A node's disk; it outlives the node's process.
 #[derive(Clone, Default)]
-pub struct SimRaftDisk(Rc<RefCell<SimPlatter>>);
+pub struct SimRaftDisk(Rc<RefCell<SimRaftDiskState>>);
 
 impl SimRaftDisk {
     /// An empty disk. One that lies reports syncs that did not happen. A slow one syncs only when
     /// [`SimRaftDisk::sync`] is called, unless it is also eager.
-    pub fn new(setup: &ConsensusSimSetup, birth: u64) -> Self {
+    pub fn new(setup: &ConsensusSimSetup, log_id: u64) -> Self {
         let slow = setup.sync.1 > 0 || setup.eager;
         let lies = setup.disks_lie;
-        let eager = setup.eager.then(|| StdRng::seed_from_u64(birth));
-        let platter = SimPlatter { lies, slow, eager, birth, ..SimPlatter::default() };
-        Self(Rc::new(RefCell::new(platter)))
+        let eager = setup.eager.then(|| StdRng::seed_from_u64(log_id));
+        let state = SimRaftDiskState { lies, slow, eager, log_id, ..SimRaftDiskState::default() };
+        Self(Rc::new(RefCell::new(state)))
     }
 
     /// Makes the process crash during the next write.
@@ -68,9 +68,9 @@ impl SimRaftDisk {
     }
 
     /// The mark that the next sync must reach, if any writes are unsynced.
-    pub fn behind(&self) -> Option<u64> {
-        let platter = self.0.borrow();
-        (platter.synced < platter.submitted).then_some(platter.submitted)
+    pub fn pending_sync(&self) -> Option<u64> {
+        let state = self.0.borrow();
+        (state.synced < state.submitted).then_some(state.submitted)
     }
 
     /// Completes a sync up to this mark.
@@ -80,59 +80,59 @@ impl SimRaftDisk {
 
     /// Simulates a crash, which loses a random suffix of the unsynced writes.
     pub fn crash(&self, rng: &mut StdRng) {
-        let mut platter = self.0.borrow_mut();
-        platter.dying = false;
-        let kept = rng.random_range(0..=platter.unsynced.len());
-        platter.unsynced.truncate(kept);
-        platter.flush();
-        let entries = platter.durable.entries.clone();
-        platter.history = entries.iter().map(line).collect();
+        let mut state = self.0.borrow_mut();
+        state.dying = false;
+        let kept = rng.random_range(0..=state.unsynced.len());
+        state.unsynced.truncate(kept);
+        state.flush();
+        let entries = state.durable.entries.clone();
+        state.history = entries.iter().map(history_entry).collect();
     }
 
     /// The terms and data of the entries in this range, including compacted ones.
     pub fn history(&self, low: u64, high: u64) -> Vec<(u64, (u64, Bytes))> {
-        let platter = self.0.borrow();
-        platter.history.range(low..=high).map(|(index, entry)| (*index, entry.clone())).collect()
+        let state = self.0.borrow();
+        state.history.range(low..=high).map(|(index, entry)| (*index, entry.clone())).collect()
     }
 
     /// Loads the log, as a process does when it starts.
     pub fn load(&self) -> LoadedLog {
-        let mut platter = self.0.borrow_mut();
-        platter.flush();
-        (platter.submitted, platter.synced) = (0, 0);
-        let image = &platter.durable;
-        let snapshot = image.snapshot.map(|at| (at, image.saved.clone()));
+        let mut state = self.0.borrow_mut();
+        state.flush();
+        (state.submitted, state.synced) = (0, 0);
+        let durable = &state.durable;
+        let snapshot = durable.snapshot.map(|at| (at, durable.snapshot_data.clone()));
         LoadedLog {
-            hard_state: image.hard_state.clone(),
-            base: image.base,
-            entries: image.entries.clone(),
+            hard_state: durable.hard_state.clone(),
+            base: durable.base,
+            entries: durable.entries.clone(),
             snapshot,
-            birth: platter.birth,
-            witnessed: image.witnessed.clone(),
+            log_id: state.log_id,
+            witnessed: durable.witnessed.clone(),
         }
     }
 }
 
 /// The first byte of a configuration change in the history. Normal entries begin with 1.
-pub const CHANGE: u8 = 0xcc;
+pub const CONF_CHANGE_TAG: u8 = 0xcc;
 
-fn line(entry: &Entry) -> (u64, (u64, Bytes)) {
+fn history_entry(entry: &Entry) -> (u64, (u64, Bytes)) {
     let data = match entry.get_entry_type() {
         EntryType::EntryNormal => entry.data.clone(),
-        _ => [&[CHANGE], &entry.data[..]].concat().into(),
+        _ => [&[CONF_CHANGE_TAG], &entry.data[..]].concat().into(),
     };
     (entry.index, (entry.term, data))
 }
 
-impl SimPlatter {
+impl SimRaftDiskState {
     fn flush(&mut self) {
         for (_, write) in std::mem::take(&mut self.unsynced) {
-            self.durable.carry_out(write);
+            self.durable.apply(write);
         }
     }
 
     fn sync(&mut self, mark: u64) {
-        let later = self.unsynced.iter().position(|(of, write)| write.syncs() && *of > mark);
+        let later = self.unsynced.iter().position(|(of, write)| write.needs_sync() && *of > mark);
         let later = self.unsynced.split_off(later.unwrap_or(self.unsynced.len()));
         if !self.lies {
             self.flush();
@@ -147,15 +147,15 @@ impl SimPlatter {
                 if let Some(first) = entries.first() {
                     drop(self.history.split_off(&first.index));
                 }
-                self.history.extend(entries.iter().map(line));
+                self.history.extend(entries.iter().map(history_entry));
             }
             DiskWrite::Reset { .. } => self.history.clear(),
             DiskWrite::Compact { .. } | DiskWrite::Witness(_) => {}
         }
-        let syncs = write.syncs();
+        let syncs = write.needs_sync();
         self.unsynced.push((mark, write));
         if self.dying {
-            return Err(DiskError::Io { what: "a write".into(), why: "killed".into() });
+            return Err(DiskError::Io { what: "a write".into(), reason: "killed".into() });
         }
         if syncs {
             self.submitted = mark;
@@ -167,8 +167,8 @@ impl SimPlatter {
     }
 }
 
-impl SimDiskImage {
-    fn carry_out(&mut self, write: DiskWrite) {
+impl SimDurableLog {
+    fn apply(&mut self, write: DiskWrite) {
         match write {
             DiskWrite::Append { hard_state, entries, .. } => {
                 if let Some(first) = entries.first() {
@@ -180,15 +180,15 @@ impl SimDiskImage {
             DiskWrite::Reset { hard_state, snapshot, data } => {
                 self.entries.clear();
                 self.base = snapshot;
-                (self.snapshot, self.saved) = (Some(snapshot), data.to_vec());
+                (self.snapshot, self.snapshot_data) = (Some(snapshot), data.to_vec());
                 self.hard_state = hard_state;
             }
             DiskWrite::Compact { snapshot, data, base } => {
                 self.entries.retain(|entry| entry.index > base.index);
                 self.base = base;
-                (self.snapshot, self.saved) = (Some(snapshot), data.to_vec());
+                (self.snapshot, self.snapshot_data) = (Some(snapshot), data.to_vec());
             }
-            DiskWrite::Witness(births) => self.witnessed = births,
+            DiskWrite::Witness(log_ids) => self.witnessed = log_ids,
         }
     }
 }
@@ -199,19 +199,19 @@ impl RaftDisk for SimRaftDisk {
     }
 
     fn durable(&mut self) -> Result<u64, DiskError> {
-        let mut platter = self.0.borrow_mut();
-        let goes_on = platter.eager.as_mut().is_some_and(|rng| rng.random_ratio(1, 3));
-        if goes_on && platter.synced < platter.submitted {
-            let next = platter.synced + 1;
-            platter.sync(next);
+        let mut state = self.0.borrow_mut();
+        let completes_write = state.eager.as_mut().is_some_and(|rng| rng.random_ratio(1, 3));
+        if completes_write && state.synced < state.submitted {
+            let next = state.synced + 1;
+            state.sync(next);
         }
-        Ok(platter.synced)
+        Ok(state.synced)
     }
 
-    fn settle(&mut self) -> Result<(), DiskError> {
-        let mut platter = self.0.borrow_mut();
-        let all = platter.submitted;
-        platter.sync(all);
+    fn flush(&mut self) -> Result<(), DiskError> {
+        let mut state = self.0.borrow_mut();
+        let all = state.submitted;
+        state.sync(all);
         Ok(())
     }
 }

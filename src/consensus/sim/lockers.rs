@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rand::Rng;
 
 use super::world::ConsensusSimWorld;
-use crate::consensus::locks::request::{LockNews, LockRequest};
+use crate::consensus::locks::request::{LockEvent, LockRequest};
 use crate::id::{CallId, NodeId};
 use crate::wire::locks::{LockMode, LockOwner};
 use crate::wire::shards::StateKey;
@@ -13,14 +13,14 @@ use crate::wire::shards::StateKey;
 /// There are few keys, so that calls contend for them.
 const KEYS: u32 = 3;
 /// Maximum number of concurrent calls on a node.
-const CALLS: usize = 4;
+const MAX_CALLS_PER_NODE: usize = 4;
 
 #[derive(Default)]
 pub struct SimLocker {
     /// The ticket and key of its pending request.
-    asked: Option<(u64, StateKey)>,
+    pending: Option<(u64, StateKey)>,
     /// Whether it awaits other calls.
-    waits: bool,
+    is_awaiting: bool,
     held: Vec<(StateKey, LockMode)>,
 }
 
@@ -37,25 +37,25 @@ impl SimLockers {
         self.calls.retain(|(node, _), _| *node != id);
     }
 
-    pub fn told(&mut self, id: NodeId, told: &LockNews) {
-        match told {
-            LockNews::Answer { ticket, call, key, mode, result } => {
+    pub fn on_event(&mut self, id: NodeId, event: &LockEvent) {
+        match event {
+            LockEvent::Response { ticket, call, key, mode, result } => {
                 let Some(caller) = self.calls.get_mut(&(id, *call)) else { return };
-                caller.asked.take_if(|(asked, _)| asked == ticket);
+                caller.pending.take_if(|(pending, _)| pending == ticket);
                 if result.is_ok() {
                     caller.held.push((key.clone(), *mode));
                 }
             }
-            LockNews::Ended { call, key, .. } => {
+            LockEvent::Revoked { call, key, .. } => {
                 if let Some(caller) = self.calls.get_mut(&(id, *call)) {
                     caller.held.retain(|(held, _)| held != key);
                 }
             }
-            LockNews::Queued(_) | LockNews::Done(_) => {}
+            LockEvent::Queued(_) | LockEvent::Done(_) => {}
         }
     }
 
-    fn number(&mut self) -> u64 {
+    fn next_number(&mut self) -> u64 {
         self.next += 1;
         self.next
     }
@@ -66,24 +66,24 @@ pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
     let Some(id) = world.running_node() else { return Ok(()) };
     let calls: Vec<CallId> =
         world.lockers.calls.keys().filter(|(node, _)| *node == id).map(|(_, call)| *call).collect();
-    if calls.is_empty() || (calls.len() < CALLS && world.rng.random_bool(0.3)) {
-        let call = CallId(world.lockers.number().into());
+    if calls.is_empty() || (calls.len() < MAX_CALLS_PER_NODE && world.rng.random_bool(0.3)) {
+        let call = CallId(world.lockers.next_number().into());
         world.lockers.calls.insert((id, call), SimLocker::default());
         return lock(world, id, call);
     }
     let call = calls[world.rng.random_range(0..calls.len())];
     let caller = &world.lockers.calls[&(id, call)];
-    let asked = caller.asked.as_ref().map(|(ticket, _)| *ticket);
-    let waits = caller.waits;
-    match (world.rng.random_range(0..10), asked) {
+    let pending = caller.pending.as_ref().map(|(ticket, _)| *ticket);
+    let is_awaiting = caller.is_awaiting;
+    match (world.rng.random_range(0..10), pending) {
         (0, _) => end(world, id, call),
-        (1..5, Some(ticket)) => give_up(world, id, call, ticket),
-        (5..7, Some(ticket)) => world.asks(id, LockRequest::Late { ticket, call }),
+        (1..5, Some(ticket)) => withdraw(world, id, call, ticket),
+        (5..7, Some(ticket)) => world.submit_lock_request(id, LockRequest::Expire { ticket, call }),
         (_, Some(_)) => Ok(()),
-        _ if waits => {
-            world.lockers.calls.get_mut(&(id, call)).unwrap().waits = false;
-            let ticket = world.lockers.number();
-            world.asks(id, LockRequest::Resume { ticket, call })
+        _ if is_awaiting => {
+            world.lockers.calls.get_mut(&(id, call)).unwrap().is_awaiting = false;
+            let ticket = world.lockers.next_number();
+            world.submit_lock_request(id, LockRequest::Resume { ticket, call })
         }
         (1..5, None) => lock(world, id, call),
         (5, None) => {
@@ -92,59 +92,59 @@ pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
             if others.is_empty() {
                 return Ok(());
             }
-            world.lockers.calls.get_mut(&(id, call)).unwrap().waits = true;
+            world.lockers.calls.get_mut(&(id, call)).unwrap().is_awaiting = true;
             let first = world.rng.random_range(0..others.len());
             let children = others.into_iter().skip(first).take(2).collect();
-            world.asks(id, LockRequest::Await { call, children })
+            world.submit_lock_request(id, LockRequest::Await { call, children })
         }
         (_, None) => unlock(world, id, call),
     }
 }
 
 fn lock(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), String> {
-    let ticket = world.lockers.number();
+    let ticket = world.lockers.next_number();
     let name = format!("k{}", world.rng.random_range(0..KEYS));
     let key = StateKey { user: "alice".into(), key: name };
     let mode = if world.rng.random_bool(0.5) { LockMode::Read } else { LockMode::Write };
-    world.lockers.calls.get_mut(&(id, call)).unwrap().asked = Some((ticket, key.clone()));
-    world.invariants.answered.asked(id, ticket);
-    world.asks(id, LockRequest::Lock { ticket, call, key, mode })
+    world.lockers.calls.get_mut(&(id, call)).unwrap().pending = Some((ticket, key.clone()));
+    world.invariants.answered.requested(id, ticket);
+    world.submit_lock_request(id, LockRequest::Lock { ticket, call, key, mode })
 }
 
-fn give_up(
+fn withdraw(
     world: &mut ConsensusSimWorld,
     id: NodeId,
     call: CallId,
     ticket: u64,
 ) -> Result<(), String> {
-    world.lockers.calls.get_mut(&(id, call)).unwrap().asked = None;
-    world.invariants.answered.given_up(id, ticket);
-    world.asks(id, LockRequest::GiveUp { ticket, call })
+    world.lockers.calls.get_mut(&(id, call)).unwrap().pending = None;
+    world.invariants.answered.withdrawn(id, ticket);
+    world.submit_lock_request(id, LockRequest::Withdraw { ticket, call })
 }
 
 fn unlock(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), String> {
     let caller = world.lockers.calls.get_mut(&(id, call)).unwrap();
     let Some((key, mode)) = caller.held.pop() else { return Ok(()) };
     world.invariants.exclusion.released(id, call, &key);
-    world.asks(id, LockRequest::Unlock { call, key, mode })
+    world.submit_lock_request(id, LockRequest::Unlock { call, key, mode })
 }
 
 fn end(world: &mut ConsensusSimWorld, id: NodeId, call: CallId) -> Result<(), String> {
     let Some(caller) = world.lockers.calls.remove(&(id, call)) else { return Ok(()) };
-    if let Some((ticket, _)) = caller.asked {
-        world.invariants.answered.given_up(id, ticket);
+    if let Some((ticket, _)) = caller.pending {
+        world.invariants.answered.withdrawn(id, ticket);
     }
     world.invariants.exclusion.ended(id, call);
-    let ticket = world.lockers.number();
-    world.invariants.answered.asked(id, ticket);
-    world.asks(id, LockRequest::End { ticket, call })
+    let ticket = world.lockers.next_number();
+    world.invariants.answered.requested(id, ticket);
+    world.submit_lock_request(id, LockRequest::End { ticket, call })
 }
 
 /// Completes all calls, after checking that no call still waits for a lock that it was granted.
 pub fn end_all(world: &mut ConsensusSimWorld) -> Result<(), String> {
     for ((id, call), caller) in &world.lockers.calls {
         let core = world.nodes[id].core.as_ref();
-        let (Some(core), Some((_, key))) = (core, &caller.asked) else { continue };
+        let (Some(core), Some((_, key))) = (core, &caller.pending) else { continue };
         let session = core.machine().session(*id).map(|session| session.id);
         let held = session.is_some_and(|session| {
             core.machine().locks().held(key, &LockOwner { call: *call, session }).is_some()

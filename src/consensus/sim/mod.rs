@@ -11,10 +11,10 @@
 //! the number of seeds.
 
 mod chaos;
-mod comings;
 mod describe;
 mod disk;
 mod invariants;
+mod lifecycle;
 mod lockers;
 mod network;
 mod operator;
@@ -27,13 +27,13 @@ use setup::ConsensusSimSetup;
 use world::ConsensusSimWorld;
 
 /// Seeds tried by default: half a minute on two cores in a debug build.
-const SEEDS: u64 = 1_000;
+const DEFAULT_SEEDS: u64 = 1_000;
 /// The number of seeds within which an injected bug must be found.
-const PLANTED: u64 = 200;
+const INJECTED_BUG_SEEDS: u64 = 200;
 /// Each thread stops after this many failures.
-const FEW: usize = 12;
+const MAX_FAILURES_PER_THREAD: usize = 12;
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
@@ -41,9 +41,9 @@ fn number(variable: &str) -> Option<u64> {
 fn run(seed: u64, setup: ConsensusSimSetup) -> Result<u64, String> {
     let run = || {
         let mut world = ConsensusSimWorld::new(seed, setup);
-        match chaos::rage(&mut world).and_then(|()| chaos::heal(&mut world)) {
+        match chaos::inject_faults(&mut world).and_then(|()| chaos::heal(&mut world)) {
             Ok(()) => Ok(world.digest()),
-            Err(why) => Err(format!("{why}{}", world.describe())),
+            Err(reason) => Err(format!("{reason}{}", world.describe())),
         }
     };
     // raft-rs panics when one of its own invariants is violated.
@@ -64,8 +64,12 @@ fn failures(
         let share = |thread| {
             let seeds = seeds.clone().skip(thread as usize).step_by(threads as usize);
             scope.spawn(move || {
-                let failed = |seed| run(seed, setup(seed)).err().map(|why| (seed, why));
-                seeds.into_iter().filter_map(failed).take(FEW).collect::<Vec<_>>()
+                let failed = |seed| run(seed, setup(seed)).err().map(|reason| (seed, reason));
+                seeds
+                    .into_iter()
+                    .filter_map(failed)
+                    .take(MAX_FAILURES_PER_THREAD)
+                    .collect::<Vec<_>>()
             })
         };
         let workers: Vec<_> = (0..threads).map(share).collect();
@@ -77,25 +81,26 @@ fn failures(
 }
 
 #[test]
-fn no_schedule_of_failures_breaks_a_promise() {
-    let seeds = match number("FAASM_SEED") {
+fn no_schedule_of_failures_violates_an_invariant() {
+    let seeds = match env_number("FAASM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
+        None => 0..env_number("FAASM_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS),
     };
-    let failed = failures(seeds, ConsensusSimSetup::of);
+    let failed = failures(seeds, ConsensusSimSetup::for_seed);
     let Some((seed, _)) = failed.first() else { return };
-    let all: String = failed.iter().map(|(seed, why)| format!("seed {seed}: {why}\n")).collect();
+    let all: String =
+        failed.iter().map(|(seed, reason)| format!("seed {seed}: {reason}\n")).collect();
     panic!("{all}replay it: FAASM_SEED={seed} cargo test --lib consensus::sim::no_schedule");
 }
 
 /// After the leader is killed, a survivor's proposal is applied and the dead node's session ends
 /// within 8 s of virtual time.
 #[test]
-fn within_8_seconds_of_the_leaders_death_all_works_again() {
-    for seed in number("FAASM_SEED").map_or(0..100, |seed| seed..seed + 1) {
+fn within_8_seconds_of_a_leader_crash_the_cluster_recovers() {
+    for seed in env_number("FAASM_SEED").map_or(0..100, |seed| seed..seed + 1) {
         let mut world = ConsensusSimWorld::new(seed, ConsensusSimSetup::default());
-        let took = chaos::kill_the_leader(&mut world).unwrap_or_else(|why| {
-            panic!("{why}\nreplay it: FAASM_SEED={seed} cargo test --lib consensus::sim::within")
+        let took = chaos::kill_the_leader(&mut world).unwrap_or_else(|reason| {
+            panic!("{reason}\nreplay it: FAASM_SEED={seed} cargo test --lib consensus::sim::within")
         });
         assert!(took < 8_000_000, "seed {seed} took {took} µs");
     }
@@ -104,20 +109,22 @@ fn within_8_seconds_of_the_leaders_death_all_works_again() {
 /// No session is lost when each sync takes about two seconds.
 #[test]
 fn on_very_slow_disks_sessions_are_opened_and_kept() {
-    for seed in number("FAASM_SEED").map_or(0..10, |seed| seed..seed + 1) {
+    for seed in env_number("FAASM_SEED").map_or(0..10, |seed| seed..seed + 1) {
         let mut world = ConsensusSimWorld::new(
             seed,
             ConsensusSimSetup { sync: (1_500_000, 2_500_000), ..ConsensusSimSetup::default() },
         );
-        chaos::wait_for_disks(&mut world).unwrap_or_else(|why| {
-            panic!("{why}\nreplay it: FAASM_SEED={seed} cargo test --lib consensus::sim::on_very")
+        chaos::run_on_slow_disks(&mut world).unwrap_or_else(|reason| {
+            panic!(
+                "{reason}\nreplay it: FAASM_SEED={seed} cargo test --lib consensus::sim::on_very"
+            )
         });
     }
 }
 
 #[test]
 fn a_seed_replays_the_same_run() {
-    let digest = |seed| run(seed, ConsensusSimSetup::of(seed)).unwrap();
+    let digest = |seed| run(seed, ConsensusSimSetup::for_seed(seed)).unwrap();
     assert_eq!(digest(3), digest(3));
     assert_ne!(digest(3), digest(4), "different seeds should have different digests");
 }
@@ -128,8 +135,8 @@ fn a_seed_replays_the_same_run() {
 fn a_disk_that_lies_is_found() {
     let setup = ConsensusSimSetup { disks_lie: true, ..ConsensusSimSetup::default() };
     assert!(
-        !failures(0..PLANTED, |_| setup).is_empty(),
-        "the bug was not detected in {PLANTED} seeds"
+        !failures(0..INJECTED_BUG_SEEDS, |_| setup).is_empty(),
+        "the bug was not detected in {INJECTED_BUG_SEEDS} seeds"
     );
 }
 
@@ -137,7 +144,7 @@ fn a_disk_that_lies_is_found() {
 #[test]
 fn clocks_that_run_too_far_apart_are_found() {
     let setup = ConsensusSimSetup { clock_drift_percent: 40, ..ConsensusSimSetup::default() };
-    let found = failures(0..PLANTED, |_| setup);
-    let why = &found.first().expect("some seed should detect the drift").1;
-    assert!(why.contains("still considers it live"), "found something else: {why}");
+    let found = failures(0..INJECTED_BUG_SEEDS, |_| setup);
+    let reason = &found.first().expect("some seed should detect the drift").1;
+    assert!(reason.contains("still considers it live"), "found something else: {reason}");
 }

@@ -21,9 +21,9 @@ pub struct RaftNetwork {
     /// Packets lost, per thousand.
     pub loss: u32,
     /// Packets duplicated, per thousand.
-    pub doubled: u32,
+    pub duplicated: u32,
     /// Packets delayed enough to be reordered, per thousand.
-    pub late: u32,
+    pub delayed: u32,
     /// Directed links that drop all packets.
     pub cut: BTreeSet<(NodeId, NodeId)>,
 }
@@ -35,8 +35,8 @@ impl RaftNetwork {
         if self.cut.contains(&(from, to)) || chance(self.loss) {
             return Vec::new();
         }
-        let copies = 1 + usize::from(chance(self.doubled));
-        let late = chance(self.late);
+        let copies = 1 + usize::from(chance(self.duplicated));
+        let late = chance(self.delayed);
         let longest = if late { 400_000 } else { 3_000 };
         (0..copies).map(|_| rng.random_range(100..longest)).collect()
     }

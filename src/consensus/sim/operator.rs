@@ -21,7 +21,7 @@ pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
         5 => drain(world, id, false),
         6 => world.close(id),
         _ => {
-            if may_lose(world, id) {
+            if can_lose_disk(world, id) {
                 world.wipe(id);
                 world.start(id)?;
             }
@@ -31,7 +31,7 @@ pub fn act(world: &mut ConsensusSimWorld) -> Result<(), String> {
 }
 
 /// Proposes a membership change on a random running node.
-fn ask(world: &mut ConsensusSimWorld, command: MemberCommand) -> Result<(), String> {
+fn propose(world: &mut ConsensusSimWorld, command: MemberCommand) -> Result<(), String> {
     let Some(id) = world.running_node() else { return Ok(()) };
     world.propose_at(id, ConsensusCommand::Member(command))
 }
@@ -51,41 +51,41 @@ fn join(world: &mut ConsensusSimWorld) -> Result<(), String> {
         replaces: None,
         now_ms: 1,
     };
-    ask(world, MemberCommand::PutJoinToken(open))?;
-    ask(world, join)
+    propose(world, MemberCommand::PutJoinToken(open))?;
+    propose(world, join)
 }
 
 /// Proposes a removal, if enough nodes with intact disks would remain.
 pub fn remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
     let left = world.nodes.iter().filter(|(id, n)| !world.removed.contains(id) && !n.wiped).count();
-    let lost = world.nodes.values().any(|node| node.wiped && node.out.is_none());
+    let lost = world.nodes.values().any(|node| node.wiped && node.fatal_error.is_none());
     if left < 4 || lost {
         return Ok(());
     }
     world.removed.insert(id);
-    ask(world, MemberCommand::Remove { node: id })
+    propose(world, MemberCommand::Remove { node: id })
 }
 
 pub fn drain(world: &mut ConsensusSimWorld, node: NodeId, draining: bool) -> Result<(), String> {
-    ask(world, MemberCommand::SetDraining { node, draining })
+    propose(world, MemberCommand::SetDraining { node, draining })
 }
 
 /// Whether the group can tolerate the loss of this node's disk: it has at least three voters, no
 /// other disk was lost, and no node is being removed.
-fn may_lose(world: &ConsensusSimWorld, id: NodeId) -> bool {
+fn can_lose_disk(world: &ConsensusSimWorld, id: NodeId) -> bool {
     let quiet = world.removed.is_empty() && world.nodes.values().all(|node| !node.wiped);
     let newest = world.nodes.values().filter_map(|node| node.core.as_ref());
     let newest = newest.max_by_key(|core| core.machine().applied());
     quiet
-        && world.nodes[&id].last > 0
+        && world.nodes[&id].last_index > 0
         && newest.is_some_and(|core| {
             let conf = core.machine().conf();
-            !conf.joint() && conf.voters().len() >= 3
+            !conf.is_joint() && conf.voters().len() >= 3
         })
 }
 
 /// Proposes the removal of a node that has failed permanently.
-pub fn take_out(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
+pub fn force_remove(world: &mut ConsensusSimWorld, id: NodeId) -> Result<(), String> {
     world.removed.insert(id);
-    ask(world, MemberCommand::Remove { node: id })
+    propose(world, MemberCommand::Remove { node: id })
 }

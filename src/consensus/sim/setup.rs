@@ -29,7 +29,7 @@ impl Default for ConsensusSimSetup {
 impl ConsensusSimSetup {
     /// The parameters for a seed. Three of four seeds have operators, and disks are fast, eager,
     /// slow or very slow.
-    pub fn of(seed: u64) -> Self {
+    pub fn for_seed(seed: u64) -> Self {
         let sync = (0, [0, 20_000, 800_000][(seed % 3) as usize]);
         let eager = seed.is_multiple_of(6);
         Self { operators: !seed.is_multiple_of(4), sync, eager, ..Self::default() }

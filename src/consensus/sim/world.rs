@@ -32,7 +32,7 @@ const SESSION: Duration = Duration::from_secs(3);
 /// How long a voter is down before it is replaced.
 const REPLACE_AFTER: Duration = Duration::from_secs(5);
 /// Client deadlines lie beyond the end of the run, so that a missing response is detected.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Clients use few function names, so that they overwrite each other.
 const NAMES: u32 = 6;
 
@@ -40,20 +40,20 @@ const NAMES: u32 = 6;
 pub struct SimRaftNode {
     pub core: Option<ConsensusCore<SimRaftDisk>>,
     pub disk: SimRaftDisk,
-    pub life: u64,
+    pub starts: u64,
     /// The time until which its process is paused.
-    pub stalled: u64,
+    pub stalled_until: u64,
     /// The expiry of its session lease, by its own clock, before the current step.
-    pub believed: Option<Instant>,
+    pub lease_expiry: Option<Instant>,
     /// How fast its clock runs, in percent of true time.
-    clock: u64,
+    clock_rate_percent: u64,
     settings: CoreSettings,
     /// The number of starts before its disk was last replaced.
-    before: u64,
+    starts_before_wipe: u64,
     /// The last index of its log.
-    pub last: u64,
+    pub last_index: u64,
     /// The error with which it stopped permanently, after its removal or the loss of its disk.
-    pub out: Option<FatalError>,
+    pub fatal_error: Option<FatalError>,
     /// Whether its disk was replaced.
     pub wiped: bool,
     /// Whether a sync is in progress.
@@ -64,7 +64,7 @@ pub struct SimRaftNode {
 
 impl SimRaftNode {
     pub fn incarnation(&self) -> Incarnation {
-        Incarnation(self.life - self.before)
+        Incarnation(self.starts - self.starts_before_wipe)
     }
 }
 
@@ -89,7 +89,7 @@ pub struct ConsensusSimWorld {
     pub joins: u8,
     pub setup: ConsensusSimSetup,
     snapshot_after: u64,
-    began: Instant,
+    start_time: Instant,
     queue: BTreeMap<(u64, u64), ConsensusSimEvent>,
     sequence: u64,
     digest: DefaultHasher,
@@ -112,22 +112,22 @@ impl ConsensusSimWorld {
             joins: 0,
             setup,
             snapshot_after,
-            began: Instant::now(),
+            start_time: Instant::now(),
             queue: BTreeMap::new(),
             sequence: 0,
             digest: DefaultHasher::new(),
         };
-        let founders = GroupConfig::new(ids[..3].to_vec(), ids[3..].to_vec());
-        world.invariants.groups.begin(founders.clone());
+        let initial_config = GroupConfig::new(ids[..3].to_vec(), ids[3..].to_vec());
+        world.invariants.groups.begin(initial_config.clone());
         for id in ids {
-            world.add(id, Some(founders.clone()));
+            world.add(id, Some(initial_config.clone()));
             world.start(id).unwrap();
         }
         world
     }
 
     /// Adds a node with an empty disk; not started.
-    pub(super) fn add(&mut self, me: NodeId, founds: Option<GroupConfig>) {
+    pub(super) fn add(&mut self, me: NodeId, bootstrap_config: Option<GroupConfig>) {
         let member = |node: NodeId| ClusterMember {
             node,
             quic: format!("quic-{node}"),
@@ -135,22 +135,27 @@ impl ConsensusSimWorld {
             keys: vec![],
             draining: false,
         };
-        let founding = founds.as_ref().map(|conf| MemberCommand::Found {
+        let bootstrap = bootstrap_config.as_ref().map(|conf| MemberCommand::Bootstrap {
             members: conf.all().map(member).collect(),
-            authority: None,
+            ca: None,
             admin: None,
             now_ms: 0,
         });
-        let raft = RaftSettings { me, founds, snapshot_after: self.snapshot_after, seed: 0 };
+        let raft = RaftSettings {
+            me,
+            initial_config: bootstrap_config,
+            snapshot_after: self.snapshot_after,
+            seed: 0,
+        };
         let settings = CoreSettings {
             raft,
             incarnation: Incarnation(0),
-            session: SESSION,
+            session_ttl: SESSION,
             replace_after: REPLACE_AFTER,
             http: String::new(),
             key: None,
-            founding,
-            numbers: Arc::default(),
+            bootstrap_command: bootstrap,
+            last_proposal_number: Arc::default(),
             restarts: 0,
         };
         let drift = self.setup.clock_drift_percent;
@@ -159,14 +164,14 @@ impl ConsensusSimWorld {
         let node = SimRaftNode {
             core: None,
             disk,
-            life: 0,
-            stalled: 0,
-            believed: None,
-            clock,
+            starts: 0,
+            stalled_until: 0,
+            lease_expiry: None,
+            clock_rate_percent: clock,
             settings,
-            before: 0,
-            last: 0,
-            out: None,
+            starts_before_wipe: 0,
+            last_index: 0,
+            fatal_error: None,
             wiped: false,
             syncing: false,
             closing: false,
@@ -183,13 +188,13 @@ impl ConsensusSimWorld {
         self.kill(id);
         let disk = self.disk();
         let node = self.nodes.get_mut(&id).unwrap();
-        (node.disk, node.before, node.wiped) = (disk, node.life, true);
+        (node.disk, node.starts_before_wipe, node.wiped) = (disk, node.starts, true);
     }
 
     /// Shuts a node down gracefully: it transfers leadership, and exits half a second later.
     pub fn close(&mut self, id: NodeId) -> Result<(), String> {
-        let life = self.nodes[&id].life;
-        self.plan(self.now + 500_000, ConsensusSimEvent::End(id, life));
+        let starts = self.nodes[&id].starts;
+        self.schedule(self.now + 500_000, ConsensusSimEvent::End(id, starts));
         self.nodes.get_mut(&id).unwrap().closing = true;
         self.invariants.order.killed(id);
         self.step(id, |core, now, _| {
@@ -217,33 +222,33 @@ impl ConsensusSimWorld {
     /// The node that leads in the highest term.
     pub fn leader(&self) -> Option<NodeId> {
         let cores = self.nodes.iter().filter_map(|(id, node)| Some((*id, node.core.as_ref()?)));
-        let leaders = cores.filter(|(_, core)| core.raft().leads());
+        let leaders = cores.filter(|(_, core)| core.raft().is_leader());
         leaders.max_by_key(|(_, core)| core.raft().term()).map(|(id, _)| id)
     }
 
     /// A node's clock.
     pub fn clock(&self, id: NodeId) -> Instant {
-        self.began + Duration::from_micros(self.now * self.nodes[&id].clock / 100)
+        self.start_time + Duration::from_micros(self.now * self.nodes[&id].clock_rate_percent / 100)
     }
 
     /// Starts a node's process, if it does not run.
     pub fn start(&mut self, id: NodeId) -> Result<(), String> {
         let node = self.nodes.get_mut(&id).unwrap();
-        if node.core.is_some() || node.out.is_some() {
+        if node.core.is_some() || node.fatal_error.is_some() {
             return Ok(());
         }
-        node.life += 1;
+        node.starts += 1;
         (node.closing, node.syncing) = (false, false);
-        node.stalled = 0;
-        node.settings.incarnation = Incarnation(node.life - node.before);
-        node.settings.numbers = Arc::new(AtomicU64::new(0));
+        node.stalled_until = 0;
+        node.settings.incarnation = Incarnation(node.starts - node.starts_before_wipe);
+        node.settings.last_proposal_number = Arc::new(AtomicU64::new(0));
         node.settings.raft.seed = self.rng.random();
         let core = ConsensusCore::open(&node.settings, node.disk.clone(), node.disk.load())
             .map_err(|error| format!("{id} does not start again: {error}"))?;
         node.core = Some(core);
-        let life = node.life;
+        let starts = node.starts;
         let first = self.now + self.rng.random_range(0..TICK);
-        self.plan(first, ConsensusSimEvent::Tick(id, life));
+        self.schedule(first, ConsensusSimEvent::Tick(id, starts));
         self.step(id, |_, _, _| Ok(()))
     }
 
@@ -251,7 +256,7 @@ impl ConsensusSimWorld {
     pub fn kill(&mut self, id: NodeId) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.core = None;
-        node.believed = None;
+        node.lease_expiry = None;
         node.disk.crash(&mut self.rng);
         self.invariants.killed(id);
         self.lockers.killed(id);
@@ -271,7 +276,7 @@ impl ConsensusSimWorld {
     /// A client at this node proposes.
     pub fn propose_at(&mut self, id: NodeId, command: ConsensusCommand) -> Result<(), String> {
         self.step(id, |core, now, invariants| {
-            let deadline = now + PATIENCE;
+            let deadline = now + CLIENT_TIMEOUT;
             if let Ok(number) = core.propose(command, 100, deadline, now) {
                 invariants.order.proposed(id, number);
             }
@@ -280,9 +285,9 @@ impl ConsensusSimWorld {
     }
 
     /// Submits a lock request on this node.
-    pub fn asks(&mut self, id: NodeId, ask: LockRequest) -> Result<(), String> {
+    pub fn submit_lock_request(&mut self, id: NodeId, request: LockRequest) -> Result<(), String> {
         self.step(id, |core, _, _| {
-            core.ask(ask);
+            core.submit_lock_request(request);
             Ok(())
         })
     }
@@ -291,7 +296,7 @@ impl ConsensusSimWorld {
     pub fn read(&mut self) -> Result<(), String> {
         let Some(id) = self.running_node() else { return Ok(()) };
         self.step(id, |core, now, invariants| {
-            if let Ok(number) = core.read(now + PATIENCE) {
+            if let Ok(number) = core.read(now + CLIENT_TIMEOUT) {
                 invariants.order.read_began(id, number);
             }
             Ok(())
@@ -300,10 +305,11 @@ impl ConsensusSimWorld {
 
     /// A random node that is running and accepts requests.
     pub fn running_node(&mut self) -> Option<NodeId> {
-        let able =
-            |node: &SimRaftNode| node.core.is_some() && node.stalled <= self.now && !node.closing;
+        let is_available = |node: &SimRaftNode| {
+            node.core.is_some() && node.stalled_until <= self.now && !node.closing
+        };
         let running: Vec<NodeId> =
-            self.nodes.iter().filter(|(_, node)| able(node)).map(|(id, _)| *id).collect();
+            self.nodes.iter().filter(|(_, node)| is_available(node)).map(|(id, _)| *id).collect();
         if running.is_empty() {
             return None;
         }
@@ -311,46 +317,46 @@ impl ConsensusSimWorld {
     }
 
     /// Processes all events up to the time `until`.
-    pub fn pass(&mut self, until: u64) -> Result<(), String> {
+    pub fn run_until(&mut self, until: u64) -> Result<(), String> {
         while let Some(((at, _), _)) = self.queue.first_key_value() {
             if *at > until {
                 break;
             }
-            if let Some(((at, _), what)) = self.queue.pop_first() {
+            if let Some(((at, _), event)) = self.queue.pop_first() {
                 self.now = at;
-                self.happen(what)?;
+                self.handle_event(event)?;
             }
         }
         self.now = until;
         Ok(())
     }
 
-    fn plan(&mut self, at: u64, what: ConsensusSimEvent) {
+    fn schedule(&mut self, at: u64, event: ConsensusSimEvent) {
         self.sequence += 1;
-        self.queue.insert((at, self.sequence), what);
+        self.queue.insert((at, self.sequence), event);
     }
 
-    fn happen(&mut self, what: ConsensusSimEvent) -> Result<(), String> {
+    fn handle_event(&mut self, event: ConsensusSimEvent) -> Result<(), String> {
         let (ConsensusSimEvent::Tick(id, _)
         | ConsensusSimEvent::Arrive(_, id, _)
         | ConsensusSimEvent::End(id, _)
-        | ConsensusSimEvent::Synced(id, ..)) = &what;
+        | ConsensusSimEvent::Synced(id, ..)) = &event;
         let id = *id;
         let Some(node) = self.nodes.get(&id) else { return Ok(()) };
-        if node.stalled > self.now {
+        if node.stalled_until > self.now {
             // The event waits in the socket until the process resumes.
-            let at = node.stalled;
-            self.plan(at, what);
+            let at = node.stalled_until;
+            self.schedule(at, event);
             return Ok(());
         }
-        match what {
-            ConsensusSimEvent::End(_, life) if life == node.life && node.core.is_some() => {
+        match event {
+            ConsensusSimEvent::End(_, starts) if starts == node.starts && node.core.is_some() => {
                 self.kill(id);
                 Ok(())
             }
             ConsensusSimEvent::End(..) => Ok(()),
-            ConsensusSimEvent::Synced(_, life, mark) => {
-                if life != node.life || node.core.is_none() {
+            ConsensusSimEvent::Synced(_, starts, mark) => {
+                if starts != node.starts || node.core.is_none() {
                     return Ok(());
                 }
                 node.disk.sync(mark);
@@ -359,17 +365,19 @@ impl ConsensusSimWorld {
                 }
                 self.step(id, |_, _, _| Ok(()))
             }
-            ConsensusSimEvent::Tick(_, life) if life != node.life || node.core.is_none() => Ok(()),
-            ConsensusSimEvent::Tick(_, life) => {
-                self.plan(self.now + TICK, ConsensusSimEvent::Tick(id, life));
+            ConsensusSimEvent::Tick(_, starts) if starts != node.starts || node.core.is_none() => {
+                Ok(())
+            }
+            ConsensusSimEvent::Tick(_, starts) => {
+                self.schedule(self.now + TICK, ConsensusSimEvent::Tick(id, starts));
                 self.step_ticking(id)
             }
             ConsensusSimEvent::Arrive(_, _, RaftPacket::Raft(message)) => {
-                self.step(id, |core, _, _| core.raft_message(message))
+                self.step(id, |core, _, _| core.on_raft_message(message))
             }
             ConsensusSimEvent::Arrive(from, _, RaftPacket::Other(message)) => {
                 self.step(id, |core, _, _| {
-                    core.message(from, message);
+                    core.on_message(from, message);
                     Ok(())
                 })
             }
@@ -377,7 +385,7 @@ impl ConsensusSimWorld {
     }
 
     fn step_ticking(&mut self, id: NodeId) -> Result<(), String> {
-        self.stepped(id, true, |_, _, _| Ok(()))
+        self.run_step(id, true, |_, _, _| Ok(()))
     }
 
     /// Gives a running node an event, performs its effects, and checks the invariants.
@@ -390,10 +398,10 @@ impl ConsensusSimWorld {
             &mut ConsensusInvariants,
         ) -> Result<(), FatalError>,
     ) -> Result<(), String> {
-        self.stepped(id, false, event)
+        self.run_step(id, false, event)
     }
 
-    fn stepped(
+    fn run_step(
         &mut self,
         id: NodeId,
         tick: bool,
@@ -411,22 +419,22 @@ impl ConsensusSimWorld {
         if tick {
             core.tick(now, &mut |effect| effects.push(effect));
         }
-        node.believed = core.live_until();
+        node.lease_expiry = core.live_until();
         let flushed = taken.and_then(|()| core.flush(now, &mut |effect| effects.push(effect)));
         let died = flushed.is_err() && node.disk.take_dying();
-        let sync = node.disk.behind().filter(|_| !std::mem::replace(&mut node.syncing, true));
-        let life = node.life;
+        let sync = node.disk.pending_sync().filter(|_| !std::mem::replace(&mut node.syncing, true));
+        let starts = node.starts;
         node.core = Some(core);
         if let Some(mark) = sync {
-            let (least, most) = self.setup.sync;
-            let takes = self.rng.random_range(least..=most);
-            self.plan(self.now + takes, ConsensusSimEvent::Synced(id, life, mark));
+            let (min, max) = self.setup.sync;
+            let duration = self.rng.random_range(min..=max);
+            self.schedule(self.now + duration, ConsensusSimEvent::Synced(id, starts, mark));
         }
-        effects.into_iter().try_for_each(|effect| self.effect(id, effect))?;
+        effects.into_iter().try_for_each(|effect| self.perform_effect(id, effect))?;
         if let Some(node) = self.nodes.get_mut(&id) {
             // For a replaced disk, keep the last index of the one that was lost.
             let last = node.core.as_ref().map(|core| core.raft().log().last());
-            node.last = last.filter(|_| !node.wiped).unwrap_or(node.last);
+            node.last_index = last.filter(|_| !node.wiped).unwrap_or(node.last_index);
         }
         match flushed {
             Ok(()) => {}
@@ -434,48 +442,55 @@ impl ConsensusSimWorld {
                 self.kill(id);
                 return Ok(());
             }
-            Err(fatal) => return self.stands_back(id, fatal),
+            Err(fatal) => return self.on_fatal_error(id, fatal),
         }
-        self.invariants.stepped(id, &self.nodes[&id])
+        self.invariants.after_step(id, &self.nodes[&id])
     }
 
-    fn effect(&mut self, id: NodeId, effect: CoreEffect) -> Result<(), String> {
+    fn perform_effect(&mut self, id: NodeId, effect: CoreEffect) -> Result<(), String> {
         match effect {
             CoreEffect::Raft(message) => {
                 self.send(id, NodeId(message.to), RaftPacket::Raft(message))
             }
             CoreEffect::Send(to, message) => self.send(id, to, RaftPacket::Other(message)),
             CoreEffect::Changed(changes) => {
-                self.let_in(&changes)?;
+                self.start_new_members(&changes)?;
                 // The removal of a node ends its session immediately, whatever its lease says.
                 let own = |change: &MachineChange| match change {
-                    MachineChange::Ended(id) => !self.removed.contains(&id.node),
+                    MachineChange::SessionEnded(id) => !self.removed.contains(&id.node),
                     _ => true,
                 };
                 let changes: Vec<MachineChange> = changes.into_iter().filter(own).collect();
                 let clocks = self.ids().into_iter().map(|id| (id, self.clock(id))).collect();
                 return self.invariants.sessions.changed(&changes, &self.nodes, &clocks);
             }
-            CoreEffect::Settled(..) | CoreEffect::ReadDone(..) if self.nodes[&id].closing => {}
-            CoreEffect::Settled(number, applied, _) => {
+            CoreEffect::ProposalApplied(..) | CoreEffect::ReadReady(..)
+                if self.nodes[&id].closing => {}
+            CoreEffect::ProposalApplied(number, applied, _) => {
                 (id.0, number, applied.index).hash(&mut self.digest);
                 return self.invariants.order.settled(id, number, applied.index);
             }
-            CoreEffect::ReadDone(number, index) => {
+            CoreEffect::ReadReady(number, index) => {
                 return self.invariants.order.read_done(id, number, index);
             }
-            CoreEffect::Group(index, conf) => {
-                return self.invariants.grouped(index, &conf, &self.nodes);
+            CoreEffect::ConfigChanged(index, conf) => {
+                return self.invariants.on_config_change(index, &conf, &self.nodes);
             }
             CoreEffect::Restored => {}
-            CoreEffect::Lock(told) => {
-                self.lockers.told(id, &told);
+            CoreEffect::Lock(event) => {
+                self.lockers.on_event(id, &event);
                 let clocks = self.ids().into_iter().map(|id| (id, self.clock(id))).collect();
-                self.invariants.exclusion.told(id, &told, &self.nodes, &clocks, &self.removed)?;
-                return self.invariants.answered.told(id, &told);
+                self.invariants.exclusion.on_event(
+                    id,
+                    &event,
+                    &self.nodes,
+                    &clocks,
+                    &self.removed,
+                )?;
+                return self.invariants.answered.on_event(id, &event);
             }
-            CoreEffect::GivenUp(number) => self.invariants.order.given_up(id, number),
-            CoreEffect::ReadGivenUp(number) => self.invariants.order.read_given_up(id, number),
+            CoreEffect::ProposalTimedOut(number) => self.invariants.order.timed_out(id, number),
+            CoreEffect::ReadTimedOut(number) => self.invariants.order.read_timed_out(id, number),
         }
         Ok(())
     }
@@ -488,7 +503,7 @@ impl ConsensusSimWorld {
         };
         (self.now, from.0, to.0, size).hash(&mut self.digest);
         for delay in self.network.delays(from, to, &mut self.rng) {
-            self.plan(self.now + delay, ConsensusSimEvent::Arrive(from, to, packet.clone()));
+            self.schedule(self.now + delay, ConsensusSimEvent::Arrive(from, to, packet.clone()));
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::answers::{check, told, told_if};
-use super::asked::FilePath;
-use super::commit::{AT_ONCE, temporary_name};
+use super::commit::{MAX_RECORD_CHANGES, temporary_name};
+use super::params::FilePath;
 use super::plan::PathLookup;
+use super::responses::{api_error, check, conditional_api_error};
 use super::target::PathTarget;
 use super::walk::TreeWalk;
 use crate::files::change::{Inode, TreeChange};
@@ -14,18 +14,18 @@ use crate::files::{FileError, FileKind, MAX_PATH, TreeMount};
 use crate::gateway::error::ApiError;
 
 /// How many times a recursive removal empties a directory that others keep adding files to.
-const TRIES: usize = 5;
+const MAX_REMOVE_ATTEMPTS: usize = 5;
 
 /// Resolves the path of an entry that is removed, moved or copied, and checks the request's condition on it.
-pub fn source(
+pub fn resolve_source(
     mount: &TreeMount,
     path: &FilePath,
     condition: &EntryCondition,
 ) -> Result<PathTarget, ApiError> {
     let lookup = PathLookup { follow: false, parents: false };
     let found = PathTarget::find(mount, &path.path, lookup);
-    let found = found.map_err(|error| told(error, path))?;
-    let existing = found.existing.ok_or_else(|| told(FileError::Missing, path))?;
+    let found = found.map_err(|error| api_error(error, path))?;
+    let existing = found.existing.ok_or_else(|| api_error(FileError::NotFound, path))?;
     check(condition, Some(&existing), path)?;
     Ok(found)
 }
@@ -36,64 +36,76 @@ pub async fn remove(
     path: &FilePath,
     (condition, recursive): (EntryCondition, bool),
 ) -> Result<(), ApiError> {
-    let told = |error| told(error, path);
-    let found = source(mount, path, &condition)?;
-    let is_folder = found.is_folder();
-    let (folder, name) = found.with_parents(mount).await.map_err(told)?;
+    let to_api = |error| api_error(error, path);
+    let found = resolve_source(mount, path, &condition)?;
+    let is_directory = found.is_directory();
+    let (directory, name) = found.create_parents(mount).await.map_err(to_api)?;
     if name.is_empty() {
         // Neither the root directory nor a path that ends in `..` can be removed.
-        return Err(told(FileError::Denied));
+        return Err(to_api(FileError::Denied));
     }
-    let is_tree = recursive && is_folder;
+    let is_tree = recursive && is_directory;
     if condition.is_empty() {
         return match is_tree {
-            true => remove_tree(mount, folder, name).await,
-            false => {
-                mount.change_one(TreeChange::Remove { folder, name, is_folder }).await.map(drop)
-            }
+            true => remove_tree(mount, directory, name).await,
+            false => mount
+                .commit_change(TreeChange::Remove { directory, name, is_directory })
+                .await
+                .map(drop),
         }
-        .map_err(told);
+        .map_err(to_api);
     }
-    let guard = EntryGuard { folder, name: name.clone(), condition };
+    let guard = EntryGuard { directory, name: name.clone(), condition };
     if !is_tree {
-        let remove = guard.change(ConditionalAction::Remove { is_folder });
-        return mount.change_one(remove).await.map(drop).map_err(|error| told_if(error, path));
+        let remove = guard.change(ConditionalAction::Remove { is_directory });
+        return mount
+            .commit_change(remove)
+            .await
+            .map(drop)
+            .map_err(|error| conditional_api_error(error, path));
     }
     // Emptying a directory takes many changes. Moving it aside is the one that the condition can guard.
     let (tree, aside) = (mount.clone(), temporary_name());
-    let left = path.beside(&format!("{}/{aside}", path.above()));
-    let rename = ConditionalAction::Rename { from: (folder, name), to: (folder, aside.clone()) };
+    let left = path.with_path(&format!("{}/{aside}", path.parent()));
+    let rename =
+        ConditionalAction::Rename { from: (directory, name), to: (directory, aside.clone()) };
     let changes = async move {
-        tree.change_one(guard.change(rename)).await?;
-        Ok::<_, FileError>(remove_tree(&tree, folder, aside).await)
+        tree.commit_change(guard.change(rename)).await?;
+        Ok::<_, FileError>(remove_tree(&tree, directory, aside).await)
     };
-    let emptied = mount.uninterrupted(changes).await.map_err(|error| told_if(error, path))?;
-    emptied.map_err(|error| super::answers::told(error, left.as_ref().unwrap_or(path)))
+    let emptied =
+        mount.uninterrupted(changes).await.map_err(|error| conditional_api_error(error, path))?;
+    emptied.map_err(|error| super::responses::api_error(error, left.as_ref().unwrap_or(path)))
 }
 
-async fn remove_tree(mount: &Arc<TreeMount>, folder: Inode, name: String) -> Result<(), FileError> {
-    for _ in 0..TRIES {
-        empty(mount, mount.look(|tree| tree.child(folder, &name))?).await?;
-        let remove = TreeChange::Remove { folder, name: name.clone(), is_folder: true };
-        match mount.change_one(remove).await {
+async fn remove_tree(
+    mount: &Arc<TreeMount>,
+    directory: Inode,
+    name: String,
+) -> Result<(), FileError> {
+    for _ in 0..MAX_REMOVE_ATTEMPTS {
+        remove_contents(mount, mount.with_tree(|tree| tree.child(directory, &name))?).await?;
+        let remove = TreeChange::Remove { directory, name: name.clone(), is_directory: true };
+        match mount.commit_change(remove).await {
             Err(FileError::NotEmpty) => mount.refresh().await?,
-            done => return done.map(drop),
+            result => return result.map(drop),
         }
     }
     Err(FileError::NotEmpty)
 }
 
 /// Removes the contents of a directory, each subdirectory after its own contents.
-async fn empty(mount: &Arc<TreeMount>, folder: Inode) -> Result<(), FileError> {
-    let mut walk = TreeWalk::new(mount.clone(), folder);
+async fn remove_contents(mount: &Arc<TreeMount>, directory: Inode) -> Result<(), FileError> {
+    let mut walk = TreeWalk::new(mount.clone(), directory);
     // The removals of the directories that the walk is in.
     let (mut open, mut changes) = (Vec::new(), Vec::new());
     while let Some(entry) = walk.next().await? {
         changes.extend(open.drain(entry.depth..).rev());
-        let (name, is_folder) = (entry.name.to_string(), entry.about.kind == FileKind::Folder);
-        let remove = TreeChange::Remove { folder: entry.folder, name, is_folder };
-        if is_folder { &mut open } else { &mut changes }.push(remove);
-        if changes.len() >= AT_ONCE {
+        let (name, is_directory) =
+            (entry.name.to_string(), entry.metadata.kind == FileKind::Directory);
+        let remove = TreeChange::Remove { directory: entry.directory, name, is_directory };
+        if is_directory { &mut open } else { &mut changes }.push(remove);
+        if changes.len() >= MAX_RECORD_CHANGES {
             apply_removals(mount, std::mem::take(&mut changes)).await?;
         }
     }
@@ -102,12 +114,12 @@ async fn empty(mount: &Arc<TreeMount>, folder: Inode) -> Result<(), FileError> {
 }
 
 async fn apply_removals(mount: &TreeMount, changes: Vec<TreeChange>) -> Result<(), FileError> {
-    for some in changes.chunks(AT_ONCE) {
-        let done = mount.change(some.to_vec(), Vec::new(), None).await?;
-        let failed = done.into_iter().filter_map(Result::err);
+    for batch in changes.chunks(MAX_RECORD_CHANGES) {
+        let result = mount.commit_changes(batch.to_vec(), Vec::new(), None).await?;
+        let failed = result.into_iter().filter_map(Result::err);
         // Entries that are already gone need no removal, and the next pass finds those added
         // concurrently.
-        let mut other = failed.filter(|e| !matches!(e, FileError::Missing | FileError::NotEmpty));
+        let mut other = failed.filter(|e| !matches!(e, FileError::NotFound | FileError::NotEmpty));
         if let Some(error) = other.next() {
             return Err(error);
         }
@@ -121,25 +133,25 @@ pub async fn rename(
     (path, new_path): (&FilePath, &FilePath),
     (condition, parents): (EntryCondition, bool),
 ) -> Result<(), ApiError> {
-    let from = source(mount, path, &condition)?;
+    let from = resolve_source(mount, path, &condition)?;
     let prepared = async {
         let lookup = PathLookup { follow: false, parents };
         let to = PathTarget::find(mount, &new_path.path, lookup)?;
-        if from.place.name.is_empty() || to.place.name.is_empty() {
+        if from.location.name.is_empty() || to.location.name.is_empty() {
             return Err(FileError::Denied);
         }
         check_move(mount, &from, &to).await?;
-        Ok((from.with_parents(mount).await?, to.with_parents(mount).await?))
+        Ok((from.create_parents(mount).await?, to.create_parents(mount).await?))
     };
-    let (from, to) = prepared.await.map_err(|error| told(error, new_path))?;
+    let (from, to) = prepared.await.map_err(|error| api_error(error, new_path))?;
     let change = match condition.is_empty() {
         true => TreeChange::Rename { from, to },
-        false => EntryGuard { folder: from.0, name: from.1.clone(), condition }
+        false => EntryGuard { directory: from.0, name: from.1.clone(), condition }
             .change(ConditionalAction::Rename { from, to }),
     };
-    mount.change_one(change).await.map(drop).map_err(|error| match error {
-        FileError::Missing | FileError::Exists => told_if(error, path),
-        _ => told(error, new_path),
+    mount.commit_change(change).await.map(drop).map_err(|error| match error {
+        FileError::NotFound | FileError::Exists => conditional_api_error(error, path),
+        _ => api_error(error, new_path),
     })
 }
 
@@ -150,12 +162,12 @@ async fn check_move(
     to: &PathTarget,
 ) -> Result<(), FileError> {
     to.check_name()?;
-    let moved = from.existing.ok_or(FileError::Missing)?.number;
-    if to.plan.is_within(to.place.dir, moved) {
+    let moved = from.existing.ok_or(FileError::NotFound)?.inode;
+    if to.plan.is_within(to.location.dir, moved) {
         return Err(FileError::Invalid);
     }
-    let new_len = to.plan.path_len(&to.place);
-    if new_len > from.plan.path_len(&from.place) {
+    let new_len = to.plan.path_len(&to.location);
+    if new_len > from.plan.path_len(&from.location) {
         let mut walk = TreeWalk::new(mount.clone(), moved);
         while let Some(entry) = walk.next().await? {
             if new_len + entry.path_len > MAX_PATH {

@@ -9,19 +9,19 @@ use super::plan::{
     DirIndex, EntryMetadata, PlanNode, PlannedDir, PlannedEntry, PlannedLeaf, TOP, TreePlan,
 };
 use super::time_slice::TimeSlice;
-use crate::files::change::{Inode, MAX_BESIDE, NewEntry, PutCondition, PutFile, TreeChange};
+use crate::files::change::{Inode, MAX_INLINE_DATA, NewEntry, PutCondition, PutFile, TreeChange};
 use crate::files::conditional::{ConditionalAction, EntryCondition, EntryGuard};
 use crate::files::put::{FileUpload, PutParts};
 use crate::files::stage::{FileStaging, PackedFile, SparseFile, StagedFile};
 use crate::files::{FileError, FileKind, TreeMount};
-use crate::gateway::body::BodyShare;
+use crate::gateway::body::BodyReservation;
 
 /// The maximum number of changes per record, because every node applies a record without yielding.
-pub const AT_ONCE: usize = 1_000;
+pub const MAX_RECORD_CHANGES: usize = 1_000;
 /// A level with at most this many directories is worth a record for each of its chains, if they are longer than this.
-const FEW_DIRS: usize = 4;
+const CHAIN_THRESHOLD: usize = 4;
 /// The permissions of a directory for which none are given.
-pub const FOLDER_MODE: u32 = 0o755;
+pub const DIRECTORY_MODE: u32 = 0o755;
 
 /// How the result of a change is handled.
 enum ResultUse {
@@ -37,7 +37,7 @@ enum ResultUse {
 
 /// The first name of a new file, and its metadata.
 struct NewFile {
-    folder: Inode,
+    directory: Inode,
     name: String,
     leaf: usize,
     metadata: EntryMetadata,
@@ -57,7 +57,7 @@ pub struct PlanCommit {
     /// Small files, which are put pack by pack.
     packed: Vec<(PackedFile, NewFile)>,
     batch: Vec<(TreeChange, ResultUse)>,
-    beside: Vec<Bytes>,
+    payloads: Vec<Bytes>,
     batch_bytes: usize,
     slice: TimeSlice,
 }
@@ -69,7 +69,7 @@ impl PlanCommit {
         plan: TreePlan,
         mut staging: FileStaging,
     ) -> Result<Self, FileError> {
-        mount.look(|tree| plan.check_capacity(tree))?;
+        mount.with_tree(|tree| plan.check_capacity(tree))?;
         staging.finish().await?;
         Ok(Self {
             mount,
@@ -80,7 +80,7 @@ impl PlanCommit {
             guard: None,
             packed: Vec::new(),
             batch: Vec::new(),
-            beside: Vec::new(),
+            payloads: Vec::new(),
             batch_bytes: 0,
             slice: TimeSlice::default(),
         })
@@ -92,13 +92,13 @@ impl PlanCommit {
     }
 
     /// The inode of a directory that exists or was created.
-    pub fn folder(&self, dir: DirIndex) -> Result<Inode, FileError> {
-        self.dirs[dir].inode.ok_or(FileError::Missing)
+    pub fn directory(&self, dir: DirIndex) -> Result<Inode, FileError> {
+        self.dirs[dir].inode.ok_or(FileError::NotFound)
     }
 
     /// Like [`run`](Self::run), but continues if the request is dropped. The plan's memory is
     /// charged until it finishes.
-    pub async fn run_to_end(mut self, share: BodyShare) -> Result<(), FileError> {
+    pub async fn run_to_end(mut self, share: BodyReservation) -> Result<(), FileError> {
         let mount = self.mount.clone();
         let changes = async move {
             let result = self.run().await;
@@ -113,27 +113,27 @@ impl PlanCommit {
         let dirs = self.create_dirs().await?;
         let (mut hard_links, mut link_times) = (Vec::new(), Vec::new());
         for &dir in &dirs {
-            let folder = self.folder(dir)?;
+            let directory = self.directory(dir)?;
             for (name, entry) in std::mem::take(&mut self.dirs[dir].entries) {
                 let name = String::from(name);
                 let PlanNode::Leaf(index) = entry.node else {
-                    hard_links.push((folder, name, entry));
+                    hard_links.push((directory, name, entry));
                     continue;
                 };
                 match self.leaves[index].take() {
-                    None => hard_links.push((folder, name, entry)),
+                    None => hard_links.push((directory, name, entry)),
                     Some((PlannedLeaf::File(content), metadata)) => {
-                        if entry.replaces == Some(FileKind::Folder) {
-                            self.clear(folder, &name, &entry).await?;
+                        if entry.replaces == Some(FileKind::Directory) {
+                            self.clear(directory, &name, &entry).await?;
                         }
-                        self.put_file(NewFile { folder, name, leaf: index, metadata }, content)
+                        self.put_file(NewFile { directory, name, leaf: index, metadata }, content)
                             .await?;
                     }
                     Some((PlannedLeaf::Link(target), metadata)) => {
-                        self.clear(folder, &name, &entry).await?;
+                        self.clear(directory, &name, &entry).await?;
                         let what = NewEntry::Link(target);
-                        let make = TreeChange::Make { folder, name, what, mode: 0o777 };
-                        self.batch_up(make, ResultUse::Leaf(index, None));
+                        let make = TreeChange::Create { directory, name, kind: what, mode: 0o777 };
+                        self.add_to_batch(make, ResultUse::Leaf(index, None));
                         link_times.push((index, metadata.modified));
                     }
                 }
@@ -141,22 +141,22 @@ impl PlanCommit {
         }
         self.flush().await?;
         self.put_packed().await?;
-        for (folder, name, entry) in hard_links {
+        for (directory, name, entry) in hard_links {
             let file = match entry.node {
                 PlanNode::Existing(file) => file,
-                PlanNode::Leaf(index) => self.leaf_numbers[index].ok_or(FileError::Missing)?,
+                PlanNode::Leaf(index) => self.leaf_numbers[index].ok_or(FileError::NotFound)?,
                 PlanNode::Dir(_) => continue,
             };
-            self.clear(folder, &name, &entry).await?;
-            self.batch_up(TreeChange::Link { folder, name, file }, ResultUse::Required);
+            self.clear(directory, &name, &entry).await?;
+            self.add_to_batch(TreeChange::Link { directory, name, file }, ResultUse::Required);
         }
         for (index, modified) in link_times {
-            let link = self.leaf_numbers[index].ok_or(FileError::Missing)?;
+            let link = self.leaf_numbers[index].ok_or(FileError::NotFound)?;
             self.push(set_time(link, modified), ResultUse::IfPresent).await?;
         }
         for dir in dirs {
             if let Some(EntryMetadata { mode, modified }) = self.dirs[dir].metadata {
-                let entry = self.folder(dir)?;
+                let entry = self.directory(dir)?;
                 self.push(TreeChange::Mode { entry, mode }, ResultUse::IfPresent).await?;
                 self.push(set_time(entry, modified), ResultUse::IfPresent).await?;
             }
@@ -170,13 +170,13 @@ impl PlanCommit {
         while done < all.len() {
             let level = done..all.len();
             done = level.end;
-            if level.len() <= FEW_DIRS {
+            if level.len() <= CHAIN_THRESHOLD {
                 for at in level.clone() {
                     self.create_chain(all[at]).await?;
                 }
             }
             for at in level {
-                let (parent, folder) = (all[at], self.folder(all[at])?);
+                let (parent, directory) = (all[at], self.directory(all[at])?);
                 let entries = std::mem::take(&mut self.dirs[parent].entries);
                 for (name, entry) in &entries {
                     self.slice.yield_if_over().await;
@@ -185,12 +185,12 @@ impl PlanCommit {
                     if self.dirs[dir].inode.is_some() {
                         continue;
                     }
-                    if entry.replaces.is_some_and(|kind| kind != FileKind::Folder) {
-                        self.clear(folder, name, entry).await?;
+                    if entry.replaces.is_some_and(|kind| kind != FileKind::Directory) {
+                        self.clear(directory, name, entry).await?;
                     }
-                    let mode = self.dirs[dir].metadata.map_or(FOLDER_MODE, |it| it.mode);
-                    let (name, what) = (name.to_string(), NewEntry::Folder);
-                    let make = TreeChange::Make { folder, name, what, mode };
+                    let mode = self.dirs[dir].metadata.map_or(DIRECTORY_MODE, |it| it.mode);
+                    let (name, what) = (name.to_string(), NewEntry::Directory);
+                    let make = TreeChange::Create { directory, name, kind: what, mode };
                     self.push(make, ResultUse::Dir(dir)).await?;
                 }
                 self.dirs[parent].entries = entries;
@@ -203,42 +203,42 @@ impl PlanCommit {
     /// Creates a chain of nested directories below an existing one in one record, instead of one for each level.
     async fn create_chain(&mut self, top: DirIndex) -> Result<(), FileError> {
         let mut chain: Vec<(DirIndex, String, u32)> = Vec::new();
-        while chain.len() < AT_ONCE {
+        while chain.len() < MAX_RECORD_CHANGES {
             let parent = chain.last().map_or(top, |last| last.0);
             let next = self.dirs[parent].entries.iter().find_map(|(name, entry)| {
                 let PlanNode::Dir(dir) = entry.node else { return None };
-                let mode = self.dirs[dir].metadata.map_or(FOLDER_MODE, |it| it.mode);
+                let mode = self.dirs[dir].metadata.map_or(DIRECTORY_MODE, |it| it.mode);
                 let is_new = self.dirs[dir].inode.is_none() && entry.replaces.is_none();
                 is_new.then(|| (dir, name.to_string(), mode))
             });
             let Some(next) = next else { break };
             chain.push(next);
         }
-        if chain.len() <= FEW_DIRS {
+        if chain.len() <= CHAIN_THRESHOLD {
             return Ok(());
         }
-        let mut folder = self.folder(top)?;
+        let mut directory = self.directory(top)?;
         let guard =
-            EntryGuard { folder, name: String::new(), condition: EntryCondition::default() };
+            EntryGuard { directory, name: String::new(), condition: EntryCondition::default() };
         let names = chain.iter().map(|(_, name, mode)| (name.clone(), *mode)).collect();
-        self.mount.change_one(guard.change(ConditionalAction::MakeNested(names))).await?;
+        self.mount.commit_change(guard.change(ConditionalAction::CreateNested(names))).await?;
         for (dir, name, _) in chain {
-            folder = self.mount.look(|tree| tree.child(folder, &name))?;
-            self.dirs[dir].inode = Some(folder);
+            directory = self.mount.with_tree(|tree| tree.child(directory, &name))?;
+            self.dirs[dir].inode = Some(directory);
         }
         Ok(())
     }
 
-    /// Removes the entry with this name. A replacement added by [`Self::batch_up`] goes into the
+    /// Removes the entry with this name. A replacement added by [`Self::add_to_batch`] goes into the
     /// same record.
     async fn clear(
         &mut self,
-        folder: Inode,
+        directory: Inode,
         name: &str,
         entry: &PlannedEntry,
     ) -> Result<(), FileError> {
-        let is_folder = entry.replaces == Some(FileKind::Folder);
-        let remove = TreeChange::Remove { folder, name: name.to_owned(), is_folder };
+        let is_directory = entry.replaces == Some(FileKind::Directory);
+        let remove = TreeChange::Remove { directory, name: name.to_owned(), is_directory };
         self.push(remove, ResultUse::IfPresent).await
     }
 
@@ -263,8 +263,8 @@ impl PlanCommit {
         for files in packed.chunk_by(|a, b| a.0.pack == b.0.pack) {
             for (content, file) in files {
                 let (parts, inline) = self.staging.parts(*content);
-                self.beside.push(inline);
-                self.batch_up(self.put(file, parts), ResultUse::Leaf(file.leaf, None));
+                self.payloads.push(inline);
+                self.add_to_batch(self.put(file, parts), ResultUse::Leaf(file.leaf, None));
             }
             let pack = files[0].0.pack;
             self.staging.set_referenced(pack, true);
@@ -278,7 +278,7 @@ impl PlanCommit {
     }
 
     fn put(&self, file: &NewFile, parts: PutParts) -> TreeChange {
-        let put = put(file.folder, file.name.clone(), parts, file.metadata);
+        let put = put(file.directory, file.name.clone(), parts, file.metadata);
         match &self.guard {
             Some(guard) => guard.change(ConditionalAction::Put(put)),
             None => TreeChange::Put(Box::new(put)),
@@ -288,13 +288,13 @@ impl PlanCommit {
     /// A `Put` cannot express holes, so the file is assembled under a temporary name and then renamed.
     async fn put_sparse(&mut self, new: NewFile, mut content: SparseFile) -> Result<(), FileError> {
         self.flush().await?;
-        let NewFile { folder, name, leaf: index, metadata } = new;
-        let (to, name) = ((folder, name), temporary_name());
-        let empty = put(folder, name.clone(), Vec::new(), metadata);
-        let file = self.mount.change_one(TreeChange::Put(Box::new(empty))).await?;
+        let NewFile { directory, name, leaf: index, metadata } = new;
+        let (to, name) = ((directory, name), temporary_name());
+        let empty = put(directory, name.clone(), Vec::new(), metadata);
+        let file = self.mount.commit_change(TreeChange::Put(Box::new(empty))).await?;
         self.leaf_numbers[index] = Some(file);
         content.upload.set_referenced(true);
-        let from = (folder, name.clone());
+        let from = (directory, name.clone());
         let rename = match &self.guard {
             Some(guard) => guard.change(ConditionalAction::Rename { from, to }),
             None => TreeChange::Rename { from, to },
@@ -305,12 +305,12 @@ impl PlanCommit {
             }
             self.push(set_time(file, metadata.modified), ResultUse::Required).await?;
             self.flush().await?;
-            self.mount.change_one(rename).await.map(drop)
+            self.mount.commit_change(rename).await.map(drop)
         };
         let assembled = assembled.await;
         if assembled.is_err() {
-            let remove = TreeChange::Remove { folder, name, is_folder: false };
-            if let Err(error) = self.mount.change_one(remove).await {
+            let remove = TreeChange::Remove { directory, name, is_directory: false };
+            if let Err(error) = self.mount.commit_change(remove).await {
                 tracing::warn!(%error, "failed to remove the temporary name of a sparse file");
             }
         }
@@ -321,14 +321,16 @@ impl PlanCommit {
     /// change with a name and a link target.
     async fn push(&mut self, change: TreeChange, result: ResultUse) -> Result<(), FileError> {
         self.slice.yield_if_over().await;
-        if self.batch.len() >= AT_ONCE || self.batch_bytes + change.cost() > MAX_BESIDE {
+        if self.batch.len() >= MAX_RECORD_CHANGES
+            || self.batch_bytes + change.cost() > MAX_INLINE_DATA
+        {
             self.flush().await?;
         }
-        self.batch_up(change, result);
+        self.add_to_batch(change, result);
         Ok(())
     }
 
-    fn batch_up(&mut self, change: TreeChange, result: ResultUse) {
+    fn add_to_batch(&mut self, change: TreeChange, result: ResultUse) {
         self.batch_bytes += change.cost();
         self.batch.push((change, result));
     }
@@ -337,12 +339,12 @@ impl PlanCommit {
         if self.batch.is_empty() {
             return Ok(());
         }
-        let (mut batch, beside) =
-            (std::mem::take(&mut self.batch), std::mem::take(&mut self.beside));
+        let (mut batch, payloads) =
+            (std::mem::take(&mut self.batch), std::mem::take(&mut self.payloads));
         self.batch_bytes = 0;
         batch.iter_mut().for_each(|(_, result)| result.set_referenced(true));
         let changes = batch.iter().map(|(change, _)| change.clone()).collect();
-        let results = self.mount.change(changes, beside, None).await;
+        let results = self.mount.commit_changes(changes, payloads, None).await;
         let results = results.unwrap_or_else(|error| vec![Err(error); batch.len()]);
         let mut outcome = Ok(());
         for ((change, mut usage), result) in batch.into_iter().zip(results) {
@@ -351,16 +353,16 @@ impl PlanCommit {
             match (usage, change, result) {
                 (ResultUse::Dir(dir), _, Ok(number)) => self.dirs[dir].inode = Some(number),
                 (ResultUse::Leaf(leaf, _), _, Ok(number)) => self.leaf_numbers[leaf] = Some(number),
-                (_, _, Ok(_)) | (ResultUse::IfPresent, _, Err(FileError::Missing)) => {}
+                (_, _, Ok(_)) | (ResultUse::IfPresent, _, Err(FileError::NotFound)) => {}
                 // Another request created the directory first.
                 (
                     ResultUse::Dir(dir),
-                    TreeChange::Make { folder, name, .. },
+                    TreeChange::Create { directory, name, .. },
                     Err(FileError::Exists),
                 ) => {
-                    let found = self.mount.look(|tree| {
-                        let number = tree.child(folder, &name)?;
-                        tree.folder(number).map(|_| number)
+                    let found = self.mount.with_tree(|tree| {
+                        let number = tree.child(directory, &name)?;
+                        tree.directory(number).map(|_| number)
                     });
                     outcome = outcome.and(found.map(|it| self.dirs[dir].inode = Some(it)));
                 }
@@ -384,9 +386,9 @@ pub fn temporary_name() -> String {
     format!(".faasm-{:016x}", rand::random::<u64>())
 }
 
-fn put(folder: Inode, name: String, parts: PutParts, metadata: EntryMetadata) -> PutFile {
+fn put(directory: Inode, name: String, parts: PutParts, metadata: EntryMetadata) -> PutFile {
     let (mode, modified) = (Some(metadata.mode), Some(metadata.modified));
-    PutFile { folder, name, mode, modified, only: PutCondition::Any, parts }
+    PutFile { directory, name, mode, modified, condition: PutCondition::Any, parts }
 }
 
 fn set_time(entry: Inode, modified: u64) -> TreeChange {

@@ -8,7 +8,7 @@ use flate2::write::GzDecoder;
 use crate::wire::tar::GZIP_MAGIC;
 
 /// The approximate output of one step. It is bounded because the input may expand a thousandfold.
-const STEP: usize = 256 << 10;
+const STEP_BYTES: usize = 256 << 10;
 
 /// A stream that may be compressed.
 pub enum GzipFilter {
@@ -41,7 +41,7 @@ impl GzipFilter {
             }
             Self::Padding => return Err(io::Error::other("data follows the compressed stream")),
         };
-        while !input.is_empty() && decoder.get_ref().len() < STEP {
+        while !input.is_empty() && decoder.get_ref().len() < STEP_BYTES {
             match decoder.write(input)? {
                 // The member is complete.
                 0 => {

@@ -7,9 +7,9 @@ use axum::extract::{FromRequestParts, RawPathParams, RawQuery, Request, State};
 use http::request::Parts;
 use http::{HeaderMap, Method, StatusCode};
 
-use super::answers::told;
-use super::asked::{self, FilePath, Made};
-use super::{change, read, there, write};
+use super::params::{self, FilePath, FilePutKind};
+use super::responses::api_error;
+use super::{change, read, resolve_entry, write};
 use crate::api::calls::DeletedView;
 use crate::api::files::{JobFileView, JobFilesView};
 use crate::errno::Errno;
@@ -41,7 +41,7 @@ impl<S: Send + Sync> FromRequestParts<S> for JobFilePath {
 }
 
 /// Returns the job's user and its tree, refreshed to include all completed changes.
-pub(super) async fn tree(
+pub(super) async fn job_tree(
     gateway: &GatewayState,
     call: CallId,
 ) -> Result<(Name, Arc<TreeMount>), ApiError> {
@@ -51,10 +51,10 @@ pub(super) async fn tree(
         let detail = format!("call {call} is not an MPI job, so it has no files");
         return Err(ApiError::new(Errno::NoEnt, detail));
     };
-    let mount = gateway.handles.files.of_job(&user, call, job.epoch);
-    gateway.handles.jobs.announce_changes(&mount, call, record.home);
+    let mount = gateway.handles.files.job_tree(&user, call, job.attempt);
+    gateway.handles.jobs.announce_changes(&mount, call, record.coordinator);
     let path = FilePath::of(user.clone(), "")?;
-    mount.refresh().await.map_err(|error| told(error, &path))?;
+    mount.refresh().await.map_err(|error| api_error(error, &path))?;
     Ok((user, mount))
 }
 
@@ -69,26 +69,31 @@ pub async fn list(
     for (name, value) in query::parse(query.as_deref())? {
         match name.as_str() {
             "since" => {
-                let bad = |_| query::bad("since", "expected the `at` value of an earlier response");
+                let bad = |_| {
+                    query::invalid_parameter(
+                        "since",
+                        "expected the `at` value of an earlier response",
+                    )
+                };
                 since = value.parse().map_err(bad)?;
             }
-            _ => return Err(query::unknown(&name, "since")),
+            _ => return Err(query::unknown_parameter(&name, "since")),
         }
     }
-    let (user, mount) = tree(&gateway, call).await?;
+    let (user, mount) = job_tree(&gateway, call).await?;
     let path = FilePath::of(user, "")?;
-    let listed = mount.look(|tree| written(tree, since));
-    let mut listed = listed.map_err(|error| told(error, &path))?;
+    let listed = mount.with_tree(|tree| changed_files(tree, since));
+    let mut listed = listed.map_err(|error| api_error(error, &path))?;
     listed.files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
     state::json(StatusCode::OK, &listed)
 }
 
 /// Lists the files that changed after both `since` and the initial upload, with the newest version
 /// among them. The tree must not change meanwhile, or the next listing would skip a file.
-fn written(tree: &FileTree, since: u64) -> Result<JobFilesView, FileError> {
-    let since = since.max(tree.filled());
+fn changed_files(tree: &FileTree, since: u64) -> Result<JobFilesView, FileError> {
+    let since = since.max(tree.populated_at());
     let (mut at, mut files, mut path) = (since, Vec::new(), String::new());
-    let mut levels = vec![(tree.folder(ROOT)?.after(0), 0)];
+    let mut levels = vec![(tree.directory(ROOT)?.after(0), 0)];
     while let Some((names, path_len)) = levels.last_mut() {
         path.truncate(*path_len);
         let Some((_, name, number)) = names.next() else {
@@ -98,10 +103,10 @@ fn written(tree: &FileTree, since: u64) -> Result<JobFilesView, FileError> {
         path.extend(["/", &**name]);
         let entry = tree.entry(number)?;
         match &entry.kind {
-            EntryKind::Folder(names) => levels.push((names.after(0), path.len())),
-            EntryKind::File(file) if entry.facts.version > since => {
-                at = at.max(entry.facts.version);
-                let mode = format!("{:04o}", entry.facts.mode);
+            EntryKind::Directory(names) => levels.push((names.after(0), path.len())),
+            EntryKind::File(file) if entry.attributes.version > since => {
+                at = at.max(entry.attributes.version);
+                let mode = format!("{:04o}", entry.attributes.mode);
                 files.push(JobFileView { path: path.clone(), size: file.size, mode });
             }
             EntryKind::File(_) | EntryKind::Link(_) => {}
@@ -118,11 +123,11 @@ pub async fn get(
     method: Method,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let (user, mount) = tree(&gateway, call).await?;
+    let (user, mount) = job_tree(&gateway, call).await?;
     let path = FilePath::of(user, &path)?;
-    let entry = there(&mount, &path.path, true).map_err(|error| told(error, &path))?;
-    let budget = gateway.budget.of(&principal.name);
-    read::content(mount, (&path, entry.about.number), (method, &headers), &budget).await
+    let entry = resolve_entry(&mount, &path.path, true).map_err(|error| api_error(error, &path))?;
+    let budget = gateway.budget.for_user(&principal.name);
+    read::send_file(mount, (&path, entry.metadata.inode), (method, &headers), &budget).await
 }
 
 /// `PUT /v1/calls/{id}/files/{*path}`: writes a file that the ranks can then read.
@@ -133,15 +138,15 @@ pub async fn put(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let writing = asked::writing(head.uri.query())?;
-    if writing.what != Made::File {
+    let options = params::parse_put(head.uri.query())?;
+    if options.kind != FilePutKind::File {
         return Err(ApiError::invalid("?folder, ?link and ?unpack are not supported for jobs"));
     }
-    let condition = HttpConditions::parse(&head.headers)?.of_entry();
-    let (user, mount) = tree(&gateway, call).await?;
+    let condition = HttpConditions::parse(&head.headers)?.entry_condition();
+    let (user, mount) = job_tree(&gateway, call).await?;
     let path = FilePath::of(user, &path)?;
-    let body = (body, gateway.budget.of(&principal.name));
-    write::content(mount, &path, (condition, writing), body).await
+    let body = (body, gateway.budget.for_user(&principal.name));
+    write::upload_file(mount, &path, (condition, options), body).await
 }
 
 /// `DELETE /v1/calls/{id}/files/{*path}`: removes a file from the job's tree.
@@ -151,9 +156,9 @@ pub async fn delete(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
-    let condition = HttpConditions::parse(&headers)?.of_entry();
-    let (user, mount) = tree(&gateway, call).await?;
+    request::require_empty_query(query.as_deref())?;
+    let condition = HttpConditions::parse(&headers)?.entry_condition();
+    let (user, mount) = job_tree(&gateway, call).await?;
     let path = FilePath::of(user, &path)?;
     change::remove(&mount, &path, (condition, false)).await?;
     state::json(StatusCode::OK, &DeletedView { deleted: path.to_string() })

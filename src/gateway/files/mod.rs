@@ -6,28 +6,28 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `asked` | parses paths and query parameters |
-//! | `answers` | builds JSON responses and maps errors to HTTP |
+//! | `params` | parses paths and query parameters |
+//! | `responses` | builds JSON responses and maps errors to HTTP |
 //! | `read`, `pack` | downloads a file, or a directory as an archive |
 //! | `write`, `unpack`, `gzip` | uploads a file, or an archive of many files |
 //! | `jobs` | the files of running and recently finished jobs |
-//! | `late` | lazy upload of a job's files when ranks read them |
+//! | `lazy_upload` | lazy upload of a job's files when ranks read them |
 //! | `change`, `copy` | removes, moves and copies entries |
 //! | `plan`, `commit` | many changes that are checked first and applied afterwards |
 //! | `target` | the entry that a changing request names, and its missing parents |
 //! | `walk`, `time_slice` | visiting a large directory without holding up other requests |
 
-mod answers;
-mod asked;
 mod change;
 mod commit;
 mod copy;
 mod gzip;
 pub mod jobs;
-pub mod late;
+pub mod lazy_upload;
 mod pack;
+mod params;
 mod plan;
 mod read;
+mod responses;
 mod target;
 mod time_slice;
 mod unpack;
@@ -39,8 +39,8 @@ use std::sync::Arc;
 use axum::extract::{FromRef, RawQuery, Request, State};
 use http::{HeaderMap, Method, StatusCode};
 
-use self::answers::{told, view};
-use self::asked::{Change, FilePath, Made, Reading, Removal};
+use self::params::{FileDeleteOptions, FilePath, FilePostAction, FilePutKind, FileReadKind};
+use self::responses::{api_error, view};
 use self::walk::WalkedEntry;
 use super::access::RequestPrincipal;
 use super::body::BodyBudget;
@@ -69,23 +69,25 @@ impl FromRef<Arc<GatewayState>> for FileRoutes {
 impl FileRoutes {
     /// Returns the user's tree, refreshed to include all completed changes.
     async fn tree(&self, path: &FilePath) -> Result<Arc<TreeMount>, FileError> {
-        let mount = self.trees.of_user(&path.user);
+        let mount = self.trees.user_tree(&path.user);
         mount.refresh().await?;
         Ok(mount)
     }
 }
 
 /// Resolves a path. With `follow`, a symbolic link in the last component is followed.
-fn there(mount: &TreeMount, path: &str, follow: bool) -> Result<WalkedEntry, FileError> {
-    mount.look(|tree| {
-        let found = tree.find((ROOT, ROOT), path, follow)?;
-        WalkedEntry::of(tree, (found.folder, found.name.as_str().into()), found.there()?)
+fn resolve_entry(mount: &TreeMount, path: &str, follow: bool) -> Result<WalkedEntry, FileError> {
+    mount.with_tree(|tree| {
+        let found = tree.resolve((ROOT, ROOT), path, follow)?;
+        WalkedEntry::of(tree, (found.directory, found.name.as_str().into()), found.existing()?)
     })
 }
 
 /// Describes the entry that a path names, without following a link at its end.
 fn describe(mount: &TreeMount, path: &FilePath) -> Result<FileView, FileError> {
-    mount.look(|tree| view(tree, path.name(), tree.find((ROOT, ROOT), &path.path, false)?.there()?))
+    mount.with_tree(|tree| {
+        view(tree, path.name(), tree.resolve((ROOT, ROOT), &path.path, false)?.existing()?)
+    })
 }
 
 /// `GET` and `HEAD /v1/files/{user}/{*path}`: returns a file, a range of it, or a directory
@@ -98,28 +100,34 @@ pub async fn get(
     method: Method,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let reading = asked::reading(query.as_deref())?;
-    let told = |error| told(error, &path);
-    let mount = files.tree(&path).await.map_err(told)?;
-    let budget = files.budget.of(&principal.name);
-    match reading {
-        Reading::Info => state::json(StatusCode::OK, &describe(&mount, &path).map_err(told)?),
-        Reading::Usage => {
-            let entry = there(&mount, &path.path, false).map_err(told)?;
-            state::json(StatusCode::OK, &answers::usage(mount, entry.about).await.map_err(told)?)
+    let read_request = params::parse_get(query.as_deref())?;
+    let to_api = |error| api_error(error, &path);
+    let mount = files.tree(&path).await.map_err(to_api)?;
+    let budget = files.budget.for_user(&principal.name);
+    match read_request {
+        FileReadKind::Info => {
+            state::json(StatusCode::OK, &describe(&mount, &path).map_err(to_api)?)
         }
-        Reading::Packed => {
-            let entry = there(&mount, &path.path, true).map_err(told)?;
-            pack::packed(mount, (&path, entry), &budget).await
+        FileReadKind::Usage => {
+            let entry = resolve_entry(&mount, &path.path, false).map_err(to_api)?;
+            state::json(
+                StatusCode::OK,
+                &responses::usage(mount, entry.metadata).await.map_err(to_api)?,
+            )
         }
-        Reading::Content { after, most } => {
-            let about = there(&mount, &path.path, true).map_err(told)?.about;
-            if about.kind == FileKind::Folder {
-                let page = (after.as_str(), most);
-                let listed = mount.look(|tree| answers::listed(tree, about.number, page));
-                return state::json(StatusCode::OK, &listed.map_err(told)?);
+        FileReadKind::Archive => {
+            let entry = resolve_entry(&mount, &path.path, true).map_err(to_api)?;
+            pack::send_archive(mount, (&path, entry), &budget).await
+        }
+        FileReadKind::Content { after, limit: max } => {
+            let metadata = resolve_entry(&mount, &path.path, true).map_err(to_api)?.metadata;
+            if metadata.kind == FileKind::Directory {
+                let page = (after.as_str(), max);
+                let listed =
+                    mount.with_tree(|tree| responses::list_directory(tree, metadata.inode, page));
+                return state::json(StatusCode::OK, &listed.map_err(to_api)?);
             }
-            read::content(mount, (&path, about.number), (method, &headers), &budget).await
+            read::send_file(mount, (&path, metadata.inode), (method, &headers), &budget).await
         }
     }
 }
@@ -133,14 +141,18 @@ pub async fn put(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let writing = asked::writing(head.uri.query())?;
-    let condition = HttpConditions::parse(&head.headers)?.of_entry();
-    let mount = files.tree(&path).await.map_err(|error| told(error, &path))?;
-    let body = (body, files.budget.of(&principal.name));
-    match writing.what {
-        Made::File => write::content(mount, &path, (condition, writing), body).await,
-        Made::Unpacked => unpack::unpack(mount, &path, (condition, writing.parents), body).await,
-        Made::Folder | Made::Link(_) => write::make(&mount, &path, (condition, writing)).await,
+    let options = params::parse_put(head.uri.query())?;
+    let condition = HttpConditions::parse(&head.headers)?.entry_condition();
+    let mount = files.tree(&path).await.map_err(|error| api_error(error, &path))?;
+    let body = (body, files.budget.for_user(&principal.name));
+    match options.kind {
+        FilePutKind::File => write::upload_file(mount, &path, (condition, options), body).await,
+        FilePutKind::Archive => {
+            unpack::unpack(mount, &path, (condition, options.parents), body).await
+        }
+        FilePutKind::Directory | FilePutKind::Link(_) => {
+            write::create_entry(&mount, &path, (condition, options)).await
+        }
     }
 }
 
@@ -151,9 +163,9 @@ pub async fn delete(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let Removal { recursive } = asked::removal(query.as_deref())?;
-    let mount = files.tree(&path).await.map_err(|error| told(error, &path))?;
-    let condition = HttpConditions::parse(&headers)?.of_entry();
+    let FileDeleteOptions { recursive } = params::parse_delete(query.as_deref())?;
+    let mount = files.tree(&path).await.map_err(|error| api_error(error, &path))?;
+    let condition = HttpConditions::parse(&headers)?.entry_condition();
     change::remove(&mount, &path, (condition, recursive)).await?;
     state::json(StatusCode::OK, &DeletedView { deleted: path.to_string() })
 }
@@ -167,19 +179,19 @@ pub async fn post(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let (change, parents) = asked::change(query.as_deref())?;
-    let mount = files.tree(&path).await.map_err(|error| told(error, &path))?;
-    let (Change::Rename(to) | Change::Copy(to)) = &change;
-    let to = path.beside(to)?;
-    let options = (HttpConditions::parse(&headers)?.of_entry(), parents);
+    let (change, parents) = params::parse_post(query.as_deref())?;
+    let mount = files.tree(&path).await.map_err(|error| api_error(error, &path))?;
+    let (FilePostAction::Rename(to) | FilePostAction::Copy(to)) = &change;
+    let to = path.with_path(to)?;
+    let options = (HttpConditions::parse(&headers)?.entry_condition(), parents);
     match change {
-        Change::Copy(_) => {
-            let budget = files.budget.of(&principal.name);
+        FilePostAction::Copy(_) => {
+            let budget = files.budget.for_user(&principal.name);
             copy::copy(&mount, (&path, &to), options, &budget).await?;
         }
-        Change::Rename(_) => change::rename(&mount, (&path, &to), options).await?,
+        FilePostAction::Rename(_) => change::rename(&mount, (&path, &to), options).await?,
     }
-    state::json(StatusCode::OK, &describe(&mount, &to).map_err(|error| told(error, &to))?)
+    state::json(StatusCode::OK, &describe(&mount, &to).map_err(|error| api_error(error, &to))?)
 }
 
 #[cfg(test)]

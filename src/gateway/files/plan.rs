@@ -22,7 +22,7 @@ pub const TOP: DirIndex = 0;
 
 /// A name in a directory of a plan. The empty name means the directory itself.
 #[derive(Debug, Clone)]
-pub struct PlanPlace {
+pub struct PlanLocation {
     pub dir: DirIndex,
     pub name: String,
 }
@@ -111,19 +111,19 @@ impl TreePlan {
     }
 
     /// The length of a location's path, without symbolic links.
-    pub fn path_len(&self, place: &PlanPlace) -> usize {
-        self.dirs[place.dir].path_len + 1 + place.name.len()
+    pub fn path_len(&self, location: &PlanLocation) -> usize {
+        self.dirs[location.dir].path_len + 1 + location.name.len()
     }
 
     /// Whether a directory is this existing one, or lies below it.
-    pub fn is_within(&self, dir: DirIndex, folder: Inode) -> bool {
+    pub fn is_within(&self, dir: DirIndex, directory: Inode) -> bool {
         let parent = |dir: &DirIndex| (*dir != TOP).then(|| self.dirs[*dir].parent);
-        std::iter::successors(Some(dir), parent).any(|dir| self.dirs[dir].inode == Some(folder))
+        std::iter::successors(Some(dir), parent).any(|dir| self.dirs[dir].inode == Some(directory))
     }
 
     /// Checks that an entry may be created at a location.
-    pub fn check_name(&self, place: &PlanPlace) -> Result<(), FileError> {
-        match place.name.len() > MAX_NAME || self.path_len(place) > MAX_PATH {
+    pub fn check_name(&self, location: &PlanLocation) -> Result<(), FileError> {
+        match location.name.len() > MAX_NAME || self.path_len(location) > MAX_PATH {
             true => Err(FileError::NameTooLong),
             false => Ok(()),
         }
@@ -132,7 +132,7 @@ impl TreePlan {
     /// Checks that the tree has capacity for all new entries.
     pub fn check_capacity(&self, tree: &FileTree) -> Result<(), FileError> {
         let new = self.new_dirs + self.leaves.len();
-        if new > 0 && tree.len() + new > MAX_ENTRIES { Err(FileError::Full) } else { Ok(()) }
+        if new > 0 && tree.len() + new > MAX_ENTRIES { Err(FileError::NoSpace) } else { Ok(()) }
     }
 
     /// Resolves a path from a directory on. Leading slashes are ignored.
@@ -141,7 +141,7 @@ impl TreePlan {
         tree: &FileTree,
         (mut dir, path): (DirIndex, &str),
         lookup: PathLookup,
-    ) -> Result<PlanPlace, FileError> {
+    ) -> Result<PlanLocation, FileError> {
         // The components that are left, the next one last, each with whether it may be created.
         let mut rest: Vec<_> = components(path, lookup.parents).collect();
         let mut links = 0;
@@ -150,8 +150,8 @@ impl TreePlan {
                 dir = if name == "." { dir } else { self.dirs[dir].parent };
                 continue;
             }
-            let (place, is_last) = (PlanPlace { dir, name }, rest.is_empty());
-            let node = self.get(tree, &place)?;
+            let (location, is_last) = (PlanLocation { dir, name }, rest.is_empty());
+            let node = self.get(tree, &location)?;
             if let Some(node) = node.filter(|_| !is_last || lookup.follow)
                 && let Some(target) = self.link_target(tree, node)?
             {
@@ -164,67 +164,75 @@ impl TreePlan {
                 continue;
             }
             dir = match node {
-                _ if is_last => return Ok(place),
+                _ if is_last => return Ok(location),
                 Some(PlanNode::Dir(next)) => next,
-                Some(_) => return Err(FileError::NoFolder),
-                None if may_create => self.new_dir(tree, &place)?,
-                None => return Err(FileError::Missing),
+                Some(_) => return Err(FileError::NotDirectory),
+                None if may_create => self.new_dir(tree, &location)?,
+                None => return Err(FileError::NotFound),
             };
         }
-        Ok(PlanPlace { dir, name: String::new() })
+        Ok(PlanLocation { dir, name: String::new() })
     }
 
     /// Returns the directory at a location, following a link there. A missing directory is added.
-    pub fn enter(&mut self, tree: &FileTree, place: &PlanPlace) -> Result<DirIndex, FileError> {
+    pub fn enter(
+        &mut self,
+        tree: &FileTree,
+        location: &PlanLocation,
+    ) -> Result<DirIndex, FileError> {
         let lookup = PathLookup { follow: true, parents: true };
-        Ok(self.resolve(tree, (place.dir, &format!("{}/.", place.name)), lookup)?.dir)
+        Ok(self.resolve(tree, (location.dir, &format!("{}/.", location.name)), lookup)?.dir)
     }
 
     /// Returns the node at a location, as if the changes so far had been applied.
     pub fn get(
         &mut self,
         tree: &FileTree,
-        place: &PlanPlace,
+        location: &PlanLocation,
     ) -> Result<Option<PlanNode>, FileError> {
-        if place.name.len() > MAX_NAME {
+        if location.name.len() > MAX_NAME {
             return Err(FileError::NameTooLong);
         }
-        if place.name.is_empty() {
-            return Ok(Some(PlanNode::Dir(place.dir)));
+        if location.name.is_empty() {
+            return Ok(Some(PlanNode::Dir(location.dir)));
         }
-        let dir = &self.dirs[place.dir];
-        if let Some(entry) = dir.entries.get(place.name.as_str()) {
+        let dir = &self.dirs[location.dir];
+        if let Some(entry) = dir.entries.get(location.name.as_str()) {
             return Ok(Some(entry.node));
         }
-        let Some(folder) = dir.inode else { return Ok(None) };
-        let Some(found) = tree.about_child(folder, &place.name)? else { return Ok(None) };
-        if found.kind != FileKind::Folder {
-            return Ok(Some(PlanNode::Existing(found.number)));
+        let Some(directory) = dir.inode else { return Ok(None) };
+        let Some(found) = tree.child_metadata(directory, &location.name)? else { return Ok(None) };
+        if found.kind != FileKind::Directory {
+            return Ok(Some(PlanNode::Existing(found.inode)));
         }
-        let node = PlanNode::Dir(self.push_dir(place, Some(found.number)));
-        self.insert(place, PlannedEntry { node, replaces: Some(FileKind::Folder) });
+        let node = PlanNode::Dir(self.push_dir(location, Some(found.inode)));
+        self.insert(location, PlannedEntry { node, replaces: Some(FileKind::Directory) });
         Ok(Some(node))
     }
 
     /// Adds a directory, in place of a file or a link that has its name.
-    pub fn new_dir(&mut self, tree: &FileTree, place: &PlanPlace) -> Result<DirIndex, FileError> {
-        self.set(tree, place, PlanNode::Dir(self.dirs.len()))?;
+    pub fn new_dir(
+        &mut self,
+        tree: &FileTree,
+        location: &PlanLocation,
+    ) -> Result<DirIndex, FileError> {
+        self.set(tree, location, PlanNode::Dir(self.dirs.len()))?;
         self.new_dirs += 1;
-        Ok(self.push_dir(place, None))
+        Ok(self.push_dir(location, None))
     }
 
     /// Adds a file or a link, in place of a file, a link or an empty directory.
     pub fn new_leaf(
         &mut self,
         tree: &FileTree,
-        place: &PlanPlace,
+        location: &PlanLocation,
         (leaf, metadata): (PlannedLeaf, EntryMetadata),
     ) -> Result<(), FileError> {
         if let PlannedLeaf::Link(target) = &leaf {
             check_target(target)?;
             self.memory += target.len();
         }
-        self.set(tree, place, PlanNode::Leaf(self.leaves.len()))?;
+        self.set(tree, location, PlanNode::Leaf(self.leaves.len()))?;
         self.leaves.push((leaf, metadata));
         Ok(())
     }
@@ -233,28 +241,33 @@ impl TreePlan {
     pub fn hard_link(
         &mut self,
         tree: &FileTree,
-        place: &PlanPlace,
-        target: &PlanPlace,
+        location: &PlanLocation,
+        target: &PlanLocation,
     ) -> Result<(), FileError> {
-        let node = self.get(tree, target)?.ok_or(FileError::Missing)?;
+        let node = self.get(tree, target)?.ok_or(FileError::NotFound)?;
         match node {
-            PlanNode::Dir(_) => return Err(FileError::IsFolder),
-            _ if self.get(tree, place)? == Some(node) => return Ok(()),
+            PlanNode::Dir(_) => return Err(FileError::IsDirectory),
+            _ if self.get(tree, location)? == Some(node) => return Ok(()),
             PlanNode::Existing(file) => drop(self.linked.insert(file)),
             PlanNode::Leaf(_) => {}
         }
-        self.set(tree, place, node)
+        self.set(tree, location, node)
     }
 
-    fn set(&mut self, tree: &FileTree, place: &PlanPlace, node: PlanNode) -> Result<(), FileError> {
-        if place.name.is_empty() {
-            return Err(FileError::IsFolder);
+    fn set(
+        &mut self,
+        tree: &FileTree,
+        location: &PlanLocation,
+        node: PlanNode,
+    ) -> Result<(), FileError> {
+        if location.name.is_empty() {
+            return Err(FileError::IsDirectory);
         }
-        self.check_name(place)?;
-        match self.get(tree, place)? {
+        self.check_name(location)?;
+        match self.get(tree, location)? {
             Some(PlanNode::Dir(dir)) => {
                 let PlannedDir { inode, entries, .. } = &self.dirs[dir];
-                let existing = inode.map(|inode| tree.folder(inode)).transpose()?;
+                let existing = inode.map(|inode| tree.directory(inode)).transpose()?;
                 if !entries.is_empty() || existing.is_some_and(|names| !names.is_empty()) {
                     return Err(FileError::NotEmpty);
                 }
@@ -265,19 +278,24 @@ impl TreePlan {
             }
             _ => {}
         }
-        let folder = self.dirs[place.dir].inode;
-        let existing = folder.map(|folder| tree.about_child(folder, &place.name)).transpose()?;
-        self.insert(place, PlannedEntry { node, replaces: existing.flatten().map(|it| it.kind) });
+        let directory = self.dirs[location.dir].inode;
+        let existing = directory
+            .map(|directory| tree.child_metadata(directory, &location.name))
+            .transpose()?;
+        self.insert(
+            location,
+            PlannedEntry { node, replaces: existing.flatten().map(|it| it.kind) },
+        );
         Ok(())
     }
 
-    fn insert(&mut self, place: &PlanPlace, entry: PlannedEntry) {
-        self.memory += ENTRY_BYTES + place.name.len();
-        self.dirs[place.dir].entries.insert(place.name.as_str().into(), entry);
+    fn insert(&mut self, location: &PlanLocation, entry: PlannedEntry) {
+        self.memory += ENTRY_BYTES + location.name.len();
+        self.dirs[location.dir].entries.insert(location.name.as_str().into(), entry);
     }
 
-    fn push_dir(&mut self, place: &PlanPlace, inode: Option<Inode>) -> DirIndex {
-        let (parent, path_len, entries) = (place.dir, self.path_len(place), BTreeMap::new());
+    fn push_dir(&mut self, location: &PlanLocation, inode: Option<Inode>) -> DirIndex {
+        let (parent, path_len, entries) = (location.dir, self.path_len(location), BTreeMap::new());
         self.dirs.push(PlannedDir { parent, path_len, inode, entries, metadata: None });
         self.memory += DIR_BYTES;
         self.dirs.len() - 1
@@ -294,7 +312,7 @@ impl TreePlan {
         match node {
             PlanNode::Dir(_) => Ok(None),
             PlanNode::Leaf(leaf) => match &self.leaves[leaf].0 {
-                PlannedLeaf::Link(target) if leads_out(target) => Err(FileError::NoFolder),
+                PlannedLeaf::Link(target) if leads_out(target) => Err(FileError::NotDirectory),
                 PlannedLeaf::Link(target) => Ok(Some(target)),
                 PlannedLeaf::File(_) => Ok(None),
             },

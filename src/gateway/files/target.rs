@@ -3,59 +3,63 @@
 use std::sync::Arc;
 
 use super::commit::PlanCommit;
-use super::plan::{PathLookup, PlanPlace, TOP, TreePlan};
+use super::plan::{PathLookup, PlanLocation, TOP, TreePlan};
 use crate::files::change::Inode;
 use crate::files::stage::FileStaging;
-use crate::files::{FileAbout, FileError, FileKind, TreeMount};
+use crate::files::{FileError, FileKind, FileMetadata, TreeMount};
 
 /// A resolved path.
 pub struct PathTarget {
     /// A plan with the parent directories that are missing.
     pub plan: TreePlan,
     /// Where the entry is in that plan.
-    pub place: PlanPlace,
+    pub location: PlanLocation,
     /// The entry, if it exists.
-    pub existing: Option<FileAbout>,
+    pub existing: Option<FileMetadata>,
 }
 
 impl PathTarget {
     /// Resolves a path without changing anything. A path that ends with a slash must be a directory, if it exists.
     pub fn find(mount: &TreeMount, path: &str, lookup: PathLookup) -> Result<Self, FileError> {
-        let wants_folder = path.ends_with('/');
-        let lookup = PathLookup { follow: lookup.follow || wants_folder, ..lookup };
+        let wants_directory = path.ends_with('/');
+        let lookup = PathLookup { follow: lookup.follow || wants_directory, ..lookup };
         let mut plan = TreePlan::default();
-        let found = mount.look(|tree| {
-            let place = plan.resolve(tree, (TOP, path), lookup)?;
-            let folder = plan.dirs[place.dir].inode;
-            let existing = folder.map(|it| tree.about_child(it, &place.name)).transpose()?;
-            Ok((place, existing.flatten()))
+        let found = mount.with_tree(|tree| {
+            let location = plan.resolve(tree, (TOP, path), lookup)?;
+            let directory = plan.dirs[location.dir].inode;
+            let existing =
+                directory.map(|it| tree.child_metadata(it, &location.name)).transpose()?;
+            Ok((location, existing.flatten()))
         });
-        let (place, existing) = found?;
-        if wants_folder && existing.is_some_and(|it| it.kind != FileKind::Folder) {
-            return Err(FileError::NoFolder);
+        let (location, existing) = found?;
+        if wants_directory && existing.is_some_and(|it| it.kind != FileKind::Directory) {
+            return Err(FileError::NotDirectory);
         }
-        Ok(Self { plan, place, existing })
+        Ok(Self { plan, location, existing })
     }
 
     /// Whether the entry is a directory.
-    pub fn is_folder(&self) -> bool {
-        self.existing.is_some_and(|it| it.kind == FileKind::Folder)
+    pub fn is_directory(&self) -> bool {
+        self.existing.is_some_and(|it| it.kind == FileKind::Directory)
     }
 
     /// Checks that an entry may be created here.
     pub fn check_name(&self) -> Result<(), FileError> {
-        self.plan.check_name(&self.place)
+        self.plan.check_name(&self.location)
     }
 
     /// Creates the missing parent directories; returns the directory and the name of the entry.
-    pub async fn with_parents(self, mount: &Arc<TreeMount>) -> Result<(Inode, String), FileError> {
-        let Self { plan, place, .. } = self;
-        if let Some(folder) = plan.dirs[place.dir].inode {
-            return Ok((folder, place.name));
+    pub async fn create_parents(
+        self,
+        mount: &Arc<TreeMount>,
+    ) -> Result<(Inode, String), FileError> {
+        let Self { plan, location, .. } = self;
+        if let Some(directory) = plan.dirs[location.dir].inode {
+            return Ok((directory, location.name));
         }
         let staging = FileStaging::new(mount.clone());
         let mut commit = PlanCommit::new(mount.clone(), plan, staging).await?;
         commit.run().await?;
-        Ok((commit.folder(place.dir)?, place.name))
+        Ok((commit.directory(location.dir)?, location.name))
     }
 }

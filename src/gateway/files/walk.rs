@@ -8,7 +8,7 @@ use super::time_slice::TimeSlice;
 use crate::files::change::Inode;
 use crate::files::stream::FileSnapshot;
 use crate::files::tree::{EntryKind, FileTree};
-use crate::files::{FileAbout, FileError, FileKind, TreeMount};
+use crate::files::{FileError, FileKind, FileMetadata, TreeMount};
 
 /// Entries that are read under one lock.
 const BATCH: usize = 256;
@@ -16,9 +16,9 @@ const BATCH: usize = 256;
 /// An entry with its name.
 pub struct WalkedEntry {
     /// The directory that contains it.
-    pub folder: Inode,
+    pub directory: Inode,
     pub name: Arc<str>,
-    pub about: FileAbout,
+    pub metadata: FileMetadata,
     /// Its target, if it is a symbolic link.
     pub target: Option<Arc<str>>,
     /// The number of directories between it and the start of the walk.
@@ -31,7 +31,7 @@ impl WalkedEntry {
     /// An entry directly in the directory where a walk starts.
     pub fn of(
         tree: &FileTree,
-        (folder, name): (Inode, Arc<str>),
+        (directory, name): (Inode, Arc<str>),
         number: Inode,
     ) -> Result<Self, FileError> {
         let target = match &tree.entry(number)?.kind {
@@ -39,18 +39,18 @@ impl WalkedEntry {
             _ => None,
         };
         let path_len = 1 + name.len();
-        Ok(Self { folder, name, about: tree.about(number)?, target, depth: 0, path_len })
+        Ok(Self { directory, name, metadata: tree.metadata(number)?, target, depth: 0, path_len })
     }
 
     /// Opens the file, or the one that has replaced it. `None` if it was deleted.
     pub async fn open(&self, mount: &Arc<TreeMount>) -> Result<Option<FileSnapshot>, FileError> {
-        match FileSnapshot::open(mount, self.about.number).await {
-            Err(FileError::Missing) => {}
+        match FileSnapshot::open(mount, self.metadata.inode).await {
+            Err(FileError::NotFound) => {}
             opened => return opened.map(Some),
         }
-        match mount.look(|tree| tree.child(self.folder, &self.name)) {
+        match mount.with_tree(|tree| tree.child(self.directory, &self.name)) {
             Ok(number) => FileSnapshot::open(mount, number).await.map(Some),
-            Err(FileError::Missing) => Ok(None),
+            Err(FileError::NotFound) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -58,7 +58,7 @@ impl WalkedEntry {
 
 /// A directory that is being read.
 struct WalkLevel {
-    folder: Inode,
+    directory: Inode,
     last_name: Arc<str>,
     path_len: usize,
 }
@@ -74,7 +74,7 @@ pub struct TreeWalk {
 impl TreeWalk {
     /// Starts below an entry. There is nothing below a file or a link.
     pub fn new(mount: Arc<TreeMount>, folder: Inode) -> Self {
-        let levels = vec![WalkLevel { folder, last_name: "".into(), path_len: 0 }];
+        let levels = vec![WalkLevel { directory: folder, last_name: "".into(), path_len: 0 }];
         Self { mount, levels, ready: VecDeque::new(), slice: TimeSlice::default() }
     }
 
@@ -82,7 +82,7 @@ impl TreeWalk {
     pub async fn next(&mut self) -> Result<Option<WalkedEntry>, FileError> {
         self.slice.yield_if_over().await;
         if self.ready.is_empty() {
-            self.mount.clone().look(|tree| self.read(tree))?;
+            self.mount.clone().with_tree(|tree| self.read(tree))?;
         }
         Ok(self.ready.pop_front())
     }
@@ -92,17 +92,17 @@ impl TreeWalk {
             let depth = self.levels.len().saturating_sub(1);
             let Some(level) = self.levels.last_mut() else { break };
             // A directory that is gone was empty when it was removed.
-            let names = tree.folder(level.folder).ok();
+            let names = tree.directory(level.directory).ok();
             let next = names.and_then(|names| names.sorted_after(&level.last_name).next());
             let Some((name, number)) = next else {
                 self.levels.pop();
                 continue;
             };
             level.last_name = name.clone();
-            let entry = WalkedEntry::of(tree, (level.folder, name.clone()), number)?;
+            let entry = WalkedEntry::of(tree, (level.directory, name.clone()), number)?;
             let path_len = level.path_len + entry.path_len;
-            if entry.about.kind == FileKind::Folder {
-                self.levels.push(WalkLevel { folder: number, last_name: "".into(), path_len });
+            if entry.metadata.kind == FileKind::Directory {
+                self.levels.push(WalkLevel { directory: number, last_name: "".into(), path_len });
             }
             self.ready.push_back(WalkedEntry { depth, path_len, ..entry });
         }

@@ -91,12 +91,12 @@ pub fn ranged_read(operation: &mut OperationBuilder<'_>) {
         .response(206, "The requested range.")
         .raw(BYTES)
         .with(version)
-        .sets("Content-Range", "The returned range and the total size.")
+        .response_header("Content-Range", "The returned range and the total size.")
         .response(200, "The content, or the representation that a parameter selects.")
         .raw(BYTES)
         .with(version)
-        .sets("Last-Modified", "For a file: its modification time.")
-        .sets("Accept-Ranges", "`bytes`.");
+        .response_header("Last-Modified", "For a file: its modification time.")
+        .response_header("Accept-Ranges", "`bytes`.");
 }
 
 /// Describes a file write. The 200 response comes last, so that the caller can extend it.
@@ -132,5 +132,5 @@ fn conditions(operation: &mut OperationBuilder<'_>) {
 }
 
 fn version(operation: &mut OperationBuilder<'_>) {
-    operation.sets("ETag", "The version.");
+    operation.response_header("ETag", "The version.");
 }

@@ -1,6 +1,8 @@
 //! Operations on functions: uploads, invocations and schedules.
 
-use super::operation::ParameterKind::{self, Number, OneOf, Size, Switch, Text, Texts, Time};
+use super::operation::ParameterKind::{
+    self, Number, OneOf, RepeatedText, Size, Switch, Text, Time,
+};
 use super::operation::{BYTES, OperationBuilder, OperationSet, TEXT};
 use crate::api::calls::{
     CALL_HEADER, DeletedView, ErrorBody, FunctionView, FunctionsView, NODE_HEADER, RESULT_HEADER,
@@ -27,7 +29,11 @@ fn registry(api: &mut OperationSet) {
     api.add("PUT /v1/functions/{user}/{name}", "uploadFunction", "Upload a function")
         .query("memory", Size, "The memory limit of an instance. Defaults to 1 GiB.")
         .query("run_time", Time, "The run time limit of a call. Defaults to 5 minutes.")
-        .query("output", Texts, "The output limit, such as `64MiB`, or `stdout` to return stdout.")
+        .query(
+            "output",
+            RepeatedText,
+            "The output limit, such as `64MiB`, or `stdout` to return stdout.",
+        )
         .query("log", Size, "The maximum log size. Defaults to 1 MiB.")
         .query("instances", Number, "The maximum number of concurrent instances per node.")
         .query("threads", Number, "The maximum running threads. Defaults to the node's core count.")
@@ -60,12 +66,12 @@ fn invoke(api: &mut OperationSet) {
         .header("Idempotency-Key", "A retry with the same key returns the original result.")
         .header("traceparent", "W3C trace context: the call's spans join this trace.")
         .response(200, "The output, regardless of the return value; with `stream`, the log.")
-        .with(call_end)
+        .with(call_result)
         .raw(TEXT)
         .response(202, "The call was accepted.")
         .json::<SubmittedView>()
         .response(502, "With `fail`, the output of a non-zero return. As JSON, a node failure.")
-        .with(call_end)
+        .with(call_result)
         .json::<ErrorBody>();
 }
 
@@ -87,8 +93,8 @@ fn schedules(api: &mut OperationSet) {
 
 fn call_parameters(operation: &mut OperationBuilder<'_>) {
     operation
-        .query("arg", Texts, "Arguments of `main`.")
-        .query("env", Texts, "Environment variables, each as `NAME=VALUE`.")
+        .query("arg", RepeatedText, "Arguments of `main`.")
+        .query("env", RepeatedText, "Environment variables, each as `NAME=VALUE`.")
         .query(
             "timeout",
             Time,
@@ -99,10 +105,10 @@ fn call_parameters(operation: &mut OperationBuilder<'_>) {
         .body("The input.");
 }
 
-fn call_end(operation: &mut OperationBuilder<'_>) {
+fn call_result(operation: &mut OperationBuilder<'_>) {
     operation
         .raw(BYTES)
-        .sets(RESULT_HEADER, "The function's return value, 0 to 255.")
-        .sets(CALL_HEADER, "The id of the call.")
-        .sets(NODE_HEADER, "The node that ran it.");
+        .response_header(RESULT_HEADER, "The function's return value, 0 to 255.")
+        .response_header(CALL_HEADER, "The id of the call.")
+        .response_header(NODE_HEADER, "The node that ran it.");
 }

@@ -17,7 +17,7 @@ use self::operation::OperationSet;
 use super::access::RouteAccess;
 use crate::api::calls::{CALL_HEADER, ErrorBody};
 
-const ABOUT: &str = "Runs WebAssembly functions on a cluster of peer nodes. Any node can serve \
+const API_DESCRIPTION: &str = "Runs WebAssembly functions on a cluster of peer nodes. Any node can serve \
      any request. Every GET route also supports HEAD.";
 
 /// Describes routes, each given as its method, path and access.
@@ -49,7 +49,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
         "info": {
             "title": "faasm",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": ABOUT,
+            "description": API_DESCRIPTION,
             "license": { "name": env!("CARGO_PKG_LICENSE"), "identifier": env!("CARGO_PKG_LICENSE") },
         },
         "servers": [{ "url": "/" }],
@@ -69,7 +69,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
 
 fn path_parameter(segment: &str) -> Option<Value> {
     let name = segment.strip_prefix('{')?.strip_suffix('}')?.trim_start_matches('*');
-    let about = match name {
+    let description = match name {
         "user" => "A user name. Only admins may name a user other than themselves.",
         "id" => "A call id (32 hexadecimal digits) or a node id (such as `n3`).",
         "key" => "The value's key. Percent-encoding of slashes is optional.",
@@ -80,12 +80,13 @@ fn path_parameter(segment: &str) -> Option<Value> {
     };
     let schema = json!({ "type": "string" });
     Some(
-        json!({ "name": name, "in": "path", "required": true, "description": about, "schema": schema }),
+        json!({ "name": name, "in": "path", "required": true, "description": description, "schema": schema }),
     )
 }
 
 fn error_response(api: &mut OperationSet) -> Value {
-    let header = |about: &str| json!({ "description": about, "schema": { "type": "string" } });
+    let header =
+        |description: &str| json!({ "description": description, "schema": { "type": "string" } });
     json!({
         "description": "An error. `code` identifies it, and `detail` explains it.",
         "content": { "application/json": { "schema": api.schemas.subschema_for::<ErrorBody>() } },

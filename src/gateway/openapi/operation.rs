@@ -14,7 +14,7 @@ const JSON: &str = "application/json";
 pub enum ParameterKind {
     Text,
     /// Text, and the parameter may be repeated.
-    Texts,
+    RepeatedText,
     Number,
     /// True if present, unless its value is `false`.
     Switch,
@@ -27,7 +27,7 @@ impl ParameterKind {
     fn schema(self) -> Value {
         match self {
             Self::Text => json!({ "type": "string" }),
-            Self::Texts => json!({ "type": "array", "items": { "type": "string" } }),
+            Self::RepeatedText => json!({ "type": "array", "items": { "type": "string" } }),
             Self::Number => json!({ "type": "integer", "minimum": 0 }),
             Self::Switch => json!({ "type": "boolean" }),
             Self::Size => json!({ "type": "string", "examples": ["64MiB"] }),
@@ -78,34 +78,38 @@ impl OperationBuilder<'_> {
         self
     }
 
-    pub fn query(&mut self, name: &str, kind: ParameterKind, about: &str) -> &mut Self {
-        self.parameter(name, about, json!({ "in": "query", "schema": kind.schema() }))
+    pub fn query(&mut self, name: &str, kind: ParameterKind, description: &str) -> &mut Self {
+        self.parameter(name, description, json!({ "in": "query", "schema": kind.schema() }))
     }
 
     /// Adds a required query parameter.
-    pub fn required(&mut self, name: &str, about: &str) -> &mut Self {
+    pub fn required(&mut self, name: &str, description: &str) -> &mut Self {
         let schema = ParameterKind::Text.schema();
-        self.parameter(name, about, json!({ "in": "query", "required": true, "schema": schema }))
+        self.parameter(
+            name,
+            description,
+            json!({ "in": "query", "required": true, "schema": schema }),
+        )
     }
 
     /// Adds a request header.
-    pub fn header(&mut self, name: &str, about: &str) -> &mut Self {
+    pub fn header(&mut self, name: &str, description: &str) -> &mut Self {
         let schema = ParameterKind::Text.schema();
-        self.parameter(name, about, json!({ "in": "header", "schema": schema }))
+        self.parameter(name, description, json!({ "in": "header", "schema": schema }))
     }
 
     /// Adds a request header that holds JSON.
-    pub fn json_header<T: JsonSchema>(&mut self, name: &str, about: &str) -> &mut Self {
+    pub fn json_header<T: JsonSchema>(&mut self, name: &str, description: &str) -> &mut Self {
         let content = self.schemas.subschema_for::<T>();
         let schema =
             json!({ "type": "string", "contentMediaType": JSON, "contentSchema": content });
-        self.parameter(name, about, json!({ "in": "header", "schema": schema }))
+        self.parameter(name, description, json!({ "in": "header", "schema": schema }))
     }
 
     /// Sets a binary request body.
-    pub fn body(&mut self, about: &str) -> &mut Self {
+    pub fn body(&mut self, description: &str) -> &mut Self {
         let content = json!({ BYTES: { "schema": raw_schema(BYTES) } });
-        self.operation["requestBody"] = json!({ "description": about, "content": content });
+        self.operation["requestBody"] = json!({ "description": description, "content": content });
         self
     }
 
@@ -121,9 +125,9 @@ impl OperationBuilder<'_> {
     }
 
     /// Begins a response; the methods below add to it.
-    pub fn response(&mut self, status: u16, about: &str) -> &mut Self {
+    pub fn response(&mut self, status: u16, description: &str) -> &mut Self {
         self.status = status.to_string();
-        self.last_response()["description"] = json!(about);
+        self.last_response()["description"] = json!(description);
         self
     }
 
@@ -147,8 +151,8 @@ impl OperationBuilder<'_> {
     }
 
     /// Adds a header to the current response.
-    pub fn sets(&mut self, name: &str, about: &str) -> &mut Self {
-        let header = json!({ "description": about, "schema": ParameterKind::Text.schema() });
+    pub fn response_header(&mut self, name: &str, description: &str) -> &mut Self {
+        let header = json!({ "description": description, "schema": ParameterKind::Text.schema() });
         self.last_response()["headers"][name] = header;
         self
     }
@@ -157,9 +161,9 @@ impl OperationBuilder<'_> {
         &mut self.operation["responses"][&self.status]
     }
 
-    fn parameter(&mut self, name: &str, about: &str, mut parameter: Value) -> &mut Self {
+    fn parameter(&mut self, name: &str, description: &str, mut parameter: Value) -> &mut Self {
         parameter["name"] = json!(name);
-        parameter["description"] = json!(about);
+        parameter["description"] = json!(description);
         if let Some(parameters) = self.operation["parameters"].as_array_mut() {
             parameters.push(parameter);
         }

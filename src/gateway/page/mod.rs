@@ -15,7 +15,7 @@ use crate::errno::Errno;
 
 /// The content security policy: no external or inline resources, no framing, and no conversion of
 /// strings to markup.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+const SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'; require-trusted-types-for 'script'; \
                       trusted-types 'none'";
@@ -48,24 +48,31 @@ const FILES: &[(&str, &str)] = embedded![
 
 /// `GET /`.
 pub async fn index() -> impl IntoResponse {
-    served("text/html; charset=utf-8", include_str!("index.html"))
+    asset_response("text/html; charset=utf-8", include_str!("index.html"))
 }
 
 /// `GET /page/{file}`.
 pub async fn file(uri: Uri) -> HandlerResult {
-    let asked = uri.path().rsplit('/').next();
-    let found = FILES.iter().find(|(name, _)| Some(*name) == asked);
+    let requested = uri.path().rsplit('/').next();
+    let found = FILES.iter().find(|(name, _)| Some(*name) == requested);
     let (name, text) =
         found.ok_or_else(|| ApiError::new(Errno::NoEnt, "no such file in the web UI"))?;
-    let kind = match name.rsplit('.').next() {
+    let content_type = match name.rsplit('.').next() {
         Some("css") => "text/css; charset=utf-8",
         Some("svg") => "image/svg+xml",
         _ => "text/javascript; charset=utf-8",
     };
-    Ok(served(kind, text).into_response())
+    Ok(asset_response(content_type, text).into_response())
 }
 
-fn served(kind: &'static str, text: &'static str) -> impl IntoResponse {
+fn asset_response(content_type: &'static str, text: &'static str) -> impl IntoResponse {
     // Not cached, so that after an upgrade the files match each other and the API.
-    ([(CONTENT_TYPE, kind), (CONTENT_SECURITY_POLICY, POLICY), (CACHE_CONTROL, "no-cache")], text)
+    (
+        [
+            (CONTENT_TYPE, content_type),
+            (CONTENT_SECURITY_POLICY, SECURITY_POLICY),
+            (CACHE_CONTROL, "no-cache"),
+        ],
+        text,
+    )
 }

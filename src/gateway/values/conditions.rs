@@ -33,13 +33,13 @@ enum EntityTags {
     /// `*`
     Any,
     /// Pairs of `(is_weak, tag)`.
-    These(Vec<(bool, String)>),
+    List(Vec<(bool, String)>),
 }
 
 /// The result of evaluating the preconditions of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ConditionVerdict {
-    Holds,
+    Proceed,
     /// 304.
     NotModified,
     /// 412.
@@ -48,38 +48,39 @@ pub enum ConditionVerdict {
 
 impl HttpConditions {
     pub fn parse(headers: &HeaderMap) -> Result<Self, ApiError> {
-        let (matches, none_match) = (tags(headers, IF_MATCH)?, tags(headers, IF_NONE_MATCH)?);
-        let unmodified_since = date(headers, IF_UNMODIFIED_SINCE);
-        let modified_since = date(headers, IF_MODIFIED_SINCE);
+        let (matches, none_match) =
+            (parse_entity_tags(headers, IF_MATCH)?, parse_entity_tags(headers, IF_NONE_MATCH)?);
+        let unmodified_since = parse_date(headers, IF_UNMODIFIED_SINCE);
+        let modified_since = parse_date(headers, IF_MODIFIED_SINCE);
         Ok(Self { matches, none_match, unmodified_since, modified_since })
     }
 
-    pub fn any(&self) -> bool {
+    pub fn has_etag_conditions(&self) -> bool {
         self.matches.is_some() || self.none_match.is_some()
     }
 
     /// Evaluates the preconditions for a GET or HEAD of an existing value.
-    pub fn of_read(&self, now: ValueVersion) -> ConditionVerdict {
-        let tag = etag(now);
-        if self.matches.as_ref().is_some_and(|tags| !tags.strong(&tag)) {
+    pub fn evaluate_read(&self, current: ValueVersion) -> ConditionVerdict {
+        let tag = etag(current);
+        if self.matches.as_ref().is_some_and(|tags| !tags.matches_strongly(&tag)) {
             return ConditionVerdict::Failed;
         }
-        match self.none_match.as_ref().is_some_and(|tags| tags.weak(&tag)) {
+        match self.none_match.as_ref().is_some_and(|tags| tags.matches_weakly(&tag)) {
             true => ConditionVerdict::NotModified,
-            false => ConditionVerdict::Holds,
+            false => ConditionVerdict::Proceed,
         }
     }
 
     /// Evaluates the preconditions for a GET or HEAD of a file. `modified` is in Unix nanoseconds.
     /// An entity tag condition overrides the corresponding date condition.
-    pub fn of_dated_read(&self, now: ValueVersion, modified: u64) -> ConditionVerdict {
+    pub fn evaluate_file_read(&self, current: ValueVersion, modified: u64) -> ConditionVerdict {
         let seconds = modified / 1_000_000_000;
         if self.matches.is_none() && self.unmodified_since.is_some_and(|since| seconds > since) {
             return ConditionVerdict::Failed;
         }
-        let is_old = self.modified_since.is_some_and(|since| seconds <= since);
-        match self.of_read(now) {
-            ConditionVerdict::Holds if is_old && self.none_match.is_none() => {
+        let is_unmodified = self.modified_since.is_some_and(|since| seconds <= since);
+        match self.evaluate_read(current) {
+            ConditionVerdict::Proceed if is_unmodified && self.none_match.is_none() => {
                 ConditionVerdict::NotModified
             }
             verdict => verdict,
@@ -87,7 +88,7 @@ impl HttpConditions {
     }
 
     /// The condition for changing a file, directory or link.
-    pub fn of_entry(&self) -> EntryCondition {
+    pub fn entry_condition(&self) -> EntryCondition {
         EntryCondition {
             matches: self.matches.as_ref().map(|tags| tags.versions(false)),
             none_match: self.none_match.as_ref().map(|tags| tags.versions(true)),
@@ -97,23 +98,23 @@ impl HttpConditions {
 
     /// Evaluates the preconditions for a write against the current version. Returns the condition
     /// that must still hold when the write is applied, or `None` if they already fail.
-    pub fn of_write(&self, now: Option<ValueVersion>) -> Option<WriteCondition> {
-        let tag = now.map(etag);
+    pub fn evaluate_write(&self, current: Option<ValueVersion>) -> Option<WriteCondition> {
+        let tag = current.map(etag);
         if let Some(tags) = &self.matches {
-            let tag = tag.as_deref().filter(|tag| tags.strong(tag))?;
-            if self.none_match.as_ref().is_some_and(|tags| tags.weak(tag)) {
+            let tag = tag.as_deref().filter(|tag| tags.matches_strongly(tag))?;
+            if self.none_match.as_ref().is_some_and(|tags| tags.matches_weakly(tag)) {
                 return None;
             }
             return match (tags, &self.none_match) {
                 (EntityTags::Any, None) => Some(WriteCondition::Exists),
-                _ => now.map(WriteCondition::Version),
+                _ => current.map(WriteCondition::Version),
             };
         }
         let Some(tags) = &self.none_match else { return Some(WriteCondition::Any) };
-        match (now, tag) {
+        match (current, tag) {
             (None, _) | (_, None) => Some(WriteCondition::Missing),
-            (Some(_), Some(tag)) if tags.weak(&tag) => None,
-            (Some(now), Some(_)) => Some(WriteCondition::Version(now)),
+            (Some(_), Some(tag)) if tags.matches_weakly(&tag) => None,
+            (Some(current), Some(_)) => Some(WriteCondition::Version(current)),
         }
     }
 }
@@ -121,7 +122,7 @@ impl HttpConditions {
 impl EntityTags {
     /// The file versions that these tags identify. Tags that no node could have issued are skipped.
     fn versions(&self, allows_weak: bool) -> VersionSet {
-        let Self::These(tags) = self else { return VersionSet::Any };
+        let Self::List(tags) = self else { return VersionSet::Any };
         let version = |tag: &str| {
             let (file, version) = tag.trim_matches('"').split_once('-')?;
             let generation = u64::from_str_radix(file, 16).ok()?;
@@ -132,80 +133,86 @@ impl EntityTags {
         VersionSet::These(tags.filter_map(|(_, tag)| version(tag)).collect())
     }
 
-    fn strong(&self, tag: &str) -> bool {
+    fn matches_strongly(&self, tag: &str) -> bool {
         match self {
             Self::Any => true,
-            Self::These(tags) => tags.iter().any(|(weak, known)| !weak && known == tag),
+            Self::List(tags) => tags.iter().any(|(weak, known)| !weak && known == tag),
         }
     }
 
-    fn weak(&self, tag: &str) -> bool {
+    fn matches_weakly(&self, tag: &str) -> bool {
         match self {
             Self::Any => true,
-            Self::These(tags) => tags.iter().any(|(_, known)| known == tag),
+            Self::List(tags) => tags.iter().any(|(_, known)| known == tag),
         }
     }
 }
 
 /// The part of a value that a response contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SentRange {
+pub enum RangeSelection {
     /// 200.
     Whole,
     /// 206.
-    Some(ByteExtent),
+    Partial(ByteExtent),
     /// 416.
-    Outside,
+    Unsatisfiable,
 }
 
 /// Evaluates `Range` and `If-Range`. A malformed range, or multiple ranges, select the whole value.
-pub fn part(headers: &HeaderMap, now: ValueVersion, len: u64) -> SentRange {
+pub fn select_range(headers: &HeaderMap, current: ValueVersion, len: u64) -> RangeSelection {
     let Some(range) = headers.get(RANGE).and_then(|range| range.to_str().ok()) else {
-        return SentRange::Whole;
+        return RangeSelection::Whole;
     };
-    let still = headers.get(IF_RANGE).is_none_or(|tag| tag.as_bytes() == etag(now).as_bytes());
-    let Some((unit, set)) = range.split_once('=').filter(|_| still) else {
-        return SentRange::Whole;
+    let if_range_holds =
+        headers.get(IF_RANGE).is_none_or(|tag| tag.as_bytes() == etag(current).as_bytes());
+    let Some((unit, set)) = range.split_once('=').filter(|_| if_range_holds) else {
+        return RangeSelection::Whole;
     };
     if !unit.trim().eq_ignore_ascii_case("bytes") {
-        return SentRange::Whole;
+        return RangeSelection::Whole;
     }
-    let Some((first, last)) = set.trim().split_once('-') else { return SentRange::Whole };
-    match (number(first), number(last)) {
-        _ if first.is_empty() && last.is_empty() => SentRange::Whole,
-        (_, Some(count)) if first.is_empty() => inside(len.saturating_sub(count), len, len, count),
-        (Some(first), _) if last.is_empty() => inside(first, len, len, 1),
-        (Some(first), Some(last)) if first <= last => {
-            inside(first, last.saturating_add(1).min(len), len, 1)
+    let Some((first, last)) = set.trim().split_once('-') else { return RangeSelection::Whole };
+    match (parse_position(first), parse_position(last)) {
+        _ if first.is_empty() && last.is_empty() => RangeSelection::Whole,
+        (_, Some(count)) if first.is_empty() => {
+            partial_range(len.saturating_sub(count), len, len, count)
         }
-        _ => SentRange::Whole,
+        (Some(first), _) if last.is_empty() => partial_range(first, len, len, 1),
+        (Some(first), Some(last)) if first <= last => {
+            partial_range(first, last.saturating_add(1).min(len), len, 1)
+        }
+        _ => RangeSelection::Whole,
     }
 }
 
-fn inside(from: u64, to: u64, len: u64, count: u64) -> SentRange {
+fn partial_range(from: u64, to: u64, len: u64, count: u64) -> RangeSelection {
     match from < len && count > 0 {
-        true => SentRange::Some(ByteExtent { off: from, len: to - from }),
-        false => SentRange::Outside,
+        true => RangeSelection::Partial(ByteExtent { off: from, len: to - from }),
+        false => RangeSelection::Unsatisfiable,
     }
 }
 
 /// Parses a decimal number, saturating on overflow.
-fn number(digits: &str) -> Option<u64> {
-    let all = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-    all.then(|| digits.parse().unwrap_or(u64::MAX))
+fn parse_position(digits: &str) -> Option<u64> {
+    let is_numeric = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+    is_numeric.then(|| digits.parse().unwrap_or(u64::MAX))
 }
 
 /// Parses a date header into Unix seconds. Anything but one valid date is ignored, as the RFC
 /// requires.
-fn date(headers: &HeaderMap, name: HeaderName) -> Option<u64> {
+fn parse_date(headers: &HeaderMap, name: HeaderName) -> Option<u64> {
     let mut values = headers.get_all(name).iter();
     let (Some(value), None) = (values.next(), values.next()) else { return None };
     let date = httpdate::parse_http_date(value.to_str().ok()?).ok()?;
     Some(date.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
 
-fn tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, ApiError> {
-    let wrong = || {
+fn parse_entity_tags(
+    headers: &HeaderMap,
+    name: HeaderName,
+) -> Result<Option<EntityTags>, ApiError> {
+    let malformed = || {
         let detail = format!(
             "invalid {name} header: expected * or quoted entity tags, such as \"1a-2b\", \
              \"1a-2c\""
@@ -218,7 +225,7 @@ fn tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, Api
         return Ok(None);
     }
     for value in values {
-        let mut rest = value.to_str().map_err(|_| wrong())?.trim();
+        let mut rest = value.to_str().map_err(|_| malformed())?.trim();
         if rest == "*" {
             return Ok(Some(EntityTags::Any));
         }
@@ -235,17 +242,17 @@ fn tags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, Api
             }
             let weak = rest.starts_with("W/");
             let quoted = rest.strip_prefix("W/").unwrap_or(rest);
-            let inner = quoted.strip_prefix('"').ok_or_else(wrong)?;
-            let (tag, after) = inner.split_once('"').ok_or_else(wrong)?;
+            let inner = quoted.strip_prefix('"').ok_or_else(malformed)?;
+            let (tag, after) = inner.split_once('"').ok_or_else(malformed)?;
             found.push((weak, format!("\"{tag}\"")));
             let after = after.trim_start();
             if !after.is_empty() && !after.starts_with(',') {
-                return Err(wrong());
+                return Err(malformed());
             }
             rest = after;
         }
     }
-    Ok(Some(EntityTags::These(found)))
+    Ok(Some(EntityTags::List(found)))
 }
 
 #[cfg(test)]
@@ -270,8 +277,9 @@ mod tests {
 
     #[test]
     fn readers_get_304_for_what_they_have_and_412_for_what_is_gone() {
-        let read =
-            |name: &HeaderName, value: &str| conditions(&[(name.clone(), value)]).of_read(NOW);
+        let read = |name: &HeaderName, value: &str| {
+            conditions(&[(name.clone(), value)]).evaluate_read(NOW)
+        };
         for tags in [
             "*",
             "\"1a-2b\"",
@@ -282,19 +290,20 @@ mod tests {
         ] {
             assert_eq!(read(&IF_NONE_MATCH, tags), ConditionVerdict::NotModified, "{tags}");
         }
-        assert_eq!(read(&IF_NONE_MATCH, "\"1a-2c\""), ConditionVerdict::Holds);
-        assert_eq!(read(&IF_MATCH, "\"0-0\", \"1a-2b\""), ConditionVerdict::Holds);
-        assert_eq!(read(&IF_MATCH, "*"), ConditionVerdict::Holds);
+        assert_eq!(read(&IF_NONE_MATCH, "\"1a-2c\""), ConditionVerdict::Proceed);
+        assert_eq!(read(&IF_MATCH, "\"0-0\", \"1a-2b\""), ConditionVerdict::Proceed);
+        assert_eq!(read(&IF_MATCH, "*"), ConditionVerdict::Proceed);
         assert_eq!(read(&IF_MATCH, "W/\"1a-2b\""), ConditionVerdict::Failed, "strong comparison");
         assert_eq!(read(&IF_MATCH, "\"1a-2c\""), ConditionVerdict::Failed);
         let both = conditions(&[(IF_MATCH, "\"x\""), (IF_NONE_MATCH, "\"1a-2b\"")]);
-        assert_eq!(both.of_read(NOW), ConditionVerdict::Failed, "If-Match goes first");
-        assert_eq!(HttpConditions::default().of_read(NOW), ConditionVerdict::Holds);
+        assert_eq!(both.evaluate_read(NOW), ConditionVerdict::Failed, "If-Match goes first");
+        assert_eq!(HttpConditions::default().evaluate_read(NOW), ConditionVerdict::Proceed);
     }
 
     #[test]
-    fn writers_must_find_what_they_named() {
-        let write = |lines: &[(HeaderName, &str)], now| conditions(lines).of_write(now);
+    fn preconditions_become_write_conditions() {
+        let write =
+            |lines: &[(HeaderName, &str)], current| conditions(lines).evaluate_write(current);
         let this = Some(WriteCondition::Version(NOW));
         assert_eq!(write(&[], None), Some(WriteCondition::Any));
         assert_eq!(write(&[(IF_MATCH, "*")], None), None);
@@ -311,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_that_cannot_be_read_are_refused() {
+    fn conditions_that_cannot_be_read_are_rejected() {
         let many = "\"a\",".repeat(MAX_TAGS + 1);
         for tags in ["1a-2b", "\"1a", "\"a\" \"b\"", "w/\"a\"", &many] {
             let error = HttpConditions::parse(&headers(&[(IF_MATCH, tags)])).unwrap_err();
@@ -321,8 +330,8 @@ mod tests {
 
     #[test]
     fn ranges_are_parts_of_the_value() {
-        let of = |range: &str, len| part(&headers(&[(RANGE, range)]), NOW, len);
-        let some = |off, len| SentRange::Some(ByteExtent { off, len });
+        let of = |range: &str, len| select_range(&headers(&[(RANGE, range)]), NOW, len);
+        let some = |off, len| RangeSelection::Partial(ByteExtent { off, len });
         let huge = "bytes=1-99999999999999999999999";
         for (range, expected) in [
             ("bytes=0-0", some(0, 1)),
@@ -332,28 +341,29 @@ mod tests {
             (huge, some(1, 9)),
             ("bytes=-3", some(7, 3)),
             ("bytes=-30", some(0, 10)),
-            ("bytes=10-", SentRange::Outside),
-            ("bytes=99999999999999999999999-", SentRange::Outside),
-            ("bytes=-0", SentRange::Outside),
-            ("bytes=5-2", SentRange::Whole),
-            ("bytes=0-1,3-4", SentRange::Whole),
-            ("bytes=-", SentRange::Whole),
-            ("bytes=+1-2", SentRange::Whole),
-            ("lines=1-2", SentRange::Whole),
-            ("bytes", SentRange::Whole),
+            ("bytes=10-", RangeSelection::Unsatisfiable),
+            ("bytes=99999999999999999999999-", RangeSelection::Unsatisfiable),
+            ("bytes=-0", RangeSelection::Unsatisfiable),
+            ("bytes=5-2", RangeSelection::Whole),
+            ("bytes=0-1,3-4", RangeSelection::Whole),
+            ("bytes=-", RangeSelection::Whole),
+            ("bytes=+1-2", RangeSelection::Whole),
+            ("lines=1-2", RangeSelection::Whole),
+            ("bytes", RangeSelection::Whole),
         ] {
             assert_eq!(of(range, 10), expected, "{range}");
         }
-        assert_eq!(of("bytes=0-", 0), SentRange::Outside);
-        assert_eq!(of("bytes=-5", 0), SentRange::Outside);
+        assert_eq!(of("bytes=0-", 0), RangeSelection::Unsatisfiable);
+        assert_eq!(of("bytes=-5", 0), RangeSelection::Unsatisfiable);
     }
 
     #[test]
-    fn a_part_of_another_version_is_the_whole() {
-        let of = |tag: &str| part(&headers(&[(RANGE, "bytes=0-1"), (IF_RANGE, tag)]), NOW, 10);
-        assert_eq!(of("\"1a-2b\""), SentRange::Some(ByteExtent { off: 0, len: 2 }));
+    fn a_stale_if_range_selects_the_whole_value() {
+        let of =
+            |tag: &str| select_range(&headers(&[(RANGE, "bytes=0-1"), (IF_RANGE, tag)]), NOW, 10);
+        assert_eq!(of("\"1a-2b\""), RangeSelection::Partial(ByteExtent { off: 0, len: 2 }));
         for tag in ["\"1a-2c\"", "W/\"1a-2b\"", "Sun, 06 Nov 1994 08:49:37 GMT"] {
-            assert_eq!(of(tag), SentRange::Whole, "{tag}");
+            assert_eq!(of(tag), RangeSelection::Whole, "{tag}");
         }
     }
 }

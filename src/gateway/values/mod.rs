@@ -4,9 +4,9 @@
 //! the body budget, and the client must keep up the minimum transfer rate of [`body`](super::body).
 //! A GET returns a single version, and a PUT is atomic.
 
-pub(super) mod asked;
 pub(super) mod conditions;
 pub(super) mod outgoing;
+pub(super) mod parameters;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use http::header::{
 };
 use http::{Method, StatusCode};
 
-use self::asked::{ValuePath, ValuesPath};
-use self::conditions::{ConditionVerdict, HttpConditions, SentRange, part};
+use self::conditions::{ConditionVerdict, HttpConditions, RangeSelection, select_range};
+use self::parameters::{ValuePath, ValuesPath};
 use super::access::RequestPrincipal;
-use super::body::{BodyBudget, BodyPieces};
+use super::body::{BodyBudget, BodyChunks};
 use super::error::ApiError;
 use super::request;
 use super::state::{self, GatewayState, HandlerResult};
@@ -39,28 +39,28 @@ use crate::errno::Errno;
 use crate::id::Name;
 use crate::state::global::{GlobalTier, StateError};
 use crate::state::overview::{NodeOverview, StateOverview};
-use crate::state::stream::{ValueCommit, ValueDoor, ValueWriter, room};
-use crate::wire::shards::{FILES, StateKey};
+use crate::state::stream::{GlobalValue, ValueCommit, ValueWriter, max_fragment_len};
+use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
 use crate::wire::state::{
-    ByteExtent, ListValues, MAX_STAGED, MAX_VALUE, OpRefusal, ValueStat, ValueVersion,
+    ByteExtent, ListValues, MAX_STAGED, MAX_VALUE, OpRejection, ValueStat, ValueVersion,
     WriteCondition,
 };
 
 /// Timeout for listing values across all shards.
-const LIST: Duration = Duration::from_secs(15);
+const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for other nodes to report their cached values.
-const COPIES: Duration = Duration::from_secs(3);
+const CACHE_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often staged data is kept alive while the client sends nothing.
-const KEEP: Duration = Duration::from_secs(20);
+const STAGING_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// Timeout for reading the lock table or the shard table.
-const LOCKS: Duration = Duration::from_secs(5);
+const TABLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The page size for listing the values of a removed user.
-const PAGE: u32 = 1_000;
-const AT_ONCE: usize = 64;
+const REMOVAL_PAGE_SIZE: u32 = 1_000;
+const MAX_CONCURRENT_DELETES: usize = 64;
 /// Timeout for deleting all values of a removed user.
-const REMOVE: Duration = Duration::from_secs(60);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a GET is attempted if the value keeps changing concurrently.
-const TRIES: usize = 8;
+const MAX_READ_ATTEMPTS: usize = 8;
 
 /// The state that these routes need.
 #[derive(Clone)]
@@ -73,8 +73,8 @@ pub struct ValueRoutes {
 impl FromRef<Arc<GatewayState>> for ValueRoutes {
     fn from_ref(gateway: &Arc<GatewayState>) -> Self {
         let handles = &gateway.handles;
-        let tools = NodeOverview::new(handles.state.clone(), handles.consensus.clone());
-        let (global, overview) = (handles.state.global(), Arc::new(tools));
+        let node_overview = NodeOverview::new(handles.state.clone(), handles.consensus.clone());
+        let (global, overview) = (handles.state.global(), Arc::new(node_overview));
         Self { global, overview, budget: gateway.budget.clone() }
     }
 }
@@ -85,14 +85,15 @@ pub async fn list(
     ValuesPath(user): ValuesPath,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let asked::ValuesFilter { prefix, after, most } = asked::listed(query.as_deref())?;
+    let parameters::ValuesFilter { prefix, after, limit } =
+        parameters::parse_filter(query.as_deref())?;
     let user = user.to_string();
     let after = after.map(|key| StateKey { user: user.clone(), key });
-    let list = ListValues { user, prefix, after, most };
-    let listed = values.overview.list(list, Instant::now() + LIST).await;
-    let listed = listed.map_err(|error| told(error, "the list of values"))?;
-    let full = listed.len() >= usize::try_from(most).unwrap_or(usize::MAX);
-    let next = listed.last().filter(|_| full).map(|last| last.key.key.clone());
+    let list = ListValues { user, prefix, after, limit };
+    let listed = values.overview.list(list, Instant::now() + LIST_TIMEOUT).await;
+    let listed = listed.map_err(|error| to_api_error(error, "the list of values"))?;
+    let is_full_page = listed.len() >= usize::try_from(limit).unwrap_or(usize::MAX);
+    let next = listed.last().filter(|_| is_full_page).map(|last| last.key.key.clone());
     let values = listed.iter().map(ValueView::listed).collect();
     state::json(StatusCode::OK, &ValuesView { values, next })
 }
@@ -107,46 +108,48 @@ pub async fn get(
     method: Method,
     headers: HeaderMap,
 ) -> HandlerResult {
-    if request::flag(query.as_deref(), "info")? {
+    if request::parse_flag(query.as_deref(), "info")? {
         return info(&values, key).await;
     }
     let conditions = HttpConditions::parse(&headers)?;
-    let door = ValueDoor::new(values.global.clone(), key);
-    let told = |error| told(error, door.key());
-    let found = door.stat().await.map_err(told)?.ok_or_else(|| missing(door.key()))?;
-    let (mut now, mut len) = (found.version, found.len);
-    for _ in 0..TRIES {
-        let part = match conditions.of_read(now) {
-            ConditionVerdict::Holds => match method == Method::HEAD {
-                true => SentRange::Whole,
-                false => part(&headers, now, len),
+    let value = GlobalValue::new(values.global.clone(), key);
+    let map_error = |error| to_api_error(error, value.key());
+    let found =
+        value.stat().await.map_err(map_error)?.ok_or_else(|| value_not_found(value.key()))?;
+    let (mut current, mut len) = (found.version, found.len);
+    for _ in 0..MAX_READ_ATTEMPTS {
+        let selection = match conditions.evaluate_read(current) {
+            ConditionVerdict::Proceed => match method == Method::HEAD {
+                true => RangeSelection::Whole,
+                false => select_range(&headers, current, len),
             },
             ConditionVerdict::NotModified => {
-                let mut answer = bare(StatusCode::NOT_MODIFIED, now);
+                let mut response = versioned_response(StatusCode::NOT_MODIFIED, current);
                 // The length of the value, although it is not sent.
-                answer.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(len));
-                return Ok(answer);
+                response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(len));
+                return Ok(response);
             }
-            ConditionVerdict::Failed => return Err(failed(door.key())),
+            ConditionVerdict::Failed => return Err(precondition_failed(value.key())),
         };
-        let range = match part {
-            SentRange::Whole => ByteExtent { off: 0, len },
-            SentRange::Some(range) => range,
-            SentRange::Outside => return Ok(outside(now, len)),
+        let range = match selection {
+            RangeSelection::Whole => ByteExtent { off: 0, len },
+            RangeSelection::Partial(range) => range,
+            RangeSelection::Unsatisfiable => return Ok(range_not_satisfiable(current, len)),
         };
         if method == Method::HEAD || range.len == 0 {
-            return Ok(head(now, part, len, Body::empty()));
+            return Ok(content_response(current, selection, len, Body::empty()));
         }
         // Reserve the memory before reading.
-        let share = values.budget.of(&principal.name).share(outgoing::held(range.len))?;
-        let first = door.first(range).await.map_err(told)?;
-        if first.version == now {
-            let body = outgoing::body(door.clone(), range, first, share);
-            return Ok(head(now, part, len, body));
+        let reservation =
+            values.budget.for_user(&principal.name).reserve(outgoing::max_buffered(range.len))?;
+        let first = value.read_first(range).await.map_err(map_error)?;
+        if first.version == current {
+            let body = outgoing::value_body(value.clone(), range, first, reservation);
+            return Ok(content_response(current, selection, len, body));
         }
-        (now, len) = (first.version, first.len);
+        (current, len) = (first.version, first.len);
     }
-    Err(told(StateError::Refused(OpRefusal::Again)))
+    Err(map_error(StateError::Rejected(OpRejection::Retry)))
 }
 
 /// `PUT /v1/state/{user}/{*key}`: replaces the value with the body. With `?offset=`, writes the
@@ -158,7 +161,7 @@ pub async fn put(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let offset = asked::offset(head.uri.query())?;
+    let offset = parameters::parse_offset(head.uri.query())?;
     let conditions = HttpConditions::parse(&head.headers)?;
     let start = offset.unwrap_or(0);
     let len = HttpBody::size_hint(&body).lower();
@@ -170,36 +173,37 @@ pub async fn put(
         );
         return Err(ApiError::new(Errno::TooBig, detail));
     }
-    let door = ValueDoor::new(values.global.clone(), key);
-    let told = |error| told(error, door.key());
-    let before = door.stat().await.map_err(told)?;
-    let only = only(&conditions, before.as_ref(), offset.is_some(), door.key())?;
-    let mut pieces = BodyPieces::new(body, &values.budget.of(&principal.name));
-    let mut writer = ValueWriter::new(door.clone(), start);
+    let value = GlobalValue::new(values.global.clone(), key);
+    let map_error = |error| to_api_error(error, value.key());
+    let before = value.stat().await.map_err(map_error)?;
+    let condition = write_condition(&conditions, before.as_ref(), offset.is_some(), value.key())?;
+    let mut chunks = BodyChunks::new(body, &values.budget.for_user(&principal.name));
+    let mut writer = ValueWriter::new(value.clone(), start);
     loop {
-        let at = start.saturating_add(writer.taken());
-        let mut next = pin!(pieces.next(usize::try_from(room(at)).unwrap_or(usize::MAX)));
-        let held = loop {
-            match tokio::time::timeout(KEEP, next.as_mut()).await {
+        let position = start.saturating_add(writer.bytes_written());
+        let mut next =
+            pin!(chunks.next(usize::try_from(max_fragment_len(position)).unwrap_or(usize::MAX)));
+        let chunk = loop {
+            match tokio::time::timeout(STAGING_KEEPALIVE_INTERVAL, next.as_mut()).await {
                 Ok(next) => break next?,
                 // The client is slow but within its deadline, so the staged data must not expire.
-                Err(_) => writer.keep().await.map_err(told)?,
+                Err(_) => writer.keep_alive().await.map_err(map_error)?,
             }
         };
-        let Some(held) = held else { break };
-        check_len(at, held.bytes.len() as u64)?;
-        writer.piece(held.bytes.clone(), held).await.map_err(told)?;
+        let Some(chunk) = chunk else { break };
+        check_len(position, chunk.bytes.len() as u64)?;
+        writer.write_fragment(chunk.bytes.clone(), chunk).await.map_err(map_error)?;
     }
-    let commit = ValueCommit { replace: offset.is_none(), only };
-    let written = writer.commit(commit).await.map_err(told)?;
+    let commit = ValueCommit { replace: offset.is_none(), condition };
+    let written = writer.commit(commit).await.map_err(map_error)?;
     let generation = before.map(|stat| stat.version.generation);
     let status = match generation == Some(written.version.generation) {
         true => StatusCode::OK,
         false => StatusCode::CREATED,
     };
-    let mut answer = state::json(status, &ValueView::written(door.key(), &written))?;
-    answer.headers_mut().extend(tag(written.version));
-    Ok(answer)
+    let mut response = state::json(status, &ValueView::written(value.key(), &written))?;
+    response.headers_mut().extend(etag_header(written.version));
+    Ok(response)
 }
 
 /// `DELETE /v1/state/{user}/{*key}`
@@ -209,49 +213,56 @@ pub async fn delete(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
-    request::nothing(query.as_deref())?;
+    request::require_empty_query(query.as_deref())?;
     let conditions = HttpConditions::parse(&headers)?;
-    let door = ValueDoor::new(values.global.clone(), key);
-    let told = |error| told(error, door.key());
-    let only = match conditions.any() {
+    let value = GlobalValue::new(values.global.clone(), key);
+    let map_error = |error| to_api_error(error, value.key());
+    let condition = match conditions.has_etag_conditions() {
         false => WriteCondition::Any,
         true => {
-            let now = door.stat().await.map_err(told)?;
-            only(&conditions, now.as_ref(), true, door.key())?
+            let current = value.stat().await.map_err(map_error)?;
+            write_condition(&conditions, current.as_ref(), true, value.key())?
         }
     };
-    door.delete(only).await.map_err(told)?;
-    state::json(StatusCode::OK, &DeletedView { deleted: door.key().to_string() })
+    value.delete(condition).await.map_err(map_error)?;
+    state::json(StatusCode::OK, &DeletedView { deleted: value.key().to_string() })
 }
 
 /// Deletes all values of a removed user, so that a later user of the same name does not inherit
 /// them.
 pub async fn remove_all(values: &ValueRoutes, user: &Name) -> Result<(), ApiError> {
-    let gone = async {
+    let removal = async {
         // The values that store files are hidden from normal listings, and are deleted last.
-        let mut prefixes = vec![FILES.to_string(), String::new()];
+        let mut prefixes = vec![FILE_KEY_PREFIX.to_string(), String::new()];
         loop {
             let Some(prefix) = prefixes.last().cloned() else { return Ok(()) };
-            let list = ListValues { user: user.to_string(), prefix, after: None, most: PAGE };
-            let some = values.overview.list(list, Instant::now() + LIST).await?;
-            if some.is_empty() {
+            let list = ListValues {
+                user: user.to_string(),
+                prefix,
+                after: None,
+                limit: REMOVAL_PAGE_SIZE,
+            };
+            let page = values.overview.list(list, Instant::now() + LIST_TIMEOUT).await?;
+            if page.is_empty() {
                 prefixes.pop();
                 continue;
             }
-            let doors = some.into_iter().map(|one| ValueDoor::new(values.global.clone(), one.key));
-            let deletes = doors.map(|door| async move {
-                match door.delete(WriteCondition::Any).await {
-                    Ok(_) | Err(StateError::Refused(OpRefusal::Missing)) => Ok(()),
+            let handles =
+                page.into_iter().map(|one| GlobalValue::new(values.global.clone(), one.key));
+            let deletes = handles.map(|value| async move {
+                match value.delete(WriteCondition::Any).await {
+                    Ok(_) | Err(StateError::Rejected(OpRejection::Missing)) => Ok(()),
                     Err(error) => Err(error),
                 }
             });
-            let all = futures_util::stream::iter(deletes).buffer_unordered(AT_ONCE);
+            let all = futures_util::stream::iter(deletes).buffer_unordered(MAX_CONCURRENT_DELETES);
             all.try_collect::<()>().await?;
         }
     };
-    let late = || StateError::Unavailable("timed out".into());
-    let gone = tokio::time::timeout(REMOVE, gone).await.unwrap_or_else(|_| Err(late()));
-    gone.map_err(|error| {
+    let timed_out = || StateError::Unavailable("timed out".into());
+    let removal =
+        tokio::time::timeout(REMOVAL_TIMEOUT, removal).await.unwrap_or_else(|_| Err(timed_out()));
+    removal.map_err(|error| {
         let detail = format!(
             "user {user} was removed, but some of its values remain ({error}); list them with \
              `faasm state ls {user}` and remove them"
@@ -266,161 +277,172 @@ pub async fn locks(
     principal: RequestPrincipal,
     RawQuery(query): RawQuery,
 ) -> HandlerResult {
-    let user = request::user(query.as_deref())?;
-    user.as_ref().map_or(Ok(()), |user| principal.check(user))?;
-    let user = user.as_ref().or(principal.only()).map(|user| user.as_str());
-    let locks = values.overview.locks(Instant::now() + LOCKS).await;
-    let locks = locks.map_err(|error| told(error, "the lock table"))?;
+    let user = request::parse_user_filter(query.as_deref())?;
+    user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
+    let user = user.as_ref().or(principal.user_filter()).map(|user| user.as_str());
+    let locks = values.overview.locks(Instant::now() + TABLE_TIMEOUT).await;
+    let locks = locks.map_err(|error| to_api_error(error, "the lock table"))?;
     let locks = locks.iter().filter(|lock| user.is_none_or(|user| lock.key.user == user));
     state::json(StatusCode::OK, &LocksView { locks: locks.map(LockView::from).collect() })
 }
 
 /// `GET /v1/shards`: lists each shard's primary and replicas.
 pub async fn shards(State(values): State<ValueRoutes>, RawQuery(query): RawQuery) -> HandlerResult {
-    request::nothing(query.as_deref())?;
-    let shards = values.overview.shards(Instant::now() + LOCKS).await;
-    let shards = shards.map_err(|error| told(error, "the shard table"))?;
+    request::require_empty_query(query.as_deref())?;
+    let shards = values.overview.shards(Instant::now() + TABLE_TIMEOUT).await;
+    let shards = shards.map_err(|error| to_api_error(error, "the shard table"))?;
     let shards = shards.iter().map(|(id, shard)| ShardView::new(*id, shard)).collect();
     state::json(StatusCode::OK, &ShardsView { shards })
 }
 
 async fn info(values: &ValueRoutes, key: StateKey) -> HandlerResult {
-    let door = ValueDoor::new(values.global.clone(), key);
-    let by = Instant::now() + COPIES;
-    let copies = values.overview.copies(door.key().clone(), by);
-    let locks = values.overview.locks(Instant::now() + LOCKS);
-    let shards = values.overview.shards(Instant::now() + LOCKS);
-    let (stat, copies, locks, shards) = tokio::join!(door.stat(), copies, locks, shards);
-    let stat = stat.map_err(|error| told(error, door.key()))?;
-    let stat = stat.ok_or_else(|| missing(door.key()))?;
-    let id = door.key().shard();
-    let shards = shards.map_err(|error| told(error, door.key()))?;
+    let value = GlobalValue::new(values.global.clone(), key);
+    let deadline = Instant::now() + CACHE_QUERY_TIMEOUT;
+    let copies = values.overview.cached_on(value.key().clone(), deadline);
+    let locks = values.overview.locks(Instant::now() + TABLE_TIMEOUT);
+    let shards = values.overview.shards(Instant::now() + TABLE_TIMEOUT);
+    let (stat, copies, locks, shards) = tokio::join!(value.stat(), copies, locks, shards);
+    let stat = stat.map_err(|error| to_api_error(error, value.key()))?;
+    let stat = stat.ok_or_else(|| value_not_found(value.key()))?;
+    let id = value.key().shard();
+    let shards = shards.map_err(|error| to_api_error(error, value.key()))?;
     let shard = shards.iter().find(|(known, _)| *known == id);
     let shard = shard.map(|(id, shard)| ShardView::new(*id, shard));
-    let locks = locks.map_err(|error| told(error, door.key()))?;
-    let lock = locks.iter().find(|lock| lock.key == **door.key());
-    state::json(StatusCode::OK, &InfoView::new(door.key(), &stat, shard, &copies, lock))
+    let locks = locks.map_err(|error| to_api_error(error, value.key()))?;
+    let lock = locks.iter().find(|lock| lock.key == **value.key());
+    state::json(StatusCode::OK, &InfoView::new(value.key(), &stat, shard, &copies, lock))
 }
 
 /// Converts HTTP preconditions into the condition that the write must satisfy when it is applied.
-fn only(
+fn write_condition(
     conditions: &HttpConditions,
-    now: Option<&ValueStat>,
-    inside: bool,
+    current: Option<&ValueStat>,
+    must_exist: bool,
     key: &StateKey,
 ) -> Result<WriteCondition, ApiError> {
     // Preconditions are ignored if the request would fail without them (RFC 9110, 13.2.1).
-    if inside && now.is_none() {
-        return Err(missing(key));
+    if must_exist && current.is_none() {
+        return Err(value_not_found(key));
     }
-    conditions.of_write(now.map(|stat| stat.version)).ok_or_else(|| failed(key))
+    conditions
+        .evaluate_write(current.map(|stat| stat.version))
+        .ok_or_else(|| precondition_failed(key))
 }
 
 /// Builds a 200 or 206 response for a value or file of `len` bytes.
-pub(super) fn head(version: ValueVersion, part: SentRange, len: u64, body: Body) -> Response {
-    let (status, sent) = match part {
-        SentRange::Some(range) => (StatusCode::PARTIAL_CONTENT, range.len),
+pub(super) fn content_response(
+    version: ValueVersion,
+    selection: RangeSelection,
+    len: u64,
+    body: Body,
+) -> Response {
+    let (status, sent) = match selection {
+        RangeSelection::Partial(range) => (StatusCode::PARTIAL_CONTENT, range.len),
         _ => (StatusCode::OK, len),
     };
-    let mut response = bare(status, version);
+    let mut response = versioned_response(status, version);
     let headers = response.headers_mut();
     headers.insert(CONTENT_LENGTH, HeaderValue::from(sent));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    if let SentRange::Some(range) = part {
+    if let RangeSelection::Partial(range) = selection {
         let last = range.off.saturating_add(range.len).saturating_sub(1);
-        headers.extend(text(CONTENT_RANGE, format!("bytes {}-{last}/{len}", range.off)));
+        headers.extend(text_header(CONTENT_RANGE, format!("bytes {}-{last}/{len}", range.off)));
     }
     *response.body_mut() = body;
     response
 }
 
 /// Builds a 416 response.
-pub(super) fn outside(version: ValueVersion, len: u64) -> Response {
+pub(super) fn range_not_satisfiable(version: ValueVersion, len: u64) -> Response {
     let detail = format!("the requested range is outside the content, whose length is {len}");
     let error = ApiError::invalid(detail).with_status(StatusCode::RANGE_NOT_SATISFIABLE);
     let mut response = error.into_response();
-    response.headers_mut().extend(text(CONTENT_RANGE, format!("bytes */{len}")));
-    response.headers_mut().extend(tag(version));
+    response.headers_mut().extend(text_header(CONTENT_RANGE, format!("bytes */{len}")));
+    response.headers_mut().extend(etag_header(version));
     response
 }
 
 /// Builds a response with an `ETag` and no body.
-pub(super) fn bare(status: StatusCode, version: ValueVersion) -> Response {
+pub(super) fn versioned_response(status: StatusCode, version: ValueVersion) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-    response.headers_mut().extend(tag(version));
+    response.headers_mut().extend(etag_header(version));
     response
 }
 
-pub(super) fn tag(version: ValueVersion) -> Option<(HeaderName, HeaderValue)> {
-    text(ETAG, etag(version))
+pub(super) fn etag_header(version: ValueVersion) -> Option<(HeaderName, HeaderValue)> {
+    text_header(ETAG, etag(version))
 }
 
-fn text(name: HeaderName, value: String) -> Option<(HeaderName, HeaderValue)> {
+fn text_header(name: HeaderName, value: String) -> Option<(HeaderName, HeaderValue)> {
     HeaderValue::try_from(value).ok().map(|value| (name, value))
 }
 
-fn check_len(at: u64, more: u64) -> Result<(), ApiError> {
-    if at.saturating_add(more) <= MAX_VALUE {
+fn check_len(position: u64, more: u64) -> Result<(), ApiError> {
+    if position.saturating_add(more) <= MAX_VALUE {
         return Ok(());
     }
     let detail = format!("the value would exceed the maximum size of {}", format_size(MAX_VALUE));
     Err(ApiError::new(Errno::TooBig, detail))
 }
 
-fn missing(key: &StateKey) -> ApiError {
+fn value_not_found(key: &StateKey) -> ApiError {
     let detail = format!("value {} not found; list values with `faasm state ls {}`", key, key.user);
     ApiError::new(Errno::NoEnt, detail)
 }
 
-fn failed(key: &StateKey) -> ApiError {
+fn precondition_failed(key: &StateKey) -> ApiError {
     let detail =
         format!("the If-Match or If-None-Match precondition failed for {key}; nothing was changed");
     ApiError::new(Errno::Exist, detail).with_status(StatusCode::PRECONDITION_FAILED)
 }
 
 /// Converts a state error into an HTTP error. `context` names what was accessed.
-fn told(error: StateError, what: impl std::fmt::Display) -> ApiError {
+fn to_api_error(error: StateError, context: impl std::fmt::Display) -> ApiError {
     let code = error.errno();
-    if let StateError::Unsure(why) = &error {
+    if let StateError::Indeterminate(reason) = &error {
         let detail = format!(
-            "{what}: {why}; the operation may have taken effect, or may still do so when the \
+            "{context}: {reason}; the operation may have taken effect, or may still do so when the \
              nodes recover; check before retrying"
         );
         return ApiError::new(Errno::TimedOut, detail);
     }
-    let StateError::Refused(refusal) = error else {
+    let StateError::Rejected(rejection) = error else {
         // Temporary outages are far more common than permanent losses, so the hint assumes one.
         let hint = "a majority of the shard's replicas must be up, including the most recently \
              written ones; check with `faasm nodes`";
-        return ApiError::new(code, format!("{what}: {error}; {hint}"));
+        return ApiError::new(code, format!("{context}: {error}; {hint}"));
     };
-    let detail = match refusal {
-        OpRefusal::Missing => {
-            let detail = format!("value {what} not found; list values with `faasm state ls USER`");
+    let detail = match rejection {
+        OpRejection::Missing => {
+            let detail =
+                format!("value {context} not found; list values with `faasm state ls USER`");
             return ApiError::new(Errno::NoEnt, detail);
         }
-        OpRefusal::Mismatch(_) => {
-            let detail = format!("{what} was modified concurrently; this request changed nothing");
+        OpRejection::Mismatch(_) => {
+            let detail =
+                format!("{context} was modified concurrently; this request changed nothing");
             let status = StatusCode::PRECONDITION_FAILED;
             return ApiError::new(code, detail).with_status(status);
         }
-        OpRefusal::NoSpace => {
-            let detail = format!("{what}: the disks of the nodes that store it are full");
+        OpRejection::NoSpace => {
+            let detail = format!("{context}: the disks of the nodes that store it are full");
             let status = StatusCode::INSUFFICIENT_STORAGE;
             return ApiError::new(Errno::Full, detail).with_status(status);
         }
-        OpRefusal::TooBig(why) => {
-            let detail = format!("{what}: {why}");
+        OpRejection::TooBig(reason) => {
+            let detail = format!("{context}: {reason}");
             return ApiError::new(code, detail).with_status(StatusCode::FORBIDDEN);
         }
-        OpRefusal::Locked => {
-            format!("a call holds the global write lock on {what}; find it with `faasm locks`")
+        OpRejection::Locked => {
+            format!("a call holds the global write lock on {context}; find it with `faasm locks`")
         }
-        OpRefusal::Again => format!("{what} kept changing during the request; retry"),
-        OpRefusal::Invalid(why) | OpRefusal::Unavailable(why) => format!("{what}: {why}"),
-        other => format!("{what}: {other:?}"),
+        OpRejection::Retry => format!("{context} kept changing during the request; retry"),
+        OpRejection::Invalid(reason) | OpRejection::Unavailable(reason) => {
+            format!("{context}: {reason}")
+        }
+        other => format!("{context}: {other:?}"),
     };
     ApiError::new(code, detail)
 }

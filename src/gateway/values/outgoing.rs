@@ -11,35 +11,40 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 
-use crate::gateway::body::{BodyShare, earned};
-use crate::state::stream::{AHEAD, ValueDoor, ValuePiece};
-use crate::wire::state::{ByteExtent, MAX_PIECE};
+use crate::gateway::body::{BodyReservation, transfer_allowance};
+use crate::state::stream::{GlobalValue, MAX_FRAGMENTS_IN_FLIGHT, ValueFragment};
+use crate::wire::state::{ByteExtent, MAX_FRAGMENT};
 
 /// The maximum bytes buffered at once while a range of `len` bytes is sent.
-pub fn held(len: u64) -> usize {
-    let most = AHEAD * MAX_PIECE;
-    usize::try_from(len).unwrap_or(most).min(most)
+pub fn max_buffered(len: u64) -> usize {
+    let max = MAX_FRAGMENTS_IN_FLIGHT * MAX_FRAGMENT;
+    usize::try_from(len).unwrap_or(max).min(max)
 }
 
 /// Builds the body for a range of a value, given its first fragment.
-pub fn body(door: ValueDoor, range: ByteExtent, first: ValuePiece, share: BodyShare) -> Body {
+pub fn value_body(
+    value: GlobalValue,
+    range: ByteExtent,
+    first: ValueFragment,
+    reservation: BodyReservation,
+) -> Body {
     let done = first.bytes.len() as u64;
     // A single fragment needs no stream.
     if done >= range.len {
-        return Body::from(charged(first.bytes, Arc::new(share)));
+        return Body::from(charged(first.bytes, Arc::new(reservation)));
     }
-    let rest = stream::unfold(door.rest(range, done, first.version), |mut rest| async move {
-        let piece = rest.next().await?;
-        Some((piece.map_err(io::Error::other), rest))
+    let rest = stream::unfold(value.read_rest(range, done, first.version), |mut rest| async move {
+        let fragment = rest.next().await?;
+        Some((fragment.map_err(io::Error::other), rest))
     });
-    paced(stream::once(ready(Ok(first.bytes))).chain(rest).boxed(), share)
+    paced_body(stream::once(ready(Ok(first.bytes))).chain(rest).boxed(), reservation)
 }
 
 /// Bytes that keep their budget reservation alive. The connection holds the last fragment after the
 /// body has ended, until a slow client has read it.
 struct ChargedBytes {
     bytes: Bytes,
-    _share: Arc<BodyShare>,
+    _reservation: Arc<BodyReservation>,
 }
 
 impl AsRef<[u8]> for ChargedBytes {
@@ -48,30 +53,36 @@ impl AsRef<[u8]> for ChargedBytes {
     }
 }
 
-fn charged(bytes: Bytes, share: Arc<BodyShare>) -> Bytes {
-    Bytes::from_owner(ChargedBytes { bytes, _share: share })
+fn charged(bytes: Bytes, reservation: Arc<BodyReservation>) -> Bytes {
+    Bytes::from_owner(ChargedBytes { bytes, _reservation: reservation })
 }
 
 struct PacedBody {
-    pieces: BoxStream<'static, io::Result<Bytes>>,
+    fragments: BoxStream<'static, io::Result<Bytes>>,
     /// Held until the body has been sent.
-    share: Arc<BodyShare>,
+    reservation: Arc<BodyReservation>,
     sent: u64,
     /// Total time spent waiting for the client.
     waited: Duration,
     /// When the last fragment was handed to the connection.
-    handed: Option<Instant>,
+    last_yield: Option<Instant>,
 }
 
 /// Builds a body from a stream of fragments. It is aborted if the stream fails or the client reads
 /// too slowly.
-pub fn paced(pieces: BoxStream<'static, io::Result<Bytes>>, share: BodyShare) -> Body {
-    let (sent, waited, handed) = (0, Duration::ZERO, None);
-    let sending = PacedBody { pieces, share: Arc::new(share), sent, waited, handed };
+pub fn paced_body(
+    fragments: BoxStream<'static, io::Result<Bytes>>,
+    reservation: BodyReservation,
+) -> Body {
+    let (sent, waited, last_yield) = (0, Duration::ZERO, None);
+    let sending =
+        PacedBody { fragments, reservation: Arc::new(reservation), sent, waited, last_yield };
     Body::from_stream(stream::unfold(Some(sending), |sending| async move {
         let mut sending = sending?;
         match sending.next().await? {
-            Ok(piece) => Some((Ok(charged(piece, sending.share.clone())), Some(sending))),
+            Ok(fragment) => {
+                Some((Ok(charged(fragment, sending.reservation.clone())), Some(sending)))
+            }
             // The connection closes before the declared length is reached.
             Err(error) => {
                 tracing::warn!(%error, "response body aborted");
@@ -85,20 +96,20 @@ pub fn paced(pieces: BoxStream<'static, io::Result<Bytes>>, share: BodyShare) ->
 
 impl PacedBody {
     async fn next(&mut self) -> Option<Result<Bytes, io::Error>> {
-        if let Some(handed) = self.handed.take() {
-            self.waited += handed.elapsed();
+        if let Some(last_yield) = self.last_yield.take() {
+            self.waited += last_yield.elapsed();
         }
-        if self.waited > earned(self.sent) {
+        if self.waited > transfer_allowance(self.sent) {
             return Some(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
                 "the client is reading too slowly",
             )));
         }
-        let piece = self.pieces.next().await?;
-        if let Ok(piece) = &piece {
-            self.sent += piece.len() as u64;
-            self.handed = Some(Instant::now());
+        let fragment = self.fragments.next().await?;
+        if let Ok(fragment) = &fragment {
+            self.sent += fragment.len() as u64;
+            self.last_yield = Some(Instant::now());
         }
-        Some(piece)
+        Some(fragment)
     }
 }

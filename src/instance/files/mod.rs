@@ -5,19 +5,19 @@
 //! |---|---|
 //! | `source` | Mounting the trees on first use |
 //! | `walk` | Path resolution |
-//! | `space` | Operations on paths: open, create, remove, rename, link and list |
-//! | `made` | Devices, and generated files that describe the instance |
+//! | `namespace` | Operations on paths: open, create, remove, rename, link and list |
+//! | `synthetic` | Devices, and generated files that describe the instance |
 //! | `ranks` | The files of an MPI rank |
 
-pub mod made;
+mod namespace;
 mod ranks;
 mod source;
-mod space;
+pub mod synthetic;
 #[cfg(test)]
 mod tests;
 mod walk;
 
-pub use ranks::{RankFolder, shared};
+pub use namespace::{FileNamespace, OpenFlags, OpenedPath, RegularFile};
+pub use ranks::{PrivateRankFiles, mount_shared};
 pub use source::{FileSource, InstanceFiles};
-pub use space::{FileSpace, OpenManner, OpenedPath, SpaceFile};
-pub use walk::{FoundPlace, PathManner, PathStart, Place};
+pub use walk::{InodeRef, PathMode, PathStart, ResolvedPath};

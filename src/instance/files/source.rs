@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
-use super::space::FileSpace;
-use super::walk::PathManner;
+use super::namespace::FileNamespace;
+use super::walk::PathMode;
 use crate::budget::ByteBudget;
 use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
-use crate::files::{FileError, FileTrees, JobFolder, TreeMount};
+use crate::files::{FileError, FileTrees, JobDirectory, TreeMount};
 use crate::id::Name;
 
 /// The maximum size of an instance's in-memory files.
 const MAX_BYTES: u64 = 1 << 30;
 /// The permissions of a working directory that has to be created.
-const FOLDER_MODE: u32 = 0o755;
+const DIRECTORY_MODE: u32 = 0o755;
 
 /// Everything needed to mount a function's files.
 #[derive(Clone)]
@@ -22,57 +22,59 @@ pub struct FileSource {
     pub trees: Option<Arc<dyn FileTrees>>,
     pub user: Name,
     /// The initial working directory. Empty means the root.
-    pub directory: String,
+    pub working_directory: String,
     /// The node's guest memory budget.
     pub budget: Arc<ByteBudget>,
-    pub manner: PathManner,
+    pub path_mode: PathMode,
 }
 
 pub enum InstanceFiles {
-    Unused(FileSource),
-    Ready(Arc<FileSpace>),
+    Unmounted(FileSource),
+    Mounted(Arc<FileNamespace>),
 }
 
 impl FileSource {
     /// Mounts the trees, and creates the working directory if it does not exist.
-    pub async fn mount(&self) -> Result<Arc<FileSpace>, FileError> {
+    pub async fn mount(&self) -> Result<Arc<FileNamespace>, FileError> {
         let budget = ByteBudget::within(&self.budget, MAX_BYTES);
         let mount = match &self.trees {
-            Some(trees) => trees.of_user(&self.user),
+            Some(trees) => trees.user_tree(&self.user),
             None => TreeMount::in_memory(budget.clone()),
         };
         mount.refresh().await?;
-        let folder = folder_at(&mount, &self.directory).await?;
-        let folder = JobFolder { mount, folder, home: None };
-        Ok(FileSpace::with_scratch(folder, self.manner, budget))
+        let directory = ensure_directory(&mount, &self.working_directory).await?;
+        let directory = JobDirectory { mount, working_dir: directory, client_paths: None };
+        Ok(FileNamespace::with_private_tmp(directory, self.path_mode, budget))
     }
 
     /// Returns the working directory as the function sees it.
-    pub fn directory(&self) -> String {
-        if self.manner != PathManner::Whole {
+    pub fn working_directory(&self) -> String {
+        if self.path_mode != PathMode::Absolute {
             return "/".to_owned();
         }
-        let parts = self.directory.split('/').filter(|part| !part.is_empty() && *part != ".");
+        let parts =
+            self.working_directory.split('/').filter(|part| !part.is_empty() && *part != ".");
         let path: String = parts.map(|part| format!("/{part}")).collect();
         if path.is_empty() { "/".to_owned() } else { path }
     }
 }
 
 /// Returns the directory at `path`, creating missing components like `mkdir -p`.
-async fn folder_at(mount: &Arc<TreeMount>, path: &str) -> Result<Inode, FileError> {
-    let mut at = ROOT;
+async fn ensure_directory(mount: &Arc<TreeMount>, path: &str) -> Result<Inode, FileError> {
+    let mut current = ROOT;
     for name in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
-        let look = || mount.look(|tree| tree.find((ROOT, at), name, true)?.there());
-        let (what, mode) = (NewEntry::Folder, FOLDER_MODE);
-        let make = TreeChange::Make { folder: at, name: name.to_owned(), what, mode };
-        at = match look() {
-            Err(FileError::Missing) => match mount.change_one(make).await {
+        let lookup =
+            || mount.with_tree(|tree| tree.resolve((ROOT, current), name, true)?.existing());
+        let (kind, mode) = (NewEntry::Directory, DIRECTORY_MODE);
+        let create = TreeChange::Create { directory: current, name: name.to_owned(), kind, mode };
+        current = match lookup() {
+            Err(FileError::NotFound) => match mount.commit_change(create).await {
                 // Another call created it concurrently.
-                Err(FileError::Exists) => look()?,
-                made => made?,
+                Err(FileError::Exists) => lookup()?,
+                created => created?,
             },
-            there => there?,
+            existing => existing?,
         };
     }
-    Ok(at)
+    Ok(current)
 }

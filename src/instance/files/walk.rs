@@ -2,236 +2,262 @@
 
 use std::sync::Arc;
 
-use super::made::{MadeEntry, MadeKind};
-use super::space::FileSpace;
+use super::namespace::FileNamespace;
+use super::synthetic::{SyntheticEntry, SyntheticKind};
 use crate::files::change::{Inode, ROOT};
 use crate::files::tree::{EntryKind, MAX_NAME};
 use crate::files::{FileError, MAX_PATH};
 
 /// The maximum number of symbolic links followed in one path, as on Linux.
-const MAX_LINKS: usize = 40;
+const MAX_SYMLINKS: usize = 40;
 
 /// Identifies a file, directory or symbolic link in an instance's namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum InodeRef {
     /// In the tree of the user or job.
-    Own(Inode),
+    Tree(Inode),
     /// In the instance's private `/tmp`.
-    Scratch(Inode),
-    Made(MadeEntry),
+    Tmp(Inode),
+    Synthetic(SyntheticEntry),
 }
 
 /// How to interpret a path relative to the preopened directory, which the program sees as `/`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PathManner {
+pub enum PathMode {
     /// It is relative to the root of the tree, because the program's libc prepends the working
     /// directory.
-    Whole,
+    Absolute,
     /// It is either relative to the working directory, or an absolute path that lost its leading
     /// slash. MPI programs built with earlier SDKs behave this way.
-    Either,
+    Ambiguous,
     /// It is relative to the working directory, and nothing else is visible. As WASI specifies, a
     /// path cannot escape from the directory in which it starts.
     Confined,
 }
 
 /// The open directory to which a path is relative, or `None` for the preopened directory.
-pub type PathStart = Option<Place>;
+pub type PathStart = Option<InodeRef>;
 
 /// A resolved path: a name in a parent directory, and the entry with that name if it exists.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundPlace {
-    pub folder: Place,
+pub struct ResolvedPath {
+    pub parent: InodeRef,
     /// The last component. Empty if the path refers to `parent` itself, as `/` and `..` do.
     pub name: String,
-    pub entry: Option<Place>,
+    pub entry: Option<InodeRef>,
     /// If set, the path must refer to a directory.
-    pub is_folder: bool,
+    pub has_trailing_slash: bool,
 }
 
-impl FoundPlace {
-    fn itself(folder: Place, is_folder: bool) -> Self {
-        Self { folder, name: String::new(), entry: Some(folder), is_folder }
+impl ResolvedPath {
+    fn of_directory(parent: InodeRef, has_trailing_slash: bool) -> Self {
+        Self { parent, name: String::new(), entry: Some(parent), has_trailing_slash }
     }
 
     /// Whether an entry can be created at this path. A user may shadow `/etc` and its synthetic
     /// files.
-    pub fn is_free(&self) -> bool {
-        match (self.folder, self.entry) {
+    pub fn can_create(&self) -> bool {
+        match (self.parent, self.entry) {
             (_, None) => true,
-            (Place::Own(_), Some(Place::Made(entry))) => {
-                entry == MadeEntry::ETC || matches!(entry.kind(), MadeKind::Text(_))
+            (InodeRef::Tree(_), Some(InodeRef::Synthetic(entry))) => {
+                entry == SyntheticEntry::ETC || matches!(entry.kind(), SyntheticKind::File(_))
             }
             _ => false,
         }
     }
 
     /// Returns the entry, or fails if it does not exist.
-    pub fn there(&self) -> Result<Place, FileError> {
-        self.entry.ok_or(FileError::Missing)
+    pub fn existing(&self) -> Result<InodeRef, FileError> {
+        self.entry.ok_or(FileError::NotFound)
     }
 }
 
-impl FileSpace {
+impl FileNamespace {
     /// Resolves a path. A symbolic link in the last component is followed if `follow` is set or the
     /// path ends with a slash.
-    pub fn find(
+    pub fn resolve(
         &self,
         start: PathStart,
         path: &str,
         follow: bool,
-    ) -> Result<FoundPlace, FileError> {
+    ) -> Result<ResolvedPath, FileError> {
         match path {
-            "" => return Err(FileError::Missing),
+            "" => return Err(FileError::NotFound),
             path if path.contains('\0') => return Err(FileError::Invalid),
             path if path.len() > MAX_PATH => return Err(FileError::NameTooLong),
             _ => {}
         }
-        let start = start.unwrap_or_else(|| self.first(path));
-        let mut at = if path.starts_with('/') { self.top()? } else { start };
-        let mut is_folder = path.ends_with('/');
-        let (mut text, mut next, mut links) = (path.to_owned(), 0, 0);
-        let mut found = FoundPlace::itself(at, is_folder);
+        let start = start.unwrap_or_else(|| self.default_start(path));
+        let mut current = if path.starts_with('/') { self.root()? } else { start };
+        let mut has_trailing_slash = path.ends_with('/');
+        let (mut expanded, mut offset, mut links) = (path.to_owned(), 0, 0);
+        let mut resolved = ResolvedPath::of_directory(current, has_trailing_slash);
         loop {
-            let rest = &text[next..];
+            let rest = &expanded[offset..];
             let skipped = rest.len() - rest.trim_start_matches('/').len();
-            let part = rest.trim_start_matches('/').split('/').next().unwrap_or_default();
-            let behind = next + skipped + part.len();
-            if part.is_empty() {
-                return Ok(found);
+            let component = rest.trim_start_matches('/').split('/').next().unwrap_or_default();
+            let component_end = offset + skipped + component.len();
+            if component.is_empty() {
+                return Ok(resolved);
             }
-            next = behind;
-            if part == "." || part == ".." {
-                at = if part == "." { self.is_folder(at)? } else { self.above(at, start)? };
-                found = FoundPlace::itself(at, is_folder);
+            offset = component_end;
+            if component == "." || component == ".." {
+                current = if component == "." {
+                    self.check_directory(current)?
+                } else {
+                    self.parent_of(current, start)?
+                };
+                resolved = ResolvedPath::of_directory(current, has_trailing_slash);
                 continue;
             }
-            if part.len() > MAX_NAME {
+            if component.len() > MAX_NAME {
                 return Err(FileError::NameTooLong);
             }
-            let entry = self.child(at, part)?;
-            let rest = &text[behind..];
+            let entry = self.lookup(current, component)?;
+            let rest = &expanded[component_end..];
             let is_last = rest.bytes().all(|byte| byte == b'/');
-            let Some(there) = entry else {
-                self.is_known(at, part)?;
-                let name = part.to_owned();
-                let nothing = FoundPlace { folder: at, name, entry, is_folder };
-                return if is_last { Ok(nothing) } else { Err(FileError::Missing) };
+            let Some(existing) = entry else {
+                self.check_absence_is_known(current, component)?;
+                let name = component.to_owned();
+                let absent = ResolvedPath { parent: current, name, entry, has_trailing_slash };
+                return if is_last { Ok(absent) } else { Err(FileError::NotFound) };
             };
-            let target = self.target(there)?.filter(|_| !is_last || follow || is_folder);
+            let target =
+                self.link_target(existing)?.filter(|_| !is_last || follow || has_trailing_slash);
             if let Some(target) = target {
                 links += 1;
-                if links > MAX_LINKS {
+                if links > MAX_SYMLINKS {
                     return Err(FileError::Loop);
                 }
                 if target.starts_with('/') {
-                    at = self.top()?;
+                    current = self.root()?;
                 }
-                found = FoundPlace::itself(at, is_folder);
-                is_folder |= is_last && target.ends_with('/');
-                (text, next) = (format!("{target}{rest}"), 0);
+                resolved = ResolvedPath::of_directory(current, has_trailing_slash);
+                has_trailing_slash |= is_last && target.ends_with('/');
+                (expanded, offset) = (format!("{target}{rest}"), 0);
                 continue;
             }
             if is_last {
-                if is_folder {
-                    self.is_folder(there)?;
+                if has_trailing_slash {
+                    self.check_directory(existing)?;
                 }
-                return Ok(FoundPlace { folder: at, name: part.to_owned(), entry, is_folder });
+                return Ok(ResolvedPath {
+                    parent: current,
+                    name: component.to_owned(),
+                    entry,
+                    has_trailing_slash,
+                });
             }
-            at = there;
+            current = existing;
         }
     }
 
     /// Resolves a path that is to be created, removed or renamed. The last component is never
     /// followed, even with a trailing slash.
-    pub fn find_name(&self, start: PathStart, path: &str) -> Result<FoundPlace, FileError> {
-        let bare = path.trim_end_matches('/');
-        if bare.is_empty() {
-            return self.find(start, path, false);
+    pub fn resolve_nofollow(
+        &self,
+        start: PathStart,
+        path: &str,
+    ) -> Result<ResolvedPath, FileError> {
+        let trimmed = path.trim_end_matches('/');
+        if trimmed.is_empty() {
+            return self.resolve(start, path, false);
         }
-        let found = self.find(start, bare, false)?;
-        Ok(FoundPlace { is_folder: bare.len() < path.len(), ..found })
+        let resolved = self.resolve(start, trimmed, false)?;
+        Ok(ResolvedPath { has_trailing_slash: trimmed.len() < path.len(), ..resolved })
     }
 
     /// Returns the directory in which absolute paths and link targets start.
-    fn top(&self) -> Result<Place, FileError> {
-        match self.manner {
-            PathManner::Confined => Err(FileError::Denied),
-            _ => Ok(Place::Own(ROOT)),
+    fn root(&self) -> Result<InodeRef, FileError> {
+        match self.path_mode {
+            PathMode::Confined => Err(FileError::Denied),
+            _ => Ok(InodeRef::Tree(ROOT)),
         }
     }
 
     /// Returns the directory in which a path relative to the preopened directory starts.
-    fn first(&self, path: &str) -> Place {
-        let folder = self.folder.folder;
-        let is_there = |path: &str| {
-            self.folder.mount.look(|tree| tree.find((ROOT, ROOT), path, true)?.there()).is_ok()
+    fn default_start(&self, path: &str) -> InodeRef {
+        let directory = self.workdir.working_dir;
+        let exists = |path: &str| {
+            self.workdir
+                .mount
+                .with_tree(|tree| tree.resolve((ROOT, ROOT), path, true)?.existing())
+                .is_ok()
         };
-        let home = self.folder.home.as_ref();
-        match self.manner {
-            PathManner::Whole => Place::Own(ROOT),
-            PathManner::Confined => Place::Own(folder),
-            PathManner::Either if home.is_some_and(|home| home.is_whole(path, is_there)) => {
-                Place::Own(ROOT)
+        let home = self.workdir.client_paths.as_ref();
+        match self.path_mode {
+            PathMode::Absolute => InodeRef::Tree(ROOT),
+            PathMode::Confined => InodeRef::Tree(directory),
+            PathMode::Ambiguous if home.is_some_and(|home| home.was_absolute(path, exists)) => {
+                InodeRef::Tree(ROOT)
             }
-            PathManner::Either => Place::Own(folder),
+            PathMode::Ambiguous => InodeRef::Tree(directory),
         }
     }
 
     /// Resolves `..`. The root is its own parent.
-    fn above(&self, at: Place, start: Place) -> Result<Place, FileError> {
-        if self.manner == PathManner::Confined && at == start {
+    fn parent_of(&self, inode: InodeRef, start: InodeRef) -> Result<InodeRef, FileError> {
+        if self.path_mode == PathMode::Confined && inode == start {
             return Err(FileError::Denied);
         }
-        match at {
-            Place::Own(ROOT) | Place::Scratch(ROOT) => Ok(Place::Own(ROOT)),
-            Place::Own(_) | Place::Scratch(_) => {
-                let (mount, number) = self.tree(at)?;
-                let parent = mount.look(|tree| tree.folder(number).map(|names| names.parent))?;
-                Ok(if let Place::Own(_) = at { Place::Own(parent) } else { Place::Scratch(parent) })
+        match inode {
+            InodeRef::Tree(ROOT) | InodeRef::Tmp(ROOT) => Ok(InodeRef::Tree(ROOT)),
+            InodeRef::Tree(_) | InodeRef::Tmp(_) => {
+                let (mount, number) = self.locate(inode)?;
+                let parent =
+                    mount.with_tree(|tree| tree.directory(number).map(|names| names.parent))?;
+                Ok(if let InodeRef::Tree(_) = inode {
+                    InodeRef::Tree(parent)
+                } else {
+                    InodeRef::Tmp(parent)
+                })
             }
-            Place::Made(entry) => {
-                self.is_folder(at)?;
-                Ok(entry.parent().map_or(Place::Own(ROOT), Place::Made))
+            InodeRef::Synthetic(entry) => {
+                self.check_directory(inode)?;
+                Ok(entry.parent().map_or(InodeRef::Tree(ROOT), InodeRef::Synthetic))
             }
         }
     }
 
     /// Returns the inode, or fails if it is not a directory.
-    pub fn is_folder(&self, at: Place) -> Result<Place, FileError> {
-        match at {
-            Place::Made(entry) if entry.kind() != MadeKind::Folder => Err(FileError::NoFolder),
-            Place::Made(_) => Ok(at),
+    pub fn check_directory(&self, inode: InodeRef) -> Result<InodeRef, FileError> {
+        match inode {
+            InodeRef::Synthetic(entry) if entry.kind() != SyntheticKind::Directory => {
+                Err(FileError::NotDirectory)
+            }
+            InodeRef::Synthetic(_) => Ok(inode),
             _ => {
-                let (mount, number) = self.tree(at)?;
-                mount.look(|tree| tree.folder(number).map(|_| at))
+                let (mount, number) = self.locate(inode)?;
+                mount.with_tree(|tree| tree.directory(number).map(|_| inode))
             }
         }
     }
 
     /// Looks up one name in a directory.
-    fn child(&self, at: Place, name: &str) -> Result<Option<Place>, FileError> {
-        let made = |folder: MadeEntry| folder.child(name).map(Place::Made);
-        match at {
-            Place::Made(entry) => self.is_folder(at).map(|_| made(entry)),
-            Place::Scratch(number) => {
-                let (mount, _) = self.tree(at)?;
+    fn lookup(&self, inode: InodeRef, name: &str) -> Result<Option<InodeRef>, FileError> {
+        let synthetic = |directory: SyntheticEntry| directory.child(name).map(InodeRef::Synthetic);
+        match inode {
+            InodeRef::Synthetic(entry) => self.check_directory(inode).map(|_| synthetic(entry)),
+            InodeRef::Tmp(number) => {
+                let (mount, _) = self.locate(inode)?;
                 Ok(mount
-                    .look(|tree| tree.folder(number).map(|it| it.get(name)))?
-                    .map(Place::Scratch))
+                    .with_tree(|tree| tree.directory(number).map(|it| it.get(name)))?
+                    .map(InodeRef::Tmp))
             }
-            Place::Own(ROOT) if matches!(name, "dev" | "proc") => Ok(made(MadeEntry::ROOT)),
-            Place::Own(ROOT) if name == "tmp" && self.scratch.is_some() => {
-                Ok(Some(Place::Scratch(ROOT)))
+            InodeRef::Tree(ROOT) if matches!(name, "dev" | "proc") => {
+                Ok(synthetic(SyntheticEntry::ROOT))
             }
-            Place::Own(number) => self.folder.mount.look(|tree| {
-                if let Some(own) = tree.folder(number)?.get(name) {
-                    return Ok(Some(Place::Own(own)));
+            InodeRef::Tree(ROOT) if name == "tmp" && self.tmp.is_some() => {
+                Ok(Some(InodeRef::Tmp(ROOT)))
+            }
+            InodeRef::Tree(number) => self.workdir.mount.with_tree(|tree| {
+                if let Some(own) = tree.directory(number)?.get(name) {
+                    return Ok(Some(InodeRef::Tree(own)));
                 }
                 Ok(match number {
-                    ROOT => made(MadeEntry::ROOT).filter(|_| name == "etc"),
+                    ROOT => synthetic(SyntheticEntry::ROOT).filter(|_| name == "etc"),
                     // The user's `/etc` has no such file, so fall back to the synthetic one.
-                    _ if tree.child(ROOT, "etc") == Ok(number) => made(MadeEntry::ETC),
+                    _ if tree.child(ROOT, "etc") == Ok(number) => synthetic(SyntheticEntry::ETC),
                     _ => None,
                 })
             }),
@@ -239,12 +265,12 @@ impl FileSpace {
     }
 
     /// Returns the target of a symbolic link, or `None` for any other entry.
-    pub fn target(&self, at: Place) -> Result<Option<Arc<str>>, FileError> {
-        if let Place::Made(_) = at {
+    pub fn link_target(&self, inode: InodeRef) -> Result<Option<Arc<str>>, FileError> {
+        if let InodeRef::Synthetic(_) = inode {
             return Ok(None);
         }
-        let (mount, number) = self.tree(at)?;
-        mount.look(|tree| match &tree.entry(number)?.kind {
+        let (mount, number) = self.locate(inode)?;
+        mount.with_tree(|tree| match &tree.entry(number)?.kind {
             EntryKind::Link(target) => Ok(Some(target.clone())),
             _ => Ok(None),
         })
@@ -252,19 +278,23 @@ impl FileSpace {
 
     /// Fails if a missing name might exist on the user's machine. Directories outside a job's
     /// working directory are uploaded only in part.
-    fn is_known(&self, at: Place, name: &str) -> Result<(), FileError> {
-        let (Some(home), Place::Own(number)) = (&self.folder.home, at) else { return Ok(()) };
-        let folder = self.folder.mount.look(|tree| tree.path_of(ROOT, number))?;
-        match home.is_partial(&folder) && !home.names(&format!("{folder}/{name}")) {
+    fn check_absence_is_known(&self, inode: InodeRef, name: &str) -> Result<(), FileError> {
+        let (Some(home), InodeRef::Tree(number)) = (&self.workdir.client_paths, inode) else {
+            return Ok(());
+        };
+        let directory = self.workdir.mount.with_tree(|tree| tree.path_of(ROOT, number))?;
+        match home.is_partial(&directory) && !home.is_named(&format!("{directory}/{name}")) {
             true => Err(FileError::Outside),
             false => Ok(()),
         }
     }
 
     /// Whether a directory was uploaded only in part from the user's machine.
-    pub fn is_partial(&self, at: Place) -> bool {
-        let (Some(home), Place::Own(number)) = (&self.folder.home, at) else { return false };
-        let path = self.folder.mount.look(|tree| tree.path_of(ROOT, number));
+    pub fn is_partial(&self, inode: InodeRef) -> bool {
+        let (Some(home), InodeRef::Tree(number)) = (&self.workdir.client_paths, inode) else {
+            return false;
+        };
+        let path = self.workdir.mount.with_tree(|tree| tree.path_of(ROOT, number));
         path.is_ok_and(|path| home.is_partial(&path))
     }
 }

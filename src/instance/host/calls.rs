@@ -14,22 +14,22 @@ use crate::instance::{ChainTarget, GuestStop, GuestThread, InstanceState};
 /// The maximum input of a chained call, in bytes. The input is sent with the call.
 pub const MAX_INPUT: u32 = 256 << 20;
 /// The maximum number of handles in one `await_any`, which is as many calls as one call may chain.
-const MAX_AWAITED: u32 = 100_000;
+const MAX_AWAITED_CALLS: u32 = 100_000;
 
 type CallCode = wasmtime::Result<i32>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
-        sync "input_size"() -> i32 => Ok(size(caller.data().call.input.len()));
+        sync "input_size"() -> i32 => Ok(saturating_i32(caller.data().call.input.len()));
         async "input_read"(at: u32, len: u32) -> i32 => input_read(&mut caller, at, len).await;
         async "output_write"(at: u32, len: u32) -> i32 =>
-            code(output_write(&mut caller, at, len).await);
+            return_code(output_write(&mut caller, at, len).await);
         async "chain_name"(name: u32, name_len: u32, input: u32, len: u32) -> i32 => {
             let name = match name_len as usize {
                 1..=MAX_NAME_LEN => guest::read(&mut caller, name, name_len)?,
                 _ => return Ok(Errno::Inval.code()),
             };
-            code(chain_name(&mut caller, &name, input, len).await)
+            return_code(chain_name(&mut caller, &name, input, len).await)
         };
         async "chain_mpi"(name: u32, name_len: u32, ranks: u32, input: u32, len: u32) -> i32 => {
             let name = match name_len as usize {
@@ -37,10 +37,10 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 _ => return Ok(Errno::Inval.code()),
             };
             let Ok(name) = std::str::from_utf8(&name) else { return Ok(Errno::Inval.code()) };
-            code(chain(&mut caller, ChainTarget::Ranks(name, ranks), input, len).await)
+            return_code(chain(&mut caller, ChainTarget::Ranks(name, ranks), input, len).await)
         };
         async "chain_ptr"(index: u32, input: u32, len: u32) -> i32 =>
-            code(chain(&mut caller, ChainTarget::Table(index), input, len).await);
+            return_code(chain(&mut caller, ChainTarget::Table(index), input, len).await);
         sync "cancel"(call: u32) -> i32 =>
             Ok(caller.data().host.cancel(call).map_or_else(Errno::code, |()| 0));
         async "await"(call: u32, ms: i64) -> i32 => Ok(wait(&mut caller, call, ms).await);
@@ -56,35 +56,35 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 Err(error) => Ok(error.code()),
             };
         sync "error_size"(call: u32) -> i32 =>
-            Ok(caller.data().host.error_text(call).map_or_else(Errno::code, |it| size(it.len())));
+            Ok(caller.data().host.error_text(call).map_or_else(Errno::code, |it| saturating_i32(it.len())));
         sync "error_read"(call: u32, at: u32, len: u32) -> i32 => error_read(caller, call, at, len);
     });
     Ok(())
 }
 
-fn error_read(mut caller: Caller<'_, InstanceState>, call: u32, at: u32, len: u32) -> CallCode {
+fn error_read(mut caller: Caller<'_, InstanceState>, call: u32, ptr: u32, len: u32) -> CallCode {
     let text = match caller.data().host.error_text(call) {
         Ok(text) => text,
         Err(error) => return Ok(error.code()),
     };
     let count = text.len().min(len as usize);
-    guest::write(&mut caller, at, &text.as_bytes()[..count])?;
-    Ok(size(count))
+    guest::write(&mut caller, ptr, &text.as_bytes()[..count])?;
+    Ok(saturating_i32(count))
 }
 
 /// Copies up to `len` bytes of the input to the guest, and returns the number copied.
-pub async fn input_read(caller: &mut Caller<'_, InstanceState>, at: u32, len: u32) -> CallCode {
+pub async fn input_read(caller: &mut Caller<'_, InstanceState>, ptr: u32, len: u32) -> CallCode {
     let input = caller.data().call.input.clone();
-    copy_out(caller, &input, at, len).await
+    copy_out(caller, &input, ptr, len).await
 }
 
 /// Replaces the call's output. The call fails if the output exceeds the function's limit.
 pub async fn output_write(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> wasmtime::Result<Result<i32, Errno>> {
-    guest::check(caller, at, len)?;
+    guest::check(caller, ptr, len)?;
     let state = caller.data_mut();
     if u64::from(len) > state.limits.output {
         let detail = format!(
@@ -92,16 +92,16 @@ pub async fn output_write(
              --output when uploading",
             state.limits.output
         );
-        return Err(stop(CallError::new(Errno::Limit, detail)));
+        return Err(abort_call(CallError::new(Errno::Limit, detail)));
     }
-    stdout::back_to_log(state).map_err(wasmtime::Error::new)?;
+    stdout::redirect_to_log(state).map_err(wasmtime::Error::new)?;
     let before = state.output.len() as u64;
-    state.growth.discharge(before);
+    state.memory_account.discharge(before);
     state.output = Bytes::new();
-    if !state.growth.charge(u64::from(len)) {
+    if !state.memory_account.charge(u64::from(len)) {
         return Ok(Err(Errno::NoMem));
     }
-    let bytes = guest::read_long(caller, at, len).await?;
+    let bytes = guest::read_large(caller, ptr, len).await?;
     caller.data_mut().output = Bytes::from(bytes);
     Ok(Ok(0))
 }
@@ -129,13 +129,13 @@ pub async fn chain(
         return Ok(Err(Errno::TooBig));
     }
     if let ChainTarget::Table(index) = target
-        && !is_entry(caller, index)
+        && !is_chainable(caller, index)
     {
         return Ok(Err(Errno::Inval));
     }
-    let input = Bytes::from(guest::read_long(caller, input, len).await?);
+    let input = Bytes::from(guest::read_large(caller, input, len).await?);
     let host = caller.data().host.clone();
-    let chained = waiting(caller, host.chain(target, input)).await;
+    let chained = suspend(caller, host.chain(target, input)).await;
     Ok(match chained {
         Ok(call) => i32::try_from(call).map_err(|_| Errno::Full),
         Err(error) => Err(error.code),
@@ -144,7 +144,7 @@ pub async fn chain(
 
 /// Whether the caller's table has a function of the right type at `index`. An entry that was added
 /// at run time passes this check, but is rejected by the new instance, which does not have it.
-fn is_entry(caller: &mut Caller<'_, InstanceState>, index: u32) -> bool {
+fn is_chainable(caller: &mut Caller<'_, InstanceState>, index: u32) -> bool {
     let table = guest::export(caller, "__indirect_function_table").and_then(Extern::into_table);
     let entry = table.and_then(|table| table.get(&mut *caller, u64::from(index)));
     let Some(Ref::Func(Some(function))) = entry else { return false };
@@ -154,23 +154,23 @@ fn is_entry(caller: &mut Caller<'_, InstanceState>, index: u32) -> bool {
 /// Waits for a child, and returns its result or an error code. A negative `ms` waits until the call
 /// tree's deadline.
 pub async fn wait(caller: &mut Caller<'_, InstanceState>, call: u32, ms: i64) -> i32 {
-    let (host, limit) = (caller.data().host.clone(), limit(ms));
+    let (host, limit) = (caller.data().host.clone(), timeout_from_ms(ms));
     let wait = host.wait(call, limit);
     // A wait with a timeout cannot deadlock, so it is not reported to the lock manager.
-    let ended = match limit {
-        None => awaiting(caller, call, wait).await,
-        Some(_) => waiting(caller, wait).await,
+    let outcome = match limit {
+        None => wait_for_child(caller, call, wait).await,
+        Some(_) => suspend(caller, wait).await,
     };
-    match ended {
+    match outcome {
         Ok(result) => i32::from(result),
-        Err(error) => failed(caller, call, error).code(),
+        Err(error) => log_child_failure(caller, call, error).code(),
     }
 }
 
 /// Records a child's failure in the caller's log, unless the child was cancelled.
-fn failed(caller: &mut Caller<'_, InstanceState>, child: u32, error: Errno) -> Errno {
+fn log_child_failure(caller: &mut Caller<'_, InstanceState>, child: u32, error: Errno) -> Errno {
     if error != Errno::Cancelled {
-        caller.data_mut().note_failure(child);
+        caller.data_mut().log_child_failure(child);
     }
     error
 }
@@ -178,75 +178,75 @@ fn failed(caller: &mut Caller<'_, InstanceState>, child: u32, error: Errno) -> E
 /// Waits for a child and returns its output. The last output is cached, so that the guest can query
 /// its size and then read it.
 pub async fn output(caller: &mut Caller<'_, InstanceState>, call: u32) -> Result<Bytes, Errno> {
-    if let Some((kept, bytes)) = &caller.data().fetched
-        && *kept == call
+    if let Some((cached_call, bytes)) = &caller.data().child_output
+        && *cached_call == call
     {
         return Ok(bytes.clone());
     }
     let host = caller.data().host.clone();
-    let output = awaiting(caller, call, host.output(call)).await;
-    let bytes = output.map_err(|error| failed(caller, call, error))?;
-    caller.data_mut().fetched = Some((call, bytes.clone()));
+    let output = wait_for_child(caller, call, host.output(call)).await;
+    let bytes = output.map_err(|error| log_child_failure(caller, call, error))?;
+    caller.data_mut().child_output = Some((call, bytes.clone()));
     Ok(bytes)
 }
 
 /// Waits for a child, and reports the wait to the node's lock manager for deadlock detection.
 /// Otherwise, a child that requests a lock held by a waiting ancestor would block forever.
-async fn awaiting<T>(
+async fn wait_for_child<T>(
     caller: &mut Caller<'_, InstanceState>,
     child: u32,
-    wait: impl Future<Output = T>,
+    future: impl Future<Output = T>,
 ) -> T {
     // With other threads running there is no deadlock, because one of them may release the lock.
     let is_alone = caller.data().thread.as_ref().is_none_or(GuestThread::is_alone);
-    let known = caller.data().host.child_id(child).filter(|_| is_alone);
-    let state = caller.data_mut().views.host().ok().filter(|_| known.is_some()).cloned();
+    let child_id = caller.data().host.child_id(child).filter(|_| is_alone);
+    let state = caller.data_mut().views.host().ok().filter(|_| child_id.is_some()).cloned();
     if let Some(state) = &state {
-        state.awaits(known);
+        state.set_awaited_child(child_id);
     }
-    let done = waiting(caller, wait).await;
+    let result = suspend(caller, future).await;
     if let Some(state) = &state {
-        state.awaits(None);
+        state.set_awaited_child(None);
     }
-    done
+    result
 }
 
 /// Awaits a future. If it is not ready at once, the call gives up its turn among long-running calls
 /// and its compute accounting restarts. Its other threads can use the call's resources meanwhile.
 ///
 /// Unlike [`block`](super::waits::block), this does not itself release the run permit.
-pub async fn waiting<T>(
+pub async fn suspend<T>(
     caller: &mut Caller<'_, InstanceState>,
-    wait: impl Future<Output = T>,
+    future: impl Future<Output = T>,
 ) -> T {
-    let mut wait = std::pin::pin!(wait);
-    if let std::task::Poll::Ready(done) = futures_util::poll!(wait.as_mut()) {
-        return done;
+    let mut future = std::pin::pin!(future);
+    if let std::task::Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
+        return result;
     }
     caller.data_mut().begin_wait();
-    caller.data_mut().release();
-    let done = wait.await;
-    caller.data_mut().hold().await;
+    caller.data_mut().release_resources();
+    let result = future.await;
+    caller.data_mut().acquire_resources().await;
     caller.data_mut().end_wait();
-    done
+    result
 }
 
 /// Returns a trap that fails the call with `error`.
-pub fn stop(error: CallError) -> wasmtime::Error {
+pub fn abort_call(error: CallError) -> wasmtime::Error {
     wasmtime::Error::new(GuestStop::Fail(error))
 }
 
 async fn wait_any(caller: &mut Caller<'_, InstanceState>, ids: u32, n: u32, ms: i64) -> CallCode {
-    if !(1..=MAX_AWAITED).contains(&n) {
+    if !(1..=MAX_AWAITED_CALLS).contains(&n) {
         return Ok(Errno::Inval.code());
     }
     let bytes = guest::read(caller, ids, n * 4)?;
     let ids = bytes.chunks_exact(4).map(|id| u32::from_le_bytes([id[0], id[1], id[2], id[3]]));
     let host = caller.data().host.clone();
-    let (ids, limit) = (ids.collect::<Vec<_>>(), limit(ms));
+    let (ids, limit) = (ids.collect::<Vec<_>>(), timeout_from_ms(ms));
     let first = match (&ids[..], limit) {
-        ([only], None) => awaiting(caller, *only, host.wait_any(vec![*only], None)).await,
-        _ => waiting(caller, host.wait_any(ids, limit)).await,
+        ([only], None) => wait_for_child(caller, *only, host.wait_any(vec![*only], None)).await,
+        _ => suspend(caller, host.wait_any(ids, limit)).await,
     };
     Ok(match first {
         Ok(call) => i32::try_from(call).unwrap_or(i32::MAX),
@@ -257,22 +257,22 @@ async fn wait_any(caller: &mut Caller<'_, InstanceState>, ids: u32, n: u32, ms: 
 async fn copy_out(
     caller: &mut Caller<'_, InstanceState>,
     bytes: &[u8],
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> CallCode {
     let count = bytes.len().min(len as usize);
-    guest::write_long(caller, at, &bytes[..count]).await?;
-    Ok(size(count))
+    guest::write_large(caller, ptr, &bytes[..count]).await?;
+    Ok(saturating_i32(count))
 }
 
-fn limit(ms: i64) -> Option<Duration> {
+fn timeout_from_ms(ms: i64) -> Option<Duration> {
     u64::try_from(ms).ok().map(Duration::from_millis)
 }
 
-fn size(len: usize) -> i32 {
+fn saturating_i32(len: usize) -> i32 {
     i32::try_from(len).unwrap_or(i32::MAX)
 }
 
-fn code(result: wasmtime::Result<Result<i32, Errno>>) -> CallCode {
+fn return_code(result: wasmtime::Result<Result<i32, Errno>>) -> CallCode {
     Ok(result?.unwrap_or_else(Errno::code))
 }

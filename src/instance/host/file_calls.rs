@@ -4,63 +4,63 @@
 use bytes::Bytes;
 use wasmtime::{Caller, Linker};
 
-use super::wasi::files::wait;
-use super::wasi::{self, WasiFailure, WasiResult, answer, errno};
+use super::wasi::files::wait_io;
+use super::wasi::{self, WasiFailure, WasiResult, errno, return_errno};
 use super::{guest, imports};
 use crate::errno::Errno;
 use crate::files::change::TreeChange;
-use crate::files::{FileError, MAX_PATCH};
+use crate::files::{FileError, MAX_PATCH_RANGES};
 use crate::instance::InstanceState;
-use crate::instance::files::SpaceFile;
+use crate::instance::files::RegularFile;
 
 /// The size of a `struct faasm_part`: a file offset, a length and a guest address.
-const PART: u32 = 16;
+const PART_SIZE: u32 = 16;
 /// The maximum size of one conditional write, all of which is buffered in host memory.
-const MAX_BYTES: u64 = 256 << 20;
+const MAX_WRITE_BYTES: u64 = 256 << 20;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "file_version"(fd: u32) -> i64 => {
-            let Ok(file) = file(&mut caller, fd) else { return Ok(Errno::Inval.code().into()) };
-            Ok(long(wait(&mut caller, file.mount.version(file.copy.number)).await))
+            let Ok(file) = regular_file(&mut caller, fd) else { return Ok(Errno::Inval.code().into()) };
+            Ok(version_or_error(wait_io(&mut caller, file.mount.version(file.cached.inode)).await))
         };
         async "file_write_if"(fd: u32, version: u64, parts: u32, count: u32, len: u64) -> i64 => {
-            let Ok(file) = file(&mut caller, fd) else { return Ok(Errno::Inval.code().into()) };
+            let Ok(file) = regular_file(&mut caller, fd) else { return Ok(Errno::Inval.code().into()) };
             let Some(parts) = read_parts(&mut caller, parts, count).await? else {
                 return Ok(i64::from(Errno::TooBig.code()));
             };
-            let write = file.mount.patch_file(&file.copy, version, (parts, len));
-            Ok(long(wait(&mut caller, write).await))
+            let write = file.mount.patch_file(&file.cached, version, (parts, len));
+            Ok(version_or_error(wait_io(&mut caller, write).await))
         };
         async "file_mode"(fd: u32, mode: u32) -> i32 =>
-            answer(set_mode(&mut caller, fd, mode).await);
+            return_errno(set_mode(&mut caller, fd, mode).await);
     });
     Ok(())
 }
 
 /// Sets a file's permission bits. This does nothing for directories, streams and devices.
 async fn set_mode(caller: &mut Caller<'_, InstanceState>, fd: u32, mode: u32) -> WasiResult<()> {
-    let open = wasi::of(caller).table.get(fd)?;
-    let Some(SpaceFile { mount, copy, .. }) = open.file() else { return Ok(()) };
-    let change = TreeChange::Mode { entry: copy.number, mode };
-    wait(caller, mount.change_one(change)).await?;
+    let open = wasi::wasi_state(caller).table.get(fd)?;
+    let Some(RegularFile { mount, cached, .. }) = open.file() else { return Ok(()) };
+    let change = TreeChange::Mode { entry: cached.inode, mode };
+    wait_io(caller, mount.commit_change(change)).await?;
     Ok(())
 }
 
-fn file(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<SpaceFile> {
-    let open = wasi::of(caller).table.get(fd)?;
+fn regular_file(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<RegularFile> {
+    let open = wasi::wasi_state(caller).table.get(fd)?;
     open.file().cloned().ok_or(WasiFailure::Errno(errno::INVAL))
 }
 
 /// Converts a result to the guest's representation: the version, or a negative error code.
-fn long(version: Result<u64, FileError>) -> i64 {
+fn version_or_error(version: Result<u64, FileError>) -> i64 {
     let error = match version {
         Ok(version) => return i64::try_from(version).unwrap_or(i64::MAX),
         Err(FileError::Locked) => Errno::Again,
-        Err(FileError::Missing) => Errno::NoEnt,
+        Err(FileError::NotFound) => Errno::NoEnt,
         Err(FileError::Quota) => Errno::Quota,
-        Err(FileError::Full) => Errno::NoMem,
-        Err(FileError::TooBig) => Errno::TooBig,
+        Err(FileError::NoSpace) => Errno::NoMem,
+        Err(FileError::TooLarge) => Errno::TooBig,
         Err(FileError::Unavailable | FileError::LockLost) => Errno::Unavailable,
         Err(_) => Errno::Inval,
     };
@@ -70,24 +70,24 @@ fn long(version: Result<u64, FileError>) -> i64 {
 /// Reads the parts of a conditional write. Returns `None` if they are too many or too large.
 async fn read_parts(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     count: u32,
 ) -> wasmtime::Result<Option<Vec<(u64, Bytes)>>> {
-    if count as usize > MAX_PATCH {
+    if count as usize > MAX_PATCH_RANGES {
         return Ok(None);
     }
-    let list = guest::read(caller, at, count * PART)?;
-    let (mut parts, mut all) = (Vec::with_capacity(count as usize), 0);
-    for part in list.as_chunks::<{ PART as usize }>().0 {
+    let list = guest::read(caller, ptr, count * PART_SIZE)?;
+    let (mut parts, mut total) = (Vec::with_capacity(count as usize), 0);
+    for part in list.as_chunks::<{ PART_SIZE as usize }>().0 {
         let [off @ .., _, _, _, _, _, _, _, _] = part;
         let [_, _, _, _, _, _, _, _, len @ .., _, _, _, _] = part;
-        let [_, _, _, _, _, _, _, _, _, _, _, _, from @ ..] = part;
-        let (len, from) = (u32::from_le_bytes(*len), u32::from_le_bytes(*from));
-        all += u64::from(len);
-        if all > MAX_BYTES {
+        let [_, _, _, _, _, _, _, _, _, _, _, _, source @ ..] = part;
+        let (len, source) = (u32::from_le_bytes(*len), u32::from_le_bytes(*source));
+        total += u64::from(len);
+        if total > MAX_WRITE_BYTES {
             return Ok(None);
         }
-        let bytes = guest::read_long(caller, from, len).await?;
+        let bytes = guest::read_large(caller, source, len).await?;
         parts.push((u64::from_le_bytes(*off), bytes.into()));
     }
     Ok(Some(parts))

@@ -7,7 +7,7 @@ use crate::coop::yield_now;
 use crate::instance::InstanceState;
 
 /// The bytes copied between yields to the worker's other tasks, about 50 µs of work.
-const PIECE: usize = 512 << 10;
+const COPY_CHUNK: usize = 512 << 10;
 /// The maximum length of a C string, in bytes, excluding its NUL.
 pub const MAX_STRING: usize = 4096;
 
@@ -20,8 +20,8 @@ struct GuestSpan {
 
 impl GuestSpan {
     /// Fails unless the range lies within the first `size` bytes.
-    fn check(at: u32, len: u32, size: usize) -> Result<Self, Trap> {
-        let start = at as usize;
+    fn check(ptr: u32, len: u32, size: usize) -> Result<Self, Trap> {
+        let start = ptr as usize;
         let len = len as usize;
         match start.checked_add(len) {
             Some(end) if end <= size => Ok(Self { start, len }),
@@ -50,12 +50,12 @@ pub fn memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<GuestM
         let shared = thread.group.memory.data();
         return Ok(GuestMemory { base: shared.as_ptr() as usize, size: shared.len() });
     }
-    let own = own_memory(caller)?;
+    let own = unshared_memory(caller)?;
     Ok(GuestMemory { base: own.data_ptr(&*caller) as usize, size: own.data_size(&*caller) })
 }
 
 /// Returns the memory of an instance without threads.
-pub fn own_memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Memory> {
+pub fn unshared_memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Memory> {
     if let Some(memory) = caller.data().memory {
         return Ok(memory);
     }
@@ -76,68 +76,68 @@ pub fn export(caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<Exte
 }
 
 /// Traps if the range is out of bounds.
-pub fn check(caller: &mut Caller<'_, InstanceState>, at: u32, len: u32) -> wasmtime::Result<()> {
+pub fn check(caller: &mut Caller<'_, InstanceState>, ptr: u32, len: u32) -> wasmtime::Result<()> {
     let size = memory(caller)?.size;
-    GuestSpan::check(at, len, size)?;
+    GuestSpan::check(ptr, len, size)?;
     Ok(())
 }
 
 /// Copies a small range out of the guest. Use [`read_large`] if it may be large.
 pub fn read(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> wasmtime::Result<Vec<u8>> {
     let memory = memory(caller)?;
-    let span = GuestSpan::check(at, len, memory.size)?;
+    let span = GuestSpan::check(ptr, len, memory.size)?;
     let mut bytes = Vec::with_capacity(span.len);
     append(memory, span, &mut bytes);
     Ok(bytes)
 }
 
 /// Appends a small range of guest memory to `buffer`.
-pub fn read_onto(
+pub fn read_append(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     len: u32,
-    into: &mut Vec<u8>,
+    buffer: &mut Vec<u8>,
 ) -> wasmtime::Result<()> {
     let memory = memory(caller)?;
-    let span = GuestSpan::check(at, len, memory.size)?;
-    append(memory, span, into);
+    let span = GuestSpan::check(ptr, len, memory.size)?;
+    append(memory, span, buffer);
     Ok(())
 }
 
 /// Fills a small `buffer` from guest memory.
 pub fn read_into(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
-    into: &mut [u8],
+    ptr: u32,
+    buffer: &mut [u8],
 ) -> wasmtime::Result<()> {
     let memory = memory(caller)?;
-    let len = u32::try_from(into.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
-    let span = GuestSpan::check(at, len, memory.size)?;
+    let len = u32::try_from(buffer.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
+    let span = GuestSpan::check(ptr, len, memory.size)?;
     let base = memory.base();
     // SAFETY: the source is valid as in `write`. The target is host memory of the same length.
-    unsafe { std::ptr::copy_nonoverlapping(base.add(span.start), into.as_mut_ptr(), span.len) };
+    unsafe { std::ptr::copy_nonoverlapping(base.add(span.start), buffer.as_mut_ptr(), span.len) };
     Ok(())
 }
 
 /// Copies a range of any size out of the guest, yielding between chunks.
-pub async fn read_long(
+pub async fn read_large(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> wasmtime::Result<Vec<u8>> {
     let memory = memory(caller)?;
-    let span = GuestSpan::check(at, len, memory.size)?;
+    let span = GuestSpan::check(ptr, len, memory.size)?;
     let mut bytes = Vec::with_capacity(span.len);
     while bytes.len() < span.len {
         if !bytes.is_empty() {
             yield_now().await;
         }
         let start = span.start + bytes.len();
-        let len = PIECE.min(span.len - bytes.len());
+        let len = COPY_CHUNK.min(span.len - bytes.len());
         append(memory, GuestSpan { start, len }, &mut bytes);
     }
     Ok(bytes)
@@ -146,12 +146,12 @@ pub async fn read_long(
 /// Copies a small buffer into the guest. Use [`write_large`] if it may be large.
 pub fn write(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     bytes: &[u8],
 ) -> wasmtime::Result<()> {
     let memory = memory(caller)?;
     let len = u32::try_from(bytes.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
-    let span = GuestSpan::check(at, len, memory.size)?;
+    let span = GuestSpan::check(ptr, len, memory.size)?;
     let base = memory.base();
     // SAFETY: the range was checked above, and the memory never moves or shrinks and stays mapped
     // during this host call. `bytes` is host memory, so the two do not overlap. No reference into
@@ -161,92 +161,92 @@ pub fn write(
 }
 
 /// Zeroes a range of any size, yielding between chunks.
-pub async fn clear(
+pub async fn fill_zeros(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> wasmtime::Result<()> {
-    check(caller, at, len)?;
-    let zeros = vec![0; PIECE.min(len as usize)];
+    check(caller, ptr, len)?;
+    let zeros = vec![0; COPY_CHUNK.min(len as usize)];
     let mut done = 0;
     while done < len as usize {
         if done > 0 {
             yield_now().await;
         }
-        let piece = zeros.get(..len as usize - done).unwrap_or(&zeros);
+        let chunk = zeros.get(..len as usize - done).unwrap_or(&zeros);
         // The range was checked, so the address fits in 32 bits.
-        write(caller, at + done as u32, piece)?;
-        done += piece.len();
+        write(caller, ptr + done as u32, chunk)?;
+        done += chunk.len();
     }
     Ok(())
 }
 
 /// Copies a buffer of any size into the guest, yielding between chunks.
-pub async fn write_long(
+pub async fn write_large(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     bytes: &[u8],
 ) -> wasmtime::Result<()> {
     // Check the whole range before writing any of it.
     let len = u32::try_from(bytes.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
-    check(caller, at, len)?;
-    let mut at = at;
-    for (n, piece) in bytes.chunks(PIECE).enumerate() {
+    check(caller, ptr, len)?;
+    let mut ptr = ptr;
+    for (n, chunk) in bytes.chunks(COPY_CHUNK).enumerate() {
         if n > 0 {
             yield_now().await;
         }
-        write(caller, at, piece)?;
+        write(caller, ptr, chunk)?;
         // The range was checked, so this can wrap only after the last chunk.
-        at = at.wrapping_add(PIECE as u32);
+        ptr = ptr.wrapping_add(COPY_CHUNK as u32);
     }
     Ok(())
 }
 
 /// Reads a little-endian 32-bit value.
-pub fn read_u32(caller: &mut Caller<'_, InstanceState>, at: u32) -> wasmtime::Result<u32> {
+pub fn read_u32(caller: &mut Caller<'_, InstanceState>, ptr: u32) -> wasmtime::Result<u32> {
     let mut bytes = [0; 4];
-    read_into(caller, at, &mut bytes)?;
+    read_into(caller, ptr, &mut bytes)?;
     Ok(u32::from_le_bytes(bytes))
 }
 
 /// Writes a little-endian 32-bit value.
 pub fn write_u32(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
     value: u32,
 ) -> wasmtime::Result<()> {
-    write(caller, at, &value.to_le_bytes())
+    write(caller, ptr, &value.to_le_bytes())
 }
 
 /// Reads a C string without its NUL. Returns `None` if it is longer than [`MAX_STRING`].
 pub fn read_string(
     caller: &mut Caller<'_, InstanceState>,
-    at: u32,
+    ptr: u32,
 ) -> wasmtime::Result<Option<Vec<u8>>> {
     let size = memory(caller)?.size;
-    let room = size.saturating_sub(at as usize);
-    let len = room.min(MAX_STRING + 1);
-    let mut bytes = read(caller, at, u32::try_from(len).unwrap_or(u32::MAX))?;
+    let available = size.saturating_sub(ptr as usize);
+    let len = available.min(MAX_STRING + 1);
+    let mut bytes = read(caller, ptr, u32::try_from(len).unwrap_or(u32::MAX))?;
     match bytes.iter().position(|byte| *byte == 0) {
         Some(end) => {
             bytes.truncate(end);
             Ok(Some(bytes))
         }
         // The string is not terminated before the end of the memory.
-        None if room <= MAX_STRING => Err(Trap::MemoryOutOfBounds.into()),
+        None if available <= MAX_STRING => Err(Trap::MemoryOutOfBounds.into()),
         None => Ok(None),
     }
 }
 
-fn append(memory: GuestMemory, span: GuestSpan, into: &mut Vec<u8>) {
-    into.reserve(span.len);
+fn append(memory: GuestMemory, span: GuestSpan, buffer: &mut Vec<u8>) {
+    buffer.reserve(span.len);
     let base = memory.base();
     // SAFETY: the source is valid as in `write`. Capacity for `span.len` more bytes was reserved,
     // and all of them are written before `set_len`.
     unsafe {
-        let target = into.as_mut_ptr().add(into.len());
+        let target = buffer.as_mut_ptr().add(buffer.len());
         std::ptr::copy_nonoverlapping(base.add(span.start), target, span.len);
-        into.set_len(into.len() + span.len);
+        buffer.set_len(buffer.len() + span.len);
     }
 }
 
@@ -258,8 +258,8 @@ mod tests {
     fn ranges_end_within_the_memory() {
         assert_eq!(GuestSpan::check(0, 10, 10), Ok(GuestSpan { start: 0, len: 10 }));
         assert_eq!(GuestSpan::check(10, 0, 10), Ok(GuestSpan { start: 10, len: 0 }));
-        for (at, len) in [(0, 11), (11, 0), (u32::MAX, u32::MAX), (1, u32::MAX)] {
-            assert_eq!(GuestSpan::check(at, len, 10), Err(Trap::MemoryOutOfBounds));
+        for (ptr, len) in [(0, 11), (11, 0), (u32::MAX, u32::MAX), (1, u32::MAX)] {
+            assert_eq!(GuestSpan::check(ptr, len, 10), Err(Trap::MemoryOutOfBounds));
         }
     }
 }

@@ -17,7 +17,7 @@ pub async fn malloc(
     caller: &mut Caller<'_, InstanceState>,
     len: u32,
 ) -> wasmtime::Result<Result<u32, Errno>> {
-    match function::<u32, u32>(caller, exports::MALLOC) {
+    match exported_function::<u32, u32>(caller, exports::MALLOC) {
         Some(malloc) => call_back(caller, &malloc, len).await.map(Ok),
         None => Ok(Err(Errno::NoSys)),
     }
@@ -37,12 +37,12 @@ pub async fn map(
     if let Some(address) = try_map(caller, bytes, &kind)? {
         return Ok(address);
     }
-    if !caller.data().primed {
+    if !caller.data().is_heap_initialized {
         match malloc(caller, 1).await? {
             Ok(pointer) => free(caller, pointer).await?,
             Err(error) => return Ok(Err(error)),
         }
-        caller.data_mut().primed = true;
+        caller.data_mut().is_heap_initialized = true;
     }
     if !grow(caller, bytes)? {
         return Ok(Err(Errno::NoMem));
@@ -52,21 +52,23 @@ pub async fn map(
 
 /// Returns the handle through which other components access this memory until the instance
 /// terminates.
-pub fn door(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Arc<MemoryHandle>> {
+pub fn memory_handle(
+    caller: &mut Caller<'_, InstanceState>,
+) -> wasmtime::Result<Arc<MemoryHandle>> {
     let memory = guest::memory(caller)?;
     let size = memory.size;
-    if let Some(door) = &caller.data().door {
+    if let Some(handle) = &caller.data().memory_handle {
         // SAFETY: `size` bytes are accessible, and the memory never shrinks.
-        unsafe { door.grown(size) };
-        return Ok(door.clone());
+        unsafe { handle.set_len(size) };
+        return Ok(handle.clone());
     }
     let base = memory.base();
     // SAFETY: the store keeps the memory mapped until it is dropped, and the handle is closed
     // before that (by `WasmInstance`, or by `ThreadGroup` with threads). `size` bytes are
     // accessible, and the memory never shrinks.
-    let door = Arc::new(unsafe { MemoryHandle::open(base, size) });
-    caller.data_mut().door = Some(door.clone());
-    Ok(door)
+    let handle = Arc::new(unsafe { MemoryHandle::open(base, size) });
+    caller.data_mut().memory_handle = Some(handle.clone());
+    Ok(handle)
 }
 
 /// Unmaps the region that starts at `address`. Returns `false` if there is none.
@@ -97,55 +99,56 @@ fn try_map(
 
 /// Grows the memory and adds the new range to the host's regions. Returns `false` on failure.
 fn grow(caller: &mut Caller<'_, InstanceState>, bytes: u64) -> wasmtime::Result<bool> {
-    let Some(len) = InstanceRegions::pages(bytes) else { return Ok(false) };
-    let own = caller.data().thread.is_none().then(|| guest::own_memory(caller)).transpose()?;
-    caller.data_mut().growth.for_region(true);
-    let grown = match own {
+    let Some(len) = InstanceRegions::round_to_pages(bytes) else { return Ok(false) };
+    let unshared =
+        caller.data().thread.is_none().then(|| guest::unshared_memory(caller)).transpose()?;
+    caller.data_mut().memory_account.set_growing_for_region(true);
+    let grown = match unshared {
         Some(memory) => memory.grow(caller.as_context_mut(), len / PAGE).ok(),
         None => threads::imports::grow(caller.data_mut(), len / PAGE),
     };
-    caller.data_mut().growth.for_region(false);
+    caller.data_mut().memory_account.set_growing_for_region(false);
     let Some(pages) = grown else { return Ok(false) };
     let start = pages * PAGE;
-    caller.data_mut().regions.grown(start..start + len);
+    caller.data_mut().regions.add_range(start..start + len);
     let size = guest::memory(caller)?.size;
-    if let Some(door) = &caller.data().door {
+    if let Some(handle) = &caller.data().memory_handle {
         // SAFETY: the memory has just grown to this size, and never shrinks.
-        unsafe { door.grown(size) };
+        unsafe { handle.set_len(size) };
     }
     Ok(true)
 }
 
 /// Frees memory that [`malloc`] allocated.
 pub async fn free(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> wasmtime::Result<()> {
-    match function::<u32, ()>(caller, exports::FREE) {
+    match exported_function::<u32, ()>(caller, exports::FREE) {
         Some(free) => call_back(caller, &free, pointer).await,
         None => Ok(()),
     }
 }
 
 /// The maximum nesting of callbacks into the guest, each of which needs its own stack.
-const MOST_NESTED: u32 = 8;
+const MAX_CALLBACK_DEPTH: u32 = 8;
 
 /// Accounts for a callback. The caller must decrement `callbacks` when the guest returns.
-pub fn enter(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<()> {
-    let nested = &mut caller.data_mut().callbacks;
-    if *nested >= MOST_NESTED {
+pub fn enter_callback(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<()> {
+    let depth = &mut caller.data_mut().callback_depth;
+    if *depth >= MAX_CALLBACK_DEPTH {
         return Err(wasmtime::Error::msg(format!(
-            "the function's callbacks are nested more than {MOST_NESTED} deep",
+            "the function's callbacks are nested more than {MAX_CALLBACK_DEPTH} deep",
         )));
     }
-    *nested += 1;
+    *depth += 1;
     let state = caller.data_mut();
     if let Some(thread) = &state.thread
-        && state.callback_stacks.len() < state.callbacks as usize
+        && state.callback_stacks.len() < state.callback_depth as usize
     {
-        let place = thread.group.mapping(state).ok_or_else(|| {
-            let why = "failed to allocate a stack for a callback: the user has reached the limit \
+        let permit = thread.group.reserve_mapping(state).ok_or_else(|| {
+            let reason = "failed to allocate a stack for a callback: the user has reached the limit \
                        on memory mappings on this node; use fewer threads";
-            calls::stop(CallError::new(Errno::Limit, why))
+            calls::abort_call(CallError::new(Errno::Limit, reason))
         })?;
-        state.callback_stacks.push(place);
+        state.callback_stacks.push(permit);
     }
     Ok(())
 }
@@ -160,19 +163,19 @@ where
     P: wasmtime::WasmParams + Sync,
     R: wasmtime::WasmResults + Sync,
 {
-    enter(caller)?;
+    enter_callback(caller)?;
     // The guest may block on a lock whose holder, another thread, needs the call's resources to
     // make progress.
-    caller.data_mut().release();
+    caller.data_mut().release_resources();
     let result = function.call_async(caller.as_context_mut(), params).await;
-    back(caller).await;
+    leave_callback(caller).await;
     result
 }
 
 /// Must be called when a callback returns, whether or not it succeeded.
-async fn back(caller: &mut Caller<'_, InstanceState>) {
-    caller.data_mut().callbacks -= 1;
-    caller.data_mut().hold().await;
+async fn leave_callback(caller: &mut Caller<'_, InstanceState>) {
+    caller.data_mut().callback_depth -= 1;
+    caller.data_mut().acquire_resources().await;
 }
 
 /// Calls a guest function of any type from within a host call. An error fails the call.
@@ -182,14 +185,17 @@ pub async fn call_back_any(
     params: &[Val],
     results: &mut [Val],
 ) -> wasmtime::Result<()> {
-    enter(caller)?;
-    caller.data_mut().release();
+    enter_callback(caller)?;
+    caller.data_mut().release_resources();
     let result = function.call_async(caller.as_context_mut(), params, results).await;
-    back(caller).await;
+    leave_callback(caller).await;
     result
 }
 
-fn function<P, R>(caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<TypedFunc<P, R>>
+fn exported_function<P, R>(
+    caller: &mut Caller<'_, InstanceState>,
+    name: &str,
+) -> Option<TypedFunc<P, R>>
 where
     P: wasmtime::WasmParams,
     R: wasmtime::WasmResults,

@@ -6,44 +6,44 @@ use wasmtime::{Caller, Linker};
 use super::{guest, imports};
 use crate::errno::Errno;
 use crate::instance::InstanceState;
-use crate::instance::libraries::{self, LibraryPlace, LibraryResult, MAX_SIZE, SymbolScope};
+use crate::instance::libraries::{self, BindOptions, LibraryResult, MAX_LIBRARY_SIZE, SymbolScope};
 
 /// The maximum length of a symbol name, in bytes. Mangled C++ template names can be very long.
-const MAX_NAME: u32 = 16 << 10;
+const MAX_SYMBOL_LEN: u32 = 16 << 10;
 /// The maximum length of an error message, in bytes.
-const MAX_TEXT: usize = 1000;
+const MAX_ERROR_LEN: usize = 1000;
 /// The maximum number of direct dependencies of a library.
-const MAX_NEEDED: u32 = 256;
+const MAX_DEPENDENCIES: u32 = 256;
 /// Flag of `library_bind`: an undefined function is an error only when it is called.
 const LAZY: u32 = 1;
 /// Special scopes of `library_find`. Non-negative values identify a library.
-const EVERYWHERE: i32 = -1;
-const BEHIND: i32 = -2;
+const RTLD_DEFAULT: i32 = -1;
+const RTLD_NEXT: i32 = -2;
 
 type Guest<'a> = Caller<'a, InstanceState>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "library_load"(at: u32, len: u32, into: u32) -> i32 => {
-            let loaded = match read(&mut caller, at, len).await? {
+            let loaded = match read_library(&mut caller, at, len).await? {
                 Ok(bytes) => {
                     let loaded = libraries::load(&mut caller, bytes).await?;
-                    caller.data_mut().growth.discharge(len.into());
+                    caller.data_mut().memory_account.discharge(len.into());
                     loaded
                 }
                 Err(reason) => Err(reason),
             };
-            let library = code(&mut caller, loaded)?;
+            let library = return_code(&mut caller, loaded)?;
             if library >= 0 {
-                tell_needs(&mut caller, library.cast_unsigned(), into)?;
+                write_requirements(&mut caller, library.cast_unsigned(), into)?;
             }
             Ok(library)
         };
         async "library_renew"(library: u32, at: u32, len: u32) -> i32 => {
-            let same = match read(&mut caller, at, len).await? {
+            let same = match read_library(&mut caller, at, len).await? {
                 Ok(bytes) => {
-                    let same = libraries::renew(&mut caller, library as usize, bytes).await?;
-                    caller.data_mut().growth.discharge(len.into());
+                    let same = libraries::reset_data(&mut caller, library as usize, bytes).await?;
+                    caller.data_mut().memory_account.discharge(len.into());
                     same
                 }
                 Err(_) => false,
@@ -55,142 +55,153 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         ) -> i32 => bind(&mut caller, (library, memory, needed, count, flags, into)).await;
         sync "library_share"(library: u32, is_open: u32) -> () => {
             match is_open {
-                0 => caller.data_mut().libraries.hide(library as usize),
-                _ => caller.data_mut().libraries.share(library as usize),
+                0 => caller.data_mut().libraries.make_local(library as usize),
+                _ => caller.data_mut().libraries.make_global(library as usize),
             }
             Ok(())
         };
         sync "library_link"(at: u32, len: u32) -> () => link(&mut caller, at, len);
         sync "library_needed"(library: u32, into: u32, capacity: u32) -> i32 =>
-            needed_names(&mut caller, library, into, capacity);
+            write_dependencies(&mut caller, library, into, capacity);
         sync "library_find"(scope: i32, at: u32, len: u32) -> i64 =>
             find(&mut caller, scope, at, len);
         sync "library_about"(address: u32, info: u32, into: u32, capacity: u32) -> i32 =>
-            describe(&mut caller, address, info, into, capacity);
+            describe_address(&mut caller, address, info, into, capacity);
         sync "library_said"(into: u32, capacity: u32) -> i32 => {
-            let message = std::mem::take(&mut caller.data_mut().libraries.said);
-            put(&mut caller, &message, into, capacity)
+            let message = std::mem::take(&mut caller.data_mut().libraries.last_error);
+            write_truncated(&mut caller, &message, into, capacity)
         };
     });
     Ok(())
 }
 
-fn link(caller: &mut Guest<'_>, at: u32, len: u32) -> wasmtime::Result<()> {
-    let name = guest::read(caller, at, len.min(MAX_NAME))?;
-    if caller.data_mut().growth.charge(name.len() as u64 + 100) {
-        caller.data_mut().libraries.link(String::from_utf8_lossy(&name).into_owned());
+fn link(caller: &mut Guest<'_>, ptr: u32, len: u32) -> wasmtime::Result<()> {
+    let name = guest::read(caller, ptr, len.min(MAX_SYMBOL_LEN))?;
+    if caller.data_mut().memory_account.charge(name.len() as u64 + 100) {
+        caller
+            .data_mut()
+            .libraries
+            .prefer_program_symbol(String::from_utf8_lossy(&name).into_owned());
     }
     Ok(())
 }
 
 /// Writes the NUL-terminated names of a library's dependencies.
-fn needed_names(
+fn write_dependencies(
     caller: &mut Guest<'_>,
     library: u32,
     into: u32,
-    room: u32,
+    capacity: u32,
 ) -> wasmtime::Result<i32> {
-    let needs = caller.data().libraries.needs(library as usize);
+    let needs = caller.data().libraries.requirements(library as usize);
     let names =
-        needs.map(|it| it.libraries.iter().flat_map(|name| [name, "\0"]).collect::<String>());
-    put(caller, &names.unwrap_or_default(), into, room)
+        needs.map(|it| it.dependencies.iter().flat_map(|name| [name, "\0"]).collect::<String>());
+    write_truncated(caller, &names.unwrap_or_default(), into, capacity)
 }
 
 /// Returns the address of a symbol, or -1 if it is not defined.
-fn find(caller: &mut Guest<'_>, place: i32, at: u32, len: u32) -> wasmtime::Result<i64> {
-    let name = guest::read(caller, at, len.min(MAX_NAME))?;
-    let place = match place {
-        EVERYWHERE => SymbolScope::Global,
-        BEHIND => SymbolScope::Next,
+fn find(caller: &mut Guest<'_>, scope: i32, ptr: u32, len: u32) -> wasmtime::Result<i64> {
+    let name = guest::read(caller, ptr, len.min(MAX_SYMBOL_LEN))?;
+    let scope = match scope {
+        RTLD_DEFAULT => SymbolScope::Global,
+        RTLD_NEXT => SymbolScope::Next,
         library => SymbolScope::Library(library as usize),
     };
     let found = match std::str::from_utf8(&name) {
-        Ok(name) => libraries::find(caller, place, name),
+        Ok(name) => libraries::find(caller, scope, name),
         Err(_) => Ok(None),
     };
     match found {
         Ok(pointer) => Ok(pointer.map_or(-1, i64::from)),
-        Err(why) => code::<usize>(caller, Err(why)).map(i64::from),
+        Err(reason) => return_code::<usize>(caller, Err(reason)).map(i64::from),
     }
 }
 
 /// Writes the library, address and name of the symbol at an address, for `dladdr`.
-fn describe(
+fn describe_address(
     caller: &mut Guest<'_>,
     address: u32,
-    about: u32,
+    info: u32,
     into: u32,
-    room: u32,
+    capacity: u32,
 ) -> wasmtime::Result<i32> {
-    let Ok(Some(found)) = libraries::about(caller, address) else { return Ok(-1) };
+    let Ok(Some(found)) = libraries::symbol_at(caller, address) else { return Ok(-1) };
     let library = found.library.and_then(|it| u32::try_from(it).ok()).unwrap_or(u32::MAX);
-    guest::write_u32(caller, about, library)?;
-    guest::write_u32(caller, about.wrapping_add(4), found.at)?;
-    put(caller, &found.name, into, room)
+    guest::write_u32(caller, info, library)?;
+    guest::write_u32(caller, info.wrapping_add(4), found.address)?;
+    write_truncated(caller, &found.name, into, capacity)
 }
 
 /// Copies a library out of the guest. On success, `len` bytes are charged to the memory budget, and
 /// the caller must discharge them.
-async fn read(caller: &mut Guest<'_>, at: u32, len: u32) -> LibraryResult<Vec<u8>> {
-    if len as usize > MAX_SIZE {
-        return Ok(Err(format!("the library is larger than the limit of {MAX_SIZE} bytes")));
+async fn read_library(caller: &mut Guest<'_>, ptr: u32, len: u32) -> LibraryResult<Vec<u8>> {
+    if len as usize > MAX_LIBRARY_SIZE {
+        return Ok(Err(format!(
+            "the library is larger than the limit of {MAX_LIBRARY_SIZE} bytes"
+        )));
     }
-    if !caller.data_mut().growth.charge(len.into()) {
+    if !caller.data_mut().memory_account.charge(len.into()) {
         return Ok(Err("the node's guest memory budget is exhausted".into()));
     }
-    guest::read_long(caller, at, len).await.map(Ok)
+    guest::read_large(caller, ptr, len).await.map(Ok)
 }
 
 async fn bind(
     caller: &mut Guest<'_>,
-    (library, memory, needed, count, how, into): (u32, u32, u32, u32, u32, u32),
+    (library, memory, needed, count, flags, into): (u32, u32, u32, u32, u32, u32),
 ) -> wasmtime::Result<i32> {
-    let mut found = Vec::new();
-    for at in 0..count.min(MAX_NEEDED) {
-        found.push(guest::read_u32(caller, needed.wrapping_add(4 * at))? as usize);
+    let mut dependencies = Vec::new();
+    for index in 0..count.min(MAX_DEPENDENCIES) {
+        dependencies.push(guest::read_u32(caller, needed.wrapping_add(4 * index))? as usize);
     }
-    let lazy = how & LAZY != 0;
-    let place = LibraryPlace { library: library as usize, memory, libraries: found, lazy };
-    let bound: LibraryResult<_> = libraries::bind(caller, place).await;
+    let lazy = flags & LAZY != 0;
+    let options =
+        BindOptions { library: library as usize, memory_base: memory, dependencies, lazy };
+    let bound: LibraryResult<_> = libraries::bind(caller, options).await;
     match bound? {
         Ok(entries) => {
             guest::write_u32(caller, into, entries.relocations)?;
             guest::write_u32(caller, into.wrapping_add(4), entries.constructors)?;
             Ok(0)
         }
-        Err(why) => code::<usize>(caller, Err(why)),
+        Err(reason) => return_code::<usize>(caller, Err(reason)),
     }
 }
 
 /// Writes the size and alignment of a library's data, and the total length of the names of its
 /// dependencies.
-fn tell_needs(caller: &mut Guest<'_>, library: u32, into: u32) -> wasmtime::Result<()> {
-    let Some(needs) = caller.data().libraries.needs(library as usize) else { return Ok(()) };
-    let names: usize = needs.libraries.iter().map(|name| name.len() + 1).sum();
-    let told = [needs.memory, needs.align, u32::try_from(names).unwrap_or(u32::MAX)];
-    let bytes: Vec<u8> = told.iter().flat_map(|it| it.to_le_bytes()).collect();
+fn write_requirements(caller: &mut Guest<'_>, library: u32, into: u32) -> wasmtime::Result<()> {
+    let Some(needs) = caller.data().libraries.requirements(library as usize) else { return Ok(()) };
+    let names: usize = needs.dependencies.iter().map(|name| name.len() + 1).sum();
+    let fields = [needs.memory_size, needs.memory_align, u32::try_from(names).unwrap_or(u32::MAX)];
+    let bytes: Vec<u8> = fields.iter().flat_map(|it| it.to_le_bytes()).collect();
     guest::write(caller, into, &bytes)
 }
 
 /// Returns the number, or an error code. The error message is kept for `library_said`.
-fn code<T: TryInto<i32>>(
+fn return_code<T: TryInto<i32>>(
     caller: &mut Guest<'_>,
     result: Result<T, String>,
 ) -> wasmtime::Result<i32> {
     match result {
         Ok(number) => Ok(number.try_into().unwrap_or(i32::MAX)),
-        Err(mut why) => {
-            let end = why.floor_char_boundary(MAX_TEXT);
-            why.truncate(end);
-            caller.data_mut().libraries.said = why;
+        Err(mut reason) => {
+            let end = reason.floor_char_boundary(MAX_ERROR_LEN);
+            reason.truncate(end);
+            caller.data_mut().libraries.last_error = reason;
             Ok(Errno::Inval.code())
         }
     }
 }
 
 /// Writes as much of `text` as fits, and returns its full length.
-fn put(caller: &mut Guest<'_>, text: &str, into: u32, room: u32) -> wasmtime::Result<i32> {
-    let part = text.as_bytes().get(..room as usize).unwrap_or(text.as_bytes());
+fn write_truncated(
+    caller: &mut Guest<'_>,
+    text: &str,
+    into: u32,
+    capacity: u32,
+) -> wasmtime::Result<i32> {
+    let part = text.as_bytes().get(..capacity as usize).unwrap_or(text.as_bytes());
     guest::write(caller, into, part)?;
     Ok(i32::try_from(text.len()).unwrap_or(i32::MAX))
 }

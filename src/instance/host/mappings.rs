@@ -11,15 +11,15 @@ use crate::instance::InstanceState;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
 
 /// The bytes discarded between yields to the worker's other tasks.
-const PIECE: u64 = 4 << 20;
+const DISCARD_CHUNK: u64 = 4 << 20;
 /// The maximum address space reserved for the program break, in bytes.
-const MOST_BREAK: u64 = 1 << 30;
+const MAX_BREAK_SIZE: u64 = 1 << 30;
 
 /// The address range reserved for `brk`, and the current break.
 #[derive(Debug, Clone, Copy)]
 pub struct ProgramBreak {
     start: u64,
-    now: u64,
+    current: u64,
     end: u64,
 }
 
@@ -30,12 +30,12 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         // For guests that do not export `malloc`: reports that the guest has made its first
         // allocation, which `map` would otherwise trigger.
         sync "heap_claimed"() -> () => {
-            caller.data_mut().primed = true;
+            caller.data_mut().is_heap_initialized = true;
             Ok(())
         };
         async "memory_map"(len: u32) -> i64 => map_private(&mut caller, len).await;
         async "memory_unmap"(at: u32) -> i32 => {
-            let len = caller.data().regions.private(at.into()).unwrap_or(0);
+            let len = caller.data().regions.private_len(at.into()).unwrap_or(0);
             Ok(release(&mut caller, at.into(), len).await)
         };
         async "memory_release"(at: u32, len: u32) -> i32 =>
@@ -55,87 +55,88 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 /// Maps private zero-filled memory, which uses no physical memory until it is touched. Returns its
 /// address.
 async fn map_private(caller: &mut Guest<'_>, len: u32) -> wasmtime::Result<i64> {
-    let Some(bytes) = InstanceRegions::pages(len.into()) else {
+    let Some(bytes) = InstanceRegions::round_to_pages(len.into()) else {
         return Ok(Errno::NoMem.code().into());
     };
-    if !caller.data_mut().growth.take(bytes) {
+    if !caller.data_mut().memory_account.add_private(bytes) {
         return Ok(Errno::NoMem.code().into());
     }
     let mapped = map(caller, bytes, RegionKind::Private).await?;
     if mapped.is_err() {
-        caller.data_mut().growth.give(bytes);
+        caller.data_mut().memory_account.remove_private(bytes);
     }
     Ok(mapped.map_or_else(|error| error.code().into(), i64::from))
 }
 
 /// Unmaps all or part of a private mapping, in whole 64 KiB wasm pages.
-async fn release(caller: &mut Guest<'_>, at: u64, len: u64) -> i32 {
-    if len == 0 || !discard(caller, at, len).await {
+async fn release(caller: &mut Guest<'_>, address: u64, len: u64) -> i32 {
+    if len == 0 || !discard(caller, address, len).await {
         return Errno::Inval.code();
     }
     let state = caller.data_mut();
-    if !state.regions.release_part(at..at + len) {
+    if !state.regions.release_part(address..address + len) {
         return Errno::Inval.code();
     }
-    state.growth.give(len);
+    state.memory_account.remove_private(len);
     0
 }
 
 /// Zeroes mapped 4 KiB pages and frees their physical memory. Returns `false` if they are not
 /// mapped.
-async fn discard(caller: &mut Guest<'_>, at: u64, len: u64) -> bool {
+async fn discard(caller: &mut Guest<'_>, address: u64, len: u64) -> bool {
     let mut done = 0;
     while done < len {
         if done > 0 {
             yield_now().await;
         }
-        let piece = PIECE.min(len - done);
-        if !caller.data().regions.discard(at + done..at + done + piece) {
+        let chunk = DISCARD_CHUNK.min(len - done);
+        if !caller.data().regions.discard(address + done..address + done + chunk) {
             return false;
         }
-        done += piece;
+        done += chunk;
     }
     true
 }
 
 /// Moves the program break and returns its new address. Passing 0 only queries it.
 async fn move_break(caller: &mut Guest<'_>, to: u64) -> wasmtime::Result<Result<u64, Errno>> {
-    let known = match caller.data().program_break {
-        Some(known) => known,
+    let current = match caller.data().program_break {
+        Some(current) => current,
         None => {
-            let room = caller.data().limits.memory.clamp(1, MOST_BREAK);
-            let start = match map(caller, room, RegionKind::Break).await? {
+            let size = caller.data().limits.memory.clamp(1, MAX_BREAK_SIZE);
+            let start = match map(caller, size, RegionKind::Break).await? {
                 Ok(start) => u64::from(start),
                 Err(error) => return Ok(Err(error)),
             };
-            ProgramBreak { start, now: start, end: start + room }
+            ProgramBreak { start, current: start, end: start + size }
         }
     };
     // Keep the reserved range even if this request fails.
-    caller.data_mut().program_break = Some(known);
-    let to = if to == 0 { known.now } else { to };
-    if !(known.start..=known.end).contains(&to) {
+    caller.data_mut().program_break = Some(current);
+    let to = if to == 0 { current.current } else { to };
+    if !(current.start..=current.end).contains(&to) {
         return Ok(Err(Errno::NoMem));
     }
-    if to > known.now && !caller.data_mut().growth.take(to - known.now) {
+    if to > current.current && !caller.data_mut().memory_account.add_private(to - current.current) {
         return Ok(Err(Errno::NoMem));
     }
-    if to < known.now {
+    if to < current.current {
         // Memory above the new break must read as zeros when it is reused. Whole pages are
         // discarded, and the rest of the break's own page is cleared.
-        let page = to.next_multiple_of(SMALL_PAGE);
-        let end = known.now.next_multiple_of(SMALL_PAGE);
+        let page = to.next_multiple_of(HOST_PAGE);
+        let end = current.current.next_multiple_of(HOST_PAGE);
         if page < end {
             discard(caller, page, end - page).await;
         }
-        caller.data_mut().growth.give(known.now - to);
-        let left = u32::try_from(page.min(known.now) - to).expect("the tail is less than a page");
+        caller.data_mut().memory_account.remove_private(current.current - to);
+        let tail =
+            u32::try_from(page.min(current.current) - to).expect("the tail is less than a page");
         let address = u32::try_from(to).expect("the break is a guest address");
-        super::guest::clear(caller, address, left).await?;
+        super::guest::fill_zeros(caller, address, tail).await?;
     }
-    caller.data_mut().program_break = Some(ProgramBreak { now: to, ..known });
+    caller.data_mut().program_break = Some(ProgramBreak { current: to, ..current });
     Ok(Ok(to))
 }
 
 /// The host's page size, in bytes.
-const SMALL_PAGE: u64 = 4096;
+const HOST_PAGE: u64 = 4096;

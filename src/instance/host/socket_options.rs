@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::net::sockopt;
 
-use crate::instance::network::errors::number;
+use crate::instance::network::errors::wasi_errno;
 use crate::instance::network::rules::NetworkProtocol;
 use crate::instance::network::socket::GuestSocket;
 
@@ -15,7 +15,7 @@ const ERROR: u32 = 1;
 /// 6 for TCP, 17 for UDP.
 const PROTOCOL: u32 = 2;
 /// 4 or 6.
-const VERSION: u32 = 3;
+const IP_VERSION: u32 = 3;
 /// Whether operations fail instead of blocking.
 const NONBLOCKING: u32 = 4;
 /// Timeouts in microseconds; 0 means none.
@@ -29,10 +29,10 @@ const RECEIVE_BUFFER: u32 = 10;
 const SEND_BUFFER: u32 = 11;
 /// `SO_LINGER` with a zero timeout: closing discards unsent data. Other timeouts are not supported,
 /// because `close` would block a thread.
-const DROP_AT_CLOSE: u32 = 12;
+const RESET_ON_CLOSE: u32 = 12;
 const ONLY_V6: u32 = 13;
 /// `IP_TTL` or `IPV6_UNICAST_HOPS`.
-const HOPS: u32 = 14;
+const HOP_LIMIT: u32 = 14;
 /// TCP keepalive: the idle time and the probe interval in seconds, and the number of probes.
 const KEEP_IDLE: u32 = 15;
 const KEEP_INTERVAL: u32 = 16;
@@ -45,18 +45,18 @@ const MAX_BUFFER: i64 = 4 << 20;
 pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
     let fd = socket.fd();
     let settings = socket.settings();
-    let micros = |time: Option<Duration>| {
-        i64::try_from(time.unwrap_or_default().as_micros()).unwrap_or(i64::MAX)
+    let micros = |duration: Option<Duration>| {
+        i64::try_from(duration.unwrap_or_default().as_micros()).unwrap_or(i64::MAX)
     };
-    let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+    let seconds = |duration: Duration| i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
     let bytes = |size: usize| i64::try_from(size).unwrap_or(i64::MAX);
     Ok(match option {
-        ERROR => sockopt::socket_error(fd)?.err().map_or(0, |error| number(error).into()),
+        ERROR => sockopt::socket_error(fd)?.err().map_or(0, |error| wasi_errno(error).into()),
         PROTOCOL => match socket.protocol {
             NetworkProtocol::Tcp => 6,
             NetworkProtocol::Udp => 17,
         },
-        VERSION => {
+        IP_VERSION => {
             if socket.is_v6 {
                 6
             } else {
@@ -71,10 +71,10 @@ pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
         NO_DELAY => sockopt::tcp_nodelay(fd)?.into(),
         RECEIVE_BUFFER => bytes(sockopt::socket_recv_buffer_size(fd)?),
         SEND_BUFFER => bytes(sockopt::socket_send_buffer_size(fd)?),
-        DROP_AT_CLOSE => sockopt::socket_linger(fd)?.is_some().into(),
+        RESET_ON_CLOSE => sockopt::socket_linger(fd)?.is_some().into(),
         ONLY_V6 => sockopt::ipv6_v6only(fd)?.into(),
-        HOPS if socket.is_v6 => sockopt::ipv6_unicast_hops(fd)?.into(),
-        HOPS => sockopt::ip_ttl(fd)?.into(),
+        HOP_LIMIT if socket.is_v6 => sockopt::ipv6_unicast_hops(fd)?.into(),
+        HOP_LIMIT => sockopt::ip_ttl(fd)?.into(),
         KEEP_IDLE => seconds(sockopt::tcp_keepidle(fd)?),
         KEEP_INTERVAL => seconds(sockopt::tcp_keepintvl(fd)?),
         KEEP_COUNT => sockopt::tcp_keepcnt(fd)?.into(),
@@ -86,15 +86,15 @@ pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
 pub fn set(socket: &GuestSocket, option: u32, value: i64) -> Result<(), Errno> {
     let fd = socket.fd();
     let is_on = value != 0;
-    let natural = u64::try_from(value).map_err(|_| Errno::INVAL)?;
-    let small = || u32::try_from(value).map_err(|_| Errno::INVAL);
-    let time = || (value > 0).then(|| Duration::from_micros(natural));
+    let unsigned = u64::try_from(value).map_err(|_| Errno::INVAL)?;
+    let as_u32 = || u32::try_from(value).map_err(|_| Errno::INVAL);
+    let duration = || (value > 0).then(|| Duration::from_micros(unsigned));
     // Larger values are clamped, as the kernel does.
     let buffer = usize::try_from(value.min(MAX_BUFFER)).map_err(|_| Errno::INVAL)?;
     match option {
-        NONBLOCKING => socket.set(|settings| settings.nonblocking = is_on),
-        RECEIVE_TIMEOUT => socket.set(|settings| settings.receive_timeout = time()),
-        SEND_TIMEOUT => socket.set(|settings| settings.send_timeout = time()),
+        NONBLOCKING => socket.update_settings(|settings| settings.nonblocking = is_on),
+        RECEIVE_TIMEOUT => socket.update_settings(|settings| settings.receive_timeout = duration()),
+        SEND_TIMEOUT => socket.update_settings(|settings| settings.send_timeout = duration()),
         // Ignored for UDP, where it would let a guest receive other sockets' datagrams.
         REUSE_ADDRESS if socket.protocol == NetworkProtocol::Udp => {}
         REUSE_ADDRESS => sockopt::set_socket_reuseaddr(fd, is_on)?,
@@ -102,16 +102,16 @@ pub fn set(socket: &GuestSocket, option: u32, value: i64) -> Result<(), Errno> {
         NO_DELAY => sockopt::set_tcp_nodelay(fd, is_on)?,
         RECEIVE_BUFFER => sockopt::set_socket_recv_buffer_size(fd, buffer)?,
         SEND_BUFFER => sockopt::set_socket_send_buffer_size(fd, buffer)?,
-        DROP_AT_CLOSE => sockopt::set_socket_linger(fd, is_on.then_some(Duration::ZERO))?,
+        RESET_ON_CLOSE => sockopt::set_socket_linger(fd, is_on.then_some(Duration::ZERO))?,
         ONLY_V6 => sockopt::set_ipv6_v6only(fd, is_on)?,
-        HOPS if socket.is_v6 => {
+        HOP_LIMIT if socket.is_v6 => {
             let hops = u8::try_from(value).map_err(|_| Errno::INVAL)?;
             sockopt::set_ipv6_unicast_hops(fd, Some(hops))?;
         }
-        HOPS => sockopt::set_ip_ttl(fd, small()?)?,
-        KEEP_IDLE => sockopt::set_tcp_keepidle(fd, Duration::from_secs(natural))?,
-        KEEP_INTERVAL => sockopt::set_tcp_keepintvl(fd, Duration::from_secs(natural))?,
-        KEEP_COUNT => sockopt::set_tcp_keepcnt(fd, small()?)?,
+        HOP_LIMIT => sockopt::set_ip_ttl(fd, as_u32()?)?,
+        KEEP_IDLE => sockopt::set_tcp_keepidle(fd, Duration::from_secs(unsigned))?,
+        KEEP_INTERVAL => sockopt::set_tcp_keepintvl(fd, Duration::from_secs(unsigned))?,
+        KEEP_COUNT => sockopt::set_tcp_keepcnt(fd, as_u32()?)?,
         BROADCAST if is_on => return Err(Errno::ACCESS),
         BROADCAST => {}
         _ => return Err(Errno::NOPROTOOPT),

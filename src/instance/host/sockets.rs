@@ -7,25 +7,25 @@ use rustix::io::Errno;
 use rustix::net::Shutdown;
 use wasmtime::{Caller, Linker};
 
-use super::wasi::descriptors::{OpenDescriptor, OpenFile};
-use super::wasi::streams::MAX_BUFFERS;
-use super::wasi::{WasiFailure, WasiResult, answer};
+use super::wasi::descriptors::{OpenFile, OpenFileKind};
+use super::wasi::streams::IOV_MAX;
+use super::wasi::{WasiFailure, WasiResult, return_errno};
 use super::{guest, imports, socket_options, waits, wasi};
-use crate::instance::network::errors::number;
-use crate::instance::network::guest::{NameLookup, NetworkRefusal};
+use crate::instance::network::errors::wasi_errno;
+use crate::instance::network::guest::{NameLookup, NetworkDenial};
 use crate::instance::network::resolve;
-use crate::instance::network::rules::{NetworkProtocol, plain_name};
+use crate::instance::network::rules::{NetworkProtocol, normalize_name};
 use crate::instance::network::socket::GuestSocket;
 use crate::instance::{CallResources, InstanceState};
 
 /// The size of a socket address in guest memory: the IP address (16 bytes), the scope id (4), the
 /// port (2), the IP version (4, 6, or 0 for none), and a flag for a truncated datagram.
-const ADDRESS: usize = 24;
+const ADDRESS_SIZE: usize = 24;
 /// The maximum number of bytes copied in one send or receive system call.
 const MAX_COPY: usize = 256 << 10;
-const MAX_NAME: u32 = 255;
+const MAX_HOST_NAME: u32 = 255;
 /// Functions may not bind to the well-known ports below this one.
-const FIRST_PORT: u16 = 1024;
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The `MSG_*` flags of the guest's libc.
 const PEEK: u32 = 1;
 const WAIT_ALL: u32 = 2;
@@ -39,43 +39,43 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         sync "socket"(version: u32, protocol: u32) -> i32 => Ok(open(caller, version, protocol));
         sync "socket_bind"(fd: u32, at: u32) -> i32 => bind(caller, fd, at);
         sync "socket_address"(fd: u32, peer: u32, into: u32) -> i32 =>
-            address(caller, fd, peer, into);
+            write_address(caller, fd, peer, into);
         sync "socket_shutdown"(fd: u32, how: u32) -> i32 =>
-            Ok(code(find(&mut caller, fd).and_then(|socket| shutdown(&socket, how))));
+            Ok(status_code(socket_of(&mut caller, fd).and_then(|socket| shutdown(&socket, how))));
         sync "socket_get"(fd: u32, option: u32) -> i64 => {
-            let value = find(&mut caller, fd).and_then(|it| socket_options::get(&it, option));
-            Ok(value.unwrap_or_else(|error| -i64::from(number(error))))
+            let value = socket_of(&mut caller, fd).and_then(|it| socket_options::get(&it, option));
+            Ok(value.unwrap_or_else(|error| -i64::from(wasi_errno(error))))
         };
         sync "socket_set"(fd: u32, option: u32, value: i64) -> i32 =>
-            Ok(code(find(&mut caller, fd).and_then(|it| socket_options::set(&it, option, value))));
+            Ok(status_code(socket_of(&mut caller, fd).and_then(|it| socket_options::set(&it, option, value))));
         async "socket_connect"(fd: u32, at: u32) -> i32 => connect(&mut caller, fd, at).await;
         async "socket_send"(fd: u32, table: u32, n: u32, flags: u32, to: u32) -> i32 => {
-            let socket = match find(&mut caller, fd) {
+            let socket = match socket_of(&mut caller, fd) {
                 Ok(socket) => socket,
-                Err(error) => return Ok(-number(error)),
+                Err(error) => return Ok(-wasi_errno(error)),
             };
             let to = if to == 0 { None } else { read_address(&mut caller, to)? };
-            Ok(count(send(&mut caller, &socket, (table, n), flags, to).await?))
+            Ok(count_or_error(send(&mut caller, &socket, (table, n), flags, to).await?))
         };
         async "socket_receive"(fd: u32, table: u32, n: u32, flags: u32, from: u32) -> i32 => {
-            let socket = match find(&mut caller, fd) {
+            let socket = match socket_of(&mut caller, fd) {
                 Ok(socket) => socket,
-                Err(error) => return Ok(-number(error)),
+                Err(error) => return Ok(-wasi_errno(error)),
             };
-            Ok(count(receive(&mut caller, &socket, (table, n), flags, from).await?))
+            Ok(count_or_error(receive(&mut caller, &socket, (table, n), flags, from).await?))
         };
         async "socket_resolve"(name: u32, len: u32, into: u32, capacity: u32) -> i32 => {
-            let name = guest::read(&mut caller, name, len.min(MAX_NAME))?;
-            let name = plain_name(&String::from_utf8_lossy(&name));
+            let name = guest::read(&mut caller, name, len.min(MAX_HOST_NAME))?;
+            let name = normalize_name(&String::from_utf8_lossy(&name));
             let found = match look_up(&mut caller, &name).await {
                 Ok(found) => found,
-                Err(error) => return Ok(-number(error)),
+                Err(error) => return Ok(-wasi_errno(error)),
             };
             let found = found.iter().take(capacity as usize);
             let found: Vec<u8> =
-                found.flat_map(|ip| to_guest(Some(SocketAddr::new(*ip, 0)), false)).collect();
+                found.flat_map(|ip| encode_address(Some(SocketAddr::new(*ip, 0)), false)).collect();
             guest::write(&mut caller, into, &found)?;
-            Ok(i32::try_from(found.len() / ADDRESS).unwrap_or(i32::MAX))
+            Ok(i32::try_from(found.len() / ADDRESS_SIZE).unwrap_or(i32::MAX))
         };
     });
     // WASI uses the same message flags.
@@ -84,22 +84,22 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             fd: u32, table: u32, n: u32, flags: u32, count_ptr: u32, flags_ptr: u32,
         ) -> i32 => {
             let received = async {
-                let socket = find(&mut caller, fd).map_err(failed)?;
+                let socket = socket_of(&mut caller, fd).map_err(wasi_failure)?;
                 let received = receive(&mut caller, &socket, (table, n), flags, 0).await?;
-                guest::write_u32(&mut caller, count_ptr, received.map_err(failed)?)?;
+                guest::write_u32(&mut caller, count_ptr, received.map_err(wasi_failure)?)?;
                 Ok(guest::write(&mut caller, flags_ptr, &[0; 2])?)
             };
-            answer(received.await)
+            return_errno(received.await)
         };
         async "sock_send"(fd: u32, table: u32, n: u32, _flags: u32, count_ptr: u32) -> i32 => {
             let sent = async {
-                let socket = find(&mut caller, fd).map_err(failed)?;
+                let socket = socket_of(&mut caller, fd).map_err(wasi_failure)?;
                 write(&mut caller, &socket, (table, n), count_ptr).await
             };
-            answer(sent.await)
+            return_errno(sent.await)
         };
         sync "sock_shutdown"(fd: u32, how: u32) -> i32 =>
-            Ok(-code(find(&mut caller, fd).and_then(|socket| shutdown(&socket, how))));
+            Ok(-status_code(socket_of(&mut caller, fd).and_then(|socket| shutdown(&socket, how))));
     });
     Ok(())
 }
@@ -109,10 +109,10 @@ pub async fn read(
     caller: &mut SocketCaller<'_>,
     socket: &GuestSocket,
     buffers: (u32, u32),
-    told: u32,
+    count_ptr: u32,
 ) -> WasiResult<()> {
     let received = receive(caller, socket, buffers, 0, 0).await?;
-    Ok(guest::write_u32(caller, told, received.map_err(failed)?)?)
+    Ok(guest::write_u32(caller, count_ptr, received.map_err(wasi_failure)?)?)
 }
 
 /// Implements `fd_write` for a socket.
@@ -120,27 +120,27 @@ pub async fn write(
     caller: &mut SocketCaller<'_>,
     socket: &GuestSocket,
     buffers: (u32, u32),
-    told: u32,
+    count_ptr: u32,
 ) -> WasiResult<()> {
     let sent = send(caller, socket, buffers, 0, None).await?;
-    Ok(guest::write_u32(caller, told, sent.map_err(failed)?)?)
+    Ok(guest::write_u32(caller, count_ptr, sent.map_err(wasi_failure)?)?)
 }
 
-fn failed(error: Errno) -> WasiFailure {
-    number(error).into()
+fn wasi_failure(error: Errno) -> WasiFailure {
+    wasi_errno(error).into()
 }
 
-fn find(caller: &mut SocketCaller<'_>, fd: u32) -> Result<Arc<GuestSocket>, Errno> {
-    let open = wasi::of(caller).table.get(fd).map_err(|_| Errno::BADF)?;
+fn socket_of(caller: &mut SocketCaller<'_>, fd: u32) -> Result<Arc<GuestSocket>, Errno> {
+    let open = wasi::wasi_state(caller).table.get(fd).map_err(|_| Errno::BADF)?;
     open.socket().cloned().ok_or(Errno::NOTSOCK)
 }
 
 /// Reads an `iovec` array as pairs of address and length.
-fn buffers(
+fn read_iovecs(
     caller: &mut SocketCaller<'_>,
     (table, count): (u32, u32),
 ) -> wasmtime::Result<Result<Vec<(u32, u32)>, Errno>> {
-    if count > MAX_BUFFERS {
+    if count > IOV_MAX {
         return Ok(Err(Errno::INVAL));
     }
     let table = guest::read(caller, table, count * 8)?;
@@ -148,64 +148,68 @@ fn buffers(
     Ok(Ok(table.chunks_exact(8).map(|buffer| (number(buffer), number(&buffer[4..]))).collect()))
 }
 
-fn code(done: Result<(), Errno>) -> i32 {
-    done.map_or_else(|error| -number(error), |()| 0)
+fn status_code(result: Result<(), Errno>) -> i32 {
+    result.map_or_else(|error| -wasi_errno(error), |()| 0)
 }
 
-fn count(done: Result<u32, Errno>) -> i32 {
-    done.map_or_else(|error| -number(error), |count| i32::try_from(count).unwrap_or(i32::MAX))
+fn count_or_error(result: Result<u32, Errno>) -> i32 {
+    result.map_or_else(|error| -wasi_errno(error), |count| i32::try_from(count).unwrap_or(i32::MAX))
 }
 
 /// Loads the network policy on first use.
-fn begin(caller: &mut SocketCaller<'_>) {
-    if !caller.data().network.is_used() {
-        let policy = caller.data().host.network();
-        caller.data_mut().network.begin(policy);
+fn init_network(caller: &mut SocketCaller<'_>) {
+    if !caller.data().network.is_initialized() {
+        let policy = caller.data().host.network_policy();
+        caller.data_mut().network.initialize(policy);
     }
 }
 
 /// Writes a denial's explanation to the call's log, and returns the error for the guest.
-fn refused(caller: &mut SocketCaller<'_>, refusal: NetworkRefusal) -> Errno {
-    if let Some(line) = refusal.line {
-        caller.data_mut().note(&line);
+fn log_denial(caller: &mut SocketCaller<'_>, denial: NetworkDenial) -> Errno {
+    if let Some(line) = denial.log_line {
+        caller.data_mut().log_host_message(&line);
     }
-    refusal.error
+    denial.error
 }
 
 fn open(mut caller: SocketCaller<'_>, version: u32, protocol: u32) -> i32 {
     let protocol = match protocol {
         6 => NetworkProtocol::Tcp,
         17 => NetworkProtocol::Udp,
-        _ => return -number(Errno::PROTONOSUPPORT),
+        _ => return -wasi_errno(Errno::PROTONOSUPPORT),
     };
     if version != 4 && version != 6 {
-        return -number(Errno::AFNOSUPPORT);
+        return -wasi_errno(Errno::AFNOSUPPORT);
     }
-    begin(&mut caller);
+    init_network(&mut caller);
     let CallResources { network, wasi, .. } = &mut **caller.data_mut();
     let opened = network.open(protocol, version == 6).and_then(|socket| {
-        let open = OpenFile::new(OpenDescriptor::Socket(Arc::new(socket)), 0, 0);
+        let open = OpenFile::new(OpenFileKind::Socket(Arc::new(socket)), 0, 0);
         wasi.table.add(open, 0).map_err(|_| Errno::MFILE)
     });
-    count(opened)
+    count_or_error(opened)
 }
 
-fn bind(mut caller: SocketCaller<'_>, fd: u32, at: u32) -> SocketCode {
-    let address = read_address(&mut caller, at)?;
-    let bound = find(&mut caller, fd).and_then(|socket| match address {
+fn bind(mut caller: SocketCaller<'_>, fd: u32, ptr: u32) -> SocketCode {
+    let address = read_address(&mut caller, ptr)?;
+    let bound = socket_of(&mut caller, fd).and_then(|socket| match address {
         None => Err(Errno::AFNOSUPPORT),
-        Some(address) if (1..FIRST_PORT).contains(&address.port()) => Err(Errno::ACCESS),
+        Some(address) if (1..FIRST_UNPRIVILEGED_PORT).contains(&address.port()) => {
+            Err(Errno::ACCESS)
+        }
         Some(address) => socket.bind(address),
     });
-    Ok(code(bound))
+    Ok(status_code(bound))
 }
 
-fn address(mut caller: SocketCaller<'_>, fd: u32, peer: u32, into: u32) -> SocketCode {
-    let found = find(&mut caller, fd)
+fn write_address(mut caller: SocketCaller<'_>, fd: u32, peer: u32, into: u32) -> SocketCode {
+    let found = socket_of(&mut caller, fd)
         .and_then(|socket| if peer == 0 { socket.address() } else { socket.peer() });
     match found {
-        Err(error) => Ok(-number(error)),
-        Ok(address) => guest::write(&mut caller, into, &to_guest(Some(address), false)).map(|()| 0),
+        Err(error) => Ok(-wasi_errno(error)),
+        Ok(address) => {
+            guest::write(&mut caller, into, &encode_address(Some(address), false)).map(|()| 0)
+        }
     }
 }
 
@@ -218,36 +222,36 @@ fn shutdown(socket: &GuestSocket, how: u32) -> Result<(), Errno> {
     })
 }
 
-async fn connect(caller: &mut SocketCaller<'_>, fd: u32, at: u32) -> SocketCode {
-    let socket = match find(caller, fd) {
+async fn connect(caller: &mut SocketCaller<'_>, fd: u32, ptr: u32) -> SocketCode {
+    let socket = match socket_of(caller, fd) {
         Ok(socket) => socket,
-        Err(error) => return Ok(-number(error)),
+        Err(error) => return Ok(-wasi_errno(error)),
     };
-    let address = match read_address(caller, at)? {
+    let address = match read_address(caller, ptr)? {
         None => None,
         Some(address) => match caller.data_mut().network.check(address, socket.protocol) {
             Ok(address) => Some(address),
-            Err(refusal) => return Ok(-number(refused(caller, refusal))),
+            Err(denial) => return Ok(-wasi_errno(log_denial(caller, denial))),
         },
     };
     let connected = match (socket.connect(address), address) {
         (Err(Errno::INPROGRESS), Some(address)) if !socket.settings().nonblocking => {
-            waits::away(caller, socket.wait_connected(address)).await
+            waits::block(caller, socket.wait_connected(address)).await
         }
-        (done, _) => done,
+        (result, _) => result,
     };
-    Ok(code(connected))
+    Ok(status_code(connected))
 }
 
 /// Sends the contents of an `iovec` array. A blocking TCP socket sends all of it.
 async fn send(
     caller: &mut SocketCaller<'_>,
     socket: &GuestSocket,
-    table: (u32, u32),
+    iovecs: (u32, u32),
     flags: u32,
     to: Option<SocketAddr>,
 ) -> wasmtime::Result<Result<u32, Errno>> {
-    let buffers = match buffers(caller, table)? {
+    let buffers = match read_iovecs(caller, iovecs)? {
         Ok(buffers) => buffers,
         Err(error) => return Ok(Err(error)),
     };
@@ -255,31 +259,31 @@ async fn send(
         None => None,
         Some(to) => match caller.data_mut().network.check(to, socket.protocol) {
             Ok(to) => Some(to),
-            Err(refusal) => return Ok(Err(refused(caller, refusal))),
+            Err(denial) => return Ok(Err(log_denial(caller, denial))),
         },
     };
     let blocking = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
     if socket.protocol == NetworkProtocol::Udp {
         let mut datagram = Vec::new();
-        for (at, len) in buffers {
+        for (ptr, len) in buffers {
             if datagram.len() + len as usize > MAX_COPY {
                 return Ok(Err(Errno::MSGSIZE));
             }
-            datagram.extend(guest::read(caller, at, len)?);
+            datagram.extend(guest::read(caller, ptr, len)?);
         }
         return Ok(send_some(caller, socket, &datagram, to, blocking).await);
     }
     let mut sent = 0u32;
-    for (mut at, mut len) in buffers {
+    for (mut ptr, mut len) in buffers {
         while len > 0 {
-            let piece = guest::read(caller, at, len.min(MAX_COPY as u32))?;
-            match send_some(caller, socket, &piece, None, blocking).await {
+            let chunk = guest::read(caller, ptr, len.min(MAX_COPY as u32))?;
+            match send_some(caller, socket, &chunk, None, blocking).await {
                 Err(error) if sent == 0 => return Ok(Err(error)),
                 Err(_) => return Ok(Ok(sent)),
                 // The address wraps only after a buffer that ends at the top of a 4 GiB memory.
-                Ok(more) => {
-                    (at, len, sent) =
-                        (at.wrapping_add(more), len - more, sent.saturating_add(more));
+                Ok(written) => {
+                    (ptr, len, sent) =
+                        (ptr.wrapping_add(written), len - written, sent.saturating_add(written));
                 }
             }
         }
@@ -295,8 +299,8 @@ async fn send_some(
     blocking: bool,
 ) -> Result<u32, Errno> {
     let sent = match socket.send(bytes, to) {
-        Err(Errno::AGAIN) if blocking => waits::away(caller, socket.wait_send(bytes, to)).await,
-        done => done,
+        Err(Errno::AGAIN) if blocking => waits::block(caller, socket.wait_send(bytes, to)).await,
+        result => result,
     };
     sent.map(|sent| u32::try_from(sent).unwrap_or(u32::MAX))
 }
@@ -305,34 +309,34 @@ async fn send_some(
 async fn receive(
     caller: &mut SocketCaller<'_>,
     socket: &GuestSocket,
-    table: (u32, u32),
+    iovecs: (u32, u32),
     flags: u32,
     from: u32,
 ) -> wasmtime::Result<Result<u32, Errno>> {
-    let buffers = match buffers(caller, table)? {
+    let buffers = match read_iovecs(caller, iovecs)? {
         Ok(buffers) => buffers,
         Err(error) => return Ok(Err(error)),
     };
-    let room = buffers.iter().fold(0usize, |sum, (_, len)| sum + *len as usize);
+    let capacity = buffers.iter().fold(0usize, |sum, (_, len)| sum + *len as usize);
     let blocking = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
-    let peeks = flags & PEEK != 0;
+    let peek = flags & PEEK != 0;
     let is_stream = socket.protocol == NetworkProtocol::Tcp;
-    if is_stream && room == 0 {
+    if is_stream && capacity == 0 {
         return Ok(Ok(0));
     }
-    let all = is_stream && blocking && !peeks && flags & WAIT_ALL != 0;
+    let wait_all = is_stream && blocking && !peek && flags & WAIT_ALL != 0;
     let mut total = 0;
     loop {
-        let most = (room - total).min(MAX_COPY);
-        let mut received = socket.receive(most, peeks);
-        if blocking && matches!(received, Err(Errno::AGAIN)) && socket.comes_at_once() {
-            received = socket.receive(most, peeks);
+        let max_len = (capacity - total).min(MAX_COPY);
+        let mut received = socket.receive(max_len, peek);
+        if blocking && matches!(received, Err(Errno::AGAIN)) && socket.busy_poll_readable() {
+            received = socket.receive(max_len, peek);
         }
         let received = match received {
             Err(Errno::AGAIN) if blocking => {
-                waits::away(caller, socket.wait_receive(most, peeks)).await
+                waits::block(caller, socket.wait_receive(max_len, peek)).await
             }
-            done => done,
+            result => result,
         };
         let received = match received {
             Err(_) if total > 0 => break,
@@ -340,9 +344,9 @@ async fn receive(
             Ok(received) => received,
         };
         if let Some(sender) = received.from
-            && !caller.data_mut().network.hears(sender)
+            && !caller.data_mut().network.may_receive_from(sender)
         {
-            if peeks {
+            if peek {
                 // Consume the rejected datagram, which would otherwise stay at the head of the
                 // queue.
                 drop(socket.receive(0, false));
@@ -352,9 +356,9 @@ async fn receive(
         scatter(caller, &buffers, total, &received.bytes)?;
         total += received.bytes.len();
         if from != 0 {
-            guest::write(caller, from, &to_guest(received.from, received.is_cut))?;
+            guest::write(caller, from, &encode_address(received.from, received.is_truncated))?;
         }
-        if !all || received.bytes.is_empty() || total == room {
+        if !wait_all || received.bytes.is_empty() || total == capacity {
             break;
         }
     }
@@ -365,16 +369,16 @@ async fn receive(
 fn scatter(
     caller: &mut SocketCaller<'_>,
     buffers: &[(u32, u32)],
-    mut before: usize,
+    mut offset: usize,
     mut bytes: &[u8],
 ) -> wasmtime::Result<()> {
-    for (at, len) in buffers {
-        let skipped = before.min(*len as usize);
-        before -= skipped;
+    for (ptr, len) in buffers {
+        let skipped = offset.min(*len as usize);
+        offset -= skipped;
         let (part, rest) = bytes.split_at(bytes.len().min(*len as usize - skipped));
         if !part.is_empty() {
             // `skipped` is less than `len`, so it fits in 32 bits. An out-of-bounds write traps.
-            guest::write(caller, at.saturating_add(skipped as u32), part)?;
+            guest::write(caller, ptr.saturating_add(skipped as u32), part)?;
         }
         bytes = rest;
     }
@@ -382,27 +386,27 @@ fn scatter(
 }
 
 async fn look_up(caller: &mut SocketCaller<'_>, name: &str) -> Result<Vec<IpAddr>, Errno> {
-    begin(caller);
-    let found = match caller.data_mut().network.look_up(name) {
-        Err(refusal) => return Err(refused(caller, refusal)),
-        Ok(NameLookup::Known(addresses)) => return Ok(addresses),
-        Ok(NameLookup::Ask(permit)) => {
+    init_network(caller);
+    let found = match caller.data_mut().network.begin_lookup(name) {
+        Err(denial) => return Err(log_denial(caller, denial)),
+        Ok(NameLookup::Resolved(addresses)) => return Ok(addresses),
+        Ok(NameLookup::Query(permit)) => {
             let runtime = caller.data().control_runtime.clone();
-            waits::away(caller, resolve::look_up(name.to_owned(), permit, runtime)).await?
+            waits::block(caller, resolve::look_up(name.to_owned(), permit, runtime)).await?
         }
     };
-    caller.data_mut().network.learn(name, &found);
+    caller.data_mut().network.record_lookup(name, &found);
     Ok(found)
 }
 
 /// Reads a socket address from the guest. Returns `None` for `AF_UNSPEC`.
-fn read_address(caller: &mut SocketCaller<'_>, at: u32) -> wasmtime::Result<Option<SocketAddr>> {
-    let mut bytes = [0; ADDRESS];
-    guest::read_into(caller, at, &mut bytes)?;
-    Ok(from_guest(&bytes))
+fn read_address(caller: &mut SocketCaller<'_>, ptr: u32) -> wasmtime::Result<Option<SocketAddr>> {
+    let mut bytes = [0; ADDRESS_SIZE];
+    guest::read_into(caller, ptr, &mut bytes)?;
+    Ok(decode_address(&bytes))
 }
 
-fn from_guest(bytes: &[u8; ADDRESS]) -> Option<SocketAddr> {
+fn decode_address(bytes: &[u8; ADDRESS_SIZE]) -> Option<SocketAddr> {
     let [a, b, c, d, ..] = *bytes;
     let port = u16::from_le_bytes([bytes[20], bytes[21]]);
     match bytes[22] {
@@ -416,9 +420,9 @@ fn from_guest(bytes: &[u8; ADDRESS]) -> Option<SocketAddr> {
     }
 }
 
-fn to_guest(address: Option<SocketAddr>, is_cut: bool) -> [u8; ADDRESS] {
-    let mut bytes = [0; ADDRESS];
-    bytes[23] = u8::from(is_cut);
+fn encode_address(address: Option<SocketAddr>, is_truncated: bool) -> [u8; ADDRESS_SIZE] {
+    let mut bytes = [0; ADDRESS_SIZE];
+    bytes[23] = u8::from(is_truncated);
     let Some(address) = address else { return bytes };
     match address {
         SocketAddr::V4(address) => {
@@ -440,11 +444,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_they_are_written() {
+    fn addresses_round_trip() {
         for text in ["192.0.2.1:443", "[2001:db8::1]:53", "[fe80::1%7]:1"] {
             let address: SocketAddr = text.parse().unwrap();
-            assert_eq!(from_guest(&to_guest(Some(address), true)), Some(address));
+            assert_eq!(decode_address(&encode_address(Some(address), true)), Some(address));
         }
-        assert_eq!(from_guest(&to_guest(None, false)), None);
+        assert_eq!(decode_address(&encode_address(None, false)), None);
     }
 }

@@ -9,14 +9,14 @@ use wasmtime::{Caller, Linker};
 
 use super::state_key::GuestKey;
 use super::state_windows::{get, get_all, release};
-use super::waits::AwayGuard;
+use super::waits::BlockedGuard;
 use super::{calls, guest, imports};
 use crate::coop::yield_now;
 use crate::errno::Errno;
 use crate::instance::InstanceState;
 use crate::state::access::{
-    FetchRequest, LockMode, LockReach, MissingValue, PushContent, StateHost, UpcomingWrite,
-    ValueCopy, ValuePart,
+    CachedValueHandle, LockMode, MissingValue, PullScope, PushContent, StateHost, StateLockScope,
+    ValuePart, ValueWriteScope,
 };
 
 /// Flag of `state_get`: fetch changes even if the value is already cached.
@@ -27,7 +27,7 @@ pub const CREATE: u32 = 2;
 const WRITE: u32 = 1;
 const CLUSTER: u32 = 2;
 /// The bytes copied between yields to the worker's other tasks.
-const PIECE: u32 = 256 << 10;
+const COPY_CHUNK: u32 = 256 << 10;
 /// The maximum size of an appended element, in bytes.
 const MAX_ELEMENT: u32 = 1 << 20;
 
@@ -37,40 +37,40 @@ type StateCode = wasmtime::Result<i32>;
 pub type ImportOutcome<T> = wasmtime::Result<Result<T, Errno>>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
-    add_transfers(linker)?;
+    add_push_and_pull(linker)?;
     imports!(linker, "faasm", |caller| {
         async "state_get"(key: u32, key_len: u32, size: u32, flags: u32) -> i64 => {
-            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(INVALID) };
-            Ok(long(get_all(&mut caller, key.as_str(), size, flags).await?))
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL_I64) };
+            Ok(value_or_error(get_all(&mut caller, key.as_str(), size, flags).await?))
         };
         async "state_get_offset"(key: u32, key_len: u32, off: u64, len: u32, flags: u32) -> i64 => {
-            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(INVALID) };
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL_I64) };
             let part = ValuePart { off, len: u64::from(len) };
             if flags & !PULL != 0 {
-                return Ok(INVALID);
+                return Ok(EINVAL_I64);
             }
             let got = get(&mut caller, key.as_str(), Some(part), MissingValue::Fail, flags).await?;
-            Ok(long(got.map(|(pointer, _)| pointer)))
+            Ok(value_or_error(got.map(|(pointer, _)| pointer)))
         };
         sync "state_release"(pointer: u32) -> i32 => Ok(release(&mut caller, pointer));
         async "state_set"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            let what = UpcomingWrite::All(u64::from(len));
-            code(set(&mut caller, key.as_str(), what, 0, at, len).await?)
+            let what = ValueWriteScope::All(u64::from(len));
+            status_code(set(&mut caller, key.as_str(), what, 0, at, len).await?)
         };
         async "state_set_offset"(key: u32, key_len: u32, at: u32, len: u32, off: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let part = ValuePart { off, len: u64::from(len) };
-            let what = UpcomingWrite::Part(part, MissingValue::Fail);
-            code(set(&mut caller, key.as_str(), what, off, at, len).await?)
+            let what = ValueWriteScope::Part(part, MissingValue::Fail);
+            status_code(set(&mut caller, key.as_str(), what, off, at, len).await?)
         };
         async "state_create"(key: u32, key_len: u32, size: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            let Ok(host) = host(&mut caller) else { return Ok(ENOSYS) };
-            code(resting(&mut caller, host.create(key.as_str(), size)).await)
+            let Ok(host) = state_host(&mut caller) else { return Ok(ENOSYS) };
+            status_code(block_if_pending(&mut caller, host.create(key.as_str(), size)).await)
         };
         async "state_size"(key: u32, key_len: u32) -> i64 => {
-            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(INVALID) };
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL_I64) };
             Ok(match size(&mut caller, key.as_str()).await {
                 Ok(size) => i64::try_from(size).unwrap_or(i64::MAX),
                 Err(error) => i64::from(error.code()),
@@ -78,111 +78,111 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         };
         async "state_delete"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            let Ok(host) = host(&mut caller) else { return Ok(ENOSYS) };
-            code(resting(&mut caller, host.delete(key.as_str())).await)
+            let Ok(host) = state_host(&mut caller) else { return Ok(ENOSYS) };
+            status_code(block_if_pending(&mut caller, host.delete(key.as_str())).await)
         };
         async "state_append"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            code(append(&mut caller, key.as_str(), at, len).await?)
+            status_code(append(&mut caller, key.as_str(), at, len).await?)
         };
         async "state_read_appended"(
             key: u32, key_len: u32, elements: u64, at: u32, len: u32,
         ) -> i64 => {
-            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(INVALID) };
-            Ok(long(read_appended(&mut caller, key.as_str(), elements, at, len).await?))
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL_I64) };
+            Ok(value_or_error(read_appended(&mut caller, key.as_str(), elements, at, len).await?))
         };
         async "state_clear_appended"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            code(clear_appended(&mut caller, key.as_str()).await)
+            status_code(clear_appended(&mut caller, key.as_str()).await)
         };
         async "state_lock"(key: u32, key_len: u32, what: u32, ms: i64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            let Some((reach, mode)) = lock_of(what) else { return Ok(EINVAL) };
+            let Some((reach, mode)) = parse_lock_flags(what) else { return Ok(EINVAL) };
             let limit = u64::try_from(ms).ok().map(Duration::from_millis);
-            code(lock(&mut caller, key.as_str(), reach, mode, limit).await)
+            status_code(lock(&mut caller, key.as_str(), reach, mode, limit).await)
         };
         async "state_unlock"(key: u32, key_len: u32, what: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            let Some((reach, mode)) = lock_of(what) else { return Ok(EINVAL) };
-            code(unlock(&mut caller, key.as_str(), reach, mode).await)
+            let Some((reach, mode)) = parse_lock_flags(what) else { return Ok(EINVAL) };
+            status_code(unlock(&mut caller, key.as_str(), reach, mode).await)
         };
     });
     Ok(())
 }
 
 /// Registers the imports that synchronise a cached value with its primary.
-fn add_transfers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "state_flag"(key: u32, key_len: u32, off: u64, len: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let part = ValuePart { off, len };
-            code(host(&mut caller).and_then(|host| host.flag(key.as_str(), Some(part))))
+            status_code(state_host(&mut caller).and_then(|host| host.flag_dirty(key.as_str(), Some(part))))
         };
         async "state_push"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            code(push(&mut caller, key.as_str(), PushContent::Chunks).await)
+            status_code(push(&mut caller, key.as_str(), PushContent::ChangedChunks).await)
         };
         async "state_push_offset"(key: u32, key_len: u32, off: u64, len: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            code(push(&mut caller, key.as_str(), PushContent::Part(ValuePart { off, len })).await)
+            status_code(push(&mut caller, key.as_str(), PushContent::Part(ValuePart { off, len })).await)
         };
         async "state_push_flagged"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            code(push(&mut caller, key.as_str(), PushContent::Flagged).await)
+            status_code(push(&mut caller, key.as_str(), PushContent::Flagged).await)
         };
         async "state_pull"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            code(pull(&mut caller, key.as_str(), FetchRequest::All).await)
+            status_code(pull(&mut caller, key.as_str(), PullScope::All).await)
         };
         async "state_pull_unflagged"(key: u32, key_len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            code(pull(&mut caller, key.as_str(), FetchRequest::Unflagged).await)
+            status_code(pull(&mut caller, key.as_str(), PullScope::Unflagged).await)
         };
         async "state_pull_offset"(key: u32, key_len: u32, off: u64, len: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            code(pull(&mut caller, key.as_str(), FetchRequest::Part(ValuePart { off, len })).await)
+            status_code(pull(&mut caller, key.as_str(), PullScope::Part(ValuePart { off, len })).await)
         };
     });
     Ok(())
 }
 
 const EINVAL: i32 = -(Errno::Inval as i32);
-const INVALID: i64 = EINVAL as i64;
+const EINVAL_I64: i64 = EINVAL as i64;
 const ENOSYS: i32 = -(Errno::NoSys as i32);
 
 /// Returns the call's handle to the state.
-pub fn host(caller: &mut Caller<'_, InstanceState>) -> Result<Arc<dyn StateHost>, Errno> {
+pub fn state_host(caller: &mut Caller<'_, InstanceState>) -> Result<Arc<dyn StateHost>, Errno> {
     caller.data_mut().views.host().cloned()
 }
 
 /// Awaits a future, releasing the call's run permit only if the future is not ready at once.
-pub async fn resting<T>(
+pub async fn block_if_pending<T>(
     caller: &mut Caller<'_, InstanceState>,
-    wait: impl Future<Output = T>,
+    future: impl Future<Output = T>,
 ) -> T {
-    let mut wait = std::pin::pin!(wait);
-    if let std::task::Poll::Ready(done) = futures_util::poll!(wait.as_mut()) {
-        return done;
+    let mut future = std::pin::pin!(future);
+    if let std::task::Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
+        return result;
     }
-    let _away = AwayGuard::of(caller.data());
-    calls::waiting(caller, wait).await
+    let _guard = BlockedGuard::for_instance(caller.data());
+    calls::suspend(caller, future).await
 }
 
 /// Copies guest memory into the cached value, without pushing it.
 pub async fn set(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
-    what: UpcomingWrite,
+    write: ValueWriteScope,
     off: u64,
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> ImportOutcome<()> {
-    guest::check(caller, at, len)?;
-    let host = match host(caller) {
+    guest::check(caller, ptr, len)?;
+    let host = match state_host(caller) {
         Ok(host) => host,
         Err(error) => return Ok(Err(error)),
     };
-    let mut writer = match resting(caller, host.begin_write(key, what)).await {
+    let mut writer = match block_if_pending(caller, host.begin_write(key, write)).await {
         Ok(writer) => writer,
         Err(error) => return Ok(Err(error)),
     };
@@ -191,12 +191,12 @@ pub async fn set(
         if done > 0 {
             yield_now().await;
         }
-        let piece = PIECE.min(len - done);
-        let bytes = guest::read(caller, at + done, piece)?;
+        let chunk = COPY_CHUNK.min(len - done);
+        let bytes = guest::read(caller, ptr + done, chunk)?;
         if let Err(error) = writer.write(off + u64::from(done), &bytes) {
             return Ok(Err(error));
         }
-        done += piece;
+        done += chunk;
     }
     writer.finish();
     Ok(Ok(()))
@@ -205,37 +205,37 @@ pub async fn set(
 /// Copies a range of a value into guest memory, fetching any part that is not cached.
 pub async fn read(
     caller: &mut Caller<'_, InstanceState>,
-    value: &Arc<dyn ValueCopy>,
+    value: &Arc<dyn CachedValueHandle>,
     off: u64,
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> ImportOutcome<()> {
-    guest::check(caller, at, len)?;
+    guest::check(caller, ptr, len)?;
     let part = ValuePart { off, len: u64::from(len) };
-    let mut epoch = None;
-    let mut buffer = vec![0; PIECE.min(len) as usize];
+    let mut generation = None;
+    let mut buffer = vec![0; COPY_CHUNK.min(len) as usize];
     let mut done = 0;
     while done < len {
         if done > 0 {
             yield_now().await;
         }
-        if epoch != Some(value.epoch()) {
-            epoch = Some(value.epoch());
-            if let Err(error) = resting(caller, value.fill(part, false)).await {
+        if generation != Some(value.invalidation_count()) {
+            generation = Some(value.invalidation_count());
+            if let Err(error) = block_if_pending(caller, value.fill(part, false)).await {
                 return Ok(Err(error));
             }
         }
-        let piece = PIECE.min(len - done);
-        let bytes = &mut buffer[..piece as usize];
+        let chunk = COPY_CHUNK.min(len - done);
+        let bytes = &mut buffer[..chunk as usize];
         if let Err(error) = value.read(off + u64::from(done), bytes) {
             return Ok(Err(error));
         }
-        if epoch != Some(value.epoch()) {
+        if generation != Some(value.invalidation_count()) {
             // The bytes may have been evicted during the read, so fetch them again.
             continue;
         }
-        guest::write(caller, at + done, bytes)?;
-        done += piece;
+        guest::write(caller, ptr + done, bytes)?;
+        done += chunk;
     }
     Ok(Ok(()))
 }
@@ -244,43 +244,43 @@ pub async fn read(
 pub async fn push(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
-    what: PushContent,
+    content: PushContent,
 ) -> Result<(), Errno> {
-    let host = host(caller)?;
-    resting(caller, host.push(key, what)).await
+    let host = state_host(caller)?;
+    block_if_pending(caller, host.push(key, content)).await
 }
 
 /// Updates the cached value from its primary.
 pub async fn pull(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
-    what: FetchRequest,
+    request: PullScope,
 ) -> Result<(), Errno> {
-    let host = host(caller)?;
-    resting(caller, host.pull(key, what)).await
+    let host = state_host(caller)?;
+    block_if_pending(caller, host.pull(key, request)).await
 }
 
 pub async fn size(caller: &mut Caller<'_, InstanceState>, key: &str) -> Result<u64, Errno> {
-    let host = host(caller)?;
-    resting(caller, host.size(key)).await
+    let host = state_host(caller)?;
+    block_if_pending(caller, host.size(key)).await
 }
 
 pub async fn append(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> ImportOutcome<()> {
-    guest::check(caller, at, len)?;
+    guest::check(caller, ptr, len)?;
     if len > MAX_ELEMENT {
         return Ok(Err(Errno::TooBig));
     }
-    let bytes = Bytes::from(guest::read_long(caller, at, len).await?);
-    let host = match host(caller) {
+    let bytes = Bytes::from(guest::read_large(caller, ptr, len).await?);
+    let host = match state_host(caller) {
         Ok(host) => host,
         Err(error) => return Ok(Err(error)),
     };
-    Ok(resting(caller, host.append(key, bytes)).await)
+    Ok(block_if_pending(caller, host.append(key, bytes)).await)
 }
 
 /// Copies the first `elements` appended elements, up to `len` bytes. Returns the number of bytes
@@ -289,24 +289,25 @@ pub async fn read_appended(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
     elements: u64,
-    at: u32,
+    ptr: u32,
     len: u32,
 ) -> ImportOutcome<u32> {
-    guest::check(caller, at, len)?;
-    let host = match host(caller) {
+    guest::check(caller, ptr, len)?;
+    let host = match state_host(caller) {
         Ok(host) => host,
         Err(error) => return Ok(Err(error)),
     };
-    let pieces = match resting(caller, host.appended(key, elements, u64::from(len))).await {
-        Ok(pieces) => pieces,
-        Err(error) => return Ok(Err(error)),
-    };
+    let fragments =
+        match block_if_pending(caller, host.read_appended(key, elements, u64::from(len))).await {
+            Ok(fragments) => fragments,
+            Err(error) => return Ok(Err(error)),
+        };
     let mut done = 0;
-    for piece in pieces {
-        guest::write_long(caller, at + done, &piece).await?;
+    for chunk in fragments {
+        guest::write_large(caller, ptr + done, &chunk).await?;
         // The fragments total at most `len` bytes.
         done +=
-            u32::try_from(piece.len()).expect("a fragment that was written fits in guest memory");
+            u32::try_from(chunk.len()).expect("a fragment that was written fits in guest memory");
     }
     Ok(Ok(done))
 }
@@ -315,63 +316,63 @@ pub async fn clear_appended(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
 ) -> Result<(), Errno> {
-    let host = host(caller)?;
-    resting(caller, host.clear_appended(key)).await
+    let host = state_host(caller)?;
+    block_if_pending(caller, host.clear_appended(key)).await
 }
 
 pub async fn lock(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
-    reach: LockReach,
+    scope: StateLockScope,
     mode: LockMode,
-    limit: Option<Duration>,
+    timeout: Option<Duration>,
 ) -> Result<(), Errno> {
     if let Some(thread) = &caller.data().thread {
-        let (group, id, host) = (thread.group.clone(), thread.id, host(caller)?);
-        let taken = group.state_locks.lock(&*host, (key, reach), (mode, id), limit);
-        return resting(caller, Box::pin(taken)).await;
+        let (group, id, host) = (thread.group.clone(), thread.id, state_host(caller)?);
+        let acquired = group.state_locks.lock(&*host, (key, scope), (mode, id), timeout);
+        return block_if_pending(caller, Box::pin(acquired)).await;
     }
-    if reach == LockReach::Node
-        && let Some(taken) = caller.data_mut().views.host()?.try_lock(key, mode)
+    if scope == StateLockScope::Node
+        && let Some(acquired) = caller.data_mut().views.host()?.try_lock_local(key, mode)
     {
-        return taken;
+        return acquired;
     }
-    let host = host(caller)?;
-    resting(caller, host.lock(key, reach, mode, limit)).await
+    let host = state_host(caller)?;
+    block_if_pending(caller, host.lock(key, scope, mode, timeout)).await
 }
 
 pub async fn unlock(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
-    reach: LockReach,
+    scope: StateLockScope,
     mode: LockMode,
 ) -> Result<(), Errno> {
     if let Some(thread) = &caller.data().thread {
-        let (group, id, host) = (thread.group.clone(), thread.id, host(caller)?);
-        let released = group.state_locks.unlock(&*host, (key, reach), (mode, id));
-        return resting(caller, Box::pin(released)).await;
+        let (group, id, host) = (thread.group.clone(), thread.id, state_host(caller)?);
+        let released = group.state_locks.unlock(&*host, (key, scope), (mode, id));
+        return block_if_pending(caller, Box::pin(released)).await;
     }
-    if reach == LockReach::Node {
-        return caller.data_mut().views.host()?.unlock_here(key, mode);
+    if scope == StateLockScope::Node {
+        return caller.data_mut().views.host()?.unlock_local(key, mode);
     }
-    let host = host(caller)?;
-    resting(caller, host.unlock(key, mode)).await
+    let host = state_host(caller)?;
+    block_if_pending(caller, host.unlock_global(key, mode)).await
 }
 
-fn lock_of(what: u32) -> Option<(LockReach, LockMode)> {
-    if what & !(WRITE | CLUSTER) != 0 {
+fn parse_lock_flags(flags: u32) -> Option<(StateLockScope, LockMode)> {
+    if flags & !(WRITE | CLUSTER) != 0 {
         return None;
     }
-    let reach = if what & CLUSTER != 0 { LockReach::Cluster } else { LockReach::Node };
-    let mode = if what & WRITE != 0 { LockMode::Write } else { LockMode::Read };
-    Some((reach, mode))
+    let scope = if flags & CLUSTER != 0 { StateLockScope::Cluster } else { StateLockScope::Node };
+    let mode = if flags & WRITE != 0 { LockMode::Write } else { LockMode::Read };
+    Some((scope, mode))
 }
 
-fn code(result: Result<(), Errno>) -> StateCode {
+fn status_code(result: Result<(), Errno>) -> StateCode {
     Ok(result.map_or_else(Errno::code, |()| 0))
 }
 
 /// Returns a 32-bit address or size, or a negative error code.
-fn long(result: Result<u32, Errno>) -> i64 {
+fn value_or_error(result: Result<u32, Errno>) -> i64 {
     result.map_or_else(|error| i64::from(error.code()), i64::from)
 }

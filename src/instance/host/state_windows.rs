@@ -5,39 +5,39 @@ use std::sync::Arc;
 
 use wasmtime::Caller;
 
-use super::state::{CREATE, ImportOutcome, PULL, host, resting};
+use super::state::{CREATE, ImportOutcome, PULL, block_if_pending, state_host};
 use super::{guest, heap};
 use crate::errno::Errno;
 use crate::instance::InstanceState;
 use crate::instance::memory::regions::{FileWindow, RegionKind};
 use crate::memfd::PAGE;
-use crate::state::access::{MissingValue, ValueCopy, ValuePart};
+use crate::state::access::{CachedValueHandle, MissingValue, ValuePart};
 
 /// Returns a pointer to a whole value, and writes its size to `size_ptr` unless that is 0.
 pub async fn get_all(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
-    size_at: u32,
+    size_ptr: u32,
     flags: u32,
 ) -> ImportOutcome<u32> {
-    guest::check(caller, size_at, if size_at == 0 { 0 } else { 8 })?;
-    if flags & !(PULL | CREATE) != 0 || (size_at == 0 && flags & CREATE != 0) {
+    guest::check(caller, size_ptr, if size_ptr == 0 { 0 } else { 8 })?;
+    if flags & !(PULL | CREATE) != 0 || (size_ptr == 0 && flags & CREATE != 0) {
         return Ok(Err(Errno::Inval));
     }
     let missing = match flags & CREATE {
         0 => MissingValue::Fail,
         _ => {
             let mut bytes = [0; 8];
-            guest::read_into(caller, size_at, &mut bytes)?;
+            guest::read_into(caller, size_ptr, &mut bytes)?;
             MissingValue::Create(u64::from_le_bytes(bytes))
         }
     };
     let (pointer, size) = match get(caller, key, None, missing, flags & PULL).await? {
-        Ok(got) => got,
+        Ok(result) => result,
         Err(error) => return Ok(Err(error)),
     };
-    if size_at != 0 {
-        guest::write(caller, size_at, &size.to_le_bytes())?;
+    if size_ptr != 0 {
+        guest::write(caller, size_ptr, &size.to_le_bytes())?;
     }
     Ok(Ok(pointer))
 }
@@ -56,21 +56,21 @@ pub async fn get(
         Err(Errno::NoEnt) if missing != MissingValue::Fail => {
             get_once(caller, key, part, missing, flags).await
         }
-        got => Ok(got),
+        result => Ok(result),
     }
 }
 
 /// Fails unless the value contains the range. If the cached size is too small, checks with the
 /// primary.
-pub async fn reach(
+pub async fn ensure_range(
     caller: &mut Caller<'_, InstanceState>,
-    value: &Arc<dyn ValueCopy>,
+    value: &Arc<dyn CachedValueHandle>,
     part: ValuePart,
 ) -> Result<(), Errno> {
     let (size, end) = (value.size(), part.end()?);
     if end > size {
-        let more = ValuePart { off: size, len: end - size };
-        match resting(caller, value.fill(more, true)).await {
+        let extension = ValuePart { off: size, len: end - size };
+        match block_if_pending(caller, value.fill(extension, true)).await {
             // The value exists only on this node, so it cannot have grown.
             Err(Errno::NoEnt) => return Err(Errno::Inval),
             filled => filled?,
@@ -91,12 +91,12 @@ async fn get_once(
     {
         return Ok(Ok(found));
     }
-    let host = match host(caller) {
+    let host = match state_host(caller) {
         Ok(host) => host,
         Err(error) => return Ok(Err(error)),
     };
     let hint = part.unwrap_or(ValuePart { off: 0, len: u64::MAX });
-    let value = match resting(caller, host.value(key, missing, Some(hint))).await {
+    let value = match block_if_pending(caller, host.open_value(key, missing, Some(hint))).await {
         Ok(value) => value,
         Err(error) => return Ok(Err(error)),
     };
@@ -104,23 +104,23 @@ async fn get_once(
     if pulled {
         // The size may have changed, and must be known before the value is mapped.
         let all = ValuePart { off: 0, len: u64::MAX };
-        if let Err(error) = resting(caller, value.fill(all, true)).await {
+        if let Err(error) = block_if_pending(caller, value.fill(all, true)).await {
             return Ok(Err(error));
         }
     }
     let is_range = part.is_some();
     let part = part.unwrap_or(ValuePart { off: 0, len: value.size() });
-    if let Err(error) = reach(caller, &value, part).await {
+    if let Err(error) = ensure_range(caller, &value, part).await {
         return Ok(Err(error));
     }
     let (mapped, is_new) = match map(caller, key, &value, part).await? {
         Ok(mapped) => mapped,
         Err(error) => return Ok(Err(error)),
     };
-    let filled = resting(caller, value.fill(part, flags & PULL != 0 && !pulled)).await;
+    let filled = block_if_pending(caller, value.fill(part, flags & PULL != 0 && !pulled)).await;
     // The fetch may have revealed that the value has shrunk.
-    let outside = is_range && part.end().is_ok_and(|end| end > value.size());
-    if let Err(error) = filled.and(if outside { Err(Errno::Inval) } else { Ok(()) }) {
+    let is_out_of_range = is_range && part.end().is_ok_and(|end| end > value.size());
+    if let Err(error) = filled.and(if is_out_of_range { Err(Errno::Inval) } else { Ok(()) }) {
         // Keep a mapping that the function already had.
         if is_new {
             release(caller, mapped);
@@ -129,7 +129,7 @@ async fn get_once(
     }
     // Mark the window as filled, now that its bytes are cached.
     let views = &mut caller.data_mut().views;
-    Ok(Ok((views.mapped(key, value.as_ref(), part).unwrap_or(mapped), value.size())))
+    Ok(Ok((views.pointer_after_fetch(key, value.as_ref(), part).unwrap_or(mapped), value.size())))
 }
 
 /// Maps a range of a value, unless it is already mapped. Returns the pointer, and whether it is new
@@ -137,27 +137,31 @@ async fn get_once(
 async fn map(
     caller: &mut Caller<'_, InstanceState>,
     key: &str,
-    value: &Arc<dyn ValueCopy>,
+    value: &Arc<dyn CachedValueHandle>,
     part: ValuePart,
 ) -> ImportOutcome<(u32, bool)> {
     let views = &mut caller.data_mut().views;
     if let Some(pointer) = views.pointer(key, value.as_ref(), part) {
         return Ok(Ok(pointer));
     }
-    let Some(place) = views.place() else { return Ok(Err(Errno::Limit)) };
+    let Some(permit) = views.reserve_mapping() else { return Ok(Err(Errno::Limit)) };
     let off = part.off / PAGE * PAGE;
     let end = part.end().unwrap_or(u64::MAX).max(off + 1).checked_next_multiple_of(PAGE);
     let Some(len) = end.map(|end| end - off).filter(|len| *len < 1 << 32) else {
         return Ok(Err(Errno::TooBig));
     };
     let window = ValuePart { off, len };
-    let held = match resting(caller, value.map(window)).await {
-        Ok(held) => held,
+    let guard = match block_if_pending(caller, value.map(window)).await {
+        Ok(guard) => guard,
         Err(error) => return Ok(Err(error)),
     };
     let file = value.file().clone();
-    let kind =
-        RegionKind::Window(Arc::new(FileWindow { file, off, len, held: Box::new((held, place)) }));
+    let kind = RegionKind::Window(Arc::new(FileWindow {
+        file,
+        off,
+        len,
+        guard: Box::new((guard, permit)),
+    }));
     let address = match heap::map(caller, len, kind).await? {
         Ok(address) => address,
         // The window does not fit in the guest's address space.

@@ -9,30 +9,33 @@ use super::calls;
 use crate::instance::{CallHost, InstanceState};
 
 /// Marks a call as blocked until it is dropped, which also happens if the call is cancelled.
-pub struct AwayGuard(Arc<dyn CallHost>);
+pub struct BlockedGuard(Arc<dyn CallHost>);
 
-impl AwayGuard {
+impl BlockedGuard {
     pub fn begin(host: Arc<dyn CallHost>) -> Self {
-        host.waiting();
+        host.on_blocked();
         Self(host)
     }
 
     /// Returns `None` for a guest thread: only the thread scheduler knows when all of a call's
     /// threads are blocked.
-    pub fn of(state: &InstanceState) -> Option<Self> {
+    pub fn for_instance(state: &InstanceState) -> Option<Self> {
         state.thread.is_none().then(|| Self::begin(state.host.clone()))
     }
 }
 
-impl Drop for AwayGuard {
+impl Drop for BlockedGuard {
     fn drop(&mut self) {
-        self.0.resumed();
+        self.0.on_resumed();
     }
 }
 
 /// Awaits a future that is expected to block. Meanwhile the call's run permit is released, and its
 /// other threads can use its resources.
-pub async fn away<T>(caller: &mut Caller<'_, InstanceState>, wait: impl Future<Output = T>) -> T {
-    let _away = AwayGuard::of(caller.data());
-    calls::waiting(caller, wait).await
+pub async fn block<T>(
+    caller: &mut Caller<'_, InstanceState>,
+    future: impl Future<Output = T>,
+) -> T {
+    let _guard = BlockedGuard::for_instance(caller.data());
+    calls::suspend(caller, future).await
 }

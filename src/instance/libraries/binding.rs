@@ -7,39 +7,39 @@ use wasmtime::{
     Mutability, Ref, Tag, Trap, Val, ValType,
 };
 
-use super::names::{know, slot};
-use super::{LibraryNeeds, LibraryResult, Provider, TABLE, table};
+use super::symbols::{index_table, table_slot};
+use super::{LibraryRequirements, LibraryResult, SymbolProvider, TABLE_EXPORT, function_table};
 use crate::errno::{CallError, Errno};
-use crate::instance::host::calls::stop;
+use crate::instance::host::calls::abort_call;
 use crate::instance::host::heap;
 use crate::instance::{GuestStop, InstanceState};
 use crate::plural::counted;
 
 /// The maximum number of globals, tags and stubs that the host creates for one instance's
 /// libraries.
-pub const MAX_VALUES: usize = 1 << 17;
+pub const MAX_HOST_OBJECTS: usize = 1 << 17;
 /// An upper bound on the size of each, in bytes.
-const VALUE: u64 = 300;
+const HOST_OBJECT_SIZE: u64 = 300;
 /// The maximum length of a symbol name in an error message, in bytes.
-const MAX_NAMED: usize = 150;
+const MAX_REPORTED_NAME: usize = 150;
 /// The maximum number of symbols in an error message.
-const MAX_LISTED: usize = 5;
+const MAX_REPORTED_SYMBOLS: usize = 5;
 /// libc functions that libraries get a replacement for, so that a library's exit handlers run when
 /// it is closed.
-const IN_PLACE: [(&str, &str); 1] = [("__cxa_atexit", "faasm_library_atexit")];
+const INTERPOSED: [(&str, &str); 1] = [("__cxa_atexit", "faasm_library_atexit")];
 
-pub struct LibraryPlace {
+pub struct BindOptions {
     pub library: usize,
     /// The zero-filled memory that the guest allocated for the library's data.
-    pub memory: u32,
-    pub libraries: Vec<usize>,
+    pub memory_base: u32,
+    pub dependencies: Vec<usize>,
     /// Whether an undefined function is an error only when it is called, as with `RTLD_LAZY`.
     pub lazy: bool,
 }
 
 /// Function pointers that the guest must call before it uses a library. 0 means none.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub struct LibraryEntries {
+pub struct LibraryInitializers {
     /// Applies the relocations in the library's data.
     pub relocations: u32,
     pub constructors: u32,
@@ -47,7 +47,7 @@ pub struct LibraryEntries {
 
 /// The functions with which C++ throws. They may be undefined: a program built without exceptions
 /// aborts when it throws, and so do its libraries.
-const THROWS: [&str; 2] = ["__cxa_allocate_exception", "__cxa_throw"];
+const THROW_FUNCTIONS: [&str; 2] = ["__cxa_allocate_exception", "__cxa_throw"];
 
 /// The linker's names for the initializers, in order of preference.
 const RELOCATIONS: [&str; 1] = ["__wasm_apply_data_relocs"];
@@ -56,90 +56,110 @@ const CONSTRUCTORS: [&str; 2] = ["__wasm_call_ctors", "_initialize"];
 /// Resolves a library's imports, instantiates it and fills its GOT.
 pub async fn bind(
     caller: &mut Caller<'_, InstanceState>,
-    place: LibraryPlace,
-) -> LibraryResult<LibraryEntries> {
-    let plan = match LibraryPlan::of(caller, place) {
+    options: BindOptions,
+) -> LibraryResult<LibraryInitializers> {
+    let plan = match LibraryPlan::of(caller, options) {
         Ok(plan) => plan,
-        Err(why) => return Ok(Err(why)),
+        Err(reason) => return Ok(Err(reason)),
     };
     if let Some(library) = caller.data_mut().libraries.loaded.get_mut(plan.library) {
-        library.tried = true;
+        library.bind_attempted = true;
     }
     // Instantiation calls the start function, in which the linker completes the library's layout.
-    heap::enter(caller)?;
-    let made = Instance::new_async(caller.as_context_mut(), &plan.module, &plan.imports).await;
-    caller.data_mut().callbacks -= 1;
-    let instance = match made {
+    heap::enter_callback(caller)?;
+    let created = Instance::new_async(caller.as_context_mut(), &plan.module, &plan.imports).await;
+    caller.data_mut().callback_depth -= 1;
+    let instance = match created {
         Ok(instance) => instance,
-        Err(error) if ends_call(&error) => return Err(error),
+        Err(error) if is_fatal(&error) => return Err(error),
         Err(error) => return Ok(Err(format!("{error:#}"))),
     };
-    let own = Provider { instance, memory: plan.memory, library: Some(plan.library) };
+    let own =
+        SymbolProvider { instance, memory_base: plan.memory_base, library: Some(plan.library) };
     if let Some(library) = caller.data_mut().libraries.loaded.get_mut(plan.library) {
         library.bound = Some(own);
     }
-    let (from, end) = plan.functions;
-    Ok(know(caller, from, end)
-        .and_then(|()| tell(caller, own, &plan.scope, plan.told))
-        .and_then(|()| entries(caller, own)))
+    let (from, end) = plan.table_range;
+    Ok(index_table(caller, from, end)
+        .and_then(|()| fill_got(caller, own, &plan.scope, plan.got_entries))
+        .and_then(|()| initializers(caller, own)))
 }
 
 /// Everything needed to instantiate a library.
 struct LibraryPlan {
     library: usize,
     module: Module,
-    memory: u32,
+    memory_base: u32,
     /// The half-open range of its slots in the function table.
-    functions: (u64, u64),
+    table_range: (u64, u64),
     imports: Vec<Extern>,
-    scope: Vec<Provider>,
-    told: Vec<ToldValue>,
+    scope: Vec<SymbolProvider>,
+    got_entries: Vec<GotEntry>,
 }
 
 impl LibraryPlan {
-    fn of(caller: &mut Caller<'_, InstanceState>, place: LibraryPlace) -> Result<Self, String> {
-        let LibraryPlace { library, memory, lazy, libraries: found } = place;
+    fn of(caller: &mut Caller<'_, InstanceState>, options: BindOptions) -> Result<Self, String> {
+        let BindOptions { library, memory_base, lazy, dependencies } = options;
         let libraries = &mut caller.data_mut().libraries;
-        let new = libraries.loaded.get_mut(library).filter(|it| !it.tried);
+        let new = libraries.loaded.get_mut(library).filter(|it| !it.bind_attempted);
         let new = new.ok_or("the library is not loaded, or is already bound")?;
-        new.libraries = found;
-        let (module, needs) = (new.module.module.clone(), new.needs.clone());
+        new.dependencies = dependencies;
+        let (module, requirements) = (new.module.module.clone(), new.requirements.clone());
         let scope = libraries.scope(Some(library));
-        let functions = room(caller, needs.functions, needs.functions_align)?;
+        let functions =
+            reserve_table_slots(caller, requirements.table_size, requirements.table_align)?;
         let mut binder = LibraryBinder {
             scope,
-            memory,
-            functions,
+            memory_base,
+            table_base: functions,
             lazy,
-            needs: &needs,
+            requirements: &requirements,
             module: &module,
-            told: Vec::new(),
+            got_entries: Vec::new(),
             missing: Vec::new(),
-            unused: Vec::new(),
+            placeholders: Vec::new(),
         };
         let mut imports = Vec::new();
         for import in module.imports() {
-            imports.extend(binder.import(caller, import.module(), import.name(), import.ty())?);
+            imports.extend(binder.resolve_import(
+                caller,
+                import.module(),
+                import.name(),
+                import.ty(),
+            )?);
         }
-        let LibraryBinder { scope, told, missing, .. } = binder;
+        let LibraryBinder { scope, got_entries, missing, .. } = binder;
         if !missing.is_empty() {
-            let listed = missing.iter().take(MAX_LISTED).cloned().collect::<Vec<_>>().join(", ");
-            let more = if missing.len() > MAX_LISTED { ", …" } else { "" };
+            let listed =
+                missing.iter().take(MAX_REPORTED_SYMBOLS).cloned().collect::<Vec<_>>().join(", ");
+            let more = if missing.len() > MAX_REPORTED_SYMBOLS { ", …" } else { "" };
             return Err(format!("undefined symbol: {listed}{more}"));
         }
-        let functions = (functions, functions + u64::from(needs.functions));
-        Ok(Self { library, module: module.clone(), memory, functions, imports, scope, told })
+        let functions = (functions, functions + u64::from(requirements.table_size));
+        Ok(Self {
+            library,
+            module: module.clone(),
+            memory_base,
+            table_range: functions,
+            imports,
+            scope,
+            got_entries,
+        })
     }
 }
 
 /// Whether an instantiation error fails the whole call, rather than only the `dlopen`.
-fn ends_call(error: &wasmtime::Error) -> bool {
+fn is_fatal(error: &wasmtime::Error) -> bool {
     error.is::<GuestStop>() || matches!(error.downcast_ref::<Trap>(), Some(Trap::Interrupt))
 }
 
 /// Grows the function table by `count` aligned slots, and returns the index of the first.
-fn room(caller: &mut Caller<'_, InstanceState>, count: u32, align: u32) -> Result<u64, String> {
-    let table = table(caller)?;
+fn reserve_table_slots(
+    caller: &mut Caller<'_, InstanceState>,
+    count: u32,
+    align: u32,
+) -> Result<u64, String> {
+    let table = function_table(caller)?;
     let from = table.size(&*caller);
     let first = from.next_multiple_of(align.max(1).into());
     let more = first - from + u64::from(count);
@@ -149,29 +169,29 @@ fn room(caller: &mut Caller<'_, InstanceState>, count: u32, align: u32) -> Resul
 }
 
 /// A GOT entry, whose value is set after the library has been instantiated.
-struct ToldValue {
+struct GotEntry {
     name: String,
     is_function: bool,
-    value: Global,
+    global: Global,
 }
 
 /// Resolves the imports of one library.
 struct LibraryBinder<'a> {
-    scope: Vec<Provider>,
-    memory: u32,
-    functions: u64,
+    scope: Vec<SymbolProvider>,
+    memory_base: u32,
+    table_base: u64,
     lazy: bool,
-    needs: &'a LibraryNeeds,
+    requirements: &'a LibraryRequirements,
     module: &'a Module,
-    told: Vec<ToldValue>,
+    got_entries: Vec<GotEntry>,
     missing: Vec<String>,
     /// One stub for each function type.
-    unused: Vec<(FuncType, Extern)>,
+    placeholders: Vec<(FuncType, Extern)>,
 }
 
 impl LibraryBinder<'_> {
     /// Returns `None` for an undefined import, and records it in `missing`.
-    fn import(
+    fn resolve_import(
         &mut self,
         caller: &mut Caller<'_, InstanceState>,
         module: &str,
@@ -183,20 +203,22 @@ impl LibraryBinder<'_> {
                 return self.got_entry(caller, name, module == "GOT.func", ty).map(Some);
             }
             ("env", ExternType::Memory(_)) => caller.data().memory.map(Extern::Memory),
-            ("env", ExternType::Table(_)) if name == TABLE => table(caller).ok().map(Extern::Table),
+            ("env", ExternType::Table(_)) if name == TABLE_EXPORT => {
+                function_table(caller).ok().map(Extern::Table)
+            }
             ("env", ExternType::Global(_)) => match name {
-                "__memory_base" => Some(constant(caller, self.memory.into())?),
-                "__table_base" => Some(constant(caller, self.functions)?),
-                _ => self.exported(caller, name, |it| matches!(it, Extern::Global(_))),
+                "__memory_base" => Some(const_global(caller, self.memory_base.into())?),
+                "__table_base" => Some(const_global(caller, self.table_base)?),
+                _ => self.find_export(caller, name, |it| matches!(it, Extern::Global(_))),
             },
             ("env", ExternType::Tag(ty)) => {
-                let exported = self.exported(caller, name, |it| matches!(it, Extern::Tag(_)));
+                let exported = self.find_export(caller, name, |it| matches!(it, Extern::Tag(_)));
                 Some(match exported {
                     Some(exported) => exported,
-                    None => own_tag(caller, name, &ty)?,
+                    None => shared_tag(caller, name, &ty)?,
                 })
             }
-            (_, ExternType::Func(ty)) => Some(self.function(caller, module, name, ty)?),
+            (_, ExternType::Func(ty)) => Some(self.resolve_function(caller, module, name, ty)?),
             _ => None,
         };
         if found.is_none() {
@@ -206,16 +228,16 @@ impl LibraryBinder<'_> {
     }
 
     /// Returns the first export in scope that has this name and passes `filter`.
-    fn exported(
+    fn find_export(
         &self,
         caller: &mut Caller<'_, InstanceState>,
         name: &str,
-        wanted: fn(&Extern) -> bool,
+        filter: fn(&Extern) -> bool,
     ) -> Option<Extern> {
-        self.scope.iter().find_map(|it| it.export(caller, name).filter(wanted))
+        self.scope.iter().find_map(|it| it.export(caller, name).filter(filter))
     }
 
-    fn function(
+    fn resolve_function(
         &mut self,
         caller: &mut Caller<'_, InstanceState>,
         module: &str,
@@ -228,19 +250,22 @@ impl LibraryBinder<'_> {
             return self.placeholder(caller, name, ty);
         }
         let found = if module == "env" {
-            let in_place = IN_PLACE.iter().find(|(of, _)| *of == name);
-            let in_place = in_place.and_then(|(_, it)| self.exported(caller, it, is_function));
-            in_place.or_else(|| self.exported(caller, name, is_function))
+            let interposed = INTERPOSED.iter().find(|(symbol, _)| *symbol == name);
+            let interposed =
+                interposed.and_then(|(_, it)| self.find_export(caller, it, is_function));
+            interposed.or_else(|| self.find_export(caller, name, is_function))
         } else {
             None
         };
         let modules = caller.data().libraries.modules.clone();
-        let found = found.or_else(|| modules.offered(caller.as_context_mut(), module, name));
+        let found = found.or_else(|| modules.host_import(caller.as_context_mut(), module, name));
         if let Some(found) = found {
             return Ok(found);
         }
-        let may_lack = self.lazy || self.needs.weak.contains(name) || THROWS.contains(&name);
-        if !may_lack {
+        let is_optional = self.lazy
+            || self.requirements.weak_imports.contains(name)
+            || THROW_FUNCTIONS.contains(&name);
+        if !is_optional {
             self.missing.push(name.to_owned());
         }
         undefined_stub(caller, name, ty)
@@ -253,12 +278,14 @@ impl LibraryBinder<'_> {
         name: &str,
         ty: FuncType,
     ) -> Result<Extern, String> {
-        if let Some((_, found)) = self.unused.iter().find(|(of, _)| FuncType::eq(of, &ty)) {
+        if let Some((_, found)) =
+            self.placeholders.iter().find(|(known, _)| FuncType::eq(known, &ty))
+        {
             return Ok(found.clone());
         }
-        let made = undefined_stub(caller, name, ty.clone())?;
-        self.unused.push((ty, made.clone()));
-        Ok(made)
+        let created = undefined_stub(caller, name, ty.clone())?;
+        self.placeholders.push((ty, created.clone()));
+        Ok(created)
     }
 
     /// Creates a GOT entry. That of an undefined weak symbol stays 0.
@@ -269,44 +296,46 @@ impl LibraryBinder<'_> {
         is_function: bool,
         ty: GlobalType,
     ) -> Result<Extern, String> {
-        keeps_more(caller)?;
-        let value = Global::new(caller.as_context_mut(), ty, Val::I32(0));
-        let value = value.map_err(|error| format!("{name}: {error}"))?;
-        let wanted: fn(&Extern) -> bool = match is_function {
+        charge_host_object(caller)?;
+        let global = Global::new(caller.as_context_mut(), ty, Val::I32(0));
+        let global = global.map_err(|error| format!("{name}: {error}"))?;
+        let filter: fn(&Extern) -> bool = match is_function {
             true => |it| matches!(it, Extern::Func(_)),
             false => |it| matches!(it, Extern::Global(_)),
         };
-        if self.module.get_export(name).is_some() || self.exported(caller, name, wanted).is_some() {
-            self.told.push(ToldValue { name: name.to_owned(), is_function, value });
-        } else if !self.needs.weak.contains(name) {
+        if self.module.get_export(name).is_some()
+            || self.find_export(caller, name, filter).is_some()
+        {
+            self.got_entries.push(GotEntry { name: name.to_owned(), is_function, global });
+        } else if !self.requirements.weak_imports.contains(name) {
             self.missing.push(name.to_owned());
         }
-        Ok(Extern::Global(value))
+        Ok(Extern::Global(global))
     }
 }
 
 /// Accounts for one more global, tag or stub.
-fn keeps_more(caller: &mut Caller<'_, InstanceState>) -> Result<(), String> {
+fn charge_host_object(caller: &mut Caller<'_, InstanceState>) -> Result<(), String> {
     let state = caller.data_mut();
-    state.libraries.values += 1;
-    if state.libraries.values > MAX_VALUES {
-        return Err(format!("the function's libraries use more than {MAX_VALUES} symbols"));
+    state.libraries.host_objects += 1;
+    if state.libraries.host_objects > MAX_HOST_OBJECTS {
+        return Err(format!("the function's libraries use more than {MAX_HOST_OBJECTS} symbols"));
     }
-    if !state.growth.charge(VALUE) {
+    if !state.memory_account.charge(HOST_OBJECT_SIZE) {
         return Err("the node's guest memory budget is exhausted".into());
     }
     Ok(())
 }
 
-fn constant(caller: &mut Caller<'_, InstanceState>, value: u64) -> Result<Extern, String> {
+fn const_global(caller: &mut Caller<'_, InstanceState>, value: u64) -> Result<Extern, String> {
     let ty = GlobalType::new(ValType::I32, Mutability::Const);
     let value = u32::try_from(value).unwrap_or(u32::MAX).cast_signed();
-    let made = Global::new(caller.as_context_mut(), ty, Val::I32(value));
-    made.map(Extern::Global).map_err(|error| error.to_string())
+    let created = Global::new(caller.as_context_mut(), ty, Val::I32(value));
+    created.map(Extern::Global).map_err(|error| error.to_string())
 }
 
 /// Returns an exception tag that the program does not define. All libraries share it.
-fn own_tag(
+fn shared_tag(
     caller: &mut Caller<'_, InstanceState>,
     name: &str,
     ty: &wasmtime::TagType,
@@ -314,7 +343,7 @@ fn own_tag(
     if let Some(tag) = caller.data().libraries.tags.get(name) {
         return Ok(Extern::Tag(*tag));
     }
-    keeps_more(caller)?;
+    charge_host_object(caller)?;
     let tag = Tag::new(caller.as_context_mut(), ty).map_err(|error| error.to_string())?;
     caller.data_mut().libraries.tags.insert(name.to_owned(), tag);
     Ok(Extern::Tag(tag))
@@ -326,65 +355,69 @@ fn undefined_stub(
     name: &str,
     ty: FuncType,
 ) -> Result<Extern, String> {
-    keeps_more(caller)?;
-    let name = &name[..name.floor_char_boundary(MAX_NAMED)];
+    charge_host_object(caller)?;
+    let name = &name[..name.floor_char_boundary(MAX_REPORTED_NAME)];
     let detail =
         format!("a library called {name}, which is not defined by the program or any library");
-    let ends = move |_: Caller<'_, InstanceState>, _: &[Val], _: &mut [Val]| {
-        Err(stop(CallError::new(Errno::NoSys, detail.clone())))
+    let abort = move |_: Caller<'_, InstanceState>, _: &[Val], _: &mut [Val]| {
+        Err(abort_call(CallError::new(Errno::NoSys, detail.clone())))
     };
-    Ok(Func::new(caller.as_context_mut(), ty, ends).into())
+    Ok(Func::new(caller.as_context_mut(), ty, abort).into())
 }
 
 /// Whether all definitions of a C++ symbol must resolve to one address: type information, vtables,
 /// and the static variables of inline functions with their guards. For other symbols, a library
 /// prefers its own definition.
-fn is_one(name: &str) -> bool {
+fn has_vague_linkage(name: &str) -> bool {
     ["_ZTI", "_ZTS", "_ZTV", "_ZZ", "_ZGV"].iter().any(|kind| name.starts_with(kind))
 }
 
 /// Sets each GOT entry to the address or table index of its symbol.
-fn tell(
+fn fill_got(
     caller: &mut Caller<'_, InstanceState>,
-    own: Provider,
-    scope: &[Provider],
-    told: Vec<ToldValue>,
+    library: SymbolProvider,
+    scope: &[SymbolProvider],
+    got_entries: Vec<GotEntry>,
 ) -> Result<(), String> {
-    for ToldValue { name, is_function, value } in told {
-        let mut order: Vec<Provider> = Vec::with_capacity(scope.len() + 1);
+    for GotEntry { name, is_function, global } in got_entries {
+        let mut order: Vec<SymbolProvider> = Vec::with_capacity(scope.len() + 1);
         order.extend(scope);
-        let first = is_one(&name) || caller.data().libraries.linked.contains(&name);
-        order.insert(if first { scope.len() } else { 0 }, own);
+        let prefer_scope =
+            has_vague_linkage(&name) || caller.data().libraries.linked.contains(&name);
+        order.insert(if prefer_scope { scope.len() } else { 0 }, library);
         let mut pointer = None;
         for provider in order {
             pointer = match provider.export(caller, &name) {
                 Some(Extern::Func(function)) if is_function => {
-                    Some(slot(caller, function, provider.library.is_none())?)
+                    Some(table_slot(caller, function, provider.library.is_none())?)
                 }
-                Some(Extern::Global(value)) if !is_function => provider.address(caller, value),
+                Some(Extern::Global(global)) if !is_function => provider.address(caller, global),
                 _ => continue,
             };
             break;
         }
         let pointer = pointer.ok_or_else(|| format!("undefined symbol: {name}"))?;
-        let set = value.set(caller.as_context_mut(), Val::I32(pointer.cast_signed()));
+        let set = global.set(caller.as_context_mut(), Val::I32(pointer.cast_signed()));
         set.map_err(|error| format!("{name}: {error}"))?;
     }
     Ok(())
 }
 
-fn entries(
+fn initializers(
     caller: &mut Caller<'_, InstanceState>,
-    own: Provider,
-) -> Result<LibraryEntries, String> {
+    own: SymbolProvider,
+) -> Result<LibraryInitializers, String> {
     let mut first = |names: &[&str]| {
         for name in names {
             let Some(Extern::Func(function)) = own.export(caller, name) else { continue };
             if function.typed::<(), ()>(&*caller).is_ok() {
-                return slot(caller, function, false);
+                return table_slot(caller, function, false);
             }
         }
         Ok(0)
     };
-    Ok(LibraryEntries { relocations: first(&RELOCATIONS)?, constructors: first(&CONSTRUCTORS)? })
+    Ok(LibraryInitializers {
+        relocations: first(&RELOCATIONS)?,
+        constructors: first(&CONSTRUCTORS)?,
+    })
 }

@@ -3,18 +3,18 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `about` | Parsing a library's `dylink` section and data segments |
-//! | `own_calls` | Binding a library's calls to its own functions before compilation |
+//! | `dylink` | Parsing a library's `dylink` section and data segments |
+//! | `self_imports` | Binding a library's calls to its own functions before compilation |
 //! | `binding` | Resolving imports and instantiating a library |
-//! | `names` | Symbol lookup by name and by address |
+//! | `symbols` | Symbol lookup by name and by address |
 //!
 //! A wasm instance cannot be freed before the call completes. A library that the program has closed
 //! therefore stays loaded, and its data is reset if it is opened again.
 
-mod about;
 mod binding;
-mod names;
-mod own_calls;
+mod dylink;
+mod self_imports;
+mod symbols;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -22,15 +22,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use wasmtime::{AsContextMut, Caller, Instance, Tag};
 
-pub use about::LibraryNeeds;
-pub use binding::{LibraryPlace, bind};
-pub use names::{SymbolScope, about, find};
-pub use own_calls::bound;
+pub use binding::{BindOptions, bind};
+pub use dylink::LibraryRequirements;
+pub use self_imports::bind_self_imports;
+pub use symbols::{SymbolScope, find, symbol_at};
 
 use super::InstanceState;
-use super::host::calls::waiting;
+use super::host::calls::suspend;
 use super::host::guest;
-use super::host::waits::away;
+use super::host::waits::block;
 use super::loader::ModuleLoader;
 use super::module::{ReadyModule, shared_memory};
 use crate::budget::ByteBudget;
@@ -39,15 +39,15 @@ use crate::id::BlobHash;
 /// The maximum number of libraries per instance. Each also counts towards [`MAX_NODE_LIBRARIES`].
 const MAX_LIBRARIES: usize = 256;
 /// The maximum number of libraries loaded by all instances on a node.
-pub const MAX_ALL: u32 = 8_192;
+pub const MAX_NODE_LIBRARIES: u32 = 8_192;
 /// In bytes.
-pub const MAX_SIZE: usize = 64 << 20;
+pub const MAX_LIBRARY_SIZE: usize = 64 << 20;
 /// Libraries larger than this many bytes are hashed off the guest workers.
-const LONG: usize = 256 << 10;
+const MAX_INLINE_HASH: usize = 256 << 10;
 
 /// Each thread has its own function table, which would lack the entries that a library adds to
 /// another thread's.
-const WITH_THREADS: &str = "a program built with -pthread or -fopenmp cannot load libraries; \
+const THREADS_UNSUPPORTED: &str = "a program built with -pthread or -fopenmp cannot load libraries; \
                             link the library statically, or build the program without threads";
 
 /// The inner error is the message for `dlerror`; the outer error fails the call.
@@ -57,116 +57,116 @@ pub type LibraryResult<T> = wasmtime::Result<Result<T, String>>;
 pub struct LoadedLibraries {
     modules: Arc<ModuleLoader>,
     /// Counts the libraries of all instances on the node.
-    places: Arc<ByteBudget>,
+    permits: Arc<ByteBudget>,
     /// The main program, once it is instantiated.
     pub program: Option<Instance>,
     loaded: Vec<LoadedLibrary>,
     /// The table index of each known function, keyed by its raw `funcref`.
-    slots: HashMap<usize, u32>,
+    table_slots: HashMap<usize, u32>,
     /// Whether `table_slots` includes the program's functions.
-    knows_program: bool,
+    is_program_indexed: bool,
     /// Symbols that always resolve to the program's definition: its stubs for the libraries that it
     /// was linked against, and its copies of their data.
     linked: HashSet<String>,
     /// Exception tags that the program does not define.
     tags: HashMap<String, Tag>,
     /// The number of globals, tags and stubs that the host has created for libraries.
-    values: usize,
+    host_objects: usize,
     /// The message for `dlerror`.
-    pub said: String,
+    pub last_error: String,
 }
 
 struct LoadedLibrary {
     hash: BlobHash,
     module: Arc<ReadyModule>,
-    needs: LibraryNeeds,
+    requirements: LibraryRequirements,
     /// Whether instantiation was attempted, successfully or not.
-    tried: bool,
-    bound: Option<Provider>,
+    bind_attempted: bool,
+    bound: Option<SymbolProvider>,
     /// Indices of its direct dependencies.
-    libraries: Vec<usize>,
+    dependencies: Vec<usize>,
     /// Whether its symbols are in the global scope, as with `RTLD_GLOBAL`.
-    shared: bool,
+    is_global: bool,
 }
 
 /// An instance that exports symbols: the program or a library.
 #[derive(Debug, Clone, Copy)]
-struct Provider {
+struct SymbolProvider {
     instance: Instance,
     /// The address of its data. 0 for the program, whose addresses are absolute.
-    memory: u32,
+    memory_base: u32,
     /// The library's index, or `None` for the program.
     library: Option<usize>,
 }
 
 impl LoadedLibraries {
-    pub fn new(modules: Arc<ModuleLoader>, places: Arc<ByteBudget>) -> Self {
+    pub fn new(modules: Arc<ModuleLoader>, permits: Arc<ByteBudget>) -> Self {
         Self {
             modules,
-            places,
+            permits,
             program: None,
             loaded: Vec::new(),
-            slots: HashMap::new(),
-            knows_program: false,
+            table_slots: HashMap::new(),
+            is_program_indexed: false,
             linked: HashSet::new(),
             tags: HashMap::new(),
-            values: 0,
-            said: String::new(),
+            host_objects: 0,
+            last_error: String::new(),
         }
     }
 
     /// Returns an empty set for another thread of the same call.
     pub fn sibling(&self) -> Self {
-        Self::new(self.modules.clone(), self.places.clone())
+        Self::new(self.modules.clone(), self.permits.clone())
     }
 
-    pub fn needs(&self, library: usize) -> Option<&LibraryNeeds> {
-        self.loaded.get(library).map(|it| &it.needs)
+    pub fn requirements(&self, library: usize) -> Option<&LibraryRequirements> {
+        self.loaded.get(library).map(|it| &it.requirements)
     }
 
     /// Adds a library and its dependencies to the global scope.
-    pub fn share(&mut self, library: usize) {
-        for provider in self.own_scope(Some(library)) {
-            if let Some(shared) = provider.library.and_then(|at| self.loaded.get_mut(at)) {
-                shared.shared = true;
+    pub fn make_global(&mut self, library: usize) {
+        for provider in self.local_scope(Some(library)) {
+            if let Some(shared) = provider.library.and_then(|index| self.loaded.get_mut(index)) {
+                shared.is_global = true;
             }
         }
     }
 
     /// Removes a library from the global scope. Libraries that depend on it still find its symbols.
-    pub fn hide(&mut self, library: usize) {
+    pub fn make_local(&mut self, library: usize) {
         if let Some(library) = self.loaded.get_mut(library) {
-            library.shared = false;
+            library.is_global = false;
         }
     }
 
     /// Makes all later lookups of `name` prefer the program's definition.
-    pub fn link(&mut self, name: String) {
-        if self.linked.len() < binding::MAX_VALUES {
+    pub fn prefer_program_symbol(&mut self, name: String) {
+        if self.linked.len() < binding::MAX_HOST_OBJECTS {
             self.linked.insert(name);
         }
     }
 
     /// Takes a permit for one more library. Returns `false` at the instance's or the node's limit.
-    fn takes_place(&self) -> bool {
-        self.loaded.len() < MAX_LIBRARIES && self.places.take(1)
+    fn try_reserve(&self) -> bool {
+        self.loaded.len() < MAX_LIBRARIES && self.permits.try_acquire(1)
     }
 
     /// Returns the lookup order: the program, the global libraries, and then the local scope of
     /// `library`.
-    fn scope(&self, library: Option<usize>) -> Vec<Provider> {
-        let shared = self.loaded.iter().filter(|it| it.shared).filter_map(|it| it.bound);
-        let whole = |instance| Provider { instance, memory: 0, library: None };
-        let program = self.program.map(whole);
-        program.into_iter().chain(shared).chain(self.own_scope(library)).collect()
+    fn scope(&self, library: Option<usize>) -> Vec<SymbolProvider> {
+        let shared = self.loaded.iter().filter(|it| it.is_global).filter_map(|it| it.bound);
+        let as_provider = |instance| SymbolProvider { instance, memory_base: 0, library: None };
+        let program = self.program.map(as_provider);
+        program.into_iter().chain(shared).chain(self.local_scope(library)).collect()
     }
 
     /// Returns a library and its transitive dependencies, in breadth-first order.
-    fn own_scope(&self, library: Option<usize>) -> Vec<Provider> {
+    fn local_scope(&self, library: Option<usize>) -> Vec<SymbolProvider> {
         let mut order: Vec<usize> = library.into_iter().collect();
         let mut next = 0;
-        while let Some(at) = order.get(next).copied() {
-            let needed = self.loaded.get(at).into_iter().flat_map(|it| &it.libraries);
+        while let Some(index) = order.get(next).copied() {
+            let needed = self.loaded.get(index).into_iter().flat_map(|it| &it.dependencies);
             for library in needed {
                 if !order.contains(library) {
                     order.push(*library);
@@ -174,30 +174,30 @@ impl LoadedLibraries {
             }
             next += 1;
         }
-        order.iter().filter_map(|at| self.loaded.get(*at)?.bound).collect()
+        order.iter().filter_map(|index| self.loaded.get(*index)?.bound).collect()
     }
 }
 
 impl Drop for LoadedLibraries {
     fn drop(&mut self) {
-        self.places.give(self.loaded.len() as u64);
+        self.permits.release(self.loaded.len() as u64);
     }
 }
 
 /// Compiles a library unless it is cached, and returns its index. None of its code runs yet.
 pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> LibraryResult<usize> {
     if caller.data().thread.is_some() {
-        return Ok(Err(WITH_THREADS.into()));
+        return Ok(Err(THREADS_UNSUPPORTED.into()));
     }
-    let needs = match LibraryNeeds::of(&bytes) {
-        Ok(needs) => needs,
-        Err(why) => return Ok(Err(why)),
+    let requirements = match LibraryRequirements::parse(&bytes) {
+        Ok(requirements) => requirements,
+        Err(reason) => return Ok(Err(reason)),
     };
-    let (hash, bytes) = hashed(caller, bytes).await?;
+    let (hash, bytes) = hash_library(caller, bytes).await?;
     let modules = caller.data().libraries.modules.clone();
-    let module = match modules.ready(&hash) {
+    let module = match modules.cached(&hash) {
         Some(ready) => ready,
-        None => match away(caller, modules.load(hash, Some(bytes))).await {
+        None => match block(caller, modules.load(hash, Some(bytes))).await {
             Ok(ready) => ready,
             Err(error) => return Ok(Err(error.to_string())),
         },
@@ -207,28 +207,30 @@ pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> Lib
             "the library was built with -pthread or -fopenmp; rebuild it without threads".into(),
         ));
     }
-    let own = module.module.resources_required();
-    if own.num_memories > 0 || own.num_tables > 0 {
+    let resources = module.module.resources_required();
+    if resources.num_memories > 0 || resources.num_tables > 0 {
         return Ok(Err("the library defines its own memory or function table".into()));
     }
     let libraries = &mut caller.data_mut().libraries;
     // Reuse the entry of an earlier load that failed before instantiation.
-    if let Some(known) = libraries.loaded.iter().position(|it| it.hash == hash && !it.tried) {
-        return Ok(Ok(known));
+    if let Some(existing) =
+        libraries.loaded.iter().position(|it| it.hash == hash && !it.bind_attempted)
+    {
+        return Ok(Ok(existing));
     }
-    if !libraries.takes_place() {
+    if !libraries.try_reserve() {
         return Ok(Err(format!(
-            "too many libraries; the limit is {MAX_LIBRARIES} per call and {MAX_ALL} per node"
+            "too many libraries; the limit is {MAX_LIBRARIES} per call and {MAX_NODE_LIBRARIES} per node"
         )));
     }
     let library = LoadedLibrary {
         hash,
         module,
-        needs,
-        tried: false,
+        requirements,
+        bind_attempted: false,
         bound: None,
-        libraries: Vec::new(),
-        shared: false,
+        dependencies: Vec::new(),
+        is_global: false,
     };
     libraries.loaded.push(library);
     Ok(Ok(libraries.loaded.len() - 1))
@@ -236,43 +238,45 @@ pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> Lib
 
 /// Restores the initial data of a closed library. Returns `false` if `bytes` is a different
 /// library.
-pub async fn renew(
+pub async fn reset_data(
     caller: &mut Caller<'_, InstanceState>,
     library: usize,
     bytes: Vec<u8>,
 ) -> wasmtime::Result<bool> {
-    let (hash, bytes) = hashed(caller, bytes).await?;
-    let known = caller.data().libraries.loaded.get(library).filter(|it| it.hash == hash);
-    let Some((place, size)) = known.and_then(|it| Some((it.bound?, it.needs.memory))) else {
+    let (hash, bytes) = hash_library(caller, bytes).await?;
+    let existing = caller.data().libraries.loaded.get(library).filter(|it| it.hash == hash);
+    let Some((provider, size)) =
+        existing.and_then(|it| Some((it.bound?, it.requirements.memory_size)))
+    else {
         return Ok(false);
     };
-    let Some(data) = about::data_of(&bytes) else { return Ok(false) };
-    guest::clear(caller, place.memory, size).await?;
-    for (at, part) in data {
-        guest::write_long(caller, place.memory.wrapping_add(at), part).await?;
+    let Some(data) = dylink::data_segments(&bytes) else { return Ok(false) };
+    guest::fill_zeros(caller, provider.memory_base, size).await?;
+    for (offset, segment) in data {
+        guest::write_large(caller, provider.memory_base.wrapping_add(offset), segment).await?;
     }
     Ok(true)
 }
 
-async fn hashed(
+async fn hash_library(
     caller: &mut Caller<'_, InstanceState>,
     bytes: Vec<u8>,
 ) -> wasmtime::Result<(BlobHash, Bytes)> {
     let bytes = Bytes::from(bytes);
-    if bytes.len() <= LONG {
+    if bytes.len() <= MAX_INLINE_HASH {
         return Ok((BlobHash::of(&bytes), bytes));
     }
     let modules = caller.data().libraries.modules.clone();
-    Ok((waiting(caller, modules.hash(bytes.clone())).await?, bytes))
+    Ok((suspend(caller, modules.hash(bytes.clone())).await?, bytes))
 }
 
 /// Returns the program's function table, which its libraries share.
-fn table(caller: &mut Caller<'_, InstanceState>) -> Result<wasmtime::Table, String> {
+fn function_table(caller: &mut Caller<'_, InstanceState>) -> Result<wasmtime::Table, String> {
     let program = caller.data().libraries.program;
-    let table = program.and_then(|it| it.get_table(caller.as_context_mut(), TABLE));
+    let table = program.and_then(|it| it.get_table(caller.as_context_mut(), TABLE_EXPORT));
     table.ok_or_else(|| {
         "the program does not export its function table; link it with faasm-cc".into()
     })
 }
 
-const TABLE: &str = "__indirect_function_table";
+const TABLE_EXPORT: &str = "__indirect_function_table";

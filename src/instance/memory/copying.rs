@@ -7,12 +7,12 @@
 
 use std::arch::asm;
 
-use crate::instance::engine::SMALL_PAGE;
+use crate::instance::engine::WARM_PAGE_SIZE;
 
 /// The size from which libc may use `rep movsb`, in bytes.
-const LONG: usize = 2 << 10;
+const REP_MOVSB_THRESHOLD: usize = 2 << 10;
 /// The smallest positive difference in page offset at which `rep movsb` is fast.
-const NEAR: usize = 32;
+const MIN_FAST_DISTANCE: usize = 32;
 
 /// The unit of the copy loop. It fits in the registers that every processor of the architecture
 /// has.
@@ -43,9 +43,9 @@ pub unsafe fn copy(from: *const u8, to: *mut u8, len: usize) {
 }
 
 fn is_slow(from: usize, to: usize, len: usize) -> bool {
-    let are_apart = from.abs_diff(to) >= len;
-    let is_near = (1..NEAR).contains(&(to.wrapping_sub(from) % SMALL_PAGE));
-    cfg!(target_arch = "x86_64") && len >= LONG && are_apart && is_near
+    let are_disjoint = from.abs_diff(to) >= len;
+    let is_near = (1..MIN_FAST_DISTANCE).contains(&(to.wrapping_sub(from) % WARM_PAGE_SIZE));
+    cfg!(target_arch = "x86_64") && len >= REP_MOVSB_THRESHOLD && are_disjoint && is_near
 }
 
 #[cfg(test)]
@@ -53,13 +53,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_bytes_are_copied_wherever_the_ranges_lie() {
-        let before: Vec<u8> = (0..8 * SMALL_PAGE).map(|at| (at % 251) as u8).collect();
-        let from = 3 * SMALL_PAGE + 5;
+    fn copies_are_correct_at_every_alignment() {
+        let before: Vec<u8> = (0..8 * WARM_PAGE_SIZE).map(|at| (at % 251) as u8).collect();
+        let from = 3 * WARM_PAGE_SIZE + 5;
         for page in 0..6 {
-            for further in [0, 1, 16, NEAR - 1, NEAR, SMALL_PAGE - 16] {
-                for len in [0, LONG - 1, LONG, LONG + 127, SMALL_PAGE + 17, SMALL_PAGE + 300] {
-                    let to = page * SMALL_PAGE + 5 + further;
+            for distance in
+                [0, 1, 16, MIN_FAST_DISTANCE - 1, MIN_FAST_DISTANCE, WARM_PAGE_SIZE - 16]
+            {
+                for len in [
+                    0,
+                    REP_MOVSB_THRESHOLD - 1,
+                    REP_MOVSB_THRESHOLD,
+                    REP_MOVSB_THRESHOLD + 127,
+                    WARM_PAGE_SIZE + 17,
+                    WARM_PAGE_SIZE + 300,
+                ] {
+                    let to = page * WARM_PAGE_SIZE + 5 + distance;
                     let (mut memory, mut expected) = (before.clone(), before.clone());
                     expected.copy_within(from..from + len, to);
                     let start = memory.as_mut_ptr();

@@ -14,17 +14,17 @@ use super::pins::PinCount;
 pub const MAX_PIN: usize = 1 << 20;
 /// A pin held for this long is a fatal bug: the memory cannot be unmapped while it is pinned, so
 /// the pool slot cannot be reused.
-const STUCK: Duration = Duration::from_secs(30);
+const UNPIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a range cannot be pinned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PinError {
     #[error("the instance has terminated")]
-    Gone,
+    Closed,
     #[error("the range is outside the instance's memory")]
     OutOfBounds,
     #[error("at most {MAX_PIN} bytes can be pinned at once")]
-    TooLong,
+    TooLarge,
 }
 
 /// A handle to an instance's memory that other threads can use.
@@ -49,7 +49,7 @@ impl MemoryHandle {
     ///
     /// # Safety
     /// As for [`MemoryHandle::open`], with the new length.
-    pub unsafe fn grown(&self, len: usize) {
+    pub unsafe fn set_len(&self, len: usize) {
         // Avoid the atomic write in the common case that the size is unchanged.
         if self.len.load(Ordering::Relaxed) < len {
             self.len.fetch_max(len, Ordering::Release);
@@ -66,28 +66,28 @@ impl MemoryHandle {
     }
 
     /// Pins `len` bytes at `offset`.
-    pub fn pin(&self, at: u64, len: usize) -> Result<MemoryPin<'_>, PinError> {
+    pub fn pin(&self, offset: u64, len: usize) -> Result<MemoryPin<'_>, PinError> {
         if len > MAX_PIN {
-            return Err(PinError::TooLong);
+            return Err(PinError::TooLarge);
         }
-        let at = usize::try_from(at).map_err(|_| PinError::OutOfBounds)?;
-        let end = at.checked_add(len).ok_or(PinError::OutOfBounds)?;
+        let offset = usize::try_from(offset).map_err(|_| PinError::OutOfBounds)?;
+        let end = offset.checked_add(len).ok_or(PinError::OutOfBounds)?;
         if end > self.len.load(Ordering::Acquire) {
             return Err(PinError::OutOfBounds);
         }
         if !self.pins.pin() {
-            return Err(PinError::Gone);
+            return Err(PinError::Closed);
         }
-        Ok(MemoryPin { door: self, start: self.base + at, len, _not_send: PhantomData })
+        Ok(MemoryPin { handle: self, start: self.base + offset, len, _not_send: PhantomData })
     }
 
     /// Rejects new pins, and waits until all existing ones are dropped.
     pub fn close(&self) {
         self.pins.close();
-        let begun = Instant::now();
-        while !self.pins.idle() {
+        let started = Instant::now();
+        while !self.pins.is_drained() {
             std::thread::yield_now();
-            if begun.elapsed() > STUCK {
+            if started.elapsed() > UNPIN_TIMEOUT {
                 tracing::error!(
                     "timed out waiting for a copy to unpin a terminated instance's memory; \
                      aborting"
@@ -102,7 +102,7 @@ impl MemoryHandle {
 /// `await`.
 #[derive(Debug)]
 pub struct MemoryPin<'a> {
-    door: &'a MemoryHandle,
+    handle: &'a MemoryHandle,
     start: usize,
     len: usize,
     _not_send: PhantomData<*mut u8>,
@@ -157,13 +157,13 @@ impl MemoryPin<'_> {
 
     /// Fills `into` from `offset`. Returns `false`, and copies nothing, if that is out of bounds.
     #[inline]
-    pub fn get(&self, at: usize, into: &mut [u8]) -> bool {
-        if !self.has(at, into.len()) {
+    pub fn read_at(&self, offset: usize, into: &mut [u8]) -> bool {
+        if !self.contains(offset, into.len()) {
             return false;
         }
         // SAFETY: as in `read`; the bounds were checked above.
-        for_size(into.len(), |len| unsafe {
-            let from = (self.start + at) as *const u8;
+        with_const_size(into.len(), |len| unsafe {
+            let from = (self.start + offset) as *const u8;
             std::ptr::copy_nonoverlapping(from, into.as_mut_ptr(), len);
         });
         true
@@ -171,36 +171,44 @@ impl MemoryPin<'_> {
 
     /// Copies `from` to `offset`. Returns `false`, and copies nothing, if that is out of bounds.
     #[inline]
-    pub fn put(&self, at: usize, from: &[u8]) -> bool {
-        if !self.has(at, from.len()) {
+    pub fn write_at(&self, offset: usize, from: &[u8]) -> bool {
+        if !self.contains(offset, from.len()) {
             return false;
         }
         // SAFETY: as in `read_at`.
-        for_size(from.len(), |len| unsafe {
-            let into = (self.start + at) as *mut u8;
+        with_const_size(from.len(), |len| unsafe {
+            let into = (self.start + offset) as *mut u8;
             std::ptr::copy_nonoverlapping(from.as_ptr(), into, len);
         });
         true
     }
 
-    fn has(&self, at: usize, len: usize) -> bool {
-        at.checked_add(len).is_some_and(|end| end <= self.len)
+    fn contains(&self, offset: usize, len: usize) -> bool {
+        offset.checked_add(len).is_some_and(|end| end <= self.len)
     }
 
     /// Fills `into` with elements that start at `offset` and are `stride` bytes apart. Returns
     /// `false`, and copies nothing, if any is out of bounds or `into` does not hold a whole number
     /// of elements.
-    pub fn gather(&self, at: usize, stride: isize, each: usize, into: &mut [u8]) -> bool {
-        let Some(count) = self.pieces(at, stride, each, into.len()) else { return false };
-        let from = self.start + at;
-        for_size(each, |len| {
+    pub fn gather(
+        &self,
+        offset: usize,
+        stride: isize,
+        element_size: usize,
+        into: &mut [u8],
+    ) -> bool {
+        let Some(count) = self.count_elements(offset, stride, element_size, into.len()) else {
+            return false;
+        };
+        let from = self.start + offset;
+        with_const_size(element_size, |len| {
             for n in 0..count {
-                let place = from.wrapping_add_signed(stride.wrapping_mul(n.cast_signed()));
+                let address = from.wrapping_add_signed(stride.wrapping_mul(n.cast_signed()));
                 // SAFETY: as in `write`. `count_elements` checked that all elements are within this
                 // pin, and that `into` holds `count` of them.
                 unsafe {
                     let to = into.as_mut_ptr().add(n * len);
-                    std::ptr::copy_nonoverlapping(place as *const u8, to, len);
+                    std::ptr::copy_nonoverlapping(address as *const u8, to, len);
                 }
             }
         });
@@ -208,16 +216,18 @@ impl MemoryPin<'_> {
     }
 
     /// The inverse of [`gather`](Self::gather).
-    pub fn scatter(&self, at: usize, stride: isize, each: usize, from: &[u8]) -> bool {
-        let Some(count) = self.pieces(at, stride, each, from.len()) else { return false };
-        let to = self.start + at;
-        for_size(each, |len| {
+    pub fn scatter(&self, offset: usize, stride: isize, element_size: usize, from: &[u8]) -> bool {
+        let Some(count) = self.count_elements(offset, stride, element_size, from.len()) else {
+            return false;
+        };
+        let to = self.start + offset;
+        with_const_size(element_size, |len| {
             for n in 0..count {
-                let place = to.wrapping_add_signed(stride.wrapping_mul(n.cast_signed()));
+                let address = to.wrapping_add_signed(stride.wrapping_mul(n.cast_signed()));
                 // SAFETY: as in `gather`.
                 unsafe {
                     let from = from.as_ptr().add(n * len);
-                    std::ptr::copy_nonoverlapping(from, place as *mut u8, len);
+                    std::ptr::copy_nonoverlapping(from, address as *mut u8, len);
                 }
             }
         });
@@ -225,35 +235,42 @@ impl MemoryPin<'_> {
     }
 
     /// Returns the number of elements in `len` bytes, if it is whole and all are within the pin.
-    fn pieces(&self, at: usize, stride: isize, each: usize, len: usize) -> Option<usize> {
-        let count = len.checked_div(each)?;
-        let first = isize::try_from(at).ok()?;
-        let way = stride.checked_mul(isize::try_from(count).ok()?.saturating_sub(1))?;
-        let (low, high) = (first.min(first.checked_add(way)?), first.max(first.checked_add(way)?));
-        let end = high.checked_add(isize::try_from(each).ok()?)?;
+    fn count_elements(
+        &self,
+        offset: usize,
+        stride: isize,
+        element_size: usize,
+        len: usize,
+    ) -> Option<usize> {
+        let count = len.checked_div(element_size)?;
+        let first = isize::try_from(offset).ok()?;
+        let extent = stride.checked_mul(isize::try_from(count).ok()?.saturating_sub(1))?;
+        let (low, high) =
+            (first.min(first.checked_add(extent)?), first.max(first.checked_add(extent)?));
+        let end = high.checked_add(isize::try_from(element_size).ok()?)?;
         let within = low >= 0 && end <= isize::try_from(self.len).ok()?;
-        (within && count * each == len).then_some(count)
+        (within && count * element_size == len).then_some(count)
     }
 }
 
 /// Specialises `copy` for common element sizes, so that each element is copied with a single
 /// instruction.
 #[inline(always)]
-fn for_size(each: usize, copies: impl FnOnce(usize)) {
-    match each {
-        1 => copies(1),
-        2 => copies(2),
-        4 => copies(4),
-        8 => copies(8),
-        16 => copies(16),
-        24 => copies(24),
-        each => copies(each),
+fn with_const_size(element_size: usize, copy: impl FnOnce(usize)) {
+    match element_size {
+        1 => copy(1),
+        2 => copy(2),
+        4 => copy(4),
+        8 => copy(8),
+        16 => copy(16),
+        24 => copy(24),
+        element_size => copy(element_size),
     }
 }
 
 impl Drop for MemoryPin<'_> {
     fn drop(&mut self) {
-        self.door.pins.unpin();
+        self.handle.pins.unpin();
     }
 }
 
@@ -262,28 +279,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_at_a_stride_are_copied_only_where_all_are_within() {
+    fn strided_copies_are_bounds_checked() {
         let mut memory: Vec<u8> = (0..100).collect();
         // SAFETY: the vector outlives all uses of the handle, and is not accessed concurrently.
-        let door = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 100) };
-        let pin = door.pin(10, 50).unwrap();
+        let handle = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 100) };
+        let pin = handle.pin(10, 50).unwrap();
         let mut read = [0; 6];
         assert!(pin.gather(0, 24, 2, &mut read));
         assert_eq!(read, [10, 11, 34, 35, 58, 59]);
         assert!(pin.gather(48, -24, 2, &mut read));
         assert_eq!(read, [58, 59, 34, 35, 10, 11]);
-        for (at, stride, each) in
+        for (offset, stride, element_size) in
             [(1, 24, 2), (0, 25, 2), (47, -24, 2), (0, 0, 0), (0, 0, 4), (usize::MAX, 0, 2)]
         {
-            assert!(!pin.gather(at, stride, each, &mut read), "{at} {stride} {each}");
-            assert!(!pin.scatter(at, stride, each, &read), "{at} {stride} {each}");
+            assert!(
+                !pin.gather(offset, stride, element_size, &mut read),
+                "{offset} {stride} {element_size}"
+            );
+            assert!(
+                !pin.scatter(offset, stride, element_size, &read),
+                "{offset} {stride} {element_size}"
+            );
         }
         assert!(!pin.gather(0, isize::MAX, 2, &mut read) && !pin.scatter(0, isize::MIN, 2, &read));
-        assert!(pin.get(44, &mut read) && read == [54, 55, 56, 57, 58, 59]);
-        for at in [45, usize::MAX] {
-            assert!(!pin.get(at, &mut read) && !pin.put(at, &read));
+        assert!(pin.read_at(44, &mut read) && read == [54, 55, 56, 57, 58, 59]);
+        for offset in [45, usize::MAX] {
+            assert!(!pin.read_at(offset, &mut read) && !pin.write_at(offset, &read));
         }
-        assert!(pin.put(20, &[9; 3]));
+        assert!(pin.write_at(20, &[9; 3]));
         assert!(pin.scatter(0, 24, 2, &[1, 2, 3, 4, 5, 6]));
         drop(pin);
         assert_eq!((memory[10], memory[35], memory[58], memory[36]), (1, 4, 5, 36));
@@ -291,34 +314,34 @@ mod tests {
     }
 
     #[test]
-    fn a_pin_is_appended_behind_what_a_vector_has() {
+    fn append_to_extends_the_vector() {
         let mut memory: Vec<u8> = (0..100).collect();
         // SAFETY: the vector outlives all uses of the handle, and is not accessed concurrently.
-        let door = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 100) };
+        let handle = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 100) };
         let mut bytes = vec![9];
-        door.pin(10, 90).unwrap().append_to(&mut bytes);
+        handle.pin(10, 90).unwrap().append_to(&mut bytes);
         assert_eq!(bytes, memory[9..]);
     }
 
     #[test]
-    fn only_what_is_accessible_can_be_pinned_and_only_while_open() {
+    fn pins_require_an_accessible_range_and_an_open_handle() {
         let mut memory = vec![0u8; 100];
         // SAFETY: the vector outlives all uses of the handle, and is not accessed concurrently.
-        let door = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 60) };
-        let pin = door.pin(50, 10).unwrap();
+        let handle = unsafe { MemoryHandle::open(memory.as_mut_ptr(), 60) };
+        let pin = handle.pin(50, 10).unwrap();
         assert_eq!(pin.write(&[7; 20]), 10);
         let mut read = [0; 4];
         assert_eq!(pin.read(&mut read), 4);
         assert_eq!(read, [7; 4]);
         drop(pin);
-        assert_eq!(door.pin(51, 10).unwrap_err(), PinError::OutOfBounds);
-        assert_eq!(door.pin(u64::MAX, 10).unwrap_err(), PinError::OutOfBounds);
-        assert_eq!(door.pin(0, MAX_PIN + 1).unwrap_err(), PinError::TooLong);
+        assert_eq!(handle.pin(51, 10).unwrap_err(), PinError::OutOfBounds);
+        assert_eq!(handle.pin(u64::MAX, 10).unwrap_err(), PinError::OutOfBounds);
+        assert_eq!(handle.pin(0, MAX_PIN + 1).unwrap_err(), PinError::TooLarge);
         // SAFETY: the vector has 100 bytes.
-        unsafe { door.grown(100) };
-        assert!(door.pin(51, 10).is_ok());
-        door.close();
-        assert_eq!(door.pin(0, 1).unwrap_err(), PinError::Gone);
+        unsafe { handle.set_len(100) };
+        assert!(handle.pin(51, 10).is_ok());
+        handle.close();
+        assert_eq!(handle.pin(0, 1).unwrap_err(), PinError::Closed);
         assert_eq!(memory[60], 0);
     }
 }

@@ -13,13 +13,13 @@ use crate::memfd::Memfd;
 /// The target must be whole pages in the accessible part of a live instance's memory, and no
 /// reference to it may exist. `off` must be page-aligned, and `off + len` must not exceed the
 /// length of `file`.
-pub unsafe fn map_shared(at: *mut u8, len: usize, file: &Memfd, off: u64) -> io::Result<()> {
+pub unsafe fn map_shared(address: *mut u8, len: usize, file: &Memfd, off: u64) -> io::Result<()> {
     let protection = ProtFlags::READ | ProtFlags::WRITE;
     let flags = MapFlags::SHARED | MapFlags::FIXED;
     // SAFETY: the caller guarantees that the range is valid. Wasm code and raw copies keep working
     // on the new pages. All of them are within the file, and a `Memfd` cannot shrink, so no access
     // raises SIGBUS. Test: `one_byte_values_do_not_fault_and_cannot_shrink`.
-    unsafe { mmap(at.cast(), len, protection, flags, file.as_fd(), off)? };
+    unsafe { mmap(address.cast(), len, protection, flags, file.as_fd(), off)? };
     Ok(())
 }
 
@@ -27,12 +27,12 @@ pub unsafe fn map_shared(at: *mut u8, len: usize, file: &Memfd, off: u64) -> io:
 ///
 /// # Safety
 /// As for [`map_shared`].
-pub unsafe fn map_zeros(at: *mut u8, len: usize) -> io::Result<()> {
+pub unsafe fn map_zeros(address: *mut u8, len: usize) -> io::Result<()> {
     let protection = ProtFlags::READ | ProtFlags::WRITE;
     let flags = MapFlags::PRIVATE | MapFlags::FIXED | MapFlags::NORESERVE;
     // SAFETY: the caller guarantees that the range is valid. Other users of the previous mapping
     // are unaffected. Test: `a_shared_region_never_reaches_the_next_instance`.
-    unsafe { mmap_anonymous(at.cast(), len, protection, flags)? };
+    unsafe { mmap_anonymous(address.cast(), len, protection, flags)? };
     Ok(())
 }
 
@@ -41,9 +41,9 @@ pub unsafe fn map_zeros(at: *mut u8, len: usize) -> io::Result<()> {
 ///
 /// # Safety
 /// As for [`map_shared`]. The range must be mapped privately.
-pub unsafe fn discard(at: *mut u8, len: usize) -> io::Result<()> {
+pub unsafe fn discard(address: *mut u8, len: usize) -> io::Result<()> {
     // SAFETY: the caller guarantees that the range is valid, and it stays mapped. Test:
-    // `what_a_program_gives_back_is_the_nodes_again`.
-    unsafe { madvise(at.cast(), len, Advice::LinuxDontNeed)? };
+    // `discarded_memory_is_returned_to_the_kernel`.
+    unsafe { madvise(address.cast(), len, Advice::LinuxDontNeed)? };
     Ok(())
 }

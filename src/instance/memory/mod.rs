@@ -6,14 +6,14 @@
 //! | `handle`, `pins` | Access from other threads, which is safe while the instance terminates |
 //! | `copying` | Large copies between two memories |
 //! | `budget` | Limits on growth |
-//! | `cleaning`, `touched` | Resetting the memory for the next instance |
+//! | `reset`, `touched` | Resetting the memory for the next instance |
 
 pub(super) mod budget;
-pub(super) mod cleaning;
 mod copying;
 pub mod handle;
 pub(super) mod mapping;
 pub(super) mod pins;
 pub mod regions;
+pub(super) mod reset;
 pub(super) mod sync;
 mod touched;

@@ -44,7 +44,7 @@ impl PinCount {
     }
 
     /// Whether the counter is closed and has no pins. Once true, this stays true.
-    pub fn idle(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         self.state.load(Ordering::Acquire) == CLOSED
     }
 }

@@ -10,7 +10,7 @@ use super::mapping::{discard, map_shared, map_zeros};
 use crate::memfd::{Memfd, PAGE};
 
 /// The host's page size, in bytes.
-const SMALL_PAGE: u64 = 4096;
+const HOST_PAGE: u64 = 4096;
 
 #[derive(Debug, Clone)]
 pub enum RegionKind {
@@ -29,7 +29,7 @@ pub struct FileWindow {
     /// The length in bytes. Must be a multiple of the wasm page size.
     pub len: u64,
     /// Dropped when the window is no longer mapped.
-    pub held: Box<dyn Any + Send + Sync>,
+    pub guard: Box<dyn Any + Send + Sync>,
 }
 
 impl std::fmt::Debug for FileWindow {
@@ -64,10 +64,10 @@ struct RegionTable {
 
 impl RegionTable {
     /// Allocates `len` bytes, which must be whole pages.
-    fn take(&mut self, len: u64, kind: RegionKind) -> Option<Range<u64>> {
-        let at = self.free.iter().position(|free| free.end - free.start >= len)?;
-        let start = self.free[at].start;
-        self.free[at].start += len;
+    fn allocate(&mut self, len: u64, kind: RegionKind) -> Option<Range<u64>> {
+        let index = self.free.iter().position(|free| free.end - free.start >= len)?;
+        let start = self.free[index].start;
+        self.free[index].start += len;
         self.free.retain(|free| !free.is_empty());
         let range = start..start + len;
         self.used.push(MemoryRegion { range: range.clone(), kind });
@@ -76,48 +76,49 @@ impl RegionTable {
 
     /// Frees the region that begins at `start`.
     fn remove(&mut self, start: u64) -> Option<MemoryRegion> {
-        let at = self.used.iter().position(|region| region.range.start == start)?;
-        let region = self.used.swap_remove(at);
-        self.add(region.range.clone());
+        let index = self.used.iter().position(|region| region.range.start == start)?;
+        let region = self.used.swap_remove(index);
+        self.add_free(region.range.clone());
         Some(region)
     }
 
     /// Frees whole pages of a private region. Returns `false` unless they all lie in one such
     /// region.
-    fn cut(&mut self, part: Range<u64>) -> bool {
-        let pages = part.start.is_multiple_of(PAGE) && part.end.is_multiple_of(PAGE);
-        let holds = |it: &MemoryRegion| {
-            let within = it.range.start <= part.start && part.end <= it.range.end;
-            within && matches!(it.kind, RegionKind::Private)
+    fn free_part(&mut self, part: Range<u64>) -> bool {
+        let is_aligned = part.start.is_multiple_of(PAGE) && part.end.is_multiple_of(PAGE);
+        let contains = |it: &MemoryRegion| {
+            let is_valid = it.range.start <= part.start && part.end <= it.range.end;
+            is_valid && matches!(it.kind, RegionKind::Private)
         };
-        let Some(at) = self.used.iter().position(holds).filter(|_| pages && !part.is_empty())
+        let Some(index) =
+            self.used.iter().position(contains).filter(|_| is_aligned && !part.is_empty())
         else {
             return false;
         };
-        let MemoryRegion { range, kind } = self.used.swap_remove(at);
-        for left in [range.start..part.start, part.end..range.end] {
-            if !left.is_empty() {
-                self.used.push(MemoryRegion { range: left, kind: kind.clone() });
+        let MemoryRegion { range, kind } = self.used.swap_remove(index);
+        for remainder in [range.start..part.start, part.end..range.end] {
+            if !remainder.is_empty() {
+                self.used.push(MemoryRegion { range: remainder, kind: kind.clone() });
             }
         }
-        self.add(part);
+        self.add_free(part);
         true
     }
 
     /// Adds a free range, and merges it with its neighbours.
-    fn add(&mut self, range: Range<u64>) {
+    fn add_free(&mut self, range: Range<u64>) {
         debug_assert!(
             self.free.iter().all(|free| free.end <= range.start || range.end <= free.start),
             "{range:?} overlaps a range that is already free"
         );
-        let at = self.free.partition_point(|free| free.start < range.start);
-        self.free.insert(at, range);
+        let index = self.free.partition_point(|free| free.start < range.start);
+        self.free.insert(index, range);
         self.free.dedup_by(|next, before| {
-            let touch = before.end == next.start;
-            if touch {
+            let are_adjacent = before.end == next.start;
+            if are_adjacent {
                 before.end = next.end;
             }
-            touch
+            are_adjacent
         });
     }
 }
@@ -132,12 +133,12 @@ pub struct InstanceRegions {
 
 impl InstanceRegions {
     /// Adds a range by which the memory has just grown.
-    pub fn grown(&mut self, range: Range<u64>) {
-        self.table.add(range);
+    pub fn add_range(&mut self, range: Range<u64>) {
+        self.table.add_free(range);
     }
 
     /// Rounds a size up to whole wasm pages, and to at least one. Returns `None` on overflow.
-    pub fn pages(bytes: u64) -> Option<u64> {
+    pub fn round_to_pages(bytes: u64) -> Option<u64> {
         bytes.max(1).checked_next_multiple_of(PAGE)
     }
 
@@ -153,21 +154,21 @@ impl InstanceRegions {
         bytes: u64,
         kind: RegionKind,
     ) -> io::Result<Option<Range<u64>>> {
-        let within = |(file, off, len): (&Memfd, u64, u64)| {
-            let pages = off.is_multiple_of(PAGE) && len.is_multiple_of(PAGE) && len > 0;
-            pages && off.checked_add(len).is_some_and(|end| end <= file.len())
+        let is_valid = |(file, off, len): (&Memfd, u64, u64)| {
+            let is_aligned = off.is_multiple_of(PAGE) && len.is_multiple_of(PAGE) && len > 0;
+            is_aligned && off.checked_add(len).is_some_and(|end| end <= file.len())
         };
-        if !kind.file().is_none_or(within) {
+        if !kind.file().is_none_or(is_valid) {
             return Err(io::ErrorKind::InvalidInput.into());
         }
         let bytes = kind.file().map_or(bytes, |(_, _, len)| len);
-        let Some(len) = Self::pages(bytes) else { return Ok(None) };
-        let Some(range) = self.table.take(len, kind.clone()) else { return Ok(None) };
+        let Some(len) = Self::round_to_pages(bytes) else { return Ok(None) };
+        let Some(range) = self.table.allocate(len, kind.clone()) else { return Ok(None) };
         self.base = base as usize;
         let Some((file, off, _)) = kind.file() else { return Ok(Some(range)) };
         // SAFETY: the range came from `add_range`, so it consists of whole accessible wasm pages of
         // this instance. The file's length was checked above. The caller guarantees `base`.
-        let mapped = unsafe { map_shared(self.at(&range), length(&range), file, off) };
+        let mapped = unsafe { map_shared(self.address_of(&range), length(&range), file, off) };
         if let Err(error) = mapped {
             self.table.remove(range.start);
             return Err(error);
@@ -176,7 +177,7 @@ impl InstanceRegions {
     }
 
     /// Returns the size of the private region that begins at `start`, if there is one.
-    pub fn private(&self, start: u64) -> Option<u64> {
+    pub fn private_len(&self, start: u64) -> Option<u64> {
         let mut used = self.table.used.iter();
         let found = used.find(|region| region.range.start == start)?;
         matches!(found.kind, RegionKind::Private).then_some(found.range.end - start)
@@ -185,22 +186,22 @@ impl InstanceRegions {
     /// Frees whole pages of a private region, which must already have been discarded. Returns
     /// `false` unless they all lie in one such region.
     pub fn release_part(&mut self, part: Range<u64>) -> bool {
-        self.table.cut(part)
+        self.table.free_part(part)
     }
 
     /// Zeroes whole 4 KiB pages and returns their physical memory to the kernel. Returns `false`
     /// unless they all lie in one region that is not shared.
     pub fn discard(&self, part: Range<u64>) -> bool {
-        let holds = |it: &MemoryRegion| {
+        let contains = |it: &MemoryRegion| {
             it.range.start <= part.start && part.end <= it.range.end && it.kind.file().is_none()
         };
-        let pages = part.start.is_multiple_of(SMALL_PAGE) && part.end.is_multiple_of(SMALL_PAGE);
-        if !pages || part.is_empty() || !self.table.used.iter().any(holds) {
+        let is_aligned = part.start.is_multiple_of(HOST_PAGE) && part.end.is_multiple_of(HOST_PAGE);
+        if !is_aligned || part.is_empty() || !self.table.used.iter().any(contains) {
             return false;
         }
         // SAFETY: the range lies in an anonymous region of the memory at `base`, whose instance
         // outlives these regions.
-        let discarded = unsafe { discard(self.at(&part), length(&part)) };
+        let discarded = unsafe { discard(self.address_of(&part), length(&part)) };
         discarded
             .inspect_err(|error| tracing::warn!(%error, "failed to discard guest memory"))
             .is_ok()
@@ -226,7 +227,7 @@ impl InstanceRegions {
     fn clear(&self, range: &Range<u64>) {
         // SAFETY: `map` mapped this range in the memory at `base`, whose instance outlives these
         // regions (`WasmInstance` drops them first).
-        let cleared = unsafe { map_zeros(self.at(range), length(range)) };
+        let cleared = unsafe { map_zeros(self.address_of(range), length(range)) };
         if let Err(error) = cleared {
             // Continuing would expose one user's memory to another.
             tracing::error!(%error, "failed to unmap a region of guest memory; aborting");
@@ -234,7 +235,7 @@ impl InstanceRegions {
         }
     }
 
-    fn at(&self, range: &Range<u64>) -> *mut u8 {
+    fn address_of(&self, range: &Range<u64>) -> *mut u8 {
         (self.base + usize::try_from(range.start).unwrap_or(usize::MAX)) as *mut u8
     }
 }
@@ -256,43 +257,43 @@ mod tests {
     #[test]
     fn free_ranges_are_joined_and_used_again() {
         let mut table = RegionTable::default();
-        table.add(0..4 * PAGE);
-        let first = table.take(PAGE, RegionKind::Private).unwrap();
-        let second = table.take(2 * PAGE, RegionKind::Private).unwrap();
+        table.add_free(0..4 * PAGE);
+        let first = table.allocate(PAGE, RegionKind::Private).unwrap();
+        let second = table.allocate(2 * PAGE, RegionKind::Private).unwrap();
         assert_eq!((first.clone(), second.clone()), (0..PAGE, PAGE..3 * PAGE));
-        assert_eq!(table.take(2 * PAGE, RegionKind::Private), None);
+        assert_eq!(table.allocate(2 * PAGE, RegionKind::Private), None);
         assert!(table.remove(second.start).is_some());
         assert!(table.remove(second.start).is_none());
         assert_eq!(table.free, vec![PAGE..4 * PAGE; 1]);
         assert!(table.remove(first.start).is_some());
         assert_eq!(table.free, vec![0..4 * PAGE; 1]);
-        assert_eq!(table.take(4 * PAGE, RegionKind::Private), Some(0..4 * PAGE));
+        assert_eq!(table.allocate(4 * PAGE, RegionKind::Private), Some(0..4 * PAGE));
         assert!(table.free.is_empty());
     }
 
     #[test]
     fn a_part_of_a_private_region_is_freed_and_used_again() {
         let mut table = RegionTable::default();
-        table.add(0..8 * PAGE);
-        assert_eq!(table.take(4 * PAGE, RegionKind::Private), Some(0..4 * PAGE));
-        assert_eq!(table.take(PAGE, RegionKind::Break), Some(4 * PAGE..5 * PAGE));
-        assert!(table.cut(PAGE..2 * PAGE) && table.cut(2 * PAGE..3 * PAGE));
+        table.add_free(0..8 * PAGE);
+        assert_eq!(table.allocate(4 * PAGE, RegionKind::Private), Some(0..4 * PAGE));
+        assert_eq!(table.allocate(PAGE, RegionKind::Break), Some(4 * PAGE..5 * PAGE));
+        assert!(table.free_part(PAGE..2 * PAGE) && table.free_part(2 * PAGE..3 * PAGE));
         assert_eq!(table.free, [PAGE..3 * PAGE, 5 * PAGE..8 * PAGE]);
         for part in [PAGE..2 * PAGE, 0..2 * PAGE, 0..100, 0..0, 4 * PAGE..5 * PAGE] {
-            assert!(!table.cut(part.clone()), "{part:?}");
+            assert!(!table.free_part(part.clone()), "{part:?}");
         }
-        assert!(table.cut(0..PAGE) && table.cut(3 * PAGE..4 * PAGE));
+        assert!(table.free_part(0..PAGE) && table.free_part(3 * PAGE..4 * PAGE));
         assert_eq!(table.free, [0..4 * PAGE, 5 * PAGE..8 * PAGE]);
     }
 
     #[test]
     fn ranges_that_do_not_touch_stay_apart() {
         let mut table = RegionTable::default();
-        table.add(4 * PAGE..5 * PAGE);
-        table.add(0..PAGE);
-        table.add(2 * PAGE..3 * PAGE);
+        table.add_free(4 * PAGE..5 * PAGE);
+        table.add_free(0..PAGE);
+        table.add_free(2 * PAGE..3 * PAGE);
         assert_eq!(table.free, [0..PAGE, 2 * PAGE..3 * PAGE, 4 * PAGE..5 * PAGE]);
-        table.add(PAGE..2 * PAGE);
+        table.add_free(PAGE..2 * PAGE);
         assert_eq!(table.free, [0..3 * PAGE, 4 * PAGE..5 * PAGE]);
     }
 }

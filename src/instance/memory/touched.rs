@@ -9,21 +9,21 @@ use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 
 /// The descriptor always refers to the process that opened it, so a node must not fork and continue
 /// in the child.
-static PAGES: LazyLock<io::Result<File>> = LazyLock::new(|| File::open("/proc/self/pagemap"));
+static PAGEMAP: LazyLock<io::Result<File>> = LazyLock::new(|| File::open("/proc/self/pagemap"));
 
-const SCAN: Opcode = opcode::read_write::<ScanOrder>(b'f', 16);
+const PAGEMAP_SCAN: Opcode = opcode::read_write::<PagemapScanArgs>(b'f', 16);
 /// An unmodified page of a file.
-const FILE: u64 = 1 << 2;
-const PRESENT: u64 = 1 << 3;
+const PAGE_IS_FILE: u64 = 1 << 2;
+const PAGE_IS_PRESENT: u64 = 1 << 3;
 /// The page is swapped out or is being migrated.
-const SWAPPED: u64 = 1 << 4;
+const PAGE_IS_SWAPPED: u64 = 1 << 4;
 /// The kernel's shared zero page.
-const ZEROS: u64 = 1 << 5;
+const PAGE_IS_PFNZERO: u64 = 1 << 5;
 
 /// `struct pm_scan_arg`.
 #[repr(C)]
 #[derive(Default)]
-struct ScanOrder {
+struct PagemapScanArgs {
     size: u64,
     flags: u64,
     start: u64,
@@ -55,35 +55,39 @@ impl TouchedPages {
 
     /// Whether the pages have only been read, and map the shared zero page.
     pub fn are_zeros(&self) -> bool {
-        self.categories & ZEROS != 0
+        self.categories & PAGE_IS_PFNZERO != 0
     }
 }
 
 /// Finds the pages in `range` that are resident, migrating or swapped out, except for unmodified
 /// file pages. Stops after `max_pages` pages or when `into` is full, and returns the address
 /// reached.
-pub fn touched(range: Range<usize>, most: usize, into: &mut [TouchedPages]) -> io::Result<usize> {
+pub fn scan_touched(
+    range: Range<usize>,
+    max_pages: usize,
+    into: &mut [TouchedPages],
+) -> io::Result<usize> {
     into.fill(TouchedPages::default());
-    let file = PAGES.as_ref().map_err(|error| io::Error::from(error.kind()))?;
-    let mut order = ScanOrder {
-        size: size_of::<ScanOrder>() as u64,
+    let file = PAGEMAP.as_ref().map_err(|error| io::Error::from(error.kind()))?;
+    let mut args = PagemapScanArgs {
+        size: size_of::<PagemapScanArgs>() as u64,
         start: range.start as u64,
         end: range.end as u64,
         vec: into.as_mut_ptr() as u64,
         vec_len: into.len() as u64,
-        max_pages: most as u64,
-        category_inverted: FILE,
-        category_mask: FILE,
-        category_anyof_mask: PRESENT | SWAPPED,
-        return_mask: ZEROS,
-        ..ScanOrder::default()
+        max_pages: max_pages as u64,
+        category_inverted: PAGE_IS_FILE,
+        category_mask: PAGE_IS_FILE,
+        category_anyof_mask: PAGE_IS_PRESENT | PAGE_IS_SWAPPED,
+        return_mask: PAGE_IS_PFNZERO,
+        ..PagemapScanArgs::default()
     };
     // SAFETY: the arguments have the kernel's layout and state their own size. The kernel reads
     // page tables, and writes only to the arguments and to at most `vec_len` entries of `into`.
     // Both are borrowed exclusively, and any bit pattern is valid in them. Test:
     // `the_scan_finds_written_pages_and_zero_pages`.
-    unsafe { ioctl(file, Updater::<SCAN, _>::new(&mut order))? };
-    Ok(order.walk_end as usize)
+    unsafe { ioctl(file, Updater::<PAGEMAP_SCAN, _>::new(&mut args))? };
+    Ok(args.walk_end as usize)
 }
 
 #[cfg(test)]
@@ -95,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_are_found_wherever_they_are() {
+    fn the_scan_finds_written_pages_and_zero_pages() {
         const PAGE: usize = 4096;
         let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
         // SAFETY: the kernel chooses the address, and the range is never unmapped.
@@ -109,7 +113,7 @@ mod tests {
         assert_eq!(std::hint::black_box(&memory)[20 * PAGE], 0);
         let mut found = [TouchedPages::default(); 8];
         let end = from + 62 * PAGE;
-        assert_eq!(touched(from..end, 100, &mut found).unwrap(), end);
+        assert_eq!(scan_touched(from..end, 100, &mut found).unwrap(), end);
         let pages = |it: &TouchedPages| {
             let range = it.range();
             ((range.start - from) / PAGE..(range.end - from) / PAGE, it.are_zeros())
@@ -118,9 +122,9 @@ mod tests {
         assert_eq!(all, [(3..5, false), (20..21, true), (40..41, false)]);
         assert!(found[3].range().is_empty());
         // The scan stops at the page limit, and when the output is full.
-        assert_eq!(touched(from..end, 1, &mut found).unwrap(), from + 4 * PAGE);
+        assert_eq!(scan_touched(from..end, 1, &mut found).unwrap(), from + 4 * PAGE);
         assert_eq!(pages(&found[0]), (3..4, false));
-        let reached = touched(from..end, 100, &mut found[..1]).unwrap();
+        let reached = scan_touched(from..end, 100, &mut found[..1]).unwrap();
         assert!((from + 5 * PAGE..=from + 20 * PAGE).contains(&reached));
     }
 }

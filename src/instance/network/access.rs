@@ -9,7 +9,7 @@ use super::rules::{self, NetworkProtocol, NetworkRule, NetworkTarget};
 use crate::id::Name;
 
 /// The maximum number of remembered lookup results. The oldest are evicted first.
-const MAX_FOUND: usize = 1024;
+const MAX_RESOLVED: usize = 1024;
 
 /// The access rules of one call. A destination must be allowed for both its function and its user.
 pub struct NetworkAccess {
@@ -18,7 +18,7 @@ pub struct NetworkAccess {
     /// `None` if the user is unrestricted.
     user_rules: Option<Vec<NetworkRule>>,
     nodes: Vec<IpAddr>,
-    found: VecDeque<(IpAddr, Arc<str>)>,
+    resolved: VecDeque<(IpAddr, Arc<str>)>,
 }
 
 impl NetworkAccess {
@@ -30,27 +30,27 @@ impl NetworkAccess {
     ) -> Self {
         // The rules were validated at upload. One that no longer parses allows nothing.
         let function_rules = function.iter().filter_map(|text| text.parse().ok()).collect();
-        let nodes = nodes.into_iter().map(rules::plain).collect();
-        Self { user, function_rules, user_rules, nodes, found: VecDeque::new() }
+        let nodes = nodes.into_iter().map(rules::canonical_ip).collect();
+        Self { user, function_rules, user_rules, nodes, resolved: VecDeque::new() }
     }
 
     /// Checks whether a name may be resolved. The error is a line for the call's log.
     pub fn check_name(&self, name: &str) -> Result<(), String> {
-        let allows = |rules: &[NetworkRule]| rules::names(rules, name);
+        let allows = |rules: &[NetworkRule]| rules::allows_lookup(rules, name);
         self.decide(allows, &format!("lookup of {name} denied"), &format!("{name}:PORT"))
     }
 
     /// Records the addresses to which a name resolved, so that rules for the name apply to them.
-    pub fn learn(&mut self, name: &str, addresses: &[IpAddr]) {
+    pub fn record_lookup(&mut self, name: &str, addresses: &[IpAddr]) {
         let name: Arc<str> = name.into();
         for address in addresses {
-            let pair = (rules::plain(*address), name.clone());
-            if !self.found.contains(&pair) {
-                self.found.push_back(pair);
+            let pair = (rules::canonical_ip(*address), name.clone());
+            if !self.resolved.contains(&pair) {
+                self.resolved.push_back(pair);
             }
         }
-        let over = self.found.len().saturating_sub(MAX_FOUND);
-        self.found.drain(..over);
+        let excess = self.resolved.len().saturating_sub(MAX_RESOLVED);
+        self.resolved.drain(..excess);
     }
 
     /// Checks whether the call may connect to `address`. `is_local` means that the address belongs
@@ -61,36 +61,41 @@ impl NetworkAccess {
         protocol: NetworkProtocol,
         is_local: bool,
     ) -> Result<(), String> {
-        let ip = rules::plain(address.ip());
-        let names: Vec<&str> =
-            self.found.iter().filter(|(found, _)| *found == ip).map(|(_, name)| &**name).collect();
+        let ip = rules::canonical_ip(address.ip());
+        let names: Vec<&str> = self
+            .resolved
+            .iter()
+            .filter(|(found, _)| *found == ip)
+            .map(|(_, name)| &**name)
+            .collect();
         let is_own = is_local || self.nodes.contains(&ip);
         let port = address.port();
-        let target = NetworkTarget { names: &names, address: ip, port, protocol, is_own };
+        let target =
+            NetworkTarget { names: &names, address: ip, port, protocol, is_cluster_host: is_own };
         let allows = |rules: &[NetworkRule]| rules::allows(rules, &target);
-        let place = SocketAddr::new(ip, port);
+        let destination = SocketAddr::new(ip, port);
         let rule = match protocol {
-            NetworkProtocol::Tcp => place.to_string(),
-            NetworkProtocol::Udp => format!("{place}/udp"),
+            NetworkProtocol::Tcp => destination.to_string(),
+            NetworkProtocol::Udp => format!("{destination}/udp"),
         };
-        self.decide(allows, &format!("connection to {place} ({protocol}) denied"), &rule)
+        self.decide(allows, &format!("connection to {destination} ({protocol}) denied"), &rule)
     }
 
     fn decide(
         &self,
         allows: impl Fn(&[NetworkRule]) -> bool,
-        refused: &str,
+        denial: &str,
         rule: &str,
     ) -> Result<(), String> {
         if !allows(&self.function_rules) {
             return Err(format!(
-                "faasm: {refused}: the function has no network rule that allows it; add one \
+                "faasm: {denial}: the function has no network rule that allows it; add one \
                  with `faasm upload --net {rule}`\n"
             ));
         }
         if self.user_rules.as_ref().is_some_and(|rules| !allows(rules)) {
             return Err(format!(
-                "faasm: {refused}: user {user} has no network rule that allows it; an admin can \
+                "faasm: {denial}: user {user} has no network rule that allows it; an admin can \
                  add one with `faasm user set {user} --net {rule}`, or for all users with the \
                  setting function.network\n",
                 user = self.user
@@ -117,11 +122,11 @@ mod tests {
 
     #[test]
     fn both_the_function_and_its_user_must_be_allowed() {
-        let why = tcp(&access(&[], None), "192.0.2.1:443").unwrap_err();
-        assert!(why.contains("faasm upload --net 192.0.2.1:443`"), "{why}");
+        let message = tcp(&access(&[], None), "192.0.2.1:443").unwrap_err();
+        assert!(message.contains("faasm upload --net 192.0.2.1:443`"), "{message}");
         assert_eq!(tcp(&access(&["*:443"], None), "192.0.2.1:443"), Ok(()));
-        let why = tcp(&access(&["*:443"], Some(&["*:80"])), "[2001:db8::1]:443").unwrap_err();
-        assert!(why.contains("faasm user set alice --net [2001:db8::1]:443`"), "{why}");
+        let message = tcp(&access(&["*:443"], Some(&["*:80"])), "[2001:db8::1]:443").unwrap_err();
+        assert!(message.contains("faasm user set alice --net [2001:db8::1]:443`"), "{message}");
         assert!(tcp(&access(&["*:443"], Some(&[])), "192.0.2.1:443").is_err());
         let own = access(&["127.0.0.1:80"], None);
         assert!(tcp(&own, "127.0.0.1:80").is_err(), "loopback requires a user rule");
@@ -130,24 +135,26 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_the_names_for_which_it_was_found() {
+    fn an_address_matches_the_names_that_resolved_to_it() {
         let mut access = access(&["api.example.org:443"], None);
         assert!(tcp(&access, "192.0.2.1:443").is_err());
-        access.learn("api.example.org", &["::ffff:192.0.2.1".parse().unwrap()]);
+        access.record_lookup("api.example.org", &["::ffff:192.0.2.1".parse().unwrap()]);
         assert_eq!(tcp(&access, "192.0.2.1:443"), Ok(()));
         assert!(tcp(&access, "192.0.2.2:443").is_err());
-        access
-            .learn("api.example.org", &["127.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap()]);
+        access.record_lookup(
+            "api.example.org",
+            &["127.0.0.1".parse().unwrap(), "10.0.0.2".parse().unwrap()],
+        );
         assert!(tcp(&access, "127.0.0.1:443").is_err(), "a name must never allow this machine");
         assert!(tcp(&access, "10.0.0.2:443").is_err(), "a name must never allow a cluster node");
         let many: Vec<IpAddr> =
             (0..2000u32).map(|n| IpAddr::V4((0x0b00_0000 + n).into())).collect();
-        access.learn("other.example.org", &many);
-        assert_eq!(access.found.len(), MAX_FOUND);
+        access.record_lookup("other.example.org", &many);
+        assert_eq!(access.resolved.len(), MAX_RESOLVED);
     }
 
     #[test]
-    fn what_this_machine_has_must_be_named() {
+    fn local_addresses_require_an_explicit_rule() {
         let address = "192.0.2.7:22".parse().unwrap();
         let any = access(&["*:22"], None);
         assert!(any.check(address, NetworkProtocol::Tcp, true).is_err());
@@ -155,10 +162,10 @@ mod tests {
     }
 
     #[test]
-    fn names_are_looked_up_for_rules_that_name_them() {
+    fn lookups_require_a_matching_rule() {
         let access = access(&["api.example.org:443", "10.0.0.1:1"], None);
         assert_eq!(access.check_name("api.example.org"), Ok(()));
-        let why = access.check_name("secret.evil.net").unwrap_err();
-        assert!(why.contains("--net secret.evil.net:PORT"), "{why}");
+        let message = access.check_name("secret.evil.net").unwrap_err();
+        assert!(message.contains("--net secret.evil.net:PORT"), "{message}");
     }
 }

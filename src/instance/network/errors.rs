@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use rustix::io::Errno;
 
-const NUMBERS: [(Errno, i32); 36] = [
+const WASI_ERRNOS: [(Errno, i32); 36] = [
     (Errno::ACCESS, 2),
     (Errno::ADDRINUSE, 3),
     (Errno::ADDRNOTAVAIL, 4),
@@ -43,14 +43,14 @@ const NUMBERS: [(Errno, i32); 36] = [
     (Errno::TIMEDOUT, 73),
 ];
 /// Used for all other errors.
-const OTHER: i32 = 29;
+const WASI_EIO: i32 = 29;
 
-pub fn number(error: Errno) -> i32 {
-    NUMBERS.iter().find(|(known, _)| *known == error).map_or(OTHER, |(_, number)| *number)
+pub fn wasi_errno(error: Errno) -> i32 {
+    WASI_ERRNOS.iter().find(|(known, _)| *known == error).map_or(WASI_EIO, |(_, number)| *number)
 }
 
 /// Extracts the errno of an I/O error. tokio's own `WouldBlock` errors carry none.
-pub fn of_io(error: &std::io::Error) -> Errno {
+pub fn from_io_error(error: &std::io::Error) -> Errno {
     match error.kind() {
         ErrorKind::WouldBlock => Errno::AGAIN,
         _ => Errno::from_io_error(error).unwrap_or(Errno::IO),
@@ -62,15 +62,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_have_the_numbers_of_wasi() {
-        assert_eq!(number(Errno::CONNREFUSED), 14);
-        assert_eq!(number(Errno::NOTDIR), OTHER);
+    fn errors_map_to_wasi_numbers() {
+        assert_eq!(wasi_errno(Errno::CONNREFUSED), 14);
+        assert_eq!(wasi_errno(Errno::NOTDIR), WASI_EIO);
         assert_eq!(
-            of_io(&ErrorKind::WouldBlock.into()),
+            from_io_error(&ErrorKind::WouldBlock.into()),
             Errno::AGAIN,
             "WouldBlock has no OS error code"
         );
-        assert_eq!(of_io(&Errno::CONNRESET.into()), Errno::CONNRESET);
-        assert!(NUMBERS.iter().all(|(_, number)| (1..=76).contains(number)));
+        assert_eq!(from_io_error(&Errno::CONNRESET.into()), Errno::CONNRESET);
+        assert!(WASI_ERRNOS.iter().all(|(_, number)| (1..=76).contains(number)));
     }
 }

@@ -10,36 +10,36 @@ use rustix::io::Errno;
 
 use super::access::NetworkAccess;
 use super::rules::NetworkProtocol;
-use super::socket::{GuestSocket, SocketShare};
-use super::usage::BytePace;
+use super::socket::{GuestSocket, SocketAccounting};
+use super::usage::ByteRateLimiter;
 use super::{NetworkPolicy, NodeNetwork, resolve, rules};
 use crate::id::Name;
 use crate::quota::MappingPermit;
 use crate::wire::function::FunctionEntry;
 
 /// Limits the log lines about denials, because a program may retry forever.
-const MOST_TOLD: usize = 10;
+const MAX_LOGGED_DENIALS: usize = 10;
 /// The maximum size of the cache of allowed destinations.
-const MAX_ALLOWED: usize = 1024;
+const MAX_CACHED_DESTINATIONS: usize = 1024;
 
-pub struct NetworkRefusal {
+pub struct NetworkDenial {
     pub error: Errno,
     /// An explanation for the call's log.
-    pub line: Option<String>,
+    pub log_line: Option<String>,
 }
 
-impl From<Errno> for NetworkRefusal {
+impl From<Errno> for NetworkDenial {
     fn from(error: Errno) -> Self {
-        Self { error, line: None }
+        Self { error, log_line: None }
     }
 }
 
 /// The next step of a name lookup.
 pub enum NameLookup {
     /// The name is local, so no query is needed.
-    Known(Vec<IpAddr>),
+    Resolved(Vec<IpAddr>),
     /// Query the resolver while holding this permit.
-    Ask(MappingPermit),
+    Query(MappingPermit),
 }
 
 /// The network state of an instance. It allocates nothing until the instance first uses the
@@ -48,44 +48,44 @@ pub struct GuestNetwork {
     node: Arc<NodeNetwork>,
     entry: Arc<FunctionEntry>,
     user: Name,
-    used: Option<Box<UsedNetwork>>,
+    active: Option<Box<ActiveNetwork>>,
 }
 
-struct UsedNetwork {
+struct ActiveNetwork {
     access: NetworkAccess,
-    pace: Arc<Mutex<BytePace>>,
+    limiter: Arc<Mutex<ByteRateLimiter>>,
     allowed: HashSet<(SocketAddr, NetworkProtocol)>,
-    told: usize,
+    denials: usize,
 }
 
 impl GuestNetwork {
     pub fn new(node: Arc<NodeNetwork>, entry: Arc<FunctionEntry>, user: Name) -> Self {
-        Self { node, entry, user, used: None }
+        Self { node, entry, user, active: None }
     }
 
-    pub fn is_used(&self) -> bool {
-        self.used.is_some()
+    pub fn is_initialized(&self) -> bool {
+        self.active.is_some()
     }
 
     /// Must be called before any other operation.
-    pub fn begin(&mut self, policy: NetworkPolicy) {
+    pub fn initialize(&mut self, policy: NetworkPolicy) {
         let function = &self.entry.settings.network;
         let user_rules = self.node.user_rules(&policy);
         let access = NetworkAccess::new(self.user.clone(), function, user_rules, policy.nodes);
-        self.used = Some(Box::new(UsedNetwork {
+        self.active = Some(Box::new(ActiveNetwork {
             access,
-            pace: self.node.users.pace(self.user.as_str()),
+            limiter: self.node.users.for_user(self.user.as_str()),
             allowed: HashSet::new(),
-            told: 0,
+            denials: 0,
         }));
     }
 
     /// Creates a socket, within the user's socket quota.
     pub fn open(&mut self, protocol: NetworkProtocol, is_v6: bool) -> Result<GuestSocket, Errno> {
-        let used = self.used.as_ref().ok_or(Errno::IO)?;
-        let permit = self.node.sockets.take(self.user.as_str()).ok_or(Errno::MFILE)?;
-        let (pace, metrics) = (used.pace.clone(), self.node.metrics.clone());
-        GuestSocket::open(protocol, is_v6, SocketShare { permit, pace, metrics })
+        let active = self.active.as_ref().ok_or(Errno::IO)?;
+        let permit = self.node.sockets.try_acquire(self.user.as_str()).ok_or(Errno::MFILE)?;
+        let (limiter, metrics) = (active.limiter.clone(), self.node.metrics.clone());
+        GuestSocket::open(protocol, is_v6, SocketAccounting { permit, limiter, metrics })
     }
 
     /// Checks a destination against the rules, and returns the address to connect to.
@@ -93,65 +93,68 @@ impl GuestNetwork {
         &mut self,
         address: SocketAddr,
         protocol: NetworkProtocol,
-    ) -> Result<SocketAddr, NetworkRefusal> {
-        let address = reached(address);
-        let used = self.used.as_mut().ok_or(Errno::IO)?;
-        if used.allowed.contains(&(address, protocol)) {
+    ) -> Result<SocketAddr, NetworkDenial> {
+        let address = effective_destination(address);
+        let active = self.active.as_mut().ok_or(Errno::IO)?;
+        if active.allowed.contains(&(address, protocol)) {
             return Ok(address);
         }
-        match used.access.check(address, protocol, is_local(address.ip())) {
+        match active.access.check(address, protocol, is_local(address.ip())) {
             Ok(()) => {
-                if used.allowed.len() >= MAX_ALLOWED {
-                    used.allowed.clear();
+                if active.allowed.len() >= MAX_CACHED_DESTINATIONS {
+                    active.allowed.clear();
                 }
-                used.allowed.insert((address, protocol));
+                active.allowed.insert((address, protocol));
                 Ok(address)
             }
-            Err(line) => Err(self.refuse(line)),
+            Err(line) => Err(self.deny(line)),
         }
     }
 
     /// Whether to accept a datagram. The sender must be an allowed destination.
-    pub fn hears(&mut self, from: SocketAddr) -> bool {
-        let Some(used) = self.used.as_mut() else { return false };
+    pub fn may_receive_from(&mut self, from: SocketAddr) -> bool {
+        let Some(active) = self.active.as_mut() else { return false };
         let protocol = NetworkProtocol::Udp;
-        used.allowed.contains(&(from, protocol))
-            || used.access.check(from, protocol, is_local(from.ip())).is_ok()
+        active.allowed.contains(&(from, protocol))
+            || active.access.check(from, protocol, is_local(from.ip())).is_ok()
     }
 
     /// Checks that a name may be resolved, and returns how to resolve it.
-    pub fn look_up(&mut self, name: &str) -> Result<NameLookup, NetworkRefusal> {
-        if let Some(addresses) = resolve::local(name) {
-            return Ok(NameLookup::Known(addresses));
+    pub fn begin_lookup(&mut self, name: &str) -> Result<NameLookup, NetworkDenial> {
+        if let Some(addresses) = resolve::resolve_localhost(name) {
+            return Ok(NameLookup::Resolved(addresses));
         }
-        let used = self.used.as_ref().ok_or(Errno::IO)?;
-        if let Err(line) = used.access.check_name(name) {
-            return Err(self.refuse(line));
+        let active = self.active.as_ref().ok_or(Errno::IO)?;
+        if let Err(line) = active.access.check_name(name) {
+            return Err(self.deny(line));
         }
-        let permit = self.node.lookups.take(self.user.as_str());
-        Ok(NameLookup::Ask(permit.ok_or(Errno::AGAIN)?))
+        let permit = self.node.lookups.try_acquire(self.user.as_str());
+        Ok(NameLookup::Query(permit.ok_or(Errno::AGAIN)?))
     }
 
     /// Records the addresses to which a name resolved.
-    pub fn learn(&mut self, name: &str, addresses: &[IpAddr]) {
-        if let Some(used) = &mut self.used {
-            used.access.learn(name, addresses);
+    pub fn record_lookup(&mut self, name: &str, addresses: &[IpAddr]) {
+        if let Some(active) = &mut self.active {
+            active.access.record_lookup(name, addresses);
         }
     }
 
-    fn refuse(&mut self, line: String) -> NetworkRefusal {
-        self.node.metrics.refused.increment(1);
-        let told = self.used.as_mut().map_or(0, |used| {
-            used.told += 1;
-            used.told
+    fn deny(&mut self, line: String) -> NetworkDenial {
+        self.node.metrics.denied.increment(1);
+        let denials = self.active.as_mut().map_or(0, |active| {
+            active.denials += 1;
+            active.denials
         });
-        NetworkRefusal { error: Errno::ACCESS, line: (told <= MOST_TOLD).then_some(line) }
+        NetworkDenial {
+            error: Errno::ACCESS,
+            log_line: (denials <= MAX_LOGGED_DENIALS).then_some(line),
+        }
     }
 }
 
 /// Returns the address that the kernel would connect to: an unspecified address means loopback.
-fn reached(address: SocketAddr) -> SocketAddr {
-    let ip = match rules::plain(address.ip()) {
+fn effective_destination(address: SocketAddr) -> SocketAddr {
+    let ip = match rules::canonical_ip(address.ip()) {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) if address.is_ipv4() => IpAddr::V4(Ipv4Addr::LOCALHOST),
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => IpAddr::V6(Ipv4Addr::LOCALHOST.to_ipv6_mapped()),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => IpAddr::V6(Ipv6Addr::LOCALHOST),
@@ -162,7 +165,7 @@ fn reached(address: SocketAddr) -> SocketAddr {
 
 /// Whether the address belongs to this machine, which is tested by binding a socket to it.
 fn is_local(address: IpAddr) -> bool {
-    match UdpSocket::bind((rules::plain(address), 0)) {
+    match UdpSocket::bind((rules::canonical_ip(address), 0)) {
         Ok(_) => true,
         // Any other error is inconclusive, so fail closed and require an explicit rule.
         Err(error) => error.kind() != ErrorKind::AddrNotAvailable,
@@ -181,14 +184,14 @@ mod tests {
             ("[::ffff:0.0.0.0]:80", "[::ffff:127.0.0.1]:80"),
             ("192.0.2.1:80", "192.0.2.1:80"),
         ];
-        for (asked, expected) in cases {
+        for (requested, expected) in cases {
             let expected: SocketAddr = expected.parse().unwrap();
-            assert_eq!(reached(asked.parse().unwrap()), expected);
+            assert_eq!(effective_destination(requested.parse().unwrap()), expected);
         }
     }
 
     #[test]
-    fn this_machine_knows_its_addresses() {
+    fn local_addresses_are_detected() {
         assert!(is_local("127.0.0.1".parse().unwrap()));
         assert!(is_local("::ffff:127.0.0.1".parse().unwrap()));
         assert!(!is_local("192.0.2.1".parse().unwrap()), "reserved for documentation");

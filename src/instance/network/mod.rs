@@ -28,7 +28,7 @@ use std::sync::Arc;
 use crate::config::FunctionOptions;
 use crate::quota::MappingQuota;
 use rules::NetworkRule;
-use usage::{NetworkMetrics, NetworkUsers};
+use usage::{NetworkMetrics, UserRateLimiters};
 
 /// The maximum number of concurrent name lookups on a node. Each occupies a thread of the blocking
 /// pool.
@@ -53,7 +53,7 @@ pub struct NodeNetwork {
     pub sockets: Arc<MappingQuota>,
     /// Limits concurrent name lookups.
     pub lookups: Arc<MappingQuota>,
-    pub users: NetworkUsers,
+    pub users: UserRateLimiters,
     pub metrics: Arc<NetworkMetrics>,
 }
 
@@ -64,7 +64,7 @@ impl NodeNetwork {
             default_rules: options.network.as_deref().map(NetworkRule::parse_all).transpose()?,
             sockets: MappingQuota::new(options.sockets),
             lookups: MappingQuota::new(MAX_LOOKUPS),
-            users: NetworkUsers::new(options.network_rate),
+            users: UserRateLimiters::new(options.network_rate),
             metrics: Arc::new(NetworkMetrics::register()),
         }))
     }

@@ -11,7 +11,7 @@ use crate::quota::MappingPermit;
 const MAX_ADDRESSES: usize = 64;
 
 /// Resolves `localhost` and its subdomains to loopback without a query, as RFC 6761 specifies.
-pub fn local(name: &str) -> Option<Vec<IpAddr>> {
+pub fn resolve_localhost(name: &str) -> Option<Vec<IpAddr>> {
     let is_local = name == "localhost" || name.ends_with(".localhost");
     is_local.then(|| vec![IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)])
 }
@@ -23,7 +23,7 @@ pub async fn look_up(
     permit: MappingPermit,
     runtime: Handle,
 ) -> Result<Vec<IpAddr>, Errno> {
-    let asked = runtime.spawn_blocking(move || {
+    let lookup = runtime.spawn_blocking(move || {
         let _permit = permit;
         let found = (name.as_str(), 0).to_socket_addrs().map_err(|_| Errno::NOENT)?;
         let mut addresses: Vec<IpAddr> = Vec::new();
@@ -34,5 +34,5 @@ pub async fn look_up(
         }
         Ok(addresses)
     });
-    asked.await.unwrap_or(Err(Errno::IO))
+    lookup.await.unwrap_or(Err(Errno::IO))
 }

@@ -98,7 +98,7 @@ fn is_special_range(range: &IpNet) -> bool {
 }
 
 /// Converts an IPv4-mapped or IPv4-compatible IPv6 address to IPv4.
-pub fn plain(address: IpAddr) -> IpAddr {
+pub fn canonical_ip(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V6(v6) => match v6.segments() {
             [0, 0, 0, 0, 0, 0, high, low] if high > 0 => embedded(high, low),
@@ -131,9 +131,9 @@ fn is_special(address: IpAddr) -> bool {
     };
     // A network may choose any NAT64 prefix. Under an unknown prefix, only exact metadata addresses
     // are matched, because ranges would also match ordinary hosts.
-    let holds_metadata =
+    let embeds_metadata =
         |layout: &[usize; 4]| METADATA.contains(&IpAddr::from(layout.map(|at| v6.octets()[at])));
-    translated.is_some_and(is_special) || NAT64_LAYOUTS.iter().any(holds_metadata)
+    translated.is_some_and(is_special) || NAT64_LAYOUTS.iter().any(embeds_metadata)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,7 +141,7 @@ enum RuleHost {
     Any,
     Name(String),
     /// All subdomains of this domain, but not the domain itself.
-    Below(String),
+    Subdomains(String),
     Range(IpNet),
 }
 
@@ -165,7 +165,7 @@ pub struct NetworkTarget<'a> {
     pub port: u16,
     pub protocol: NetworkProtocol,
     /// Whether it is this machine or another cluster node, which a rule must name by its address.
-    pub is_own: bool,
+    pub is_cluster_host: bool,
 }
 
 /// Whether any rule allows the target. The default is to deny.
@@ -175,19 +175,19 @@ pub fn allows(rules: &[NetworkRule], target: &NetworkTarget<'_>) -> bool {
 
 /// Whether a name may be resolved. A rule must match it by name, because the DNS query itself
 /// leaves the cluster.
-pub fn names(rules: &[NetworkRule], name: &str) -> bool {
+pub fn allows_lookup(rules: &[NetworkRule], name: &str) -> bool {
     rules.iter().any(|rule| match &rule.host {
         RuleHost::Range(_) => false,
-        host => host.means_name(name),
+        host => host.matches_name(name),
     })
 }
 
 impl RuleHost {
-    fn means_name(&self, name: &str) -> bool {
+    fn matches_name(&self, name: &str) -> bool {
         match self {
             Self::Any => true,
-            Self::Name(own) => own == name,
-            Self::Below(above) => is_below(name, above),
+            Self::Name(expected) => expected == name,
+            Self::Subdomains(domain) => is_subdomain(name, domain),
             Self::Range(_) => false,
         }
     }
@@ -197,15 +197,17 @@ impl RuleHost {
             (Self::Any, Self::Range(range)) => !is_special_range(range),
             (Self::Any, _) => true,
             (Self::Range(range), Self::Range(other)) => range.contains(other),
-            (Self::Below(above), Self::Below(other)) => above == other || is_below(other, above),
-            (_, Self::Name(name)) => self.means_name(name),
+            (Self::Subdomains(domain), Self::Subdomains(other)) => {
+                domain == other || is_subdomain(other, domain)
+            }
+            (_, Self::Name(name)) => self.matches_name(name),
             _ => false,
         }
     }
 }
 
-fn is_below(name: &str, above: &str) -> bool {
-    name.strip_suffix(above).is_some_and(|rest| rest.len() > 1 && rest.ends_with('.'))
+fn is_subdomain(name: &str, domain: &str) -> bool {
+    name.strip_suffix(domain).is_some_and(|rest| rest.len() > 1 && rest.ends_with('.'))
 }
 
 impl NetworkRule {
@@ -213,18 +215,18 @@ impl NetworkRule {
     pub const ANYWHERE: Self = Self { host: RuleHost::Any, port: None, protocol: None };
 
     fn allows(&self, target: &NetworkTarget<'_>) -> bool {
-        let NetworkTarget { names, address, port, protocol, is_own } = *target;
-        let reserved = is_own || is_special(address);
+        let NetworkTarget { names, address, port, protocol, is_cluster_host } = *target;
+        let reserved = is_cluster_host || is_special(address);
         let host = match &self.host {
             RuleHost::Range(range) => {
-                let named = is_single(range) || is_special_range(range);
-                range.contains(&address) && (!reserved || named)
+                let is_explicit = is_single(range) || is_special_range(range);
+                range.contains(&address) && (!reserved || is_explicit)
             }
             RuleHost::Any => !reserved,
-            host => !reserved && names.iter().any(|name| host.means_name(name)),
+            host => !reserved && names.iter().any(|name| host.matches_name(name)),
         };
-        host && self.port.is_none_or(|own| own == port)
-            && self.protocol.is_none_or(|own| own == protocol)
+        host && self.port.is_none_or(|expected| expected == port)
+            && self.protocol.is_none_or(|expected| expected == protocol)
     }
 
     /// Whether this rule allows everything that `other` does, as far as is known without resolving
@@ -245,10 +247,10 @@ impl FromStr for NetworkRule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = |why: &str| {
+        let invalid = |reason: &str| {
             let text: String = text.chars().take(MAX_NAME).collect();
             format!(
-                "invalid network rule `{text}`: {why}; expected HOST:PORT, such as \
+                "invalid network rule `{text}`: {reason}; expected HOST:PORT, such as \
                  api.example.org:443, *.example.org:443, 10.1.0.0/16:5432/udp, [2001:db8::]/32:* \
                  or *:443"
             )
@@ -259,15 +261,15 @@ impl FromStr for NetworkRule {
             Some((rest, "udp")) => (rest, Some(NetworkProtocol::Udp)),
             _ => (rule.as_str(), None),
         };
-        let (host, port) = rest.rsplit_once(':').ok_or_else(|| wrong("the port is missing"))?;
+        let (host, port) = rest.rsplit_once(':').ok_or_else(|| invalid("the port is missing"))?;
         let port = match port {
             "*" => None,
             port => match port.parse() {
                 Ok(port) if port > 0 => Some(port),
-                _ => return Err(wrong("the port must be 1 to 65535 or *")),
+                _ => return Err(invalid("the port must be 1 to 65535 or *")),
             },
         };
-        Ok(Self { host: host.parse().map_err(wrong)?, port, protocol })
+        Ok(Self { host: host.parse().map_err(invalid)?, port, protocol })
     }
 }
 
@@ -293,28 +295,28 @@ impl FromStr for RuleHost {
         };
         match address {
             Some(address) => {
-                let range = range(address, bits).ok_or("the prefix length is too large")?;
+                let range = parse_range(address, bits).ok_or("the prefix length is too large")?;
                 Ok(Self::Range(range))
             }
             None if bits.is_some() => Err("a prefix length requires an IP address"),
-            None => name(host),
+            None => parse_name(host),
         }
     }
 }
 
 /// Builds the range of a rule. An IPv4 range in IPv6 notation is converted to IPv4.
-fn range(address: IpAddr, bits: Option<u8>) -> Option<IpNet> {
+fn parse_range(address: IpAddr, bits: Option<u8>) -> Option<IpNet> {
     let bits = bits.unwrap_or(if address.is_ipv4() { 32 } else { 128 });
-    let range = match (address, plain(address)) {
-        (IpAddr::V6(_), short @ IpAddr::V4(_)) if bits >= 96 => IpNet::new(short, bits - 96),
+    let range = match (address, canonical_ip(address)) {
+        (IpAddr::V6(_), ipv4 @ IpAddr::V4(_)) if bits >= 96 => IpNet::new(ipv4, bits - 96),
         _ => IpNet::new(address, bits),
     };
     Some(range.ok()?.trunc())
 }
 
-fn name(text: &str) -> Result<RuleHost, &'static str> {
-    let host = plain_name(text);
-    let (host, below) = match host.strip_prefix("*.") {
+fn parse_name(text: &str) -> Result<RuleHost, &'static str> {
+    let host = normalize_name(text);
+    let (host, is_wildcard) = match host.strip_prefix("*.") {
         Some(host) => (host, true),
         None => (host.as_str(), false),
     };
@@ -328,11 +330,15 @@ fn name(text: &str) -> Result<RuleHost, &'static str> {
     if last.starts_with("0x") || last.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("invalid IPv4 address");
     }
-    Ok(if below { RuleHost::Below(host.to_owned()) } else { RuleHost::Name(host.to_owned()) })
+    Ok(if is_wildcard {
+        RuleHost::Subdomains(host.to_owned())
+    } else {
+        RuleHost::Name(host.to_owned())
+    })
 }
 
 /// Converts a name to lower case and removes a trailing dot.
-pub fn plain_name(name: &str) -> String {
+pub fn normalize_name(name: &str) -> String {
     name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase()
 }
 

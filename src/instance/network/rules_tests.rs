@@ -7,25 +7,33 @@ fn rules(texts: &[&str]) -> Vec<NetworkRule> {
 /// Whether `rule` allows TCP to an address that `name` resolved to. An empty name means no lookup.
 fn tcp(rule: &str, name: &str, address: &str, port: u16) -> bool {
     let names: &[&str] = if name.is_empty() { &[] } else { &[name] };
-    let address = plain(address.parse().unwrap());
+    let address = canonical_ip(address.parse().unwrap());
     let protocol = NetworkProtocol::Tcp;
-    allows(&rules(&[rule]), &NetworkTarget { names, address, port, protocol, is_own: false })
+    allows(
+        &rules(&[rule]),
+        &NetworkTarget { names, address, port, protocol, is_cluster_host: false },
+    )
 }
 
 #[test]
 fn without_a_rule_nothing_is_reachable() {
     let address = "192.0.2.1".parse().unwrap();
     for protocol in [NetworkProtocol::Tcp, NetworkProtocol::Udp] {
-        let target =
-            NetworkTarget { names: &["a.org"], address, port: 443, protocol, is_own: false };
+        let target = NetworkTarget {
+            names: &["a.org"],
+            address,
+            port: 443,
+            protocol,
+            is_cluster_host: false,
+        };
         assert!(!allows(&[], &target));
         assert!(allows(&rules(&["*:443"]), &target));
     }
-    assert!(!names(&[], "a.org"));
+    assert!(!allows_lookup(&[], "a.org"));
 }
 
 #[test]
-fn a_name_means_the_addresses_that_were_found_for_it() {
+fn a_name_matches_the_addresses_that_it_resolved_to() {
     let rule = "api.Example.org.:443";
     assert!(tcp(rule, "api.example.org", "192.0.2.1", 443));
     assert!(!tcp(rule, "", "192.0.2.1", 443), "the name was never resolved");
@@ -39,7 +47,7 @@ fn a_name_means_the_addresses_that_were_found_for_it() {
 }
 
 #[test]
-fn ranges_have_the_addresses_that_begin_like_them() {
+fn ranges_match_by_prefix() {
     let cases = [
         ("10.1.0.0/16:5432", "10.1.255.255", true),
         ("10.1.0.0/16:5432", "10.2.0.0", false),
@@ -60,10 +68,15 @@ fn ranges_have_the_addresses_that_begin_like_them() {
 }
 
 #[test]
-fn the_protocol_counts_where_it_is_named() {
+fn a_protocol_suffix_restricts_the_rule() {
     let address = "10.1.2.3".parse().unwrap();
-    let target =
-        |protocol| NetworkTarget { names: &[], address, port: 53, protocol, is_own: false };
+    let target = |protocol| NetworkTarget {
+        names: &[],
+        address,
+        port: 53,
+        protocol,
+        is_cluster_host: false,
+    };
     let (tcp, udp) = (target(NetworkProtocol::Tcp), target(NetworkProtocol::Udp));
     let both = |rule| (allows(&rules(&[rule]), &tcp), allows(&rules(&[rule]), &udp));
     assert_eq!(both("10.0.0.0/8:53"), (true, true));
@@ -72,7 +85,7 @@ fn the_protocol_counts_where_it_is_named() {
 }
 
 #[test]
-fn what_is_special_must_be_named_by_its_address() {
+fn special_addresses_require_an_explicit_rule() {
     let special = [
         ("127.0.0.1", "127.0.0.0/8"),
         ("127.8.9.10", "127.8.0.0/16"),
@@ -167,25 +180,29 @@ fn a_wildcard_allows_the_neighbours_of_metadata_services() {
 fn nodes_of_the_cluster_must_be_named_one_by_one() {
     let address = "10.0.0.2".parse().unwrap();
     let protocol = NetworkProtocol::Tcp;
-    let target = NetworkTarget { names: &["node"], address, port: 22, protocol, is_own: true };
+    let target =
+        NetworkTarget { names: &["node"], address, port: 22, protocol, is_cluster_host: true };
     for rule in ["*:*", "node:22", "10.0.0.0/8:22"] {
         assert!(!allows(&rules(&[rule]), &target), "{rule}");
-        assert!(allows(&rules(&[rule]), &NetworkTarget { is_own: false, ..target }), "{rule}");
+        assert!(
+            allows(&rules(&[rule]), &NetworkTarget { is_cluster_host: false, ..target }),
+            "{rule}"
+        );
     }
     assert!(allows(&rules(&["10.0.0.2:22"]), &target));
 }
 
 #[test]
-fn only_names_that_a_rule_means_are_looked_up() {
-    assert!(names(&rules(&["10.0.0.1:1", "*.a.org:1"]), "x.a.org"));
-    assert!(names(&rules(&["*:443"]), "anything.net"));
+fn only_names_that_match_a_rule_may_be_resolved() {
+    assert!(allows_lookup(&rules(&["10.0.0.1:1", "*.a.org:1"]), "x.a.org"));
+    assert!(allows_lookup(&rules(&["*:443"]), "anything.net"));
     for other in ["a.org", "secret.evil.net"] {
-        assert!(!names(&rules(&["0.0.0.0/0:*", "*.a.org:1"]), other), "{other}");
+        assert!(!allows_lookup(&rules(&["0.0.0.0/0:*", "*.a.org:1"]), other), "{other}");
     }
 }
 
 #[test]
-fn a_rule_covers_those_that_mean_no_more() {
+fn a_rule_covers_narrower_rules() {
     let cases = [
         ("*:*", "api.example.org:443", true),
         ("*:*", "10.0.0.0/8:1/udp", true),
@@ -214,7 +231,7 @@ fn a_rule_covers_those_that_mean_no_more() {
 }
 
 #[test]
-fn other_text_is_refused_with_what_is_allowed() {
+fn invalid_rules_are_rejected_with_the_expected_syntax() {
     let long = format!("{}:1", "a".repeat(64));
     let bad = [
         "",
@@ -243,7 +260,7 @@ fn other_text_is_refused_with_what_is_allowed() {
         &long,
     ];
     for text in bad {
-        let why = text.parse::<NetworkRule>().expect_err(text);
-        assert!(why.contains("HOST:PORT"), "{why}");
+        let reason = text.parse::<NetworkRule>().expect_err(text);
+        assert!(reason.contains("HOST:PORT"), "{reason}");
     }
 }

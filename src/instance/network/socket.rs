@@ -14,17 +14,17 @@ use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, Shutdown, SocketFla
 use tokio::io::Interest;
 use tokio::net::{TcpStream, UdpSocket};
 
-use super::errors::of_io;
+use super::errors::from_io_error;
 use super::rules::NetworkProtocol;
-use super::usage::{BytePace, NetworkMetrics};
+use super::usage::{ByteRateLimiter, NetworkMetrics};
 use crate::busy_poll::BusyPoll;
 use crate::quota::MappingPermit;
 
 /// The maximum number of bytes in one receive, which is enough for any datagram.
 const MAX_RECEIVED: usize = 64 << 10;
 /// After this many consecutive spurious wake-ups, a wait sleeps for [`SPURIOUS_WAKEUP_BACKOFF`].
-const MAX_TURNS: u32 = 16;
-const REST: Duration = Duration::from_millis(1);
+const MAX_SPURIOUS_WAKEUPS: u32 = 16;
+const SPURIOUS_WAKEUP_BACKOFF: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SocketEvent {
@@ -35,10 +35,10 @@ pub enum SocketEvent {
 }
 
 /// The quota, rate limit and metrics that a socket is counted against.
-pub struct SocketShare {
+pub struct SocketAccounting {
     pub permit: MappingPermit,
     /// Shared by all of the user's sockets on this node.
-    pub pace: Arc<Mutex<BytePace>>,
+    pub limiter: Arc<Mutex<ByteRateLimiter>>,
     pub metrics: Arc<NetworkMetrics>,
 }
 
@@ -55,16 +55,16 @@ pub struct ReceivedBytes {
     /// The sender of a datagram.
     pub from: Option<SocketAddr>,
     /// Whether the datagram was larger than the buffer.
-    pub is_cut: bool,
+    pub is_truncated: bool,
 }
 
 /// A duplicate of the socket, registered with the control runtime for readiness events.
-enum SocketWatch {
+enum ReactorSocket {
     Tcp(TcpStream),
     Udp(UdpSocket),
 }
 
-impl SocketWatch {
+impl ReactorSocket {
     fn new(fd: &OwnedFd, protocol: NetworkProtocol) -> std::io::Result<Self> {
         let fd = fd.try_clone()?;
         Ok(match protocol {
@@ -75,27 +75,27 @@ impl SocketWatch {
 
     /// Waits for an event and tries the operation once. Returns [`Errno::AGAIN`] on a spurious
     /// wake-up.
-    async fn when<T>(
+    async fn when_ready<T>(
         &self,
         event: SocketEvent,
-        act: impl Fn() -> Result<T, Errno>,
+        operation: impl Fn() -> Result<T, Errno>,
     ) -> Result<T, Errno> {
         let interest = match event {
             SocketEvent::Readable => Interest::READABLE,
             SocketEvent::Writable => Interest::WRITABLE,
         };
-        let act = || act().map_err(std::io::Error::from);
+        let operation = || operation().map_err(std::io::Error::from);
         let done = match self {
             Self::Tcp(socket) => match socket.ready(interest).await {
-                Ok(_) => socket.try_io(interest, act),
+                Ok(_) => socket.try_io(interest, operation),
                 Err(error) => Err(error),
             },
             Self::Udp(socket) => match socket.ready(interest).await {
-                Ok(_) => socket.try_io(interest, act),
+                Ok(_) => socket.try_io(interest, operation),
                 Err(error) => Err(error),
             },
         };
-        done.map_err(|error| of_io(&error))
+        done.map_err(|error| from_io_error(&error))
     }
 }
 
@@ -103,18 +103,22 @@ pub struct GuestSocket {
     fd: OwnedFd,
     /// Created on the first wait, and again after each `connect`, because tokio never clears the
     /// readiness of a closed connection.
-    watch: Mutex<Option<Arc<SocketWatch>>>,
+    registration: Mutex<Option<Arc<ReactorSocket>>>,
     pub protocol: NetworkProtocol,
     pub is_v6: bool,
     settings: Mutex<SocketSettings>,
     /// Set if the last reply arrived quickly.
-    is_quick: AtomicBool,
-    share: SocketShare,
+    should_busy_poll: AtomicBool,
+    accounting: SocketAccounting,
 }
 
 impl GuestSocket {
     /// Creates an unconnected socket.
-    pub fn open(protocol: NetworkProtocol, is_v6: bool, share: SocketShare) -> Result<Self, Errno> {
+    pub fn open(
+        protocol: NetworkProtocol,
+        is_v6: bool,
+        accounting: SocketAccounting,
+    ) -> Result<Self, Errno> {
         let family = if is_v6 { AddressFamily::INET6 } else { AddressFamily::INET };
         let kind = match protocol {
             NetworkProtocol::Tcp => SocketType::STREAM,
@@ -122,10 +126,10 @@ impl GuestSocket {
         };
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let fd = net::socket_with(family, kind, flags, None)?;
-        share.metrics.sockets.increment(1.0);
-        let (watch, settings) = (Mutex::default(), Mutex::default());
-        let is_quick = AtomicBool::new(false);
-        Ok(Self { fd, watch, protocol, is_v6, settings, is_quick, share })
+        accounting.metrics.sockets.increment(1.0);
+        let (registration, settings) = (Mutex::default(), Mutex::default());
+        let should_busy_poll = AtomicBool::new(false);
+        Ok(Self { fd, registration, protocol, is_v6, settings, should_busy_poll, accounting })
     }
 
     /// Returns the host descriptor, for socket options.
@@ -137,7 +141,7 @@ impl GuestSocket {
         *self.settings.lock()
     }
 
-    pub fn set(&self, change: impl FnOnce(&mut SocketSettings)) {
+    pub fn update_settings(&self, change: impl FnOnce(&mut SocketSettings)) {
         change(&mut self.settings.lock());
     }
 
@@ -148,7 +152,7 @@ impl GuestSocket {
     /// Starts to connect, and returns [`Errno::INPROGRESS`] if that does not complete at once.
     /// `None` disconnects a UDP socket.
     pub fn connect(&self, address: Option<SocketAddr>) -> Result<(), Errno> {
-        *self.watch.lock() = None;
+        *self.registration.lock() = None;
         match address {
             Some(address) => net::connect(&self.fd, &address),
             None => net::connect_unspec(&self.fd),
@@ -157,22 +161,22 @@ impl GuestSocket {
 
     /// Waits until the connection is established or fails.
     pub async fn wait_connected(&self, address: SocketAddr) -> Result<(), Errno> {
-        let limit = self.settings().send_timeout;
+        let timeout = self.settings().send_timeout;
         // Check by calling `connect` again: after a failure, only that resets the socket for reuse.
         let connected = || match net::connect(&self.fd, &address) {
             Err(Errno::ALREADY) => Err(Errno::AGAIN),
             Err(Errno::ISCONN) => Ok(()),
             done => done,
         };
-        match self.when(SocketEvent::Writable, limit, connected).await {
+        match self.when_ready(SocketEvent::Writable, timeout, connected).await {
             Err(Errno::AGAIN) => Err(Errno::INPROGRESS),
-            ended => ended,
+            result => result,
         }
     }
 
     /// Sends as many bytes as possible, or one whole datagram.
     pub fn send(&self, bytes: &[u8], to: Option<SocketAddr>) -> Result<usize, Errno> {
-        if !self.debt().is_zero() {
+        if !self.throttle_delay().is_zero() {
             return Err(Errno::AGAIN);
         }
         self.send_now(bytes, to)
@@ -180,35 +184,36 @@ impl GuestSocket {
 
     /// Like [`send`](Self::send), but waits until the socket is writable.
     pub async fn wait_send(&self, bytes: &[u8], to: Option<SocketAddr>) -> Result<usize, Errno> {
-        let limit = self.settings().send_timeout;
-        self.when(SocketEvent::Writable, limit, || self.send_now(bytes, to)).await
+        let timeout = self.settings().send_timeout;
+        self.when_ready(SocketEvent::Writable, timeout, || self.send_now(bytes, to)).await
     }
 
     /// Receives up to `max_len` bytes, or one datagram. With `peek`, the data stays queued.
-    pub fn receive(&self, most: usize, peeks: bool) -> Result<ReceivedBytes, Errno> {
-        if !self.debt().is_zero() {
+    pub fn receive(&self, max_len: usize, peek: bool) -> Result<ReceivedBytes, Errno> {
+        if !self.throttle_delay().is_zero() {
             return Err(Errno::AGAIN);
         }
-        self.receive_now(most, peeks)
+        self.receive_now(max_len, peek)
     }
 
     /// If the last reply arrived quickly, waits briefly for data on this thread. Returns whether
     /// any arrived.
-    pub fn comes_at_once(&self) -> bool {
-        let comes = self.is_quick.load(Ordering::Relaxed)
+    pub fn busy_poll_readable(&self) -> bool {
+        let is_readable = self.should_busy_poll.load(Ordering::Relaxed)
             && self.poll(SocketEvent::Readable, BusyPoll::current().local()).is_ok();
-        self.is_quick.store(comes, Ordering::Relaxed);
-        comes
+        self.should_busy_poll.store(is_readable, Ordering::Relaxed);
+        is_readable
     }
 
     /// Like [`receive`](Self::receive), but waits for data.
-    pub async fn wait_receive(&self, most: usize, peeks: bool) -> Result<ReceivedBytes, Errno> {
-        let limit = self.settings().receive_timeout;
-        let begin = Instant::now();
-        let receive = || self.receive_now(most, peeks);
-        let received = self.when(SocketEvent::Readable, limit, receive).await;
+    pub async fn wait_receive(&self, max_len: usize, peek: bool) -> Result<ReceivedBytes, Errno> {
+        let timeout = self.settings().receive_timeout;
+        let started = Instant::now();
+        let receive = || self.receive_now(max_len, peek);
+        let received = self.when_ready(SocketEvent::Readable, timeout, receive).await;
         // The threshold allows for the wake-ups in this wait, which busy-polling would avoid.
-        self.is_quick.store(begin.elapsed() < BusyPoll::current().remote(), Ordering::Relaxed);
+        self.should_busy_poll
+            .store(started.elapsed() < BusyPoll::current().remote(), Ordering::Relaxed);
         received
     }
 
@@ -227,17 +232,17 @@ impl GuestSocket {
 
     /// Whether an operation would complete without blocking.
     pub fn is_ready(&self, event: SocketEvent) -> bool {
-        self.debt().is_zero() && self.poll(event, Duration::ZERO) != Err(Errno::AGAIN)
+        self.throttle_delay().is_zero() && self.poll(event, Duration::ZERO) != Err(Errno::AGAIN)
     }
 
     pub async fn wait_ready(&self, event: SocketEvent) {
         // The next operation reports any error.
-        let _told = self.when(event, None, || self.poll(event, Duration::ZERO)).await;
+        let _result = self.when_ready(event, None, || self.poll(event, Duration::ZERO)).await;
     }
 
     /// Returns how long the user's rate limit delays the next transfer.
-    fn debt(&self) -> Duration {
-        self.share.pace.lock().wait(Instant::now())
+    fn throttle_delay(&self) -> Duration {
+        self.accounting.limiter.lock().delay(Instant::now())
     }
 
     fn send_now(&self, bytes: &[u8], to: Option<SocketAddr>) -> Result<usize, Errno> {
@@ -245,87 +250,88 @@ impl GuestSocket {
             Some(to) => net::sendto(&self.fd, bytes, SendFlags::NOSIGNAL, &to),
             None => net::send(&self.fd, bytes, SendFlags::NOSIGNAL),
         }?;
-        self.share.metrics.sent.increment(sent as u64);
-        self.share.pace.lock().spend(sent, Instant::now());
+        self.accounting.metrics.sent.increment(sent as u64);
+        self.accounting.limiter.lock().record(sent, Instant::now());
         Ok(sent)
     }
 
-    fn receive_now(&self, most: usize, peeks: bool) -> Result<ReceivedBytes, Errno> {
-        let mut bytes = vec![0; most.min(MAX_RECEIVED)];
-        let mut flags = if peeks { RecvFlags::PEEK } else { RecvFlags::empty() };
+    fn receive_now(&self, max_len: usize, peek: bool) -> Result<ReceivedBytes, Errno> {
+        let mut bytes = vec![0; max_len.min(MAX_RECEIVED)];
+        let mut flags = if peek { RecvFlags::PEEK } else { RecvFlags::empty() };
         if self.protocol == NetworkProtocol::Udp {
             // Makes `recvfrom` return the datagram's full length.
             flags |= RecvFlags::TRUNC;
         }
         let (_, len, from) = net::recvfrom(&self.fd, bytes.as_mut_slice(), flags)?;
         bytes.truncate(len);
-        self.share.metrics.received.increment(bytes.len() as u64);
-        self.share.pace.lock().spend(bytes.len(), Instant::now());
+        self.accounting.metrics.received.increment(bytes.len() as u64);
+        self.accounting.limiter.lock().record(bytes.len(), Instant::now());
         let from = from.and_then(|from| from.try_into().ok());
-        Ok(ReceivedBytes { bytes, from, is_cut: len > most })
+        Ok(ReceivedBytes { bytes, from, is_truncated: len > max_len })
     }
 
     /// Returns [`Errno::AGAIN`] unless the event occurs within `timeout`, which must be under a
     /// second.
-    fn poll(&self, event: SocketEvent, within: Duration) -> Result<(), Errno> {
-        debug_assert!(within < Duration::from_secs(1), "poll ignores whole seconds");
+    fn poll(&self, event: SocketEvent, timeout: Duration) -> Result<(), Errno> {
+        debug_assert!(timeout < Duration::from_secs(1), "poll ignores whole seconds");
         let flags = match event {
             SocketEvent::Readable => PollFlags::IN,
             SocketEvent::Writable => PollFlags::OUT,
         };
-        let within = Timespec { tv_sec: 0, tv_nsec: within.subsec_nanos().into() };
-        match rustix::event::poll(&mut [PollFd::new(&self.fd, flags)], Some(&within)) {
+        let timeout = Timespec { tv_sec: 0, tv_nsec: timeout.subsec_nanos().into() };
+        match rustix::event::poll(&mut [PollFd::new(&self.fd, flags)], Some(&timeout)) {
             Ok(0) => Err(Errno::AGAIN),
             _ => Ok(()),
         }
     }
 
-    fn watch(&self) -> Result<Arc<SocketWatch>, Errno> {
-        let mut watch = self.watch.lock();
-        if let Some(watch) = &*watch {
-            return Ok(watch.clone());
+    fn registration(&self) -> Result<Arc<ReactorSocket>, Errno> {
+        let mut registration = self.registration.lock();
+        if let Some(registration) = &*registration {
+            return Ok(registration.clone());
         }
-        let new = SocketWatch::new(&self.fd, self.protocol).map_err(|error| of_io(&error))?;
-        Ok(watch.insert(Arc::new(new)).clone())
+        let new =
+            ReactorSocket::new(&self.fd, self.protocol).map_err(|error| from_io_error(&error))?;
+        Ok(registration.insert(Arc::new(new)).clone())
     }
 
     /// Retries an operation until it no longer returns [`Errno::AGAIN`]. Returns that error on
     /// timeout.
-    async fn when<T>(
+    async fn when_ready<T>(
         &self,
         event: SocketEvent,
-        limit: Option<Duration>,
-        act: impl Fn() -> Result<T, Errno>,
+        timeout: Option<Duration>,
+        operation: impl Fn() -> Result<T, Errno>,
     ) -> Result<T, Errno> {
         let done = async {
-            let debt = self.debt();
-            if !debt.is_zero() {
-                tokio::time::sleep(debt).await;
+            let delay = self.throttle_delay();
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
             }
-            let watch = self.watch()?;
-            for turn in 1u32.. {
-                match watch.when(event, &act).await {
+            let registration = self.registration()?;
+            for attempt in 1u32.. {
+                match registration.when_ready(event, &operation).await {
                     Err(Errno::AGAIN | Errno::INTR) => {}
                     done => return done,
                 }
                 // A half-closed socket is reported as ready forever, even if the operation would
                 // block.
-                if turn.is_multiple_of(MAX_TURNS) {
-                    tokio::time::sleep(REST).await;
+                if attempt.is_multiple_of(MAX_SPURIOUS_WAKEUPS) {
+                    tokio::time::sleep(SPURIOUS_WAKEUP_BACKOFF).await;
                 }
             }
             Err(Errno::AGAIN)
         };
-        match limit {
+        match timeout {
             None => done.await,
-            Some(limit) => tokio::time::timeout(limit, done).await.unwrap_or(Err(Errno::AGAIN)),
+            Some(timeout) => tokio::time::timeout(timeout, done).await.unwrap_or(Err(Errno::AGAIN)),
         }
     }
 }
 
 impl Drop for GuestSocket {
     fn drop(&mut self) {
-        self.share.metrics.sockets.decrement(1.0);
+        self.accounting.metrics.sockets.decrement(1.0);
     }
 }
 

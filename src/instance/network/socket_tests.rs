@@ -7,10 +7,10 @@ use crate::quota::MappingQuota;
 const LOCALHOST: &str = "127.0.0.1:0";
 
 fn socket(protocol: NetworkProtocol, rate: u64) -> GuestSocket {
-    let permit = MappingQuota::new(2).take("alice").unwrap();
-    let pace = Arc::new(Mutex::new(BytePace::new(rate, Instant::now())));
+    let permit = MappingQuota::new(2).try_acquire("alice").unwrap();
+    let limiter = Arc::new(Mutex::new(ByteRateLimiter::new(rate, Instant::now())));
     let metrics = Arc::new(NetworkMetrics::register());
-    GuestSocket::open(protocol, false, SocketShare { permit, pace, metrics }).unwrap()
+    GuestSocket::open(protocol, false, SocketAccounting { permit, limiter, metrics }).unwrap()
 }
 
 async fn connect(socket: &GuestSocket, address: SocketAddr) -> Result<(), Errno> {
@@ -21,7 +21,7 @@ async fn connect(socket: &GuestSocket, address: SocketAddr) -> Result<(), Errno>
 }
 
 #[tokio::test]
-async fn an_answer_is_waited_for_and_the_end_is_told() {
+async fn receive_waits_for_data_and_reports_eof() {
     let listener = TcpListener::bind(LOCALHOST).unwrap();
     let socket = socket(NetworkProtocol::Tcp, 0);
     assert_eq!(connect(&socket, listener.local_addr().unwrap()).await, Ok(()));
@@ -29,9 +29,9 @@ async fn an_answer_is_waited_for_and_the_end_is_told() {
     assert_eq!(socket.address(), Ok(from));
     assert_eq!(socket.receive(9, false).err(), Some(Errno::AGAIN));
     assert!(!socket.is_ready(SocketEvent::Readable) && socket.is_ready(SocketEvent::Writable));
-    let answer = std::thread::spawn(move || {
-        let mut asked = [0; 4];
-        peer.read_exact(&mut asked).unwrap();
+    let server = std::thread::spawn(move || {
+        let mut request = [0; 4];
+        peer.read_exact(&mut request).unwrap();
         peer.write_all(b"answer").unwrap();
     });
     assert_eq!(socket.wait_send(b"what", None).await, Ok(4));
@@ -39,24 +39,24 @@ async fn an_answer_is_waited_for_and_the_end_is_told() {
     assert_eq!(socket.receive(9, true).unwrap().bytes, b"answer");
     assert_eq!(socket.receive(3, false).unwrap().bytes, b"ans");
     assert_eq!(socket.wait_receive(9, false).await.unwrap().bytes, b"wer");
-    answer.join().unwrap();
+    server.join().unwrap();
     assert!(socket.wait_receive(9, false).await.unwrap().bytes.is_empty());
 }
 
 #[tokio::test]
-async fn after_a_refused_connection_another_one_can_be_made() {
+async fn a_socket_can_reconnect_after_a_failed_connect() {
     let closed = TcpListener::bind(LOCALHOST).unwrap().local_addr().unwrap();
     let listener = TcpListener::bind(LOCALHOST).unwrap();
     let socket = socket(NetworkProtocol::Tcp, 0);
     assert_eq!(connect(&socket, closed).await, Err(Errno::CONNREFUSED));
     assert_eq!(connect(&socket, listener.local_addr().unwrap()).await, Ok(()));
     // Readiness from the failed connection must not carry over.
-    socket.set(|settings| settings.receive_timeout = Some(Duration::from_millis(10)));
+    socket.update_settings(|settings| settings.receive_timeout = Some(Duration::from_millis(10)));
     assert_eq!(socket.wait_receive(1, false).await.err(), Some(Errno::AGAIN));
 }
 
 #[tokio::test]
-async fn a_datagram_comes_whole_or_says_that_it_was_cut() {
+async fn truncated_datagrams_are_flagged() {
     let peer = StdUdpSocket::bind(LOCALHOST).unwrap();
     let socket = socket(NetworkProtocol::Udp, 0);
     let to = peer.local_addr().unwrap();
@@ -67,15 +67,15 @@ async fn a_datagram_comes_whole_or_says_that_it_was_cut() {
     }
     let whole = socket.wait_receive(9, false).await.unwrap();
     assert_eq!(
-        (whole.bytes.as_slice(), whole.from, whole.is_cut),
+        (whole.bytes.as_slice(), whole.from, whole.is_truncated),
         (&b"answer"[..], Some(to), false)
     );
-    let cut = socket.wait_receive(3, false).await.unwrap();
-    assert_eq!((cut.bytes.as_slice(), cut.is_cut), (&b"ans"[..], true));
+    let truncated = socket.wait_receive(3, false).await.unwrap();
+    assert_eq!((truncated.bytes.as_slice(), truncated.is_truncated), (&b"ans"[..], true));
 }
 
 #[tokio::test]
-async fn who_is_ahead_of_its_rate_is_not_ready() {
+async fn a_throttled_socket_is_not_ready() {
     let peer = StdUdpSocket::bind(LOCALHOST).unwrap();
     let to = peer.local_addr().unwrap();
     // 200 bytes are two seconds' worth.

@@ -7,60 +7,60 @@ use std::time::{Duration, Instant};
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::Mutex;
 
-use crate::instance::metrics::{NETWORK_BYTES, NETWORK_REFUSED, NETWORK_SOCKETS};
+use crate::instance::metrics::{NETWORK_BYTES, NETWORK_DENIED, NETWORK_SOCKETS};
 
 /// How far a user may get ahead of the rate, so that small transfers are not delayed.
-const AHEAD: Duration = Duration::from_millis(100);
+const BURST_ALLOWANCE: Duration = Duration::from_millis(100);
 
 /// A leaky-bucket rate limiter. The caller passes in the time.
 #[derive(Debug)]
-pub struct BytePace {
+pub struct ByteRateLimiter {
     /// In bytes per second; 0 means unlimited.
     rate: u64,
     /// When all bytes so far would have been transferred at that rate.
-    paid: Instant,
+    paid_until: Instant,
 }
 
-impl BytePace {
+impl ByteRateLimiter {
     pub fn new(rate: u64, now: Instant) -> Self {
-        Self { rate, paid: now }
+        Self { rate, paid_until: now }
     }
 
-    pub fn spend(&mut self, bytes: usize, now: Instant) {
+    pub fn record(&mut self, bytes: usize, now: Instant) {
         if self.rate > 0 {
-            let took = Duration::from_secs_f64(bytes as f64 / self.rate as f64);
-            self.paid = self.paid.max(now) + took;
+            let cost = Duration::from_secs_f64(bytes as f64 / self.rate as f64);
+            self.paid_until = self.paid_until.max(now) + cost;
         }
     }
 
     /// Returns how long to wait before the next transfer.
-    pub fn wait(&self, now: Instant) -> Duration {
-        self.paid.saturating_duration_since(now).saturating_sub(AHEAD)
+    pub fn delay(&self, now: Instant) -> Duration {
+        self.paid_until.saturating_duration_since(now).saturating_sub(BURST_ALLOWANCE)
     }
 }
 
 /// The rate limiters of the users who are using the network.
-pub struct NetworkUsers {
+pub struct UserRateLimiters {
     rate: u64,
-    paces: Mutex<HashMap<Box<str>, Weak<Mutex<BytePace>>>>,
+    limiters: Mutex<HashMap<Box<str>, Weak<Mutex<ByteRateLimiter>>>>,
 }
 
-impl NetworkUsers {
+impl UserRateLimiters {
     /// `rate` limits each user's sent and received bytes per second; 0 means unlimited.
     pub fn new(rate: u64) -> Self {
-        Self { rate, paces: Mutex::default() }
+        Self { rate, limiters: Mutex::default() }
     }
 
     /// Returns the limiter that all of a user's sockets share.
-    pub fn pace(&self, user: &str) -> Arc<Mutex<BytePace>> {
-        let mut paces = self.paces.lock();
-        if let Some(pace) = paces.get(user).and_then(Weak::upgrade) {
-            return pace;
+    pub fn for_user(&self, user: &str) -> Arc<Mutex<ByteRateLimiter>> {
+        let mut limiters = self.limiters.lock();
+        if let Some(limiter) = limiters.get(user).and_then(Weak::upgrade) {
+            return limiter;
         }
-        paces.retain(|_, pace| pace.strong_count() > 0);
-        let pace = Arc::new(Mutex::new(BytePace::new(self.rate, Instant::now())));
-        paces.insert(user.into(), Arc::downgrade(&pace));
-        pace
+        limiters.retain(|_, limiter| limiter.strong_count() > 0);
+        let limiter = Arc::new(Mutex::new(ByteRateLimiter::new(self.rate, Instant::now())));
+        limiters.insert(user.into(), Arc::downgrade(&limiter));
+        limiter
     }
 }
 
@@ -69,19 +69,19 @@ pub struct NetworkMetrics {
     pub sockets: Gauge,
     pub sent: Counter,
     pub received: Counter,
-    pub refused: Counter,
+    pub denied: Counter,
 }
 
 impl NetworkMetrics {
     pub fn register() -> Self {
         describe_gauge!(NETWORK_SOCKETS, "Sockets that functions have open");
         describe_counter!(NETWORK_BYTES, "Bytes sent and received by functions, by direction");
-        describe_counter!(NETWORK_REFUSED, "Connections and name lookups denied by network rules");
+        describe_counter!(NETWORK_DENIED, "Connections and name lookups denied by network rules");
         Self {
             sockets: gauge!(NETWORK_SOCKETS),
             sent: counter!(NETWORK_BYTES, "direction" => "sent"),
             received: counter!(NETWORK_BYTES, "direction" => "received"),
-            refused: counter!(NETWORK_REFUSED),
+            denied: counter!(NETWORK_DENIED),
         }
     }
 }
@@ -91,35 +91,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_ahead_of_its_rate_waits_until_it_is_paid() {
-        let begin = Instant::now();
-        let mut pace = BytePace::new(1_000, begin);
-        pace.spend(100, begin);
-        assert_eq!(pace.wait(begin), Duration::ZERO, "a small transfer should not be delayed");
-        pace.spend(1_000, begin);
-        assert_eq!(pace.wait(begin), Duration::from_secs(1));
-        let later = begin + Duration::from_secs(60);
-        assert_eq!(pace.wait(later), Duration::ZERO);
-        pace.spend(500, later);
-        assert_eq!(pace.wait(later), Duration::from_millis(400), "idle time should not accumulate");
+    fn traffic_above_the_rate_is_delayed() {
+        let start = Instant::now();
+        let mut limiter = ByteRateLimiter::new(1_000, start);
+        limiter.record(100, start);
+        assert_eq!(limiter.delay(start), Duration::ZERO, "a small transfer should not be delayed");
+        limiter.record(1_000, start);
+        assert_eq!(limiter.delay(start), Duration::from_secs(1));
+        let later = start + Duration::from_secs(60);
+        assert_eq!(limiter.delay(later), Duration::ZERO);
+        limiter.record(500, later);
+        assert_eq!(
+            limiter.delay(later),
+            Duration::from_millis(400),
+            "idle time should not accumulate"
+        );
     }
 
     #[test]
     fn without_a_rate_nobody_waits() {
         let now = Instant::now();
-        let mut pace = BytePace::new(0, now);
-        pace.spend(usize::MAX, now);
-        assert_eq!(pace.wait(now), Duration::ZERO);
+        let mut limiter = ByteRateLimiter::new(0, now);
+        limiter.record(usize::MAX, now);
+        assert_eq!(limiter.delay(now), Duration::ZERO);
     }
 
     #[test]
-    fn the_sockets_of_a_user_share_its_pace_and_those_of_others_do_not() {
-        let users = NetworkUsers::new(1);
-        let alice = users.pace("alice");
-        assert!(Arc::ptr_eq(&alice, &users.pace("alice")));
-        assert!(!Arc::ptr_eq(&alice, &users.pace("bob")));
+    fn each_user_has_one_limiter() {
+        let users = UserRateLimiters::new(1);
+        let alice = users.for_user("alice");
+        assert!(Arc::ptr_eq(&alice, &users.for_user("alice")));
+        assert!(!Arc::ptr_eq(&alice, &users.for_user("bob")));
         drop(alice);
-        let _carol = users.pace("carol");
-        assert_eq!(users.paces.lock().len(), 1, "unused limiters should be removed");
+        let _carol = users.for_user("carol");
+        assert_eq!(users.limiters.lock().len(), 1, "unused limiters should be removed");
     }
 }

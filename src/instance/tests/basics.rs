@@ -4,7 +4,7 @@ use super::support::{FakeHost, FunctionFixture, TestCall, error};
 use crate::errno::Errno;
 
 #[test]
-fn a_no_op_gives_zero_and_frees_its_place() {
+fn a_no_op_returns_zero_and_releases_its_instance() {
     let world = FunctionFixture::new(4);
     let entry = world.module(r#"(module (memory (export "memory") 1) (func (export "_start")))"#);
     for _ in 0..20 {
@@ -13,7 +13,7 @@ fn a_no_op_gives_zero_and_frees_its_place() {
         assert!(outcome.times.started_us <= outcome.times.ended_us);
         assert_eq!(world.functions.live(), 0);
     }
-    assert!(world.functions.has(&entry.wasm));
+    assert!(world.functions.has_module(&entry.wasm));
 }
 
 #[test]
@@ -53,13 +53,13 @@ fn a_function_chains_another_by_name_and_reads_its_output() {
 }
 
 #[test]
-fn a_full_node_refuses_at_once() {
+fn a_node_at_capacity_rejects_calls_immediately() {
     let world = FunctionFixture::new(1);
     let endless = world.module(r#"(module (func (export "_start") (loop (br 0))))"#);
     let first = world.start(TestCall::main(endless.clone()));
-    let refused = error(world.run(TestCall::main(endless)));
-    assert_eq!(refused.code, Errno::Full);
-    first.control.end(crate::instance::EndReason::Cancelled);
+    let rejected = error(world.run(TestCall::main(endless)));
+    assert_eq!(rejected.code, Errno::Full);
+    first.control.terminate(crate::instance::TerminationReason::Cancelled);
     assert_eq!(error(first.wait()).code, Errno::Cancelled);
     assert_eq!(world.functions.live(), 0);
 }

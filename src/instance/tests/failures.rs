@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::support::{FakeHost, FunctionFixture, TestCall, error, options, wait_until};
 use crate::errno::Errno;
-use crate::instance::EndReason;
+use crate::instance::TerminationReason;
 
 const LOOP: &str = r#"(module (func (export "_start") (loop (br 0))))"#;
 const NO_OP: &str = r#"(module (func (export "_start")))"#;
@@ -21,9 +21,9 @@ fn a_panic_in_a_host_call_ends_that_call_and_the_actor_is_replaced() {
     );
     let failed = error(world.run(TestCall::main(panics)));
     assert_eq!(failed.code, Errno::Failed);
-    wait_until("the actor is replaced", || world.functions.inner.crew.idle() == 1);
+    wait_until("the actor is replaced", || world.functions.inner.actors.idle() == 1);
     assert_eq!(world.run(TestCall::main(world.module(NO_OP))).result, Ok(0));
-    bystander.control.end(EndReason::Cancelled);
+    bystander.control.terminate(TerminationReason::Cancelled);
     assert_eq!(error(bystander.wait()).code, Errno::Cancelled);
     assert_eq!(world.functions.live(), 0);
 }
@@ -32,10 +32,14 @@ fn a_panic_in_a_host_call_ends_that_call_and_the_actor_is_replaced() {
 fn a_loop_ends_for_each_reason_with_its_error() {
     let world = FunctionFixture::new(2);
     let entry = world.module(LOOP);
-    for reason in [EndReason::Cancelled, EndReason::RunLimit, EndReason::SessionLapsed] {
+    for reason in [
+        TerminationReason::Cancelled,
+        TerminationReason::RunLimit,
+        TerminationReason::SessionLapsed,
+    ] {
         let call = world.start(TestCall::main(entry.clone()));
         call.running();
-        call.control.end(reason);
+        call.control.terminate(reason);
         assert_eq!(error(call.wait()), reason.error());
     }
 }
@@ -62,7 +66,7 @@ fn a_call_that_waits_for_a_child_ends_at_once() {
     let host = FakeHost::chaining(&world.functions, &parent, &[("loop", &child)]);
     let call = world.start(TestCall::main(parent).host(host.clone()));
     wait_until("both run", || world.functions.live() == 2);
-    call.control.end(EndReason::TimedOut);
+    call.control.terminate(TerminationReason::TimedOut);
     assert_eq!(error(call.wait()).code, Errno::TimedOut);
     crate::instance::CallHost::cancel(&*host, 0).unwrap();
     wait_until("the child ends", || world.functions.live() == 0);
@@ -73,14 +77,14 @@ fn a_call_ended_before_it_begins_does_not_run() {
     let world = FunctionFixture::new(1);
     let entry = world.module(NO_OP);
     let first = world.start(TestCall::main(entry));
-    first.control.end(EndReason::Stopping);
+    first.control.terminate(TerminationReason::Stopping);
     // Ended or run: one of the two, and once.
     let outcome = first.wait();
-    assert!(outcome.result == Ok(0) || outcome.result == Err(EndReason::Stopping.error()));
+    assert!(outcome.result == Ok(0) || outcome.result == Err(TerminationReason::Stopping.error()));
 }
 
 #[test]
-fn the_end_of_the_component_fails_what_still_runs() {
+fn dropping_the_component_fails_running_calls() {
     let world = FunctionFixture::new(2);
     let call = world.start(TestCall::main(world.module(LOOP)));
     call.running();
@@ -136,7 +140,7 @@ fn results_outside_a_byte_and_modules_without_an_entry_fail() {
 }
 
 #[test]
-fn a_sleep_gives_its_slot_back_and_can_be_cancelled() {
+fn a_sleep_releases_its_run_permit_and_can_be_cancelled() {
     let world = FunctionFixture::new(2);
     let sleeper = |nanos: u64| {
         world.module(&format!(
@@ -165,7 +169,7 @@ fn a_sleep_gives_its_slot_back_and_can_be_cancelled() {
     assert_eq!(counts(), (1, 1));
     let long = world.start(TestCall::main(sleeper(u64::MAX)).host(host.clone()));
     wait_until("it sleeps", || counts() == (2, 1));
-    long.control.end(EndReason::Cancelled);
+    long.control.terminate(TerminationReason::Cancelled);
     assert_eq!(error(long.wait()).code, Errno::Cancelled);
     assert_eq!(counts(), (2, 2));
 }

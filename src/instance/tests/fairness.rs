@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::support::{FakeHost, FunctionFixture, TestCall, wait_until};
-use crate::instance::EndReason;
+use crate::instance::TerminationReason;
 
 const LOOP: &str = r#"(module (func (export "_start") (loop (br 0))))"#;
 
@@ -21,7 +21,7 @@ fn a_long_running_call_is_reported_once() {
     assert_eq!(host.long.load(Ordering::SeqCst), 1);
     assert_eq!(host.starts.load(Ordering::SeqCst), 1);
     for call in [call, second] {
-        call.control.end(EndReason::Cancelled);
+        call.control.terminate(TerminationReason::Cancelled);
         call.wait();
     }
 }
@@ -60,7 +60,7 @@ fn a_short_computation_does_not_queue_behind_a_hundred_loops() {
     // Behind all of them it would wait for a hundred turns at each of its slices.
     assert!(waited[7] < 30, "median {}, all {waited:?}", waited[7]);
     for call in &loops {
-        call.control.end(EndReason::Cancelled);
+        call.control.terminate(TerminationReason::Cancelled);
     }
     loops.into_iter().for_each(|call| drop(call.wait()));
 }

@@ -8,7 +8,7 @@ use crate::wire::function::FunctionLimits;
 const PAGE: u64 = 64 << 10;
 
 #[test]
-fn growth_past_the_memory_limit_is_refused_and_named_when_the_guest_gives_up() {
+fn a_trap_after_denied_growth_names_the_memory_limit() {
     let world = FunctionFixture::new(2);
     let wat = r#"(module (memory (export "memory") 1)
         (func (export "_start")
@@ -22,7 +22,7 @@ fn growth_past_the_memory_limit_is_refused_and_named_when_the_guest_gives_up() {
 }
 
 #[test]
-fn a_guest_that_copes_with_refused_memory_goes_on() {
+fn a_guest_can_continue_after_denied_growth() {
     let world = FunctionFixture::new(2);
     let wat = r#"(module (memory (export "memory") 1)
         (func (export "_start") (drop (memory.grow (i32.const 100)))))"#;
@@ -40,7 +40,7 @@ fn an_initial_memory_over_the_limit_does_not_start() {
 }
 
 #[test]
-fn the_nodes_budget_refuses_growth_and_gets_it_back() {
+fn the_node_budget_denies_growth_and_is_restored() {
     let mut options = options(2);
     options.memory_percent = 0;
     let world = FunctionFixture::with(options, |_| Ok(()));
@@ -81,7 +81,7 @@ fn mapped_memory_is_zeros_counts_against_the_limit_and_goes_back() {
 
 /// The kernel has it back at once, though the instance goes on.
 #[test]
-fn what_a_program_gives_back_is_the_nodes_again() {
+fn discarded_memory_is_returned_to_the_kernel() {
     let resident = |linker: &mut wasmtime::Linker<InstanceState>| {
         linker.func_wrap("test", "resident_mib", || {
             let text = std::fs::read_to_string("/proc/self/statm").unwrap();

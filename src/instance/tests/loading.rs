@@ -119,7 +119,7 @@ fn a_module_that_could_not_be_loaded_is_tried_again() {
 }
 
 #[test]
-fn what_is_no_module_is_refused_with_a_reason() {
+fn an_invalid_module_is_rejected_with_a_reason() {
     let world = FunctionFixture::new(2);
     let compile = |bytes: &[u8]| {
         let bytes = bytes::Bytes::copy_from_slice(bytes);
@@ -130,8 +130,8 @@ fn what_is_no_module_is_refused_with_a_reason() {
     let misfit = wat::parse_str(
         r#"(module (import "faasm" "input_size" (func (param i64))) (func (export "_start")))"#,
     );
-    let refused = compile(&misfit.unwrap()).unwrap_err();
-    assert!(refused.to_string().contains("faasm::input_size"), "{refused}");
+    let rejected = compile(&misfit.unwrap()).unwrap_err();
+    assert!(rejected.to_string().contains("faasm::input_size"), "{rejected}");
     let shared = wat::parse_str(r#"(module (memory 1 2 shared))"#).unwrap();
     assert!(matches!(compile(&shared), Err(ModuleError::Invalid(_))));
     // Nothing is recorded of them, and their hashes cannot be used for other bytes.
@@ -152,6 +152,6 @@ fn modules_are_listed_most_recently_used_first() {
         world.run(TestCall::main(Arc::clone(&entries[entry])));
     }
     let prefix = |n: usize| u64::from_be_bytes(entries[n].wasm.0[..8].try_into().unwrap());
-    assert_eq!(world.functions.modules(10), [prefix(0), prefix(1)]);
-    assert_eq!(world.functions.modules(1), [prefix(0)]);
+    assert_eq!(world.functions.cached_modules(10), [prefix(0), prefix(1)]);
+    assert_eq!(world.functions.cached_modules(1), [prefix(0)]);
 }

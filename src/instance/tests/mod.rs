@@ -3,7 +3,7 @@
 mod support;
 
 mod basics;
-mod faasm_door;
+mod faasm_compat;
 mod failures;
 mod fairness;
 mod leftovers;

@@ -10,7 +10,7 @@ use wasmtime::{Caller, Linker};
 use super::support::{FunctionFixture, TestCall, options};
 use crate::instance::host::heap;
 use crate::instance::memory::handle::{MAX_PIN, MemoryHandle, PinError};
-use crate::instance::{EndReason, InstanceState};
+use crate::instance::{InstanceState, TerminationReason};
 
 const ROUNDS: usize = 300;
 /// Where the copies go, in the guest.
@@ -42,59 +42,59 @@ struct PinFixtures {
     over: AtomicBool,
 }
 
-fn extend(linker: &mut Linker<InstanceState>, doors: &Arc<PinFixtures>) -> wasmtime::Result<()> {
-    let doors = doors.clone();
+fn extend(linker: &mut Linker<InstanceState>, fixtures: &Arc<PinFixtures>) -> wasmtime::Result<()> {
+    let fixtures = fixtures.clone();
     linker.func_wrap("test", "open", move |mut caller: Caller<'_, InstanceState>| {
-        *doors.open.lock() = Some(heap::door(&mut caller)?);
-        doors.opened.fetch_add(1, Ordering::SeqCst);
+        *fixtures.open.lock() = Some(heap::memory_handle(&mut caller)?);
+        fixtures.opened.fetch_add(1, Ordering::SeqCst);
         Ok(())
     })?;
     Ok(())
 }
 
-fn copy(doors: &PinFixtures) {
+fn copy(fixtures: &PinFixtures) {
     let mut buffer = vec![0xab; MAX_PIN];
-    while !doors.over.load(Ordering::SeqCst) {
-        let Some(door) = doors.open.lock().clone() else {
+    while !fixtures.over.load(Ordering::SeqCst) {
+        let Some(handle) = fixtures.open.lock().clone() else {
             std::thread::yield_now();
             continue;
         };
         let len = rand::rng().random_range(1..=MAX_PIN);
-        match door.pin(AT, len) {
+        match handle.pin(AT, len) {
             Ok(pin) => {
                 buffer.fill(0xab);
                 assert_eq!(pin.write(&buffer), len);
                 pin.read(&mut buffer[..len]);
-                doors.copies.fetch_add(1, Ordering::SeqCst);
+                fixtures.copies.fetch_add(1, Ordering::SeqCst);
             }
-            Err(error) => assert_eq!(error, PinError::Gone),
+            Err(error) => assert_eq!(error, PinError::Closed),
         }
     }
 }
 
 #[test]
 fn copies_never_meet_an_unmapped_memory() {
-    let doors = Arc::new(PinFixtures::default());
-    let world = FunctionFixture::with(options(1), |linker| extend(linker, &doors));
+    let fixtures = Arc::new(PinFixtures::default());
+    let world = FunctionFixture::with(options(1), |linker| extend(linker, &fixtures));
     let entry = world.module(MODULE);
     let copiers: Vec<_> = (0..2)
         .map(|_| {
-            let doors = doors.clone();
-            std::thread::spawn(move || copy(&doors))
+            let fixtures = fixtures.clone();
+            std::thread::spawn(move || copy(&fixtures))
         })
         .collect();
     for round in 1..=ROUNDS {
         let trap = rand::rng().random_bool(0.5);
         let call = TestCall::main(entry.clone()).input(if trap { &[1] } else { &[0] });
         let call = world.start(call);
-        while doors.opened.load(Ordering::SeqCst) < round && call.pending() {
+        while fixtures.opened.load(Ordering::SeqCst) < round && call.pending() {
             std::thread::yield_now();
         }
-        call.control.end(EndReason::Cancelled);
+        call.control.terminate(TerminationReason::Cancelled);
         let result = call.wait().result;
         assert!(result.is_err(), "a copy reached the next instance: {result:?}");
     }
-    doors.over.store(true, Ordering::SeqCst);
+    fixtures.over.store(true, Ordering::SeqCst);
     copiers.into_iter().for_each(|copier| copier.join().unwrap());
-    assert!(doors.copies.load(Ordering::SeqCst) > 0, "no copy was made");
+    assert!(fixtures.copies.load(Ordering::SeqCst) > 0, "no copy was made");
 }

@@ -14,8 +14,8 @@ const DEFINES_SHARED: &str =
 fn without_threads_no_module_gets_a_shared_memory() {
     assert_eq!(FunctionFixture::new(4).main(IMPORTS_SHARED).result, Ok(0));
     let node = FunctionFixture::with(FunctionOptions { threads: false, ..options(4) }, |_| Ok(()));
-    let why = error(node.main(IMPORTS_SHARED)).detail;
-    assert!(why.contains("function.threads"), "{why}");
+    let reason = error(node.main(IMPORTS_SHARED)).detail;
+    assert!(reason.contains("function.threads"), "{reason}");
     assert!(node.main(DEFINES_SHARED).result.is_err());
     assert_eq!(node.main(PLAIN).result, Ok(0));
 }
@@ -26,7 +26,7 @@ fn without_the_warm_pool_modules_run_in_the_cold_one() {
         let node = FunctionFixture::with(FunctionOptions { warm_pool, ..options(4) }, |_| Ok(()));
         let entry = node.module(PLAIN);
         assert_eq!(node.run(TestCall::main(entry.clone())).result, Ok(0));
-        let ready = node.functions.inner.runner.modules.ready(&entry.wasm).unwrap();
-        assert_eq!(ready.warm.is_some(), warm_pool && engine::has_warm());
+        let ready = node.functions.inner.runner.modules.cached(&entry.wasm).unwrap();
+        assert_eq!(ready.warm.is_some(), warm_pool && engine::supports_warm_pool());
     }
 }

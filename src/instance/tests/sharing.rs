@@ -11,7 +11,7 @@ use super::support::{FunctionFixture, TestCall, error, options, wait_until};
 use crate::errno::Errno;
 use crate::instance::host::heap;
 use crate::instance::memory::regions::{FileWindow, RegionKind};
-use crate::instance::{EndReason, InstanceState};
+use crate::instance::{InstanceState, TerminationReason};
 use crate::memfd::Memfd;
 use crate::wire::function::FunctionLimits;
 
@@ -67,7 +67,7 @@ fn extend(linker: &mut Linker<InstanceState>, shared: &SharedFixture) -> wasmtim
         Box::new(async move {
             // As a value's window is mapped.
             let len = file.len();
-            let window = FileWindow { file, off: 0, len, held: Box::new(()) };
+            let window = FileWindow { file, off: 0, len, guard: Box::new(()) };
             let mapped = heap::map(&mut caller, len, RegionKind::Window(Arc::new(window))).await?;
             Ok::<_, wasmtime::Error>(mapped.map_or_else(Errno::code, |at| at as i32))
         })
@@ -99,20 +99,21 @@ fn a_shared_region_never_reaches_the_next_instance() {
     // One pool slot, so that every instance reuses the memory of the previous one.
     let (world, shared) = world(1);
     let entry = world.module(MODULE);
-    let told = |mode: &'static [u8]| world.start(TestCall::main(entry.clone()).input(mode));
+    let start_in_mode =
+        |mode: &'static [u8]| world.start(TestCall::main(entry.clone()).input(mode));
     for mode in [&[END], &[TRAP], &[LOOP], &[PASS_THE_LOG_LIMIT], &[PANIC]] {
         shared.written.store(false, Ordering::SeqCst);
-        let call = told(mode);
+        let call = start_in_mode(mode);
         wait_until("the secret is written, or the call ended", || {
             shared.written.load(Ordering::SeqCst) || !call.pending()
         });
         assert!(shared.written.load(Ordering::SeqCst), "{:?}", call.wait().result);
         if mode == &[LOOP] {
-            call.control.end(EndReason::Cancelled);
+            call.control.terminate(TerminationReason::Cancelled);
         }
         drop(call.wait());
         assert_eq!(first_byte_written(&shared.file), SECRET, "mode {mode:?} lost the shared value");
-        let peeked = told(&[PEEK]).wait().result;
+        let peeked = start_in_mode(&[PEEK]).wait().result;
         assert_eq!(peeked, Ok(0), "after mode {mode:?} the next instance saw the secret");
     }
 }
@@ -183,7 +184,7 @@ const LIBC: &str = r#"
         (local.get $at))"#;
 
 #[test]
-fn a_region_as_the_first_act_is_not_handed_out_as_heap() {
+fn a_region_mapped_before_the_first_malloc_is_not_used_as_heap() {
     let (world, shared) = world(2);
     let entry = world.module(&format!(
         r#"(module

@@ -18,15 +18,15 @@ use crate::errno::{CallError, Errno};
 use crate::id::{BlobHash, CallId, FunctionKey};
 use crate::instance::setup::FunctionSetup;
 use crate::instance::{
-    CallControl, CallDescription, CallHost, ChainTarget, FunctionJob, Functions, InstanceState,
-    JobOutcome, ModuleSource,
+    CallControl, CallDescription, CallHost, CallTask, ChainTarget, Functions, InstanceState,
+    ModuleSource, TaskOutcome,
 };
-use crate::state::access::StateSpace;
+use crate::state::access::StateProvider;
 use crate::wire::calls::CallEntry;
 use crate::wire::function::{FunctionEntry, FunctionLimits};
 
 /// The longest that a test waits for an event.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Blobs and recorded artifacts, in memory.
 #[derive(Default)]
@@ -42,18 +42,18 @@ pub struct ModuleFixtures {
 }
 
 impl ModuleSource for ModuleFixtures {
-    fn blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
+    fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
         self.fetched.fetch_add(1, Ordering::SeqCst);
         let found = self.blobs.lock().get(&hash).cloned();
         assert!(!self.panics.swap(false, Ordering::SeqCst), "on purpose");
         async move { found.ok_or_else(|| format!("no blob {hash}")) }.boxed()
     }
 
-    fn recorded(&self, wasm: &BlobHash, _engine: u64) -> Option<BlobHash> {
+    fn recorded_artifact(&self, wasm: &BlobHash, _engine: u64) -> Option<BlobHash> {
         self.recorded.lock().get(wasm).copied()
     }
 
-    fn record(self: Arc<Self>, wasm: BlobHash, _engine: u64, artifact: Bytes) {
+    fn record_artifact(self: Arc<Self>, wasm: BlobHash, _engine: u64, artifact: Bytes) {
         self.compiled.fetch_add(1, Ordering::SeqCst);
         let hash = BlobHash::of(&artifact);
         self.blobs.lock().insert(hash, artifact);
@@ -122,12 +122,12 @@ impl FunctionFixture {
         start_call(&self.functions, call)
     }
 
-    pub fn run(&self, call: TestCall) -> JobOutcome {
+    pub fn run(&self, call: TestCall) -> TaskOutcome {
         self.start(call).wait()
     }
 
     /// Runs `main` of a module in text form.
-    pub fn main(&self, wat: &str) -> JobOutcome {
+    pub fn main(&self, wat: &str) -> TaskOutcome {
         self.run(TestCall::main(self.module(wat)))
     }
 }
@@ -157,7 +157,7 @@ pub struct TestCall {
     pub args: Vec<String>,
     pub input: Bytes,
     pub host: Arc<dyn CallHost>,
-    pub state: Option<Arc<dyn StateSpace>>,
+    pub state: Option<Arc<dyn StateProvider>>,
 }
 
 impl TestCall {
@@ -189,15 +189,15 @@ impl TestCall {
 /// A call in flight.
 pub struct TestCallRun {
     pub control: Arc<CallControl>,
-    outcome: mpsc::Receiver<JobOutcome>,
+    outcome: mpsc::Receiver<TaskOutcome>,
     live: Weak<()>,
 }
 
 impl TestCallRun {
     /// Its outcome; fails the test when there is none in time, or a second one.
-    pub fn wait(self) -> JobOutcome {
-        let outcome = self.outcome.recv_timeout(PATIENCE).expect("a call gave no outcome");
-        assert!(self.outcome.recv_timeout(PATIENCE).is_err(), "a call gave two outcomes");
+    pub fn wait(self) -> TaskOutcome {
+        let outcome = self.outcome.recv_timeout(TIMEOUT).expect("a call gave no outcome");
+        assert!(self.outcome.recv_timeout(TIMEOUT).is_err(), "a call gave two outcomes");
         outcome
     }
 
@@ -217,7 +217,7 @@ pub fn start_call(functions: &Functions, call: TestCall) -> TestCallRun {
     let token = Arc::new(());
     let live = Arc::downgrade(&token);
     let control = CallControl::new();
-    functions.run(FunctionJob {
+    functions.run(CallTask {
         call: Arc::new(CallDescription {
             call: CallId::random(),
             key: FunctionKey::new("tester", "function").unwrap(),
@@ -242,23 +242,23 @@ pub fn start_call(functions: &Functions, call: TestCall) -> TestCallRun {
 }
 
 pub fn wait_until(what: &str, reached: impl Fn() -> bool) {
-    let begun = Instant::now();
+    let started = Instant::now();
     while !reached() {
-        assert!(begun.elapsed() < PATIENCE, "timed out waiting until {what}");
+        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
 /// The error of an outcome that must be one.
 #[track_caller]
-pub fn error(outcome: JobOutcome) -> CallError {
+pub fn error(outcome: TaskOutcome) -> CallError {
     match outcome.result {
         Err(error) => error,
         Ok(result) => panic!("the call gave {result} and no error"),
     }
 }
 
-type TestChild = Shared<oneshot::Receiver<JobOutcome>>;
+type TestChild = Shared<oneshot::Receiver<TaskOutcome>>;
 
 /// The calls component, as far as one call sees it: chained calls run in the same component.
 #[derive(Default)]
@@ -294,7 +294,7 @@ impl FakeHost {
         children.get(child as usize).map(|(_, child)| child.clone()).ok_or(Errno::Inval)
     }
 
-    async fn outcome(child: Result<TestChild, Errno>) -> Result<JobOutcome, Errno> {
+    async fn outcome(child: Result<TestChild, Errno>) -> Result<TaskOutcome, Errno> {
         child?.await.map_err(|_| Errno::HostLost)
     }
 
@@ -310,7 +310,7 @@ impl FakeHost {
         let entry = entry.ok_or_else(missing)?.clone();
         let (send, outcome) = oneshot::channel();
         let control = CallControl::new();
-        functions.run(FunctionJob {
+        functions.run(CallTask {
             call: Arc::new(CallDescription {
                 call: CallId::random(),
                 key: FunctionKey::new("tester", "child").unwrap(),
@@ -340,8 +340,8 @@ impl CallHost for FakeHost {
         target: ChainTarget<'_>,
         input: Bytes,
     ) -> BoxFuture<'_, Result<u32, CallError>> {
-        let begun = self.begin(target, input);
-        async move { begun }.boxed()
+        let started = self.begin(target, input);
+        async move { started }.boxed()
     }
 
     fn wait(&self, child: u32, limit: Option<Duration>) -> BoxFuture<'_, Result<u8, Errno>> {
@@ -384,7 +384,7 @@ impl CallHost for FakeHost {
     fn cancel(&self, child: u32) -> Result<(), Errno> {
         let children = self.children.lock();
         let (control, _) = children.get(child as usize).ok_or(Errno::Inval)?;
-        control.end(crate::instance::EndReason::Cancelled);
+        control.terminate(crate::instance::TerminationReason::Cancelled);
         Ok(())
     }
 
@@ -396,19 +396,19 @@ impl CallHost for FakeHost {
         })
     }
 
-    fn waiting(&self) {
+    fn on_blocked(&self) {
         self.waits.fetch_add(1, Ordering::SeqCst);
     }
 
-    fn resumed(&self) {
+    fn on_resumed(&self) {
         self.resumes.fetch_add(1, Ordering::SeqCst);
     }
 
-    fn long_running(&self) {
+    fn on_long_running(&self) {
         self.long.fetch_add(1, Ordering::SeqCst);
     }
 
-    fn started(&self) {
+    fn on_started(&self) {
         self.starts.fetch_add(1, Ordering::SeqCst);
     }
 }

@@ -35,7 +35,7 @@ fn constructors_zygote_and_function_run_in_order_and_buffers_are_flushed() {
 }
 
 #[test]
-fn pointers_that_are_not_in_the_initial_table_are_refused() {
+fn pointers_outside_the_initial_table_are_rejected() {
     let world = FunctionFixture::new(2);
     let entry = world.module(MODULE);
     assert_eq!(world.run(TestCall::table(entry.clone(), 3)).result, Ok(0));

@@ -9,16 +9,16 @@ use wasmtime::{MemoryType, ResourceLimiter, SharedMemory};
 
 use super::futex::FutexTable;
 use super::lock::ResourceLock;
-use super::scheduler::{CallEnding, ThreadClock, ThreadScheduler};
+use super::scheduler::{ThreadClock, ThreadScheduler, ThreadedCallResult};
 use super::state_locks::ThreadStateLocks;
 use crate::budget::{ByteBudget, ByteShare};
 use crate::errno::{CallError, Errno};
-use crate::instance::ending::{ThreadExit, exit, stopped};
-use crate::instance::left::LeftByInstance;
 use crate::instance::module::ReadyModule;
+use crate::instance::outputs::InstanceOutputs;
 use crate::instance::resources::CallResources;
 use crate::instance::runner::InstanceRunner;
 use crate::instance::state::InstanceState;
+use crate::instance::termination::{ThreadExit, result_from_error, result_from_exit_code};
 use crate::instance::wasm_instance::WasmInstance;
 use crate::memfd::PAGE;
 use crate::quota::{MappingPermit, MappingQuota};
@@ -28,7 +28,7 @@ use crate::wire::function::FunctionSettings;
 /// use.
 const THREAD_BYTES: u64 = 128 << 10;
 /// Dropping a thread's instance takes about as long as returning this many bytes to the kernel.
-const THREAD_WEIGHT: u64 = 1 << 20;
+const THREAD_TEARDOWN_COST: u64 = 1 << 20;
 
 /// The state shared by the threads of a call. Every thread's store holds a reference, so the memory
 /// outlives them all.
@@ -71,18 +71,18 @@ impl GuestThread {
     }
 
     /// Whether another thread of the call is waiting for a worker.
-    pub fn is_in_the_way(&self) -> bool {
+    pub fn has_ready_sibling(&self) -> bool {
         self.group.scheduler.has_ready()
     }
 
     /// The thread's total run time.
-    pub fn ran(&self) -> Duration {
-        self.clock.ran()
+    pub fn run_time(&self) -> Duration {
+        self.clock.run_time()
     }
 
     /// The part of the run time that has not been added to the call's total yet.
-    pub fn this_turn(&self) -> Duration {
-        self.clock.this_turn()
+    pub fn current_poll_time(&self) -> Duration {
+        self.clock.current_poll_time()
     }
 
     /// Takes the call's resources, or arranges for the thread to be woken when they may be free.
@@ -93,8 +93,8 @@ impl GuestThread {
         })
     }
 
-    pub(in crate::instance) fn give(&self, resources: Box<CallResources>) {
-        self.group.resources.give(resources);
+    pub(in crate::instance) fn release_resources(&self, resources: Box<CallResources>) {
+        self.group.resources.release(resources);
     }
 }
 
@@ -102,27 +102,27 @@ impl ThreadGroup {
     /// Starts a thread and returns its id, or `None` if a limit prevents it.
     pub fn spawn(self: &Arc<Self>, parent: &InstanceState, argument: i32) -> Option<u32> {
         self.module.exports.thread_start.as_ref()?;
-        let mut instance = self.instance(parent)?;
-        let (id, clock) = (self.scheduler.draw_id(), Arc::<ThreadClock>::default());
-        instance.becomes(GuestThread { id, group: self.clone(), clock: clock.clone() });
+        let mut instance = self.acquire_instance(parent)?;
+        let (id, clock) = (self.scheduler.allocate_id(), Arc::<ThreadClock>::default());
+        instance.assign_thread(GuestThread { id, group: self.clone(), clock: clock.clone() });
         let group = self.clone();
         let thread = async move {
-            let ending = ending_of_thread(instance.run_thread(id, argument).await.map(|()| None));
-            if ending.is_none() {
+            let result = call_result(instance.run_thread(id, argument).await.map(|()| None));
+            if result.is_none() {
                 group.instances.lock().idle.push(instance);
             }
-            ending
+            result
         };
         self.scheduler.spawn(id, clock, Box::pin(thread));
         Some(id)
     }
 
     /// Reserves the mappings for a stack or heap from the user's quota.
-    pub fn mapping(&self, state: &InstanceState) -> Option<MappingPermit> {
-        self.mappings.take(state.call.key.user.as_str())
+    pub fn reserve_mapping(&self, state: &InstanceState) -> Option<MappingPermit> {
+        self.mappings.try_acquire(state.call.key.user.as_str())
     }
 
-    fn instance(&self, parent: &InstanceState) -> Option<WasmInstance> {
+    fn acquire_instance(&self, parent: &InstanceState) -> Option<WasmInstance> {
         let mut instances = self.instances.lock();
         if let Some(idle) = instances.idle.pop() {
             return Some(idle);
@@ -130,8 +130,8 @@ impl ThreadGroup {
         if instances.granted.len() + 1 >= FunctionSettings::MAX_THREADS as usize {
             return None;
         }
-        let place = || self.mapping(parent);
-        instances.granted.push(([place()?, place()?], self.budget.share(THREAD_BYTES)?));
+        let reserve = || self.reserve_mapping(parent);
+        instances.granted.push(([reserve()?, reserve()?], self.budget.share(THREAD_BYTES)?));
         drop(instances);
         Some(WasmInstance::for_thread(self.module.clone(), parent.sibling()))
     }
@@ -141,16 +141,16 @@ impl Drop for ThreadGroup {
     fn drop(&mut self) {
         // This must happen before the memory is dropped.
         if let Some(mut resources) = self.resources.try_take() {
-            resources.leave_memory();
+            resources.detach_memory();
         }
     }
 }
 
 /// The call's result, if this thread's exit terminates the call.
-fn ending_of_thread(ended: wasmtime::Result<Option<i32>>) -> Option<CallEnding> {
-    match ended {
+fn call_result(exit: wasmtime::Result<Option<i32>>) -> Option<ThreadedCallResult> {
+    match exit {
         Err(error) if error.is::<ThreadExit>() => None,
-        ended => ended.transpose(),
+        exit => exit.transpose(),
     }
 }
 
@@ -163,22 +163,27 @@ impl ThreadedInstance {
     /// Creates the shared memory and starts the main thread.
     pub fn start(
         runner: &InstanceRunner,
-        (module, of_type): (Arc<ReadyModule>, MemoryType),
+        (module, memory_type): (Arc<ReadyModule>, MemoryType),
         mut state: InstanceState,
     ) -> Result<Self, CallError> {
-        let first = usize::try_from(of_type.minimum() * PAGE).unwrap_or(usize::MAX);
-        if !ResourceLimiter::memory_growing(&mut state.growth, 0, first, None).unwrap_or(false) {
+        let initial_bytes = usize::try_from(memory_type.minimum() * PAGE).unwrap_or(usize::MAX);
+        if !ResourceLimiter::memory_growing(&mut state.memory_account, 0, initial_bytes, None)
+            .unwrap_or(false)
+        {
             let too_large = || CallError::new(Errno::Limit, "the module's memory is too large");
-            return Err(state.growth.refused().map_or_else(too_large, |why| why.error()));
+            return Err(state
+                .memory_account
+                .last_denial()
+                .map_or_else(too_large, |reason| reason.error()));
         }
-        let memory = SharedMemory::new(module.module.engine(), of_type).map_err(|error| {
+        let memory = SharedMemory::new(module.module.engine(), memory_type).map_err(|error| {
             CallError::new(
                 Errno::Full,
                 format!("failed to map the shared memory on this node: {error}"),
             )
         })?;
         let count = state.thread_count();
-        state.host.has_threads();
+        state.host.on_threaded();
         let call = (state.host.clone(), state.control.clone());
         let group = Arc::new(ThreadGroup {
             memory,
@@ -194,13 +199,13 @@ impl ThreadedInstance {
         });
         let (start, clock) = (state.call.start, Arc::<ThreadClock>::default());
         let mut instance = WasmInstance::for_thread(module.clone(), state);
-        instance.becomes(GuestThread { id: 0, group: group.clone(), clock: clock.clone() });
+        instance.assign_thread(GuestThread { id: 0, group: group.clone(), clock: clock.clone() });
         let thread = async move {
-            let ended = async {
-                let made = instance.instantiate_thread().await?;
-                instance.enter(&module, made, start).await.map(Some)
+            let exit = async {
+                let instantiated = instance.instantiate_thread().await?;
+                instance.run_entry(&module, instantiated, start).await.map(Some)
             };
-            ending_of_thread(ended.await)
+            call_result(exit.await)
         };
         group.scheduler.spawn(0, clock, Box::pin(thread));
         Ok(Self { group })
@@ -208,9 +213,9 @@ impl ThreadedInstance {
 
     /// Waits for the call's result.
     pub async fn run(&self) -> Result<u8, CallError> {
-        let ending = self.group.scheduler.ending().await;
-        let error = match ending {
-            Ok(code) => return exit(code),
+        let result = self.group.scheduler.result().await;
+        let error = match result {
+            Ok(code) => return result_from_exit_code(code),
             Err(error) => error,
         };
         self.stop().await;
@@ -220,9 +225,10 @@ impl ThreadedInstance {
             self.drop_threads();
             self.group.resources.try_take()
         });
-        let refused = resources.as_ref().and_then(|resources| resources.growth.refused());
-        resources.into_iter().for_each(|resources| self.group.resources.give(resources));
-        stopped(&error, refused)
+        let denial =
+            resources.as_ref().and_then(|resources| resources.memory_account.last_denial());
+        resources.into_iter().for_each(|resources| self.group.resources.release(resources));
+        result_from_error(&error, denial)
     }
 
     /// Stops scheduling threads, and waits until none is running.
@@ -231,23 +237,23 @@ impl ThreadedInstance {
     }
 
     /// The cost of tearing down the call, as an equivalent number of bytes to free.
-    pub fn weight(&self) -> u64 {
+    pub fn teardown_cost(&self) -> u64 {
         let threads = self.group.instances.lock().granted.len() as u64;
-        self.group.memory.data_size() as u64 + threads * THREAD_WEIGHT
+        self.group.memory.data_size() as u64 + threads * THREAD_TEARDOWN_COST
     }
 
     /// Tears down the threads, the resources and the memory, in that order. Call this after
     /// [`ThreadedInstance::stop`].
-    pub fn finish(self) -> LeftByInstance {
+    pub fn finish(self) -> InstanceOutputs {
         self.drop_threads();
         let resources = self.group.resources.try_take();
         debug_assert!(resources.is_some(), "a dropped thread did not release the resources");
         let Some(mut resources) = resources else {
-            return LeftByInstance::default();
+            return InstanceOutputs::default();
         };
-        let left = resources.take_left();
-        self.group.resources.give(resources);
-        left
+        let outputs = resources.take_outputs();
+        self.group.resources.release(resources);
+        outputs
     }
 
     fn drop_threads(&self) {

@@ -9,9 +9,9 @@ use wasmtime::{AsContextMut, Caller, Linker, ResourceLimiter, Result};
 use super::futex::FutexValue;
 use super::group::ThreadGroup;
 use super::rewrite::HOOK_MODULE;
-use crate::instance::ending::ThreadExit;
 use crate::instance::host::imports;
 use crate::instance::host::wasi::errno;
+use crate::instance::termination::ThreadExit;
 use crate::instance::{GuestStop, InstanceState};
 use crate::memfd::PAGE;
 
@@ -41,11 +41,11 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
 pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, HOOK_MODULE, |caller| {
         async "enter"() -> () => {
-            caller.data_mut().hold().await;
+            caller.data_mut().acquire_resources().await;
             Ok(())
         };
         sync "leave"() -> () => {
-            caller.data_mut().release();
+            caller.data_mut().release_resources();
             Ok(())
         };
         sync "notify"(at: u32, max_count: u32, offset: u32) -> u32 => {
@@ -54,18 +54,18 @@ pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
         };
         async "grow"(pages: u32) -> i32 => {
             let state = caller.data_mut();
-            state.hold().await;
+            state.acquire_resources().await;
             let before = grow(state, pages.into());
-            state.release();
+            state.release_resources();
             Ok(before.and_then(|pages| i32::try_from(pages).ok()).unwrap_or(-1))
         };
     });
     // These two box the future of `wait` directly; `imports!` would wrap it in a second one.
     linker.func_wrap_async(HOOK_MODULE, "wait32", |caller, (at, value, ns, offset)| {
-        Box::new(wait(caller, (address(at, offset), FutexValue::Narrow(value)), ns))
+        Box::new(wait(caller, (address(at, offset), FutexValue::U32(value)), ns))
     })?;
     linker.func_wrap_async(HOOK_MODULE, "wait64", |caller, (at, value, ns, offset)| {
-        Box::new(wait(caller, (address(at, offset), FutexValue::Wide(value)), ns))
+        Box::new(wait(caller, (address(at, offset), FutexValue::U64(value)), ns))
     })?;
     Ok(())
 }
@@ -75,17 +75,21 @@ pub fn add_hooks(linker: &mut Linker<InstanceState>) -> Result<()> {
 pub fn grow(state: &mut InstanceState, pages: u64) -> Option<u64> {
     let memory = state.thread.as_ref()?.group.memory.clone();
     let bytes = |pages: u64| usize::try_from(pages.checked_mul(PAGE)?).ok();
-    let (now, most) = (memory.data_size(), memory.ty().maximum().and_then(bytes));
-    let desired = now.checked_add(bytes(pages)?)?;
-    state.growth.memory_growing(now, desired, most).ok()?.then(|| memory.grow(pages).ok())?
+    let (current, maximum) = (memory.data_size(), memory.ty().maximum().and_then(bytes));
+    let desired = current.checked_add(bytes(pages)?)?;
+    state
+        .memory_account
+        .memory_growing(current, desired, maximum)
+        .ok()?
+        .then(|| memory.grow(pages).ok())?
 }
 
 async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Result<i32> {
     let group = group(caller.data())?.clone();
-    let limit = u64::try_from(ns).ok().map(Duration::from_nanos);
+    let timeout = u64::try_from(ns).ok().map(Duration::from_nanos);
     let mut waited = false;
-    let ended = {
-        let mut wait = std::pin::pin!(group.futexes.wait(&group.memory, expected, limit));
+    let result = {
+        let mut wait = std::pin::pin!(group.futexes.wait(&group.memory, expected, timeout));
         let watched = std::future::poll_fn(|context| {
             let polled = wait.as_mut().poll(context);
             waited |= polled.is_pending();
@@ -97,7 +101,7 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
         // The ticks that passed during the wait do not count against the thread's slice.
         caller.as_context_mut().set_epoch_deadline(1);
     }
-    Ok(ended as i32)
+    Ok(result as i32)
 }
 
 fn address(at: u32, offset: u32) -> u64 {

@@ -18,9 +18,9 @@ impl ResourceLimiterAsync for InstanceState {
         'state: 'future,
     {
         Box::pin(async move {
-            self.hold().await;
-            let grows = self.growth.memory_growing(current, desired, maximum);
-            self.release();
+            self.acquire_resources().await;
+            let grows = self.memory_account.memory_growing(current, desired, maximum);
+            self.release_resources();
             grows
         })
     }

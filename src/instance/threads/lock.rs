@@ -43,7 +43,7 @@ impl<T> ResourceLock<T> {
     }
 
     /// Returns the value and wakes the first waiter.
-    pub fn give(&self, held: T) {
+    pub fn release(&self, held: T) {
         let mut state = self.state.lock();
         debug_assert!(state.free.is_none(), "released a lock that was not held");
         state.free = Some(held);
@@ -60,14 +60,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_thread_that_asks_twice_takes_no_other_threads_wake() {
+    fn polling_twice_does_not_steal_another_threads_wakeup() {
         let lock = ResourceLock::new(None);
         for thread in [1, 1, 2] {
             assert!(lock.poll_take(thread, Waker::noop()).is_pending());
         }
         let waiters = || lock.state.lock().waiters.iter().map(|it| it.0).collect::<Vec<_>>();
         assert_eq!(waiters(), [1, 2]);
-        lock.give(7);
+        lock.release(7);
         assert_eq!(waiters(), [2]);
         assert_eq!(lock.poll_take(2, Waker::noop()), Poll::Ready(7));
         assert_eq!((waiters(), lock.try_take()), (vec![], None));

@@ -84,7 +84,7 @@ fn imports_shared_memory(wasm: &[u8]) -> Result<bool> {
 
 struct WrappedImport<'a> {
     name: &'a str,
-    of_type: u32,
+    type_index: u32,
     needs_resources: bool,
 }
 
@@ -112,8 +112,8 @@ impl<'a> ModuleRewriter<'a> {
             Payload::TypeSection(types) => self.add_types(types, &mut patch)?,
             Payload::ImportSection(imports) => self.add_imports(imports, &mut patch)?,
             Payload::FunctionSection(_) => {
-                let before = patch.raise(range.start, count(&self.imports))?;
-                self.imports.iter().for_each(|import| import.of_type.encode(before));
+                let before = patch.increase(range.start, count(&self.imports))?;
+                self.imports.iter().for_each(|import| import.type_index.encode(before));
             }
             Payload::MemorySection(memories) if memories.count() > 0 => bail!(ONE_MEMORY),
             Payload::CodeSectionStart { .. } => {
@@ -149,12 +149,12 @@ impl<'a> ModuleRewriter<'a> {
                 _ => 0,
             }));
         }
-        patch.raise(range.start, HOOK_COUNT)?;
-        let behind = patch.replace(range.end..range.end)?;
+        patch.increase(range.start, HOOK_COUNT)?;
+        let tail = patch.replace(range.end..range.end)?;
         for (_, parameters, results) in HOOKS {
-            behind.push(FUNCTION_TYPE);
-            parameters.encode(behind);
-            results.encode(behind);
+            tail.push(FUNCTION_TYPE);
+            parameters.encode(tail);
+            results.encode(tail);
         }
         Ok(())
     }
@@ -172,10 +172,14 @@ impl<'a> ModuleRewriter<'a> {
                 "the import module `{HOOK_MODULE}` is reserved for the host"
             );
             match import.ty {
-                TypeRef::Func(of_type) | TypeRef::FuncExact(of_type) => {
+                TypeRef::Func(type_index) | TypeRef::FuncExact(type_index) => {
                     let is_free = WITHOUT_RESOURCES.contains(&(import.module, import.name));
                     let name = import.name;
-                    self.imports.push(WrappedImport { name, of_type, needs_resources: !is_free });
+                    self.imports.push(WrappedImport {
+                        name,
+                        type_index,
+                        needs_resources: !is_free,
+                    });
                 }
                 TypeRef::Memory(memory) => {
                     memories += 1;
@@ -184,12 +188,12 @@ impl<'a> ModuleRewriter<'a> {
                 _ => {}
             }
         }
-        patch.raise(range.start, HOOK_COUNT)?;
-        let behind = patch.replace(range.end..range.end)?;
-        for (of_type, (name, ..)) in (count(&self.types)..).zip(HOOKS) {
-            HOOK_MODULE.encode(behind);
-            name.encode(behind);
-            EntityType::Function(of_type).encode(behind);
+        patch.increase(range.start, HOOK_COUNT)?;
+        let tail = patch.replace(range.end..range.end)?;
+        for (type_index, (name, ..)) in (count(&self.types)..).zip(HOOKS) {
+            HOOK_MODULE.encode(tail);
+            name.encode(tail);
+            EntityType::Function(type_index).encode(tail);
         }
         Ok(())
     }
@@ -197,7 +201,7 @@ impl<'a> ModuleRewriter<'a> {
     /// Updates the function indices in sections other than the code section.
     fn shift_references(&self, payload: Payload<'a>, patch: &mut ModulePatch<'a>) -> Result<()> {
         match payload {
-            Payload::StartSection { range, .. } => drop(patch.raise(range.start, self.shift())?),
+            Payload::StartSection { range, .. } => drop(patch.increase(range.start, self.shift())?),
             Payload::TableSection(tables) => {
                 for table in tables {
                     if let TableInit::Expr(first) = table?.init {
@@ -217,7 +221,7 @@ impl<'a> ModuleRewriter<'a> {
                         let mut entry = patch.reader(at);
                         entry.read_unlimited_string()?;
                         entry.read_u8()?;
-                        patch.raise(entry.original_position(), self.shift())?;
+                        patch.increase(entry.original_position(), self.shift())?;
                     }
                 }
             }
@@ -235,7 +239,7 @@ impl<'a> ModuleRewriter<'a> {
         match items {
             ElementItems::Functions(functions) => {
                 for function in functions.into_iter_with_offsets() {
-                    patch.raise(function?.0, self.shift())?;
+                    patch.increase(function?.0, self.shift())?;
                 }
             }
             ElementItems::Expressions(_, expressions) => {
@@ -271,7 +275,7 @@ impl<'a> ModuleRewriter<'a> {
         if import.needs_resources {
             body.call(self.hook(ENTER));
         }
-        for parameter in 0..self.types.get(import.of_type as usize).copied().unwrap_or(0) {
+        for parameter in 0..self.types.get(import.type_index as usize).copied().unwrap_or(0) {
             body.local_get(parameter);
         }
         body.call(index);
@@ -291,7 +295,7 @@ impl<'a> ModuleRewriter<'a> {
             let (instruction, at) = reader.read_with_offset()?;
             let (hook, offset) = match instruction {
                 Operator::Call { .. } | Operator::ReturnCall { .. } | Operator::RefFunc { .. } => {
-                    patch.raise(at + 1, self.shift())?;
+                    patch.increase(at + 1, self.shift())?;
                     continue;
                 }
                 Operator::MemoryAtomicWait32 { memarg } => (WAIT32, Some(memarg.offset)),
@@ -300,22 +304,23 @@ impl<'a> ModuleRewriter<'a> {
                 Operator::MemoryGrow { .. } => (GROW, None),
                 _ => continue,
             };
-            let mut instead = InstructionSink::new(patch.replace(at..reader.original_position())?);
+            let mut replacement =
+                InstructionSink::new(patch.replace(at..reader.original_position())?);
             if let Some(offset) = offset {
-                instead.i32_const(u32::try_from(offset)?.cast_signed());
+                replacement.i32_const(u32::try_from(offset)?.cast_signed());
             }
-            instead.call(self.hook(hook));
+            replacement.call(self.hook(hook));
         }
         Ok(())
     }
 
     /// Rebuilds the function names, which appear in traps. A wrapper takes the name of its import.
-    fn names(&self, given: NameSectionReader<'a>) -> Result<NameSection> {
+    fn names(&self, original: NameSectionReader<'a>) -> Result<NameSection> {
         let mut names = NameMap::new();
         for (index, import) in (self.shift()..).zip(&self.imports) {
             names.append(index, import.name);
         }
-        for part in given {
+        for part in original {
             let Name::Function(functions) = part? else { continue };
             for naming in functions {
                 let naming = naming?;
@@ -344,12 +349,12 @@ mod tests {
 
     const MEMORY: &str = r#"(import "env" "memory" (memory 1 1 shared))"#;
 
-    fn changed(parts: &str) -> Result<Option<Vec<u8>>> {
+    fn rewritten(parts: &str) -> Result<Option<Vec<u8>>> {
         for_threads(&wat::parse_str(format!("(module {parts})")).unwrap())
     }
 
     #[test]
-    fn every_reference_moves_and_nothing_that_blocks_is_left() {
+    fn indices_are_shifted_and_blocking_instructions_are_replaced() {
         let before = format!(
             r#"(type (func (param i32) (result i32))) (type (func))
             (import "faasm" "cancel" (func (type 0))) {MEMORY} (import "faasm" "thread_exit" (func (type 1)))
@@ -381,15 +386,15 @@ mod tests {
                 (drop (call 6 (i32.const 0) (i32.const 1) (i32.const 4)))
                 (return_call 9)))"#
         );
-        assert_eq!(changed(&before).unwrap(), Some(wat::parse_str(after).unwrap()));
+        assert_eq!(rewritten(&before).unwrap(), Some(wat::parse_str(after).unwrap()));
     }
 
     #[test]
-    fn other_modules_stay_and_those_that_could_get_past_the_host_are_refused() {
-        assert_eq!(changed("(memory 1) (func)").unwrap(), None);
-        assert_eq!(changed(r#"(import "env" "memory" (memory 1)) (func)"#).unwrap(), None);
+    fn unthreaded_modules_are_unchanged_and_those_that_bypass_the_host_are_rejected() {
+        assert_eq!(rewritten("(memory 1) (func)").unwrap(), None);
+        assert_eq!(rewritten(r#"(import "env" "memory" (memory 1)) (func)"#).unwrap(), None);
         for more in [r#"(import "faasm:threads" "leave" (func))"#, "(memory 1)", MEMORY] {
-            assert!(changed(&format!("{MEMORY} {more} (func)")).is_err(), "{more}");
+            assert!(rewritten(&format!("{MEMORY} {more} (func)")).is_err(), "{more}");
         }
     }
 }

@@ -4,10 +4,10 @@ use std::collections::{HashMap, VecDeque};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ThreadPhase {
-    Waits,
+    Blocked,
     /// In the queue.
     Ready,
-    Runs,
+    Running,
     /// Running, and woken since the poll started.
     Woken,
 }
@@ -44,12 +44,12 @@ impl<T> RunQueue<T> {
         self.running
     }
 
-    pub fn has(&self, id: u32) -> bool {
+    pub fn contains(&self, id: u32) -> bool {
         self.threads.contains_key(&id)
     }
 
     /// Whether one more lane would have a thread to run.
-    pub fn wants_lane(&self) -> bool {
+    pub fn needs_lane(&self) -> bool {
         self.ready.len() > self.searching
     }
 
@@ -64,11 +64,11 @@ impl<T> RunQueue<T> {
     pub fn wake(&mut self, id: u32) {
         let Some((phase, _)) = self.threads.get_mut(&id) else { return };
         match phase {
-            ThreadPhase::Waits => {
+            ThreadPhase::Blocked => {
                 *phase = ThreadPhase::Ready;
                 self.ready.push_back(id);
             }
-            ThreadPhase::Runs => *phase = ThreadPhase::Woken,
+            ThreadPhase::Running => *phase = ThreadPhase::Woken,
             ThreadPhase::Ready | ThreadPhase::Woken => {}
         }
     }
@@ -77,13 +77,13 @@ impl<T> RunQueue<T> {
     /// threads, a lane prefers the thread that it ran `last`, whose data is still in its core's
     /// cache.
     pub fn take(&mut self, last: Option<u32>) -> Option<(u32, T)> {
-        let last = last.filter(|_| !self.wants_lane());
+        let last = last.filter(|_| !self.needs_lane());
         let own = last.and_then(|last| self.ready.iter().position(|id| *id == last));
         let id = self.ready.remove(own.unwrap_or(0))?;
         let (phase, thread) = self.threads.get_mut(&id).expect("a queued thread is registered");
         debug_assert_eq!(*phase, ThreadPhase::Ready, "thread {id} is queued but not ready");
         let thread = thread.take().expect("no lane holds a queued thread");
-        *phase = ThreadPhase::Runs;
+        *phase = ThreadPhase::Running;
         self.running += 1;
         Some((id, thread))
     }
@@ -99,7 +99,7 @@ impl<T> RunQueue<T> {
             self.add(id, thread);
             return true;
         }
-        self.threads.insert(id, (ThreadPhase::Waits, Some(thread)));
+        self.threads.insert(id, (ThreadPhase::Blocked, Some(thread)));
         false
     }
 
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_keeps_its_thread_only_while_no_other_would_wait_for_that() {
+    fn a_lane_keeps_its_thread_only_if_that_delays_no_other() {
         let mut queue = RunQueue::default();
         (1..=3).for_each(|id| queue.add(id, ()));
         queue.searching = 2;

@@ -20,24 +20,24 @@ use tracing::Instrument;
 use super::run_queue::RunQueue;
 use crate::busy_poll::BusyPoll;
 use crate::coop::yield_now;
-use crate::instance::carrier::{GuestCarriers, others_wait};
 use crate::instance::count::TICK;
-use crate::instance::job::{CallControl, CallHost, ticks};
+use crate::instance::run_next::{RunNextExecutor, has_waiting_guests};
 use crate::instance::runner::InstanceRunner;
-use crate::instance::turns::{
-    ComputePace, LongCallPermit, LongCallTurns, SliceVerdict, WorkerClaim,
+use crate::instance::task::{CallControl, CallHost, monotonic_ns};
+use crate::instance::time_slicing::{
+    LongCallGate, LongCallPermit, SliceAction, SliceCounter, WorkerClaim,
 };
 
 /// A lane that has run this long has used its slice. It is half a tick because a CPU-bound thread
 /// is interrupted at the next tick, which can come at any time.
 const SLICE: Duration = TICK.checked_div(2).unwrap();
 /// The exclusive upper bound on thread ids, from wasi-threads. The main thread has id 0.
-const MAX_ID: u32 = 1 << 29;
+const THREAD_ID_LIMIT: u32 = 1 << 29;
 
 /// The call's exit code, or the error that stopped one of its threads.
-pub type CallEnding = wasmtime::Result<i32>;
+pub type ThreadedCallResult = wasmtime::Result<i32>;
 /// A thread's execution. It yields the call's result if the thread's exit terminates the call.
-pub type ThreadFuture = BoxFuture<'static, Option<CallEnding>>;
+pub type ThreadFuture = BoxFuture<'static, Option<ThreadedCallResult>>;
 
 /// Measures a thread's run time.
 #[derive(Debug, Default)]
@@ -48,13 +48,13 @@ pub struct ThreadClock {
 
 impl ThreadClock {
     /// The time since the current poll started. Only the thread itself may call this.
-    pub fn this_turn(&self) -> Duration {
-        Duration::from_nanos(ticks().saturating_sub(self.polled_at.load(Ordering::Relaxed)))
+    pub fn current_poll_time(&self) -> Duration {
+        Duration::from_nanos(monotonic_ns().saturating_sub(self.polled_at.load(Ordering::Relaxed)))
     }
 
     /// The total run time. Only the thread itself may call this.
-    pub fn ran(&self) -> Duration {
-        Duration::from_nanos(self.before_ns.load(Ordering::Relaxed)) + self.this_turn()
+    pub fn run_time(&self) -> Duration {
+        Duration::from_nanos(self.before_ns.load(Ordering::Relaxed)) + self.current_poll_time()
     }
 }
 
@@ -71,12 +71,12 @@ pub struct ThreadScheduler {
     has_ready: AtomicBool,
     /// Notified when the call has a result, and then as its remaining threads stop.
     changed: Notify,
-    width: usize,
+    max_lanes: usize,
     /// The host, until the call terminates, and whether it was last told that the call is blocked.
     host: Mutex<Option<(Arc<dyn CallHost>, bool)>>,
     control: Arc<CallControl>,
-    gate: Arc<LongCallTurns>,
-    carriers: Arc<GuestCarriers>,
+    gate: Arc<LongCallGate>,
+    executor: Arc<RunNextExecutor>,
     timers: Handle,
     span: tracing::Span,
 }
@@ -85,14 +85,14 @@ pub struct ThreadScheduler {
 struct SchedulerState {
     queue: RunQueue<ThreadTask>,
     next_id: u32,
-    pace: ComputePace,
+    slices: SliceCounter,
     /// The part of the current slice used by lanes that have exited.
     used: Duration,
     /// Set once the call is long-running.
     claim: Option<WorkerClaim>,
     /// Once set, no thread is polled again.
     stopped: bool,
-    ending: Option<CallEnding>,
+    result: Option<ThreadedCallResult>,
 }
 
 struct ThreadWaker {
@@ -109,7 +109,7 @@ impl Wake for ThreadWaker {
         let Some(scheduler) = self.scheduler.upgrade() else { return };
         let mut state = scheduler.state.lock();
         state.queue.wake(self.id);
-        scheduler.staff(state);
+        scheduler.maybe_start_lane(state);
     }
 }
 
@@ -124,22 +124,22 @@ impl ThreadScheduler {
             state: Mutex::default(),
             has_ready: AtomicBool::new(false),
             changed: Notify::new(),
-            width: runner.gate.workers().min(threads as usize),
+            max_lanes: runner.gate.workers().min(threads as usize),
             host: Mutex::new(Some((host, false))),
             control,
             gate: runner.gate.clone(),
-            carriers: runner.carriers.clone(),
+            executor: runner.executor.clone(),
             timers: runner.control.clone(),
             span: tracing::Span::current(),
         })
     }
 
     /// Returns an unused thread id.
-    pub fn draw_id(&self) -> u32 {
+    pub fn allocate_id(&self) -> u32 {
         let mut state = self.state.lock();
         loop {
-            state.next_id = state.next_id % (MAX_ID - 1) + 1;
-            if !state.queue.has(state.next_id) {
+            state.next_id = state.next_id % (THREAD_ID_LIMIT - 1) + 1;
+            if !state.queue.contains(state.next_id) {
                 return state.next_id;
             }
         }
@@ -150,7 +150,7 @@ impl ThreadScheduler {
         let mut state = self.state.lock();
         if !state.stopped {
             state.queue.add(id, ThreadTask { future, waker, clock });
-            self.staff(state);
+            self.maybe_start_lane(state);
         }
     }
 
@@ -165,10 +165,10 @@ impl ThreadScheduler {
     }
 
     /// Waits for the call's result.
-    pub async fn ending(&self) -> CallEnding {
+    pub async fn result(&self) -> ThreadedCallResult {
         loop {
-            if let Some(ending) = self.state.lock().ending.take() {
-                return ending;
+            if let Some(result) = self.state.lock().result.take() {
+                return result;
             }
             self.changed.notified().await;
         }
@@ -199,47 +199,47 @@ impl ThreadScheduler {
     }
 
     /// Starts a lane if a thread needs one and the call's share allows it.
-    fn staff(self: &Arc<Self>, mut state: MutexGuard<'_, SchedulerState>) {
+    fn maybe_start_lane(self: &Arc<Self>, mut state: MutexGuard<'_, SchedulerState>) {
         self.has_ready.store(state.queue.ready() > 0, Ordering::Relaxed);
         let lanes = state.queue.lanes + 1;
-        if state.stopped || !state.queue.wants_lane() || !self.may_have(&state, lanes) {
+        if state.stopped || !state.queue.needs_lane() || !self.allows_lanes(&state, lanes) {
             return;
         }
         state.set_lanes(lanes);
         state.queue.searching += 1;
         let used = std::mem::take(&mut state.used);
         drop(state);
-        let lane = Box::pin(self.clone().lane(used).instrument(self.span.clone()));
+        let lane = Box::pin(self.clone().run_lane(used).instrument(self.span.clone()));
         match lanes {
-            1 => self.carriers.start(lane),
-            _ => self.carriers.start_beside(lane),
+            1 => self.executor.start(lane),
+            _ => self.executor.start_parallel(lane),
         }
     }
 
-    fn may_have(&self, state: &SchedulerState, lanes: usize) -> bool {
-        lanes <= self.width && self.gate.allows(state.claim.as_ref(), lanes)
+    fn allows_lanes(&self, state: &SchedulerState, lanes: usize) -> bool {
+        lanes <= self.max_lanes && self.gate.allows(state.claim.as_ref(), lanes)
     }
 
     /// Runs a lane. It starts out searching, having already `used` part of its slice.
-    async fn lane(self: Arc<Self>, mut used: Duration) {
-        self.tell_host();
+    async fn run_lane(self: Arc<Self>, mut used: Duration) {
+        self.report_blocked();
         let permit = Arc::new(LongCallPermit::default());
         let mut last = None;
         while let Some((id, task)) = self.search(last, &mut used) {
             last = Some(id);
-            let goes_on = self.run(id, task, &mut used);
+            let yielded = self.poll_thread(id, task, &mut used);
             if used >= SLICE {
                 used = Duration::ZERO;
-                if !self.slice_ended(&permit).await {
+                if !self.on_slice_end(&permit).await {
                     break;
                 }
-            } else if goes_on && others_wait() {
+            } else if yielded && has_waiting_guests() {
                 // The thread may be waiting for another call that is queued on this worker.
                 yield_now().await;
             }
         }
         permit.release();
-        self.tell_host();
+        self.report_blocked();
     }
 
     /// Finds the next thread for a lane. Returns `None` if the lane has exited.
@@ -248,15 +248,15 @@ impl ThreadScheduler {
         last: Option<u32>,
         used: &mut Duration,
     ) -> Option<(u32, ThreadTask)> {
-        let (mut begun, limit) = (None, BusyPoll::current().local());
+        let (mut start, limit) = (None, BusyPoll::current().local());
         loop {
             let mut state = self.state.lock();
             let found = if state.stopped { None } else { state.queue.take(last) };
-            let searched = begun.as_ref().map_or(Duration::ZERO, Instant::elapsed);
+            let searched = start.as_ref().map_or(Duration::ZERO, Instant::elapsed);
             if found.is_some() {
                 *used += searched;
                 state.queue.searching -= 1;
-                self.staff(state);
+                self.maybe_start_lane(state);
                 return found;
             }
             if state.stopped || state.queue.running() == 0 || searched >= limit {
@@ -264,8 +264,8 @@ impl ThreadScheduler {
                 return None;
             }
             drop(state);
-            let begun = begun.get_or_insert_with(Instant::now);
-            while !self.has_ready() && begun.elapsed() < limit {
+            let start = start.get_or_insert_with(Instant::now);
+            while !self.has_ready() && start.elapsed() < limit {
                 std::hint::spin_loop();
             }
         }
@@ -273,19 +273,19 @@ impl ThreadScheduler {
 
     /// Polls a thread until it blocks, yields or exits, and returns whether it yielded. The lane
     /// then counts as searching.
-    fn run(&self, id: u32, mut task: ThreadTask, used: &mut Duration) -> bool {
+    fn poll_thread(&self, id: u32, mut task: ThreadTask, used: &mut Duration) -> bool {
         let _timers = self.timers.enter();
-        task.clock.polled_at.store(ticks(), Ordering::Relaxed);
+        task.clock.polled_at.store(monotonic_ns(), Ordering::Relaxed);
         let mut context = Context::from_waker(&task.waker);
         let polled = catch_unwind(AssertUnwindSafe(|| task.future.as_mut().poll(&mut context)));
-        let ran = task.clock.this_turn();
-        let ran_ns = u64::try_from(ran.as_nanos()).unwrap_or(u64::MAX);
-        task.clock.before_ns.fetch_add(ran_ns, Ordering::Relaxed);
-        self.control.add_ran(ran_ns);
-        *used += ran;
-        let (mut task, mut ending) = match polled {
+        let elapsed = task.clock.current_poll_time();
+        let elapsed_ns = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
+        task.clock.before_ns.fetch_add(elapsed_ns, Ordering::Relaxed);
+        self.control.add_run_time(elapsed_ns);
+        *used += elapsed;
+        let (mut task, mut result) = match polled {
             Ok(Poll::Pending) => (Some(task), None),
-            Ok(Poll::Ready(ending)) => (None, ending),
+            Ok(Poll::Ready(result)) => (None, result),
             Err(_) => {
                 (None, Some(Err(wasmtime::Error::msg("the host panicked while running a thread"))))
             }
@@ -296,63 +296,63 @@ impl ThreadScheduler {
             // wake other threads.
             MutexGuard::unlocked(&mut state, || drop(task.take()));
         }
-        let goes_on = state.queue.put_back(id, task);
+        let yielded = state.queue.put_back(id, task);
         state.queue.searching += 1;
         if state.queue.live() == 0 {
-            ending = ending.or(Some(Ok(0)));
+            result = result.or(Some(Ok(0)));
         }
-        if !state.stopped && ending.is_some() {
-            (state.stopped, state.ending) = (true, ending);
+        if !state.stopped && result.is_some() {
+            (state.stopped, state.result) = (true, result);
         }
-        if goes_on {
+        if yielded {
             self.has_ready.store(true, Ordering::Relaxed);
         }
         if state.stopped {
             drop(state);
             self.changed.notify_one();
         }
-        goes_on
+        yielded
     }
 
     /// Yields at the end of a slice. Returns `false` if the lane has exited because the call
     /// stopped or exceeds its share.
-    async fn slice_ended(&self, permit: &Arc<LongCallPermit>) -> bool {
-        let verdict = {
+    async fn on_slice_end(&self, permit: &Arc<LongCallPermit>) -> bool {
+        let action = {
             let mut state = self.state.lock();
-            if state.stopped || !self.may_have(&state, state.queue.lanes) {
+            if state.stopped || !self.allows_lanes(&state, state.queue.lanes) {
                 state.end_lane(Duration::ZERO);
                 return false;
             }
-            let verdict = state.pace.slice_ended();
-            if verdict == SliceVerdict::BecomesLong {
+            let action = state.slices.on_slice_end();
+            if action == SliceAction::BecomeLongRunning {
                 state.claim = Some(WorkerClaim::new(self.gate.clone(), state.queue.lanes));
             }
-            verdict
+            action
         };
-        if verdict == SliceVerdict::BecomesLong
+        if action == SliceAction::BecomeLongRunning
             && let Some((host, _)) = &*self.host.lock()
         {
-            host.long_running();
+            host.on_long_running();
         }
-        match verdict {
-            SliceVerdict::Yield => yield_now().await,
-            _ => permit.clone().next(self.gate.clone()).await,
+        match action {
+            SliceAction::Yield => yield_now().await,
+            _ => permit.clone().requeue(self.gate.clone()).await,
         }
         true
     }
 
     /// Tells the host whether the call is blocked, which it is while it has no lane. Never call
     /// this under the scheduler's lock, because the host may wake a thread.
-    fn tell_host(&self) {
-        let mut told = self.host.lock();
-        let Some((host, waited)) = &mut *told else { return };
-        let waits = {
+    fn report_blocked(&self) {
+        let mut guard = self.host.lock();
+        let Some((host, was_blocked)) = &mut *guard else { return };
+        let is_blocked = {
             let state = self.state.lock();
             state.queue.lanes == 0 && !state.stopped
         };
-        match (std::mem::replace(waited, waits), waits) {
-            (false, true) => host.waiting(),
-            (true, false) => host.resumed(),
+        match (std::mem::replace(was_blocked, is_blocked), is_blocked) {
+            (false, true) => host.on_blocked(),
+            (true, false) => host.on_resumed(),
             _ => {}
         }
     }
@@ -376,7 +376,7 @@ impl SchedulerState {
         self.set_lanes(self.queue.lanes - 1);
         self.used += used;
         if self.queue.lanes == 0 {
-            self.pace.waited();
+            self.slices.reset();
             self.used = Duration::ZERO;
         }
     }

@@ -9,15 +9,15 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::errno::Errno;
-use crate::state::access::{LockMode, LockReach, StateHost};
+use crate::state::access::{LockMode, StateHost, StateLockScope};
 
 /// The delay before a thread retries a lock that was denied to its call as a deadlock.
-const RETRY: Duration = Duration::from_millis(2);
+const DEADLOCK_RETRY_DELAY: Duration = Duration::from_millis(2);
 
 /// The locks that a call holds or is acquiring.
 #[derive(Default)]
 pub struct ThreadStateLocks {
-    locks: Mutex<HashMap<(Box<str>, LockReach), ThreadStateLock>>,
+    locks: Mutex<HashMap<(Box<str>, StateLockScope), ThreadStateLock>>,
     changed: Notify,
 }
 
@@ -37,10 +37,10 @@ enum StateLockStep {
 }
 
 /// Identifies a lock by its key and scope.
-pub type StateLockName<'a> = (&'a str, LockReach);
+pub type StateLockName<'a> = (&'a str, StateLockScope);
 
-fn owned((key, reach): StateLockName<'_>) -> (Box<str>, LockReach) {
-    (key.into(), reach)
+fn owned((key, scope): StateLockName<'_>) -> (Box<str>, StateLockScope) {
+    (key.into(), scope)
 }
 
 impl ThreadStateLocks {
@@ -50,34 +50,34 @@ impl ThreadStateLocks {
         host: &dyn StateHost,
         name: StateLockName<'_>,
         (mode, thread): (LockMode, u32),
-        limit: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<(), Errno> {
-        let begun = Instant::now();
-        let left = || limit.map(|limit| limit.saturating_sub(begun.elapsed()));
+        let start = Instant::now();
+        let remaining = || timeout.map(|timeout| timeout.saturating_sub(start.elapsed()));
         let entered = self.enter(name, mode, thread);
-        let step = match limit {
-            Some(limit) => {
-                tokio::time::timeout(limit, entered).await.or(Err(Errno::TimedOut))??
+        let step = match timeout {
+            Some(timeout) => {
+                tokio::time::timeout(timeout, entered).await.or(Err(Errno::TimedOut))??
             }
             None => entered.await?,
         };
         if step == StateLockStep::Done {
             return Ok(());
         }
-        let taken = loop {
-            match host.lock(name.0, name.1, mode, left()).await {
+        let acquired = loop {
+            match host.lock(name.0, name.1, mode, remaining()).await {
                 // The cycle passes through a lock that another thread of this call holds and can
                 // still release.
-                Err(Errno::DeadLk) if self.are_of_others(thread) => {}
-                taken => break taken,
+                Err(Errno::DeadLk) if self.is_held_only_by_others(thread) => {}
+                acquired => break acquired,
             }
-            if left().is_some_and(|left| left.is_zero()) {
+            if remaining().is_some_and(|remaining| remaining.is_zero()) {
                 break Err(Errno::TimedOut);
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(DEADLOCK_RETRY_DELAY).await;
         };
-        self.settle(name, taken.is_ok().then_some(thread));
-        taken
+        self.settle(name, acquired.is_ok().then_some(thread));
+        acquired
     }
 
     pub async fn unlock(
@@ -90,8 +90,8 @@ impl ThreadStateLocks {
             return Ok(());
         }
         let released = match name {
-            (key, LockReach::Node) => host.unlock_here(key, mode),
-            (key, LockReach::Cluster) => host.unlock(key, mode).await,
+            (key, StateLockScope::Node) => host.unlock_local(key, mode),
+            (key, StateLockScope::Cluster) => host.unlock_global(key, mode).await,
         };
         self.settle(name, None);
         released
@@ -154,7 +154,7 @@ impl ThreadStateLocks {
     }
 
     /// Whether the call holds locks, but `thread` holds none of them.
-    fn are_of_others(&self, thread: u32) -> bool {
+    fn is_held_only_by_others(&self, thread: u32) -> bool {
         let locks = self.locks.lock();
         let mut holders = locks.values().flat_map(|lock| &lock.holders).peekable();
         holders.peek().is_some() && holders.all(|holder| *holder != thread)
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn readers_share_the_calls_lock_and_a_writer_waits_for_the_last_of_them() {
-        let (locks, name) = (ThreadStateLocks::default(), ("key", LockReach::Node));
+        let (locks, name) = (ThreadStateLocks::default(), ("key", StateLockScope::Node));
         let enter = |mode, thread| locks.enter(name, mode, thread).now_or_never();
         assert_eq!(enter(LockMode::Read, 1), Some(Ok(ForCall)));
         assert_eq!(enter(LockMode::Read, 2), None, "the call does not have it yet");
@@ -179,7 +179,7 @@ mod tests {
         assert_eq!(enter(LockMode::Read, 2), Some(Err(Errno::DeadLk)));
         assert_eq!(locks.leave(name, LockMode::Write, 1), Err(Errno::Perm));
         assert_eq!(locks.leave(name, LockMode::Read, 1), Ok(Done));
-        assert!(locks.are_of_others(1) && !locks.are_of_others(2));
+        assert!(locks.is_held_only_by_others(1) && !locks.is_held_only_by_others(2));
         assert_eq!(enter(LockMode::Write, 3), None);
         assert_eq!(locks.leave(name, LockMode::Read, 2), Ok(ForCall));
         locks.settle(name, None);

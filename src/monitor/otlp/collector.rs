@@ -14,16 +14,16 @@ use crate::config::OtlpEndpoint;
 /// OpenTelemetry's variable for headers, such as the key of a hosted collector.
 const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";
 /// OpenTelemetry's default.
-const REQUEST_TIME: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The retries and their delays are enough to outlast a restart of the collector.
-const RETRIES: u32 = 5;
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_RETRIES: u32 = 5;
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// The usual size limit of OTLP messages.
-const MAX_RESPONSE: usize = 4 << 20;
+const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// The maximum number of characters of a collector's message that are logged.
-const MAX_MESSAGE: usize = 500;
+const MAX_MESSAGE_CHARS: usize = 500;
 
 /// OTLP's `ExportTracePartialSuccess`. The default means that all spans were accepted.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl PartialSuccess {
         Some(Self {
             // The field is an int64.
             rejected: rejected.copied().filter(|count| count.cast_signed() > 0).unwrap_or(0),
-            message: message.chars().take(MAX_MESSAGE).collect(),
+            message: message.chars().take(MAX_MESSAGE_CHARS).collect(),
         })
     }
 }
@@ -70,7 +70,7 @@ impl OtlpCollector {
             .default_headers(headers)
             // The headers may contain a key, which must not be sent to another host.
             .redirect(reqwest::redirect::Policy::none())
-            .timeout(REQUEST_TIME);
+            .timeout(REQUEST_TIMEOUT);
         if endpoint.url().scheme() == "http" {
             // A plain HTTP collector is assumed to be local: it needs neither a proxy nor root
             // certificates.
@@ -83,40 +83,40 @@ impl OtlpCollector {
     /// Sends one request, and retries the failures that OTLP defines as retryable.
     pub async fn send(&self, request: Bytes) -> anyhow::Result<PartialSuccess> {
         let collector = self.url.origin().ascii_serialization();
-        let mut pauses = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         let mut retries = 0;
         loop {
             let sent = self.client.post(self.url.clone()).body(request.clone()).send().await;
-            let (error, asked) = match sent {
-                Ok(answer) if answer.status().is_success() => {
-                    return Ok(partial_success(answer).await);
+            let (error, requested_delay) = match sent {
+                Ok(response) if response.status().is_success() => {
+                    return Ok(partial_success(response).await);
                 }
-                Ok(answer) if matches!(answer.status().as_u16(), 429 | 502..=504) => (
-                    anyhow!("it responded with {}", answer.status()),
-                    retry_after(answer.headers()),
+                Ok(response) if matches!(response.status().as_u16(), 429 | 502..=504) => (
+                    anyhow!("it responded with {}", response.status()),
+                    retry_after(response.headers()),
                 ),
-                Ok(answer) => {
-                    bail!("the OTLP collector {collector} responded with {}", answer.status())
+                Ok(response) => {
+                    bail!("the OTLP collector {collector} responded with {}", response.status())
                 }
                 Err(error) => (error.without_url().into(), None),
             };
-            if retries == RETRIES {
+            if retries == MAX_RETRIES {
                 let what =
                     format!("{collector} is not accepting OTLP over HTTP (usually port 4318)");
                 return Err(error.context(what));
             }
             retries += 1;
-            tokio::time::sleep(asked.unwrap_or_else(|| pauses.pause())).await;
+            tokio::time::sleep(requested_delay.unwrap_or_else(|| backoff.next_delay())).await;
         }
     }
 }
 
 /// Reads the body of a successful response. The request must not be retried, so an unreadable body
 /// counts as a full success.
-async fn partial_success(mut answer: reqwest::Response) -> PartialSuccess {
+async fn partial_success(mut response: reqwest::Response) -> PartialSuccess {
     let mut body = Vec::new();
-    while body.len() <= MAX_RESPONSE
-        && let Ok(Some(chunk)) = answer.chunk().await
+    while body.len() <= MAX_RESPONSE_BYTES
+        && let Ok(Some(chunk)) = response.chunk().await
     {
         body.extend_from_slice(&chunk);
     }
@@ -125,7 +125,7 @@ async fn partial_success(mut answer: reqwest::Response) -> PartialSuccess {
 
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
-    Some(Duration::from_secs(seconds).min(LONGEST_PAUSE))
+    Some(Duration::from_secs(seconds).min(MAX_BACKOFF))
 }
 
 /// Reads `name=value,name=value`, whose values are percent-encoded.

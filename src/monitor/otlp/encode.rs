@@ -25,13 +25,13 @@ type Attributes = Vec<(&'static str, AttributeValue)>;
 
 /// The body of a request with these spans.
 pub fn request(resource: &OtlpResource, spans: &[CallSpan]) -> ProtobufResult<Vec<u8>> {
-    let about = vec![
+    let resource_attributes = vec![
         ("service.name", text("faasm")),
         ("service.namespace", text(&resource.cluster)),
         ("service.instance.id", text(resource.node)),
         ("service.version", text(env!("CARGO_PKG_VERSION"))),
     ];
-    let resource = message(|out| write_attributes(out, 1, &about))?;
+    let resource = message(|out| write_attributes(out, 1, &resource_attributes))?;
     let scope = message(|out| out.write_string(1, "faasm"))?;
     let scope_spans = message(|out| {
         out.write_bytes(1, &scope)?;

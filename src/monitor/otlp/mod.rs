@@ -19,13 +19,13 @@ use crate::config::MonitorOptions;
 use crate::id::NodeId;
 
 /// Holds about one second of spans from a node that only chains calls.
-const QUEUE: usize = 65_536;
+const QUEUE_CAPACITY: usize = 65_536;
 /// Keeps a request below the collectors' limit of 4 MiB, even with the longest error details.
-const BATCH: usize = 512;
+const MAX_BATCH_SPANS: usize = 512;
 /// How long spans accumulate after a partial batch.
-const GATHER: Duration = Duration::from_millis(250);
+const BATCH_DELAY: Duration = Duration::from_millis(250);
 /// The minimum time between log lines about partial successes.
-const REMARK_PERIOD: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A handle to the export task.
 pub struct OtlpExporter {
@@ -45,7 +45,7 @@ impl OtlpExporter {
     ) -> anyhow::Result<Option<Self>> {
         let Some(endpoint) = &options.otlp else { return Ok(None) };
         let collector = OtlpCollector::new(endpoint)?;
-        let (queue, spans) = mpsc::channel(QUEUE);
+        let (queue, spans) = mpsc::channel(QUEUE_CAPACITY);
         let (stopping, stops) = watch::channel(false);
         let resource = OtlpResource { cluster: cluster.to_owned(), node };
         runtime.spawn(export(collector, resource, spans, stops));
@@ -80,10 +80,10 @@ async fn export(
     let dropped = metrics::counter!(names::DROPPED);
     let mut batch = Vec::new();
     let mut failing = false;
-    let mut remarked: Option<Instant> = None;
+    let mut last_warning: Option<Instant> = None;
     loop {
         tokio::select! {
-            taken = spans.recv_many(&mut batch, BATCH) => if taken == 0 { return },
+            taken = spans.recv_many(&mut batch, MAX_BATCH_SPANS) => if taken == 0 { return },
             _ = stops.changed() => {
                 spans.close();
                 continue;
@@ -99,9 +99,9 @@ async fn export(
                 let rejected = partial.rejected.min(count);
                 exported.increment(count - rejected);
                 dropped.increment(rejected);
-                let has_remark = *partial != PartialSuccess::default();
-                if has_remark && remarked.is_none_or(|at| at.elapsed() >= REMARK_PERIOD) {
-                    remarked = Some(Instant::now());
+                let is_partial = *partial != PartialSuccess::default();
+                if is_partial && last_warning.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                    last_warning = Some(Instant::now());
                     let reason = partial.message.as_str();
                     tracing::warn!(
                         rejected,
@@ -124,8 +124,8 @@ async fn export(
         if failing && *stops.borrow() {
             return;
         }
-        if batch.len() < BATCH && !spans.is_closed() {
-            tokio::time::sleep(GATHER).await;
+        if batch.len() < MAX_BATCH_SPANS && !spans.is_closed() {
+            tokio::time::sleep(BATCH_DELAY).await;
         }
         batch.clear();
     }

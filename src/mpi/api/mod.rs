@@ -17,4 +17,4 @@ use super::dispatch::HandlerTable;
 
 /// The handler tables of all sections except `env`, which has its own list.
 pub const TABLES: &[HandlerTable] =
-    &[p2p::TABLE, types::TABLE, comm::TABLE, topo::TABLE, coll::TABLE, coll::OPS];
+    &[p2p::TABLE, types::TABLE, comm::TABLE, topo::TABLE, coll::TABLE, coll::OP_TABLE];

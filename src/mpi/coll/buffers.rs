@@ -9,12 +9,12 @@ use crate::mpi::types::Datatype;
 use crate::plural::counted;
 
 /// The most bytes that a rank packs for one collective.
-pub const MOST: u64 = 1 << 32;
+pub const MAX_PACKED_BYTES: u64 = 1 << 32;
 /// The size of the staging buffer for copies between non-contiguous datatypes.
-const PIECE: u64 = 64 << 10;
+const STAGING_BYTES: u64 = 64 << 10;
 
 /// Whether the bytes in memory are the same as the packed bytes.
-pub fn is_dense(span: &MemorySpan) -> bool {
+pub fn is_contiguous(span: &MemorySpan) -> bool {
     span.datatype.is_contiguous()
 }
 
@@ -32,17 +32,17 @@ pub fn extent_of(datatype: &Datatype, count: u64) -> (i64, u64) {
 }
 
 /// Allocates a zeroed buffer, or fails if `len` exceeds the limit.
-pub fn room(len: u64) -> Result<Vec<u8>> {
-    let too_many = || {
+pub fn allocate(len: u64) -> Result<Vec<u8>> {
+    let too_large = || {
         MpiError::new(
             c::MPI_ERR_COUNT,
             format!("the collective is too large: cannot pack {len} bytes"),
         )
     };
-    if len > MOST {
-        return Err(too_many());
+    if len > MAX_PACKED_BYTES {
+        return Err(too_large());
     }
-    usize::try_from(len).map(|len| vec![0; len]).map_err(|_| too_many())
+    usize::try_from(len).map(|len| vec![0; len]).map_err(|_| too_large())
 }
 
 pub fn pack(span: &MemorySpan) -> Result<Bytes> {
@@ -50,13 +50,13 @@ pub fn pack(span: &MemorySpan) -> Result<Bytes> {
     if len == 0 {
         return Ok(Bytes::new());
     }
-    if is_dense(span) {
+    if is_contiguous(span) {
         // `read_vec` checks the bounds before it allocates.
         let len = usize::try_from(len).unwrap_or(usize::MAX);
-        return span.memory.read_vec(span.at, len).map(Bytes::from);
+        return span.memory.read_vec(span.address, len).map(Bytes::from);
     }
-    let mut bytes = room(len)?;
-    span.datatype.pack(&span.memory, span.at, span.count, 0, &mut bytes)?;
+    let mut bytes = allocate(len)?;
+    span.datatype.pack(&span.memory, span.address, span.count, 0, &mut bytes)?;
     Ok(bytes.into())
 }
 
@@ -64,31 +64,31 @@ pub fn pack(span: &MemorySpan) -> Result<Bytes> {
 pub fn unpack(span: &MemorySpan, bytes: &[u8]) -> Result<()> {
     let len = usize::try_from(span.bytes()).unwrap_or(usize::MAX).min(bytes.len());
     if len > 0 {
-        span.datatype.unpack(&span.memory, span.at, span.count, 0, &bytes[..len])?;
+        span.datatype.unpack(&span.memory, span.address, span.count, 0, &bytes[..len])?;
     }
-    fits(bytes.len() as u64, span)
+    check_fits(bytes.len() as u64, span)
 }
 
 /// Copies as many bytes as fit, and fails with `MPI_ERR_TRUNCATE` if there are more.
 pub fn copy(from: &MemorySpan, to: &MemorySpan) -> Result<()> {
     let len = from.bytes().min(to.bytes());
-    if len > 0 && is_dense(from) && is_dense(to) {
-        to.memory.copy(to.at, &from.memory, from.at, len)?;
+    if len > 0 && is_contiguous(from) && is_contiguous(to) {
+        to.memory.copy(to.address, &from.memory, from.address, len)?;
     } else {
-        let mut piece = room(len.min(PIECE))?;
-        let mut at = 0;
-        while at < len {
-            let count = usize::try_from(len - at).unwrap_or(usize::MAX).min(piece.len());
-            let piece = &mut piece[..count];
-            from.datatype.pack(&from.memory, from.at, from.count, at, piece)?;
-            to.datatype.unpack(&to.memory, to.at, to.count, at, piece)?;
-            at += count as u64;
+        let mut staging = allocate(len.min(STAGING_BYTES))?;
+        let mut offset = 0;
+        while offset < len {
+            let count = usize::try_from(len - offset).unwrap_or(usize::MAX).min(staging.len());
+            let staging = &mut staging[..count];
+            from.datatype.pack(&from.memory, from.address, from.count, offset, staging)?;
+            to.datatype.unpack(&to.memory, to.address, to.count, offset, staging)?;
+            offset += count as u64;
         }
     }
-    fits(from.bytes(), to)
+    check_fits(from.bytes(), to)
 }
 
-fn fits(len: u64, span: &MemorySpan) -> Result<()> {
+fn check_fits(len: u64, span: &MemorySpan) -> Result<()> {
     match len <= span.bytes() {
         true => Ok(()),
         false => Err(MpiError::new(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::queue::{UserOpJob, UserOpQueue};
+use super::queue::{UserOpQueue, UserOpRequest};
 use crate::mpi::constants as c;
 use crate::mpi::error::{MpiError, Result};
 use crate::mpi::ops::ReductionOp;
@@ -26,12 +26,12 @@ pub enum Combiner {
     /// A predefined operation, which the host computes.
     Builtin(ReductionOp, BasicType),
     /// A user-defined operation, which only the program's own rank can call.
-    User(Arc<UserCall>),
+    User(Arc<BoundUserOp>),
 }
 
 /// A user-defined operation with everything that is needed to call it.
 #[derive(Debug)]
-pub struct UserCall {
+pub struct BoundUserOp {
     /// Where the rank picks up requests to call the function.
     pub queue: Arc<UserOpQueue>,
     pub op: UserOp,
@@ -43,13 +43,13 @@ pub struct UserCall {
 impl Combiner {
     pub fn commutes(&self) -> bool {
         match self {
-            Self::Builtin(op, _) => op.commutes(),
+            Self::Builtin(op, _) => op.is_commutative(),
             Self::User(user) => user.op.commutes,
         }
     }
 
     /// Returns the packed size of one element in bytes.
-    pub fn element(&self) -> u64 {
+    pub fn element_size(&self) -> u64 {
         match self {
             Self::Builtin(_, basic) => basic.size(),
             Self::User(user) => user.datatype.size(),
@@ -62,15 +62,15 @@ impl Combiner {
         match self {
             Self::Builtin(op, basic) => op.apply(*basic, input, &mut inout),
             Self::User(user) if !inout.is_empty() => {
-                let (job, reply) = UserOpJob::new(user.clone(), input.clone(), inout);
-                user.queue.push(job);
-                let gone = || {
+                let (request, reply) = UserOpRequest::new(user.clone(), input.clone(), inout);
+                user.queue.push(request);
+                let rank_exited = || {
                     MpiError::new(
                         c::MPI_ERR_OTHER,
                         "the rank exited before it ran the user-defined operation",
                     )
                 };
-                return reply.await.map_err(|_| gone())?.map_err(|class| {
+                return reply.await.map_err(|_| rank_exited())?.map_err(|class| {
                     MpiError::new(class, "failed to call the user-defined operation")
                 });
             }
@@ -80,19 +80,19 @@ impl Combiner {
     }
 
     /// Reduces the operands in order. There must be at least one.
-    pub async fn all(&self, parts: Vec<Bytes>) -> Result<Bytes> {
-        let mut parts = parts.into_iter();
+    pub async fn reduce_all(&self, operands: Vec<Bytes>) -> Result<Bytes> {
+        let mut operands = operands.into_iter();
         match self {
             Self::Builtin(op, basic) => {
                 // Predefined operations commute, so the first operand can be the accumulator.
-                let mut sum: Vec<u8> = parts.next().expect("every rank has an operand").into();
-                parts.for_each(|part| op.apply(*basic, &part, &mut sum));
+                let mut sum: Vec<u8> = operands.next().expect("every rank has an operand").into();
+                operands.for_each(|operand| op.apply(*basic, &operand, &mut sum));
                 Ok(sum.into())
             }
             Self::User(_) => {
-                let mut sum = parts.next_back().expect("every rank has an operand");
-                while let Some(part) = parts.next_back() {
-                    sum = self.apply(&part, sum.into()).await?.into();
+                let mut sum = operands.next_back().expect("every rank has an operand");
+                while let Some(operand) = operands.next_back() {
+                    sum = self.apply(&operand, sum.into()).await?.into();
                 }
                 Ok(sum)
             }

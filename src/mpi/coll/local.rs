@@ -7,67 +7,75 @@
 use std::collections::BTreeMap;
 
 use super::buffers::{copy, pack, unpack};
-use super::meeting::{Attendance, ContributedPiece, Contribution, MeetingNeed};
-use super::{CollectiveRoot, CollectiveWork, SMALL};
+use super::shared_memory::{CollectiveParticipant, ContributedBlock, Contribution, WaitCondition};
+use super::{CollectiveOperation, CollectiveRoot, MAX_SMALL_BYTES};
 use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{MpiError, Result};
 
-pub async fn run(room: &Attendance<'_>, me: u32, work: &CollectiveWork) -> Result<()> {
-    match work {
-        CollectiveWork::Barrier => {
-            room.give(Contribution::default());
-            room.until(MeetingNeed::AllArrived).await
+pub async fn run(
+    participant: &CollectiveParticipant<'_>,
+    me: u32,
+    operation: &CollectiveOperation,
+) -> Result<()> {
+    match operation {
+        CollectiveOperation::Barrier => {
+            participant.contribute(Contribution::default());
+            participant.wait_until(WaitCondition::AllArrived).await
         }
-        CollectiveWork::Bcast { root: CollectiveRoot::At(root), buffer } if *root == me => {
-            give(room, buffer).await.map(drop)?;
-            readers(room, [buffer]).await
+        CollectiveOperation::Bcast { root: CollectiveRoot::Rank(root), buffer } if *root == me => {
+            publish(participant, buffer).await.map(drop)?;
+            wait_for_readers(participant, [buffer]).await
         }
-        CollectiveWork::Bcast { root: CollectiveRoot::At(root), buffer } => {
-            room.give(Contribution::default());
-            take(room, *root, me, buffer).await
+        CollectiveOperation::Bcast { root: CollectiveRoot::Rank(root), buffer } => {
+            participant.contribute(Contribution::default());
+            read_from(participant, *root, me, buffer).await
         }
-        CollectiveWork::Gather { root: CollectiveRoot::At(root), send, receive, .. } => {
-            gather(room, me, *root, send.as_ref(), receive).await
+        CollectiveOperation::Gather { root: CollectiveRoot::Rank(root), send, receive, .. } => {
+            gather(participant, me, *root, send.as_ref(), receive).await
         }
-        CollectiveWork::Scatter { root: CollectiveRoot::At(root), send, receive, .. } => {
+        CollectiveOperation::Scatter {
+            root: CollectiveRoot::Rank(root), send, receive, ..
+        } => {
             if *root == me {
-                room.give(Contribution::of(pieces(send)?));
+                participant.contribute(Contribution::from_blocks(blocks_of(send)?));
             } else {
-                room.give(Contribution::default());
+                participant.contribute(Contribution::default());
             }
             if let Some(receive) = receive {
-                take(room, *root, me, receive).await?;
+                read_from(participant, *root, me, receive).await?;
             }
-            if *root == me { readers(room, send).await } else { Ok(()) }
+            if *root == me { wait_for_readers(participant, send).await } else { Ok(()) }
         }
-        CollectiveWork::Allgather { send, receive, .. } => {
-            let mine = send.as_ref().or_else(|| receive.get(me as usize));
-            if let Some(mine) = mine {
-                give(room, mine).await?;
+        CollectiveOperation::Allgather { send, receive, .. } => {
+            let own = send.as_ref().or_else(|| receive.get(me as usize));
+            if let Some(own) = own {
+                publish(participant, own).await?;
             }
-            take_all(room, me, receive, send.is_none()).await?;
-            readers(room, mine).await
+            read_from_all(participant, me, receive, send.is_none()).await?;
+            wait_for_readers(participant, own).await
         }
-        CollectiveWork::Alltoall { send: Some(send), receive, .. } => {
-            room.give(Contribution::of(pieces(send)?));
-            take_all(room, me, receive, false).await?;
-            readers(room, send).await
+        CollectiveOperation::Alltoall { send: Some(send), receive, .. } => {
+            participant.contribute(Contribution::from_blocks(blocks_of(send)?));
+            read_from_all(participant, me, receive, false).await?;
+            wait_for_readers(participant, send).await
         }
-        CollectiveWork::Alltoall { send: None, receive, .. } => {
+        CollectiveOperation::Alltoall { send: None, receive, .. } => {
             // In place: the received blocks overwrite the sent ones, so publish copies.
             let copies: Result<Vec<_>> =
-                receive.iter().map(|span| pack(span).map(ContributedPiece::Bytes)).collect();
-            room.give(Contribution::of(copies?));
-            take_all(room, me, receive, false).await
+                receive.iter().map(|span| pack(span).map(ContributedBlock::Bytes)).collect();
+            participant.contribute(Contribution::from_blocks(copies?));
+            read_from_all(participant, me, receive, false).await
         }
-        CollectiveWork::Neighbours { send, receive } => neighbours(room, me, send, receive).await,
+        CollectiveOperation::Neighbours { send, receive } => {
+            neighbours(participant, me, send, receive).await
+        }
         _ => Err(MpiError::unsupported("this collective among the ranks of one node")),
     }
 }
 
 async fn gather(
-    room: &Attendance<'_>,
+    participant: &CollectiveParticipant<'_>,
     me: u32,
     root: u32,
     send: Option<&MemorySpan>,
@@ -75,76 +83,76 @@ async fn gather(
 ) -> Result<()> {
     if me != root {
         if let Some(send) = send {
-            give(room, send).await?;
-            if send.bytes() > SMALL {
-                room.until(MeetingNeed::Finished(root)).await?;
+            publish(participant, send).await?;
+            if send.bytes() > MAX_SMALL_BYTES {
+                participant.wait_until(WaitCondition::Finished(root)).await?;
             }
         }
         return Ok(());
     }
     match send {
-        Some(send) => drop(give(room, send).await?),
-        None => drop(room.give(Contribution::default())),
+        Some(send) => drop(publish(participant, send).await?),
+        None => drop(participant.contribute(Contribution::default())),
     }
-    take_all(room, me, receive, send.is_none()).await
+    read_from_all(participant, me, receive, send.is_none()).await
 }
 
 /// Publishes one block for all ranks. Returns whether this rank is the last to arrive.
-async fn give(room: &Attendance<'_>, span: &MemorySpan) -> Result<bool> {
-    Ok(room.give(Contribution::of(vec![piece(span)?])))
+async fn publish(participant: &CollectiveParticipant<'_>, span: &MemorySpan) -> Result<bool> {
+    Ok(participant.contribute(Contribution::from_blocks(vec![block_of(span)?])))
 }
 
 /// Returns a copy of a small buffer, or a reference to a large one.
-pub fn piece(span: &MemorySpan) -> Result<ContributedPiece> {
-    match span.bytes() <= SMALL {
-        true => pack(span).map(ContributedPiece::Bytes),
-        false => Ok(ContributedPiece::Span(span.clone())),
+pub fn block_of(span: &MemorySpan) -> Result<ContributedBlock> {
+    match span.bytes() <= MAX_SMALL_BYTES {
+        true => pack(span).map(ContributedBlock::Bytes),
+        false => Ok(ContributedBlock::Span(span.clone())),
     }
 }
 
 /// Returns copies of the buffers if they are small in total, or else references to all of them.
-pub fn pieces<'s>(
+pub fn blocks_of<'s>(
     spans: impl IntoIterator<Item = &'s MemorySpan, IntoIter: Clone>,
-) -> Result<Vec<ContributedPiece>> {
+) -> Result<Vec<ContributedBlock>> {
     // All or none are copies, so that the sender has only one condition to wait for.
     let spans = spans.into_iter();
-    match spans.clone().map(MemorySpan::bytes).sum::<u64>() <= SMALL {
-        true => spans.map(|span| pack(span).map(ContributedPiece::Bytes)).collect(),
-        false => Ok(spans.cloned().map(ContributedPiece::Span).collect()),
+    match spans.clone().map(MemorySpan::bytes).sum::<u64>() <= MAX_SMALL_BYTES {
+        true => spans.map(|span| pack(span).map(ContributedBlock::Bytes)).collect(),
+        false => Ok(spans.cloned().map(ContributedBlock::Span).collect()),
     }
 }
 
 /// Each rank reads the blocks that its neighbours address to it, in the order of their buffers.
 async fn neighbours(
-    room: &Attendance<'_>,
+    participant: &CollectiveParticipant<'_>,
     me: u32,
     send: &[(u32, MemorySpan)],
     receive: &[(u32, MemorySpan)],
 ) -> Result<()> {
-    let pieces = pieces(send.iter().map(|(_, span)| span))?;
-    room.give(Contribution {
-        to: send.iter().map(|(to, _)| *to).collect(),
-        ..Contribution::of(pieces)
+    let pieces = blocks_of(send.iter().map(|(_, span)| span))?;
+    participant.contribute(Contribution {
+        destinations: send.iter().map(|(to, _)| *to).collect(),
+        ..Contribution::from_blocks(pieces)
     });
-    let mut taken = BTreeMap::new();
+    let mut blocks_read = BTreeMap::new();
     for (from, into) in receive {
-        room.until(MeetingNeed::Arrived(*from)).await?;
-        let gift = room.gift(*from)?;
-        let nth: &mut usize = taken.entry(from).or_default();
+        participant.wait_until(WaitCondition::Arrived(*from)).await?;
+        let contribution = participant.contribution(*from)?;
+        let nth: &mut usize = blocks_read.entry(from).or_default();
         // The neighbour has no further block for this rank, so their topologies differ.
-        let none = || {
+        let missing = || {
             MpiError::new(
                 c::MPI_ERR_TOPOLOGY,
                 "mismatched topologies: a neighbour sent no block to this rank",
             )
         };
-        take_piece(gift.pieces_to(me).nth(*nth).ok_or_else(none)?, into)?;
+        copy_block(contribution.blocks_addressed_to(me).nth(*nth).ok_or_else(missing)?, into)?;
         *nth += 1;
     }
-    room.finish();
-    if send.iter().map(|(_, span)| span.bytes()).sum::<u64>() > SMALL {
+    participant.finish();
+    if send.iter().map(|(_, span)| span.bytes()).sum::<u64>() > MAX_SMALL_BYTES {
         for (to, _) in send {
-            room.until(MeetingNeed::Finished(*to)).await?;
+            participant.wait_until(WaitCondition::Finished(*to)).await?;
         }
     }
     Ok(())
@@ -152,44 +160,49 @@ async fn neighbours(
 
 /// Marks this rank as finished. If it published references to `buffers`, waits until all ranks have
 /// finished reading them.
-pub async fn readers(
-    room: &Attendance<'_>,
-    of: impl IntoIterator<Item = &MemorySpan>,
+pub async fn wait_for_readers(
+    participant: &CollectiveParticipant<'_>,
+    buffers: impl IntoIterator<Item = &MemorySpan>,
 ) -> Result<()> {
-    room.finish();
-    match of.into_iter().map(MemorySpan::bytes).sum::<u64>() <= SMALL {
+    participant.finish();
+    match buffers.into_iter().map(MemorySpan::bytes).sum::<u64>() <= MAX_SMALL_BYTES {
         true => Ok(()),
-        false => room.until(MeetingNeed::AllFinished).await,
+        false => participant.wait_until(WaitCondition::AllFinished).await,
     }
 }
 
-async fn take(room: &Attendance<'_>, from: u32, me: u32, into: &MemorySpan) -> Result<()> {
-    room.until(MeetingNeed::Arrived(from)).await?;
-    let gift = room.gift(from)?;
-    gift.piece(me).map_or(Ok(()), |piece| take_piece(piece, into))
+async fn read_from(
+    participant: &CollectiveParticipant<'_>,
+    from: u32,
+    me: u32,
+    into: &MemorySpan,
+) -> Result<()> {
+    participant.wait_until(WaitCondition::Arrived(from)).await?;
+    let contribution = participant.contribution(from)?;
+    contribution.block_for(me).map_or(Ok(()), |block| copy_block(block, into))
 }
 
 /// Copies a published block into a receive buffer.
-pub fn take_piece(piece: &ContributedPiece, into: &MemorySpan) -> Result<()> {
-    match piece {
-        ContributedPiece::Bytes(bytes) => unpack(into, bytes),
-        ContributedPiece::Span(span) => copy(span, into),
+pub fn copy_block(block: &ContributedBlock, into: &MemorySpan) -> Result<()> {
+    match block {
+        ContributedBlock::Bytes(bytes) => unpack(into, bytes),
+        ContributedBlock::Span(span) => copy(span, into),
     }
 }
 
 /// Reads one block from every rank, starting with this rank's own unless that is in place.
-async fn take_all(
-    room: &Attendance<'_>,
+async fn read_from_all(
+    participant: &CollectiveParticipant<'_>,
     me: u32,
     receive: &[MemorySpan],
-    has_own: bool,
+    in_place: bool,
 ) -> Result<()> {
-    room.until(MeetingNeed::AllArrived).await?;
-    let size = room.size();
-    for step in u32::from(has_own)..size {
+    participant.wait_until(WaitCondition::AllArrived).await?;
+    let size = participant.size();
+    for step in u32::from(in_place)..size {
         let from = (me + step) % size;
         if let Some(into) = receive.get(from as usize) {
-            take(room, from, me, into).await?;
+            read_from(participant, from, me, into).await?;
         }
     }
     Ok(())

@@ -16,20 +16,20 @@
 //! computed once, or in the same order by every rank that needs it, so all ranks get identical
 //! bits. [`traffic`] accounts for the data that moves through shared memory.
 
-mod across;
 pub mod buffers;
 mod bundle;
-mod choice;
 pub mod combine;
+mod flat;
+mod hierarchical;
+mod intercomm;
 pub mod layout;
 mod local;
-pub mod meeting;
-mod messages;
-mod nodes;
+mod local_reduce;
 pub mod queue;
-mod reducing;
 pub mod ring;
 mod run;
+mod selection;
+pub mod shared_memory;
 mod traffic;
 pub mod tree;
 
@@ -45,8 +45,8 @@ use bytes::Bytes;
 use super::comm::Communicator;
 use super::constants as c;
 use super::engine::{
-    Envelope, MatchPattern, MemorySpan, RankEndpoint, RankRequest, RequestStatus, SendCompletion,
-    SendPayload, SendTarget,
+    Envelope, MatchPattern, MemorySpan, RankEndpoint, RankRequest, ReceiveTarget, RequestStatus,
+    SendCompletion, SendPayload,
 };
 use super::error::{MpiError, Result};
 use super::group::ProcessGroup;
@@ -55,19 +55,19 @@ use combine::Combiner;
 
 /// The largest buffer, in bytes, that counts as small. Within a node it is passed as a copy and
 /// reduced by one rank; between nodes it is reduced with a tree algorithm.
-const SMALL: u64 = 16 << 10;
+const MAX_SMALL_BYTES: u64 = 16 << 10;
 /// Set in the tags of messages within the local group of an intercommunicator.
-const INSIDE: i32 = 1 << 30;
+const LOCAL_GROUP_TAG: i32 = 1 << 30;
 
 /// The root of a collective.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CollectiveRoot {
     /// A rank in the group, or in the remote group of an intercommunicator.
-    At(u32),
+    Rank(u32),
     /// `MPI_ROOT`: this rank is the root of an intercommunicator collective.
-    Me,
+    ThisRank,
     /// `MPI_PROC_NULL`: another rank of the local group is the root.
-    Aside,
+    NonParticipant,
 }
 
 /// A collective operation with this rank's buffers.
@@ -76,7 +76,7 @@ pub enum CollectiveRoot {
 /// blocks may differ. A buffer that is `MPI_IN_PLACE`, or not significant on this rank, is `None`
 /// or empty.
 #[derive(Debug, Clone)]
-pub enum CollectiveWork {
+pub enum CollectiveOperation {
     Barrier,
     Bcast {
         root: CollectiveRoot,
@@ -86,23 +86,23 @@ pub enum CollectiveWork {
         root: CollectiveRoot,
         send: Option<MemorySpan>,
         receive: Vec<MemorySpan>,
-        equal: Option<u64>,
+        uniform_len: Option<u64>,
     },
     Scatter {
         root: CollectiveRoot,
         send: Vec<MemorySpan>,
         receive: Option<MemorySpan>,
-        equal: Option<u64>,
+        uniform_len: Option<u64>,
     },
     Allgather {
         send: Option<MemorySpan>,
         receive: Vec<MemorySpan>,
-        equal: Option<u64>,
+        uniform_len: Option<u64>,
     },
     Alltoall {
         send: Option<Vec<MemorySpan>>,
         receive: Vec<MemorySpan>,
-        equal: Option<u64>,
+        uniform_len: Option<u64>,
     },
     /// Each buffer is paired with its neighbour's rank. Buffers for the same neighbour match in
     /// order.
@@ -143,7 +143,7 @@ pub struct CollectivePlan {
     pub comm: Arc<Communicator>,
     /// Distinguishes this collective from the others on the communicator.
     pub tag: i32,
-    pub work: CollectiveWork,
+    pub operation: CollectiveOperation,
 }
 
 /// The ranks that exchange the messages of one collective.
@@ -154,18 +154,18 @@ pub struct CollectivePeers {
     tag: i32,
     /// This rank's number, as its peers see it.
     pub me: u32,
-    to: ProcessGroup,
+    group: ProcessGroup,
 }
 
 impl CollectivePeers {
     /// The communicator's own group, which is the local group of an intercommunicator.
-    pub fn inside(plan: &CollectivePlan) -> Self {
-        let bit = if plan.comm.remote.is_some() { INSIDE } else { 0 };
+    pub fn local_group(plan: &CollectivePlan) -> Self {
+        let bit = if plan.comm.remote.is_some() { LOCAL_GROUP_TAG } else { 0 };
         Self::new(&plan.endpoint, &plan.comm, plan.tag | bit, plan.comm.group.clone())
     }
 
     /// The group that rank arguments refer to, which is the remote group of an intercommunicator.
-    pub fn named(plan: &CollectivePlan) -> Self {
+    pub fn peer_group(plan: &CollectivePlan) -> Self {
         Self::new(&plan.endpoint, &plan.comm, plan.tag, plan.comm.peers().clone())
     }
 
@@ -184,19 +184,19 @@ impl CollectivePeers {
         endpoint: &Arc<RankEndpoint>,
         comm: &Communicator,
         tag: i32,
-        to: ProcessGroup,
+        group: ProcessGroup,
     ) -> Self {
-        let (endpoint, context) = (endpoint.clone(), comm.collective());
-        Self { endpoint, context, tag, me: comm.rank, to }
+        let (endpoint, context) = (endpoint.clone(), comm.collective_context());
+        Self { endpoint, context, tag, me: comm.rank, group }
     }
 
     pub fn size(&self) -> u32 {
-        self.to.size()
+        self.group.size()
     }
 
     /// Starts a send.
-    pub fn send(&self, to: u32, bytes: Bytes) -> Arc<RankRequest> {
-        let Some(world) = self.to.world_rank(to) else {
+    pub fn start_send(&self, to: u32, bytes: Bytes) -> Arc<RankRequest> {
+        let Some(world) = self.group.world_rank(to) else {
             return RankRequest::completed(RequestStatus::failed(c::MPI_ERR_RANK));
         };
         let envelope = Envelope { context: self.context, source: self.me, tag: self.tag };
@@ -204,36 +204,36 @@ impl CollectivePeers {
     }
 
     /// Starts a receive of at most `max_len` bytes.
-    pub fn receive(&self, from: u32, most: u64) -> Arc<RankRequest> {
+    pub fn start_receive(&self, from: u32, max_len: u64) -> Arc<RankRequest> {
         let pattern = MatchPattern {
             context: self.context,
             source: Some(from),
-            world_source: self.to.world_rank(from),
+            world_source: self.group.world_rank(from),
             tag: Some(self.tag),
         };
-        self.endpoint.receive(pattern, SendTarget::Host(most))
+        self.endpoint.receive(pattern, ReceiveTarget::Host(max_len))
     }
 
-    pub async fn put(&self, to: u32, bytes: Bytes) -> Result<()> {
-        done(&self.send(to, bytes)).await.map(drop)
+    pub async fn send_bytes(&self, to: u32, bytes: Bytes) -> Result<()> {
+        wait_for_bytes(&self.start_send(to, bytes)).await.map(drop)
     }
 
     /// Receives exactly `len` bytes.
-    pub async fn get(&self, from: u32, len: u64) -> Result<Bytes> {
-        exactly(done(&self.receive(from, len)).await?, len)
+    pub async fn receive_exact(&self, from: u32, len: u64) -> Result<Bytes> {
+        require_len(wait_for_bytes(&self.start_receive(from, len)).await?, len)
     }
 
     /// Receives a message of any length.
-    pub async fn get_any(&self, from: u32) -> Result<Bytes> {
-        done(&self.receive(from, buffers::MOST)).await
+    pub async fn receive_any(&self, from: u32) -> Result<Bytes> {
+        wait_for_bytes(&self.start_receive(from, buffers::MAX_PACKED_BYTES)).await
     }
 
     /// Sends to one rank and concurrently receives exactly `len` bytes from another.
-    pub async fn swap(&self, to: u32, bytes: Bytes, from: u32, len: u64) -> Result<Bytes> {
-        let (receive, send) = (self.receive(from, len), self.send(to, bytes));
-        let came = exactly(done(&receive).await?, len)?;
-        done(&send).await?;
-        Ok(came)
+    pub async fn sendrecv(&self, to: u32, bytes: Bytes, from: u32, len: u64) -> Result<Bytes> {
+        let (receive, send) = (self.start_receive(from, len), self.start_send(to, bytes));
+        let received = require_len(wait_for_bytes(&receive).await?, len)?;
+        wait_for_bytes(&send).await?;
+        Ok(received)
     }
 
     /// Runs many sends and receives concurrently. Messages between the same two ranks match in
@@ -244,27 +244,28 @@ impl CollectivePeers {
         receive: &[(u32, u64)],
     ) -> Result<Vec<Bytes>> {
         let receives: Vec<_> =
-            receive.iter().map(|(from, most)| self.receive(*from, *most)).collect();
-        let sends: Vec<_> = send.into_iter().map(|(to, bytes)| self.send(to, bytes)).collect();
-        let mut came = Vec::with_capacity(receives.len());
+            receive.iter().map(|(from, max_len)| self.start_receive(*from, *max_len)).collect();
+        let sends: Vec<_> =
+            send.into_iter().map(|(to, bytes)| self.start_send(to, bytes)).collect();
+        let mut received = Vec::with_capacity(receives.len());
         for request in &receives {
-            came.push(done(request).await?);
+            received.push(wait_for_bytes(request).await?);
         }
         for request in &sends {
-            done(request).await?;
+            wait_for_bytes(request).await?;
         }
-        Ok(came)
+        Ok(received)
     }
 }
 
-async fn done(request: &RankRequest) -> Result<Bytes> {
+async fn wait_for_bytes(request: &RankRequest) -> Result<Bytes> {
     match request.done().await.error {
         c::MPI_SUCCESS => Ok(request.take_bytes().unwrap_or_default()),
-        class => Err(failed(class)),
+        class => Err(message_failed(class)),
     }
 }
 
-fn failed(class: i32) -> MpiError {
+fn message_failed(class: i32) -> MpiError {
     MpiError::new(
         class,
         "a message of the collective failed: the ranks passed mismatched arguments, or a rank \
@@ -272,19 +273,19 @@ fn failed(class: i32) -> MpiError {
     )
 }
 
-fn exactly(bytes: Bytes, len: u64) -> Result<Bytes> {
-    due(bytes.len() as u64, len).map(|()| bytes)
+fn require_len(bytes: Bytes, len: u64) -> Result<Bytes> {
+    check_len(bytes.len() as u64, len).map(|()| bytes)
 }
 
 /// Checks that a rank contributed as many bytes as expected.
-fn due(came: u64, len: u64) -> Result<()> {
-    match came == len {
+fn check_len(received: u64, expected: u64) -> Result<()> {
+    match received == expected {
         true => Ok(()),
         false => Err(MpiError::new(
             c::MPI_ERR_TRUNCATE,
             format!(
-                "mismatched sizes in a collective: received {}, expected {len}",
-                counted(came, "byte")
+                "mismatched sizes in a collective: received {}, expected {expected}",
+                counted(received, "byte")
             ),
         )),
     }

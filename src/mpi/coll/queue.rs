@@ -10,34 +10,34 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::combine::UserCall;
+use super::combine::BoundUserOp;
 use crate::mpi::constants as c;
 
 /// The reduced elements, or an error class.
-type UserOpAnswer = std::result::Result<Vec<u8>, i32>;
+type UserOpResult = std::result::Result<Vec<u8>, i32>;
 
 /// A request to compute `input op inout`.
 #[derive(Debug)]
-pub struct UserOpJob {
-    pub user: Arc<UserCall>,
+pub struct UserOpRequest {
+    pub user: Arc<BoundUserOp>,
     pub input: Bytes,
     pub inout: Vec<u8>,
-    reply: oneshot::Sender<UserOpAnswer>,
+    reply: oneshot::Sender<UserOpResult>,
 }
 
-impl UserOpJob {
+impl UserOpRequest {
     /// Creates a request and the channel on which its result arrives.
     pub fn new(
-        user: Arc<UserCall>,
+        user: Arc<BoundUserOp>,
         input: Bytes,
         inout: Vec<u8>,
-    ) -> (Self, oneshot::Receiver<UserOpAnswer>) {
-        let (reply, answer) = oneshot::channel();
-        (Self { user, input, inout, reply }, answer)
+    ) -> (Self, oneshot::Receiver<UserOpResult>) {
+        let (reply, receiver) = oneshot::channel();
+        (Self { user, input, inout, reply }, receiver)
     }
 
-    pub fn answer(self, answer: UserOpAnswer) {
-        drop(self.reply.send(answer));
+    pub fn complete(self, result: UserOpResult) {
+        drop(self.reply.send(result));
     }
 }
 
@@ -51,7 +51,7 @@ pub struct UserOpQueue {
 
 #[derive(Debug, Default)]
 struct UserOpState {
-    jobs: VecDeque<UserOpJob>,
+    requests: VecDeque<UserOpRequest>,
     waker: Option<Waker>,
     closed: bool,
 }
@@ -64,18 +64,18 @@ impl UserOpQueue {
     }
 
     /// Announces that requests will follow.
-    pub fn will_be_used(&self) {
+    pub fn mark_used(&self) {
         self.used.store(true, Ordering::Release);
     }
 
     /// Enqueues a request, or fails it at once if the queue is closed.
-    pub fn push(&self, job: UserOpJob) {
+    pub fn push(&self, request: UserOpRequest) {
         let mut state = self.state.lock();
         if state.closed {
             drop(state);
-            return job.answer(Err(c::MPI_ERR_OTHER));
+            return request.complete(Err(c::MPI_ERR_OTHER));
         }
-        state.jobs.push_back(job);
+        state.requests.push_back(request);
         let waker = state.waker.take();
         drop(state);
         if let Some(waker) = waker {
@@ -83,15 +83,15 @@ impl UserOpQueue {
         }
     }
 
-    pub fn take(&self) -> Option<UserOpJob> {
-        self.state.lock().jobs.pop_front()
+    pub fn pop(&self) -> Option<UserOpRequest> {
+        self.state.lock().requests.pop_front()
     }
 
     /// Dequeues a request, or registers the task to be woken when there is one.
-    pub fn poll(&self, context: &Context<'_>) -> Poll<UserOpJob> {
+    pub fn poll(&self, context: &Context<'_>) -> Poll<UserOpRequest> {
         let mut state = self.state.lock();
-        match state.jobs.pop_front() {
-            Some(job) => Poll::Ready(job),
+        match state.requests.pop_front() {
+            Some(request) => Poll::Ready(request),
             None => {
                 state.waker = Some(context.waker().clone());
                 Poll::Pending
@@ -103,8 +103,8 @@ impl UserOpQueue {
     pub fn close(&self) {
         let mut state = self.state.lock();
         state.closed = true;
-        let jobs = std::mem::take(&mut state.jobs);
+        let requests = std::mem::take(&mut state.requests);
         drop(state);
-        jobs.into_iter().for_each(|job| job.answer(Err(c::MPI_ERR_OTHER)));
+        requests.into_iter().for_each(|request| request.complete(Err(c::MPI_ERR_OTHER)));
     }
 }

@@ -1,62 +1,67 @@
 //! Chooses the strategy for a collective from the placement of its ranks, and runs it.
 
 use super::layout::GroupLayout;
-use super::meeting::Attendance;
-use super::reducing::{Reduction, ReductionShare};
-use super::{CollectivePlan, CollectiveWork, across, local, messages, nodes, reducing, traffic};
+use super::local_reduce::{Reduction, ResultDistribution};
+use super::shared_memory::CollectiveParticipant;
+use super::{
+    CollectiveOperation, CollectivePlan, flat, hierarchical, intercomm, local, local_reduce,
+    traffic,
+};
 use crate::mpi::constants as c;
 use crate::mpi::error::{MpiError, Result};
 
 impl CollectivePlan {
     /// Runs the collective. `start` counts the earlier starts of a persistent collective.
     pub async fn run(&self, start: u32) -> Result<()> {
-        let context = self.comm.collective();
+        let context = self.comm.collective_context();
         if start > 0
-            && let Some(class) = self.endpoint.has_left_collective(context, self.tag)
+            && let Some(class) = self.endpoint.collective_error(context, self.tag)
         {
-            let why = "an earlier start of this persistent collective failed";
-            return Err(MpiError::new(class, why));
+            let reason = "an earlier start of this persistent collective failed";
+            return Err(MpiError::new(class, reason));
         }
-        if self.comm.remote.is_some() && !matches!(self.work, CollectiveWork::Neighbours { .. }) {
-            return self.told(across::run(self).await);
+        if self.comm.remote.is_some()
+            && !matches!(self.operation, CollectiveOperation::Neighbours { .. })
+        {
+            return self.propagate_error(intercomm::run(self).await);
         }
         let layout = self.layout();
-        let alone = layout.count() == 1;
-        let Some(meetings) = self.endpoint.meetings() else {
-            return self.told(messages::run(self).await);
+        let is_single_node = layout.node_count() == 1;
+        let Some(collectives) = self.endpoint.shared_collectives() else {
+            return self.propagate_error(flat::run(self).await);
         };
-        if !alone && !nodes::pays(&self.work, layout) {
-            return self.told(messages::run(self).await);
+        if !is_single_node && !hierarchical::is_suitable(&self.operation, layout) {
+            return self.propagate_error(flat::run(self).await);
         }
-        let first = layout.near().world_rank(0).expect("this rank is on its own node");
+        let first = layout.local_group().world_rank(0).expect("this rank is on its own node");
         let key = (context, self.tag, start, first);
-        let (_, me) = layout.place(self.comm.rank);
-        let room = meetings.attend(key, layout.near(), me);
-        if let Some(class) = self.endpoint.is_over(context) {
-            room.meeting().fail(class);
+        let (_, me) = layout.position(self.comm.rank);
+        let participant = collectives.join(key, layout.local_group(), me);
+        if let Some(class) = self.endpoint.context_error(context) {
+            participant.shared().fail(class);
         }
-        let came = match alone {
-            true => self.on_one_node(&room).await,
-            false => self.told(nodes::run(self, layout, &room).await),
+        let outcome = match is_single_node {
+            true => self.run_on_one_node(&participant).await,
+            false => self.propagate_error(hierarchical::run(self, layout, &participant).await),
         };
-        if let Err(error) = &came {
-            room.withdraw(error.class().unwrap_or(c::MPI_ERR_OTHER));
+        if let Err(error) = &outcome {
+            participant.report_error(error.class().unwrap_or(c::MPI_ERR_OTHER));
         }
-        room.leave();
-        came
+        participant.leave();
+        outcome
     }
 
     /// Passes an outcome through, and reports an error to the ranks that may be waiting for this
     /// one. Failed ranks, revocations and aborts are already known to all.
-    fn told(&self, came: Result<()>) -> Result<()> {
-        let heard = [c::MPIX_ERR_PROC_FAILED, c::MPIX_ERR_REVOKED, c::MPI_ERR_PROC_ABORTED];
-        if let Err(error) = &came {
+    fn propagate_error(&self, outcome: Result<()>) -> Result<()> {
+        let known_to_all = [c::MPIX_ERR_PROC_FAILED, c::MPIX_ERR_REVOKED, c::MPI_ERR_PROC_ABORTED];
+        if let Err(error) = &outcome {
             let class = error.class().unwrap_or(c::MPI_ERR_OTHER);
-            if !heard.contains(&class) {
-                self.endpoint.leave_collective(self.comm.collective(), self.tag, class);
+            if !known_to_all.contains(&class) {
+                self.endpoint.abandon_collective(self.comm.collective_context(), self.tag, class);
             }
         }
-        came
+        outcome
     }
 
     fn layout(&self) -> &GroupLayout {
@@ -65,41 +70,43 @@ impl CollectivePlan {
         self.comm.layout.get_or_init(new)
     }
 
-    async fn on_one_node(&self, room: &Attendance<'_>) -> Result<()> {
+    async fn run_on_one_node(&self, participant: &CollectiveParticipant<'_>) -> Result<()> {
         let (me, size) = (self.comm.rank, self.comm.group.size());
-        traffic::on_one_node(&self.work, me, size, |from, to, bytes| self.moved(from, to, bytes));
-        match self.work.reduction() {
-            Some(reduction) => reducing::run(room, &reduction).await,
-            None => local::run(room, me, &self.work).await,
+        traffic::on_one_node(&self.operation, me, size, |from, to, bytes| {
+            self.record_traffic(from, to, bytes)
+        });
+        match self.operation.as_reduction() {
+            Some(reduction) => local_reduce::run(participant, &reduction).await,
+            None => local::run(participant, me, &self.operation).await,
         }
     }
 
     /// Counts a copy through shared memory as traffic.
-    pub(super) fn moved(&self, from: u32, to: u32, bytes: u64) {
+    pub(super) fn record_traffic(&self, from: u32, to: u32, bytes: u64) {
         let world = |rank| self.comm.group.world_rank(rank);
         if let (Some(from), Some(to)) = (world(from), world(to)) {
-            self.endpoint.took(from, to, bytes);
+            self.endpoint.record_traffic(from, to, bytes);
         }
     }
 }
 
-impl CollectiveWork {
-    fn reduction(&self) -> Option<Reduction<'_>> {
-        let (send, receive, combine, share) = match self {
+impl CollectiveOperation {
+    fn as_reduction(&self) -> Option<Reduction<'_>> {
+        let (send, receive, combine, distribution) = match self {
             Self::Reduce { send, receive, combine, .. } => {
-                (send, receive.as_ref(), combine, ReductionShare::All)
+                (send, receive.as_ref(), combine, ResultDistribution::All)
             }
             Self::Allreduce { send, receive, combine } => {
-                (send, Some(receive), combine, ReductionShare::All)
+                (send, Some(receive), combine, ResultDistribution::All)
             }
             Self::ReduceScatter { send, receive, counts, combine } => {
-                (send, Some(receive), combine, ReductionShare::Counts(counts))
+                (send, Some(receive), combine, ResultDistribution::Counts(counts))
             }
             Self::Scan { send, receive, combine, exclusive } => {
-                (send, Some(receive), combine, ReductionShare::Scan(*exclusive))
+                (send, Some(receive), combine, ResultDistribution::Scan(*exclusive))
             }
             _ => return None,
         };
-        Some(Reduction { send, receive, combine, share })
+        Some(Reduction { send, receive, combine, distribution })
     }
 }

@@ -13,33 +13,33 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::{CollectivePeers, CollectivePlan, CollectiveWork, tree};
+use super::{CollectiveOperation, CollectivePeers, CollectivePlan, tree};
 use crate::mpi::agree::{self, AgreedValue};
 use crate::mpi::comm::Communicator;
 use crate::mpi::engine::{
-    Envelope, MatchPattern, RankEndpoint, RankWorld, SendCompletion, SendPayload, SendTarget,
+    Envelope, MatchPattern, RankEndpoint, RankWorld, ReceiveTarget, SendCompletion, SendPayload,
 };
 use crate::mpi::group::ProcessGroup;
-use crate::mpi::turns::RankTurn;
+use crate::mpi::handoff::HandoffPredictor;
 
 /// A job that takes this long has deadlocked, even on a slow machine.
-const STUCK: Duration = Duration::from_secs(60);
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A linear congruential generator.
-struct ChanceSequence(u64);
+struct StressRng(u64);
 
-impl ChanceSequence {
-    fn of(&mut self, most: u64) -> u64 {
+impl StressRng {
+    fn below(&mut self, bound: u64) -> u64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % most
+        (self.0 >> 33) % bound
     }
 
     /// Sometimes pauses, to vary the interleaving of threads.
     fn pause(&mut self) {
-        match self.of(8) {
+        match self.below(8) {
             0 => std::thread::yield_now(),
-            1 => (0..self.of(2_000)).for_each(|_| std::hint::spin_loop()),
+            1 => (0..self.below(2_000)).for_each(|_| std::hint::spin_loop()),
             _ => {}
         }
     }
@@ -47,33 +47,33 @@ impl ChanceSequence {
 
 /// Waits as a rank does: first by busy-polling, then with a waker, and sometimes with spurious
 /// wake-ups.
-async fn wait<F: Future>(chance: &mut ChanceSequence, turn: &mut RankTurn, what: F) -> F::Output {
-    let mut what = pin!(what);
-    for _ in 0..chance.of(4) {
-        if let Poll::Ready(done) = what.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+async fn wait<F: Future>(rng: &mut StressRng, turn: &mut HandoffPredictor, future: F) -> F::Output {
+    let mut future = pin!(future);
+    for _ in 0..rng.below(4) {
+        if let Poll::Ready(done) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
             return done;
         }
-        chance.pause();
+        rng.pause();
     }
-    crate::mpi::turns::gives_way();
-    let spurious = chance.of(6) == 0;
+    crate::mpi::handoff::keep_woken_rank();
+    let spurious = rng.below(6) == 0;
     let done = std::future::poll_fn(|context| {
-        chance.pause();
-        let polled = what.as_mut().poll(context);
-        if polled.is_pending() && spurious && chance.of(2) == 0 {
+        rng.pause();
+        let polled = future.as_mut().poll(context);
+        if polled.is_pending() && spurious && rng.below(2) == 0 {
             context.waker().wake_by_ref();
         }
         polled
     })
     .await;
-    turn.ends(&tokio::runtime::Handle::current());
-    chance.pause();
-    turn.begins();
+    turn.on_call_end(&tokio::runtime::Handle::current());
+    rng.pause();
+    turn.on_call_start();
     done
 }
 
 /// Runs one rank. All ranks draw the same sequence of operations.
-async fn rank(
+async fn run_rank(
     endpoint: Arc<RankEndpoint>,
     comm: Arc<Communicator>,
     seed: u64,
@@ -82,9 +82,8 @@ async fn rank(
 ) -> Arc<RankEndpoint> {
     let size = endpoint.size();
     let me = comm.rank;
-    let (mut shared, mut own) =
-        (ChanceSequence(seed), ChanceSequence(seed ^ (u64::from(me) << 32)));
-    let mut turn = RankTurn::default();
+    let (mut shared, mut own) = (StressRng(seed), StressRng(seed ^ (u64::from(me) << 32)));
+    let mut turn = HandoffPredictor::default();
     let (next, last) = ((me + 1) % size, (me + size - 1) % size);
     let envelope = |tag| Envelope { context: 0, source: me, tag };
     let pattern = |source: Option<u32>, tag| MatchPattern {
@@ -97,25 +96,29 @@ async fn rank(
         at.store(step, Ordering::Relaxed);
         let tag = i32::try_from(step).unwrap_or(0);
         let text = || SendPayload::Host(Bytes::copy_from_slice(&tag.to_le_bytes()));
-        match shared.of(6) {
+        match shared.below(6) {
             0 => {
                 let plan = CollectivePlan {
                     endpoint: endpoint.clone(),
                     comm: comm.clone(),
-                    tag: comm.begin(),
-                    work: CollectiveWork::Barrier,
+                    tag: comm.next_collective_tag(),
+                    operation: CollectiveOperation::Barrier,
                 };
                 wait(&mut own, &mut turn, plan.run(0)).await.expect("all ranks should take part");
             }
             1 => {
-                let peers =
-                    CollectivePeers::new(&endpoint, &comm, comm.begin(), comm.group.clone());
+                let peers = CollectivePeers::new(
+                    &endpoint,
+                    &comm,
+                    comm.next_collective_tag(),
+                    comm.group.clone(),
+                );
                 wait(&mut own, &mut turn, tree::barrier(&peers))
                     .await
                     .expect("all ranks should take part");
             }
             2 => {
-                let from = endpoint.receive(pattern(Some(last), tag), SendTarget::Host(4));
+                let from = endpoint.receive(pattern(Some(last), tag), ReceiveTarget::Host(4));
                 let sent = endpoint.send(next, envelope(tag), text(), SendCompletion::Synchronous);
                 wait(&mut own, &mut turn, from.done()).await;
                 wait(&mut own, &mut turn, sent.done()).await;
@@ -125,23 +128,24 @@ async fn rank(
                 let found =
                     wait(&mut own, &mut turn, endpoint.wait_probe(&pattern(None, tag))).await;
                 assert_eq!(found.expect("it comes").envelope.source, last);
-                let (_, message) = endpoint.take(&pattern(Some(last), tag)).expect("it was found");
-                let taken = endpoint.receive_taken(message, SendTarget::Host(4));
+                let (_, message) =
+                    endpoint.matched_probe(&pattern(Some(last), tag)).expect("it was found");
+                let taken = endpoint.receive_matched(message, ReceiveTarget::Host(4));
                 wait(&mut own, &mut turn, taken.done()).await;
                 wait(&mut own, &mut turn, sent.done()).await;
             }
             4 => {
                 // Two tasks wait for one request, and one of them may be aborted.
-                let from = endpoint.receive(pattern(Some(last), tag), SendTarget::Host(4));
+                let from = endpoint.receive(pattern(Some(last), tag), ReceiveTarget::Host(4));
                 let other = tokio::spawn({
                     let from = from.clone();
                     async move { from.done().await }
                 });
-                if own.of(2) == 0 {
+                if own.below(2) == 0 {
                     other.abort();
                 }
                 let sent = endpoint.send(next, envelope(tag), text(), SendCompletion::Standard);
-                wait(&mut own, &mut turn, endpoint.received(&from)).await;
+                wait(&mut own, &mut turn, endpoint.wait_for_receive(&from)).await;
                 wait(&mut own, &mut turn, sent.done()).await;
             }
             _ => {
@@ -155,7 +159,7 @@ async fn rank(
     endpoint
 }
 
-fn job(size: u32, seed: u64, steps: u64) {
+fn run_job(size: u32, seed: u64, steps: u64) {
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(4).enable_time().build();
     let runtime = runtime.expect("a runtime");
@@ -166,12 +170,12 @@ fn job(size: u32, seed: u64, steps: u64) {
             let comm = Communicator::new(0, ProcessGroup::new((0..size).collect()), me, None);
             let endpoint = RankEndpoint::new(world.clone(), me);
             let at = at[me as usize].clone();
-            runtime.spawn(rank(endpoint, Arc::new(comm), seed, steps, at))
+            runtime.spawn(run_rank(endpoint, Arc::new(comm), seed, steps, at))
         })
         .collect();
     let all = runtime.block_on(async {
         // A rank whose endpoint is dropped would fail the others.
-        tokio::time::timeout(STUCK, futures_util::future::join_all(ranks)).await
+        tokio::time::timeout(DEADLOCK_TIMEOUT, futures_util::future::join_all(ranks)).await
     });
     let at: Vec<_> = at.iter().map(|at| at.load(Ordering::Relaxed)).collect();
     let all =
@@ -181,13 +185,13 @@ fn job(size: u32, seed: u64, steps: u64) {
 }
 
 #[test]
-fn whoever_waits_is_woken() {
+fn no_wake_up_is_lost() {
     let seconds = std::env::var("FAASM_MPI_STRESS").ok().and_then(|text| text.parse().ok());
     let until = Instant::now() + seconds.map_or(Duration::from_millis(300), Duration::from_secs);
     let mut seed = 1;
     while seed < 8 || Instant::now() < until {
         for size in [2, 3, 8, 17] {
-            job(size, seed, 60);
+            run_job(size, seed, 60);
         }
         seed += 1;
     }

@@ -16,7 +16,7 @@ use crate::mpi::ops::ReductionOp;
 use crate::mpi::types::BasicType;
 
 /// Runs a function on all ranks concurrently, and returns the result of each.
-fn all<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+fn run_on_all_ranks<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
     size: u32,
     of: impl Fn(CollectivePeers) -> F,
 ) -> Vec<T> {
@@ -36,18 +36,18 @@ fn all<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         .collect();
     let ended = runtime.block_on(futures_util::future::join_all(tasks));
     let ended: Vec<_> = ended.into_iter().map(|ended| ended.expect("no panic")).collect();
-    ended.into_iter().map(|(came, _)| came.expect("no error")).collect()
+    ended.into_iter().map(|(results, _)| results.expect("no error")).collect()
 }
 
 fn sum() -> Combiner {
-    Combiner::Builtin(ReductionOp::Sum, BasicType::of(c::MPI_INT64_T).expect("a type"))
+    Combiner::Builtin(ReductionOp::Sum, BasicType::from_handle(c::MPI_INT64_T).expect("a type"))
 }
 
 fn numbers(values: impl IntoIterator<Item = i64>) -> Bytes {
     values.into_iter().flat_map(i64::to_le_bytes).collect::<Vec<_>>().into()
 }
 
-fn mine(rank: u32, count: u32) -> Bytes {
+fn vector_of(rank: u32, count: u32) -> Bytes {
     numbers((0..count).map(|at| i64::from(rank * 1000 + at)))
 }
 
@@ -59,15 +59,15 @@ fn sums(ranks: std::ops::Range<u32>, count: u32) -> Bytes {
 const SIZES: std::ops::RangeInclusive<u32> = 1..=17;
 
 #[test]
-fn nobody_passes_a_barrier_before_all_have_come() {
+fn no_rank_leaves_a_barrier_before_all_have_entered() {
     for size in SIZES {
-        let come = Arc::new(std::sync::atomic::AtomicU32::new(0));
-        let seen = all(size, |peers| {
-            let come = come.clone();
+        let entered = Arc::new(std::sync::atomic::AtomicU32::new(0));
+        let seen = run_on_all_ranks(size, |peers| {
+            let entered = entered.clone();
             async move {
-                come.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+                entered.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
                 tree::barrier(&peers).await?;
-                Ok(come.load(std::sync::atomic::Ordering::SeqCst))
+                Ok(entered.load(std::sync::atomic::Ordering::SeqCst))
             }
         });
         assert!(seen.iter().all(|seen| *seen == size), "{size}: {seen:?}");
@@ -75,53 +75,55 @@ fn nobody_passes_a_barrier_before_all_have_come() {
 }
 
 #[test]
-fn blocks_go_from_the_root_and_to_it() {
+fn bcast_gather_and_scatter_work_for_any_root() {
     for (size, root) in SIZES.flat_map(|size| [(size, 0), (size, size - 1), (size, size / 2)]) {
-        let came = all(size, move |peers| async move {
-            let own = (peers.me == root).then(|| mine(root, 5));
+        let results = run_on_all_ranks(size, move |peers| async move {
+            let own = (peers.me == root).then(|| vector_of(root, 5));
             tree::bcast(&peers, root, own, 40).await
         });
-        assert!(came.iter().all(|bytes| *bytes == mine(root, 5)), "{size} from {root}");
-        let came = all(size, move |peers| async move {
-            let own = mine(peers.me, 3);
+        assert!(results.iter().all(|bytes| *bytes == vector_of(root, 5)), "{size} from {root}");
+        let results = run_on_all_ranks(size, move |peers| async move {
+            let own = vector_of(peers.me, 3);
             tree::gather(&peers, root, own, &vec![24; size as usize]).await
         });
-        for (rank, blocks) in (0..).zip(came) {
-            let due = (0..size).map(|rank| mine(rank, 3)).collect::<Vec<_>>();
-            assert_eq!(blocks, (rank == root).then_some(due), "{size} to {root}");
+        for (rank, blocks) in (0..).zip(results) {
+            let expected = (0..size).map(|rank| vector_of(rank, 3)).collect::<Vec<_>>();
+            assert_eq!(blocks, (rank == root).then_some(expected), "{size} to {root}");
         }
-        let came = all(size, move |peers| async move {
-            let own = (peers.me == root).then(|| (0..size).map(|rank| mine(rank, 3)).collect());
+        let results = run_on_all_ranks(size, move |peers| async move {
+            let own =
+                (peers.me == root).then(|| (0..size).map(|rank| vector_of(rank, 3)).collect());
             tree::scatter(&peers, root, own, &vec![24; size as usize]).await
         });
-        for (rank, block) in (0..).zip(came) {
-            assert_eq!(block, mine(rank, 3), "{size} from {root}");
+        for (rank, block) in (0..).zip(results) {
+            assert_eq!(block, vector_of(rank, 3), "{size} from {root}");
         }
     }
 }
 
 #[test]
-fn blocks_go_around() {
+fn allgather_and_alltoall_deliver_every_block() {
     for size in SIZES {
-        let due: Vec<_> = (0..size).map(|rank| mine(rank, rank)).collect();
-        let came = all(size, move |peers| async move {
+        let expected: Vec<_> = (0..size).map(|rank| vector_of(rank, rank)).collect();
+        let results = run_on_all_ranks(size, move |peers| async move {
             let lens: Vec<_> = (0..u64::from(size)).map(|rank| rank * 8).collect();
-            ring::allgather(&peers, mine(peers.me, peers.me), &lens).await
+            ring::allgather(&peers, vector_of(peers.me, peers.me), &lens).await
         });
-        assert!(came.iter().all(|blocks| *blocks == due), "{size}");
-        let due: Vec<_> = (0..size).map(|rank| mine(rank, 2)).collect();
-        let came = all(size, move |peers| async move {
-            ring::allgather_short(&peers, mine(peers.me, 2), &vec![16; size as usize]).await
+        assert!(results.iter().all(|blocks| *blocks == expected), "{size}");
+        let expected: Vec<_> = (0..size).map(|rank| vector_of(rank, 2)).collect();
+        let results = run_on_all_ranks(size, move |peers| async move {
+            ring::allgather_bruck(&peers, vector_of(peers.me, 2), &vec![16; size as usize]).await
         });
-        assert!(came.iter().all(|blocks| *blocks == due), "{size}");
-        let came = all(size, move |peers| async move {
-            let own = (0..size).map(|to| mine(peers.me * 20 + to, to % 3)).collect();
+        assert!(results.iter().all(|blocks| *blocks == expected), "{size}");
+        let results = run_on_all_ranks(size, move |peers| async move {
+            let own = (0..size).map(|to| vector_of(peers.me * 20 + to, to % 3)).collect();
             let lens = vec![u64::from(peers.me % 3 * 8); size as usize];
             ring::alltoall(&peers, own, &lens).await
         });
-        for (rank, blocks) in (0..).zip(came) {
-            let due: Vec<_> = (0..size).map(|from| mine(from * 20 + rank, rank % 3)).collect();
-            assert_eq!(blocks, due, "{size}");
+        for (rank, blocks) in (0..).zip(results) {
+            let expected: Vec<_> =
+                (0..size).map(|from| vector_of(from * 20 + rank, rank % 3)).collect();
+            assert_eq!(blocks, expected, "{size}");
         }
     }
 }
@@ -130,27 +132,27 @@ fn blocks_go_around() {
 fn vectors_are_summed() {
     for size in SIZES {
         for count in [0, 1, 40] {
-            let due = sums(0..size, count);
-            let came = all(size, move |peers| async move {
-                tree::allreduce(&peers, mine(peers.me, count), &sum()).await
+            let expected = sums(0..size, count);
+            let results = run_on_all_ranks(size, move |peers| async move {
+                tree::allreduce(&peers, vector_of(peers.me, count), &sum()).await
             });
-            assert!(came.iter().all(|bytes| *bytes == due), "{size} by doubling");
-            let came = all(size, move |peers| async move {
-                ring::allreduce(&peers, &mine(peers.me, count), &sum()).await
+            assert!(results.iter().all(|bytes| *bytes == expected), "{size} by doubling");
+            let results = run_on_all_ranks(size, move |peers| async move {
+                ring::allreduce(&peers, &vector_of(peers.me, count), &sum()).await
             });
-            assert!(came.iter().all(|bytes| *bytes == due), "{size} by pieces");
+            assert!(results.iter().all(|bytes| *bytes == expected), "{size} by pieces");
             let root = size / 3;
-            let came = all(size, move |peers| async move {
-                tree::reduce(&peers, root, mine(peers.me, count), &sum()).await
+            let results = run_on_all_ranks(size, move |peers| async move {
+                tree::reduce(&peers, root, vector_of(peers.me, count), &sum()).await
             });
-            for (rank, bytes) in (0..).zip(came) {
-                assert_eq!(bytes, (rank == root).then(|| due.clone()), "{size} to {root}");
+            for (rank, bytes) in (0..).zip(results) {
+                assert_eq!(bytes, (rank == root).then(|| expected.clone()), "{size} to {root}");
             }
             for exclusive in [false, true] {
-                let came = all(size, move |peers| async move {
-                    tree::scan(&peers, mine(peers.me, count), &sum(), exclusive).await
+                let results = run_on_all_ranks(size, move |peers| async move {
+                    tree::scan(&peers, vector_of(peers.me, count), &sum(), exclusive).await
                 });
-                for (rank, bytes) in (0..).zip(came) {
+                for (rank, bytes) in (0..).zip(results) {
                     let before = sums(0..rank + u32::from(!exclusive), count);
                     assert_eq!(bytes, (rank > 0 || !exclusive).then_some(before), "{size}");
                 }
@@ -161,9 +163,9 @@ fn vectors_are_summed() {
 
 #[test]
 fn ranks_that_differ_in_length_get_an_error() {
-    let came = all(2, |peers| async move {
-        let own = mine(peers.me, 1 + peers.me);
+    let results = run_on_all_ranks(2, |peers| async move {
+        let own = vector_of(peers.me, 1 + peers.me);
         Ok(tree::allreduce(&peers, own, &sum()).await.err().and_then(|error| error.class()))
     });
-    assert_eq!(came, [Some(c::MPI_ERR_TRUNCATE); 2]);
+    assert_eq!(results, [Some(c::MPI_ERR_TRUNCATE); 2]);
 }

@@ -5,50 +5,52 @@
 //! messages to its root. A collective without a root is counted through rank 0 and back. On several
 //! nodes, everything is counted between a rank and its node's leader.
 
-use super::{CollectiveRoot, CollectiveWork};
+use super::{CollectiveOperation, CollectiveRoot};
 use crate::mpi::engine::MemorySpan;
 
 /// Calls `record(from, to, bytes)` for each transfer of rank `me` in a single-node collective.
 pub fn on_one_node(
-    work: &CollectiveWork,
+    operation: &CollectiveOperation,
     me: u32,
     size: u32,
-    mut moved: impl FnMut(u32, u32, u64),
+    mut record: impl FnMut(u32, u32, u64),
 ) {
-    let hub = 0;
-    let mut one = |from: u32, to: u32, bytes: u64| {
+    let first_rank = 0;
+    let mut transfer = |from: u32, to: u32, bytes: u64| {
         if from != to {
-            moved(from, to, bytes);
+            record(from, to, bytes);
         }
     };
-    match work {
-        CollectiveWork::Barrier => {
-            one(me, hub, 0);
-            one(hub, me, 0);
+    match operation {
+        CollectiveOperation::Barrier => {
+            transfer(me, first_rank, 0);
+            transfer(first_rank, me, 0);
         }
-        CollectiveWork::Bcast { root: CollectiveRoot::At(root), buffer } => {
-            one(*root, me, buffer.bytes())
+        CollectiveOperation::Bcast { root: CollectiveRoot::Rank(root), buffer } => {
+            transfer(*root, me, buffer.bytes())
         }
-        CollectiveWork::Scatter { root: CollectiveRoot::At(root), receive, .. } => {
-            one(*root, me, receive.as_ref().map_or(0, MemorySpan::bytes));
+        CollectiveOperation::Scatter { root: CollectiveRoot::Rank(root), receive, .. } => {
+            transfer(*root, me, receive.as_ref().map_or(0, MemorySpan::bytes));
         }
-        CollectiveWork::Gather { receive, .. }
-        | CollectiveWork::Allgather { receive, .. }
-        | CollectiveWork::Alltoall { receive, .. } => {
-            (0..).zip(receive).for_each(|(from, span)| one(from, me, span.bytes()));
+        CollectiveOperation::Gather { receive, .. }
+        | CollectiveOperation::Allgather { receive, .. }
+        | CollectiveOperation::Alltoall { receive, .. } => {
+            (0..).zip(receive).for_each(|(from, span)| transfer(from, me, span.bytes()));
         }
-        CollectiveWork::Neighbours { receive, .. } => {
-            receive.iter().for_each(|(from, span)| one(*from, me, span.bytes()));
+        CollectiveOperation::Neighbours { receive, .. } => {
+            receive.iter().for_each(|(from, span)| transfer(*from, me, span.bytes()));
         }
-        CollectiveWork::Reduce { root: CollectiveRoot::At(root), send, .. } => {
-            one(me, *root, send.bytes())
+        CollectiveOperation::Reduce { root: CollectiveRoot::Rank(root), send, .. } => {
+            transfer(me, *root, send.bytes())
         }
-        CollectiveWork::Allreduce { send, receive, .. }
-        | CollectiveWork::ReduceScatter { send, receive, .. } => {
-            one(me, hub, send.bytes());
-            one(hub, me, receive.bytes());
+        CollectiveOperation::Allreduce { send, receive, .. }
+        | CollectiveOperation::ReduceScatter { send, receive, .. } => {
+            transfer(me, first_rank, send.bytes());
+            transfer(first_rank, me, receive.bytes());
         }
-        CollectiveWork::Scan { send, .. } if me + 1 < size => one(me, me + 1, send.bytes()),
+        CollectiveOperation::Scan { send, .. } if me + 1 < size => {
+            transfer(me, me + 1, send.bytes())
+        }
         _ => {}
     }
 }
@@ -56,40 +58,40 @@ pub fn on_one_node(
 /// Calls `record(from, to, bytes)` for all that rank `me` passes to its leader, and all that it
 /// gets back.
 pub fn with_leader(
-    work: &CollectiveWork,
+    operation: &CollectiveOperation,
     me: u32,
     leader: u32,
-    mut moved: impl FnMut(u32, u32, u64),
+    mut record: impl FnMut(u32, u32, u64),
 ) {
     if me == leader {
         return;
     }
     let sum =
         |spans: &[MemorySpan]| spans.iter().map(MemorySpan::bytes).fold(0, u64::saturating_add);
-    let of = |span: &Option<MemorySpan>| span.as_ref().map(MemorySpan::bytes);
-    let (up, down) = match work {
-        CollectiveWork::Barrier => (Some(0), Some(0)),
-        CollectiveWork::Bcast { buffer, .. } => (None, Some(buffer.bytes())),
-        CollectiveWork::Gather { send, .. } => (of(send), None),
-        CollectiveWork::Scatter { receive, .. } => (None, of(receive)),
-        CollectiveWork::Allgather { send, receive, .. } => {
+    let len_of = |span: &Option<MemorySpan>| span.as_ref().map(MemorySpan::bytes);
+    let (up, down) = match operation {
+        CollectiveOperation::Barrier => (Some(0), Some(0)),
+        CollectiveOperation::Bcast { buffer, .. } => (None, Some(buffer.bytes())),
+        CollectiveOperation::Gather { send, .. } => (len_of(send), None),
+        CollectiveOperation::Scatter { receive, .. } => (None, len_of(receive)),
+        CollectiveOperation::Allgather { send, receive, .. } => {
             let own = receive.get(me as usize).map_or(0, MemorySpan::bytes);
-            (Some(of(send).unwrap_or(own)), Some(sum(receive).saturating_sub(own)))
+            (Some(len_of(send).unwrap_or(own)), Some(sum(receive).saturating_sub(own)))
         }
-        CollectiveWork::Alltoall { send, receive, .. } => {
+        CollectiveOperation::Alltoall { send, receive, .. } => {
             (Some(sum(send.as_ref().unwrap_or(receive))), Some(sum(receive)))
         }
-        CollectiveWork::Reduce { send, .. } => (Some(send.bytes()), None),
-        CollectiveWork::Allreduce { send, receive, .. }
-        | CollectiveWork::ReduceScatter { send, receive, .. } => {
+        CollectiveOperation::Reduce { send, .. } => (Some(send.bytes()), None),
+        CollectiveOperation::Allreduce { send, receive, .. }
+        | CollectiveOperation::ReduceScatter { send, receive, .. } => {
             (Some(send.bytes()), Some(receive.bytes()))
         }
-        CollectiveWork::Neighbours { .. } | CollectiveWork::Scan { .. } => (None, None),
+        CollectiveOperation::Neighbours { .. } | CollectiveOperation::Scan { .. } => (None, None),
     };
     if let Some(bytes) = up {
-        moved(me, leader, bytes);
+        record(me, leader, bytes);
     }
     if let Some(bytes) = down {
-        moved(leader, me, bytes);
+        record(leader, me, bytes);
     }
 }

@@ -1,7 +1,7 @@
 //! A rank's interface to the engine: sends, receives, probes and failure handling.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Instant;
 
@@ -9,41 +9,42 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::inbox::PostedReceive;
-use super::message_ring::{MOST, ShortMessage};
-use super::request::WaitingPlace;
-use super::spinning::RankSpinner;
+use super::message_ring::{MAX_SHORT_MESSAGE, ShortMessage};
+use super::poller::RankPoller;
+use super::request::QueueLocation;
 use super::world::{LocalRank, RankWorld};
 use super::{
-    Envelope, MatchPattern, ProbeResult, ProbedMessage, RankRequest, RequestStatus, SendCompletion,
-    SendOperation, SendPayload, SendTarget,
+    Envelope, MatchPattern, ProbeResult, ProbedMessage, RankRequest, ReceiveTarget, RequestStatus,
+    SendCompletion, SendOperation, SendPayload,
 };
 use crate::id::NodeId;
 use crate::instance::CallControl;
-use crate::mpi::coll::meeting::Meetings;
+use crate::mpi::coll::shared_memory::SharedCollectives;
 use crate::mpi::constants as c;
-use crate::wire::mpi::{MpiTold, RankRoute};
+use crate::wire::mpi::{MpiMessageKind, RankRoute};
 
 /// Sends to and receives from the other ranks of a world, for one rank.
 #[derive(Debug)]
 pub struct RankEndpoint {
     world: Arc<RankWorld>,
     rank: u32,
-    place: Arc<LocalRank>,
-    left: AtomicBool,
+    local: Arc<LocalRank>,
+    has_exited: AtomicBool,
 }
 
 impl RankEndpoint {
     /// Creates the endpoint of a rank, which must be placed on this node.
     pub fn new(world: Arc<RankWorld>, rank: u32) -> Arc<Self> {
-        let place = world.here(rank).cloned().expect("an endpoint belongs to a rank on this node");
-        place.taken.store(true, Ordering::Release);
-        Arc::new(Self { world, rank, place, left: AtomicBool::new(false) })
+        let local =
+            world.local_rank(rank).cloned().expect("an endpoint belongs to a rank on this node");
+        local.has_started.store(true, Ordering::Release);
+        Arc::new(Self { world, rank, local, has_exited: AtomicBool::new(false) })
     }
 
     /// Creates the endpoint of a program that runs outside a job, as a world of one rank.
-    pub fn alone(control: &Arc<CallControl>, runtime: Handle) -> Arc<Self> {
+    pub fn singleton(control: &Arc<CallControl>, runtime: Handle) -> Arc<Self> {
         let endpoint = Self::new(RankWorld::local(1, runtime), 0);
-        endpoint.place.control.get_or_init(|| control.clone());
+        endpoint.local.control.get_or_init(|| control.clone());
         endpoint
     }
 
@@ -76,39 +77,39 @@ impl RankEndpoint {
 
     /// Tells all nodes that the rank has exited, which is a failure unless it is `finalized`. Only
     /// the first call has an effect.
-    pub fn leave(&self, finalized: bool) {
-        if self.left.swap(true, Ordering::AcqRel) {
+    pub fn exit(&self, finalized: bool) {
+        if self.has_exited.swap(true, Ordering::AcqRel) {
             return;
         }
-        self.world.empty_rings();
-        self.world.tell_all(&MpiTold::Ended(self.rank, finalized));
-        let why = format!("rank {} of the MPI job exited without MPI_Finalize", self.rank);
-        self.world.ended(self.rank, finalized, &why);
-        self.world.forget_if_over();
+        self.world.drain_rings();
+        self.world.broadcast(&MpiMessageKind::RankExited(self.rank, finalized));
+        let reason = format!("rank {} of the MPI job exited without MPI_Finalize", self.rank);
+        self.world.on_rank_exit(self.rank, finalized, &reason);
+        self.world.remove_if_finished();
     }
 
     /// Records the MPI function in which the rank is blocked, for error messages.
-    pub fn waits_in(&self, call: Option<&'static str>) {
-        *self.place.waits_in.lock() = call;
+    pub fn set_blocked_call(&self, call: Option<&'static str>) {
+        *self.local.blocked_call.lock() = call;
     }
 
     /// Whether the world has ranks on other nodes.
-    pub fn is_spread(&self) -> bool {
-        self.world.spread
+    pub fn is_distributed(&self) -> bool {
+        self.world.is_distributed
     }
 
     /// Whether busy-polling is likely to succeed. It is not if ranks share workers, or after recent
     /// misses.
-    pub fn may_spin(&self) -> bool {
-        self.world.may_spin()
+    pub fn can_busy_poll(&self) -> bool {
+        self.world.can_busy_poll()
     }
 
     /// Busy-polls until `poll` is ready. Returns `None` if the time limit expires first.
-    pub fn spin<T>(&self, mut look: impl FnMut() -> Poll<T>) -> Option<T> {
+    pub fn busy_poll<T>(&self, mut poll: impl FnMut() -> Poll<T>) -> Option<T> {
         let mut found = Poll::Pending;
-        self.place.inbox.set_spinning(true);
-        self.spin_for(None, || {
-            found = look();
+        self.local.mailbox.set_polling(true);
+        self.busy_poll_inbox(None, || {
+            found = poll();
             found.is_ready()
         });
         match found {
@@ -118,22 +119,28 @@ impl RankEndpoint {
     }
 
     /// Starts a receive and busy-polls for its message. The returned request may still be pending.
-    pub fn expect(&self, pattern: MatchPattern, target: SendTarget) -> Arc<RankRequest> {
-        let mailbox = &self.place.inbox;
+    pub fn receive_polling(
+        &self,
+        pattern: MatchPattern,
+        target: ReceiveTarget,
+    ) -> Arc<RankRequest> {
+        let mailbox = &self.local.mailbox;
         // A short message needs no posted receive. A larger one would be copied twice without one.
-        if let SendTarget::Guest(span) = &target
-            && span.bytes() <= MOST as u64
+        if let ReceiveTarget::Guest(span) = &target
+            && span.bytes() <= MAX_SHORT_MESSAGE as u64
         {
-            if !self.has_news() && !self.spinner(pattern.world_source).until(|| self.has_news()) {
+            if !self.has_activity()
+                && !self.poller(pattern.world_source).poll(|| self.has_activity())
+            {
                 return self.receive(pattern, target);
             }
-            if let Some(message) = self.take_direct(&pattern, MOST) {
-                return RankRequest::completed(span.take_short(&message));
+            if let Some(message) = self.take_direct(&pattern, MAX_SHORT_MESSAGE) {
+                return RankRequest::completed(span.unpack_short(&message));
             }
         }
-        mailbox.will_spin();
+        mailbox.prepare_polling();
         let request = self.receive(pattern, target);
-        self.spin_for(pattern.world_source, || request.is_done());
+        self.busy_poll_inbox(pattern.world_source, || request.is_done());
         request
     }
 
@@ -142,17 +149,20 @@ impl RankEndpoint {
     pub fn receive_short(
         &self,
         pattern: &MatchPattern,
-        room: usize,
-        before_spin: impl FnOnce(),
+        capacity: usize,
+        before_polling: impl FnOnce(),
     ) -> Option<ShortMessage> {
-        if pattern.world_source.map_or(self.is_spread(), |rank| self.world.here(rank).is_none()) {
+        if pattern
+            .world_source
+            .map_or(self.is_distributed(), |rank| self.world.local_rank(rank).is_none())
+        {
             return None;
         }
-        if !self.has_news() && self.may_spin() {
-            before_spin();
-            self.spinner(pattern.world_source).until(|| self.has_news());
+        if !self.has_activity() && self.can_busy_poll() {
+            before_polling();
+            self.poller(pattern.world_source).poll(|| self.has_activity());
         }
-        self.take_direct(pattern, room)
+        self.take_direct(pattern, capacity)
     }
 
     /// The fast path of a send: writes a message into the receiver's ring. Returns `false` if the
@@ -163,57 +173,57 @@ impl RankEndpoint {
             into.copy_from_slice(bytes);
             true
         };
-        let sent = self.put_short(to, ShortMessage::new(self.rank, envelope, len, fill));
+        let sent = self.try_send_short(to, ShortMessage::new(self.rank, envelope, len, fill));
         if sent {
-            self.place.count(to, self.world.nodes.len(), len);
+            self.local.record_send(to, self.world.nodes.len(), len);
         }
         sent
     }
 
-    fn put_short(&self, to: u32, message: Option<ShortMessage>) -> bool {
-        let place = self.world.here(to).filter(|_| !self.is_troubled());
-        place.zip(message).is_some_and(|(place, message)| place.inbox.put(&message))
+    fn try_send_short(&self, to: u32, message: Option<ShortMessage>) -> bool {
+        let local = self.world.local_rank(to).filter(|_| !self.has_failures());
+        local.zip(message).is_some_and(|(local, message)| local.mailbox.put(&message))
     }
 
-    fn take_direct(&self, pattern: &MatchPattern, room: usize) -> Option<ShortMessage> {
-        (!self.is_troubled()).then(|| self.place.inbox.take_direct(pattern, room))?
+    fn take_direct(&self, pattern: &MatchPattern, capacity: usize) -> Option<ShortMessage> {
+        (!self.has_failures()).then(|| self.local.mailbox.take_direct(pattern, capacity))?
     }
 
-    fn has_news(&self) -> bool {
-        !self.place.inbox.is_empty() || self.is_troubled()
+    fn has_activity(&self) -> bool {
+        !self.local.mailbox.is_empty() || self.has_failures()
     }
 
-    fn is_troubled(&self) -> bool {
-        self.world.trouble.load(Ordering::Acquire)
+    fn has_failures(&self) -> bool {
+        self.world.has_failures.load(Ordering::Acquire)
     }
 
     /// Polls the network until this time, or until something arrives for this rank.
-    pub fn listen(&self, until: Instant) {
-        let seen = self.place.inbox.visits();
-        self.spinner(None).look_until(until, &mut || self.place.inbox.visits() != seen);
+    pub fn poll_network(&self, until: Instant) {
+        let seen = self.local.mailbox.lock_count();
+        self.poller(None).poll_until(until, &mut || self.local.mailbox.lock_count() != seen);
     }
 
-    fn spin_for(&self, source: Option<u32>, mut done: impl FnMut() -> bool) {
-        self.spinner(source).until(|| {
-            self.place.inbox.look();
+    fn busy_poll_inbox(&self, source: Option<u32>, mut done: impl FnMut() -> bool) {
+        self.poller(source).poll(|| {
+            self.local.mailbox.poll_rings();
             done()
         });
-        self.place.inbox.set_spinning(false);
+        self.local.mailbox.set_polling(false);
     }
 
-    fn spinner(&self, source: Option<u32>) -> RankSpinner<'_> {
-        RankSpinner::new(&self.world, &self.place, source)
+    fn poller(&self, source: Option<u32>) -> RankPoller<'_> {
+        RankPoller::new(&self.world, &self.local, source)
     }
 
     /// Returns this node's shared-memory collectives, or `None` if they are disabled.
-    pub fn meetings(&self) -> Option<&Meetings> {
-        (!self.world.meetings.are_closed()).then_some(&self.world.meetings)
+    pub fn shared_collectives(&self) -> Option<&SharedCollectives> {
+        (!self.world.collectives.is_disabled()).then_some(&self.world.collectives)
     }
 
     /// Counts a shared-memory copy between two local ranks as a message.
-    pub fn took(&self, from: u32, to: u32, bytes: u64) {
-        if let Some(place) = self.world.here(from) {
-            place.count(to, self.world.nodes.len(), bytes);
+    pub fn record_traffic(&self, from: u32, to: u32, bytes: u64) {
+        if let Some(local) = self.world.local_rank(from) {
+            local.record_send(to, self.world.nodes.len(), bytes);
         }
     }
 
@@ -230,12 +240,13 @@ impl RankEndpoint {
             return RankRequest::completed(RequestStatus::failed(c::MPI_ERR_RANK));
         }
         let bytes = payload.bytes();
-        self.place.count(to, self.world.nodes.len(), bytes);
-        let receiver = self.world.here(to);
+        self.local.record_send(to, self.world.nodes.len(), bytes);
+        let receiver = self.world.local_rank(to);
         let is_synchronous = mode == SendCompletion::Synchronous;
         // An unreadable buffer skips this fast path, and `send_local` reports the error.
-        let short = || ShortMessage::new(self.rank, envelope, bytes, |into| payload.read(into));
-        if receiver.is_some() && !is_synchronous && self.put_short(to, short()) {
+        let short =
+            || ShortMessage::new(self.rank, envelope, bytes, |into| payload.pack_into(into));
+        if receiver.is_some() && !is_synchronous && self.try_send_short(to, short()) {
             return RankRequest::completed(RequestStatus::EMPTY);
         }
         let (route, request) = (RankRoute { from: self.rank, to }, RankRequest::pending());
@@ -248,31 +259,31 @@ impl RankEndpoint {
     }
 
     /// Starts a receive: matches the oldest unexpected message, or else posts the receive.
-    pub fn receive(&self, pattern: MatchPattern, target: SendTarget) -> Arc<RankRequest> {
+    pub fn receive(&self, pattern: MatchPattern, target: ReceiveTarget) -> Arc<RankRequest> {
         let request = RankRequest::pending();
-        let mut inbox = self.place.inbox.lock();
-        if let Some(class) = self.world.is_over(pattern.context) {
+        let mut inbox = self.local.mailbox.lock();
+        if let Some(class) = self.world.context_error(pattern.context) {
             request.fail(class);
             return request;
         }
         let posted = PostedReceive { pattern, target, request: request.clone() };
-        if let Some(message) = inbox.take(&pattern) {
+        if let Some(message) = inbox.match_unexpected(&pattern) {
             drop(inbox);
             self.world.deliver(self.rank, posted, message);
             return request;
         }
-        if let Some(class) = self.world.no_receive(&pattern) {
+        if let Some(class) = self.world.receive_error(&pattern) {
             request.fail(class);
             return request;
         }
-        if self.world.is_doubtful(self.rank, &pattern) {
-            request.doubts();
+        if self.world.has_pending_failure(self.rank, &pattern) {
+            request.mark_pending_failure();
         }
-        if self.world.is_in_vain(&pattern) {
-            request.in_vain();
+        if self.world.is_source_finalized(&pattern) {
+            request.mark_source_finalized();
         }
         match inbox.post(posted) {
-            Ok(slot) => request.waits(WaitingPlace::Posted(slot)),
+            Ok(slot) => request.set_location(QueueLocation::Posted(slot)),
             Err(_) => request.fail(c::MPI_ERR_NO_MEM),
         }
         request
@@ -280,10 +291,10 @@ impl RankEndpoint {
 
     /// Waits for the request of a blocking receive. The program cannot resume that request later,
     /// so a pending failure or a finalized source fails it.
-    pub async fn received(&self, request: &Arc<RankRequest>) -> RequestStatus {
+    pub async fn wait_for_receive(&self, request: &Arc<RankRequest>) -> RequestStatus {
         let settled = std::future::poll_fn(|cx| {
-            let settled = request.poll_settled(cx.waker()).or_else(|| {
-                request.fail_if_in_vain();
+            let settled = request.poll_interruptible(cx.waker()).or_else(|| {
+                request.fail_if_source_finalized();
                 request.status()
             });
             settled.map_or(Poll::Pending, Poll::Ready)
@@ -301,23 +312,28 @@ impl RankEndpoint {
 
     /// Returns the requests of this rank's buffered sends, which are complete for the program but
     /// have not left this node.
-    pub fn kept(&self) -> Vec<Arc<RankRequest>> {
-        self.world.remote.as_ref().map(|remote| remote.kept(self.rank)).unwrap_or_default()
+    pub fn buffered_sends(&self) -> Vec<Arc<RankRequest>> {
+        self.world
+            .remote
+            .as_ref()
+            .map(|remote| remote.buffered_sends(self.rank))
+            .unwrap_or_default()
     }
 
     /// Cancels a send or a receive that has not matched, and returns whether it has now completed
     /// as cancelled. A remote send is cancelled later, if the receiver's node confirms that it has
     /// not matched.
     pub fn cancel(&self, request: &Arc<RankRequest>) -> bool {
-        let withdrawn = match request.place() {
-            WaitingPlace::Nowhere => false,
-            WaitingPlace::Posted(slot) => self.place.inbox.lock().withdraw(slot, request).is_some(),
-            WaitingPlace::Kept(to, slot) => self
-                .world
-                .here(to)
-                .is_some_and(|place| place.inbox.lock().withdraw_sent(slot, request).is_some()),
-            WaitingPlace::Away(number) => {
-                self.world.cancel_remote(number, self.rank);
+        let withdrawn = match request.location() {
+            QueueLocation::Unqueued => false,
+            QueueLocation::Posted(slot) => {
+                self.local.mailbox.lock().cancel_receive(slot, request).is_some()
+            }
+            QueueLocation::Unexpected(to, slot) => self.world.local_rank(to).is_some_and(|local| {
+                local.mailbox.lock().cancel_local_send(slot, request).is_some()
+            }),
+            QueueLocation::Remote(send_id) => {
+                self.world.cancel_remote(send_id, self.rank);
                 false
             }
         };
@@ -329,19 +345,19 @@ impl RankEndpoint {
 
     /// Returns the first matching message without receiving it.
     pub fn probe(&self, pattern: &MatchPattern) -> Option<ProbeResult> {
-        self.place.inbox.lock().find(pattern)
+        self.local.mailbox.lock().find(pattern)
     }
 
     /// Like [`Self::probe`], but returns an error class if a failure may keep the message from
     /// arriving.
-    pub fn look(&self, pattern: &MatchPattern) -> Result<Option<ProbeResult>, i32> {
-        let inbox = self.place.inbox.lock();
-        if let Some(class) = self.world.is_over(pattern.context) {
+    pub fn checked_probe(&self, pattern: &MatchPattern) -> Result<Option<ProbeResult>, i32> {
+        let inbox = self.local.mailbox.lock();
+        if let Some(class) = self.world.context_error(pattern.context) {
             return Err(class);
         }
-        match (inbox.find(pattern), self.world.no_receive(pattern)) {
+        match (inbox.find(pattern), self.world.receive_error(pattern)) {
             (None, Some(class)) => Err(class),
-            (None, None) if self.world.is_doubtful(self.rank, pattern) => {
+            (None, None) if self.world.has_pending_failure(self.rank, pattern) => {
                 Err(c::MPIX_ERR_PROC_FAILED)
             }
             (found, _) => Ok(found),
@@ -351,19 +367,19 @@ impl RankEndpoint {
     /// Waits for a matching message without receiving it. Returns an error class if a failure may
     /// keep it from arriving.
     pub async fn wait_probe(&self, pattern: &MatchPattern) -> Result<ProbeResult, i32> {
-        if let Some(found) = self.look(pattern)? {
+        if let Some(found) = self.checked_probe(pattern)? {
             return Ok(found);
         }
-        let _probing = ProbeCount::begin(&self.place);
+        let _probing = ProbeGuard::begin(&self.local);
         loop {
-            let arrived = self.place.inbox.arrived.notified();
+            let arrived = self.local.mailbox.arrived.notified();
             // Check this before probing, because the source may send and then finalize between the
             // two.
-            let in_vain = self.world.is_in_vain(pattern);
-            if let Some(found) = self.look(pattern)? {
+            let is_source_finalized = self.world.is_source_finalized(pattern);
+            if let Some(found) = self.checked_probe(pattern)? {
                 return Ok(found);
             }
-            if in_vain {
+            if is_source_finalized {
                 return Err(c::MPIX_ERR_PROC_FAILED);
             }
             arrived.await;
@@ -371,14 +387,18 @@ impl RankEndpoint {
     }
 
     /// Removes the first matching message from the inbox, for `MPI_Mprobe`.
-    pub fn take(&self, pattern: &MatchPattern) -> Option<(ProbeResult, ProbedMessage)> {
-        let mut inbox = self.place.inbox.lock();
+    pub fn matched_probe(&self, pattern: &MatchPattern) -> Option<(ProbeResult, ProbedMessage)> {
+        let mut inbox = self.local.mailbox.lock();
         let found = inbox.find(pattern)?;
-        inbox.take(pattern).map(|inner| (found, ProbedMessage { inner }))
+        inbox.match_unexpected(pattern).map(|inner| (found, ProbedMessage { inner }))
     }
 
     /// Starts to receive a message that [`Self::matched_probe`] returned.
-    pub fn receive_taken(&self, message: ProbedMessage, target: SendTarget) -> Arc<RankRequest> {
+    pub fn receive_matched(
+        &self,
+        message: ProbedMessage,
+        target: ReceiveTarget,
+    ) -> Arc<RankRequest> {
         let request = RankRequest::pending();
         let Envelope { context, source, tag } = message.inner.envelope;
         let pattern =
@@ -390,44 +410,44 @@ impl RankEndpoint {
 
     /// Returns the ranks that exited without `MPI_Finalize` or were lost with their node, in
     /// ascending order.
-    pub fn failed(&self) -> Vec<u32> {
-        self.world.failed()
+    pub fn failed_ranks(&self) -> Vec<u32> {
+        self.world.failed_ranks()
     }
 
     /// Declares whether this rank handles errors. A rank failure aborts the job if any node has
     /// running ranks of which none does.
-    pub fn survives_failures(&self, survives: bool) {
-        self.place.survives.store(survives, Ordering::Release);
+    pub fn set_fault_tolerant(&self, is_fault_tolerant: bool) {
+        self.local.is_fault_tolerant.store(is_fault_tolerant, Ordering::Release);
     }
 
     /// Aborts the job and terminates its other ranks on all nodes. This rank must exit by itself.
-    pub fn abort(&self, code: i32, why: &str) {
-        self.world.abort(code, why, Some(self.rank));
+    pub fn abort(&self, code: i32, reason: &str) {
+        self.world.abort(code, reason, Some(self.rank));
     }
 
     /// Returns the exit code and the reason, if the job was aborted.
-    pub fn aborted(&self) -> Option<(i32, String)> {
-        self.world.fate.lock().aborted.clone()
+    pub fn abort_status(&self) -> Option<(i32, String)> {
+        self.world.failures.lock().aborted.clone()
     }
 
     /// Abandons a collective after an error. Ranks that wait for this one in it get this error
     /// class.
-    pub fn leave_collective(&self, context: u64, tag: i32, class: i32) {
-        self.world.empty_rings();
-        self.world.leave_collective(self.rank, context, tag, class);
+    pub fn abandon_collective(&self, context: u64, tag: i32, class: i32) {
+        self.world.drain_rings();
+        self.world.abandon_collective(self.rank, context, tag, class);
     }
 
     /// Returns the error class, if this rank has abandoned the collective.
-    pub fn has_left_collective(&self, context: u64, tag: i32) -> Option<i32> {
-        self.world.has_left_collective(self.rank, context, tag)
+    pub fn collective_error(&self, context: u64, tag: i32) -> Option<i32> {
+        self.world.collective_error(self.rank, context, tag)
     }
 
     /// Revokes a communicator on all nodes, so that its operations and collectives fail with
     /// `MPIX_ERR_REVOKED`. Returns `false` if too many have been revoked.
     pub fn revoke(&self, context: u64) -> bool {
-        match self.world.revoked(context) {
+        match self.world.revoke(context) {
             Some(true) => {
-                self.world.tell_all(&MpiTold::Revoke(context));
+                self.world.broadcast(&MpiMessageKind::Revoke(context));
                 true
             }
             Some(false) => true,
@@ -436,8 +456,8 @@ impl RankEndpoint {
     }
 
     /// Returns an error class if the communicator was revoked or the job was aborted.
-    pub fn is_over(&self, context: u64) -> Option<i32> {
-        self.world.is_over(context)
+    pub fn context_error(&self, context: u64) -> Option<i32> {
+        self.world.context_error(context)
     }
 
     pub fn is_revoked(&self, context: u64) -> bool {
@@ -446,40 +466,40 @@ impl RankEndpoint {
 
     /// Registers the world ranks of a communicator, so that failures of other ranks do not affect
     /// it.
-    pub fn has_members(&self, context: u64, ranks: &[u32]) {
-        self.world.has_members(context, ranks);
+    pub fn register_members(&self, context: u64, ranks: &[u32]) {
+        self.world.register_members(context, ranks);
     }
 
     /// Undoes [`Self::register_members`] when the rank frees the communicator.
-    pub fn forgets_members(&self, context: u64) {
-        self.world.forgets_members(context);
+    pub fn unregister_members(&self, context: u64) {
+        self.world.unregister_members(context);
     }
 
     /// Acknowledges the failures in a communicator so far, so that they no longer interrupt
     /// receives from `MPI_ANY_SOURCE`. Returns the failed ranks.
-    pub fn acknowledge(&self, context: u64) -> Vec<u32> {
-        self.world.acknowledge(self.rank, context)
+    pub fn acknowledge_failures(&self, context: u64) -> Vec<u32> {
+        self.world.acknowledge_failures(self.rank, context)
     }
 }
 
 impl Drop for RankEndpoint {
     fn drop(&mut self) {
-        self.leave(false);
+        self.exit(false);
     }
 }
 
 /// Counts a blocked probe in its mailbox while it is alive.
-struct ProbeCount<'a>(&'a LocalRank);
+struct ProbeGuard<'a>(&'a LocalRank);
 
-impl<'a> ProbeCount<'a> {
-    fn begin(place: &'a LocalRank) -> Self {
-        place.inbox.probing.fetch_add(1, Ordering::AcqRel);
-        Self(place)
+impl<'a> ProbeGuard<'a> {
+    fn begin(local: &'a LocalRank) -> Self {
+        local.mailbox.blocked_probes.fetch_add(1, Ordering::AcqRel);
+        Self(local)
     }
 }
 
-impl Drop for ProbeCount<'_> {
+impl Drop for ProbeGuard<'_> {
     fn drop(&mut self) {
-        self.0.inbox.probing.fetch_sub(1, Ordering::AcqRel);
+        self.0.mailbox.blocked_probes.fetch_sub(1, Ordering::AcqRel);
     }
 }

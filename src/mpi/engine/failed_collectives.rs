@@ -13,87 +13,92 @@ use super::inbox::{PostedReceive, UnexpectedMessage};
 use super::world::{RankWorld, fail_all};
 use super::{Envelope, MatchPattern, RequestStatus};
 use crate::mpi::constants as c;
-use crate::wire::mpi::MpiTold;
+use crate::wire::mpi::MpiMessageKind;
 
 /// The most entries that are remembered. The oldest are evicted first.
-const MOST: usize = 1 << 12;
+const MAX_ENTRIES: usize = 1 << 12;
 /// The bits of a tag that number a communicator's collectives. The others distinguish messages
 /// within one collective.
-const NUMBER: i32 = 0x3fff_ffff;
+const SEQUENCE_MASK: i32 = 0x3fff_ffff;
 
 /// A context, the number of a collective in it, and a world rank.
-type CollectivePart = (u64, i32, u32);
+type AbandonedKey = (u64, i32, u32);
 
 /// The ranks that have abandoned a collective, with their error classes.
 #[derive(Debug, Default)]
 pub struct FailedCollectives {
-    known: HashMap<CollectivePart, i32>,
-    order: VecDeque<CollectivePart>,
+    errors: HashMap<AbandonedKey, i32>,
+    order: VecDeque<AbandonedKey>,
 }
 
 impl FailedCollectives {
     /// Returns `false` if the entry is already known.
-    fn add(&mut self, part: CollectivePart, class: i32) -> bool {
-        if self.known.contains_key(&part) {
+    fn add(&mut self, key: AbandonedKey, class: i32) -> bool {
+        if self.errors.contains_key(&key) {
             return false;
         }
-        if self.order.len() >= MOST
+        if self.order.len() >= MAX_ENTRIES
             && let Some(oldest) = self.order.pop_front()
         {
-            self.known.remove(&oldest);
+            self.errors.remove(&oldest);
         }
-        self.order.push_back(part);
-        self.known.insert(part, class);
-        debug_assert_eq!(self.known.len(), self.order.len(), "the eviction queue is out of sync");
+        self.order.push_back(key);
+        self.errors.insert(key, class);
+        debug_assert_eq!(self.errors.len(), self.order.len(), "the eviction queue is out of sync");
         true
     }
 
     /// Returns the error class, if the rank has abandoned this collective.
-    fn of(&self, context: u64, tag: i32, rank: u32) -> Option<i32> {
-        self.known.get(&(context, tag & NUMBER, rank)).copied()
+    fn get(&self, context: u64, tag: i32, rank: u32) -> Option<i32> {
+        self.errors.get(&(context, tag & SEQUENCE_MASK, rank)).copied()
     }
 
     /// Returns the error class, if the source of a receive has abandoned its collective.
-    pub fn no_receive(&self, pattern: &MatchPattern) -> Option<i32> {
-        if self.known.is_empty() || !is_collective(pattern.context) {
+    pub fn receive_error(&self, pattern: &MatchPattern) -> Option<i32> {
+        if self.errors.is_empty() || !is_collective(pattern.context) {
             return None;
         }
-        self.of(pattern.context, pattern.tag?, pattern.world_source?)
+        self.get(pattern.context, pattern.tag?, pattern.world_source?)
     }
 }
 
 impl RankWorld {
     /// Returns the error class, if the rank has abandoned this collective.
-    pub(super) fn has_left_collective(&self, rank: u32, context: u64, tag: i32) -> Option<i32> {
-        if !self.trouble.load(Ordering::Acquire) {
+    pub(super) fn collective_error(&self, rank: u32, context: u64, tag: i32) -> Option<i32> {
+        if !self.has_failures.load(Ordering::Acquire) {
             return None;
         }
-        self.fate.lock().left_collectives.of(context, tag, rank)
+        self.failures.lock().abandoned_collectives.get(context, tag, rank)
     }
 
     /// Whether the receiver of a message has abandoned its collective. If the receiver is local,
     /// call this with its inbox locked.
-    pub(super) fn is_idle(&self, to: u32, envelope: &Envelope) -> bool {
+    pub(super) fn is_abandoned_by(&self, to: u32, envelope: &Envelope) -> bool {
         is_collective(envelope.context)
-            && self.has_left_collective(to, envelope.context, envelope.tag).is_some()
+            && self.collective_error(to, envelope.context, envelope.tag).is_some()
     }
 
     /// Records that a local rank has abandoned a collective, and notifies the other nodes.
-    pub(super) fn leave_collective(
+    pub(super) fn abandon_collective(
         self: &Arc<Self>,
         rank: u32,
         context: u64,
         tag: i32,
         class: i32,
     ) {
-        if self.left_collective(rank, context, tag, class) {
-            self.tell_all(&MpiTold::Parted(rank, context, tag & NUMBER, class));
+        if self.on_collective_abandoned(rank, context, tag, class) {
+            self.broadcast(&MpiMessageKind::CollectiveFailed(
+                rank,
+                context,
+                tag & SEQUENCE_MASK,
+                class,
+            ));
         }
     }
 
     /// Records that a rank on any node has abandoned a collective, and completes the local requests
     /// that depend on it. Returns `false` if nothing has changed.
-    pub(super) fn left_collective(
+    pub(super) fn on_collective_abandoned(
         self: &Arc<Self>,
         rank: u32,
         context: u64,
@@ -105,27 +110,35 @@ impl RankWorld {
         }
         let class =
             if (1..=c::MPI_ERR_LASTCODE).contains(&class) { class } else { c::MPI_ERR_OTHER };
-        if !self.fate.lock().left_collectives.add((context, tag & NUMBER, rank), class) {
+        if !self
+            .failures
+            .lock()
+            .abandoned_collectives
+            .add((context, tag & SEQUENCE_MASK, rank), class)
+        {
             return false;
         }
-        self.trouble.store(true, Ordering::Release);
-        for (receiver, place) in self.places_here() {
-            let of = |other_context: u64, other_tag: Option<i32>| {
+        self.has_failures.store(true, Ordering::Release);
+        for (receiver, local) in self.local_ranks() {
+            let is_same_collective = |other_context: u64, other_tag: Option<i32>| {
                 other_context == context
-                    && other_tag.is_some_and(|other| other & NUMBER == tag & NUMBER)
+                    && other_tag.is_some_and(|other| other & SEQUENCE_MASK == tag & SEQUENCE_MASK)
             };
-            let its = |posted: &PostedReceive| {
-                of(posted.pattern.context, posted.pattern.tag)
+            let is_affected = |posted: &PostedReceive| {
+                is_same_collective(posted.pattern.context, posted.pattern.tag)
                     && (receiver == rank || posted.pattern.world_source == Some(rank))
             };
-            let to_it = |message: &UnexpectedMessage| {
-                receiver == rank && of(message.envelope.context, Some(message.envelope.tag))
+            let is_to_rank = |message: &UnexpectedMessage| {
+                receiver == rank
+                    && is_same_collective(message.envelope.context, Some(message.envelope.tag))
             };
-            let mut inbox = place.inbox.lock();
-            let (posted, sent) = (inbox.drain_posted(its), inbox.drain_unexpected(to_it));
+            let mut inbox = local.mailbox.lock();
+            let (posted, sent) =
+                (inbox.drain_posted(is_affected), inbox.drain_unexpected(is_to_rank));
             drop(inbox);
             fail_all(posted, Vec::new(), class);
-            sent.iter().for_each(|message| self.settle(receiver, message, RequestStatus::EMPTY));
+            sent.iter()
+                .for_each(|message| self.notify_sender(receiver, message, RequestStatus::EMPTY));
         }
         true
     }
@@ -136,25 +149,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_known_by_their_number_and_the_oldest_are_forgotten() {
-        let mut left = FailedCollectives::default();
-        assert!(left.add((3, 7, 1), 15));
-        assert!(!left.add((3, 7, 1), 16), "the first error should be kept");
+    fn entries_match_by_sequence_number_and_the_oldest_are_evicted() {
+        let mut abandoned = FailedCollectives::default();
+        assert!(abandoned.add((3, 7, 1), 15));
+        assert!(!abandoned.add((3, 7, 1), 16), "the first error should be kept");
         let pattern = |context, tag, rank| MatchPattern {
             context,
             source: Some(0),
             world_source: Some(rank),
             tag: Some(tag),
         };
-        assert_eq!(left.no_receive(&pattern(3, 7, 1)), Some(15));
-        assert_eq!(left.no_receive(&pattern(3, 7 | 1 << 30, 1)), Some(15));
+        assert_eq!(abandoned.receive_error(&pattern(3, 7, 1)), Some(15));
+        assert_eq!(abandoned.receive_error(&pattern(3, 7 | 1 << 30, 1)), Some(15));
         for other in [pattern(5, 7, 1), pattern(3, 8, 1), pattern(3, 7, 2), pattern(2, 7, 1)] {
-            assert_eq!(left.no_receive(&other), None);
+            assert_eq!(abandoned.receive_error(&other), None);
         }
-        for number in 0..MOST {
-            left.add((5, i32::try_from(number).unwrap(), 0), 15);
+        for number in 0..MAX_ENTRIES {
+            abandoned.add((5, i32::try_from(number).unwrap(), 0), 15);
         }
-        assert_eq!(left.no_receive(&pattern(3, 7, 1)), None);
-        assert_eq!((left.known.len(), left.order.len()), (MOST, MOST));
+        assert_eq!(abandoned.receive_error(&pattern(3, 7, 1)), None);
+        assert_eq!((abandoned.errors.len(), abandoned.order.len()), (MAX_ENTRIES, MAX_ENTRIES));
     }
 }

@@ -20,20 +20,20 @@ use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
 use super::world::{LocalRank, RankWorld, fail_all};
 use super::{MatchPattern, remote_ranks};
 use crate::id::NodeId;
-use crate::instance::{CallControl, EndReason};
+use crate::instance::{CallControl, TerminationReason};
 use crate::mpi::constants as c;
-use crate::mpi::contexts;
-use crate::wire::jobs::waited;
-use crate::wire::mpi::{MAX_WHY, MpiTold};
+use crate::mpi::context_ids;
+use crate::wire::jobs::rank_location_suffix;
+use crate::wire::mpi::{MAX_ABORT_REASON, MpiMessageKind};
 
 /// The limit on revoked communicators, registered communicators and acknowledgements, each per job.
-const MOST_CONTEXTS: usize = 1 << 16;
+const MAX_CONTEXTS: usize = 1 << 16;
 
 /// The exits, failures, revocations and abort of a job, as far as this node knows.
 #[derive(Debug, Default)]
-pub struct KnownEnds {
+pub struct FailureState {
     /// The ranks that have exited, with `true` for those that failed.
-    pub gone: BTreeMap<u32, bool>,
+    pub exited: BTreeMap<u32, bool>,
     revoked: BTreeSet<u64>,
     /// The exit code and the reason, if the job was aborted.
     pub aborted: Option<(i32, String)>,
@@ -42,34 +42,34 @@ pub struct KnownEnds {
     members: HashMap<u64, (Arc<[u32]>, usize)>,
     /// The failures that have been acknowledged, by rank and context.
     acknowledged: HashMap<(u32, u64), BTreeSet<u32>>,
-    pub left_collectives: FailedCollectives,
+    pub abandoned_collectives: FailedCollectives,
 }
 
-impl KnownEnds {
-    fn failed(&self) -> impl Iterator<Item = u32> {
-        self.gone.iter().filter(|(_, failed)| **failed).map(|(rank, _)| *rank)
+impl FailureState {
+    fn failed_ranks(&self) -> impl Iterator<Item = u32> {
+        self.exited.iter().filter(|(_, failed)| **failed).map(|(rank, _)| *rank)
     }
 
     /// Whether this is the collective context of a communicator with a failed rank. Such a
     /// collective cannot complete on all ranks, so no rank may wait in one.
-    fn is_broken(&self, context: u64) -> bool {
+    fn is_broken_collective(&self, context: u64) -> bool {
         let members = self.members.get(&(context & !1));
-        let of = |failed: u32| members.is_none_or(|(members, _)| members.contains(&failed));
-        is_collective(context) && self.failed().any(of)
+        let is_member = |failed: u32| members.is_none_or(|(members, _)| members.contains(&failed));
+        is_collective(context) && self.failed_ranks().any(is_member)
     }
 
     /// Whether a communicator has a failed rank that `rank` has not acknowledged.
-    fn unknown(&self, rank: u32, context: u64) -> bool {
+    fn has_unacknowledged_failure(&self, rank: u32, context: u64) -> bool {
         let members = self.members.get(&(context & !1));
         let acknowledged = self.acknowledged.get(&(rank, context & !1));
-        self.failed().any(|failed| {
+        self.failed_ranks().any(|failed| {
             members.is_none_or(|(members, _)| members.contains(&failed))
                 && acknowledged.is_none_or(|known| !known.contains(&failed))
         })
     }
 
     /// Returns an error class if the job was aborted or the communicator was revoked.
-    fn is_over(&self, context: u64) -> Option<i32> {
+    fn context_error(&self, context: u64) -> Option<i32> {
         match &self.aborted {
             Some(_) => Some(c::MPI_ERR_PROC_ABORTED),
             None => self.revoked.contains(&(context & !1)).then_some(c::MPIX_ERR_REVOKED),
@@ -77,167 +77,182 @@ impl KnownEnds {
     }
 
     /// Returns an error class if no further message can match this pattern.
-    fn no_receive(&self, pattern: &MatchPattern) -> Option<i32> {
-        if let Some(class) = self.is_over(pattern.context) {
+    fn receive_error(&self, pattern: &MatchPattern) -> Option<i32> {
+        if let Some(class) = self.context_error(pattern.context) {
             return Some(class);
         }
-        let gone = pattern.world_source.is_some_and(|source| self.gone.contains_key(&source));
-        let lost = gone && !self.is_in_vain(pattern);
-        let failed = (lost || self.is_broken(pattern.context)).then_some(c::MPIX_ERR_PROC_FAILED);
-        failed.or_else(|| self.left_collectives.no_receive(pattern))
+        let has_exited =
+            pattern.world_source.is_some_and(|source| self.exited.contains_key(&source));
+        let lost = has_exited && !self.is_source_finalized(pattern);
+        let failed =
+            (lost || self.is_broken_collective(pattern.context)).then_some(c::MPIX_ERR_PROC_FAILED);
+        failed.or_else(|| self.abandoned_collectives.receive_error(pattern))
     }
 
     /// Whether a point-to-point receive of the program names a source that has finalized. Such a
     /// receive stays posted, because the program may still cancel it.
-    fn is_in_vain(&self, pattern: &MatchPattern) -> bool {
-        let finalized = |source: u32| self.gone.get(&source) == Some(&false);
-        let own = pattern.context & 1 == 0 && pattern.context >> contexts::BEGIN == 0;
-        own && pattern.world_source.is_some_and(finalized)
+    fn is_source_finalized(&self, pattern: &MatchPattern) -> bool {
+        let finalized = |source: u32| self.exited.get(&source) == Some(&false);
+        let is_point_to_point =
+            pattern.context & 1 == 0 && pattern.context >> context_ids::KIND_SHIFT == 0;
+        is_point_to_point && pattern.world_source.is_some_and(finalized)
     }
 
     /// Whether this is a receive from `MPI_ANY_SOURCE` in a communicator with a failure that `rank`
     /// has not acknowledged.
-    fn is_doubtful(&self, rank: u32, pattern: &MatchPattern) -> bool {
-        pattern.source.is_none() && self.unknown(rank, pattern.context)
+    fn has_pending_failure(&self, rank: u32, pattern: &MatchPattern) -> bool {
+        pattern.source.is_none() && self.has_unacknowledged_failure(rank, pattern.context)
     }
 }
 
 /// Whether this is the collective context of a communicator: odd, and not an internal one.
 pub fn is_collective(context: u64) -> bool {
-    context & 1 == 1 && context >> contexts::BEGIN == 0
+    context & 1 == 1 && context >> context_ids::KIND_SHIFT == 0
 }
 
 impl RankWorld {
     /// Returns an error class if a message cannot be sent. If the receiver is local, call this with
     /// its inbox locked.
-    pub(super) fn no_send(&self, to: u32, context: u64) -> Option<i32> {
-        if !self.trouble.load(Ordering::Acquire) {
+    pub(super) fn send_error(&self, to: u32, context: u64) -> Option<i32> {
+        if !self.has_failures.load(Ordering::Acquire) {
             return None;
         }
-        let fate = self.fate.lock();
-        let lost = || fate.gone.contains_key(&to) || fate.is_broken(context);
-        fate.is_over(context).or_else(|| lost().then_some(c::MPIX_ERR_PROC_FAILED))
+        let failures = self.failures.lock();
+        let lost = || failures.exited.contains_key(&to) || failures.is_broken_collective(context);
+        failures.context_error(context).or_else(|| lost().then_some(c::MPIX_ERR_PROC_FAILED))
     }
 
     /// Whether a message from another node can never be received. This ignores failed members of
     /// its communicator, because the local ranks may not have registered that communicator yet.
-    pub(super) fn no_arrival(&self, to: u32, context: u64) -> bool {
-        if !self.trouble.load(Ordering::Acquire) {
+    pub(super) fn should_discard(&self, to: u32, context: u64) -> bool {
+        if !self.has_failures.load(Ordering::Acquire) {
             return false;
         }
-        let fate = self.fate.lock();
-        fate.is_over(context).is_some() || fate.gone.contains_key(&to)
+        let failures = self.failures.lock();
+        failures.context_error(context).is_some() || failures.exited.contains_key(&to)
     }
 
     /// Returns an error class if nothing can be received in a context, not even a message that has
     /// already arrived.
-    pub(super) fn is_over(&self, context: u64) -> Option<i32> {
-        if !self.trouble.load(Ordering::Acquire) {
+    pub(super) fn context_error(&self, context: u64) -> Option<i32> {
+        if !self.has_failures.load(Ordering::Acquire) {
             return None;
         }
-        self.fate.lock().is_over(context)
+        self.failures.lock().context_error(context)
     }
 
     /// Returns an error class if no further message can match. Call this with the inbox locked.
-    pub(super) fn no_receive(&self, pattern: &MatchPattern) -> Option<i32> {
-        if !self.trouble.load(Ordering::Acquire) {
+    pub(super) fn receive_error(&self, pattern: &MatchPattern) -> Option<i32> {
+        if !self.has_failures.load(Ordering::Acquire) {
             return None;
         }
-        self.fate.lock().no_receive(pattern)
+        self.failures.lock().receive_error(pattern)
     }
 
     /// See [`FailureState::is_source_finalized`]. Call this with the inbox locked.
-    pub(super) fn is_in_vain(&self, pattern: &MatchPattern) -> bool {
-        self.trouble.load(Ordering::Acquire) && self.fate.lock().is_in_vain(pattern)
+    pub(super) fn is_source_finalized(&self, pattern: &MatchPattern) -> bool {
+        self.has_failures.load(Ordering::Acquire)
+            && self.failures.lock().is_source_finalized(pattern)
     }
 
     /// See [`FailureState::has_pending_failure`]. Call this with the inbox locked.
-    pub(super) fn is_doubtful(&self, rank: u32, pattern: &MatchPattern) -> bool {
-        self.trouble.load(Ordering::Acquire) && self.fate.lock().is_doubtful(rank, pattern)
+    pub(super) fn has_pending_failure(&self, rank: u32, pattern: &MatchPattern) -> bool {
+        self.has_failures.load(Ordering::Acquire)
+            && self.failures.lock().has_pending_failure(rank, pattern)
     }
 
-    pub(super) fn places_here(&self) -> impl Iterator<Item = (u32, &Arc<LocalRank>)> {
-        self.ranks_of(self.me).filter_map(|rank| Some((rank, self.here(rank)?)))
+    pub(super) fn local_ranks(&self) -> impl Iterator<Item = (u32, &Arc<LocalRank>)> {
+        self.ranks_of(self.me).filter_map(|rank| Some((rank, self.local_rank(rank)?)))
     }
 
     /// Records that a rank on any node has exited, and fails the requests that depend on it.
     /// Messages from it whose payloads have already arrived can still be received.
-    pub(super) fn ended(self: &Arc<Self>, rank: u32, finalized: bool, why: &str) {
+    pub(super) fn on_rank_exit(self: &Arc<Self>, rank: u32, finalized: bool, reason: &str) {
         {
-            let mut fate = self.fate.lock();
-            if fate.gone.contains_key(&rank) {
+            let mut failures = self.failures.lock();
+            if failures.exited.contains_key(&rank) {
                 return;
             }
-            fate.gone.insert(rank, !finalized);
-            self.trouble.store(true, Ordering::Release);
+            failures.exited.insert(rank, !finalized);
+            self.has_failures.store(true, Ordering::Release);
         }
         let class = c::MPIX_ERR_PROC_FAILED;
-        self.meetings.rank_failed(rank, class);
-        if let Some(place) = self.here(rank) {
-            let mut inbox = place.inbox.lock();
+        self.collectives.on_rank_exit(rank, class);
+        if let Some(local) = self.local_rank(rank) {
+            let mut inbox = local.mailbox.lock();
             let (posted, sent) = (inbox.drain_posted(|_| true), inbox.drain_unexpected(|_| true));
             drop(inbox);
             fail_all(posted, sent, class);
         }
-        for (receiver, place) in self.places_here() {
-            let mut inbox = place.inbox.lock();
-            let fate = self.fate.lock();
-            let lost = |posted: &PostedReceive| fate.no_receive(&posted.pattern).is_some();
-            let stays = |message: &UnexpectedMessage| matches!(message.body, MessageBody::Host(_));
+        for (receiver, local) in self.local_ranks() {
+            let mut inbox = local.mailbox.lock();
+            let failures = self.failures.lock();
+            let lost = |posted: &PostedReceive| failures.receive_error(&posted.pattern).is_some();
+            let has_payload =
+                |message: &UnexpectedMessage| matches!(message.body, MessageBody::Host(_));
             let posted = inbox.drain_posted(lost);
-            let doubtful = inbox.posted().filter(|p| fate.is_doubtful(receiver, &p.pattern));
-            doubtful.for_each(|posted| posted.request.doubts());
-            let vain = inbox.posted().filter(|posted| fate.is_in_vain(&posted.pattern));
-            vain.for_each(|posted| posted.request.in_vain());
-            let broken = |m: &UnexpectedMessage| fate.is_broken(m.envelope.context);
+            let pending_failures =
+                inbox.posted().filter(|p| failures.has_pending_failure(receiver, &p.pattern));
+            pending_failures.for_each(|posted| posted.request.mark_pending_failure());
+            let from_finalized =
+                inbox.posted().filter(|posted| failures.is_source_finalized(&posted.pattern));
+            from_finalized.for_each(|posted| posted.request.mark_source_finalized());
+            let broken = |m: &UnexpectedMessage| failures.is_broken_collective(m.envelope.context);
             let sent = inbox.drain_unexpected(|m| match m.from == rank {
-                true => !stays(m),
+                true => !has_payload(m),
                 false => m.request.is_some() && broken(m),
             });
-            drop((fate, inbox));
+            drop((failures, inbox));
             fail_all(posted, sent, class);
-            place.inbox.stir();
+            local.mailbox.wake_probes();
         }
         if let Some(remote) = &self.remote {
-            let fate = self.fate.lock();
+            let failures = self.failures.lock();
             let lost = |to: u32| to == rank;
             remote.fail_sends(
-                |sending| lost(sending.to) || lost(sending.from) || fate.is_broken(sending.context),
+                |pending| {
+                    lost(pending.to)
+                        || lost(pending.from)
+                        || failures.is_broken_collective(pending.context)
+                },
                 class,
             );
         }
         if !finalized {
-            self.judge(why);
+            self.abort_unless_tolerated(reason);
         }
     }
 
     /// Aborts the job after a rank failure, unless a running local rank handles errors. A node
     /// without running ranks leaves the decision to the others.
-    fn judge(self: &Arc<Self>, why: &str) {
-        let running = self.running();
-        let survives = |rank: &u32| {
-            self.here(*rank).is_some_and(|place| place.survives.load(Ordering::Acquire))
+    fn abort_unless_tolerated(self: &Arc<Self>, reason: &str) {
+        let running = self.running_ranks();
+        let is_fault_tolerant = |rank: &u32| {
+            self.local_rank(*rank)
+                .is_some_and(|local| local.is_fault_tolerant.load(Ordering::Acquire))
         };
-        if !running.is_empty() && !running.iter().any(survives) {
-            self.abort(c::MPIX_ERR_PROC_FAILED, why, None);
+        if !running.is_empty() && !running.iter().any(is_fault_tolerant) {
+            self.abort(c::MPIX_ERR_PROC_FAILED, reason, None);
         }
     }
 
     /// Applies earlier failures and an earlier abort to a rank that has just started.
-    pub(super) fn seated(self: &Arc<Self>, control: &CallControl) {
-        let failed = self.failed().first().copied();
+    pub(super) fn on_rank_start(self: &Arc<Self>, control: &CallControl) {
+        let failed = self.failed_ranks().first().copied();
         if let Some(rank) = failed {
-            self.judge(&format!("rank {rank} of the MPI job exited without MPI_Finalize"));
+            self.abort_unless_tolerated(&format!(
+                "rank {rank} of the MPI job exited without MPI_Finalize"
+            ));
         }
-        if let Some((_, why)) = &self.fate.lock().aborted {
-            control.end_because(EndReason::JobAborted, why);
+        if let Some((_, reason)) = &self.failures.lock().aborted {
+            control.terminate_with_message(TerminationReason::JobAborted, reason);
         }
     }
 
     /// Fails all ranks of a lost node.
-    pub(super) fn node_lost(self: &Arc<Self>, node: NodeId) {
+    pub(super) fn on_node_lost(self: &Arc<Self>, node: NodeId) {
         for rank in self.ranks_of(node) {
-            self.ended(
+            self.on_rank_exit(
                 rank,
                 false,
                 &format!("rank {rank} of the MPI job was lost with its node {node}"),
@@ -247,127 +262,133 @@ impl RankWorld {
 
     /// Aborts the job on all nodes. `initiator` is the rank that requested it, which exits by
     /// itself.
-    pub(super) fn abort(self: &Arc<Self>, code: i32, why: &str, but: Option<u32>) {
-        if self.is_aborted_now(code, why) {
+    pub(super) fn abort(self: &Arc<Self>, code: i32, reason: &str, initiator: Option<u32>) {
+        if self.mark_aborted(code, reason) {
             // Send the abort before any local rank exits, or the other nodes would see that exit as
             // the cause.
-            let cut = remote_ranks::cut(why, MAX_WHY).to_owned();
-            self.tell_all(&MpiTold::Abort(code, cut));
-            self.end_all(why, but);
+            let truncated = remote_ranks::truncate(reason, MAX_ABORT_REASON).to_owned();
+            self.broadcast(&MpiMessageKind::Abort(code, truncated));
+            self.terminate_local_ranks(reason, initiator);
         }
     }
 
     /// Handles an abort that another node has initiated.
-    pub(super) fn aborted(self: &Arc<Self>, code: i32, why: &str) {
-        if self.is_aborted_now(code, why) {
-            self.end_all(why, None);
+    pub(super) fn on_remote_abort(self: &Arc<Self>, code: i32, reason: &str) {
+        if self.mark_aborted(code, reason) {
+            self.terminate_local_ranks(reason, None);
         }
     }
 
     /// Returns `false` if the job was already aborted.
-    fn is_aborted_now(&self, code: i32, why: &str) -> bool {
-        let mut fate = self.fate.lock();
-        if fate.aborted.is_some() {
+    fn mark_aborted(&self, code: i32, reason: &str) -> bool {
+        let mut failures = self.failures.lock();
+        if failures.aborted.is_some() {
             return false;
         }
-        fate.aborted = Some((code, why.to_owned()));
-        self.trouble.store(true, Ordering::Release);
+        failures.aborted = Some((code, reason.to_owned()));
+        self.has_failures.store(true, Ordering::Release);
         true
     }
 
     /// Terminates the local ranks except `initiator`, and fails all pending requests.
-    fn end_all(&self, why: &str, but: Option<u32>) {
-        for (rank, place) in self.places_here() {
-            if Some(rank) != but
-                && let Some(control) = place.control.get()
+    fn terminate_local_ranks(&self, reason: &str, initiator: Option<u32>) {
+        for (rank, local) in self.local_ranks() {
+            if Some(rank) != initiator
+                && let Some(control) = local.control.get()
             {
-                let at = waited(rank, *place.waits_in.lock());
-                control.end_because(EndReason::JobAborted, &format!("{why}{at}"));
+                let blocked_in = rank_location_suffix(rank, *local.blocked_call.lock());
+                control.terminate_with_message(
+                    TerminationReason::JobAborted,
+                    &format!("{reason}{blocked_in}"),
+                );
             }
         }
-        self.sweep(|_| true, c::MPI_ERR_PROC_ABORTED);
-        (0..self.size()).for_each(|rank| self.meetings.rank_failed(rank, c::MPI_ERR_PROC_ABORTED));
+        self.fail_requests_in(|_| true, c::MPI_ERR_PROC_ABORTED);
+        (0..self.size())
+            .for_each(|rank| self.collectives.on_rank_exit(rank, c::MPI_ERR_PROC_ABORTED));
     }
 
     /// Revokes a communicator on this node. Returns `Some(false)` if it was already revoked, and
     /// `None` at the limit.
-    pub(super) fn revoked(self: &Arc<Self>, context: u64) -> Option<bool> {
+    pub(super) fn revoke(self: &Arc<Self>, context: u64) -> Option<bool> {
         {
-            let mut fate = self.fate.lock();
-            if fate.revoked.contains(&(context & !1)) {
+            let mut failures = self.failures.lock();
+            if failures.revoked.contains(&(context & !1)) {
                 return Some(false);
             }
-            if fate.revoked.len() >= MOST_CONTEXTS {
+            if failures.revoked.len() >= MAX_CONTEXTS {
                 return None;
             }
-            fate.revoked.insert(context & !1);
-            self.trouble.store(true, Ordering::Release);
+            failures.revoked.insert(context & !1);
+            self.has_failures.store(true, Ordering::Release);
         }
-        self.sweep(|of| of & !1 == context & !1, c::MPIX_ERR_REVOKED);
-        self.meetings.context_failed(context | 1, c::MPIX_ERR_REVOKED);
+        self.fail_requests_in(|other| other & !1 == context & !1, c::MPIX_ERR_REVOKED);
+        self.collectives.fail_context(context | 1, c::MPIX_ERR_REVOKED);
         Some(true)
     }
 
     /// Fails all pending sends and receives in the contexts that `is_affected` selects.
-    fn sweep(&self, over: impl Fn(u64) -> bool, class: i32) {
-        for (_, place) in self.places_here() {
-            let mut inbox = place.inbox.lock();
-            let posted = inbox.drain_posted(|posted| over(posted.pattern.context));
-            let sent = inbox.drain_unexpected(|message| over(message.envelope.context));
+    fn fail_requests_in(&self, is_affected: impl Fn(u64) -> bool, class: i32) {
+        for (_, local) in self.local_ranks() {
+            let mut inbox = local.mailbox.lock();
+            let posted = inbox.drain_posted(|posted| is_affected(posted.pattern.context));
+            let sent = inbox.drain_unexpected(|message| is_affected(message.envelope.context));
             drop(inbox);
             fail_all(posted, sent, class);
-            place.inbox.stir();
+            local.mailbox.wake_probes();
         }
         if let Some(remote) = &self.remote {
-            remote.fail_sends(|sending| over(sending.context), class);
+            remote.fail_sends(|pending| is_affected(pending.context), class);
         }
     }
 
-    pub(super) fn failed(&self) -> Vec<u32> {
-        self.fate.lock().failed().collect()
+    pub(super) fn failed_ranks(&self) -> Vec<u32> {
+        self.failures.lock().failed_ranks().collect()
     }
 
     pub(super) fn is_revoked(&self, context: u64) -> bool {
-        self.fate.lock().revoked.contains(&(context & !1))
+        self.failures.lock().revoked.contains(&(context & !1))
     }
 
     /// Records the members of a communicator, so that failures of other ranks do not affect it.
-    pub(super) fn has_members(&self, context: u64, members: &[u32]) {
-        let mut fate = self.fate.lock();
-        let room = fate.members.len() < MOST_CONTEXTS;
-        match fate.members.get_mut(&(context & !1)) {
+    pub(super) fn register_members(&self, context: u64, members: &[u32]) {
+        let mut failures = self.failures.lock();
+        let has_capacity = failures.members.len() < MAX_CONTEXTS;
+        match failures.members.get_mut(&(context & !1)) {
             Some((_, uses)) => *uses += 1,
-            None if room => drop(fate.members.insert(context & !1, (members.into(), 1))),
+            None if has_capacity => {
+                drop(failures.members.insert(context & !1, (members.into(), 1)))
+            }
             None => {}
         }
     }
 
     /// Forgets the members of a communicator once all local ranks have freed it.
-    pub(super) fn forgets_members(&self, context: u64) {
-        let mut fate = self.fate.lock();
-        if let Some((_, uses)) = fate.members.get_mut(&(context & !1)) {
+    pub(super) fn unregister_members(&self, context: u64) {
+        let mut failures = self.failures.lock();
+        if let Some((_, uses)) = failures.members.get_mut(&(context & !1)) {
             *uses -= 1;
             if *uses == 0 {
-                fate.members.remove(&(context & !1));
+                failures.members.remove(&(context & !1));
             }
         }
     }
 
     /// Acknowledges the failures in a communicator for one rank, and returns the failed ranks.
-    pub(super) fn acknowledge(&self, rank: u32, context: u64) -> Vec<u32> {
-        let inbox = self.here(rank).map(|place| place.inbox.lock());
-        let mut fate = self.fate.lock();
-        let members = fate.members.get(&(context & !1)).cloned();
-        let of =
+    pub(super) fn acknowledge_failures(&self, rank: u32, context: u64) -> Vec<u32> {
+        let inbox = self.local_rank(rank).map(|local| local.mailbox.lock());
+        let mut failures = self.failures.lock();
+        let members = failures.members.get(&(context & !1)).cloned();
+        let is_member =
             |failed: &u32| members.as_ref().is_none_or(|(members, _)| members.contains(failed));
-        let failed: BTreeSet<u32> = fate.failed().filter(of).collect();
+        let failed: BTreeSet<u32> = failures.failed_ranks().filter(is_member).collect();
         let known = failed.iter().copied().collect();
-        if fate.acknowledged.len() < MOST_CONTEXTS {
-            fate.acknowledged.insert((rank, context & !1), failed);
+        if failures.acknowledged.len() < MAX_CONTEXTS {
+            failures.acknowledged.insert((rank, context & !1), failed);
         }
         let all = inbox.iter().flat_map(|inbox| inbox.posted());
-        let sure = all.filter(|posted| !fate.is_doubtful(rank, &posted.pattern));
-        sure.for_each(|posted| posted.request.trusts());
+        let cleared = all.filter(|posted| !failures.has_pending_failure(rank, &posted.pattern));
+        cleared.for_each(|posted| posted.request.clear_pending_failure());
         known
     }
 }

@@ -4,109 +4,118 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::inbox::{MessageBody, OVERHEAD, UnexpectedMessage};
-use super::remote_ranks::credit;
+use super::inbox::{MESSAGE_OVERHEAD, MessageBody, UnexpectedMessage};
+use super::remote_ranks::credit_limit;
 use super::world::RankWorld;
 use super::{Envelope, RequestStatus};
 use crate::mpi::constants as c;
 use crate::net::{BulkStream, Peer};
 use crate::wire::MalformedMessage;
-use crate::wire::mpi::{MAX_EAGER, MAX_WHY, MessageMark, MpiPull, MpiTold, RankRoute};
+use crate::wire::mpi::{
+    MAX_ABORT_REASON, MAX_EAGER, MpiEnvelope, MpiMessageKind, MpiPull, RankRoute,
+};
 
 /// Returns the error for a message that a correct peer never sends.
-pub fn wrong(why: &str) -> MalformedMessage {
-    MalformedMessage { what: "MPI message", why: why.to_owned() }
+pub fn malformed(reason: &str) -> MalformedMessage {
+    MalformedMessage { what: "MPI message", reason: reason.to_owned() }
 }
 
 impl RankWorld {
     /// Handles a message from another node. Messages on a replaced connection are ignored.
-    pub(super) fn told(
+    pub(super) fn handle_message(
         self: &Arc<Self>,
         peer: Peer,
-        what: MpiTold,
+        header: MpiMessageKind,
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
         let Some(remote) = &self.remote else { return Ok(()) };
-        if !self.other_nodes_have(peer) {
-            return Err(wrong("the sending node has no rank in the job"));
+        if !self.is_remote_member(peer) {
+            return Err(malformed("the sending node has no rank in the job"));
         }
-        if !remote.knows(peer.node, peer.link) {
+        if !remote.is_current_link(peer.node, peer.link) {
             return Ok(());
         }
-        if !body.is_empty() && !matches!(what, MpiTold::Eager(..) | MpiTold::Fill(..)) {
-            return Err(wrong("unexpected payload in a control message"));
+        if !body.is_empty()
+            && !matches!(header, MpiMessageKind::Eager(..) | MpiMessageKind::DeferredData(..))
+        {
+            return Err(malformed("unexpected payload in a control message"));
         }
-        match what {
-            MpiTold::Eager(route, mark, number) => {
-                self.accept_eager(peer, route, mark, number, body)
+        match header {
+            MpiMessageKind::Eager(route, mark, send_id) => {
+                self.accept_eager(peer, route, mark, send_id, body)
             }
-            MpiTold::Ask(route, mark, bytes, number) => {
-                self.accept_rendezvous(peer, route, mark, bytes, number)
+            MpiMessageKind::RequestToSend(route, mark, bytes, send_id) => {
+                self.accept_rendezvous(peer, route, mark, bytes, send_id)
             }
-            MpiTold::Taken(route, number) => {
-                self.answered(peer, route, number, RequestStatus::EMPTY)
+            MpiMessageKind::Received(route, send_id) => {
+                self.complete_remote_send(peer, route, send_id, RequestStatus::EMPTY)
             }
-            MpiTold::Refused(route, number) => {
-                self.answered(peer, route, number, RequestStatus::failed(c::MPI_ERR_NO_MEM))
-            }
-            MpiTold::Cancelled(route, number) => {
+            MpiMessageKind::Rejected(route, send_id) => self.complete_remote_send(
+                peer,
+                route,
+                send_id,
+                RequestStatus::failed(c::MPI_ERR_NO_MEM),
+            ),
+            MpiMessageKind::Cancelled(route, send_id) => {
                 let cancelled = RequestStatus { cancelled: true, ..RequestStatus::EMPTY };
-                self.answered(peer, route, number, cancelled)
+                self.complete_remote_send(peer, route, send_id, cancelled)
             }
-            MpiTold::Credit(route, bytes) => {
-                self.check(peer, route)?;
-                self.refunded(RankRoute { from: route.to, to: route.from }, bytes);
+            MpiMessageKind::Credit(route, bytes) => {
+                self.check_route(peer, route)?;
+                self.on_credit_returned(RankRoute { from: route.to, to: route.from }, bytes);
                 Ok(())
             }
-            MpiTold::Cancel(route, number) => self.withdrawn(peer, route, number),
-            MpiTold::Fill(route, number) => self.filled(peer, route, number, body),
-            MpiTold::Ended(rank, finalized) => {
+            MpiMessageKind::Cancel(route, send_id) => self.handle_cancel(peer, route, send_id),
+            MpiMessageKind::DeferredData(route, send_id) => {
+                self.accept_buffered_payload(peer, route, send_id, body)
+            }
+            MpiMessageKind::RankExited(rank, finalized) => {
                 if self.nodes.get(rank as usize) != Some(&peer.node) {
-                    return Err(wrong("the exited rank is not on the sending node"));
+                    return Err(malformed("the exited rank is not on the sending node"));
                 }
-                let why = format!("rank {rank} of the MPI job exited without MPI_Finalize");
-                self.ended(rank, finalized, &why);
+                let reason = format!("rank {rank} of the MPI job exited without MPI_Finalize");
+                self.on_rank_exit(rank, finalized, &reason);
                 Ok(())
             }
-            MpiTold::Abort(code, why) => {
-                if why.len() > MAX_WHY {
-                    return Err(wrong("the abort reason is too long"));
+            MpiMessageKind::Abort(code, reason) => {
+                if reason.len() > MAX_ABORT_REASON {
+                    return Err(malformed("the abort reason is too long"));
                 }
-                self.aborted(code, &why);
+                self.on_remote_abort(code, &reason);
                 Ok(())
             }
-            MpiTold::Revoke(context) => {
-                self.revoked(context);
+            MpiMessageKind::Revoke(context) => {
+                self.revoke(context);
                 Ok(())
             }
-            MpiTold::Parted(rank, context, tag, class) => {
+            MpiMessageKind::CollectiveFailed(rank, context, tag, class) => {
                 if self.nodes.get(rank as usize) != Some(&peer.node) {
-                    return Err(wrong(
+                    return Err(malformed(
                         "the rank that abandoned the collective is not on the sending node",
                     ));
                 }
-                self.left_collective(rank, context, tag, class);
+                self.on_collective_abandoned(rank, context, tag, class);
                 Ok(())
             }
-            MpiTold::Absent => {
-                self.node_lost(peer.node);
+            MpiMessageKind::NoLocalRanks => {
+                self.on_node_lost(peer.node);
                 Ok(())
             }
         }
     }
 
-    fn other_nodes_have(&self, peer: Peer) -> bool {
+    fn is_remote_member(&self, peer: Peer) -> bool {
         peer.node != self.me && self.nodes.contains(&peer.node)
     }
 
     /// Checks that a route leads from a rank on the peer to a rank on this node.
-    fn check(&self, peer: Peer, route: RankRoute) -> Result<(), MalformedMessage> {
+    fn check_route(&self, peer: Peer, route: RankRoute) -> Result<(), MalformedMessage> {
         if self.nodes.get(route.from as usize) != Some(&peer.node) {
-            return Err(wrong("the source rank is not on the sending node"));
+            return Err(malformed("the source rank is not on the sending node"));
         }
-        match self.here(route.to) {
+        match self.local_rank(route.to) {
             Some(_) => Ok(()),
-            None => Err(wrong("the destination rank is not on this node")),
+            None => Err(malformed("the destination rank is not on this node")),
         }
     }
 
@@ -115,46 +124,51 @@ impl RankWorld {
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
-        mark: MessageMark,
-        number: u64,
+        mark: MpiEnvelope,
+        send_id: u64,
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
-        self.check(peer, route)?;
+        self.check_route(peer, route)?;
         if body.len() > MAX_EAGER {
-            return Err(wrong("the payload exceeds the eager limit"));
+            return Err(malformed("the payload exceeds the eager limit"));
         }
-        let cost = body.len() as u64 + OVERHEAD;
+        let cost = body.len() as u64 + MESSAGE_OVERHEAD;
         if let Some(remote) = &self.remote
-            && !remote.books.lock().hold(route.to, route.from, cost, credit(self.size()))
+            && !remote.flow.lock().charge_peer(
+                route.to,
+                route.from,
+                cost,
+                credit_limit(self.size()),
+            )
         {
-            return Err(wrong("the sender exceeded its flow-control credit"));
+            return Err(malformed("the sender exceeded its flow-control credit"));
         }
-        self.take_in(route, mark, MessageBody::Host(body), cost, number);
+        self.accept_message(route, mark, MessageBody::Host(body), cost, send_id);
         Ok(())
     }
 
     /// Accepts the payload of a buffered send, whose envelope arrived earlier. If a receive has
     /// matched that envelope meanwhile, this copy is dropped, and the receive fetches its own.
-    fn filled(
+    fn accept_buffered_payload(
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
-        number: u64,
+        send_id: u64,
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
-        self.check(peer, route)?;
+        self.check_route(peer, route)?;
         if body.len() > MAX_EAGER {
-            return Err(wrong("the payload exceeds the eager limit"));
+            return Err(malformed("the payload exceeds the eager limit"));
         }
-        let (Some(remote), Some(place)) = (&self.remote, self.here(route.to)) else {
+        let (Some(remote), Some(local)) = (&self.remote, self.local_rank(route.to)) else {
             return Ok(());
         };
-        let cost = body.len() as u64 + OVERHEAD;
-        if !remote.books.lock().hold(route.to, route.from, cost, credit(self.size())) {
-            return Err(wrong("the sender exceeded its flow-control credit"));
+        let cost = body.len() as u64 + MESSAGE_OVERHEAD;
+        if !remote.flow.lock().charge_peer(route.to, route.from, cost, credit_limit(self.size())) {
+            return Err(malformed("the sender exceeded its flow-control credit"));
         }
-        if !place.inbox.lock().fill(route.from, number, body, cost) {
-            self.give_back(route.to, route.from, cost);
+        if !local.mailbox.lock().attach_payload(route.from, send_id, body, cost) {
+            self.release_credit(route.to, route.from, cost);
         }
         Ok(())
     }
@@ -164,83 +178,91 @@ impl RankWorld {
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
-        mark: MessageMark,
+        mark: MpiEnvelope,
         bytes: u64,
-        number: u64,
+        send_id: u64,
     ) -> Result<(), MalformedMessage> {
-        self.check(peer, route)?;
-        if number == 0 {
-            return Err(wrong("the rendezvous has no send id"));
+        self.check_route(peer, route)?;
+        if send_id == 0 {
+            return Err(malformed("the rendezvous has no send id"));
         }
-        self.take_in(route, mark, MessageBody::Away(bytes, number), 0, number);
+        self.accept_message(route, mark, MessageBody::Remote(bytes, send_id), 0, send_id);
         Ok(())
     }
 
     /// Matches or enqueues a message from another node, and rejects it if the inbox is full.
-    fn take_in(
+    fn accept_message(
         self: &Arc<Self>,
         route: RankRoute,
-        mark: MessageMark,
+        mark: MpiEnvelope,
         body: MessageBody,
         credit: u64,
-        number: u64,
+        send_id: u64,
     ) {
-        let Some(place) = self.here(route.to) else { return };
-        let MessageMark { context, source, tag } = mark;
+        let Some(local) = self.local_rank(route.to) else { return };
+        let MpiEnvelope { context, source, tag } = mark;
         let envelope = Envelope { context, source, tag };
         let message =
-            UnexpectedMessage { envelope, from: route.from, body, request: None, credit, number };
-        let inbox = place.inbox.lock();
-        if self.no_arrival(route.to, context) {
+            UnexpectedMessage { envelope, from: route.from, body, request: None, credit, send_id };
+        let inbox = local.mailbox.lock();
+        if self.should_discard(route.to, context) {
             // The sender's node learns of the same exit, revocation or abort, and fails the send.
             return;
         }
-        if self.is_idle(route.to, &envelope) {
+        if self.is_abandoned_by(route.to, &envelope) {
             drop(inbox);
-            return self.taken(route.to, &message);
+            return self.acknowledge_message(route.to, &message);
         }
-        if let Err(message) = self.arrive(route.to, place, inbox, message) {
-            let back = RankRoute { from: route.to, to: message.from };
+        if let Err(message) = self.match_or_enqueue(route.to, local, inbox, message) {
+            let reply_route = RankRoute { from: route.to, to: message.from };
             if let Some(node) = self.nodes.get(message.from as usize) {
-                self.tell(*node, MpiTold::Refused(back, number), Bytes::new());
+                self.send_to_node(
+                    *node,
+                    MpiMessageKind::Rejected(reply_route, send_id),
+                    Bytes::new(),
+                );
             }
         }
     }
 
     /// Completes a local rank's send with the outcome that the receiver's node has reported.
-    fn answered(
+    fn complete_remote_send(
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
-        number: u64,
+        send_id: u64,
         status: RequestStatus,
     ) -> Result<(), MalformedMessage> {
-        self.check(peer, route)?;
-        let taken = self
+        self.check_route(peer, route)?;
+        let entry = self
             .remote
             .as_ref()
-            .and_then(|remote| remote.books.lock().take(number, route.to, route.from));
-        if let Some(sending) = taken {
-            sending.request.complete(status, None);
+            .and_then(|remote| remote.flow.lock().remove_send(send_id, route.to, route.from));
+        if let Some(pending) = entry {
+            pending.request.complete(status, None);
         }
         Ok(())
     }
 
     /// Cancels a message at its sender's request, unless it has already matched.
-    fn withdrawn(
+    fn handle_cancel(
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
-        number: u64,
+        send_id: u64,
     ) -> Result<(), MalformedMessage> {
-        self.check(peer, route)?;
-        let Some(place) = self.here(route.to) else { return Ok(()) };
-        let withdrawn = place.inbox.lock().withdraw_away(route.from, number);
-        if let Some(message) = withdrawn {
-            let back = RankRoute { from: route.to, to: route.from };
-            self.tell(peer.node, MpiTold::Cancelled(back, number), Bytes::new());
+        self.check_route(peer, route)?;
+        let Some(local) = self.local_rank(route.to) else { return Ok(()) };
+        let removed = local.mailbox.lock().cancel_remote_send(route.from, send_id);
+        if let Some(message) = removed {
+            let reply_route = RankRoute { from: route.to, to: route.from };
+            self.send_to_node(
+                peer.node,
+                MpiMessageKind::Cancelled(reply_route, send_id),
+                Bytes::new(),
+            );
             // Return the credit without acknowledging the message.
-            self.taken(route.to, &UnexpectedMessage { number: 0, ..message });
+            self.acknowledge_message(route.to, &UnexpectedMessage { send_id: 0, ..message });
         }
         Ok(())
     }
@@ -249,20 +271,20 @@ impl RankWorld {
     pub(super) fn serve_rendezvous(
         self: &Arc<Self>,
         peer: Peer,
-        ask: &MpiPull,
+        pull: &MpiPull,
         stream: BulkStream,
     ) -> Result<(), MalformedMessage> {
-        self.check(peer, ask.route)?;
+        self.check_route(peer, pull.route)?;
         let Some(remote) = &self.remote else { return Ok(()) };
-        let taken = remote.books.lock().take(ask.number, ask.route.to, ask.route.from);
+        let entry = remote.flow.lock().remove_send(pull.number, pull.route.to, pull.route.from);
         // The send has failed or been cancelled meanwhile. The receiver sees the stream close.
-        let Some(sending) = taken else { return Ok(()) };
-        let bytes = sending.payload.as_ref().map_or(0, super::SendPayload::bytes);
-        if ask.most > bytes {
-            sending.request.fail(c::MPI_ERR_OTHER);
-            return Err(wrong("the requested length exceeds the size of the message"));
+        let Some(pending) = entry else { return Ok(()) };
+        let bytes = pending.payload.as_ref().map_or(0, super::SendPayload::bytes);
+        if pull.max_bytes > bytes {
+            pending.request.fail(c::MPI_ERR_OTHER);
+            return Err(malformed("the requested length exceeds the size of the message"));
         }
-        self.push(ask, sending, stream);
+        self.stream_payload(pull, pending, stream);
         Ok(())
     }
 }

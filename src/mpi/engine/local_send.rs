@@ -25,11 +25,11 @@ impl RankWorld {
         payload: SendPayload,
     ) {
         let to = send.route.to;
-        let mut inbox = receiver.inbox.lock();
-        if let Some(class) = self.no_send(to, send.envelope.context) {
+        let mut inbox = receiver.mailbox.lock();
+        if let Some(class) = self.send_error(to, send.envelope.context) {
             return send.request.fail(class);
         }
-        if self.is_idle(to, &send.envelope) {
+        if self.is_abandoned_by(to, &send.envelope) {
             return send.request.complete(RequestStatus::EMPTY, None);
         }
         if let Some(posted) = inbox.match_posted(&send.envelope) {
@@ -39,7 +39,7 @@ impl RankWorld {
         let bytes = payload.bytes();
         // A payload in host memory needs no copy, so the threshold does not apply to it.
         let is_small = bytes <= MAX_LOCAL_EAGER || matches!(payload, SendPayload::Host(_));
-        if is_small && !send.is_synchronous && inbox.may_keep(bytes) {
+        if is_small && !send.is_synchronous && inbox.can_buffer(bytes) {
             self.send_local_eager(receiver, inbox, send, &payload);
         } else {
             self.send_local_rendezvous(receiver, inbox, send, payload);
@@ -60,9 +60,9 @@ impl RankWorld {
         } else {
             drop(inbox);
             let packed = payload.pack(0, bytes);
-            inbox = receiver.inbox.lock();
+            inbox = receiver.mailbox.lock();
             // The receiver may have exited while its inbox was unlocked.
-            if let Some(class) = self.no_send(to, send.envelope.context) {
+            if let Some(class) = self.send_error(to, send.envelope.context) {
                 return send.request.fail(class);
             }
             packed
@@ -71,7 +71,7 @@ impl RankWorld {
             Ok(packed) => send.message(MessageBody::Host(packed)),
             Err(error) => return send.request.fail(error.class().unwrap_or(c::MPI_ERR_BUFFER)),
         };
-        match self.arrive(to, receiver, inbox, message) {
+        match self.match_or_enqueue(to, receiver, inbox, message) {
             Ok(()) => send.request.complete(RequestStatus::EMPTY, None),
             Err(_) => send.request.fail(c::MPI_ERR_NO_MEM),
         }
@@ -87,7 +87,7 @@ impl RankWorld {
         payload: SendPayload,
     ) {
         let message = send.rendezvous_message(payload);
-        if self.arrive(send.route.to, receiver, inbox, message).is_err() {
+        if self.match_or_enqueue(send.route.to, receiver, inbox, message).is_err() {
             send.request.fail(c::MPI_ERR_NO_MEM);
         }
     }
@@ -97,7 +97,7 @@ impl SendOperation<'_> {
     /// Returns a message for which the sender does not wait.
     fn message(self, body: MessageBody) -> UnexpectedMessage {
         let (envelope, from) = (self.envelope, self.route.from);
-        UnexpectedMessage { envelope, from, body, request: None, credit: 0, number: 0 }
+        UnexpectedMessage { envelope, from, body, request: None, credit: 0, send_id: 0 }
     }
 
     /// Returns a message whose delivery completes the send.

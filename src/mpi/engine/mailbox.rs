@@ -17,32 +17,32 @@ use tokio::sync::Notify;
 
 use super::MatchPattern;
 use super::inbox::{MessageBody, RankInbox, UnexpectedMessage};
-use super::message_ring::{CELLS, MOST, MessageRing, OwnLines, ShortMessage};
+use super::message_ring::{CachePadded, MAX_SHORT_MESSAGE, MessageRing, RING_CELLS, ShortMessage};
 
 /// The number of rings per rank, which senders share by world rank. Every lock of the inbox checks
 /// all of them.
-const RINGS: usize = 4;
+const RING_COUNT: usize = 4;
 
 #[derive(Debug, Default)]
 pub struct RankMailbox {
     inbox: Mutex<RankInbox>,
-    spins: AtomicBool,
+    is_polling: AtomicBool,
     /// Whether the inbox has any receive or message.
     occupied: AtomicBool,
     /// How many times the inbox has been unlocked.
-    visits: AtomicU64,
+    lock_count: AtomicU64,
     /// The number of blocked probes, which need to be woken for each message.
-    pub probing: AtomicUsize,
+    pub blocked_probes: AtomicUsize,
     /// Wakes the blocked probes.
     pub arrived: Notify,
-    front: OwnLines<MailboxFront>,
+    front: CachePadded<MailboxFront>,
 }
 
 /// The fields that senders read. They rarely change, and have their own cache lines.
 #[derive(Debug, Default)]
 struct MailboxFront {
-    shut: AtomicBool,
-    rings: [OnceLock<Box<MessageRing>>; RINGS],
+    closed: AtomicBool,
+    rings: [OnceLock<Box<MessageRing>>; RING_COUNT],
 }
 
 /// The lock guard of an inbox. Dropping it opens or closes the rings.
@@ -55,19 +55,19 @@ impl RankMailbox {
     /// Locks the inbox and drains the rings into it.
     pub fn lock(&self) -> LockedInbox<'_> {
         let mut locked = LockedInbox { mailbox: self, inbox: self.inbox.lock() };
-        locked.empty_rings();
+        locked.drain_rings();
         locked
     }
 
     /// Writes a message into a ring. Returns `false` if the ring is closed or full.
     pub fn put(&self, message: &ShortMessage) -> bool {
-        let MailboxFront { shut, rings } = &self.front.0;
-        let ring = &rings[message.from as usize % RINGS];
-        if shut.load(Ordering::Relaxed) || !ring.get_or_init(Box::default).put(message) {
+        let MailboxFront { closed, rings } = &self.front.0;
+        let ring = &rings[message.from as usize % RING_COUNT];
+        if closed.load(Ordering::Relaxed) || !ring.get_or_init(Box::default).put(message) {
             return false;
         }
         fence(Ordering::SeqCst);
-        if shut.load(Ordering::Relaxed) {
+        if closed.load(Ordering::Relaxed) {
             drop(self.lock());
         }
         true
@@ -75,10 +75,12 @@ impl RankMailbox {
 
     /// Takes a matching message directly from a ring. This requires an empty inbox, so that it
     /// overtakes neither a message nor a receive.
-    pub fn take_direct(&self, pattern: &MatchPattern, room: usize) -> Option<ShortMessage> {
+    pub fn take_direct(&self, pattern: &MatchPattern, capacity: usize) -> Option<ShortMessage> {
         let inbox = self.inbox.lock();
         let mut rings = self.rings().filter(|_| inbox.is_empty());
-        rings.find_map(|ring| ring.take_if(|envelope, len| len <= room && pattern.takes(envelope)))
+        rings.find_map(|ring| {
+            ring.take_if(|envelope, len| len <= capacity && pattern.matches(envelope))
+        })
     }
 
     /// Whether there is no message and no posted receive.
@@ -87,31 +89,31 @@ impl RankMailbox {
     }
 
     /// Returns a counter that changes whenever the inbox may have changed.
-    pub fn visits(&self) -> u64 {
-        self.visits.load(Ordering::Relaxed)
+    pub fn lock_count(&self) -> u64 {
+        self.lock_count.load(Ordering::Relaxed)
     }
 
     /// Marks the rank as busy-polling. The rings open when the inbox is next unlocked.
-    pub fn will_spin(&self) {
-        self.spins.store(true, Ordering::Relaxed);
+    pub fn prepare_polling(&self) {
+        self.is_polling.store(true, Ordering::Relaxed);
     }
 
     /// Marks whether the rank is busy-polling, and opens or closes the rings at once.
-    pub fn set_spinning(&self, spins: bool) {
-        self.spins.store(spins, Ordering::Relaxed);
+    pub fn set_polling(&self, is_polling: bool) {
+        self.is_polling.store(is_polling, Ordering::Relaxed);
         drop(self.lock());
     }
 
     /// Moves any messages from the rings to the inbox.
-    pub fn look(&self) {
+    pub fn poll_rings(&self) {
         if self.rings().any(MessageRing::has_message) {
             drop(self.lock());
         }
     }
 
     /// Wakes the blocked probes, so that they check again.
-    pub fn stir(&self) {
-        if self.probing.load(Ordering::Acquire) > 0 {
+    pub fn wake_probes(&self) {
+        if self.blocked_probes.load(Ordering::Acquire) > 0 {
             self.arrived.notify_waiters();
         }
     }
@@ -122,20 +124,26 @@ impl RankMailbox {
 }
 
 impl LockedInbox<'_> {
-    fn empty_rings(&mut self) {
+    fn drain_rings(&mut self) {
         for ring in self.mailbox.rings() {
             // Take at most one ring's worth, because a sender may refill it as fast as it drains.
-            for short in (0..CELLS).map_while(|_| ring.take_if(|_, _| true)) {
+            for short in (0..RING_CELLS).map_while(|_| ring.take_if(|_, _| true)) {
                 let ShortMessage { envelope, from, .. } = short;
                 let body = MessageBody::Host(Bytes::copy_from_slice(short.bytes()));
-                let message =
-                    UnexpectedMessage { envelope, from, body, request: None, credit: 0, number: 0 };
+                let message = UnexpectedMessage {
+                    envelope,
+                    from,
+                    body,
+                    request: None,
+                    credit: 0,
+                    send_id: 0,
+                };
                 match self.inbox.match_posted(&envelope) {
-                    Some(posted) => drop(super::world::complete(&posted, &message)),
+                    Some(posted) => drop(super::world::complete_receive(&posted, &message)),
                     None => {
                         // The rings close when the inbox is full, which bounds the overshoot.
-                        self.inbox.keep_anyway(message);
-                        self.mailbox.stir();
+                        self.inbox.enqueue_admitted(message);
+                        self.mailbox.wake_probes();
                     }
                 }
             }
@@ -160,21 +168,22 @@ impl DerefMut for LockedInbox<'_> {
 impl Drop for LockedInbox<'_> {
     fn drop(&mut self) {
         let mailbox = self.mailbox;
-        let looked_at = self.inbox.posted_none() || mailbox.spins.load(Ordering::Relaxed);
-        let shuts = !(looked_at
-            && mailbox.probing.load(Ordering::Acquire) == 0
-            && self.inbox.may_keep(MOST as u64)
-            && self.inbox.has_room());
-        let shut = &mailbox.front.0.shut;
-        if shut.load(Ordering::Relaxed) != shuts {
-            shut.store(shuts, Ordering::Relaxed);
-            if shuts {
+        let will_be_checked =
+            self.inbox.has_no_posted() || mailbox.is_polling.load(Ordering::Relaxed);
+        let should_close = !(will_be_checked
+            && mailbox.blocked_probes.load(Ordering::Acquire) == 0
+            && self.inbox.can_buffer(MAX_SHORT_MESSAGE as u64)
+            && self.inbox.has_capacity());
+        let closed = &mailbox.front.0.closed;
+        if closed.load(Ordering::Relaxed) != should_close {
+            closed.store(should_close, Ordering::Relaxed);
+            if should_close {
                 fence(Ordering::SeqCst);
-                self.empty_rings();
+                self.drain_rings();
             }
         }
         mailbox.occupied.store(!self.inbox.is_empty(), Ordering::Relaxed);
-        mailbox.visits.store(mailbox.visits() + 1, Ordering::Relaxed);
+        mailbox.lock_count.store(mailbox.lock_count() + 1, Ordering::Relaxed);
     }
 }
 
@@ -183,7 +192,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::super::inbox::PostedReceive;
-    use super::super::{Envelope, RankRequest, SendTarget};
+    use super::super::{Envelope, RankRequest, ReceiveTarget};
     use super::*;
 
     const PATTERN: MatchPattern =
@@ -202,7 +211,7 @@ mod tests {
         let request = RankRequest::pending();
         let posted = PostedReceive {
             pattern: PATTERN,
-            target: SendTarget::Host(8),
+            target: ReceiveTarget::Host(8),
             request: request.clone(),
         };
         inbox.post(posted).unwrap();
@@ -210,10 +219,10 @@ mod tests {
     }
 
     #[test]
-    fn who_locks_the_inbox_finds_what_was_laid_down_in_its_order() {
+    fn locking_drains_the_rings_in_order() {
         let mailbox = RankMailbox::default();
         assert!((0..5).all(|tag| put(&mailbox, tag)));
-        let tags: Vec<i32> = std::iter::from_fn(|| mailbox.lock().take(&PATTERN))
+        let tags: Vec<i32> = std::iter::from_fn(|| mailbox.lock().match_unexpected(&PATTERN))
             .map(|message| message.envelope.tag)
             .collect();
         assert_eq!(tags, [0, 1, 2, 3, 4]);
@@ -222,20 +231,20 @@ mod tests {
     #[test]
     fn a_message_is_taken_from_its_ring_only_when_nothing_is_before_it() {
         let mailbox = RankMailbox::default();
-        let direct = |tag| mailbox.take_direct(&MatchPattern { tag, ..PATTERN }, MOST);
+        let direct = |tag| mailbox.take_direct(&MatchPattern { tag, ..PATTERN }, MAX_SHORT_MESSAGE);
         assert!(mailbox.is_empty() && put(&mailbox, 1) && put(&mailbox, 2) && !mailbox.is_empty());
         assert_eq!(direct(Some(2)), None);
         assert_eq!(direct(None).map(|message| message.envelope.tag), Some(1));
-        mailbox.look();
+        mailbox.poll_rings();
         assert!(put(&mailbox, 3) && direct(None).is_none(), "it overtook a message");
-        while mailbox.lock().take(&PATTERN).is_some() {}
-        mailbox.will_spin();
+        while mailbox.lock().match_unexpected(&PATTERN).is_some() {}
+        mailbox.prepare_polling();
         post(&mailbox);
         assert!(put(&mailbox, 4) && direct(None).is_none(), "it overtook a receive");
     }
 
     #[test]
-    fn no_message_stays_in_a_ring_that_is_shut_while_it_is_written() {
+    fn no_message_is_stranded_when_a_ring_closes_concurrently() {
         const TIMES: i32 = 2_000;
         let mailbox = RankMailbox::default();
         let received = AtomicUsize::new(0);
@@ -256,12 +265,12 @@ mod tests {
             });
             for _ in 0..TIMES {
                 let mut inbox = mailbox.lock();
-                if inbox.take(&PATTERN).is_none() {
+                if inbox.match_unexpected(&PATTERN).is_none() {
                     let request = post_to(&mut inbox);
                     drop(inbox);
-                    let begun = std::time::Instant::now();
+                    let start = std::time::Instant::now();
                     while !request.is_done() {
-                        assert!(begun.elapsed().as_secs() < 60, "a message was left behind");
+                        assert!(start.elapsed().as_secs() < 60, "a message was left behind");
                         std::thread::yield_now();
                     }
                 }
@@ -271,26 +280,26 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_laid_down_for_a_receive_unless_its_rank_spins() {
+    fn a_posted_receive_closes_the_rings_unless_its_rank_polls() {
         let mailbox = RankMailbox::default();
         let request = post(&mailbox);
         assert!(!put(&mailbox, 1), "no rank would check the ring");
-        mailbox.set_spinning(true);
+        mailbox.set_polling(true);
         assert!(put(&mailbox, 1) && !request.is_done());
-        mailbox.look();
+        mailbox.poll_rings();
         assert_eq!(request.status().map(|status| (status.tag, status.bytes)), Some((1, 8)));
         let request = post(&mailbox);
         assert!(put(&mailbox, 2));
-        mailbox.set_spinning(false);
+        mailbox.set_polling(false);
         assert!(request.is_done(), "a message was left in the ring when polling stopped");
         post(&mailbox);
         assert!(!put(&mailbox, 3));
     }
 
     #[test]
-    fn who_probes_is_told_of_each_message() {
+    fn a_blocked_probe_closes_the_rings() {
         let mailbox = RankMailbox::default();
-        mailbox.probing.store(1, Ordering::Release);
+        mailbox.blocked_probes.store(1, Ordering::Release);
         drop(mailbox.lock());
         assert!(!put(&mailbox, 1));
     }

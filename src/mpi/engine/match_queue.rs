@@ -7,7 +7,7 @@ use std::hash::{BuildHasherDefault, Hash, Hasher};
 /// The null link.
 const NONE: u32 = u32::MAX;
 /// A slab with more slots than this is released when it becomes empty.
-const KEEP: usize = 256;
+const MAX_IDLE_SLOTS: usize = 256;
 
 /// A fast hash for a few integers. It need not resist collisions, because the ranks that choose the
 /// keys can slow down only their own job.
@@ -49,10 +49,10 @@ struct QueueEnds {
 
 #[derive(Debug)]
 struct QueueSlot<K, V> {
-    before: u32,
-    after: u32,
+    prev: u32,
+    next: u32,
     /// The key, the sequence number and the value, or `None` if the slot is free.
-    held: Option<(K, u64, V)>,
+    entry: Option<(K, u64, V)>,
 }
 
 #[derive(Debug)]
@@ -76,80 +76,80 @@ impl<K: Copy + Eq + Hash, V> MatchQueue<K, V> {
 
     /// Appends a value to a key's queue and returns its slot. `sequence` must exceed all earlier
     /// ones.
-    pub fn push(&mut self, key: K, order: u64, value: V) -> u32 {
-        let slot = QueueSlot { before: NONE, after: NONE, held: Some((key, order, value)) };
-        let at = match self.free.pop() {
-            Some(at) => {
-                let vacant = &mut self.slots[at as usize];
-                debug_assert!(vacant.held.is_none(), "a free slot must be empty");
+    pub fn push(&mut self, key: K, sequence: u64, value: V) -> u32 {
+        let slot = QueueSlot { prev: NONE, next: NONE, entry: Some((key, sequence, value)) };
+        let index = match self.free.pop() {
+            Some(index) => {
+                let vacant = &mut self.slots[index as usize];
+                debug_assert!(vacant.entry.is_none(), "a free slot must be empty");
                 *vacant = slot;
-                at
+                index
             }
             None => {
                 self.slots.push(slot);
                 u32::try_from(self.slots.len() - 1).expect("the inbox bounds its queues")
             }
         };
-        let ends = self.ends.entry(key).or_insert(QueueEnds { first: at, last: NONE });
-        let before = std::mem::replace(&mut ends.last, at);
-        self.slots[at as usize].before = before;
-        if let Some(slot) = self.slots.get_mut(before as usize) {
+        let ends = self.ends.entry(key).or_insert(QueueEnds { first: index, last: NONE });
+        let prev = std::mem::replace(&mut ends.last, index);
+        self.slots[index as usize].prev = prev;
+        if let Some(slot) = self.slots.get_mut(prev as usize) {
             debug_assert!(
-                slot.held.as_ref().is_some_and(|(_, last, _)| *last < order),
+                slot.entry.as_ref().is_some_and(|(_, last, _)| *last < sequence),
                 "the tail of a queue must be an earlier element"
             );
-            slot.after = at;
+            slot.next = index;
         }
-        at
+        index
     }
 
     /// Returns the sequence number and the slot of the head of a key's queue.
     pub fn first(&self, key: &K) -> Option<(u64, u32)> {
-        let at = self.ends.get(key)?.first;
-        let (_, order, _) = self.slots.get(at as usize)?.held.as_ref()?;
-        Some((*order, at))
+        let index = self.ends.get(key)?.first;
+        let (_, sequence, _) = self.slots.get(index as usize)?.entry.as_ref()?;
+        Some((*sequence, index))
     }
 
     /// Returns the slot of the earliest element among the keys that satisfy a predicate.
-    pub fn first_where(&self, takes: impl Fn(&K) -> bool) -> Option<u32> {
-        let firsts = self.ends.iter().filter(|(key, _)| takes(key)).map(|(_, ends)| ends.first);
-        firsts.min_by_key(|at| {
-            let held = self.slots.get(*at as usize).and_then(|slot| slot.held.as_ref());
-            held.map_or(u64::MAX, |(_, order, _)| *order)
+    pub fn first_where(&self, predicate: impl Fn(&K) -> bool) -> Option<u32> {
+        let firsts = self.ends.iter().filter(|(key, _)| predicate(key)).map(|(_, ends)| ends.first);
+        firsts.min_by_key(|index| {
+            let entry = self.slots.get(*index as usize).and_then(|slot| slot.entry.as_ref());
+            entry.map_or(u64::MAX, |(_, sequence, _)| *sequence)
         })
     }
 
-    pub fn get(&self, at: u32) -> Option<&V> {
-        self.slots.get(at as usize)?.held.as_ref().map(|(_, _, value)| value)
+    pub fn get(&self, index: u32) -> Option<&V> {
+        self.slots.get(index as usize)?.entry.as_ref().map(|(_, _, value)| value)
     }
 
-    pub fn get_mut(&mut self, at: u32) -> Option<&mut V> {
-        self.slots.get_mut(at as usize)?.held.as_mut().map(|(_, _, value)| value)
+    pub fn get_mut(&mut self, index: u32) -> Option<&mut V> {
+        self.slots.get_mut(index as usize)?.entry.as_mut().map(|(_, _, value)| value)
     }
 
-    pub fn remove(&mut self, at: u32) -> Option<V> {
-        let slot = self.slots.get_mut(at as usize)?;
-        let (before, after) = (slot.before, slot.after);
-        let (key, _, value) = slot.held.take()?;
-        if let Some(slot) = self.slots.get_mut(before as usize) {
-            slot.after = after;
+    pub fn remove(&mut self, index: u32) -> Option<V> {
+        let slot = self.slots.get_mut(index as usize)?;
+        let (prev, next) = (slot.prev, slot.next);
+        let (key, _, value) = slot.entry.take()?;
+        if let Some(slot) = self.slots.get_mut(prev as usize) {
+            slot.next = next;
         }
-        if let Some(slot) = self.slots.get_mut(after as usize) {
-            slot.before = before;
+        if let Some(slot) = self.slots.get_mut(next as usize) {
+            slot.prev = prev;
         }
-        if before == NONE && after == NONE {
+        if prev == NONE && next == NONE {
             self.ends.remove(&key);
         } else if let Some(ends) = self.ends.get_mut(&key) {
-            if before == NONE {
-                ends.first = after;
+            if prev == NONE {
+                ends.first = next;
             }
-            if after == NONE {
-                ends.last = before;
+            if next == NONE {
+                ends.last = prev;
             }
         }
-        self.free.push(at);
+        self.free.push(index);
         debug_assert_eq!(self.len() == 0, self.ends.is_empty(), "an empty queue was not removed");
-        if self.len() == 0 && self.slots.len() > KEEP {
+        if self.len() == 0 && self.slots.len() > MAX_IDLE_SLOTS {
             *self = Self::default();
         }
         Some(value)
@@ -157,17 +157,17 @@ impl<K: Copy + Eq + Hash, V> MatchQueue<K, V> {
 
     /// Iterates over all elements, in no particular order.
     pub fn values(&self) -> impl Iterator<Item = &V> {
-        self.slots.iter().filter_map(|slot| slot.held.as_ref()).map(|(_, _, value)| value)
+        self.slots.iter().filter_map(|slot| slot.entry.as_ref()).map(|(_, _, value)| value)
     }
 
     /// Removes the elements that satisfy a predicate, and returns them in sequence order.
-    pub fn drain_where(&mut self, wanted: impl Fn(&V) -> bool) -> Vec<V> {
-        let held = self.slots.iter().zip(0u32..).filter_map(|(slot, at)| {
-            let (_, order, value) = slot.held.as_ref()?;
-            wanted(value).then_some((*order, at))
+    pub fn drain_where(&mut self, predicate: impl Fn(&V) -> bool) -> Vec<V> {
+        let entries = self.slots.iter().zip(0u32..).filter_map(|(slot, index)| {
+            let (_, sequence, value) = slot.entry.as_ref()?;
+            predicate(value).then_some((*sequence, index))
         });
-        let mut found: Vec<_> = held.collect();
+        let mut found: Vec<_> = entries.collect();
         found.sort_unstable();
-        found.into_iter().filter_map(|(_, at)| self.remove(at)).collect()
+        found.into_iter().filter_map(|(_, index)| self.remove(index)).collect()
     }
 }

@@ -43,7 +43,7 @@
 //! A rendezvous payload stays in the sender's memory, and every other payload counts against a
 //! limit. An inbox stops accepting local eager messages at 8 MiB. A remote sender has 32 to 256 KiB
 //! of credit with each receiver, which the receiver's node enforces, and its own node buffers at
-//! most 16 MiB for it. Beyond `inbox::MAX_QUEUED` unmatched envelopes or receives, an operation
+//! most 16 MiB for it. Beyond `inbox::MAX_QUEUED_COMMITS` unmatched envelopes or receives, an operation
 //! fails with `MPI_ERR_NO_MEM`.
 //!
 //! # Files
@@ -74,9 +74,9 @@ mod local_send;
 mod mailbox;
 mod match_queue;
 mod message_ring;
+mod poller;
 mod remote_ranks;
 mod request;
-mod spinning;
 #[cfg(test)]
 mod tests;
 mod world;
@@ -87,9 +87,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use endpoint::RankEndpoint;
-pub use message_ring::MOST;
+pub use message_ring::MAX_SHORT_MESSAGE;
 pub use request::{RankRequest, RequestStatus};
-pub use world::{RankTraffic, RankWorld, sum};
+pub use world::{RankTraffic, RankWorld, sum_traffic};
 pub use worlds::Worlds;
 
 use super::memory::RankMemory;
@@ -118,7 +118,7 @@ pub struct MatchPattern {
 }
 
 impl MatchPattern {
-    pub fn takes(&self, envelope: &Envelope) -> bool {
+    pub fn matches(&self, envelope: &Envelope) -> bool {
         self.context == envelope.context
             && self.source.is_none_or(|source| source == envelope.source)
             && self.tag.is_none_or(|tag| tag == envelope.tag)
@@ -130,7 +130,7 @@ impl MatchPattern {
 pub struct MemorySpan {
     pub memory: RankMemory,
     /// The buffer's address.
-    pub at: u64,
+    pub address: u64,
     pub count: u64,
     pub datatype: Datatype,
 }
@@ -153,7 +153,7 @@ pub enum SendPayload {
 
 /// The destination of a receive.
 #[derive(Debug, Clone)]
-pub enum SendTarget {
+pub enum ReceiveTarget {
     /// A buffer in the receiver's memory. A larger message is truncated, with `MPI_ERR_TRUNCATE`.
     Guest(MemorySpan),
     /// At most this many bytes of host memory, which [`RankRequest::take_bytes`] returns.

@@ -15,41 +15,41 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::inbox::{MOST_QUEUED, OVERHEAD, UnexpectedMessage};
-use super::request::WaitingPlace;
+use super::inbox::{MAX_QUEUED, MESSAGE_OVERHEAD, UnexpectedMessage};
+use super::request::QueueLocation;
 use super::world::RankWorld;
 use super::{Envelope, RankRequest, RequestStatus, SendOperation, SendPayload};
 use crate::id::NodeId;
 use crate::mpi::constants as c;
 use crate::net::{Net, PacketReceiver, PeerTable, SendError, ServiceId};
-use crate::wire::mpi::{MAX_EAGER, MessageMark, MpiMessage, MpiTold, RankRoute, WorldId};
+use crate::wire::mpi::{MAX_EAGER, MpiEnvelope, MpiMessage, MpiMessageKind, RankRoute, WorldId};
 
 /// The eager bytes that a rank accepts from all senders together. Each sender gets an equal share,
 /// clamped to the two limits below.
-const CREDIT_OF_RANK: u64 = 16 << 20;
-const LEAST_CREDIT: u64 = 32 << 10;
-const MOST_CREDIT: u64 = 256 << 10;
+const TOTAL_CREDIT_PER_RANK: u64 = 16 << 20;
+const MIN_CREDIT: u64 = 32 << 10;
+const MAX_CREDIT: u64 = 256 << 10;
 
 /// The most bytes that a node buffers for one local rank's small sends that have no credit.
-pub const MOST_KEPT: u64 = 16 << 20;
+pub const MAX_BUFFERED_BYTES: u64 = 16 << 20;
 
 /// Returns the credit, in bytes, that each rank has with each other rank in a world of this size.
-pub fn credit(ranks: u32) -> u64 {
-    (CREDIT_OF_RANK / u64::from(ranks.max(1))).clamp(LEAST_CREDIT, MOST_CREDIT)
+pub fn credit_limit(ranks: u32) -> u64 {
+    (TOTAL_CREDIT_PER_RANK / u64::from(ranks.max(1))).clamp(MIN_CREDIT, MAX_CREDIT)
 }
 
 /// The table of worlds, as a world sees it.
-pub trait WorldHome: Send + Sync {
+pub trait WorldRegistry: Send + Sync {
     /// Removes a world that has no ranks left on this node.
-    fn forget(&self, world: WorldId);
+    fn remove_world(&self, world: WorldId);
 }
 
 /// A world's connection to its ranks on other nodes.
 pub struct RemoteRanks {
     pub(super) net: Net,
     pub(super) packets: PacketReceiver,
-    pub(super) home: Weak<dyn WorldHome>,
-    pub(super) books: Mutex<RemoteBooks>,
+    pub(super) registry: Weak<dyn WorldRegistry>,
+    pub(super) flow: Mutex<FlowControl>,
     /// The first connection seen to each node. Messages on a later one are ignored, because earlier
     /// messages may have been lost.
     links: Mutex<BTreeMap<NodeId, u64>>,
@@ -63,7 +63,7 @@ impl std::fmt::Debug for RemoteRanks {
 
 /// A remote send that is waiting for a response from the receiver's node.
 #[derive(Debug)]
-pub struct RendezvousSend {
+pub struct PendingRemoteSend {
     pub request: Arc<RankRequest>,
     /// `None` for a synchronous eager send, whose payload went with the envelope.
     pub payload: Option<SendPayload>,
@@ -71,79 +71,86 @@ pub struct RendezvousSend {
     pub to: u32,
     pub context: u64,
     /// Set for a buffered send, whose payload is a copy that the sending rank does not wait for.
-    kept: Option<BufferedBytes>,
+    reservation: Option<BufferReservation>,
 }
 
 /// A reservation against [`MAX_BUFFERED_BYTES`], released on drop.
 #[derive(Debug)]
-struct BufferedBytes {
-    all: Arc<AtomicU64>,
+struct BufferReservation {
+    total: Arc<AtomicU64>,
     bytes: u64,
 }
 
-impl Drop for BufferedBytes {
+impl Drop for BufferReservation {
     fn drop(&mut self) {
-        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
 /// The pending remote sends and the credit of a world's local ranks.
 #[derive(Debug, Default)]
-pub struct RemoteBooks {
+pub struct FlowControl {
     /// The id of the latest send. Ids start at 1.
-    number: u64,
-    sends: HashMap<u64, RendezvousSend>,
+    last_send_id: u64,
+    sends: HashMap<u64, PendingRemoteSend>,
     /// By local rank and remote rank.
-    pairs: HashMap<(u32, u32), RankPair>,
+    pairs: HashMap<(u32, u32), PairCredit>,
     /// The total of buffered bytes for each local rank.
-    kept: HashMap<u32, Arc<AtomicU64>>,
+    buffered_bytes: HashMap<u32, Arc<AtomicU64>>,
 }
 
 #[derive(Debug, Default)]
-struct RankPair {
+struct PairCredit {
     /// The credit that the local rank has used.
     spent: u64,
     /// The credit that the remote rank has used and that has not been returned to it.
-    held: u64,
+    peer_spent: u64,
     /// The part of `peer_spent` whose messages have been received, and which is due to be returned.
-    owed: u64,
+    returnable: u64,
     /// The ids of the buffered sends whose payloads have not been forwarded, oldest first.
-    kept: VecDeque<u64>,
+    buffered_sends: VecDeque<u64>,
 }
 
 /// The first frame of a remote send, which carries its envelope.
 struct EnvelopeFrame {
-    header: MpiTold,
+    header: MpiMessageKind,
     /// The payload of an eager send; empty otherwise.
     body: Bytes,
     /// The key of the send in `FlowControl::sends`, or 0 if it expects no response.
-    number: u64,
+    send_id: u64,
     /// Whether the send is complete once this frame is queued.
     completes_send: bool,
 }
 
 impl SendOperation<'_> {
     /// Returns the envelope in its wire format.
-    fn mark(self) -> MessageMark {
+    fn wire_envelope(self) -> MpiEnvelope {
         let Envelope { context, source, tag } = self.envelope;
-        MessageMark { context, source, tag }
+        MpiEnvelope { context, source, tag }
     }
 
     /// Returns the entry under which this send waits for the receiver's response.
-    fn pending(self, payload: Option<SendPayload>) -> RendezvousSend {
+    fn pending(self, payload: Option<SendPayload>) -> PendingRemoteSend {
         let (RankRoute { from, to }, context) = (self.route, self.envelope.context);
-        RendezvousSend { request: Arc::clone(self.request), payload, from, to, context, kept: None }
+        PendingRemoteSend {
+            request: Arc::clone(self.request),
+            payload,
+            from,
+            to,
+            context,
+            reservation: None,
+        }
     }
 }
 
-impl RemoteBooks {
+impl FlowControl {
     /// Sends the payload with the envelope, on credit that the caller has spent. Only a synchronous
     /// send waits for an acknowledgement.
     fn send_remote_eager(&mut self, send: SendOperation<'_>, body: Bytes) -> EnvelopeFrame {
         debug_assert!(body.len() <= MAX_EAGER, "the peer would reject this eager payload");
-        let number = if send.is_synchronous { self.add(send.pending(None)) } else { 0 };
-        let header = MpiTold::Eager(send.route, send.mark(), number);
-        EnvelopeFrame { header, body, number, completes_send: !send.is_synchronous }
+        let send_id = if send.is_synchronous { self.register_send(send.pending(None)) } else { 0 };
+        let header = MpiMessageKind::Eager(send.route, send.wire_envelope(), send_id);
+        EnvelopeFrame { header, body, send_id, completes_send: !send.is_synchronous }
     }
 
     /// Sends only the envelope. The send completes when `serve_rendezvous` has sent the payload.
@@ -153,9 +160,10 @@ impl RemoteBooks {
         payload: SendPayload,
     ) -> EnvelopeFrame {
         let bytes = payload.bytes();
-        let number = self.add(send.pending(Some(payload)));
-        let header = MpiTold::Ask(send.route, send.mark(), bytes, number);
-        EnvelopeFrame { header, body: Bytes::new(), number, completes_send: false }
+        let send_id = self.register_send(send.pending(Some(payload)));
+        let header =
+            MpiMessageKind::RequestToSend(send.route, send.wire_envelope(), bytes, send_id);
+        EnvelopeFrame { header, body: Bytes::new(), send_id, completes_send: false }
     }
 
     /// Starts a rendezvous on a copy of the payload, so that the send completes at once although
@@ -164,117 +172,126 @@ impl RemoteBooks {
         &mut self,
         send: SendOperation<'_>,
         body: Bytes,
-        kept: BufferedBytes,
+        reservation: BufferReservation,
     ) -> EnvelopeFrame {
         let (route, bytes) = (send.route, body.len() as u64);
         let mut pending = send.pending(Some(SendPayload::Host(body)));
-        (pending.request, pending.kept) = (RankRequest::pending(), Some(kept));
-        let number = self.add(pending);
-        self.pairs.entry((route.from, route.to)).or_default().kept.push_back(number);
-        let header = MpiTold::Ask(route, send.mark(), bytes, number);
-        EnvelopeFrame { header, body: Bytes::new(), number, completes_send: true }
+        (pending.request, pending.reservation) = (RankRequest::pending(), Some(reservation));
+        let send_id = self.register_send(pending);
+        self.pairs.entry((route.from, route.to)).or_default().buffered_sends.push_back(send_id);
+        let header = MpiMessageKind::RequestToSend(route, send.wire_envelope(), bytes, send_id);
+        EnvelopeFrame { header, body: Bytes::new(), send_id, completes_send: true }
     }
 
-    fn add(&mut self, sending: RendezvousSend) -> u64 {
-        self.number += 1;
-        self.sends.insert(self.number, sending);
-        self.number
+    fn register_send(&mut self, pending: PendingRemoteSend) -> u64 {
+        self.last_send_id += 1;
+        self.sends.insert(self.last_send_id, pending);
+        self.last_send_id
     }
 
     /// Removes and returns a pending send, if it has this sender and receiver.
-    pub fn take(&mut self, number: u64, from: u32, to: u32) -> Option<RendezvousSend> {
-        let its = self.sends.get(&number)?;
-        (its.from == from && its.to == to).then(|| self.sends.remove(&number))?
+    pub fn remove_send(&mut self, send_id: u64, from: u32, to: u32) -> Option<PendingRemoteSend> {
+        let entry = self.sends.get(&send_id)?;
+        (entry.from == from && entry.to == to).then(|| self.sends.remove(&send_id))?
     }
 
     /// Charges a remote rank for an eager message. Returns `false` if that exceeds its credit.
-    pub fn hold(&mut self, here: u32, other: u32, cost: u64, most: u64) -> bool {
-        let pair = self.pairs.entry((here, other)).or_default();
-        pair.held += cost;
-        pair.held <= most
+    pub fn charge_peer(&mut self, local: u32, remote: u32, cost: u64, limit: u64) -> bool {
+        let pair = self.pairs.entry((local, remote)).or_default();
+        pair.peer_spent += cost;
+        pair.peer_spent <= limit
     }
 
     /// Records that an eager message has been received. Credit is returned in batches: this yields
     /// the amount once half of the limit has accumulated.
-    fn release(&mut self, here: u32, other: u32, cost: u64, most: u64) -> Option<u64> {
-        let pair = self.pairs.entry((here, other)).or_default();
-        pair.owed += cost;
-        debug_assert!(pair.owed <= pair.held, "more credit was released than was charged");
-        if pair.owed < most / 2 {
+    fn release_peer_credit(
+        &mut self,
+        local: u32,
+        remote: u32,
+        cost: u64,
+        limit: u64,
+    ) -> Option<u64> {
+        let pair = self.pairs.entry((local, remote)).or_default();
+        pair.returnable += cost;
+        debug_assert!(
+            pair.returnable <= pair.peer_spent,
+            "more credit was released than was charged"
+        );
+        if pair.returnable < limit / 2 {
             return None;
         }
-        pair.held = pair.held.saturating_sub(pair.owed);
-        Some(std::mem::take(&mut pair.owed))
+        pair.peer_spent = pair.peer_spent.saturating_sub(pair.returnable);
+        Some(std::mem::take(&mut pair.returnable))
     }
 
     /// Restores credit that a remote rank has returned.
-    pub fn refund(&mut self, here: u32, other: u32, cost: u64) {
-        let pair = self.pairs.entry((here, other)).or_default();
+    pub fn restore_credit(&mut self, local: u32, remote: u32, cost: u64) {
+        let pair = self.pairs.entry((local, remote)).or_default();
         pair.spent = pair.spent.saturating_sub(cost);
     }
 
     /// Reserves space for a buffered send, unless the rank has reached its limit.
-    fn keep(&mut self, here: u32, bytes: u64) -> Option<BufferedBytes> {
-        let all = self.kept.entry(here).or_default();
+    fn reserve_buffer(&mut self, local: u32, bytes: u64) -> Option<BufferReservation> {
+        let total = self.buffered_bytes.entry(local).or_default();
         // Only this function increases the total, and it runs under the lock.
-        if all.load(Ordering::Relaxed) + bytes > MOST_KEPT {
+        if total.load(Ordering::Relaxed) + bytes > MAX_BUFFERED_BYTES {
             return None;
         }
-        all.fetch_add(bytes, Ordering::Relaxed);
-        Some(BufferedBytes { all: all.clone(), bytes })
+        total.fetch_add(bytes, Ordering::Relaxed);
+        Some(BufferReservation { total: total.clone(), bytes })
     }
 
     /// Spends credit on the oldest buffered payload and returns it, if there is enough.
-    fn next_to_fill(&mut self, route: RankRoute, most: u64) -> Option<(u64, Bytes)> {
+    fn next_buffered_payload(&mut self, route: RankRoute, limit: u64) -> Option<(u64, Bytes)> {
         loop {
             let pair = self.pairs.get_mut(&(route.from, route.to))?;
-            let number = *pair.kept.front()?;
+            let send_id = *pair.buffered_sends.front()?;
             // The send may have been fetched or cancelled meanwhile.
-            let sending = self.sends.get(&number);
-            let Some(SendPayload::Host(bytes)) = sending.and_then(|its| its.payload.as_ref())
+            let pending = self.sends.get(&send_id);
+            let Some(SendPayload::Host(bytes)) = pending.and_then(|entry| entry.payload.as_ref())
             else {
-                pair.kept.pop_front();
+                pair.buffered_sends.pop_front();
                 continue;
             };
-            let cost = bytes.len() as u64 + OVERHEAD;
-            if pair.spent + cost > most {
+            let cost = bytes.len() as u64 + MESSAGE_OVERHEAD;
+            if pair.spent + cost > limit {
                 return None;
             }
             pair.spent += cost;
-            pair.kept.pop_front();
-            return Some((number, bytes.clone()));
+            pair.buffered_sends.pop_front();
+            return Some((send_id, bytes.clone()));
         }
     }
 
     /// Spends credit for an eager send. Returns `false` if there is not enough.
-    fn spend(&mut self, here: u32, other: u32, cost: u64, most: u64) -> bool {
-        let pair = self.pairs.entry((here, other)).or_default();
-        debug_assert!(pair.spent <= most, "the sender has overdrawn its credit");
-        let fits = pair.spent + cost <= most;
+    fn try_spend(&mut self, local: u32, remote: u32, cost: u64, limit: u64) -> bool {
+        let pair = self.pairs.entry((local, remote)).or_default();
+        debug_assert!(pair.spent <= limit, "the sender has overdrawn its credit");
+        let fits = pair.spent + cost <= limit;
         pair.spent += if fits { cost } else { 0 };
         fits
     }
 }
 
 impl RemoteRanks {
-    pub fn new(net: Net, home: Weak<dyn WorldHome>, nodes: &[NodeId]) -> Self {
+    pub fn new(net: Net, registry: Weak<dyn WorldRegistry>, nodes: &[NodeId]) -> Self {
         let up = |node: &NodeId| Some((*node, net.peers().borrow().get(node)?.up?.link));
         let links = Mutex::new(nodes.iter().filter_map(up).collect());
-        Self { packets: net.packet_receiver(), net, home, books: Mutex::default(), links }
+        Self { packets: net.packet_receiver(), net, registry, flow: Mutex::default(), links }
     }
 
     /// Whether this is the world's connection to a node. The first one that is seen becomes that.
-    pub fn knows(&self, node: NodeId, link: u64) -> bool {
+    pub fn is_current_link(&self, node: NodeId, link: u64) -> bool {
         *self.links.lock().entry(node).or_insert(link) == link
     }
 
     /// Returns those of `nodes` whose connection has been lost or replaced.
-    pub fn lost(&self, nodes: &[NodeId], table: &PeerTable) -> Vec<NodeId> {
+    pub fn lost_nodes(&self, nodes: &[NodeId], table: &PeerTable) -> Vec<NodeId> {
         let mut links = self.links.lock();
         let mut lost = |node: &&NodeId| {
-            let now = table.get(node).and_then(|status| status.up).map(|peer| peer.link);
-            match (links.get(node), now) {
-                (Some(known), now) => now != Some(*known),
+            let current_link = table.get(node).and_then(|status| status.up).map(|peer| peer.link);
+            match (links.get(node), current_link) {
+                (Some(known), current_link) => current_link != Some(*known),
                 (None, Some(link)) => {
                     links.insert(**node, link);
                     false
@@ -286,44 +303,53 @@ impl RemoteRanks {
     }
 
     /// Returns those of `nodes` that have never been connected.
-    pub fn unseen(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+    pub fn unconnected_nodes(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let links = self.links.lock();
         nodes.iter().filter(|node| !links.contains_key(node)).copied().collect()
     }
 
     /// Returns the requests of a rank's buffered sends. The rank must not finalize before they
     /// complete.
-    pub fn kept(&self, rank: u32) -> Vec<Arc<RankRequest>> {
-        let books = self.books.lock();
-        let its = books.sends.values().filter(|its| its.from == rank && its.kept.is_some());
-        its.map(|its| its.request.clone()).collect()
+    pub fn buffered_sends(&self, rank: u32) -> Vec<Arc<RankRequest>> {
+        let flow = self.flow.lock();
+        let entry =
+            flow.sends.values().filter(|entry| entry.from == rank && entry.reservation.is_some());
+        entry.map(|entry| entry.request.clone()).collect()
     }
 
     /// Fails the pending sends that satisfy a predicate.
-    pub fn fail_sends(&self, over: impl Fn(&RendezvousSend) -> bool, class: i32) {
-        let mut books = self.books.lock();
-        let failed: Vec<_> =
-            books.sends.extract_if(|_, sending| over(sending)).map(|(_, gone)| gone).collect();
-        drop(books);
-        failed.iter().for_each(|sending| sending.request.fail(class));
+    pub fn fail_sends(&self, predicate: impl Fn(&PendingRemoteSend) -> bool, class: i32) {
+        let mut flow = self.flow.lock();
+        let failed: Vec<_> = flow
+            .sends
+            .extract_if(|_, pending| predicate(pending))
+            .map(|(_, removed)| removed)
+            .collect();
+        drop(flow);
+        failed.iter().for_each(|pending| pending.request.fail(class));
     }
 }
 
 impl RankWorld {
     /// Queues a message to a node. Returns `false` if that fails.
-    pub(super) fn tell(self: &Arc<Self>, node: NodeId, what: MpiTold, body: Bytes) -> bool {
+    pub(super) fn send_to_node(
+        self: &Arc<Self>,
+        node: NodeId,
+        header: MpiMessageKind,
+        body: Bytes,
+    ) -> bool {
         let Some(remote) = &self.remote else { return false };
-        let message = MpiMessage { world: self.id, what };
+        let message = MpiMessage { world: self.id, kind: header };
         match remote.net.send(node, ServiceId::Mpi, &message, body) {
             Ok(()) => true,
             Err(error) => {
                 tracing::debug!(%error, "failed to send an MPI message");
                 // The stream now has a gap, so this job must treat the node as lost. That runs in a
                 // task, because it needs locks that the caller may hold.
-                let (world, lost) = (Arc::clone(self), !matches!(error, SendError::TooBig(_)));
+                let (world, lost) = (Arc::clone(self), !matches!(error, SendError::TooLarge(_)));
                 self.runtime.spawn(async move {
                     if lost {
-                        world.node_lost(node);
+                        world.on_node_lost(node);
                     }
                 });
                 false
@@ -332,9 +358,9 @@ impl RankWorld {
     }
 
     /// Sends a control message to all other nodes of the world.
-    pub(super) fn tell_all(self: &Arc<Self>, what: &MpiTold) {
+    pub(super) fn broadcast(self: &Arc<Self>, header: &MpiMessageKind) {
         for node in self.other_nodes() {
-            self.tell(node, what.clone(), Bytes::new());
+            self.send_to_node(node, header.clone(), Bytes::new());
         }
     }
 
@@ -348,41 +374,43 @@ impl RankWorld {
         let SendOperation { route: RankRoute { from, to }, request, .. } = send;
         let Some(remote) = &self.remote else { return request.fail(c::MPI_ERR_RANK) };
         let bytes = payload.bytes();
-        let mut short = None;
+        let mut small_payload = None;
         if bytes <= MAX_EAGER as u64 {
             match payload.pack(0, bytes) {
-                Ok(packed) => short = Some(packed),
+                Ok(packed) => small_payload = Some(packed),
                 Err(error) => return request.fail(error.class().unwrap_or(c::MPI_ERR_BUFFER)),
             }
         }
-        let mut books = remote.books.lock();
-        if books.sends.len() >= MOST_QUEUED {
-            drop(books);
+        let mut flow = remote.flow.lock();
+        if flow.sends.len() >= MAX_QUEUED {
+            drop(flow);
             return request.fail(c::MPI_ERR_NO_MEM);
         }
-        let most = credit(self.size());
-        let EnvelopeFrame { header, body, number, completes_send } = match short {
-            Some(body) if books.spend(from, to, bytes + OVERHEAD, most) => {
-                books.send_remote_eager(send, body)
+        let limit = credit_limit(self.size());
+        let EnvelopeFrame { header, body, send_id, completes_send } = match small_payload {
+            Some(body) if flow.try_spend(from, to, bytes + MESSAGE_OVERHEAD, limit) => {
+                flow.send_remote_eager(send, body)
             }
-            Some(body) if !send.is_synchronous => match books.keep(from, bytes + OVERHEAD) {
-                Some(kept) => books.send_remote_buffered(send, body, kept),
-                None => books.send_remote_rendezvous(send, payload),
-            },
-            _ => books.send_remote_rendezvous(send, payload),
+            Some(body) if !send.is_synchronous => {
+                match flow.reserve_buffer(from, bytes + MESSAGE_OVERHEAD) {
+                    Some(reservation) => flow.send_remote_buffered(send, body, reservation),
+                    None => flow.send_remote_rendezvous(send, payload),
+                }
+            }
+            _ => flow.send_remote_rendezvous(send, payload),
         };
-        drop(books);
+        drop(flow);
         if !completes_send {
-            request.waits(WaitingPlace::Away(number));
+            request.set_location(QueueLocation::Remote(send_id));
         }
         // Check for failures only after registering the send, so that a concurrent failure is
         // either seen here or finds the send.
-        if let Some(class) = self.no_send(to, send.envelope.context) {
-            remote.books.lock().take(number, from, to);
+        if let Some(class) = self.send_error(to, send.envelope.context) {
+            remote.flow.lock().remove_send(send_id, from, to);
             return request.fail(class);
         }
-        if !self.tell(self.node_of(to), header, body) {
-            remote.books.lock().take(number, from, to);
+        if !self.send_to_node(self.node_of(to), header, body) {
+            remote.flow.lock().remove_send(send_id, from, to);
             return request.fail(c::MPIX_ERR_PROC_FAILED);
         }
         if completes_send {
@@ -391,29 +419,33 @@ impl RankWorld {
     }
 
     /// Restores a local rank's credit, and forwards the buffered payloads that it now covers.
-    pub(super) fn refunded(self: &Arc<Self>, route: RankRoute, bytes: u64) {
+    pub(super) fn on_credit_returned(self: &Arc<Self>, route: RankRoute, bytes: u64) {
         let Some(remote) = &self.remote else { return };
-        remote.books.lock().refund(route.from, route.to, bytes);
-        let most = credit(self.size());
+        remote.flow.lock().restore_credit(route.from, route.to, bytes);
+        let limit = credit_limit(self.size());
         loop {
             // Dequeue under the lock, so that concurrent callers take the payloads in order.
-            let mut books = remote.books.lock();
-            let Some((number, body)) = books.next_to_fill(route, most) else { return };
-            drop(books);
-            if !self.tell(self.node_of(route.to), MpiTold::Fill(route, number), body) {
+            let mut flow = remote.flow.lock();
+            let Some((send_id, body)) = flow.next_buffered_payload(route, limit) else { return };
+            drop(flow);
+            if !self.send_to_node(
+                self.node_of(route.to),
+                MpiMessageKind::DeferredData(route, send_id),
+                body,
+            ) {
                 return;
             }
         }
     }
 
     /// Asks the receiver's node to cancel a send.
-    pub(super) fn cancel_remote(self: &Arc<Self>, number: u64, from: u32) {
+    pub(super) fn cancel_remote(self: &Arc<Self>, send_id: u64, from: u32) {
         let Some(remote) = &self.remote else { return };
-        let to = remote.books.lock().sends.get(&number).filter(|s| s.from == from).map(|s| s.to);
+        let to = remote.flow.lock().sends.get(&send_id).filter(|s| s.from == from).map(|s| s.to);
         if let Some(to) = to {
-            self.tell(
+            self.send_to_node(
                 self.node_of(to),
-                MpiTold::Cancel(RankRoute { from, to }, number),
+                MpiMessageKind::Cancel(RankRoute { from, to }, send_id),
                 Bytes::new(),
             );
         }
@@ -421,30 +453,35 @@ impl RankWorld {
 
     /// Responds to a remote sender whose message has been received: acknowledges it if the sender
     /// waits, and releases its credit.
-    pub(super) fn taken(self: &Arc<Self>, to: u32, message: &UnexpectedMessage) {
+    pub(super) fn acknowledge_message(self: &Arc<Self>, to: u32, message: &UnexpectedMessage) {
         let (node, route) = (self.node_of(message.from), RankRoute { from: to, to: message.from });
-        if message.number > 0 {
-            self.tell(node, MpiTold::Taken(route, message.number), Bytes::new());
+        if message.send_id > 0 {
+            self.send_to_node(node, MpiMessageKind::Received(route, message.send_id), Bytes::new());
         }
         if message.credit > 0 {
-            self.give_back(to, message.from, message.credit);
+            self.release_credit(to, message.from, message.credit);
         }
     }
 
     /// Releases the credit of a message from a remote rank, and returns it when a batch is due.
-    pub(super) fn give_back(self: &Arc<Self>, to: u32, from: u32, cost: u64) {
+    pub(super) fn release_credit(self: &Arc<Self>, to: u32, from: u32, cost: u64) {
         let Some(remote) = &self.remote else { return };
-        let back = remote.books.lock().release(to, from, cost, credit(self.size()));
-        if let Some(back) = back {
+        let returned =
+            remote.flow.lock().release_peer_credit(to, from, cost, credit_limit(self.size()));
+        if let Some(returned) = returned {
             let route = RankRoute { from: to, to: from };
-            self.tell(self.node_of(from), MpiTold::Credit(route, back), Bytes::new());
+            self.send_to_node(
+                self.node_of(from),
+                MpiMessageKind::Credit(route, returned),
+                Bytes::new(),
+            );
         }
     }
 }
 
 /// Truncates a string to at most `max_len` bytes, at a character boundary.
-pub fn cut(text: &str, most: usize) -> &str {
-    let mut end = most.min(text.len());
+pub fn truncate(text: &str, max_len: usize) -> &str {
+    let mut end = max_len.min(text.len());
     while !text.is_char_boundary(end) {
         end -= 1;
     }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::Envelope;
 use crate::mpi::constants as c;
-use crate::mpi::turns;
+use crate::mpi::handoff;
 
 /// The outcome of a request, as in `MPI_Status`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl RequestStatus {
 
     /// The status of a receive from `MPI_ANY_SOURCE` that an unacknowledged failure has
     /// interrupted.
-    pub fn in_doubt() -> Self {
+    pub fn failure_pending() -> Self {
         Self::failed(c::MPIX_ERR_PROC_FAILED_PENDING)
     }
 
@@ -54,16 +54,16 @@ impl RequestStatus {
 
 /// Where a pending request is queued, so that it can be cancelled.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WaitingPlace {
+pub(super) enum QueueLocation {
     /// It is not queued, or no longer.
     #[default]
-    Nowhere,
+    Unqueued,
     /// In this slot of its own rank's posted receives.
     Posted(u32),
     /// In the unexpected messages of a local rank: that rank, and the slot.
-    Kept(u32, u32),
+    Unexpected(u32, u32),
     /// Among the pending remote sends, with this id.
-    Away(u64),
+    Remote(u64),
 }
 
 /// A pending or completed send, receive or collective.
@@ -71,9 +71,9 @@ pub(super) enum WaitingPlace {
 pub struct RankRequest {
     done: AtomicBool,
     /// Set on a receive from `MPI_ANY_SOURCE` while its communicator has an unacknowledged failure.
-    doubt: AtomicBool,
+    has_pending_failure: AtomicBool,
     /// Set on a receive whose source has finalized, and which can therefore only be cancelled.
-    vain: AtomicBool,
+    is_source_finalized: AtomicBool,
     state: Mutex<RequestState>,
 }
 
@@ -81,14 +81,14 @@ pub struct RankRequest {
 struct RequestState {
     status: Option<RequestStatus>,
     bytes: Option<Bytes>,
-    place: WaitingPlace,
+    location: QueueLocation,
     /// There is nearly always one waiter, which then needs no allocation.
     waker: Option<Waker>,
-    more: Vec<Waker>,
+    extra_wakers: Vec<Waker>,
 }
 
 /// The limit on additional wakers. Beyond it, the oldest is woken and must register again.
-const MOST_WAITING: usize = 64;
+const MAX_EXTRA_WAKERS: usize = 64;
 
 impl RankRequest {
     pub fn pending() -> Arc<Self> {
@@ -108,11 +108,11 @@ impl RankRequest {
         }
         state.status = Some(status);
         state.bytes = bytes;
-        state.place = WaitingPlace::Nowhere;
-        let (waker, more) = (state.waker.take(), std::mem::take(&mut state.more));
+        state.location = QueueLocation::Unqueued;
+        let (waker, extra_wakers) = (state.waker.take(), std::mem::take(&mut state.extra_wakers));
         self.done.store(true, Ordering::Release);
         drop(state);
-        waker.into_iter().chain(more).for_each(turns::wake);
+        waker.into_iter().chain(extra_wakers).for_each(handoff::wake);
     }
 
     pub fn fail(&self, class: i32) {
@@ -120,66 +120,66 @@ impl RankRequest {
     }
 
     /// Makes waits and tests report `MPIX_ERR_PROC_FAILED_PENDING`. The request stays pending.
-    pub(super) fn doubts(&self) {
-        self.stirs(&self.doubt);
+    pub(super) fn mark_pending_failure(&self) {
+        self.set_flag_and_wake(&self.has_pending_failure);
     }
 
     /// Records that the source has finalized. The request can still be tested and cancelled, but a
     /// wait for it alone fails.
-    pub(super) fn in_vain(&self) {
-        self.stirs(&self.vain);
+    pub(super) fn mark_source_finalized(&self) {
+        self.set_flag_and_wake(&self.is_source_finalized);
     }
 
     /// Fails a receive whose source has finalized.
-    pub fn fail_if_in_vain(&self) {
-        if self.vain.load(Ordering::Acquire) {
+    pub fn fail_if_source_finalized(&self) {
+        if self.is_source_finalized.load(Ordering::Acquire) {
             self.fail(c::MPIX_ERR_PROC_FAILED);
         }
     }
 
     /// Sets a flag and wakes the waiters, unless the request is complete.
-    fn stirs(&self, what: &AtomicBool) {
+    fn set_flag_and_wake(&self, flag: &AtomicBool) {
         let mut state = self.state.lock();
         if state.status.is_some() {
             return;
         }
-        what.store(true, Ordering::Release);
-        let (waker, more) = (state.waker.take(), std::mem::take(&mut state.more));
+        flag.store(true, Ordering::Release);
+        let (waker, extra_wakers) = (state.waker.take(), std::mem::take(&mut state.extra_wakers));
         drop(state);
-        waker.into_iter().chain(more).for_each(turns::wake);
+        waker.into_iter().chain(extra_wakers).for_each(handoff::wake);
     }
 
     /// Called when the rank has acknowledged the failures.
-    pub(super) fn trusts(&self) {
-        self.doubt.store(false, Ordering::Release);
+    pub(super) fn clear_pending_failure(&self) {
+        self.has_pending_failure.store(false, Ordering::Release);
     }
 
     /// Whether the request is interrupted by an unacknowledged failure.
-    pub fn is_in_doubt(&self) -> bool {
-        self.doubt.load(Ordering::Acquire) && !self.is_done()
+    pub fn has_pending_failure(&self) -> bool {
+        self.has_pending_failure.load(Ordering::Acquire) && !self.is_done()
     }
 
     /// Like [`Self::poll`], but also returns a status if the request has a pending failure.
-    pub fn poll_settled(&self, waker: &Waker) -> Option<RequestStatus> {
-        let doubt = self.doubt.load(Ordering::Acquire);
+    pub fn poll_interruptible(&self, waker: &Waker) -> Option<RequestStatus> {
+        let failure_pending = self.has_pending_failure.load(Ordering::Acquire);
         if waker.will_wake(Waker::noop()) {
-            return self.status().or(doubt.then(RequestStatus::in_doubt));
+            return self.status().or(failure_pending.then(RequestStatus::failure_pending));
         }
         let mut state = self.state.lock();
-        let doubt = doubt || self.doubt.load(Ordering::Acquire);
-        let status = state.status.or(doubt.then(RequestStatus::in_doubt));
+        let failure_pending = failure_pending || self.has_pending_failure.load(Ordering::Acquire);
+        let status = state.status.or(failure_pending.then(RequestStatus::failure_pending));
         if status.is_none() {
             state.register(waker);
         }
         status
     }
 
-    pub(super) fn waits(&self, place: WaitingPlace) {
-        self.state.lock().place = place;
+    pub(super) fn set_location(&self, location: QueueLocation) {
+        self.state.lock().location = location;
     }
 
-    pub(super) fn place(&self) -> WaitingPlace {
-        self.state.lock().place
+    pub(super) fn location(&self) -> QueueLocation {
+        self.state.lock().location
     }
 
     pub fn is_done(&self) -> bool {
@@ -225,12 +225,12 @@ impl RequestState {
         match &self.waker {
             None => self.waker = Some(waker.clone()),
             Some(known) if known.will_wake(waker) => {}
-            Some(_) if self.more.iter().any(|known| known.will_wake(waker)) => {}
+            Some(_) if self.extra_wakers.iter().any(|known| known.will_wake(waker)) => {}
             Some(_) => {
-                if self.more.len() >= MOST_WAITING {
-                    turns::wake(self.more.remove(0));
+                if self.extra_wakers.len() >= MAX_EXTRA_WAKERS {
+                    handoff::wake(self.extra_wakers.remove(0));
                 }
-                self.more.push(waker.clone());
+                self.extra_wakers.push(waker.clone());
             }
         }
     }

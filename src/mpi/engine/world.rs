@@ -10,21 +10,21 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::failure::KnownEnds;
+use super::failure::FailureState;
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
 use super::mailbox::{LockedInbox, RankMailbox};
 use super::remote_ranks::RemoteRanks;
-use super::{RankRequest, RequestStatus, SendTarget, copy};
+use super::{RankRequest, ReceiveTarget, RequestStatus, copy};
 use crate::actor::{catch_panic, panic_text};
 use crate::busy_poll::PollBackoff;
 use crate::id::{CallId, NodeId};
 use crate::instance::CallControl;
-use crate::mpi::coll::meeting::Meetings;
+use crate::mpi::coll::shared_memory::SharedCollectives;
 use crate::mpi::constants as c;
 use crate::wire::mpi::WorldId;
 
 /// A copy of more bytes than this runs on the blocking pool.
-const LONG_COPY: u64 = 8 << 20;
+const MAX_INLINE_COPY: u64 = 8 << 20;
 
 /// One node's view of the ranks of a job.
 #[derive(Debug)]
@@ -34,21 +34,21 @@ pub struct RankWorld {
     /// The node of each rank.
     pub(super) nodes: Vec<NodeId>,
     /// One entry for each rank. Only those of local ranks are used.
-    pub(super) places: Vec<Arc<LocalRank>>,
+    pub(super) ranks: Vec<Arc<LocalRank>>,
     /// Whether all local ranks can run at once, which busy-polling requires.
-    lively: bool,
+    fits_workers: bool,
     /// Whether any rank is on another node.
-    pub(super) spread: bool,
+    pub(super) is_distributed: bool,
     /// Suspends busy-polling after misses.
     pub(super) poll_backoff: PollBackoff,
     /// `None` for a world that was created without a network.
     pub(super) remote: Option<RemoteRanks>,
-    pub(super) meetings: Meetings,
+    pub(super) collectives: SharedCollectives,
     /// Set at the first exit, revocation, abort or abandoned collective. Until then, the send and
     /// receive paths need not lock `failures`.
-    pub(super) trouble: AtomicBool,
+    pub(super) has_failures: AtomicBool,
     /// Lock order: after an inbox.
-    pub(super) fate: Mutex<KnownEnds>,
+    pub(super) failures: Mutex<FailureState>,
     /// Runs background tasks.
     pub(super) runtime: Handle,
 }
@@ -56,17 +56,17 @@ pub struct RankWorld {
 /// The state of a rank on this node.
 #[derive(Debug, Default)]
 pub(super) struct LocalRank {
-    pub inbox: RankMailbox,
+    pub mailbox: RankMailbox,
     /// The core on which the rank is busy-polling, plus one; 0 if it is not in a long poll.
-    pub core: AtomicUsize,
+    pub polling_core: AtomicUsize,
     /// Terminates the rank when the job is aborted.
     pub control: OnceLock<Arc<CallControl>>,
     /// The MPI function in which the rank is blocked.
-    pub waits_in: Mutex<Option<&'static str>>,
+    pub blocked_call: Mutex<Option<&'static str>>,
     /// Whether the rank has started. It stays set after the rank exits.
-    pub taken: AtomicBool,
+    pub has_started: AtomicBool,
     /// Whether the rank handles errors, so that another rank's failure need not abort the job.
-    pub survives: AtomicBool,
+    pub is_fault_tolerant: AtomicBool,
     /// Traffic by destination rank, allocated on the first send.
     sent: OnceLock<Box<[SentCounts]>>,
 }
@@ -88,8 +88,9 @@ pub struct RankTraffic {
 
 impl LocalRank {
     /// Counts one message from this rank.
-    pub fn count(&self, to: u32, ranks: usize, bytes: u64) {
-        let all = self.sent.get_or_init(|| (0..ranks).map(|_| SentCounts::default()).collect());
+    pub fn record_send(&self, to: u32, world_size: usize, bytes: u64) {
+        let all =
+            self.sent.get_or_init(|| (0..world_size).map(|_| SentCounts::default()).collect());
         if let Some(sent) = all.get(to as usize) {
             // These atomics are cheap, because there is rarely more than one writer.
             sent.messages.fetch_add(1, Ordering::Relaxed);
@@ -102,15 +103,15 @@ impl RankWorld {
     /// Creates a world whose ranks are all on this node.
     pub fn local(size: u32, runtime: Handle) -> Arc<Self> {
         let me = NodeId(0);
-        let id = WorldId { world: CallId(0), epoch: 0 };
+        let id = WorldId { world: CallId(0), attempt: 0 };
         let workers = std::thread::available_parallelism().map_or(1, usize::from);
         Arc::new(Self::new(id, me, vec![me; size as usize], None, (runtime, workers)))
     }
 
     /// Like [`Self::local`], but all collectives use messages, as they do between nodes.
-    pub fn apart(size: u32, runtime: Handle) -> Arc<Self> {
+    pub fn without_shared_memory(size: u32, runtime: Handle) -> Arc<Self> {
         let world = Self::local(size, runtime);
-        world.meetings.close();
+        world.collectives.disable();
         world
     }
 
@@ -122,23 +123,23 @@ impl RankWorld {
         remote: Option<RemoteRanks>,
         (runtime, workers): (Handle, usize),
     ) -> Self {
-        let lively = nodes.iter().filter(|node| **node == me).count() <= workers;
-        let spread = nodes.iter().any(|node| *node != me);
-        let places = nodes.iter().map(|_| Arc::default()).collect();
-        let (trouble, fate) = (AtomicBool::new(false), Mutex::default());
-        let meetings = Meetings::default();
+        let fits_workers = nodes.iter().filter(|node| **node == me).count() <= workers;
+        let is_distributed = nodes.iter().any(|node| *node != me);
+        let ranks = nodes.iter().map(|_| Arc::default()).collect();
+        let (has_failures, failures) = (AtomicBool::new(false), Mutex::default());
+        let collectives = SharedCollectives::default();
         Self {
             id,
             me,
             nodes,
-            places,
-            lively,
-            spread,
+            ranks,
+            fits_workers,
+            is_distributed,
             poll_backoff: PollBackoff::default(),
             remote,
-            meetings,
-            trouble,
-            fate,
+            collectives,
+            has_failures,
+            failures,
             runtime,
         }
     }
@@ -162,24 +163,24 @@ impl RankWorld {
     }
 
     /// Whether a local rank should busy-poll before it sleeps.
-    pub(super) fn may_spin(&self) -> bool {
-        self.lively && self.poll_backoff.should_poll()
+    pub(super) fn can_busy_poll(&self) -> bool {
+        self.fits_workers && self.poll_backoff.should_poll()
     }
 
     /// Records this rank's core, and returns whether another local rank is busy-polling on the same
     /// one. If so, each keeps the other from running.
-    pub(super) fn shares_core(&self, place: &Arc<LocalRank>) -> bool {
+    pub(super) fn shares_core(&self, local: &Arc<LocalRank>) -> bool {
         let core = rustix::thread::sched_getcpu() + 1;
-        place.core.store(core, Ordering::Relaxed);
-        self.places_here().any(|(_, other)| {
-            !Arc::ptr_eq(place, other) && other.core.load(Ordering::Relaxed) == core
+        local.polling_core.store(core, Ordering::Relaxed);
+        self.local_ranks().any(|(_, other)| {
+            !Arc::ptr_eq(local, other) && other.polling_core.load(Ordering::Relaxed) == core
         })
     }
 
     /// Drains the rings of all local ranks. Call this before announcing that a rank will send no
     /// more, so that receivers find everything that it has sent.
-    pub(super) fn empty_rings(&self) {
-        self.places_here().for_each(|(_, place)| drop(place.inbox.lock()));
+    pub(super) fn drain_rings(&self) {
+        self.local_ranks().for_each(|(_, local)| drop(local.mailbox.lock()));
     }
 
     pub(super) fn size(&self) -> u32 {
@@ -187,13 +188,16 @@ impl RankWorld {
     }
 
     /// Returns the state of a rank, if it is on this node.
-    pub(super) fn here(&self, rank: u32) -> Option<&Arc<LocalRank>> {
+    pub(super) fn local_rank(&self, rank: u32) -> Option<&Arc<LocalRank>> {
         let at = rank as usize;
-        self.places.get(at).filter(|_| self.nodes.get(at) == Some(&self.me))
+        self.ranks.get(at).filter(|_| self.nodes.get(at) == Some(&self.me))
     }
 
     pub(super) fn ranks_of(&self, node: NodeId) -> impl Iterator<Item = u32> {
-        (0..).zip(&self.nodes).filter(move |(_, of)| **of == node).map(|(rank, _)| rank)
+        (0..)
+            .zip(&self.nodes)
+            .filter(move |(_, placed_on)| **placed_on == node)
+            .map(|(rank, _)| rank)
     }
 
     pub(super) fn other_nodes(&self) -> Vec<NodeId> {
@@ -207,7 +211,7 @@ impl RankWorld {
     /// Returns the traffic from these local ranks, sorted by sender and receiver. Pairs without
     /// messages are omitted.
     pub(super) fn traffic(&self, senders: Range<u32>) -> Vec<RankTraffic> {
-        let rows = senders.filter_map(|from| Some((from, self.here(from)?.sent.get()?)));
+        let rows = senders.filter_map(|from| Some((from, self.local_rank(from)?.sent.get()?)));
         let pairs = rows.flat_map(|(from, row)| {
             (0..).zip(row.iter()).map(move |(to, sent)| RankTraffic {
                 from,
@@ -220,20 +224,21 @@ impl RankWorld {
     }
 
     /// Returns the local ranks that have started and not exited.
-    pub(super) fn running(&self) -> Vec<u32> {
-        let gone = self.fate.lock().gone.clone();
+    pub(super) fn running_ranks(&self) -> Vec<u32> {
+        let exited = self.failures.lock().exited.clone();
         let ranks = self.ranks_of(self.me);
-        let taken =
-            |rank: &u32| self.here(*rank).is_some_and(|place| place.taken.load(Ordering::Acquire));
-        ranks.filter(|rank| taken(rank) && !gone.contains_key(rank)).collect()
+        let has_started = |rank: &u32| {
+            self.local_rank(*rank).is_some_and(|local| local.has_started.load(Ordering::Acquire))
+        };
+        ranks.filter(|rank| has_started(rank) && !exited.contains_key(rank)).collect()
     }
 
     /// Delivers a message to a matching posted receive, or else enqueues it as unexpected. `inbox`
     /// is that of the receiver. Gives the message back if the inbox is full.
-    pub(super) fn arrive(
+    pub(super) fn match_or_enqueue(
         self: &Arc<Self>,
         to: u32,
-        place: &LocalRank,
+        local: &LocalRank,
         mut inbox: LockedInbox<'_>,
         message: UnexpectedMessage,
     ) -> Result<(), UnexpectedMessage> {
@@ -243,12 +248,12 @@ impl RankWorld {
             return Ok(());
         }
         let request = message.request.clone();
-        let slot = inbox.keep(message)?;
+        let slot = inbox.enqueue(message)?;
         if let Some(request) = request {
-            request.waits(super::request::WaitingPlace::Kept(to, slot));
+            request.set_location(super::request::QueueLocation::Unexpected(to, slot));
         }
         drop(inbox);
-        place.inbox.stir();
+        local.mailbox.wake_probes();
         Ok(())
     }
 
@@ -259,12 +264,12 @@ impl RankWorld {
         posted: PostedReceive,
         message: UnexpectedMessage,
     ) {
-        debug_assert!(posted.pattern.takes(&message.envelope), "delivered to the wrong receive");
+        debug_assert!(posted.pattern.matches(&message.envelope), "delivered to the wrong receive");
         match message.body {
             MessageBody::Host(_) => self.copy(to, &posted, &message),
             MessageBody::Guest(_) => self.receive_local_rendezvous(to, posted, message),
-            MessageBody::Away(_, number) => {
-                self.receive_remote_rendezvous(to, posted, &message, number)
+            MessageBody::Remote(_, send_id) => {
+                self.receive_remote_rendezvous(to, posted, &message, send_id)
             }
         }
     }
@@ -277,8 +282,8 @@ impl RankWorld {
         posted: PostedReceive,
         message: UnexpectedMessage,
     ) {
-        let bytes = message.bytes().min(posted.target.room());
-        if bytes > LONG_COPY && matches!(posted.target, SendTarget::Guest(_)) {
+        let bytes = message.bytes().min(posted.target.capacity());
+        if bytes > MAX_INLINE_COPY && matches!(posted.target, ReceiveTarget::Guest(_)) {
             let world = Arc::clone(self);
             self.runtime.spawn_blocking(move || {
                 let copy = AssertUnwindSafe(|| world.copy(to, &posted, &message));
@@ -293,12 +298,12 @@ impl RankWorld {
 
     /// Copies a payload that is on this node, completes the receive and notifies the sender.
     fn copy(self: &Arc<Self>, to: u32, posted: &PostedReceive, message: &UnexpectedMessage) {
-        let sender = complete(posted, message);
-        self.settle(to, message, sender);
+        let sender = complete_receive(posted, message);
+        self.notify_sender(to, message, sender);
     }
 
     /// Notifies the local or remote sender that its message has been received.
-    pub(super) fn settle(
+    pub(super) fn notify_sender(
         self: &Arc<Self>,
         to: u32,
         message: &UnexpectedMessage,
@@ -307,14 +312,17 @@ impl RankWorld {
         if let Some(sender) = &message.request {
             sender.complete(status, None);
         }
-        if message.credit > 0 || message.number > 0 {
-            self.taken(to, message);
+        if message.credit > 0 || message.send_id > 0 {
+            self.acknowledge_message(to, message);
         }
     }
 }
 
 /// Copies a payload to its target and completes the receive. Returns the status for the sender.
-pub(super) fn complete(posted: &PostedReceive, message: &UnexpectedMessage) -> RequestStatus {
+pub(super) fn complete_receive(
+    posted: &PostedReceive,
+    message: &UnexpectedMessage,
+) -> RequestStatus {
     let copied = copy::copy(&posted.target, &message.body);
     let (mut error, mut bytes, mut host) = (c::MPI_SUCCESS, 0, None);
     let mut sender = RequestStatus::EMPTY;
@@ -326,7 +334,7 @@ pub(super) fn complete(posted: &PostedReceive, message: &UnexpectedMessage) -> R
             error = c::MPIX_ERR_PROC_FAILED;
         }
     }
-    debug_assert!(bytes <= posted.target.room(), "the copy overran the receive buffer");
+    debug_assert!(bytes <= posted.target.capacity(), "the copy overran the receive buffer");
     if error == c::MPI_SUCCESS && bytes < message.bytes() {
         error = c::MPI_ERR_TRUNCATE;
     }
@@ -343,7 +351,7 @@ pub(super) fn fail_all(posted: Vec<PostedReceive>, unexpected: Vec<UnexpectedMes
 }
 
 /// Sums traffic that was counted on several nodes.
-pub fn sum(parts: impl IntoIterator<Item = RankTraffic>) -> Vec<RankTraffic> {
+pub fn sum_traffic(parts: impl IntoIterator<Item = RankTraffic>) -> Vec<RankTraffic> {
     let mut all: BTreeMap<(u32, u32), (u64, u64)> = BTreeMap::new();
     for RankTraffic { from, to, messages, bytes } in parts {
         let pair = all.entry((from, to)).or_default();

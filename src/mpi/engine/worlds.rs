@@ -16,34 +16,34 @@ use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
 use super::RankEndpoint;
-use super::incoming::wrong;
-use super::remote_ranks::{RemoteRanks, WorldHome};
+use super::incoming::malformed;
+use super::remote_ranks::{RemoteRanks, WorldRegistry};
 use super::world::{RankTraffic, RankWorld};
 use crate::errno::{CallError, Errno};
 use crate::id::{CallId, NodeId};
 use crate::instance::CallControl;
-use crate::instance::ranks::RankSpace;
+use crate::instance::ranks::RankProvider;
 use crate::mpi::constants as c;
 use crate::mpi::{context, metrics as names};
 use crate::net::{BulkStream, Inbound, Net, Peer, PeerTable, ServiceId};
 use crate::wire::jobs::{JobAbort, SentTraffic};
-use crate::wire::mpi::{MAX_RANKS, MpiMessage, MpiPull, MpiTold, RankSeat, WorldId};
+use crate::wire::mpi::{MAX_RANKS, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, WorldId};
 use crate::wire::{MalformedMessage, decode};
 
 /// How long early messages wait for their world's first local rank. A world of this age is also
 /// removed if it has no running local rank.
-const PATIENCE: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a new world waits for a connection to each of its nodes.
-const UNSEEN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often those timeouts are checked.
-const LOOK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Limits on early messages: the number of worlds, and their total size.
-const MOST_EARLY_WORLDS: usize = 256;
-const MOST_EARLY_BYTES: usize = 64 << 20;
+const MAX_EARLY_WORLDS: usize = 256;
+const MAX_EARLY_BYTES: usize = 64 << 20;
 /// The bytes that an early message is charged in addition to its payload.
-const EARLY_COST: usize = 256;
+const EARLY_MESSAGE_OVERHEAD: usize = 256;
 /// The number of finished worlds that are remembered.
-const MOST_OVER: usize = 256;
+const MAX_FINISHED_WORLDS: usize = 256;
 
 /// The handle to this node's MPI engine. Cheap to clone.
 #[derive(Clone)]
@@ -54,7 +54,7 @@ struct WorldsInner {
     workers: usize,
     net: Net,
     control: Handle,
-    itself: Weak<WorldsInner>,
+    weak_self: Weak<WorldsInner>,
     table: Mutex<WorldTable>,
     tasks: Mutex<Vec<AbortHandle>>,
 }
@@ -64,23 +64,23 @@ struct WorldTable {
     live: HashMap<WorldId, LiveWorld>,
     early: HashMap<WorldId, EarlyMessages>,
     early_bytes: usize,
-    over: VecDeque<EndedWorld>,
+    finished: VecDeque<FinishedWorld>,
 }
 
 struct LiveWorld {
     world: Arc<RankWorld>,
-    since: Instant,
+    created_at: Instant,
 }
 
 /// The messages for a world that has not started on this node.
 struct EarlyMessages {
-    until: Instant,
+    deadline: Instant,
     bytes: usize,
-    messages: Vec<(Peer, MpiTold, Bytes)>,
+    messages: Vec<(Peer, MpiMessageKind, Bytes)>,
 }
 
 /// What is remembered of a finished world.
-struct EndedWorld {
+struct FinishedWorld {
     id: WorldId,
     traffic: Vec<RankTraffic>,
     aborted: Option<(i32, String)>,
@@ -98,12 +98,12 @@ impl Worlds {
     /// [`Net::open`]. `workers` is the number of ranks that can run on this node at once.
     pub fn start(me: NodeId, net: &Net, workers: usize) -> Self {
         let control = net.runtime().clone();
-        let inner = Arc::new_cyclic(|itself| WorldsInner {
+        let inner = Arc::new_cyclic(|weak_self| WorldsInner {
             me,
             workers,
             net: net.clone(),
             control: control.clone(),
-            itself: itself.clone(),
+            weak_self: weak_self.clone(),
             table: Mutex::default(),
             tasks: Mutex::default(),
         });
@@ -123,9 +123,9 @@ impl Worlds {
     pub fn traffic(&self, world: CallId) -> Vec<RankTraffic> {
         let latest = {
             let table = self.0.table.lock();
-            let over = table.over.iter().map(|over| over.id);
-            let all = table.live.keys().copied().chain(over);
-            all.filter(|id| id.world == world).max_by_key(|id| id.epoch)
+            let finished = table.finished.iter().map(|finished| finished.id);
+            let all = table.live.keys().copied().chain(finished);
+            all.filter(|id| id.world == world).max_by_key(|id| id.attempt)
         };
         latest.map_or_else(Vec::new, |id| self.traffic_of(id, 0..MAX_RANKS))
     }
@@ -136,8 +136,8 @@ impl Worlds {
             match table.live.get(&id) {
                 Some(live) => live.world.clone(),
                 None => {
-                    let over = table.over.iter().find(|over| over.id == id);
-                    let pairs = over.map_or(&[][..], |over| &over.traffic);
+                    let finished = table.finished.iter().find(|finished| finished.id == id);
+                    let pairs = finished.map_or(&[][..], |finished| &finished.traffic);
                     let first_of = |rank| pairs.partition_point(|pair| pair.from < rank);
                     return pairs[first_of(senders.start)..first_of(senders.end)].to_vec();
                 }
@@ -146,13 +146,15 @@ impl Worlds {
         live.traffic(senders)
     }
 
-    pub fn ranks(&self) -> Vec<LocalWorld> {
+    pub fn running_ranks(&self) -> Vec<LocalWorld> {
         let live: Vec<_> = {
             let table = self.0.table.lock();
             table.live.iter().map(|(id, live)| (*id, live.world.clone())).collect()
         };
-        let running =
-            |(world, live): (WorldId, Arc<RankWorld>)| LocalWorld { world, ranks: live.running() };
+        let running = |(world, live): (WorldId, Arc<RankWorld>)| LocalWorld {
+            world,
+            ranks: live.running_ranks(),
+        };
         live.into_iter().map(running).collect()
     }
 
@@ -160,84 +162,87 @@ impl Worlds {
     pub fn aborted(&self, world: WorldId) -> Option<(i32, String)> {
         let table = self.0.table.lock();
         if let Some(live) = table.live.get(&world) {
-            return live.world.fate.lock().aborted.clone();
+            return live.world.failures.lock().aborted.clone();
         }
-        table.over.iter().find(|over| over.id == world)?.aborted.clone()
+        table.finished.iter().find(|finished| finished.id == world)?.aborted.clone()
     }
 
     /// Registers a rank that is starting on this node, and returns its endpoint.
     pub fn endpoint(
         &self,
-        seat: &RankSeat,
+        assignment: &RankAssignment,
         control: &Arc<CallControl>,
     ) -> Result<Arc<RankEndpoint>, CallError> {
-        let bad = |why: &str| CallError::new(Errno::Inval, why);
-        let ranks = u32::try_from(seat.nodes.len()).unwrap_or(u32::MAX);
+        let invalid = |reason: &str| CallError::new(Errno::Inval, reason);
+        let ranks = u32::try_from(assignment.nodes.len()).unwrap_or(u32::MAX);
         if ranks > MAX_RANKS {
-            return Err(bad("an MPI job can have at most 4096 ranks"));
+            return Err(invalid("an MPI job can have at most 4096 ranks"));
         }
-        if seat.nodes.get(seat.rank as usize) != Some(&self.0.me) {
-            return Err(bad("the MPI rank is not assigned to this node"));
+        if assignment.nodes.get(assignment.rank as usize) != Some(&self.0.me) {
+            return Err(invalid("the MPI rank is not assigned to this node"));
         }
-        let world = self.world_of(seat)?;
-        if world.nodes != seat.nodes {
-            return Err(bad("the ranks of the MPI job were given different node lists"));
+        let world = self.get_or_create_world(assignment)?;
+        if world.nodes != assignment.nodes {
+            return Err(invalid("the ranks of the MPI job were given different node lists"));
         }
-        let Some(place) = world.here(seat.rank) else {
-            return Err(bad("the MPI rank is not assigned to this node"));
+        let Some(local) = world.local_rank(assignment.rank) else {
+            return Err(invalid("the MPI rank is not assigned to this node"));
         };
-        if place.taken.swap(true, std::sync::atomic::Ordering::AcqRel) {
+        if local.has_started.swap(true, std::sync::atomic::Ordering::AcqRel) {
             return Err(CallError::new(Errno::Exist, "the MPI rank is already running"));
         }
-        place.control.get_or_init(|| control.clone());
-        world.seated(control);
-        Ok(RankEndpoint::new(world, seat.rank))
+        local.control.get_or_init(|| control.clone());
+        world.on_rank_start(control);
+        Ok(RankEndpoint::new(world, assignment.rank))
     }
 
     /// Returns a rank's world. For the first local rank, creates it and replays its early messages.
-    fn world_of(&self, seat: &RankSeat) -> Result<Arc<RankWorld>, CallError> {
-        let id = WorldId { world: seat.world, epoch: seat.epoch };
+    fn get_or_create_world(
+        &self,
+        assignment: &RankAssignment,
+    ) -> Result<Arc<RankWorld>, CallError> {
+        let id = WorldId { world: assignment.world, attempt: assignment.attempt };
         let mut table = self.0.table.lock();
         if let Some(live) = table.live.get(&id) {
             return Ok(live.world.clone());
         }
-        if table.is_over(id) {
+        if table.is_finished(id) {
             return Err(CallError::new(
                 Errno::Stale,
                 "this attempt at the MPI job has already finished",
             ));
         }
-        let home: Weak<dyn WorldHome> = self.0.itself.clone();
+        let registry: Weak<dyn WorldRegistry> = self.0.weak_self.clone();
         let (net, control) = (self.0.net.clone(), self.0.control.clone());
-        let remote = RemoteRanks::new(net, home, &seat.nodes);
-        let (me, nodes) = (self.0.me, seat.nodes.clone());
+        let remote = RemoteRanks::new(net, registry, &assignment.nodes);
+        let (me, nodes) = (self.0.me, assignment.nodes.clone());
         let world =
             Arc::new(RankWorld::new(id, me, nodes, Some(remote), (control, self.0.workers)));
         // The table stays locked during the replay, so that no later message can overtake these.
         if let Some(early) = table.early.remove(&id) {
             table.early_bytes -= early.bytes;
-            for (peer, what, body) in early.messages {
-                if let Err(error) = world.told(peer, what, body) {
+            for (peer, header, body) in early.messages {
+                if let Err(error) = world.handle_message(peer, header, body) {
                     tracing::warn!(peer = %peer.node, %error, "ignoring a malformed MPI message");
                 }
             }
         }
-        table.live.insert(id, LiveWorld { world: world.clone(), since: Instant::now() });
+        table.live.insert(id, LiveWorld { world: world.clone(), created_at: Instant::now() });
         Ok(world)
     }
 }
 
-impl RankSpace for Worlds {
-    fn seat(
+impl RankProvider for Worlds {
+    fn attach_rank(
         &self,
-        seat: &RankSeat,
+        assignment: &RankAssignment,
         control: &Arc<CallControl>,
     ) -> Result<Box<dyn Any + Send + Sync>, CallError> {
-        Ok(context::seat(self.endpoint(seat, control)?))
+        Ok(context::new_rank_state(self.endpoint(assignment, control)?))
     }
 
-    fn sent(&self, world: CallId, epoch: u32, rank: u32) -> Vec<SentTraffic> {
-        let traffic = self.traffic_of(WorldId { world, epoch }, rank..rank.saturating_add(1));
+    fn sent_traffic(&self, world: CallId, attempt: u32, rank: u32) -> Vec<SentTraffic> {
+        let traffic = self.traffic_of(WorldId { world, attempt }, rank..rank.saturating_add(1));
         let sent = |pair: RankTraffic| SentTraffic {
             to: pair.to,
             messages: pair.messages,
@@ -246,55 +251,59 @@ impl RankSpace for Worlds {
         traffic.into_iter().map(sent).collect()
     }
 
-    fn waits_in(&self, world: CallId, epoch: u32, rank: u32) -> Option<&'static str> {
-        let id = WorldId { world, epoch };
+    fn blocked_in(&self, world: CallId, attempt: u32, rank: u32) -> Option<&'static str> {
+        let id = WorldId { world, attempt };
         let world = self.0.table.lock().live.get(&id).map(|live| live.world.clone())?;
-        *world.here(rank)?.waits_in.lock()
+        *world.local_rank(rank)?.blocked_call.lock()
     }
 
-    fn aborted(&self, world: CallId, epoch: u32) -> Option<JobAbort> {
-        let (code, why) = Self::aborted(self, WorldId { world, epoch })?;
+    fn aborted(&self, world: CallId, attempt: u32) -> Option<JobAbort> {
+        let (code, reason) = Self::aborted(self, WorldId { world, attempt })?;
         // The engine uses this code when it aborts after a rank failure. It is not an exit code of
         // the program.
         let code = Some(code).filter(|code| *code != c::MPIX_ERR_PROC_FAILED);
-        Some(JobAbort { code, why })
+        Some(JobAbort { code, reason })
     }
 }
 
 impl RankWorld {
     /// Removes the world from the table if it has no ranks left on this node.
-    pub(super) fn forget_if_over(&self) {
-        let Some(home) = self.remote.as_ref().and_then(|remote| remote.home.upgrade()) else {
+    pub(super) fn remove_if_finished(&self) {
+        let Some(registry) = self.remote.as_ref().and_then(|remote| remote.registry.upgrade())
+        else {
             return;
         };
-        let over = {
-            let fate = self.fate.lock();
-            let sits = |rank: &u32| {
-                let place = self.here(*rank);
-                place.is_some_and(|place| place.taken.load(std::sync::atomic::Ordering::Acquire))
+        let finished = {
+            let failures = self.failures.lock();
+            let has_started = |rank: &u32| {
+                let local = self.local_rank(*rank);
+                local.is_some_and(|local| {
+                    local.has_started.load(std::sync::atomic::Ordering::Acquire)
+                })
             };
-            let mut here = self.ranks_of(self.me);
-            match fate.aborted {
+            let mut local_ranks = self.ranks_of(self.me);
+            match failures.aborted {
                 // After an abort, do not wait for ranks that have not started.
-                Some(_) => here.all(|rank| fate.gone.contains_key(&rank) || !sits(&rank)),
-                None => here.all(|rank| fate.gone.contains_key(&rank)),
+                Some(_) => local_ranks
+                    .all(|rank| failures.exited.contains_key(&rank) || !has_started(&rank)),
+                None => local_ranks.all(|rank| failures.exited.contains_key(&rank)),
             }
         };
-        if over {
-            home.forget(self.id);
+        if finished {
+            registry.remove_world(self.id);
         }
     }
 }
 
-impl WorldHome for WorldsInner {
-    fn forget(&self, id: WorldId) {
+impl WorldRegistry for WorldsInner {
+    fn remove_world(&self, id: WorldId) {
         let mut table = self.table.lock();
         let Some(live) = table.live.remove(&id) else { return };
-        if table.over.len() >= MOST_OVER {
-            table.over.pop_front();
+        if table.finished.len() >= MAX_FINISHED_WORLDS {
+            table.finished.pop_front();
         }
-        let aborted = live.world.fate.lock().aborted.clone();
-        table.over.push_back(EndedWorld {
+        let aborted = live.world.failures.lock().aborted.clone();
+        table.finished.push_back(FinishedWorld {
             id,
             traffic: live.world.traffic(0..live.world.size()),
             aborted,
@@ -304,17 +313,18 @@ impl WorldHome for WorldsInner {
 
 impl WorldTable {
     /// Whether this attempt at a job has finished or been superseded.
-    fn is_over(&self, id: WorldId) -> bool {
-        let newer = |known: &WorldId| known.world == id.world && known.epoch > id.epoch;
-        self.over.iter().any(|over| over.id == id || newer(&over.id)) || self.live.keys().any(newer)
+    fn is_finished(&self, id: WorldId) -> bool {
+        let newer = |known: &WorldId| known.world == id.world && known.attempt > id.attempt;
+        self.finished.iter().any(|finished| finished.id == id || newer(&finished.id))
+            || self.live.keys().any(newer)
     }
 
     /// Buffers a message for a world that has not started on this node.
-    fn keep(&mut self, peer: Peer, message: MpiMessage, body: Bytes) {
-        let cost = body.len() + EARLY_COST;
+    fn buffer_early(&mut self, peer: Peer, message: MpiMessage, body: Bytes) {
+        let cost = body.len() + EARLY_MESSAGE_OVERHEAD;
         let known = self.early.contains_key(&message.world);
-        if self.early_bytes + cost > MOST_EARLY_BYTES
-            || (!known && self.early.len() >= MOST_EARLY_WORLDS)
+        if self.early_bytes + cost > MAX_EARLY_BYTES
+            || (!known && self.early.len() >= MAX_EARLY_WORLDS)
         {
             tracing::warn!(
                 peer = %peer.node,
@@ -322,22 +332,23 @@ impl WorldTable {
             );
             return;
         }
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + START_TIMEOUT;
         let early = self.early.entry(message.world);
         let early =
-            early.or_insert_with(|| EarlyMessages { until, bytes: 0, messages: Vec::new() });
+            early.or_insert_with(|| EarlyMessages { deadline, bytes: 0, messages: Vec::new() });
         early.bytes += cost;
-        early.messages.push((peer, message.what, body));
+        early.messages.push((peer, message.kind, body));
         self.early_bytes += cost;
     }
 
     /// Removes the early messages of worlds that did not start in time, and returns the nodes that
     /// sent them.
-    fn late(&mut self, now: Instant) -> Vec<(WorldId, Vec<NodeId>)> {
-        let late: Vec<_> = self.early.extract_if(|_, early| early.until <= now).collect();
-        self.early_bytes -= late.iter().map(|(_, early)| early.bytes).sum::<usize>();
+    fn expire_early(&mut self, now: Instant) -> Vec<(WorldId, Vec<NodeId>)> {
+        let expired: Vec<_> = self.early.extract_if(|_, early| early.deadline <= now).collect();
+        self.early_bytes -= expired.iter().map(|(_, early)| early.bytes).sum::<usize>();
         debug_assert_eq!(self.early.is_empty(), self.early_bytes == 0, "early bytes were leaked");
-        late.into_iter()
+        expired
+            .into_iter()
             .map(|(id, early)| {
                 let mut nodes: Vec<_> = early.messages.iter().map(|(peer, ..)| peer.node).collect();
                 nodes.sort_unstable();
@@ -352,7 +363,7 @@ impl Inbound for Worlds {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         let message: MpiMessage = decode("MPI message", head)?;
         if body.len() > crate::wire::mpi::MAX_EAGER {
-            return Err(wrong("the payload exceeds the eager limit"));
+            return Err(malformed("the payload exceeds the eager limit"));
         }
         let world = {
             let mut table = self.0.table.lock();
@@ -360,21 +371,21 @@ impl Inbound for Worlds {
                 Some(live) => live.world.clone(),
                 None => {
                     // Messages for a finished world are dropped.
-                    if !table.is_over(message.world) {
-                        table.keep(from, message, body);
+                    if !table.is_finished(message.world) {
+                        table.buffer_early(from, message, body);
                     }
                     return Ok(());
                 }
             }
         };
-        world.told(from, message.what, body)
+        world.handle_message(from, message.kind, body)
     }
 
     fn bulk(&self, from: Peer, head: &[u8], stream: BulkStream) -> Result<(), MalformedMessage> {
-        let ask: MpiPull = decode("MPI stream", head)?;
-        let world = self.0.table.lock().live.get(&ask.world).map(|live| live.world.clone());
+        let pull: MpiPull = decode("MPI stream", head)?;
+        let world = self.0.table.lock().live.get(&pull.world).map(|live| live.world.clone());
         match world {
-            Some(world) => world.serve_rendezvous(from, &ask, stream),
+            Some(world) => world.serve_rendezvous(from, &pull, stream),
             None => Ok(()),
         }
     }
@@ -384,47 +395,47 @@ impl Inbound for Worlds {
 async fn watch(inner: Weak<WorldsInner>, net: Net) {
     let mut peers = net.peers();
     drop(net);
-    let mut looks = tokio::time::interval(LOOK);
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     loop {
-        let ended = tokio::select! {
+        let is_closed = tokio::select! {
             changed = peers.changed() => changed.is_err(),
-            _ = looks.tick() => false,
+            _ = ticks.tick() => false,
         };
-        let Some(inner) = inner.upgrade().filter(|_| !ended) else { return };
+        let Some(inner) = inner.upgrade().filter(|_| !is_closed) else { return };
         let table = peers.borrow_and_update().clone();
-        inner.look(&table, Instant::now());
+        inner.check_worlds(&table, Instant::now());
     }
 }
 
 impl WorldsInner {
-    fn look(&self, peers: &PeerTable, now: Instant) {
-        let (late, live): (Vec<_>, Vec<_>) = {
+    fn check_worlds(&self, peers: &PeerTable, now: Instant) {
+        let (expired, live): (Vec<_>, Vec<_>) = {
             let mut table = self.table.lock();
             let live: Vec<_> =
-                table.live.values().map(|live| (live.world.clone(), live.since)).collect();
-            let late = table.late(now);
+                table.live.values().map(|live| (live.world.clone(), live.created_at)).collect();
+            let expired = table.expire_early(now);
             metrics::gauge!(names::WORLDS).set(live.len() as f64);
             metrics::gauge!(names::EARLY_BYTES).set(table.early_bytes as f64);
-            (late, live)
+            (expired, live)
         };
-        for (world, nodes) in late {
+        for (world, nodes) in expired {
             for node in nodes {
-                let message = MpiMessage { world, what: MpiTold::Absent };
+                let message = MpiMessage { world, kind: MpiMessageKind::NoLocalRanks };
                 // If this fails, the node is unreachable and detects that by itself.
                 let _ = self.net.send(node, ServiceId::Mpi, &message, Bytes::new());
             }
         }
-        for (world, since) in live {
+        for (world, created_at) in live {
             let Some(remote) = &world.remote else { continue };
             let nodes = world.other_nodes();
-            let mut lost = remote.lost(&nodes, peers);
-            let age = now.saturating_duration_since(since);
-            if age > UNSEEN {
-                lost.extend(remote.unseen(&nodes));
+            let mut lost = remote.lost_nodes(&nodes, peers);
+            let age = now.saturating_duration_since(created_at);
+            if age > CONNECT_TIMEOUT {
+                lost.extend(remote.unconnected_nodes(&nodes));
             }
-            lost.into_iter().for_each(|node| world.node_lost(node));
-            if age > PATIENCE && world.running().is_empty() {
-                self.forget(world.id);
+            lost.into_iter().for_each(|node| world.on_node_lost(node));
+            if age > START_TIMEOUT && world.running_ranks().is_empty() {
+                self.remove_world(world.id);
             }
         }
     }

@@ -34,7 +34,7 @@ pub enum ReductionOp {
 }
 
 impl ReductionOp {
-    pub fn of(handle: i32) -> Option<Self> {
+    pub fn from_handle(handle: i32) -> Option<Self> {
         Some(match handle {
             c::MPI_SUM => Self::Sum,
             c::MPI_PROD => Self::Prod,
@@ -54,14 +54,14 @@ impl ReductionOp {
         })
     }
 
-    pub fn commutes(self) -> bool {
+    pub fn is_commutative(self) -> bool {
         !matches!(self, Self::Replace | Self::NoOp)
     }
 
     /// Whether the standard defines this operation on the given type.
-    pub fn takes(self, basic: BasicType) -> bool {
+    pub fn supports(self, basic: BasicType) -> bool {
         use TypeClass::{Byte, CInteger, Complex, FInteger, Floating, Logical, Pair};
-        let Some((class, _)) = types::of(basic.handle()) else {
+        let Some((class, _)) = types::classify(basic.handle()) else {
             return matches!(self, Self::Replace | Self::NoOp);
         };
         match self {
@@ -79,98 +79,108 @@ impl ReductionOp {
     }
 
     /// Computes `inout[i] = input[i] op inout[i]`. Both slices must hold the same number of
-    /// elements, of a type that the operation [`takes`](Self::takes).
+    /// elements, of a type that the operation [`supports`](Self::supports).
     pub fn apply(self, basic: BasicType, input: &[u8], inout: &mut [u8]) {
         if self == Self::Replace {
             let len = input.len().min(inout.len());
             inout[..len].copy_from_slice(&input[..len]);
         }
-        let Some((_, layout)) = types::of(basic.handle()) else { return };
+        let Some((_, layout)) = types::classify(basic.handle()) else { return };
         match layout {
-            ElementLayout::I8 => self.integers::<i8>(input, inout),
-            ElementLayout::U8 => self.integers::<u8>(input, inout),
-            ElementLayout::I16 => self.integers::<i16>(input, inout),
-            ElementLayout::U16 => self.integers::<u16>(input, inout),
-            ElementLayout::I32 => self.integers::<i32>(input, inout),
-            ElementLayout::U32 => self.integers::<u32>(input, inout),
-            ElementLayout::I64 => self.integers::<i64>(input, inout),
-            ElementLayout::U64 => self.integers::<u64>(input, inout),
-            ElementLayout::I128 => self.integers::<i128>(input, inout),
-            ElementLayout::F16 => self.floats::<HalfFloat>(input, inout),
-            ElementLayout::F32 => self.floats::<f32>(input, inout),
-            ElementLayout::F64 => self.floats::<f64>(input, inout),
-            ElementLayout::F128 => self.floats::<QuadFloat>(input, inout),
+            ElementLayout::I8 => self.apply_integer::<i8>(input, inout),
+            ElementLayout::U8 => self.apply_integer::<u8>(input, inout),
+            ElementLayout::I16 => self.apply_integer::<i16>(input, inout),
+            ElementLayout::U16 => self.apply_integer::<u16>(input, inout),
+            ElementLayout::I32 => self.apply_integer::<i32>(input, inout),
+            ElementLayout::U32 => self.apply_integer::<u32>(input, inout),
+            ElementLayout::I64 => self.apply_integer::<i64>(input, inout),
+            ElementLayout::U64 => self.apply_integer::<u64>(input, inout),
+            ElementLayout::I128 => self.apply_integer::<i128>(input, inout),
+            ElementLayout::F16 => self.apply_float::<HalfFloat>(input, inout),
+            ElementLayout::F32 => self.apply_float::<f32>(input, inout),
+            ElementLayout::F64 => self.apply_float::<f64>(input, inout),
+            ElementLayout::F128 => self.apply_float::<QuadFloat>(input, inout),
             ElementLayout::C16 => {
-                self.arithmetic::<numbers::ComplexNumber<HalfFloat>>(input, inout)
+                self.apply_arithmetic::<numbers::ComplexNumber<HalfFloat>>(input, inout)
             }
-            ElementLayout::C32 => self.arithmetic::<numbers::ComplexNumber<f32>>(input, inout),
-            ElementLayout::C64 => self.arithmetic::<numbers::ComplexNumber<f64>>(input, inout),
+            ElementLayout::C32 => {
+                self.apply_arithmetic::<numbers::ComplexNumber<f32>>(input, inout)
+            }
+            ElementLayout::C64 => {
+                self.apply_arithmetic::<numbers::ComplexNumber<f64>>(input, inout)
+            }
             ElementLayout::C128 => {
-                self.arithmetic::<numbers::ComplexNumber<QuadFloat>>(input, inout)
+                self.apply_arithmetic::<numbers::ComplexNumber<QuadFloat>>(input, inout)
             }
-            ElementLayout::F32I32 => self.located::<LocatedValue<f32, i32>>(input, inout),
-            ElementLayout::F64I32 => self.located::<LocatedValue<f64, i32>>(input, inout),
-            ElementLayout::I32I32 => self.located::<LocatedValue<i32, i32>>(input, inout),
-            ElementLayout::I16I32 => self.located::<LocatedValue<i16, i32>>(input, inout),
-            ElementLayout::F128I32 => self.located::<LocatedValue<QuadFloat, i32>>(input, inout),
-            ElementLayout::F32F32 => self.located::<LocatedValue<f32, f32>>(input, inout),
-            ElementLayout::F64F64 => self.located::<LocatedValue<f64, f64>>(input, inout),
+            ElementLayout::F32I32 => self.apply_located::<LocatedValue<f32, i32>>(input, inout),
+            ElementLayout::F64I32 => self.apply_located::<LocatedValue<f64, i32>>(input, inout),
+            ElementLayout::I32I32 => self.apply_located::<LocatedValue<i32, i32>>(input, inout),
+            ElementLayout::I16I32 => self.apply_located::<LocatedValue<i16, i32>>(input, inout),
+            ElementLayout::F128I32 => {
+                self.apply_located::<LocatedValue<QuadFloat, i32>>(input, inout)
+            }
+            ElementLayout::F32F32 => self.apply_located::<LocatedValue<f32, f32>>(input, inout),
+            ElementLayout::F64F64 => self.apply_located::<LocatedValue<f64, f64>>(input, inout),
         }
     }
 
-    fn integers<T: ArithmeticElement + OrderedElement + BitElement + LogicalElement>(
+    fn apply_integer<T: ArithmeticElement + OrderedElement + BitElement + LogicalElement>(
         self,
         input: &[u8],
         inout: &mut [u8],
     ) {
         match self {
-            Self::Min | Self::Max => self.ordered::<T>(input, inout),
-            Self::Band => each(input, inout, T::and),
-            Self::Bor => each(input, inout, T::or),
-            Self::Bxor => each(input, inout, T::xor),
-            Self::Land => each(input, inout, |a: T, b: T| T::of(a.truth() && b.truth())),
-            Self::Lor => each(input, inout, |a: T, b: T| T::of(a.truth() || b.truth())),
-            Self::Lxor => each(input, inout, |a: T, b: T| T::of(a.truth() != b.truth())),
-            _ => self.arithmetic::<T>(input, inout),
+            Self::Min | Self::Max => self.apply_min_max::<T>(input, inout),
+            Self::Band => combine_elements(input, inout, T::and),
+            Self::Bor => combine_elements(input, inout, T::or),
+            Self::Bxor => combine_elements(input, inout, T::xor),
+            Self::Land => {
+                combine_elements(input, inout, |a: T, b: T| T::of(a.truth() && b.truth()))
+            }
+            Self::Lor => combine_elements(input, inout, |a: T, b: T| T::of(a.truth() || b.truth())),
+            Self::Lxor => {
+                combine_elements(input, inout, |a: T, b: T| T::of(a.truth() != b.truth()))
+            }
+            _ => self.apply_arithmetic::<T>(input, inout),
         }
     }
 
-    fn floats<T: ArithmeticElement + OrderedElement>(self, input: &[u8], inout: &mut [u8]) {
+    fn apply_float<T: ArithmeticElement + OrderedElement>(self, input: &[u8], inout: &mut [u8]) {
         match self {
-            Self::Min | Self::Max => self.ordered::<T>(input, inout),
-            _ => self.arithmetic::<T>(input, inout),
+            Self::Min | Self::Max => self.apply_min_max::<T>(input, inout),
+            _ => self.apply_arithmetic::<T>(input, inout),
         }
     }
 
-    fn ordered<T: OrderedElement>(self, input: &[u8], inout: &mut [u8]) {
+    fn apply_min_max<T: OrderedElement>(self, input: &[u8], inout: &mut [u8]) {
         match self {
-            Self::Min => each(input, inout, |a: T, b: T| if a.less(b) { a } else { b }),
-            Self::Max => each(input, inout, |a: T, b: T| if b.less(a) { a } else { b }),
+            Self::Min => combine_elements(input, inout, |a: T, b: T| if a.less(b) { a } else { b }),
+            Self::Max => combine_elements(input, inout, |a: T, b: T| if b.less(a) { a } else { b }),
             _ => {}
         }
     }
 
-    fn arithmetic<T: ArithmeticElement>(self, input: &[u8], inout: &mut [u8]) {
+    fn apply_arithmetic<T: ArithmeticElement>(self, input: &[u8], inout: &mut [u8]) {
         match self {
-            Self::Sum => each(input, inout, T::plus),
-            Self::Prod => each(input, inout, T::times),
+            Self::Sum => combine_elements(input, inout, T::plus),
+            Self::Prod => combine_elements(input, inout, T::times),
             _ => {}
         }
     }
 
     /// `MPI_MINLOC` and `MPI_MAXLOC`. Among equal values, the lower index wins.
-    fn located<T: numbers::LocatedElement>(self, input: &[u8], inout: &mut [u8]) {
+    fn apply_located<T: numbers::LocatedElement>(self, input: &[u8], inout: &mut [u8]) {
         match self {
-            Self::Minloc => each(input, inout, |a: T, b: T| T::first(a, b, false)),
-            Self::Maxloc => each(input, inout, |a: T, b: T| T::first(a, b, true)),
+            Self::Minloc => combine_elements(input, inout, |a: T, b: T| T::select(a, b, false)),
+            Self::Maxloc => combine_elements(input, inout, |a: T, b: T| T::select(a, b, true)),
             _ => {}
         }
     }
 }
 
-fn each<T: PackedElement>(input: &[u8], inout: &mut [u8], with: impl Fn(T, T) -> T) {
+fn combine_elements<T: PackedElement>(input: &[u8], inout: &mut [u8], op: impl Fn(T, T) -> T) {
     let pairs = input.chunks_exact(T::SIZE).zip(inout.chunks_exact_mut(T::SIZE));
     for (a, b) in pairs {
-        with(T::load(a), T::load(b)).store(b);
+        op(T::load(a), T::load(b)).store(b);
     }
 }

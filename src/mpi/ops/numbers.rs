@@ -159,13 +159,13 @@ pub struct LocatedValue<V, P>(pub V, pub P);
 impl<V: PackedElement, P: PackedElement> PackedElement for LocatedValue<V, P> {
     const SIZE: usize = V::SIZE + P::SIZE;
     fn load(bytes: &[u8]) -> Self {
-        let (value, place) = bytes.split_at(V::SIZE);
-        Self(V::load(value), P::load(place))
+        let (value, index) = bytes.split_at(V::SIZE);
+        Self(V::load(value), P::load(index))
     }
     fn store(self, bytes: &mut [u8]) {
-        let (value, place) = bytes.split_at_mut(V::SIZE);
+        let (value, index) = bytes.split_at_mut(V::SIZE);
         self.0.store(value);
-        self.1.store(place);
+        self.1.store(index);
     }
 }
 
@@ -173,11 +173,11 @@ impl<V: PackedElement, P: PackedElement> PackedElement for LocatedValue<V, P> {
 pub trait LocatedElement: PackedElement {
     /// Returns the element with the lesser value, or the greater if `greatest` is set. Among equal
     /// values, the lower index wins.
-    fn first(a: Self, b: Self, greatest: bool) -> Self;
+    fn select(a: Self, b: Self, greatest: bool) -> Self;
 }
 
 impl<V: OrderedElement, P: OrderedElement> LocatedElement for LocatedValue<V, P> {
-    fn first(a: Self, b: Self, greatest: bool) -> Self {
+    fn select(a: Self, b: Self, greatest: bool) -> Self {
         let (a_first, b_first) = match greatest {
             true => (b.0.less(a.0), a.0.less(b.0)),
             false => (a.0.less(b.0), b.0.less(a.0)),

@@ -9,7 +9,7 @@ pub struct HalfFloat(pub u16);
 
 impl HalfFloat {
     /// The conversion is exact.
-    pub fn wide(self) -> f64 {
+    pub fn to_f64(self) -> f64 {
         let fraction = f64::from(self.0 & 0x3ff);
         let value = match (self.0 >> 10) & 0x1f {
             0 => fraction * 2f64.powi(-24),
@@ -22,18 +22,18 @@ impl HalfFloat {
 
     /// Rounds to the nearest binary16 number.
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is in range")]
-    pub fn nearest(value: f64) -> Self {
+    pub fn from_f64(value: f64) -> Self {
         let sign = if value.is_sign_negative() { 0x8000 } else { 0 };
-        let size = value.abs();
-        let bits = if size.is_nan() {
+        let magnitude = value.abs();
+        let bits = if magnitude.is_nan() {
             0x7e00
-        } else if size >= 65520.0 {
+        } else if magnitude >= 65520.0 {
             0x7c00
-        } else if size < 2f64.powi(-14) {
-            (size * 2f64.powi(24)).round_ties_even() as u16
+        } else if magnitude < 2f64.powi(-14) {
+            (magnitude * 2f64.powi(24)).round_ties_even() as u16
         } else {
-            let exponent = ((size.to_bits() >> 52) as i32) - 1023;
-            let fraction = (size * 2f64.powi(10 - exponent)).round_ties_even() as u16;
+            let exponent = ((magnitude.to_bits() >> 52) as i32) - 1023;
+            let fraction = (magnitude * 2f64.powi(10 - exponent)).round_ties_even() as u16;
             (((exponent + 15) as u16) << 10) + (fraction - 1024)
         };
         Self(sign | bits)
@@ -52,10 +52,10 @@ impl PackedElement for HalfFloat {
 
 impl ArithmeticElement for HalfFloat {
     fn plus(self, other: Self) -> Self {
-        Self::nearest(self.wide() + other.wide())
+        Self::from_f64(self.to_f64() + other.to_f64())
     }
     fn times(self, other: Self) -> Self {
-        Self::nearest(self.wide() * other.wide())
+        Self::from_f64(self.to_f64() * other.to_f64())
     }
 }
 
@@ -67,75 +67,75 @@ impl SignedElement for HalfFloat {
 
 impl OrderedElement for HalfFloat {
     fn less(self, other: Self) -> bool {
-        self.wide() < other.wide()
+        self.to_f64() < other.to_f64()
     }
 }
 
-const FRACTION: u32 = 112;
+const FRACTION_BITS: u32 = 112;
 const SIGN: u128 = 1 << 127;
-const INFINITY: u128 = 0x7fff << FRACTION;
-const NAN: u128 = INFINITY | (1 << (FRACTION - 1));
+const INFINITY: u128 = 0x7fff << FRACTION_BITS;
+const NAN: u128 = INFINITY | (1 << (FRACTION_BITS - 1));
 /// The guard, round and sticky bits, which are kept below the fraction during a computation.
-const GUARD: u32 = 3;
+const GUARD_BITS: u32 = 3;
 
 /// A binary128 number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct QuadFloat(pub u128);
 
 impl QuadFloat {
-    fn size(self) -> u128 {
+    fn magnitude(self) -> u128 {
         self.0 & !SIGN
     }
 
     fn is_nan(self) -> bool {
-        self.size() > INFINITY
+        self.magnitude() > INFINITY
     }
 
     /// Returns the biased exponent, which is at least 1, and the significand, including the
     /// implicit bit.
-    fn parts(self) -> (i32, u128) {
-        let exponent = (self.size() >> FRACTION) as i32;
-        let fraction = self.0 & ((1 << FRACTION) - 1);
-        if exponent == 0 { (1, fraction) } else { (exponent, fraction | (1 << FRACTION)) }
+    fn decompose(self) -> (i32, u128) {
+        let exponent = (self.magnitude() >> FRACTION_BITS) as i32;
+        let fraction = self.0 & ((1 << FRACTION_BITS) - 1);
+        if exponent == 0 { (1, fraction) } else { (exponent, fraction | (1 << FRACTION_BITS)) }
     }
 }
 
 /// Shifts right, and sets the lowest bit if any set bit was shifted out.
-fn shift(digits: u128, by: u32) -> u128 {
-    match by {
-        0 => digits,
-        1..128 => (digits >> by) | u128::from(digits << (128 - by) != 0),
-        _ => u128::from(digits != 0),
+fn shift_right_sticky(significand: u128, distance: u32) -> u128 {
+    match distance {
+        0 => significand,
+        1..128 => (significand >> distance) | u128::from(significand << (128 - distance) != 0),
+        _ => u128::from(significand != 0),
     }
 }
 
 /// Rounds and encodes a number. `significand` includes the guard bits, and may have one carry bit.
-fn round(sign: u128, exponent: i32, digits: u128) -> QuadFloat {
-    let (mut exponent, mut digits) = (exponent, digits);
-    if digits >> (FRACTION + GUARD + 1) != 0 {
-        digits = shift(digits, 1);
+fn round(sign: u128, exponent: i32, significand: u128) -> QuadFloat {
+    let (mut exponent, mut significand) = (exponent, significand);
+    if significand >> (FRACTION_BITS + GUARD_BITS + 1) != 0 {
+        significand = shift_right_sticky(significand, 1);
         exponent += 1;
     }
     if exponent < 1 {
-        digits = shift(digits, exponent.abs_diff(1));
+        significand = shift_right_sticky(significand, exponent.abs_diff(1));
         exponent = 1;
     }
-    let (rest, mut digits) = (digits & 7, digits >> GUARD);
-    if rest > 4 || (rest == 4 && digits & 1 == 1) {
-        digits += 1;
+    let (rest, mut significand) = (significand & 7, significand >> GUARD_BITS);
+    if rest > 4 || (rest == 4 && significand & 1 == 1) {
+        significand += 1;
     }
-    if digits >> (FRACTION + 1) != 0 {
-        digits >>= 1;
+    if significand >> (FRACTION_BITS + 1) != 0 {
+        significand >>= 1;
         exponent += 1;
     }
     if exponent >= 0x7fff {
         return QuadFloat(sign | INFINITY);
     }
-    match digits >> FRACTION {
-        0 => QuadFloat(sign | digits),
+    match significand >> FRACTION_BITS {
+        0 => QuadFloat(sign | significand),
         _ => {
-            let exponent = u128::from(exponent.unsigned_abs()) << FRACTION;
-            QuadFloat(sign | exponent | (digits & ((1 << FRACTION) - 1)))
+            let exponent = u128::from(exponent.unsigned_abs()) << FRACTION_BITS;
+            QuadFloat(sign | exponent | (significand & ((1 << FRACTION_BITS) - 1)))
         }
     }
 }
@@ -155,29 +155,31 @@ impl ArithmeticElement for QuadFloat {
         if self.is_nan() || other.is_nan() {
             return Self(NAN);
         }
-        let (a, b) = if self.size() < other.size() { (other, self) } else { (self, other) };
-        if a.size() == INFINITY {
-            let opposed = b.size() == INFINITY && a.0 != b.0;
+        let (a, b) =
+            if self.magnitude() < other.magnitude() { (other, self) } else { (self, other) };
+        if a.magnitude() == INFINITY {
+            let opposed = b.magnitude() == INFINITY && a.0 != b.0;
             return if opposed { Self(NAN) } else { a };
         }
-        let ((exponent, high), (lower, low)) = (a.parts(), b.parts());
-        let (high, low) = (high << GUARD, shift(low << GUARD, exponent.abs_diff(lower)));
+        let ((exponent, high), (lower, low)) = (a.decompose(), b.decompose());
+        let (high, low) =
+            (high << GUARD_BITS, shift_right_sticky(low << GUARD_BITS, exponent.abs_diff(lower)));
         let sign = a.0 & SIGN;
         if sign == b.0 & SIGN {
             return round(sign, exponent, high + low);
         }
-        let left = high - low;
-        if left == 0 {
+        let difference = high - low;
+        if difference == 0 {
             return Self(0);
         }
-        let room = left.leading_zeros() - (127 - FRACTION - GUARD);
-        let by = room.min(exponent.abs_diff(1));
-        round(sign, exponent - by.cast_signed(), left << by)
+        let leading_zeros = difference.leading_zeros() - (127 - FRACTION_BITS - GUARD_BITS);
+        let distance = leading_zeros.min(exponent.abs_diff(1));
+        round(sign, exponent - distance.cast_signed(), difference << distance)
     }
 
     fn times(self, other: Self) -> Self {
         let sign = (self.0 ^ other.0) & SIGN;
-        let (a, b) = (self.size(), other.size());
+        let (a, b) = (self.magnitude(), other.magnitude());
         if self.is_nan() || other.is_nan() || (a.max(b) == INFINITY && a.min(b) == 0) {
             return Self(NAN);
         }
@@ -187,24 +189,24 @@ impl ArithmeticElement for QuadFloat {
         if a.min(b) == 0 {
             return Self(sign);
         }
-        let (left, right) = (normal(self), normal(other));
-        let (high, low) = product(left.1, right.1);
+        let (left, right) = (normalize(self), normalize(other));
+        let (high, low) = widening_product(left.1, right.1);
         // Keep the top of the 226-bit product, and fold the rest into the sticky bit.
-        let digits = (high << 19) | shift(low, 109);
-        round(sign, left.0 + right.0 - 0x3fff, digits)
+        let significand = (high << 19) | shift_right_sticky(low, 109);
+        round(sign, left.0 + right.0 - 0x3fff, significand)
     }
 }
 
 /// Returns the exponent and the significand, shifted so that a subnormal number also has a leading
 /// 1.
-fn normal(number: QuadFloat) -> (i32, u128) {
-    let (exponent, digits) = number.parts();
-    let by = digits.leading_zeros() - (127 - FRACTION);
-    (exponent - by.cast_signed(), digits << by)
+fn normalize(number: QuadFloat) -> (i32, u128) {
+    let (exponent, significand) = number.decompose();
+    let distance = significand.leading_zeros() - (127 - FRACTION_BITS);
+    (exponent - distance.cast_signed(), significand << distance)
 }
 
 /// Returns the high and low halves of the 256-bit product.
-fn product(a: u128, b: u128) -> (u128, u128) {
+fn widening_product(a: u128, b: u128) -> (u128, u128) {
     let low = u128::from(u64::MAX);
     let ((a1, a0), (b1, b0)) = ((a >> 64, a & low), (b >> 64, b & low));
     let (mid, carry) = (a1 * b0).overflowing_add(a0 * b1);
@@ -220,7 +222,7 @@ impl SignedElement for QuadFloat {
 
 impl OrderedElement for QuadFloat {
     fn less(self, other: Self) -> bool {
-        if self.is_nan() || other.is_nan() || (self.size() == 0 && other.size() == 0) {
+        if self.is_nan() || other.is_nan() || (self.magnitude() == 0 && other.magnitude() == 0) {
             return false;
         }
         match (self.0 & SIGN != 0, other.0 & SIGN != 0) {

@@ -2,26 +2,26 @@
 use super::*;
 
 fn basic(handle: i32) -> Option<BasicType> {
-    BasicType::of(handle)
+    BasicType::from_handle(handle)
 }
 
 fn bytes<T: PackedElement>(values: &[T]) -> Vec<u8> {
     let mut all = vec![0; values.len() * T::SIZE];
-    all.chunks_exact_mut(T::SIZE).zip(values).for_each(|(place, value)| value.store(place));
+    all.chunks_exact_mut(T::SIZE).zip(values).for_each(|(chunk, value)| value.store(chunk));
     all
 }
 
 fn run<T: PackedElement>(op: i32, datatype: i32, input: &[T], inout: &[T]) -> Vec<T> {
     let (op, basic) =
-        (ReductionOp::of(op).expect("an operation"), basic(datatype).expect("a type"));
-    assert!(op.takes(basic), "{op:?} takes {datatype:#x}");
+        (ReductionOp::from_handle(op).expect("an operation"), basic(datatype).expect("a type"));
+    assert!(op.supports(basic), "{op:?} takes {datatype:#x}");
     let mut out = bytes(inout);
     op.apply(basic, &bytes(input), &mut out);
     out.chunks_exact(T::SIZE).map(T::load).collect()
 }
 
 #[test]
-fn integers_wrap_compare_and_have_bits() {
+fn integer_operations_match_rust() {
     let (a, b) = ([i32::MAX, -5, 12, 0], [1, 3, 10, 7]);
     assert_eq!(run(c::MPI_SUM, c::MPI_INT, &a, &b), [i32::MIN, -2, 22, 7]);
     assert_eq!(run(c::MPI_PROD, c::MPI_INT, &a, &b), [i32::MAX, -15, 120, 0]);
@@ -36,7 +36,7 @@ fn integers_wrap_compare_and_have_bits() {
 }
 
 #[test]
-fn the_lower_place_counts_among_equal_values() {
+fn the_lower_index_wins_among_equal_values() {
     let (a, b) = (
         [LocatedValue(3, 1), LocatedValue(2, 9), LocatedValue(5, 4)],
         [LocatedValue(3, 0), LocatedValue(4, 2), LocatedValue(1, 7)],
@@ -48,9 +48,11 @@ fn the_lower_place_counts_among_equal_values() {
 }
 
 #[test]
-fn what_the_standard_does_not_define_is_refused() {
-    let takes =
-        |op, of| BasicType::of(of).map(|of| ReductionOp::of(op).expect("an operation").takes(of));
+fn undefined_combinations_of_operation_and_type_are_rejected() {
+    let takes = |op, datatype| {
+        BasicType::from_handle(datatype)
+            .map(|datatype| ReductionOp::from_handle(op).expect("an operation").supports(datatype))
+    };
     assert_eq!(takes(c::MPI_SUM, c::MPI_BYTE), Some(false));
     assert_eq!(takes(c::MPI_BAND, c::MPI_DOUBLE), Some(false));
     assert_eq!(takes(c::MPI_BAND, c::MPI_BYTE), Some(true));
@@ -74,7 +76,7 @@ fn quad(value: f64) -> QuadFloat {
 }
 
 #[test]
-fn numbers_of_128_bits_are_exact_where_64_bits_are() {
+fn binary128_agrees_with_exact_f64_results() {
     let values = [0.0, 1.0, -1.0, 1.5, -2.25, 3e10, -7e-9, 1e15, 65537.0, f64::INFINITY];
     for a in values {
         for b in values {
@@ -95,7 +97,7 @@ fn numbers_of_128_bits_are_exact_where_64_bits_are() {
 }
 
 #[test]
-fn numbers_of_128_bits_round_to_nearest_even() {
+fn binary128_rounds_to_nearest_even() {
     let one = quad(1.0);
     // 2^-113 is half of the last digit of 1: the tie goes to even.
     let half = QuadFloat(u128::from(0x3fff_u32 - 113) << 112);
@@ -110,8 +112,8 @@ fn numbers_of_128_bits_round_to_nearest_even() {
     assert_eq!(least.times(quad(0.5)), QuadFloat(0));
     assert_eq!(QuadFloat(3).times(quad(0.5)), QuadFloat(2));
     assert_eq!(least.plus(least), QuadFloat(2));
-    let most = QuadFloat((0x7fff << 112) - 1);
-    assert_eq!(most.plus(most), QuadFloat(0x7fff << 112));
+    let largest = QuadFloat((0x7fff << 112) - 1);
+    assert_eq!(largest.plus(largest), QuadFloat(0x7fff << 112));
     assert_eq!(one.plus(QuadFloat(one.0 | SIGN_BIT)), QuadFloat(0));
     assert_eq!(
         next.plus(QuadFloat(one.0 | SIGN_BIT)),
@@ -122,15 +124,15 @@ fn numbers_of_128_bits_round_to_nearest_even() {
 const SIGN_BIT: u128 = 1 << 127;
 
 #[test]
-fn halves_round_as_the_standard_of_floats_says() {
-    assert_eq!(HalfFloat::nearest(1.0), HalfFloat(0x3c00));
-    assert_eq!(HalfFloat::nearest(65504.0), HalfFloat(0x7bff));
-    assert_eq!(HalfFloat::nearest(65520.0), HalfFloat(0x7c00));
-    assert_eq!(HalfFloat::nearest(2f64.powi(-24)), HalfFloat(1));
-    assert_eq!(HalfFloat::nearest(2f64.powi(-25)), HalfFloat(0));
-    assert_eq!(HalfFloat::nearest(2049.0), HalfFloat::nearest(2048.0));
+fn binary16_rounds_as_ieee_754_requires() {
+    assert_eq!(HalfFloat::from_f64(1.0), HalfFloat(0x3c00));
+    assert_eq!(HalfFloat::from_f64(65504.0), HalfFloat(0x7bff));
+    assert_eq!(HalfFloat::from_f64(65520.0), HalfFloat(0x7c00));
+    assert_eq!(HalfFloat::from_f64(2f64.powi(-24)), HalfFloat(1));
+    assert_eq!(HalfFloat::from_f64(2f64.powi(-25)), HalfFloat(0));
+    assert_eq!(HalfFloat::from_f64(2049.0), HalfFloat::from_f64(2048.0));
     for bits in (0..0x7c00).chain(0x8000..0xfc00) {
-        assert_eq!(HalfFloat::nearest(HalfFloat(bits).wide()), HalfFloat(bits));
+        assert_eq!(HalfFloat::from_f64(HalfFloat(bits).to_f64()), HalfFloat(bits));
     }
 }
 

@@ -47,11 +47,11 @@ pub enum ElementLayout {
 }
 
 /// Returns `None` for a datatype on which no reduction is defined.
-pub fn of(handle: i32) -> Option<(TypeClass, ElementLayout)> {
-    integers(handle).or_else(|| others(handle))
+pub fn classify(handle: i32) -> Option<(TypeClass, ElementLayout)> {
+    classify_integer(handle).or_else(|| classify_other(handle))
 }
 
-fn integers(handle: i32) -> Option<(TypeClass, ElementLayout)> {
+fn classify_integer(handle: i32) -> Option<(TypeClass, ElementLayout)> {
     use TypeClass::{Byte, CInteger, FInteger, Logical};
     Some(match handle {
         // `MPI_CHAR` is meant for text, but other implementations reduce it, and programs rely on
@@ -81,7 +81,7 @@ fn integers(handle: i32) -> Option<(TypeClass, ElementLayout)> {
     })
 }
 
-fn others(handle: i32) -> Option<(TypeClass, ElementLayout)> {
+fn classify_other(handle: i32) -> Option<(TypeClass, ElementLayout)> {
     use TypeClass::{Complex, Floating, Pair};
     Some(match handle {
         c::MPI_REAL2 => (Floating, ElementLayout::F16),

@@ -2,7 +2,7 @@
 
 use crate::mpi::constants as c;
 
-pub const MOST_DIMS: usize = 1024;
+pub const MAX_DIMS: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct CartesianGrid {
@@ -33,9 +33,9 @@ impl CartesianGrid {
     /// around.
     pub fn rank(&self, coords: &[i64]) -> Option<u32> {
         let mut rank = 0_u32;
-        for ((dim, ring), coord) in self.dims.iter().zip(&self.periods).zip(coords) {
+        for ((dim, periodic), coord) in self.dims.iter().zip(&self.periods).zip(coords) {
             let size = i64::from(*dim).max(1);
-            let coord = if *ring { coord.rem_euclid(size) } else { *coord };
+            let coord = if *periodic { coord.rem_euclid(size) } else { *coord };
             if !(0..size).contains(&coord) {
                 return None;
             }
@@ -45,37 +45,37 @@ impl CartesianGrid {
     }
 
     /// Returns the rank at a displacement along one dimension, or `MPI_PROC_NULL`.
-    pub fn step(&self, rank: u32, direction: usize, steps: i64) -> i32 {
+    pub fn shift(&self, rank: u32, direction: usize, displacement: i64) -> i32 {
         let mut coords: Vec<i64> = self.coords(rank).into_iter().map(i64::from).collect();
         if let Some(coord) = coords.get_mut(direction) {
-            *coord = coord.saturating_add(steps);
+            *coord = coord.saturating_add(displacement);
         }
         let found = self.rank(&coords).and_then(|rank| i32::try_from(rank).ok());
         found.unwrap_or(c::MPI_PROC_NULL)
     }
 
     /// Returns the neighbours in the negative and then the positive direction of each dimension.
-    pub fn around(&self, rank: u32) -> Vec<i32> {
-        let both = |dim| [self.step(rank, dim, -1), self.step(rank, dim, 1)];
+    pub fn neighbours(&self, rank: u32) -> Vec<i32> {
+        let both = |dim| [self.shift(rank, dim, -1), self.shift(rank, dim, 1)];
         (0..self.dims.len()).flat_map(both).collect()
     }
 
     /// Splits the grid into subgrids of the dimensions that `remain`. Returns their shape, the
     /// index of the subgrid that contains `rank`, and its rank in that subgrid.
-    pub fn sub(&self, remain: &[bool], rank: u32) -> (Self, u32, u32) {
+    pub fn subgrid(&self, remain: &[bool], rank: u32) -> (Self, u32, u32) {
         let mut sub = Self::default();
-        let (mut which, mut place) = (0, 0);
+        let (mut subgrid_index, mut subgrid_rank) = (0, 0);
         let all = self.dims.iter().zip(&self.periods).zip(self.coords(rank)).zip(remain);
-        for (((dim, ring), coord), remains) in all {
+        for (((dim, periodic), coord), remains) in all {
             if *remains {
                 sub.dims.push(*dim);
-                sub.periods.push(*ring);
-                place = place * dim + coord;
+                sub.periods.push(*periodic);
+                subgrid_rank = subgrid_rank * dim + coord;
             } else {
-                which = which * dim + coord;
+                subgrid_index = subgrid_index * dim + coord;
             }
         }
-        (sub, which, place)
+        (sub, subgrid_index, subgrid_rank)
     }
 }
 
@@ -114,33 +114,33 @@ mod tests {
     fn a_grid_without_dimensions_has_one_rank() {
         let cart = grid(&[], &[]);
         assert_eq!((cart.size(), cart.rank(&[])), (Some(1), Some(0)));
-        assert!(cart.coords(0).is_empty() && cart.around(0).is_empty());
+        assert!(cart.coords(0).is_empty() && cart.neighbours(0).is_empty());
     }
 
     #[test]
-    fn steps_end_at_a_border_and_go_around_a_ring() {
+    fn shifts_stop_at_a_boundary_and_wrap_in_a_periodic_dimension() {
         let cart = grid(&[3, 3], &[false, true]);
-        assert_eq!(cart.around(0), [c::MPI_PROC_NULL, 3, 2, 1]);
-        assert_eq!(cart.around(8), [5, c::MPI_PROC_NULL, 7, 6]);
-        assert_eq!(cart.step(4, 0, 0), 4);
-        assert_eq!(cart.step(4, 1, -7), 3);
-        assert_eq!(cart.step(4, 0, i64::from(i32::MAX)), c::MPI_PROC_NULL);
+        assert_eq!(cart.neighbours(0), [c::MPI_PROC_NULL, 3, 2, 1]);
+        assert_eq!(cart.neighbours(8), [5, c::MPI_PROC_NULL, 7, 6]);
+        assert_eq!(cart.shift(4, 0, 0), 4);
+        assert_eq!(cart.shift(4, 1, -7), 3);
+        assert_eq!(cart.shift(4, 0, i64::from(i32::MAX)), c::MPI_PROC_NULL);
         // A ring of one is its own neighbour, twice.
-        assert_eq!(grid(&[1], &[true]).around(0), [0, 0]);
+        assert_eq!(grid(&[1], &[true]).neighbours(0), [0, 0]);
     }
 
     #[test]
-    fn a_grid_is_cut_along_the_dimensions_that_remain() {
+    fn subgrids_keep_the_remaining_dimensions() {
         let cart = grid(&[2, 3, 4], &[true, false, true]);
-        let (sub, which, place) = cart.sub(&[true, false, true], 23);
+        let (sub, subgrid_index, subgrid_rank) = cart.subgrid(&[true, false, true], 23);
         assert_eq!(sub, grid(&[2, 4], &[true, true]));
-        assert_eq!((which, place), (2, 7));
-        let (none, which, place) = cart.sub(&[false; 3], 17);
-        assert_eq!((none, which, place), (CartesianGrid::default(), 17, 0));
+        assert_eq!((subgrid_index, subgrid_rank), (2, 7));
+        let (none, subgrid_index, subgrid_rank) = cart.subgrid(&[false; 3], 17);
+        assert_eq!((none, subgrid_index, subgrid_rank), (CartesianGrid::default(), 17, 0));
         for rank in 0..24 {
-            let (sub, _, place) = cart.sub(&[true, false, true], rank);
+            let (sub, _, subgrid_rank) = cart.subgrid(&[true, false, true], rank);
             let coords = cart.coords(rank);
-            assert_eq!(sub.coords(place), [coords[0], coords[2]]);
+            assert_eq!(sub.coords(subgrid_rank), [coords[0], coords[2]]);
         }
     }
 }

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_are_those_between_two_ends() {
+    fn the_index_delimits_each_ranks_neighbours() {
         // The example of the standard.
         let graph = GraphTopology { index: vec![2, 3, 4, 6], edges: vec![1, 3, 0, 3, 0, 2] };
         assert_eq!(graph.neighbours(0), [1, 3]);

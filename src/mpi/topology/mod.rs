@@ -4,8 +4,8 @@ mod cart;
 mod dims;
 mod graph;
 
-pub use cart::{CartesianGrid, MOST_DIMS};
-pub use dims::balanced;
+pub use cart::{CartesianGrid, MAX_DIMS};
+pub use dims::balanced_factors;
 pub use graph::{DistGraph, GraphTopology};
 
 use super::constants as c;
@@ -40,12 +40,12 @@ impl Topology {
     pub fn neighbours(&self, rank: u32) -> Neighbours {
         match self {
             Self::Cart(cart) => {
-                let around = cart.around(rank);
-                Neighbours { sources: around.clone(), destinations: around }
+                let adjacent = cart.neighbours(rank);
+                Neighbours { sources: adjacent.clone(), destinations: adjacent }
             }
             Self::Graph(graph) => {
-                let around: Vec<i32> = graph.neighbours(rank).to_vec();
-                Neighbours { sources: around.clone(), destinations: around }
+                let adjacent: Vec<i32> = graph.neighbours(rank).to_vec();
+                Neighbours { sources: adjacent.clone(), destinations: adjacent }
             }
             Self::Dist(graph) => Neighbours {
                 sources: graph.sources.clone(),

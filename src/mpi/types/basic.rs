@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 use crate::mpi::constants as c;
 
 /// The handles of predefined datatypes lie in a range of `HANDLE_COUNT` values that starts here.
-const FIRST: i32 = c::MPI_DATATYPE_NULL;
-const PLACES: usize = 0x100;
+const FIRST_HANDLE: i32 = c::MPI_DATATYPE_NULL;
+const HANDLE_COUNT: usize = 0x100;
 
 /// A predefined datatype, identified by its handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ const PAIRS: &[BasicTypeRow] = &pairs![
 ];
 
 /// The datatypes that have a different size in external32.
-const OTHERS: &[BasicTypeRow] = &[
+const RESIZED_IN_EXTERNAL32: &[BasicTypeRow] = &[
     BasicTypeRow { external: 8, ..plain![MPI_AINT 4][0] },
     BasicTypeRow { external: 2, ..plain![MPI_WCHAR 4][0] },
 ];
@@ -90,26 +90,26 @@ const OTHERS: &[BasicTypeRow] = &[
 fn row(handle: i32) -> Option<&'static BasicTypeRow> {
     static ALL: OnceLock<Vec<Option<BasicTypeRow>>> = OnceLock::new();
     let all = ALL.get_or_init(|| {
-        let mut all = vec![None; PLACES];
-        for row in [PLAIN, COMPLEX, PAIRS, OTHERS].into_iter().flatten() {
-            let place = usize::try_from(row.handle - FIRST).ok();
-            if let Some(place) = place.and_then(|place| all.get_mut(place)) {
-                *place = Some(*row);
+        let mut all = vec![None; HANDLE_COUNT];
+        for row in [PLAIN, COMPLEX, PAIRS, RESIZED_IN_EXTERNAL32].into_iter().flatten() {
+            let index = usize::try_from(row.handle - FIRST_HANDLE).ok();
+            if let Some(index) = index.and_then(|index| all.get_mut(index)) {
+                *index = Some(*row);
             }
         }
         all
     });
-    let place = usize::try_from(handle.checked_sub(FIRST)?).ok()?;
-    all.get(place)?.as_ref()
+    let index = usize::try_from(handle.checked_sub(FIRST_HANDLE)?).ok()?;
+    all.get(index)?.as_ref()
 }
 
 impl BasicType {
-    pub fn of(handle: i32) -> Option<Self> {
+    pub fn from_handle(handle: i32) -> Option<Self> {
         row(handle).map(|_| Self(handle))
     }
 
     pub fn all() -> impl Iterator<Item = Self> {
-        let rows = [PLAIN, COMPLEX, PAIRS, OTHERS].into_iter().flatten();
+        let rows = [PLAIN, COMPLEX, PAIRS, RESIZED_IN_EXTERNAL32].into_iter().flatten();
         rows.map(|row| Self(row.handle))
     }
 
@@ -130,12 +130,12 @@ impl BasicType {
         row(self.0).map_or(1, |row| u64::from(row.align))
     }
 
-    pub fn external(self) -> u64 {
+    pub fn external_size(self) -> u64 {
         row(self.0).map_or(0, |row| u64::from(row.external))
     }
 
     /// The number of scalars: 2 for a complex number or a [pair](BasicType::pair), otherwise 1.
-    pub fn numbers(self) -> u64 {
+    pub fn scalar_count(self) -> u64 {
         row(self.0).map_or(1, |row| u64::from(row.numbers))
     }
 
@@ -153,7 +153,7 @@ impl BasicType {
     }
 
     /// Whether the value must be sign-extended in external32. Only `MPI_AINT` is wider there.
-    pub(super) fn widens(self) -> bool {
+    pub(super) fn is_sign_extended(self) -> bool {
         self.0 == c::MPI_AINT
     }
 }
@@ -168,19 +168,23 @@ mod tests {
         let fields = table.lines().map(|line| line.split('\t').collect::<Vec<_>>());
         let types = fields.filter(|fields| fields.get(1) == Some(&"MPI_Datatype"));
         let number = |text: &str| i32::from_str_radix(text.trim_start_matches("0x"), 16).unwrap();
-        types.map(|fields| (fields[0], number(fields[2]))).filter(|row| row.1 != FIRST).collect()
+        types
+            .map(|fields| (fields[0], number(fields[2])))
+            .filter(|row| row.1 != FIRST_HANDLE)
+            .collect()
     }
 
     #[test]
-    fn every_datatype_of_the_standard_is_there_with_its_name() {
+    fn every_standard_datatype_exists_with_its_name() {
         let named = named();
         assert_eq!(named.len(), BasicType::all().count());
         for (name, handle) in named {
-            let basic = BasicType::of(handle).unwrap_or_else(|| panic!("{name} is not there"));
+            let basic =
+                BasicType::from_handle(handle).unwrap_or_else(|| panic!("{name} is not there"));
             assert_eq!(basic.name(), name);
         }
         for wrong in [0, -1, c::MPI_DATATYPE_NULL, 0x206, 0x300, i32::MAX, i32::MIN] {
-            assert_eq!(BasicType::of(wrong), None);
+            assert_eq!(BasicType::from_handle(wrong), None);
         }
     }
 

@@ -7,14 +7,14 @@ use super::layout::{LayoutVisitor, visit_loop};
 use crate::instance::memory::handle::{MAX_PIN, MemoryHandle, MemoryPin};
 use crate::mpi::constants as c;
 use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::memory::{RankMemory, outside};
+use crate::mpi::memory::{RankMemory, buffer_error};
 
 /// Runs of at least this many bytes are copied without the shared pin.
-const LONG: u64 = 64 << 10;
+const LARGE_RUN_BYTES: u64 = 64 << 10;
 /// Bounds how long one pin is held.
-const MOST_RUNS: u64 = 1 << 15;
+const MAX_RUNS_PER_PIN: u64 = 1 << 15;
 /// The size of the host buffer for copies within guest memory.
-const CHUNK: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 impl Datatype {
     /// Packs bytes `skip..skip + out.len()` of the data of `count` elements into `out`.
@@ -33,11 +33,11 @@ impl Datatype {
             return Ok(());
         }
         let len = out.len() as u64;
-        if let Some(at) = self.place(at, count, skip, len)? {
+        if let Some(at) = self.contiguous_address(at, count, skip, len)? {
             return memory.read(at, out);
         }
-        let mut to = GatherCopy { reach: PinReach::new(memory), out };
-        self.visit(at, skip, len, &mut to)
+        let mut visitor = GatherCopy { window: PinWindow::new(memory), out };
+        self.visit(at, skip, len, &mut visitor)
     }
 
     /// Unpacks `bytes` into the data of `count` elements, starting at byte `skip` of that data.
@@ -56,11 +56,11 @@ impl Datatype {
             return Ok(());
         }
         let len = bytes.len() as u64;
-        if let Some(at) = self.place(at, count, skip, len)? {
+        if let Some(at) = self.contiguous_address(at, count, skip, len)? {
             return memory.write(at, bytes);
         }
-        let mut to = ScatterCopy { reach: PinReach::new(memory), bytes };
-        self.visit(at, skip, len, &mut to)
+        let mut visitor = ScatterCopy { window: PinWindow::new(memory), bytes };
+        self.visit(at, skip, len, &mut visitor)
     }
 
     /// Packs elements into a buffer in the same memory.
@@ -68,8 +68,8 @@ impl Datatype {
     /// # Errors
     /// See [`Datatype::pack`].
     pub fn pack_to(&self, memory: &RankMemory, at: u64, count: u64, to: u64) -> Result<()> {
-        let len = self.total(count)?;
-        if let Some(at) = self.place(at, count, 0, len)? {
+        let len = self.packed_size(count)?;
+        if let Some(at) = self.contiguous_address(at, count, 0, len)? {
             return memory.copy(to, memory, at, len);
         }
         self.in_chunks(len, |skip, chunk| {
@@ -83,8 +83,8 @@ impl Datatype {
     /// # Errors
     /// See [`Datatype::pack`].
     pub fn unpack_from(&self, memory: &RankMemory, from: u64, at: u64, count: u64) -> Result<()> {
-        let len = self.total(count)?;
-        if let Some(at) = self.place(at, count, 0, len)? {
+        let len = self.packed_size(count)?;
+        if let Some(at) = self.contiguous_address(at, count, 0, len)? {
             return memory.copy(at, memory, from, len);
         }
         self.in_chunks(len, |skip, chunk| {
@@ -94,7 +94,7 @@ impl Datatype {
     }
 
     /// Returns the number of data bytes in `count` elements.
-    pub fn total(&self, count: u64) -> Result<u64> {
+    pub fn packed_size(&self, count: u64) -> Result<u64> {
         match self.size.checked_mul(count).filter(|all| i64::try_from(*all).is_ok()) {
             Some(all) => Ok(all),
             None => {
@@ -108,11 +108,11 @@ impl Datatype {
         len: u64,
         mut each: impl FnMut(u64, &mut [u8]) -> Result<()>,
     ) -> Result<()> {
-        let most = usize::try_from(len).unwrap_or(CHUNK).min(CHUNK);
-        let mut buffer = vec![0; most];
+        let chunk_len = usize::try_from(len).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
+        let mut buffer = vec![0; chunk_len];
         let mut done = 0;
         while done < len {
-            let part = usize::try_from(len - done).unwrap_or(most).min(most);
+            let part = usize::try_from(len - done).unwrap_or(chunk_len).min(chunk_len);
             each(done, &mut buffer[..part])?;
             done += part as u64;
         }
@@ -121,13 +121,13 @@ impl Datatype {
 
     /// Checks that bytes `skip..skip + len` are within the data of `count` elements, and that these
     /// elements can fit in a memory. Returns the address of the bytes if they are contiguous.
-    fn place(&self, at: u64, count: u64, skip: u64, len: u64) -> Result<Option<u64>> {
+    fn contiguous_address(&self, at: u64, count: u64, skip: u64, len: u64) -> Result<Option<u64>> {
         let end = skip.checked_add(len).filter(|end| *end <= self.size.saturating_mul(count));
         let Some(end) = end else {
             return error(c::MPI_ERR_TRUNCATE, "the data is larger than the buffer");
         };
-        if let Some((by, _)) = self.run(count) {
-            return Ok(Some(address(at.cast_signed().wrapping_add(by)) + skip));
+        if let Some((offset, _)) = self.contiguous_range(count) {
+            return Ok(Some(wrap_address(at.cast_signed().wrapping_add(offset)) + skip));
         }
         // Only the elements that are accessed count, because a receive count may exceed the
         // message.
@@ -145,70 +145,70 @@ impl Datatype {
         at: u64,
         skip: u64,
         len: u64,
-        to: &mut V,
+        visitor: &mut V,
     ) -> Result<()> {
-        visit_loop(&self.map.piece, self.extent, at.cast_signed(), skip, len, to)
+        visit_loop(&self.map.layout, self.extent, at.cast_signed(), skip, len, visitor)
     }
 }
 
 /// Truncates to 32 bits. Displacements may be absolute addresses or differences between them, so
 /// they wrap like guest pointers.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it must wrap")]
-fn address(at: i64) -> u64 {
+fn wrap_address(at: i64) -> u64 {
     u64::from(at as u32)
 }
 
-fn not_within() -> MpiError {
+fn outside_pin() -> MpiError {
     MpiError::new(c::MPI_ERR_INTERN, "a copied range is outside the pinned memory")
 }
 
 /// A sliding pin of the memory around the most recent run.
-struct PinReach<'a> {
+struct PinWindow<'a> {
     memory: &'a RankMemory,
     handle: &'a MemoryHandle,
     pin: Option<(u64, MemoryPin<'a>)>,
     /// The number of runs after which the pin is released.
-    left: u64,
+    runs_left: u64,
 }
 
-impl<'a> PinReach<'a> {
+impl<'a> PinWindow<'a> {
     fn new(memory: &'a RankMemory) -> Self {
-        Self { memory, handle: memory.handle(), pin: None, left: 0 }
+        Self { memory, handle: memory.handle(), pin: None, runs_left: 0 }
     }
 
     /// Returns a pin that covers a range, and the offset of the range in it. `len` must be at most
     /// half of `MAX_PIN`.
     #[inline]
     fn pin(&mut self, at: u64, len: u64, runs: u64) -> Result<(&MemoryPin<'a>, usize)> {
-        let has = |(start, pin): &(u64, MemoryPin<'_>)| {
+        let covers = |(start, pin): &(u64, MemoryPin<'_>)| {
             at >= *start && at + len <= start + pin.len() as u64
         };
-        if self.left < runs || !self.pin.as_ref().is_some_and(has) {
+        if self.runs_left < runs || !self.pin.as_ref().is_some_and(covers) {
             self.pin_near(at, len, runs)?;
         }
-        self.left -= runs;
+        self.runs_left -= runs;
         match &self.pin {
             Some((start, pin)) => Ok((pin, usize::try_from(at - start).unwrap_or(usize::MAX))),
-            None => Err(not_within()),
+            None => Err(outside_pin()),
         }
     }
 
     fn pin_near(&mut self, at: u64, len: u64, runs: u64) -> Result<()> {
         // Release the old pin first, because an instance that terminates waits for it.
         self.pin = None;
-        let longest = MAX_PIN as u64;
-        let start = at.saturating_sub(longest.saturating_sub(len) / 2);
+        let max_pin = MAX_PIN as u64;
+        let start = at.saturating_sub(max_pin.saturating_sub(len) / 2);
         // Cover at least the requested range, so that pinning fails if it is out of bounds.
-        let room = self.handle.len().saturating_sub(start).min(longest).max(at + len - start);
-        let room = usize::try_from(room).unwrap_or(usize::MAX);
-        self.pin = Some((start, self.handle.pin(start, room).map_err(outside)?));
-        self.left = MOST_RUNS.max(runs);
+        let pin_len = self.handle.len().saturating_sub(start).min(max_pin).max(at + len - start);
+        let pin_len = usize::try_from(pin_len).unwrap_or(usize::MAX);
+        self.pin = Some((start, self.handle.pin(start, pin_len).map_err(buffer_error)?));
+        self.runs_left = MAX_RUNS_PER_PIN.max(runs);
         Ok(())
     }
 
     /// Splits strided runs into groups that fit in one pin. Calls `each` with the pin, the offset
     /// of the group's first run, and its number of runs.
-    fn groups(
+    fn for_each_group(
         &mut self,
         at: i64,
         stride: i64,
@@ -217,17 +217,18 @@ impl<'a> PinReach<'a> {
         mut each: impl FnMut(&MemoryPin<'a>, usize, usize) -> bool,
     ) -> Result<()> {
         let step = stride.unsigned_abs();
-        let fit = (MAX_PIN as u64 / 2 - len).checked_div(step).map_or(MOST_RUNS, |more| more + 1);
+        let runs_per_pin =
+            (MAX_PIN as u64 / 2 - len).checked_div(step).map_or(MAX_RUNS_PER_PIN, |more| more + 1);
         let mut done = 0;
         while done < count {
-            let runs = fit.min(MOST_RUNS).min(count - done);
+            let runs = runs_per_pin.min(MAX_RUNS_PER_PIN).min(count - done);
             let first = at.wrapping_add(stride.wrapping_mul(done.cast_signed()));
             let before = if stride < 0 { step * (runs - 1) } else { 0 };
-            let low = address(first.wrapping_sub(before.cast_signed()));
-            let (pin, place) = self.pin(low, step * (runs - 1) + len, runs)?;
-            let place = place.saturating_add(usize::try_from(before).unwrap_or(usize::MAX));
-            if !each(pin, place, usize::try_from(runs).unwrap_or(0)) {
-                return Err(not_within());
+            let low = wrap_address(first.wrapping_sub(before.cast_signed()));
+            let (pin, offset) = self.pin(low, step * (runs - 1) + len, runs)?;
+            let offset = offset.saturating_add(usize::try_from(before).unwrap_or(usize::MAX));
+            if !each(pin, offset, usize::try_from(runs).unwrap_or(0)) {
+                return Err(outside_pin());
             }
             done += runs;
         }
@@ -237,18 +238,18 @@ impl<'a> PinReach<'a> {
 
 /// A visitor that packs.
 struct GatherCopy<'a, 'b> {
-    reach: PinReach<'a>,
+    window: PinWindow<'a>,
     /// The part of the output that is not yet filled.
     out: &'b mut [u8],
 }
 
 impl<'b> GatherCopy<'_, 'b> {
-    fn next(&mut self, len: u64) -> Result<&'b mut [u8]> {
+    fn take_chunk(&mut self, len: u64) -> Result<&'b mut [u8]> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         match std::mem::take(&mut self.out).split_at_mut_checked(len) {
-            Some((now, rest)) => {
+            Some((chunk, rest)) => {
                 self.out = rest;
-                Ok(now)
+                Ok(chunk)
             }
             None => error(c::MPI_ERR_INTERN, "the layout has more bytes than the output buffer"),
         }
@@ -257,47 +258,47 @@ impl<'b> GatherCopy<'_, 'b> {
 
 impl LayoutVisitor for GatherCopy<'_, '_> {
     fn run(&mut self, at: i64, len: u64) -> Result<()> {
-        let out = self.next(len)?;
-        if len >= LONG {
-            return self.reach.memory.read(address(at), out);
+        let out = self.take_chunk(len)?;
+        if len >= LARGE_RUN_BYTES {
+            return self.window.memory.read(wrap_address(at), out);
         }
-        let (pin, place) = self.reach.pin(address(at), len, 1)?;
-        if pin.get(place, out) { Ok(()) } else { Err(not_within()) }
+        let (pin, offset) = self.window.pin(wrap_address(at), len, 1)?;
+        if pin.read_at(offset, out) { Ok(()) } else { Err(outside_pin()) }
     }
 
     fn strided(&mut self, at: i64, stride: i64, len: u64, count: u64) -> Result<()> {
-        if len >= LONG {
+        if len >= LARGE_RUN_BYTES {
             let place = |n: u64| at.wrapping_add(stride.wrapping_mul(n.cast_signed()));
             return (0..count).try_for_each(|n| self.run(place(n), len));
         }
-        let mut out = self.next(len * count)?;
+        let mut out = self.take_chunk(len * count)?;
         let each = usize::try_from(len).unwrap_or(usize::MAX);
         let step = isize::try_from(stride).unwrap_or(0);
-        self.reach.groups(at, stride, len, count, |pin, place, runs| {
-            let Some((now, rest)) = std::mem::take(&mut out).split_at_mut_checked(runs * each)
+        self.window.for_each_group(at, stride, len, count, |pin, place, runs| {
+            let Some((chunk, rest)) = std::mem::take(&mut out).split_at_mut_checked(runs * each)
             else {
                 return false;
             };
             out = rest;
-            pin.gather(place, step, each, now)
+            pin.gather(place, step, each, chunk)
         })
     }
 }
 
 /// A visitor that unpacks.
 struct ScatterCopy<'a, 'b> {
-    reach: PinReach<'a>,
+    window: PinWindow<'a>,
     /// The part of the input that is not yet copied.
     bytes: &'b [u8],
 }
 
 impl<'b> ScatterCopy<'_, 'b> {
-    fn next(&mut self, len: u64) -> Result<&'b [u8]> {
+    fn take_chunk(&mut self, len: u64) -> Result<&'b [u8]> {
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         match self.bytes.split_at_checked(len) {
-            Some((now, rest)) => {
+            Some((chunk, rest)) => {
                 self.bytes = rest;
-                Ok(now)
+                Ok(chunk)
             }
             None => error(c::MPI_ERR_INTERN, "the layout has more bytes than the input buffer"),
         }
@@ -306,26 +307,26 @@ impl<'b> ScatterCopy<'_, 'b> {
 
 impl LayoutVisitor for ScatterCopy<'_, '_> {
     fn run(&mut self, at: i64, len: u64) -> Result<()> {
-        let bytes = self.next(len)?;
-        if len >= LONG {
-            return self.reach.memory.write(address(at), bytes);
+        let bytes = self.take_chunk(len)?;
+        if len >= LARGE_RUN_BYTES {
+            return self.window.memory.write(wrap_address(at), bytes);
         }
-        let (pin, place) = self.reach.pin(address(at), len, 1)?;
-        if pin.put(place, bytes) { Ok(()) } else { Err(not_within()) }
+        let (pin, offset) = self.window.pin(wrap_address(at), len, 1)?;
+        if pin.write_at(offset, bytes) { Ok(()) } else { Err(outside_pin()) }
     }
 
     fn strided(&mut self, at: i64, stride: i64, len: u64, count: u64) -> Result<()> {
-        if len >= LONG {
+        if len >= LARGE_RUN_BYTES {
             let place = |n: u64| at.wrapping_add(stride.wrapping_mul(n.cast_signed()));
             return (0..count).try_for_each(|n| self.run(place(n), len));
         }
-        let mut bytes = self.next(len * count)?;
+        let mut bytes = self.take_chunk(len * count)?;
         let each = usize::try_from(len).unwrap_or(usize::MAX);
         let step = isize::try_from(stride).unwrap_or(0);
-        self.reach.groups(at, stride, len, count, |pin, place, runs| {
-            let Some((now, rest)) = bytes.split_at_checked(runs * each) else { return false };
+        self.window.for_each_group(at, stride, len, count, |pin, place, runs| {
+            let Some((chunk, rest)) = bytes.split_at_checked(runs * each) else { return false };
             bytes = rest;
-            pin.scatter(place, step, each, now)
+            pin.scatter(place, step, each, chunk)
         })
     }
 }

@@ -9,29 +9,29 @@ use crate::mpi::error::{Result, error};
 use crate::mpi::memory::RankMemory;
 
 /// The maximum number of native bytes in a batch.
-const CHUNK: u64 = 64 << 10;
+const MAX_BATCH_BYTES: u64 = 64 << 10;
 /// The maximum number of runs of one basic type in a batch.
-const RUNS: usize = 4096;
+const MAX_BATCH_RUNS: usize = 4096;
 
 impl Datatype {
     /// Returns the size of `count` elements in external32.
-    pub fn external_total(&self, count: u64) -> Result<u64> {
-        Ok(self.all(count)?.external)
+    pub fn external_packed_size(&self, count: u64) -> Result<u64> {
+        Ok(self.signature_of(count)?.external)
     }
 
     /// Packs elements into a buffer in the same memory.
     pub fn pack_external(&self, memory: &RankMemory, at: u64, count: u64, to: u64) -> Result<()> {
         let (mut native, mut external) = (Vec::new(), Vec::new());
         let (mut skip, mut to) = (0, to);
-        self.batches(count, |batch| {
-            let sizes = resize(batch, &mut native, &mut external);
+        self.for_each_batch(count, |batch| {
+            let sizes = resize_buffers(batch, &mut native, &mut external);
             self.pack(memory, at, count, skip, &mut native)?;
             let (mut from, mut into) = (native.as_slice(), external.as_mut_slice());
             for (basic, count) in batch {
-                let (now, rest) = from.split_at(bytes(basic.size(), *count, from.len()));
-                let len = bytes(basic.external(), *count, into.len());
+                let (input, rest) = from.split_at(run_len(basic.size(), *count, from.len()));
+                let len = run_len(basic.external_size(), *count, into.len());
                 let (out, left) = std::mem::take(&mut into).split_at_mut(len);
-                encode(*basic, now, out);
+                encode(*basic, input, out);
                 (from, into) = (rest, left);
             }
             memory.write(to, &external)?;
@@ -50,15 +50,16 @@ impl Datatype {
     ) -> Result<()> {
         let (mut native, mut external) = (Vec::new(), Vec::new());
         let (mut skip, mut source) = (0, from);
-        self.batches(count, |batch| {
-            let sizes = resize(batch, &mut native, &mut external);
+        self.for_each_batch(count, |batch| {
+            let sizes = resize_buffers(batch, &mut native, &mut external);
             memory.read(source, &mut external)?;
             let (mut from, mut into) = (external.as_slice(), native.as_mut_slice());
             for (basic, count) in batch {
-                let (now, rest) = from.split_at(bytes(basic.external(), *count, from.len()));
-                let len = bytes(basic.size(), *count, into.len());
+                let (input, rest) =
+                    from.split_at(run_len(basic.external_size(), *count, from.len()));
+                let len = run_len(basic.size(), *count, into.len());
                 let (out, left) = std::mem::take(&mut into).split_at_mut(len);
-                decode(*basic, now, out);
+                decode(*basic, input, out);
                 (from, into) = (rest, left);
             }
             self.unpack(memory, at, count, skip, &native)?;
@@ -67,7 +68,7 @@ impl Datatype {
         })
     }
 
-    fn all(&self, count: u64) -> Result<TypeSignature> {
+    fn signature_of(&self, count: u64) -> Result<TypeSignature> {
         match self.map.signature.repeated(count) {
             Some(all) => Ok(all),
             None => {
@@ -78,28 +79,28 @@ impl Datatype {
 
     /// Passes the signature of `count` elements to `each` in bounded batches, with pairs split into
     /// value and index.
-    fn batches(
+    fn for_each_batch(
         &self,
         count: u64,
         mut each: impl FnMut(&[(BasicType, u64)]) -> Result<()>,
     ) -> Result<()> {
-        let (mut batch, mut room) = (Vec::new(), CHUNK);
+        let (mut batch, mut capacity) = (Vec::new(), MAX_BATCH_BYTES);
         let mut add = |basic: BasicType, count: u64| -> Result<()> {
             let mut left = count;
             while left > 0 {
-                let now = left.min((room / basic.size()).max(1));
-                batch.push((basic, now));
-                left -= now;
-                room = room.saturating_sub(now * basic.size());
-                if room < 32 || batch.len() >= RUNS {
+                let run_count = left.min((capacity / basic.size()).max(1));
+                batch.push((basic, run_count));
+                left -= run_count;
+                capacity = capacity.saturating_sub(run_count * basic.size());
+                if capacity < 32 || batch.len() >= MAX_BATCH_RUNS {
                     each(&batch)?;
                     batch.clear();
-                    room = CHUNK;
+                    capacity = MAX_BATCH_BYTES;
                 }
             }
             Ok(())
         };
-        for (basic, count) in self.all(count)?.runs() {
+        for (basic, count) in self.signature_of(count)?.runs() {
             match basic.pair() {
                 None => add(basic, count)?,
                 Some((value, index)) => {
@@ -114,14 +115,18 @@ impl Datatype {
     }
 }
 
-fn bytes(each: u64, count: u64, most: usize) -> usize {
-    usize::try_from(each * count).unwrap_or(most).min(most)
+fn run_len(each: u64, count: u64, max: usize) -> usize {
+    usize::try_from(each * count).unwrap_or(max).min(max)
 }
 
 /// Sizes the buffers for a batch, and returns its native and external sizes.
-fn resize(batch: &[(BasicType, u64)], native: &mut Vec<u8>, external: &mut Vec<u8>) -> (u64, u64) {
+fn resize_buffers(
+    batch: &[(BasicType, u64)],
+    native: &mut Vec<u8>,
+    external: &mut Vec<u8>,
+) -> (u64, u64) {
     let sizes = batch.iter().fold((0, 0), |sum, (basic, count)| {
-        (sum.0 + basic.size() * count, sum.1 + basic.external() * count)
+        (sum.0 + basic.size() * count, sum.1 + basic.external_size() * count)
     });
     native.resize(usize::try_from(sizes.0).unwrap_or(0), 0);
     external.resize(usize::try_from(sizes.1).unwrap_or(0), 0);
@@ -130,8 +135,8 @@ fn resize(batch: &[(BasicType, u64)], native: &mut Vec<u8>, external: &mut Vec<u
 
 /// Returns the native and external size of one scalar.
 fn widths(basic: BasicType) -> (usize, usize) {
-    let each = |size: u64| usize::try_from(size / basic.numbers()).unwrap_or(1).max(1);
-    (each(basic.size()), each(basic.external()))
+    let each = |size: u64| usize::try_from(size / basic.scalar_count()).unwrap_or(1).max(1);
+    (each(basic.size()), each(basic.external_size()))
 }
 
 fn encode(basic: BasicType, from: &[u8], into: &mut [u8]) {
@@ -140,7 +145,7 @@ fn encode(basic: BasicType, from: &[u8], into: &mut [u8]) {
         return into.copy_from_slice(from);
     }
     for (from, into) in from.chunks_exact(native).zip(into.chunks_exact_mut(external)) {
-        let negative = basic.widens() && from.last().is_some_and(|byte| *byte >= 0x80);
+        let negative = basic.is_sign_extended() && from.last().is_some_and(|byte| *byte >= 0x80);
         into.fill(if negative { 0xff } else { 0 });
         into.iter_mut().rev().zip(from).for_each(|(to, byte)| *to = *byte);
     }
@@ -161,8 +166,8 @@ fn decode(basic: BasicType, from: &[u8], into: &mut [u8]) {
 mod tests {
     use super::*;
 
-    fn both(handle: i32, native: &[u8], external: &[u8]) {
-        let basic = BasicType::of(handle).unwrap();
+    fn assert_round_trip(handle: i32, native: &[u8], external: &[u8]) {
+        let basic = BasicType::from_handle(handle).unwrap();
         let mut out = vec![9; external.len()];
         encode(basic, native, &mut out);
         assert_eq!(out, external, "{}", basic.name());
@@ -172,15 +177,19 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_big_endian_and_of_the_formats_sizes() {
-        both(c::MPI_INT, &[1, 2, 3, 4, 5, 6, 7, 8], &[4, 3, 2, 1, 8, 7, 6, 5]);
-        both(c::MPI_BYTE, &[1, 2, 3], &[1, 2, 3]);
-        both(c::MPI_AINT, &[0xfe, 0xff, 0xff, 0xff], &[0xff, 255, 255, 255, 255, 255, 255, 0xfe]);
-        both(c::MPI_AINT, &[2, 1, 0, 0x7f], &[0, 0, 0, 0, 0x7f, 0, 1, 2]);
-        both(c::MPI_WCHAR, &[0x34, 0x12, 0, 0], &[0x12, 0x34]);
-        both(c::MPI_C_COMPLEX, &[1, 2, 3, 4, 5, 6, 7, 8], &[4, 3, 2, 1, 8, 7, 6, 5]);
+    fn scalars_are_big_endian_and_have_their_external32_sizes() {
+        assert_round_trip(c::MPI_INT, &[1, 2, 3, 4, 5, 6, 7, 8], &[4, 3, 2, 1, 8, 7, 6, 5]);
+        assert_round_trip(c::MPI_BYTE, &[1, 2, 3], &[1, 2, 3]);
+        assert_round_trip(
+            c::MPI_AINT,
+            &[0xfe, 0xff, 0xff, 0xff],
+            &[0xff, 255, 255, 255, 255, 255, 255, 0xfe],
+        );
+        assert_round_trip(c::MPI_AINT, &[2, 1, 0, 0x7f], &[0, 0, 0, 0, 0x7f, 0, 1, 2]);
+        assert_round_trip(c::MPI_WCHAR, &[0x34, 0x12, 0, 0], &[0x12, 0x34]);
+        assert_round_trip(c::MPI_C_COMPLEX, &[1, 2, 3, 4, 5, 6, 7, 8], &[4, 3, 2, 1, 8, 7, 6, 5]);
         let long: Vec<u8> = (0..16).collect();
         let back: Vec<u8> = (0..16).rev().collect();
-        both(c::MPI_LONG_DOUBLE, &long, &back);
+        assert_round_trip(c::MPI_LONG_DOUBLE, &long, &back);
     }
 }

@@ -9,8 +9,8 @@ use crate::mpi::error::Result;
 
 /// A node of the layout tree.
 #[derive(Debug, Clone)]
-pub struct LayoutPiece {
-    pub at: i64,
+pub struct LayoutNode {
+    pub displacement: i64,
     pub form: LayoutForm,
 }
 
@@ -27,21 +27,21 @@ pub enum LayoutForm {
 pub struct LayoutLoop {
     count: u64,
     stride: i64,
-    each: LayoutPiece,
+    body: LayoutNode,
     size: u64,
 }
 
 impl LayoutLoop {
-    fn form(count: u64, stride: i64, each: LayoutPiece) -> LayoutForm {
-        let size = count * each.size();
-        LayoutForm::Loop(Arc::new(Self { count, stride, each, size }))
+    fn form(count: u64, stride: i64, body: LayoutNode) -> LayoutForm {
+        let size = count * body.size();
+        LayoutForm::Loop(Arc::new(Self { count, stride, body, size }))
     }
 }
 
 /// A sequence of nodes, with the offset in the packed data at which each one ends.
 #[derive(Debug)]
 pub struct LayoutList {
-    pieces: Vec<LayoutPiece>,
+    nodes: Vec<LayoutNode>,
     ends: Vec<u64>,
 }
 
@@ -54,8 +54,8 @@ pub trait LayoutVisitor {
     fn strided(&mut self, at: i64, stride: i64, len: u64, count: u64) -> Result<()>;
 }
 
-impl LayoutPiece {
-    pub const EMPTY: Self = Self { at: 0, form: LayoutForm::Run(0) };
+impl LayoutNode {
+    pub const EMPTY: Self = Self { displacement: 0, form: LayoutForm::Run(0) };
 
     /// The number of data bytes.
     pub fn size(&self) -> u64 {
@@ -69,13 +69,13 @@ impl LayoutPiece {
     /// Returns the displacement and length if the node is a single run.
     pub fn as_run(&self) -> Option<(i64, u64)> {
         match self.form {
-            LayoutForm::Run(len) => Some((self.at, len)),
+            LayoutForm::Run(len) => Some((self.displacement, len)),
             _ => None,
         }
     }
 
     pub fn shifted(&self, by: i64) -> Self {
-        Self { at: self.at.wrapping_add(by), form: self.form.clone() }
+        Self { displacement: self.displacement.wrapping_add(by), form: self.form.clone() }
     }
 
     /// Repeats the node at a stride. The caller must have checked that the total size does not
@@ -90,15 +90,21 @@ impl LayoutPiece {
         let end = |n: u64, step: i64| step.checked_mul(n.try_into().ok()?);
         match &self.form {
             LayoutForm::Run(len) if u64::try_from(stride) == Ok(*len) => {
-                Self { at: self.at, form: LayoutForm::Run(len * count) }
+                Self { displacement: self.displacement, form: LayoutForm::Run(len * count) }
             }
             LayoutForm::Loop(inner) if end(inner.count, inner.stride) == Some(stride) => {
                 let (count, stride) = (inner.count * count, inner.stride);
-                Self { at: self.at, form: LayoutLoop::form(count, stride, inner.each.clone()) }
+                Self {
+                    displacement: self.displacement,
+                    form: LayoutLoop::form(count, stride, inner.body.clone()),
+                }
             }
             _ => {
-                let each = Self { at: 0, form: self.form.clone() };
-                Self { at: self.at, form: LayoutLoop::form(count, stride, each) }
+                let body = Self { displacement: 0, form: self.form.clone() };
+                Self {
+                    displacement: self.displacement,
+                    form: LayoutLoop::form(count, stride, body),
+                }
             }
         }
     }
@@ -109,73 +115,80 @@ impl LayoutPiece {
         base: i64,
         skip: u64,
         len: u64,
-        to: &mut V,
+        visitor: &mut V,
     ) -> Result<()> {
-        let base = base.wrapping_add(self.at);
+        let base = base.wrapping_add(self.displacement);
         match &self.form {
             LayoutForm::Run(_) if len == 0 => Ok(()),
-            LayoutForm::Run(_) => to.run(base.wrapping_add(skip.cast_signed()), len),
-            LayoutForm::Loop(all) => visit_loop(&all.each, all.stride, base, skip, len, to),
-            LayoutForm::List(list) => list.visit(base, skip, len, to),
+            LayoutForm::Run(_) => visitor.run(base.wrapping_add(skip.cast_signed()), len),
+            LayoutForm::Loop(all) => visit_loop(&all.body, all.stride, base, skip, len, visitor),
+            LayoutForm::List(list) => list.visit(base, skip, len, visitor),
         }
     }
 }
 
 /// Visits bytes `skip..skip + len` of an unbounded repetition of a node at a stride.
 pub fn visit_loop<V: LayoutVisitor>(
-    each: &LayoutPiece,
+    body: &LayoutNode,
     stride: i64,
     base: i64,
     skip: u64,
     len: u64,
-    to: &mut V,
+    visitor: &mut V,
 ) -> Result<()> {
-    let size = each.size();
+    let size = body.size();
     if size == 0 || len == 0 {
         return Ok(());
     }
-    let place = |n: u64| base.wrapping_add(stride.wrapping_mul(n.cast_signed()));
-    let (mut at, mut within, mut left) = (skip / size, skip % size, len);
-    if let LayoutForm::Run(run) = each.form {
-        let place = |n: u64| place(n).wrapping_add(each.at);
-        if within > 0 || left < run {
-            let part = left.min(run - within);
-            to.run(place(at).wrapping_add(within.cast_signed()), part)?;
-            (at, left) = (at + 1, left - part);
+    let address_of = |n: u64| base.wrapping_add(stride.wrapping_mul(n.cast_signed()));
+    let (mut index, mut offset, mut remaining) = (skip / size, skip % size, len);
+    if let LayoutForm::Run(run) = body.form {
+        let address_of = |n: u64| address_of(n).wrapping_add(body.displacement);
+        if offset > 0 || remaining < run {
+            let part = remaining.min(run - offset);
+            visitor.run(address_of(index).wrapping_add(offset.cast_signed()), part)?;
+            (index, remaining) = (index + 1, remaining - part);
         }
-        let whole = left / run;
+        let whole = remaining / run;
         if whole > 0 {
-            to.strided(place(at), stride, run, whole)?;
+            visitor.strided(address_of(index), stride, run, whole)?;
         }
-        let part = left % run;
-        return if part > 0 { to.run(place(at + whole), part) } else { Ok(()) };
+        let part = remaining % run;
+        return if part > 0 { visitor.run(address_of(index + whole), part) } else { Ok(()) };
     }
-    while left > 0 {
-        let part = left.min(size - within);
-        each.visit(place(at), within, part, to)?;
-        (at, within, left) = (at + 1, 0, left - part);
+    while remaining > 0 {
+        let part = remaining.min(size - offset);
+        body.visit(address_of(index), offset, part, visitor)?;
+        (index, offset, remaining) = (index + 1, 0, remaining - part);
     }
     Ok(())
 }
 
 impl LayoutList {
-    fn visit<V: LayoutVisitor>(&self, base: i64, skip: u64, len: u64, to: &mut V) -> Result<()> {
+    fn visit<V: LayoutVisitor>(
+        &self,
+        base: i64,
+        skip: u64,
+        len: u64,
+        visitor: &mut V,
+    ) -> Result<()> {
         let first = self.ends.partition_point(|end| *end <= skip);
-        let begun = first.checked_sub(1).and_then(|before| self.ends.get(before)).copied();
-        let (mut within, mut left) = (skip - begun.unwrap_or(0), len);
-        for piece in self.pieces.get(first..).unwrap_or_default() {
-            if left == 0 {
+        let previous_end = first.checked_sub(1).and_then(|before| self.ends.get(before)).copied();
+        let (mut offset, mut remaining) = (skip - previous_end.unwrap_or(0), len);
+        for node in self.nodes.get(first..).unwrap_or_default() {
+            if remaining == 0 {
                 break;
             }
-            let part = left.min(piece.size() - within);
-            match piece.form {
+            let part = remaining.min(node.size() - offset);
+            match node.form {
                 LayoutForm::Run(_) => {
-                    let at = base.wrapping_add(piece.at).wrapping_add(within.cast_signed());
-                    to.run(at, part)?;
+                    let at =
+                        base.wrapping_add(node.displacement).wrapping_add(offset.cast_signed());
+                    visitor.run(at, part)?;
                 }
-                _ => piece.visit(base, within, part, to)?,
+                _ => node.visit(base, offset, part, visitor)?,
             }
-            (within, left) = (0, left - part);
+            (offset, remaining) = (0, remaining - part);
         }
         Ok(())
     }
@@ -183,59 +196,59 @@ impl LayoutList {
 
 /// Concatenates nodes into one.
 #[derive(Debug, Default)]
-pub struct LayoutLister {
-    pieces: Vec<LayoutPiece>,
+pub struct LayoutBuilder {
+    nodes: Vec<LayoutNode>,
 }
 
-impl LayoutLister {
+impl LayoutBuilder {
     /// Appends a node, and merges it with the previous one if both are adjacent runs.
-    pub fn push(&mut self, piece: LayoutPiece) {
-        if piece.size() == 0 {
+    pub fn push(&mut self, node: LayoutNode) {
+        if node.size() == 0 {
             return;
         }
-        if let (Some(last), LayoutForm::Run(more)) = (self.pieces.last_mut(), &piece.form)
+        if let (Some(last), LayoutForm::Run(more)) = (self.nodes.last_mut(), &node.form)
             && let LayoutForm::Run(len) = &mut last.form
-            && last.at.checked_add_unsigned(*len) == Some(piece.at)
+            && last.displacement.checked_add_unsigned(*len) == Some(node.displacement)
         {
             *len += more;
             return;
         }
-        self.pieces.push(piece);
+        self.nodes.push(node);
     }
 
     /// The caller must have checked that the total size does not overflow.
-    pub fn finish(mut self) -> LayoutPiece {
-        if let Some(regular) = self.regular() {
+    pub fn finish(mut self) -> LayoutNode {
+        if let Some(regular) = self.as_loop() {
             return regular;
         }
-        if self.pieces.len() <= 1 {
-            return self.pieces.pop().unwrap_or(LayoutPiece::EMPTY);
+        if self.nodes.len() <= 1 {
+            return self.nodes.pop().unwrap_or(LayoutNode::EMPTY);
         }
         let mut end = 0;
-        let ends = self.pieces.iter().map(|piece| {
-            end += piece.size();
+        let ends = self.nodes.iter().map(|node| {
+            end += node.size();
             end
         });
         let ends = ends.collect();
-        self.pieces.shrink_to_fit();
-        LayoutPiece {
-            at: 0,
-            form: LayoutForm::List(Arc::new(LayoutList { pieces: self.pieces, ends })),
+        self.nodes.shrink_to_fit();
+        LayoutNode {
+            displacement: 0,
+            form: LayoutForm::List(Arc::new(LayoutList { nodes: self.nodes, ends })),
         }
     }
 
     /// Returns a loop if the nodes are equal runs at a constant stride.
-    fn regular(&self) -> Option<LayoutPiece> {
-        let [first, second, ..] = self.pieces.as_slice() else { return None };
+    fn as_loop(&self) -> Option<LayoutNode> {
+        let [first, second, ..] = self.nodes.as_slice() else { return None };
         let (at, len) = first.as_run()?;
-        let stride = second.at.checked_sub(at)?;
+        let stride = second.displacement.checked_sub(at)?;
         let mut expected = at;
-        for piece in &self.pieces {
-            if piece.as_run()? != (expected, len) {
+        for node in &self.nodes {
+            if node.as_run()? != (expected, len) {
                 return None;
             }
             expected = expected.checked_add(stride)?;
         }
-        Some(first.repeated(self.pieces.len() as u64, stride))
+        Some(first.repeated(self.nodes.len() as u64, stride))
     }
 }

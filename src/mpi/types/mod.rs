@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `basic` | The predefined datatypes |
 //! | `recipe` | Constructor arguments, kept for `MPI_Type_get_contents` |
-//! | `make` | Builds a derived datatype from its constructor arguments |
+//! | `constructors` | Builds a derived datatype from its constructor arguments |
 //! | `map` | A compact type map, and the steps from which all constructors are built |
 //! | `layout` | The positions of the data, as loops over contiguous runs |
 //! | `signature` | The sequence of predefined types in the data |
@@ -14,15 +14,15 @@
 //! | `external` | The external32 representation |
 //!
 //! The host memory that a datatype uses depends on the number of its constructor arguments, never
-//! on the values of its counts. The datatypes of a rank store at most [`MAX_NUMBERS`] arguments in
+//! on the values of its counts. The datatypes of a rank store at most [`MAX_STORED_ARGUMENTS`] arguments in
 //! total.
 
 mod arrays;
 mod basic;
+mod constructors;
 mod copy;
 mod external;
 mod layout;
-mod make;
 mod map;
 #[cfg(test)]
 mod model_tests;
@@ -34,28 +34,28 @@ mod types_tests;
 use std::sync::{Arc, OnceLock};
 
 pub use basic::BasicType;
-pub use make::find_f90;
+pub use constructors::find_f90;
 use map::TypeMap;
-pub use recipe::{ContentsNumbers, DarrayArgs, SubarrayArgs, TypeRecipe};
+pub use recipe::{ContentsArrays, DarrayArgs, SubarrayArgs, TypeRecipe};
 
 use super::constants as c;
 use crate::budget::{ByteBudget, ByteShare};
 
 /// The maximum number of constructor arguments (integers and datatypes) that a rank's datatypes may
 /// store. Each uses up to 50 bytes of host memory.
-pub const MAX_NUMBERS: u64 = 4 << 20;
+pub const MAX_STORED_ARGUMENTS: u64 = 4 << 20;
 /// The maximum nesting depth of datatypes, which bounds the stack that a traversal needs.
 pub const MAX_DEPTH: u32 = 200;
 
 /// An immutable datatype, which is cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Datatype(TypeHold);
+pub struct Datatype(DatatypeStorage);
 
 #[derive(Debug, Clone)]
-enum TypeHold {
+enum DatatypeStorage {
     /// Has no reference count, because all ranks share it.
-    Fixed(&'static DatatypeInner),
-    Made(Arc<DatatypeInner>),
+    Predefined(&'static DatatypeInner),
+    Derived(Arc<DatatypeInner>),
 }
 
 /// The contents of a [`Datatype`], which are accessed through its methods.
@@ -64,9 +64,9 @@ pub struct DatatypeInner {
     map: TypeMap,
     size: u64,
     extent: i64,
-    named: Option<BasicType>,
+    predefined_type: Option<BasicType>,
     recipe: TypeRecipe,
-    parts: Vec<Datatype>,
+    components: Vec<Datatype>,
     /// Whether a large-count (`_c`) function created it.
     large: bool,
     depth: u32,
@@ -78,8 +78,8 @@ impl std::ops::Deref for Datatype {
 
     fn deref(&self) -> &DatatypeInner {
         match &self.0 {
-            TypeHold::Fixed(inner) => inner,
-            TypeHold::Made(inner) => inner,
+            DatatypeStorage::Predefined(inner) => inner,
+            DatatypeStorage::Derived(inner) => inner,
         }
     }
 }
@@ -98,10 +98,12 @@ impl Datatype {
         static ALL: OnceLock<Vec<Option<DatatypeInner>>> = OnceLock::new();
         let all = ALL.get_or_init(|| {
             let handles = c::MPI_DATATYPE_NULL..c::MPI_DATATYPE_NULL + 0x100;
-            handles.map(|handle| BasicType::of(handle).map(DatatypeInner::predefined)).collect()
+            handles
+                .map(|handle| BasicType::from_handle(handle).map(DatatypeInner::predefined))
+                .collect()
         });
-        let place = usize::try_from(handle.checked_sub(c::MPI_DATATYPE_NULL)?).ok()?;
-        Some(Self(TypeHold::Fixed(all.get(place)?.as_ref()?)))
+        let index = usize::try_from(handle.checked_sub(c::MPI_DATATYPE_NULL)?).ok()?;
+        Some(Self(DatatypeStorage::Predefined(all.get(index)?.as_ref()?)))
     }
 
     /// Returns `MPI_BYTE`.
@@ -110,13 +112,13 @@ impl Datatype {
     }
 
     /// Returns the predefined type if this datatype is itself predefined.
-    pub fn named(&self) -> Option<BasicType> {
-        self.named
+    pub fn as_predefined(&self) -> Option<BasicType> {
+        self.predefined_type
     }
 
     /// Returns the predefined type of which all the data consists, if there is only one. A pair
     /// such as `MPI_DOUBLE_INT` counts as one type; see [`BasicType::pair`].
-    pub fn basic(&self) -> Option<BasicType> {
+    pub fn uniform_type(&self) -> Option<BasicType> {
         self.map.signature.basic()
     }
 
@@ -148,17 +150,17 @@ impl Datatype {
 
     /// Whether the data of any number of elements is contiguous and starts at the buffer address.
     pub fn is_contiguous(&self) -> bool {
-        match self.map.piece.as_run() {
-            Some((at, len)) => at == 0 && u64::try_from(self.extent) == Ok(len),
+        match self.map.layout.as_run() {
+            Some((offset, len)) => offset == 0 && u64::try_from(self.extent) == Ok(len),
             None => false,
         }
     }
 
     /// Returns the offset and length of the data of `count` elements, if it is contiguous.
-    pub fn run(&self, count: u64) -> Option<(i64, u64)> {
-        let (at, len) = self.map.piece.as_run()?;
-        let one = count <= 1 || u64::try_from(self.extent) == Ok(len);
-        if one { Some((at, len.checked_mul(count)?)) } else { None }
+    pub fn contiguous_range(&self, count: u64) -> Option<(i64, u64)> {
+        let (offset, len) = self.map.layout.as_run()?;
+        let is_single_run = count <= 1 || u64::try_from(self.extent) == Ok(len);
+        if is_single_run { Some((offset, len.checked_mul(count)?)) } else { None }
     }
 
     /// Returns the number of basic elements in `bytes` bytes of data, for `MPI_Get_elements`. A
@@ -204,8 +206,8 @@ impl Datatype {
     }
 
     /// The datatypes from which this one was constructed.
-    pub fn parts(&self) -> &[Datatype] {
-        &self.parts
+    pub fn components(&self) -> &[Datatype] {
+        &self.components
     }
 
     /// The size of one element in external32.
@@ -221,9 +223,9 @@ impl DatatypeInner {
             size: map.signature.bytes,
             extent: map.extent(),
             map,
-            named: Some(basic),
+            predefined_type: Some(basic),
             recipe: TypeRecipe::Named,
-            parts: Vec::new(),
+            components: Vec::new(),
             large: false,
             depth: 0,
             _share: None,
@@ -237,12 +239,12 @@ pub struct TypeBudget(Arc<ByteBudget>);
 
 impl Default for TypeBudget {
     fn default() -> Self {
-        Self(ByteBudget::new(MAX_NUMBERS))
+        Self(ByteBudget::new(MAX_STORED_ARGUMENTS))
     }
 }
 
 impl TypeBudget {
-    fn take(&self, numbers: u64) -> Option<ByteShare> {
+    fn reserve(&self, numbers: u64) -> Option<ByteShare> {
         self.0.share(numbers)
     }
 

@@ -15,12 +15,12 @@ struct TypeModel {
 
 impl TypeModel {
     fn basic(handle: i32) -> Self {
-        let basic = BasicType::of(handle).unwrap();
+        let basic = BasicType::from_handle(handle).unwrap();
         let entries = match basic.pair() {
             None => vec![(basic, 0)],
             Some((value, index)) => {
-                let at = value.size().next_multiple_of(index.align());
-                vec![(value, 0), (index, at.cast_signed())]
+                let offset = value.size().next_multiple_of(index.align());
+                vec![(value, 0), (index, offset.cast_signed())]
             }
         };
         Self { entries, marks: None }
@@ -58,7 +58,7 @@ impl TypeModel {
 
     /// Appends a displaced copy of another type map.
     fn add(&mut self, other: &Self, by: i64) {
-        self.entries.extend(other.entries.iter().map(|(basic, at)| (*basic, at + by)));
+        self.entries.extend(other.entries.iter().map(|(basic, offset)| (*basic, offset + by)));
         if let Some((lb, ub)) = other.marks {
             let (lb, ub) = (lb + by, ub + by);
             self.marks = Some(self.marks.map_or((lb, ub), |own| (own.0.min(lb), own.1.max(ub))));
@@ -74,8 +74,8 @@ impl TypeModel {
     fn bytes(&self, count: i64) -> Vec<i64> {
         let starts = (0..count).map(|n| n * self.extent());
         let entries = |start| self.entries.iter().map(move |entry| (start, *entry));
-        let bytes = starts.flat_map(entries).flat_map(|(start, (basic, at))| {
-            (0..basic.size().cast_signed()).map(move |byte| start + at + byte)
+        let bytes = starts.flat_map(entries).flat_map(|(start, (basic, offset))| {
+            (0..basic.size().cast_signed()).map(move |byte| start + offset + byte)
         });
         bytes.collect()
     }
@@ -84,9 +84,9 @@ impl TypeModel {
         let mut made = Self::default();
         let old = &parts[0];
         let extent = old.extent();
-        let mut blocks = |lengths: &[i64], at: &[i64], unit: i64| {
-            for (n, at) in lengths.iter().zip(at) {
-                made.add_block(old, *n, at * unit);
+        let mut blocks = |lengths: &[i64], offset: &[i64], unit: i64| {
+            for (n, offset) in lengths.iter().zip(offset) {
+                made.add_block(old, *n, offset * unit);
             }
         };
         match recipe {
@@ -98,23 +98,29 @@ impl TypeModel {
             TypeRecipe::Hvector { count, length, stride } => {
                 (0..*count).for_each(|n| made.add_block(old, *length, n * stride));
             }
-            TypeRecipe::Indexed { lengths, at } => blocks(lengths, at, extent),
-            TypeRecipe::Hindexed { lengths, at } => blocks(lengths, at, 1),
-            TypeRecipe::IndexedBlock { length, at } => blocks(&vec![*length; at.len()], at, extent),
-            TypeRecipe::HindexedBlock { length, at } => blocks(&vec![*length; at.len()], at, 1),
-            TypeRecipe::Struct { lengths, at } => {
-                for ((part, n), at) in parts.iter().zip(lengths).zip(at) {
-                    made.add_block(part, *n, *at);
+            TypeRecipe::Indexed { lengths, displacements: offset } => {
+                blocks(lengths, offset, extent)
+            }
+            TypeRecipe::Hindexed { lengths, displacements: offset } => blocks(lengths, offset, 1),
+            TypeRecipe::IndexedBlock { length, displacements: offset } => {
+                blocks(&vec![*length; offset.len()], offset, extent)
+            }
+            TypeRecipe::HindexedBlock { length, displacements: offset } => {
+                blocks(&vec![*length; offset.len()], offset, 1)
+            }
+            TypeRecipe::Struct { lengths, displacements: offset } => {
+                for ((part, n), offset) in parts.iter().zip(lengths).zip(offset) {
+                    made.add_block(part, *n, *offset);
                 }
             }
             TypeRecipe::Resized { lb, extent } => {
                 made = Self { marks: Some((*lb, lb + extent)), ..old.clone() };
             }
             TypeRecipe::Subarray(array) => {
-                let taken = |d: usize, i: i64| {
+                let selected = |d: usize, i: i64| {
                     (array.starts[d]..array.starts[d] + array.subsizes[d]).contains(&i)
                 };
-                made = Self::array(old, &array.sizes, array.order, &taken);
+                made = Self::array(old, &array.sizes, array.order, &selected);
             }
             TypeRecipe::Darray(array) => {
                 made = Self::array(old, &array.gsizes, array.order, &|d, i| owns(array, d, i));
@@ -125,14 +131,14 @@ impl TypeModel {
     }
 
     /// Builds the type map of the array elements whose indices are selected.
-    fn array(old: &Self, sizes: &[i64], order: i32, taken: &dyn Fn(usize, i64) -> bool) -> Self {
+    fn array(old: &Self, sizes: &[i64], order: i32, selected: &dyn Fn(usize, i64) -> bool) -> Self {
         let mut made = Self::default();
         let plain = Self { marks: None, ..old.clone() };
         let all: i64 = sizes.iter().product();
         for place in 0..all {
             let (mut left, mut within) = (place, true);
             let mut check = |d: usize| {
-                within &= taken(d, left % sizes[d]);
+                within &= selected(d, left % sizes[d]);
                 left /= sizes[d];
             };
             // The index that changes fastest comes first.
@@ -173,9 +179,9 @@ fn owns(array: &DarrayArgs, dimension: usize, index: i64) -> bool {
 }
 
 /// A deterministic random number generator.
-struct SeededDice(u64);
+struct DatatypeGenerator(u64);
 
-impl SeededDice {
+impl DatatypeGenerator {
     fn roll(&mut self, low: i64, high: i64) -> i64 {
         self.0 =
             self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -189,17 +195,20 @@ impl SeededDice {
     fn recipe(&mut self) -> TypeRecipe {
         let (count, length, stride) = (self.roll(0, 4), self.roll(0, 3), self.roll(-5, 5));
         let blocks = self.roll(0, 4);
-        let (lengths, at) = (self.rolls(blocks, 0, 3), self.rolls(blocks, -20, 20));
+        let (lengths, offset) = (self.rolls(blocks, 0, 3), self.rolls(blocks, -20, 20));
         match self.roll(0, 13) {
             0 => TypeRecipe::Dup,
             1 => TypeRecipe::Contiguous { count },
             2 | 3 => TypeRecipe::Vector { count, length, stride },
             4 => TypeRecipe::Hvector { count, length, stride: stride * 7 },
-            5 => TypeRecipe::Indexed { lengths, at },
-            6 => TypeRecipe::Hindexed { lengths, at },
-            7 => TypeRecipe::IndexedBlock { length, at },
-            8 => TypeRecipe::HindexedBlock { length, at: (0..blocks).map(|n| n * 8).collect() },
-            9 | 10 => TypeRecipe::Struct { lengths, at },
+            5 => TypeRecipe::Indexed { lengths, displacements: offset },
+            6 => TypeRecipe::Hindexed { lengths, displacements: offset },
+            7 => TypeRecipe::IndexedBlock { length, displacements: offset },
+            8 => TypeRecipe::HindexedBlock {
+                length,
+                displacements: (0..blocks).map(|n| n * 8).collect(),
+            },
+            9 | 10 => TypeRecipe::Struct { lengths, displacements: offset },
             11 => TypeRecipe::Resized { lb: stride, extent: self.roll(-10, 40) },
             12 => self.subarray(),
             _ => self.darray(),
@@ -241,7 +250,7 @@ impl SeededDice {
         TypeRecipe::Darray(array)
     }
 
-    fn made(&mut self, depth: i64, budget: &TypeBudget) -> (Datatype, TypeModel) {
+    fn datatype(&mut self, depth: i64, budget: &TypeBudget) -> (Datatype, TypeModel) {
         const LEAVES: [i32; 8] = [
             c::MPI_CHAR,
             c::MPI_INT,
@@ -258,12 +267,12 @@ impl SeededDice {
         }
         let recipe = self.recipe();
         let parts = match &recipe {
-            TypeRecipe::Struct { at, .. } => at.len(),
+            TypeRecipe::Struct { displacements: offset, .. } => offset.len(),
             _ => 1,
         };
-        let shallower = |dice: &mut Self| {
-            let depth = dice.roll(0, depth - 1);
-            dice.made(depth, budget)
+        let shallower = |generator: &mut Self| {
+            let depth = generator.roll(0, depth - 1);
+            generator.datatype(depth, budget)
         };
         let (types, mut models): (Vec<_>, Vec<_>) = (0..parts).map(|_| shallower(self)).unzip();
         if models.is_empty() {
@@ -271,7 +280,7 @@ impl SeededDice {
         }
         let model = TypeModel::make(&recipe, &models);
         let large = self.roll(0, 1) == 0;
-        let made = Datatype::make(recipe.clone(), types, large, budget);
+        let made = Datatype::derive(recipe.clone(), types, large, budget);
         (made.unwrap_or_else(|error| panic!("{recipe:?}: {error:?}")), model)
     }
 }
@@ -281,23 +290,28 @@ impl SeededDice {
 struct ByteAddresses(Vec<i64>);
 
 impl LayoutVisitor for ByteAddresses {
-    fn run(&mut self, at: i64, len: u64) -> Result<()> {
-        self.0.extend(at..at + len.cast_signed());
+    fn run(&mut self, offset: i64, len: u64) -> Result<()> {
+        self.0.extend(offset..offset + len.cast_signed());
         Ok(())
     }
 
-    fn strided(&mut self, at: i64, stride: i64, len: u64, count: u64) -> Result<()> {
-        (0..count.cast_signed()).try_for_each(|n| self.run(at + n * stride, len))
+    fn strided(&mut self, offset: i64, stride: i64, len: u64, count: u64) -> Result<()> {
+        (0..count.cast_signed()).try_for_each(|n| self.run(offset + n * stride, len))
     }
 }
 
-fn shown(datatype: &Datatype, skip: u64, len: u64) -> Vec<i64> {
+fn visited_addresses(datatype: &Datatype, skip: u64, len: u64) -> Vec<i64> {
     let mut to = ByteAddresses::default();
     datatype.visit(0, skip, len, &mut to).unwrap();
     to.0
 }
 
-fn same(datatype: &Datatype, model: &TypeModel, dice: &mut SeededDice, seed: u64) {
+fn assert_matches_model(
+    datatype: &Datatype,
+    model: &TypeModel,
+    generator: &mut DatatypeGenerator,
+    seed: u64,
+) {
     let what = format!("seed {seed}: {datatype:?}");
     assert_eq!(datatype.size(), model.size(), "size, {what}");
     assert_eq!(datatype.true_lb(), model.true_lb(), "true lb, {what}");
@@ -308,15 +322,15 @@ fn same(datatype: &Datatype, model: &TypeModel, dice: &mut SeededDice, seed: u64
 
     let bytes = model.bytes(3);
     let all = bytes.len() as u64;
-    assert_eq!(shown(datatype, 0, all), bytes, "bytes, {what}");
+    assert_eq!(visited_addresses(datatype, 0, all), bytes, "bytes, {what}");
     for _ in 0..6 {
-        let skip = dice.roll(0, all.cast_signed()).unsigned_abs();
-        let len = dice.roll(0, (all - skip).cast_signed()).unsigned_abs();
+        let skip = generator.roll(0, all.cast_signed()).unsigned_abs();
+        let len = generator.roll(0, (all - skip).cast_signed()).unsigned_abs();
         let part = &bytes[usize::try_from(skip).unwrap()..][..usize::try_from(len).unwrap()];
-        assert_eq!(shown(datatype, skip, len), part, "{len} bytes from {skip}, {what}");
+        assert_eq!(visited_addresses(datatype, skip, len), part, "{len} bytes from {skip}, {what}");
     }
-    if let Some((at, len)) = datatype.run(3) {
-        let run: Vec<i64> = (at..at + len.cast_signed()).collect();
+    if let Some((offset, len)) = datatype.contiguous_range(3) {
+        let run: Vec<i64> = (offset..offset + len.cast_signed()).collect();
         assert_eq!(run, bytes, "one run, {what}");
     }
     let from_start = bytes.iter().copied().eq(0..all.cast_signed());
@@ -344,24 +358,29 @@ fn same(datatype: &Datatype, model: &TypeModel, dice: &mut SeededDice, seed: u64
 }
 
 #[test]
-fn random_types_are_what_the_standards_type_maps_say() {
+fn random_datatypes_match_the_model() {
     let budget = TypeBudget::default();
     for seed in 0..1500 {
-        let mut dice = SeededDice(seed);
-        dice.roll(0, 1);
-        let (datatype, model) = dice.made(3, &budget);
+        let mut generator = DatatypeGenerator(seed);
+        generator.roll(0, 1);
+        let (datatype, model) = generator.datatype(3, &budget);
         if model.entries.len() <= 20_000 {
-            same(&datatype, &model, &mut dice, seed);
+            assert_matches_model(&datatype, &model, &mut generator, seed);
         }
     }
     assert_eq!(budget.used(), 0, "dropped datatypes should release their budget");
 }
 
 #[test]
-fn every_predefined_type_is_what_its_type_map_says() {
+fn predefined_datatypes_match_the_model() {
     for basic in BasicType::all() {
         let datatype = Datatype::predefined(basic.handle()).unwrap();
-        same(&datatype, &TypeModel::basic(basic.handle()), &mut SeededDice(1), 0);
-        assert_eq!((datatype.named(), datatype.basic()), (Some(basic), Some(basic)));
+        assert_matches_model(
+            &datatype,
+            &TypeModel::basic(basic.handle()),
+            &mut DatatypeGenerator(1),
+            0,
+        );
+        assert_eq!((datatype.as_predefined(), datatype.uniform_type()), (Some(basic), Some(basic)));
     }
 }

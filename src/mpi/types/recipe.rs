@@ -3,7 +3,7 @@
 use crate::mpi::constants as c;
 
 /// A datatype constructor and its arguments, except for the input datatypes.
-/// [`Datatype::make`](super::Datatype::make) validates the counts and lengths.
+/// [`Datatype::derive`](super::Datatype::derive) validates the counts and lengths.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TypeRecipe {
     Named,
@@ -11,11 +11,11 @@ pub enum TypeRecipe {
     Contiguous { count: i64 },
     Vector { count: i64, length: i64, stride: i64 },
     Hvector { count: i64, length: i64, stride: i64 },
-    Indexed { lengths: Vec<i64>, at: Vec<i64> },
-    Hindexed { lengths: Vec<i64>, at: Vec<i64> },
-    IndexedBlock { length: i64, at: Vec<i64> },
-    HindexedBlock { length: i64, at: Vec<i64> },
-    Struct { lengths: Vec<i64>, at: Vec<i64> },
+    Indexed { lengths: Vec<i64>, displacements: Vec<i64> },
+    Hindexed { lengths: Vec<i64>, displacements: Vec<i64> },
+    IndexedBlock { length: i64, displacements: Vec<i64> },
+    HindexedBlock { length: i64, displacements: Vec<i64> },
+    Struct { lengths: Vec<i64>, displacements: Vec<i64> },
     Subarray(SubarrayArgs),
     Darray(DarrayArgs),
     Resized { lb: i64, extent: i64 },
@@ -47,7 +47,7 @@ pub struct DarrayArgs {
 
 /// The integer arrays that `MPI_Type_get_contents` returns.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ContentsNumbers {
+pub struct ContentsArrays {
     /// `array_of_integers`.
     pub integers: Vec<i64>,
     /// `array_of_addresses`.
@@ -81,7 +81,7 @@ impl TypeRecipe {
 
     /// Returns the arguments in the order of the standard. If `large` is set, all `MPI_Count`
     /// arguments go to `counts`.
-    pub fn numbers(&self, large: bool) -> ContentsNumbers {
+    pub fn contents(&self, large: bool) -> ContentsArrays {
         let (mut integers, mut addresses) = (Vec::new(), Vec::new());
         let mut narrow = Vec::new();
         match self {
@@ -94,25 +94,25 @@ impl TypeRecipe {
                 integers.extend([*count, *length]);
                 addresses.push(*stride);
             }
-            Self::Indexed { lengths, at } => {
-                integers.push(count(at));
-                integers.extend(lengths.iter().chain(at));
+            Self::Indexed { lengths, displacements } => {
+                integers.push(array_len(displacements));
+                integers.extend(lengths.iter().chain(displacements));
             }
-            Self::Hindexed { lengths, at } | Self::Struct { lengths, at } => {
-                integers.push(count(at));
+            Self::Hindexed { lengths, displacements } | Self::Struct { lengths, displacements } => {
+                integers.push(array_len(displacements));
                 integers.extend(lengths);
-                addresses.extend(at);
+                addresses.extend(displacements);
             }
-            Self::IndexedBlock { length, at } => {
-                integers.extend([count(at), *length]);
-                integers.extend(at);
+            Self::IndexedBlock { length, displacements } => {
+                integers.extend([array_len(displacements), *length]);
+                integers.extend(displacements);
             }
-            Self::HindexedBlock { length, at } => {
-                integers.extend([count(at), *length]);
-                addresses.extend(at);
+            Self::HindexedBlock { length, displacements } => {
+                integers.extend([array_len(displacements), *length]);
+                addresses.extend(displacements);
             }
-            Self::Subarray(array) => return array.numbers(large),
-            Self::Darray(array) => return array.numbers(large),
+            Self::Subarray(array) => return array.contents(large),
+            Self::Darray(array) => return array.contents(large),
             Self::Resized { lb, extent } => addresses.extend([*lb, *extent]),
             Self::F90Real { p, r } | Self::F90Complex { p, r } => {
                 narrow.extend([i64::from(*p), i64::from(*r)]);
@@ -120,25 +120,26 @@ impl TypeRecipe {
             Self::F90Integer { r } => narrow.push(i64::from(*r)),
         }
         match large {
-            true => ContentsNumbers {
+            true => ContentsArrays {
                 integers: narrow,
                 addresses: Vec::new(),
                 counts: integers.into_iter().chain(addresses).collect(),
             },
             false => {
                 integers.extend(narrow);
-                ContentsNumbers { integers, addresses, counts: Vec::new() }
+                ContentsArrays { integers, addresses, counts: Vec::new() }
             }
         }
     }
 
     /// The number of array elements that the recipe stores.
-    pub fn len(&self) -> usize {
+    pub fn stored_len(&self) -> usize {
         match self {
-            Self::Indexed { lengths, at }
-            | Self::Hindexed { lengths, at }
-            | Self::Struct { lengths, at } => lengths.len() + at.len(),
-            Self::IndexedBlock { at, .. } | Self::HindexedBlock { at, .. } => at.len(),
+            Self::Indexed { lengths, displacements }
+            | Self::Hindexed { lengths, displacements }
+            | Self::Struct { lengths, displacements } => lengths.len() + displacements.len(),
+            Self::IndexedBlock { displacements, .. }
+            | Self::HindexedBlock { displacements, .. } => displacements.len(),
             Self::Subarray(array) => 3 * array.sizes.len(),
             Self::Darray(array) => 4 * array.gsizes.len(),
             _ => 0,
@@ -146,34 +147,35 @@ impl TypeRecipe {
     }
 }
 
-fn count(array: &[i64]) -> i64 {
+fn array_len(array: &[i64]) -> i64 {
     i64::try_from(array.len()).unwrap_or(i64::MAX)
 }
 
 impl SubarrayArgs {
-    fn numbers(&self, large: bool) -> ContentsNumbers {
+    fn contents(&self, large: bool) -> ContentsArrays {
         let sizes = self.sizes.iter().chain(&self.subsizes).chain(&self.starts).copied();
         let (counts, sizes) = match large {
             true => (sizes.collect(), Vec::new()),
             false => (Vec::new(), sizes.collect()),
         };
-        let mut integers = vec![count(&self.sizes)];
+        let mut integers = vec![array_len(&self.sizes)];
         integers.extend(sizes);
         integers.push(i64::from(self.order));
-        ContentsNumbers { integers, counts, ..ContentsNumbers::default() }
+        ContentsArrays { integers, counts, ..ContentsArrays::default() }
     }
 }
 
 impl DarrayArgs {
-    fn numbers(&self, large: bool) -> ContentsNumbers {
+    fn contents(&self, large: bool) -> ContentsArrays {
         let (counts, sizes) = match large {
             true => (self.gsizes.clone(), Vec::new()),
             false => (Vec::new(), self.gsizes.clone()),
         };
-        let mut integers = vec![i64::from(self.size), i64::from(self.rank), count(&self.gsizes)];
+        let mut integers =
+            vec![i64::from(self.size), i64::from(self.rank), array_len(&self.gsizes)];
         integers.extend(sizes);
         integers.extend(self.distribs.iter().chain(&self.dargs).chain(&self.psizes));
         integers.push(i64::from(self.order));
-        ContentsNumbers { integers, counts, ..ContentsNumbers::default() }
+        ContentsArrays { integers, counts, ..ContentsArrays::default() }
     }
 }

@@ -34,7 +34,7 @@ impl TypeSignature {
         Some(Self {
             form: SignatureForm::Basics(basic, count),
             bytes: all(basic.size())?,
-            external: all(basic.external())?,
+            external: all(basic.external_size())?,
             elements: all(elements)?,
         })
     }
@@ -73,10 +73,10 @@ impl TypeSignature {
             return (bytes == 0).then_some(0);
         }
         let whole = (bytes / self.bytes).checked_mul(self.elements)?;
-        whole.checked_add(self.elements_of_part(bytes % self.bytes)?)
+        whole.checked_add(self.elements_in_prefix(bytes % self.bytes)?)
     }
 
-    fn elements_of_part(&self, bytes: u64) -> Option<u64> {
+    fn elements_in_prefix(&self, bytes: u64) -> Option<u64> {
         if bytes == 0 || bytes == self.bytes {
             return Some(if bytes == 0 { 0 } else { self.elements });
         }
@@ -94,15 +94,15 @@ impl TypeSignature {
             }
             SignatureForm::Repeat(each, _) => each.elements_in(bytes),
             SignatureForm::Sequence(parts) => {
-                let (mut left, mut elements) = (bytes, 0);
+                let (mut remaining, mut elements) = (bytes, 0);
                 for part in parts.iter() {
-                    if left < part.bytes {
-                        return part.elements_of_part(left).map(|more| elements + more);
+                    if remaining < part.bytes {
+                        return part.elements_in_prefix(remaining).map(|more| elements + more);
                     }
-                    left -= part.bytes;
+                    remaining -= part.bytes;
                     elements += part.elements;
                 }
-                (left == 0).then_some(elements)
+                (remaining == 0).then_some(elements)
             }
         }
     }
@@ -113,23 +113,23 @@ impl TypeSignature {
             return (elements == 0).then_some(0);
         }
         let whole = (elements / self.elements).checked_mul(self.bytes)?;
-        let left = elements % self.elements;
+        let remaining = elements % self.elements;
         let part = match &self.form {
             SignatureForm::Empty => 0,
             SignatureForm::Basics(basic, _) => match basic.pair() {
-                None => left * basic.size(),
-                Some((value, _)) => left / 2 * basic.size() + left % 2 * value.size(),
+                None => remaining * basic.size(),
+                Some((value, _)) => remaining / 2 * basic.size() + remaining % 2 * value.size(),
             },
-            SignatureForm::Repeat(each, _) => each.bytes_of(left)?,
+            SignatureForm::Repeat(each, _) => each.bytes_of(remaining)?,
             SignatureForm::Sequence(parts) => {
-                let (mut left, mut bytes) = (left, 0);
+                let (mut remaining, mut bytes) = (remaining, 0);
                 for part in parts.iter() {
-                    if left == 0 {
+                    if remaining == 0 {
                         break;
                     }
-                    let taken = left.min(part.elements);
+                    let taken = remaining.min(part.elements);
                     bytes += part.bytes_of(taken)?;
-                    left -= taken;
+                    remaining -= taken;
                 }
                 bytes
             }
@@ -180,14 +180,14 @@ impl Iterator for SignatureRuns<'_> {
 
 /// Concatenates signatures.
 #[derive(Debug, Default)]
-pub struct SignatureJoiner {
+pub struct SignatureBuilder {
     parts: Vec<TypeSignature>,
     bytes: u64,
     external: u64,
     elements: u64,
 }
 
-impl SignatureJoiner {
+impl SignatureBuilder {
     /// Appends `count` copies of a signature. Returns `None` on overflow.
     pub fn push(&mut self, signature: &TypeSignature, count: u64) -> Option<()> {
         let add = |sum: u64, each: u64| {
@@ -198,7 +198,7 @@ impl SignatureJoiner {
         self.external = add(self.external, signature.external)?;
         self.elements = add(self.elements, signature.elements)?;
         if let Some(last) = self.parts.last_mut()
-            && last.take_in(signature, count)
+            && last.try_merge(signature, count)
         {
             return Some(());
         }
@@ -222,8 +222,8 @@ impl SignatureJoiner {
 impl TypeSignature {
     /// Absorbs `count` copies of a signature that continues this repetition, and returns whether it
     /// did. The caller has checked the sums for overflow.
-    fn take_in(&mut self, appended: &Self, count: u64) -> bool {
-        let taken = match (&mut self.form, &appended.form) {
+    fn try_merge(&mut self, appended: &Self, count: u64) -> bool {
+        let merged = match (&mut self.form, &appended.form) {
             (SignatureForm::Basics(own, n), SignatureForm::Basics(other, m)) if own == other => {
                 *n += m * count;
                 true
@@ -249,11 +249,11 @@ impl TypeSignature {
             }
             _ => false,
         };
-        if taken {
+        if merged {
             self.bytes += appended.bytes * count;
             self.external += appended.external * count;
             self.elements += appended.elements * count;
         }
-        taken
+        merged
     }
 }

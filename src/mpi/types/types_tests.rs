@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{Datatype, MAX_DEPTH, MAX_NUMBERS, SubarrayArgs, TypeBudget, TypeRecipe};
+use super::{Datatype, MAX_DEPTH, MAX_STORED_ARGUMENTS, SubarrayArgs, TypeBudget, TypeRecipe};
 use crate::instance::memory::handle::MemoryHandle;
 use crate::mpi::constants as c;
 use crate::mpi::memory::RankMemory;
@@ -12,40 +12,46 @@ fn basic(handle: i32) -> Datatype {
     Datatype::predefined(handle).unwrap()
 }
 
-fn make(recipe: TypeRecipe, of: &Datatype) -> Datatype {
-    Datatype::make(recipe, vec![of.clone()], false, &TypeBudget::default()).unwrap()
+fn make(recipe: TypeRecipe, component: &Datatype) -> Datatype {
+    Datatype::derive(recipe, vec![component.clone()], false, &TypeBudget::default()).unwrap()
 }
 
-fn class_of(recipe: TypeRecipe, of: &Datatype) -> Option<i32> {
-    let made = Datatype::make(recipe, vec![of.clone()], false, &TypeBudget::default());
+fn class_of(recipe: TypeRecipe, component: &Datatype) -> Option<i32> {
+    let made = Datatype::derive(recipe, vec![component.clone()], false, &TypeBudget::default());
     made.err().and_then(|error| error.class())
 }
 
 #[test]
-fn what_is_contiguous_is_one_run_however_it_was_made() {
+fn contiguous_datatypes_are_one_run_for_every_constructor() {
     let int = basic(c::MPI_INT);
     let row = make(TypeRecipe::Contiguous { count: 5 }, &int);
     let rows = make(TypeRecipe::Vector { count: 7, length: 2, stride: 2 }, &row);
-    let pieces = make(TypeRecipe::Indexed { lengths: vec![1, 2], at: vec![0, 1] }, &rows);
+    let pieces =
+        make(TypeRecipe::Indexed { lengths: vec![1, 2], displacements: vec![0, 1] }, &rows);
     let sizes = vec![4, 6];
     let whole = SubarrayArgs { subsizes: sizes.clone(), starts: vec![0, 0], sizes, order: 12 };
     let whole = make(TypeRecipe::Subarray(whole), &pieces);
     for datatype in [row, rows, pieces, whole] {
         assert!(datatype.is_contiguous(), "{datatype:?}");
-        assert_eq!(datatype.basic(), int.named());
+        assert_eq!(datatype.uniform_type(), int.as_predefined());
     }
     let apart = make(TypeRecipe::Vector { count: 2, length: 1, stride: 2 }, &int);
-    assert!(!apart.is_contiguous() && apart.run(1).is_none());
+    assert!(!apart.is_contiguous() && apart.contiguous_range(1).is_none());
     let wide = make(TypeRecipe::Resized { lb: 0, extent: 8 }, &int);
-    assert!(!wide.is_contiguous() && wide.run(1) == Some((0, 4)) && wide.run(2).is_none());
+    assert!(
+        !wide.is_contiguous()
+            && wide.contiguous_range(1) == Some((0, 4))
+            && wide.contiguous_range(2).is_none()
+    );
 }
 
 #[test]
 fn a_huge_count_costs_nothing() {
-    let begun = Instant::now();
+    let start = Instant::now();
     let budget = TypeBudget::default();
-    let make =
-        |recipe, of: &Datatype| Datatype::make(recipe, vec![of.clone()], true, &budget).unwrap();
+    let make = |recipe, component: &Datatype| {
+        Datatype::derive(recipe, vec![component.clone()], true, &budget).unwrap()
+    };
     let billion = 1_000_000_000;
     let vector =
         make(TypeRecipe::Vector { count: billion, length: 1, stride: 2 }, &basic(c::MPI_INT));
@@ -54,19 +60,19 @@ fn a_huge_count_costs_nothing() {
     assert_eq!(vector.extent(), 8 * billion - 4);
     assert_eq!(more.size(), 4_000_000_000_000_000_000);
     assert_eq!(more.elements_in(4_000_000_004), Some(1_000_000_001));
-    let mixed = TypeRecipe::Struct { lengths: vec![1, 1], at: vec![0, 8] };
+    let mixed = TypeRecipe::Struct { lengths: vec![1, 1], displacements: vec![0, 8] };
     let parts = vec![basic(c::MPI_INT), basic(c::MPI_DOUBLE)];
-    let mixed = Datatype::make(mixed, parts, true, &budget).unwrap();
+    let mixed = Datatype::derive(mixed, parts, true, &budget).unwrap();
     let mixed = make(TypeRecipe::Contiguous { count: billion }, &mixed);
     assert_eq!(mixed.elements_in(12 * 999_999_999 + 4), Some(2 * 999_999_999 + 1));
     assert_eq!(mixed.bytes_of(2 * 999_999_999 + 1), Some(12 * 999_999_999 + 4));
     assert_eq!(mixed.external_size(), 12_000_000_000);
     assert!(budget.used() < 200);
-    assert!(begun.elapsed() < Duration::from_secs(1));
+    assert!(start.elapsed() < Duration::from_secs(1));
 }
 
 #[test]
-fn what_does_not_fit_is_an_error_of_the_standard() {
+fn invalid_or_overflowing_arguments_are_mpi_errors() {
     let int = basic(c::MPI_INT);
     let long = i64::MAX;
     let vector = |count, length, stride| TypeRecipe::Vector { count, length, stride };
@@ -80,10 +86,10 @@ fn what_does_not_fit_is_an_error_of_the_standard() {
         (vector(3, 1, i64::MIN), c::MPI_ERR_ARG),
         (vector(long, long, 0), c::MPI_ERR_ARG),
         (TypeRecipe::Hvector { count: 2, length: 1, stride: long }, c::MPI_ERR_ARG),
-        (TypeRecipe::Hindexed { lengths: one(), at: vec![long] }, c::MPI_ERR_ARG),
-        (TypeRecipe::Indexed { lengths: one(), at: vec![long] }, c::MPI_ERR_ARG),
-        (TypeRecipe::Indexed { lengths: vec![-1], at: one() }, c::MPI_ERR_ARG),
-        (TypeRecipe::IndexedBlock { length: -1, at: one() }, c::MPI_ERR_ARG),
+        (TypeRecipe::Hindexed { lengths: one(), displacements: vec![long] }, c::MPI_ERR_ARG),
+        (TypeRecipe::Indexed { lengths: one(), displacements: vec![long] }, c::MPI_ERR_ARG),
+        (TypeRecipe::Indexed { lengths: vec![-1], displacements: one() }, c::MPI_ERR_ARG),
+        (TypeRecipe::IndexedBlock { length: -1, displacements: one() }, c::MPI_ERR_ARG),
         (TypeRecipe::Resized { lb: long, extent: 1 }, c::MPI_ERR_ARG),
         (TypeRecipe::Resized { lb: 0, extent: i64::MIN }, c::MPI_ERR_ARG),
         (TypeRecipe::F90Real { p: 34, r: 1 }, c::MPI_ERR_ARG),
@@ -95,7 +101,7 @@ fn what_does_not_fit_is_an_error_of_the_standard() {
 }
 
 #[test]
-fn boxes_must_lie_within_their_array() {
+fn subarrays_must_lie_within_their_array() {
     let int = basic(c::MPI_INT);
     let array = |size, subsize, start, order| {
         let (sizes, subsizes, starts) = (vec![size], vec![subsize], vec![start]);
@@ -114,11 +120,11 @@ fn boxes_must_lie_within_their_array() {
 }
 
 #[test]
-fn types_within_types_and_all_they_keep_are_limited() {
+fn nesting_depth_and_stored_arguments_are_limited() {
     let budget = TypeBudget::default();
     let mut datatype = basic(c::MPI_INT);
     let error = loop {
-        match Datatype::make(TypeRecipe::Dup, vec![datatype.clone()], false, &budget) {
+        match Datatype::derive(TypeRecipe::Dup, vec![datatype.clone()], false, &budget) {
             Ok(made) => datatype = made,
             Err(error) => break error,
         }
@@ -126,18 +132,20 @@ fn types_within_types_and_all_they_keep_are_limited() {
     };
     assert_eq!((error.class(), datatype.depth), (Some(c::MPI_ERR_NO_MEM), MAX_DEPTH));
 
-    let million =
-        || TypeRecipe::IndexedBlock { length: 1, at: (0..1 << 20).map(|n| n * 2).collect() };
+    let million = || TypeRecipe::IndexedBlock {
+        length: 1,
+        displacements: (0..1 << 20).map(|n| n * 2).collect(),
+    };
     let mut kept = Vec::new();
     let error = loop {
-        match Datatype::make(million(), vec![basic(c::MPI_INT)], false, &budget) {
+        match Datatype::derive(million(), vec![basic(c::MPI_INT)], false, &budget) {
             Ok(made) => kept.push(made),
             Err(error) => break error,
         }
         assert!(kept.len() < 8);
     };
     assert_eq!((error.class(), kept.len()), (Some(c::MPI_ERR_NO_MEM), 3));
-    assert!(budget.used() <= MAX_NUMBERS);
+    assert!(budget.used() <= MAX_STORED_ARGUMENTS);
     // A derived datatype keeps its components, and their share of the budget.
     let outer = make(TypeRecipe::Contiguous { count: 1 }, &kept[0]);
     kept.clear();
@@ -157,7 +165,7 @@ fn memory(len: usize) -> (RankMemory, &'static [u8]) {
     (RankMemory::new(Arc::new(handle)), copy)
 }
 
-fn places(count: u64, step: i64, len: u64, first: i64) -> impl Iterator<Item = usize> {
+fn byte_addresses(count: u64, step: i64, len: u64, first: i64) -> impl Iterator<Item = usize> {
     let start = move |n: u64| first + step * n.cast_signed();
     (0..count).flat_map(move |n| (0..len).map(move |b| (start(n) + b.cast_signed()) as usize))
 }
@@ -177,7 +185,7 @@ fn columns_are_packed_and_unpacked_at_any_stride_and_from_any_byte() {
         let vector = make(TypeRecipe::Vector { count, length, stride }, &basic(c::MPI_DOUBLE));
         let first: i64 = if stride < 0 { (5 << 20) - 8 * length } else { 0 };
         let len = 8 * length.unsigned_abs();
-        let expected = places(count.unsigned_abs(), stride * 8, len, first);
+        let expected = byte_addresses(count.unsigned_abs(), stride * 8, len, first);
         let expected: Vec<u8> = expected.map(|at| bytes[at]).collect();
         for (skip, part) in [(0, expected.len()), (3, expected.len() - 7), (8, 9), (5, 1)] {
             let mut out = vec![0; part];
@@ -198,12 +206,12 @@ fn columns_are_packed_and_unpacked_at_any_stride_and_from_any_byte() {
 }
 
 #[test]
-fn addresses_wrap_as_pointers_do_and_what_is_outside_is_an_error() {
+fn addresses_wrap_and_out_of_bounds_accesses_fail() {
     let (memory, bytes) = memory(1000);
     let byte = basic(c::MPI_BYTE);
     // An address above 2 GiB, as a program of 32 bits sees the difference to it.
     let at = vec![5 - (3 << 30), 100 - (3 << 30)];
-    let apart = make(TypeRecipe::Hindexed { lengths: vec![2, 1], at }, &byte);
+    let apart = make(TypeRecipe::Hindexed { lengths: vec![2, 1], displacements: at }, &byte);
     let mut out = [0; 3];
     apart.pack(&memory, 3 << 30, 1, 0, &mut out).unwrap();
     assert_eq!(out, [bytes[5], bytes[6], bytes[100]]);

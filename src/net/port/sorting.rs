@@ -13,7 +13,7 @@ use futures_util::task::AtomicWaker;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
-use crate::net::plane::{DATA_TAG, LONG_HEADER, Plane, SHORT_ID_AT};
+use crate::net::plane::{DATA_TAG, LONG_HEADER, Plane, SHORT_HEADER_ID_OFFSET};
 
 /// The maximum number of forwarded packets queued for a plane. Further ones are dropped, as by a
 /// full socket buffer.
@@ -55,7 +55,7 @@ impl SortingSocket {
         for start in (0..meta.len).step_by(stride) {
             let packet = start..meta.len.min(start + stride);
             let len = packet.len();
-            if Plane::of(&buffer[packet.clone()]) == self.plane {
+            if Plane::of_packet(&buffer[packet.clone()]) == self.plane {
                 if kept < start {
                     buffer.copy_within(packet, kept);
                 }
@@ -94,13 +94,20 @@ impl AsyncUdpSocket for SortingSocket {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let short = transmit.contents.first().is_some_and(|first| first & LONG_HEADER == 0);
-        if !short || self.plane == Plane::Control || Plane::of(transmit.contents) == Plane::Data {
+        if !short
+            || self.plane == Plane::Control
+            || Plane::of_packet(transmit.contents) == Plane::Data
+        {
             return self.socket.try_send(transmit);
         }
         // A stateless reset has random bytes in place of a connection id, and only its trailing
         // token matters (RFC 9000, section 10.3). Tag it, so that it reaches the peer's data plane.
         let mut reset = transmit.contents.to_vec();
-        reset.iter_mut().skip(SHORT_ID_AT).zip(DATA_TAG).for_each(|(byte, tag)| *byte = tag);
+        reset
+            .iter_mut()
+            .skip(SHORT_HEADER_ID_OFFSET)
+            .zip(DATA_TAG)
+            .for_each(|(byte, tag)| *byte = tag);
         self.socket.try_send(&Transmit { contents: &reset, ..*transmit })
     }
 

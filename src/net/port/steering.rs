@@ -8,7 +8,9 @@ use std::os::fd::AsRawFd;
 use libc::{BPF_ABS, BPF_B, BPF_JA, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET, BPF_W};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 
-use crate::net::plane::{DATA_TAG, LONG_HEADER, LONG_ID_AT, Plane, SHORT_ID_AT};
+use crate::net::plane::{
+    DATA_TAG, LONG_HEADER, LONG_HEADER_ID_OFFSET, Plane, SHORT_HEADER_ID_OFFSET,
+};
 
 /// The requested size of each socket buffer; the kernel may grant less.
 const SOCKET_BUFFER: usize = 4 << 20;
@@ -22,7 +24,7 @@ pub fn bind(listen: SocketAddr) -> io::Result<[UdpSocket; 2]> {
     let data = rustix::net::socket_with(family, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
     sockopt::set_socket_reuseport(&data, true)?;
     rustix::net::bind(&data, &control.local_addr()?)?;
-    if let Err(error) = steer(&control) {
+    if let Err(error) = attach_steering_program(&control) {
         tracing::warn!(%error, "failed to attach the packet steering program; control and data traffic will share \
              a socket, which slows both");
     }
@@ -37,14 +39,14 @@ pub fn bind(listen: SocketAddr) -> io::Result<[UdpSocket; 2]> {
 
 /// Attaches the program. It reads the UDP payload and returns a socket's index in binding order. A
 /// load past the end of a packet makes it return 0.
-fn steer(socket: &UdpSocket) -> io::Result<()> {
+fn attach_steering_program(socket: &UdpSocket) -> io::Result<()> {
     let step = |code: u32, k: u32, jt: u8| libc::sock_filter { code: code as u16, jt, jf: 0, k };
     let mut steps = [
         step(BPF_LD | BPF_B | BPF_ABS, 0, 0),
         step(BPF_JMP | BPF_JSET, LONG_HEADER.into(), 2),
-        step(BPF_LD | BPF_W | BPF_ABS, SHORT_ID_AT as u32, 0),
+        step(BPF_LD | BPF_W | BPF_ABS, SHORT_HEADER_ID_OFFSET as u32, 0),
         step(BPF_JMP | BPF_JA, 1, 0),
-        step(BPF_LD | BPF_W | BPF_ABS, LONG_ID_AT as u32, 0),
+        step(BPF_LD | BPF_W | BPF_ABS, LONG_HEADER_ID_OFFSET as u32, 0),
         step(BPF_JMP | BPF_JEQ, u32::from_be_bytes(DATA_TAG), 1),
         step(BPF_RET, Plane::Control as u32, 0),
         step(BPF_RET, Plane::Data as u32, 0),
@@ -82,7 +84,7 @@ mod tests {
             packets.push((plane, [&[0xc0, 0, 0, 0, 1, id.len() as u8], &id[..]].concat()));
         }
         for (plane, packet) in packets {
-            assert_eq!(Plane::of(&packet), plane);
+            assert_eq!(Plane::of_packet(&packet), plane);
             let socket = &sockets[plane as usize];
             sender.send_to(&packet, socket.local_addr().unwrap()).unwrap();
             socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();

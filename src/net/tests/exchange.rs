@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::harness::{PATIENCE, ReceivedNote, TestAuthority, TestNote, note, soon};
+use super::harness::{ReceivedNote, TEST_TIMEOUT, TestCa, TestNote, note, test_deadline};
 use crate::id::{ClusterId, NodeId};
 use crate::net::frame::MAX_BODY;
 use crate::net::{NetError, RequestError, SendError, ServiceId};
-use crate::wire::{self, MAX_HEAD};
+use crate::wire::{self, MAX_ARCHIVE_BYTES};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -22,7 +22,7 @@ fn body(number: u64) -> Bytes {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_arrive_whole_and_in_order_under_load_in_both_directions() {
     const COUNT: u64 = 20_000;
-    let (mut one, mut two) = TestAuthority::new().pair().await;
+    let (mut one, mut two) = TestCa::new().pair().await;
     for number in 0..COUNT {
         one.net.send(TWO, ServiceId::Calls, &note(number), body(number)).unwrap();
         two.net.send(ONE, ServiceId::Calls, &note(number), body(number)).unwrap();
@@ -40,7 +40,7 @@ async fn messages_arrive_whole_and_in_order_under_load_in_both_directions() {
 async fn any_thread_may_send_and_each_ones_messages_stay_in_order() {
     const SENDERS: u64 = 4;
     const COUNT: u64 = 3_000;
-    let (one, mut two) = TestAuthority::new().pair().await;
+    let (one, mut two) = TestCa::new().pair().await;
     let send = &|sender: u64, number: u64| {
         let note = TestNote { number, text: sender.to_string() };
         one.net.send(TWO, ServiceId::Calls, &note, body(number)).unwrap();
@@ -71,12 +71,12 @@ async fn any_thread_may_send_and_each_ones_messages_stay_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_find_their_answers_whatever_the_order_of_those() {
-    let (one, mut two) = TestAuthority::new().pair().await;
+async fn replies_reach_their_requests_in_any_order() {
+    let (one, mut two) = TestCa::new().pair().await;
     let ask = |number| {
         let net = one.net.clone();
         tokio::spawn(async move {
-            net.request(TWO, ServiceId::Blobs, &note(number), body(number), soon()).await
+            net.request(TWO, ServiceId::Blobs, &note(number), body(number), test_deadline()).await
         })
     };
     let asked: Vec<_> = (0..50).map(ask).collect();
@@ -96,8 +96,8 @@ async fn requests_find_their_answers_whatever_the_order_of_those() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_answers_are_read_in_portions_or_whole_and_one_that_is_not_read_holds_up_none() {
-    let (one, mut two) = TestAuthority::new().pair().await;
+async fn large_replies_are_streamed_and_an_unread_one_blocks_no_other() {
+    let (one, mut two) = TestCa::new().pair().await;
     let long = |number: usize| Bytes::from_iter((0..MAX_BODY).map(|at| (at / 251 + number) as u8));
     let answers = async {
         for number in 0..3 {
@@ -106,20 +106,22 @@ async fn long_answers_are_read_in_portions_or_whole_and_one_that_is_not_read_hol
     };
     let asks = async {
         let asked = note(0);
-        let begin = || one.net.request_head(TWO, ServiceId::State, &asked, Bytes::new(), soon());
+        let begin =
+            || one.net.request_head(TWO, ServiceId::State, &asked, Bytes::new(), test_deadline());
         let (_unread, mut read) = (begin().await.unwrap(), begin().await.unwrap().body);
         for portion in long(1).chunks(100_000) {
             assert!(read.take(portion.len()).await.unwrap() == portion);
         }
-        let whole = one.net.request(TWO, ServiceId::State, &asked, Bytes::new(), soon()).await;
+        let whole =
+            one.net.request(TWO, ServiceId::State, &asked, Bytes::new(), test_deadline()).await;
         assert!(whole.unwrap().body == long(2));
     };
-    tokio::time::timeout(PATIENCE, async { tokio::join!(answers, asks) }).await.unwrap();
+    tokio::time::timeout(TEST_TIMEOUT, async { tokio::join!(answers, asks) }).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_without_an_answer_ends_with_the_reason() {
-    let (one, mut two) = TestAuthority::new().pair().await;
+    let (one, mut two) = TestCa::new().pair().await;
     let ask = |deadline| {
         let net = one.net.clone();
         tokio::spawn(async move {
@@ -130,24 +132,27 @@ async fn a_request_without_an_answer_ends_with_the_reason() {
     let (_, _, kept) = two.next_request().await;
     assert_eq!(late.await.unwrap().unwrap_err(), RequestError::TimedOut(TWO));
 
-    let dropped = ask(soon());
+    let dropped = ask(test_deadline());
     drop(two.next_request().await);
     let error = dropped.await.unwrap().unwrap_err();
-    assert_eq!(error, RequestError::Bad(TWO, "the request was dropped without a reply".to_owned()));
+    assert_eq!(
+        error,
+        RequestError::Failed(TWO, "the request was dropped without a reply".to_owned())
+    );
 
-    let failed = ask(soon());
+    let failed = ask(test_deadline());
     two.next_request().await.2.fail("at capacity");
     let error = failed.await.unwrap().unwrap_err();
-    assert_eq!(error, RequestError::Bad(TWO, "at capacity".to_owned()));
+    assert_eq!(error, RequestError::Failed(TWO, "at capacity".to_owned()));
 
-    let too_big = ask(soon());
+    let too_big = ask(test_deadline());
     two.next_request().await.2.send(&note(1), vec![0; MAX_BODY + 1].into());
     let error = too_big.await.unwrap().unwrap_err();
     assert!(error.to_string().contains("exceeds the protocol's size limit"), "{error}");
 
     // An answer that comes too late does no harm: the connection still serves.
     kept.send(&note(2), Bytes::new());
-    let served = ask(soon());
+    let served = ask(test_deadline());
     two.next_request().await.2.send(&note(3), Bytes::new());
     assert!(served.await.unwrap().is_ok());
 }
@@ -155,7 +160,7 @@ async fn a_request_without_an_answer_ends_with_the_reason() {
 /// Guests run on a runtime without timers.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_may_be_made_on_a_runtime_without_timers() {
-    let (one, two) = TestAuthority::new().pair().await;
+    let (one, two) = TestCa::new().pair().await;
     let net = one.net.clone();
     let asked = tokio::task::spawn_blocking(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -169,8 +174,9 @@ async fn a_request_may_be_made_on_a_runtime_without_timers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bulk_stream_carries_64_mib_and_messages_pass_it_by() {
     const LEN: usize = 64 << 20;
-    let (one, mut two) = TestAuthority::new().pair().await;
-    let mut stream = one.net.bulk(TWO, ServiceId::Blobs, &note(7), soon()).await.unwrap();
+    let (one, mut two) = TestCa::new().pair().await;
+    let mut stream =
+        one.net.open_bulk(TWO, ServiceId::Blobs, &note(7), test_deadline()).await.unwrap();
     let bytes = Bytes::from_iter((0..LEN).map(|at| (at / 1000) as u8));
     let (sent, net) = (bytes.clone(), one.net.clone());
     let sending = tokio::spawn(async move {
@@ -199,21 +205,21 @@ async fn a_bulk_stream_carries_64_mib_and_messages_pass_it_by() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_datagram_arrives_and_one_that_is_too_long_is_dropped() {
-    let (one, mut two) = TestAuthority::new().pair().await;
-    one.net.datagram(TWO, ServiceId::Load, &[1; 1_151]);
-    one.net.datagram(TWO, ServiceId::Load, &[2; 1_150]);
+    let (one, mut two) = TestCa::new().pair().await;
+    one.net.send_datagram(TWO, ServiceId::Load, &[1; 1_151]);
+    one.net.send_datagram(TWO, ServiceId::Load, &[2; 1_150]);
     let ReceivedNote::Datagram(bytes) = two.next().await else { panic!("no datagram came") };
     assert_eq!(bytes, vec![2; 1_150]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_sent_is_refused_with_the_reason() {
-    let (one, _two) = TestAuthority::new().pair().await;
+async fn what_cannot_be_sent_is_rejected_with_the_reason() {
+    let (one, _two) = TestCa::new().pair().await;
     let send = |to, head: &TestNote, body| one.net.send(to, ServiceId::Calls, head, body);
-    let long = TestNote { number: 0, text: "x".repeat(MAX_HEAD) };
-    assert!(matches!(send(TWO, &long, Bytes::new()), Err(SendError::TooBig(_))));
+    let long = TestNote { number: 0, text: "x".repeat(MAX_ARCHIVE_BYTES) };
+    assert!(matches!(send(TWO, &long, Bytes::new()), Err(SendError::TooLarge(_))));
     let body = Bytes::from(vec![0; MAX_BODY + 1]);
-    assert!(matches!(send(TWO, &note(1), body), Err(SendError::TooBig(_))));
+    assert!(matches!(send(TWO, &note(1), body), Err(SendError::TooLarge(_))));
     let unknown = send(NodeId(9), &note(1), Bytes::new()).unwrap_err();
     assert!(unknown.to_string().contains("not a cluster member known to this node"), "{unknown}");
     assert!(matches!(send(ONE, &note(1), Bytes::new()), Err(SendError::Down(ONE, _))));
@@ -222,22 +228,22 @@ async fn what_cannot_be_sent_is_refused_with_the_reason() {
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_sends_what_is_queued_and_tells_the_peer() {
     const COUNT: u64 = 2_000;
-    let (one, mut two) = TestAuthority::new().pair().await;
+    let (one, mut two) = TestCa::new().pair().await;
     for number in 0..COUNT {
         one.net.send(TWO, ServiceId::Calls, &note(number), vec![0; 1000].into()).unwrap();
     }
-    one.net.close(PATIENCE).await;
+    one.net.close(TEST_TIMEOUT).await;
     for number in 0..COUNT {
         assert_eq!(two.next_message().await.1, note(number));
     }
-    two.sees_error(ONE, "n1 is stopping").await;
+    two.wait_for_error(ONE, "n1 is stopping").await;
     let error = one.net.send(TWO, ServiceId::Calls, &note(1), Bytes::new()).unwrap_err();
     assert!(matches!(error, SendError::Down(TWO, _)), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_setup_that_cannot_work_is_refused_at_the_start() {
-    let authority = TestAuthority::new();
+async fn a_setup_that_cannot_work_is_rejected_at_the_start() {
+    let authority = TestCa::new();
     let start = |setup| crate::net::Net::start(setup).err().map(|error| error.to_string());
     let mut other = authority.setup(1, &[2]);
     other.me = NodeId(3);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::runtime::Runtime;
 
-use super::harness::{TestAuthority, TestNode, TestRelay, connect, introduce, note, soon};
+use super::harness::{TestCa, TestNode, TestRelay, connect, introduce, note, test_deadline};
 use crate::id::{Incarnation, NodeId};
 use crate::net::peer_message::PeerMsg;
 use crate::net::{
@@ -21,12 +21,12 @@ const TWO: NodeId = NodeId(2);
 const NEVER: Duration = Duration::from_secs(60);
 
 /// A node on its own runtime, so that it can be killed without closing its connections.
-struct MortalNode {
+struct KillableNode {
     node: TestNode,
     runtime: Runtime,
 }
 
-impl MortalNode {
+impl KillableNode {
     fn start(setup: NetSetup) -> Self {
         let runtime = Runtime::new().unwrap();
         let node = {
@@ -48,14 +48,14 @@ impl MortalNode {
 }
 
 /// The setup of the same node's next incarnation, at the same address.
-fn reborn(old: &NetSetup, at: &TestNode) -> NetSetup {
+fn next_incarnation(old: &NetSetup, at: &TestNode) -> NetSetup {
     let incarnation = Incarnation(old.incarnation.0 + 1);
     NetSetup { incarnation, listen: at.net.local_addr(), ..old.clone() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_node_is_connected_again_without_waiting_for_silence() {
-    let authority = TestAuthority::new();
+    let authority = TestCa::new();
     // Each in turn: the node that dials is restarted, and the node that is dialed.
     for (stays, dies) in [(2, 1), (1, 2)] {
         let mut setup = authority.setup(stays, &[dies]);
@@ -63,33 +63,34 @@ async fn a_restarted_node_is_connected_again_without_waiting_for_silence() {
         let stays = TestNode::start(setup);
         let mut setup = authority.setup(dies, &[stays.id.0]);
         setup.options.silence = NEVER;
-        let mut dies = MortalNode::start(setup.clone());
+        let mut dies = KillableNode::start(setup.clone());
         let id = dies.node.id;
         connect(&stays, &dies.node).await;
-        let before = stays.sees_up(id).await;
+        let before = stays.wait_until_up(id).await;
 
         let net = stays.net.clone();
         let pending = tokio::spawn(async move {
-            net.request(id, ServiceId::Calls, &note(1), Bytes::new(), soon()).await
+            net.request(id, ServiceId::Calls, &note(1), Bytes::new(), test_deadline()).await
         });
         let unanswered = dies.node.next_request().await;
-        let next = reborn(&setup, &dies.node);
+        let next = next_incarnation(&setup, &dies.node);
         dies.kill(unanswered).await;
         let again = TestNode::start(next);
         introduce(&stays, &again);
 
         assert_eq!(pending.await.unwrap().unwrap_err(), RequestError::Lost(id));
         let newer = |up: &Peer| up.incarnation == Incarnation(2);
-        let status = stays.sees(id, "back", |status| status.up.as_ref().is_some_and(newer)).await;
+        let status =
+            stays.wait_for_status(id, "back", |status| status.up.as_ref().is_some_and(newer)).await;
         assert!(status.up.unwrap().link > before.link);
-        again.sees_up(stays.id).await;
+        again.wait_until_up(stays.id).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_cut_off_is_down_after_silence_and_up_when_the_path_is_back() {
     const SILENCE: Duration = Duration::from_millis(600);
-    let authority = TestAuthority::new();
+    let authority = TestCa::new();
     let [mut one, mut two] = [authority.setup(1, &[2]), authority.setup(2, &[1])];
     for setup in [&mut one, &mut two] {
         setup.options.silence = SILENCE;
@@ -100,25 +101,25 @@ async fn a_peer_cut_off_is_down_after_silence_and_up_when_the_path_is_back() {
     one.net.set_peer_addr(TWO, relay.addr);
     one.net.open();
     two.net.open();
-    let before = (one.sees_up(TWO).await, two.sees_up(ONE).await);
+    let before = (one.wait_until_up(TWO).await, two.wait_until_up(ONE).await);
 
-    relay.cut(true);
+    relay.set_partitioned(true);
     let cut = Instant::now();
-    one.sees_error(TWO, "n2 is not responding").await;
-    two.sees_error(ONE, "n1 is not responding").await;
+    one.wait_for_error(TWO, "n2 is not responding").await;
+    two.wait_for_error(ONE, "n1 is not responding").await;
     // A keep-alive may have been on its way when the path was cut.
     assert!(cut.elapsed() >= SILENCE - Duration::from_millis(150), "{:?}", cut.elapsed());
     let error = one.net.send(TWO, ServiceId::Calls, &note(1), Bytes::new()).unwrap_err();
     assert!(matches!(error, SendError::Down(TWO, _)), "{error}");
 
-    relay.cut(false);
-    assert!(one.sees_up(TWO).await.link > before.0.link);
-    assert!(two.sees_up(ONE).await.link > before.1.link);
+    relay.set_partitioned(false);
+    assert!(one.wait_until_up(TWO).await.link > before.0.link);
+    assert!(two.wait_until_up(ONE).await.link > before.1.link);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_queue_refuses_and_takes_again_when_the_peer_has_read() {
-    let authority = TestAuthority::new();
+async fn a_full_queue_rejects_messages_until_the_peer_has_read() {
+    let authority = TestCa::new();
     let mut setup = authority.setup(1, &[2]);
     setup.options.queue_bytes = 3 << 20;
     setup.options.silence = NEVER;
@@ -130,23 +131,23 @@ async fn a_full_queue_refuses_and_takes_again_when_the_peer_has_read() {
     one.net.set_peer_addr(TWO, relay.addr);
     one.net.open();
     two.net.open();
-    one.sees_up(TWO).await;
-    two.sees_up(ONE).await;
+    one.wait_until_up(TWO).await;
+    two.wait_until_up(ONE).await;
 
-    relay.cut(true);
+    relay.set_partitioned(true);
     let body = Bytes::from(vec![1; 64 << 10]);
     let send = |number| one.net.send(TWO, ServiceId::Calls, &note(number), body.clone());
     let sent = (0..10_000).find(|number| match send(*number) {
         Ok(()) => false,
         Err(error) => {
-            assert_eq!(error, SendError::Full(TWO));
+            assert_eq!(error, SendError::QueueFull(TWO));
             true
         }
     });
     let sent = sent.expect("the queue took 600 MB");
     // Other services have queues of their own.
     one.net.send(TWO, ServiceId::Consensus, &note(0), Bytes::new()).unwrap();
-    relay.cut(false);
+    relay.set_partitioned(false);
     let mut calls = 0;
     while calls < sent {
         let (_, got, bytes) = two.next_message().await;
@@ -161,16 +162,17 @@ async fn a_full_queue_refuses_and_takes_again_when_the_peer_has_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peers_actor_that_fails_is_restarted_and_the_peers_connect_again() {
-    let (one, two) = TestAuthority::new().pair().await;
-    let before = (one.sees_up(TWO).await, two.sees_up(ONE).await);
+    let (one, two) = TestCa::new().pair().await;
+    let before = (one.wait_until_up(TWO).await, two.wait_until_up(ONE).await);
     for (node, peer, before) in [(&one, TWO, before.0), (&two, ONE, before.1)] {
         let before = before.link;
-        node.net.shared.tell(peer, PeerMsg::Panic);
+        node.net.shared.notify(peer, PeerMsg::Panic);
         let newer = |up: &Peer| up.link > before;
-        node.sees(peer, "up again", |status| status.up.as_ref().is_some_and(newer)).await;
+        node.wait_for_status(peer, "up again", |status| status.up.as_ref().is_some_and(newer))
+            .await;
     }
-    two.sees_up(ONE).await;
-    one.sees_up(TWO).await;
+    two.wait_until_up(ONE).await;
+    one.wait_until_up(TWO).await;
 }
 
 /// Panics on every one-way message.
@@ -192,23 +194,23 @@ impl Inbound for PanickingReceiver {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_receiver_that_panics_costs_its_connection_and_no_more() {
-    let authority = TestAuthority::new();
+async fn a_receiver_that_panics_only_closes_its_connection() {
+    let authority = TestCa::new();
     let one = TestNode::start(authority.setup(1, &[2]));
     let mut two = TestNode::start(authority.setup(2, &[1]));
     two.net.register(ServiceId::Blobs, Arc::new(PanickingReceiver));
     connect(&one, &two).await;
-    let before = one.sees_up(TWO).await.link;
+    let before = one.wait_until_up(TWO).await.link;
     one.net.send(TWO, ServiceId::Blobs, &note(1), Bytes::new()).unwrap();
     let newer = |up: &Peer| up.link > before;
-    one.sees(TWO, "up again", |status| status.up.as_ref().is_some_and(newer)).await;
+    one.wait_for_status(TWO, "up again", |status| status.up.as_ref().is_some_and(newer)).await;
     one.net.send(TWO, ServiceId::Calls, &note(2), Bytes::new()).unwrap();
     assert_eq!(two.next_message().await.1, note(2));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_handle_takes_the_connections_along() {
-    let (one, two) = TestAuthority::new().pair().await;
+async fn dropping_the_last_handle_closes_the_connections() {
+    let (one, two) = TestCa::new().pair().await;
     drop(one);
-    two.sees_error(ONE, "stopping").await;
+    two.wait_for_error(ONE, "stopping").await;
 }

@@ -19,7 +19,7 @@ use crate::net::{
 use crate::wire::{self, MalformedMessage};
 
 /// The timeout of every wait, and of requests that are expected to succeed.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A message of the tests.
 #[derive(rkyv::Archive, rkyv::Serialize, rkyv::Deserialize, Clone, PartialEq, Eq, Debug)]
@@ -42,13 +42,13 @@ pub enum ReceivedNote {
 }
 
 /// More than any test sends before it looks.
-const MOST_RECEIVED: usize = 1 << 17;
+const MAX_RECEIVED: usize = 1 << 17;
 
 /// Hands all it receives to the test.
 pub struct NoteRecorder(mpsc::Sender<ReceivedNote>);
 
 impl NoteRecorder {
-    fn got(&self, got: ReceivedNote) -> Result<(), MalformedMessage> {
+    fn record(&self, got: ReceivedNote) -> Result<(), MalformedMessage> {
         // A test that ended does not look any more.
         let _ = self.0.try_send(got);
         Ok(())
@@ -58,7 +58,7 @@ impl NoteRecorder {
 impl Inbound for NoteRecorder {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         assert!(head.is_empty() || head.as_ptr().align_offset(16) == 0, "the head is not aligned");
-        self.got(ReceivedNote::Message(from, wire::decode("note", head)?, body))
+        self.record(ReceivedNote::Message(from, wire::decode("note", head)?, body))
     }
 
     fn request(
@@ -68,15 +68,15 @@ impl Inbound for NoteRecorder {
         body: Bytes,
         reply: Replier,
     ) -> Result<(), MalformedMessage> {
-        self.got(ReceivedNote::Request(wire::decode("note", head)?, body, reply))
+        self.record(ReceivedNote::Request(wire::decode("note", head)?, body, reply))
     }
 
     fn bulk(&self, _from: Peer, head: &[u8], stream: BulkStream) -> Result<(), MalformedMessage> {
-        self.got(ReceivedNote::Bulk(wire::decode("note", head)?, stream))
+        self.record(ReceivedNote::Bulk(wire::decode("note", head)?, stream))
     }
 
     fn datagram(&self, _from: Peer, bytes: &[u8]) -> Result<(), MalformedMessage> {
-        self.got(ReceivedNote::Datagram(Bytes::copy_from_slice(bytes)))
+        self.record(ReceivedNote::Datagram(Bytes::copy_from_slice(bytes)))
     }
 }
 
@@ -84,25 +84,25 @@ impl Inbound for NoteRecorder {
 pub struct TestNode {
     pub id: NodeId,
     pub net: Net,
-    pub got: mpsc::Receiver<ReceivedNote>,
+    pub received: mpsc::Receiver<ReceivedNote>,
 }
 
 impl TestNode {
     /// Starts on what `setup` says; every service is registered, nothing is open yet.
     pub fn start(setup: NetSetup) -> Self {
-        Self::around(setup.me, Net::start(setup).unwrap())
+        Self::from_net(setup.me, Net::start(setup).unwrap())
     }
 
-    pub fn around(id: NodeId, net: Net) -> Self {
-        let (sender, got) = mpsc::channel(MOST_RECEIVED);
+    pub fn from_net(id: NodeId, net: Net) -> Self {
+        let (sender, got) = mpsc::channel(MAX_RECEIVED);
         for service in ServiceId::ALL {
             net.register(service, Arc::new(NoteRecorder(sender.clone())));
         }
-        Self { id, net, got }
+        Self { id, net, received: got }
     }
 
     pub async fn next(&mut self) -> ReceivedNote {
-        let got = tokio::time::timeout(PATIENCE, self.got.recv()).await;
+        let got = tokio::time::timeout(TEST_TIMEOUT, self.received.recv()).await;
         got.expect("nothing was received").unwrap()
     }
 
@@ -123,7 +123,7 @@ impl TestNode {
     }
 
     /// Waits until what is known of `peer` is as `wanted`; returns it.
-    pub async fn sees(
+    pub async fn wait_for_status(
         &self,
         peer: NodeId,
         what: &str,
@@ -131,7 +131,7 @@ impl TestNode {
     ) -> PeerStatus {
         let mut peers = self.net.peers();
         let seen = peers.wait_for(|table| wanted(&table[&peer]));
-        match tokio::time::timeout(PATIENCE, seen).await {
+        match tokio::time::timeout(TEST_TIMEOUT, seen).await {
             Ok(table) => table.unwrap()[&peer].clone(),
             Err(_) => {
                 let now = self.net.peers().borrow()[&peer].clone();
@@ -141,24 +141,24 @@ impl TestNode {
     }
 
     /// Waits for a connection to `peer`.
-    pub async fn sees_up(&self, peer: NodeId) -> Peer {
-        self.sees(peer, "up", |status| status.up.is_some()).await.up.unwrap()
+    pub async fn wait_until_up(&self, peer: NodeId) -> Peer {
+        self.wait_for_status(peer, "up", |status| status.up.is_some()).await.up.unwrap()
     }
 
     /// Waits for an error about `peer` that has `part` in it.
-    pub async fn sees_error(&self, peer: NodeId, part: &str) -> String {
+    pub async fn wait_for_error(&self, peer: NodeId, part: &str) -> String {
         let has = |status: &PeerStatus| {
             status.last_error.as_ref().is_some_and(|error| error.contains(part))
         };
         let what = format!("down with `{part}`");
-        self.sees(peer, &what, has).await.last_error.unwrap()
+        self.wait_for_status(peer, &what, has).await.last_error.unwrap()
     }
 }
 
 /// A cluster's authority, and setups of its nodes.
-pub struct TestAuthority(pub CertificateAuthority);
+pub struct TestCa(pub CertificateAuthority);
 
-impl TestAuthority {
+impl TestCa {
     pub fn new() -> Self {
         Self(CertificateAuthority::create(ClusterId::random()).unwrap())
     }
@@ -189,8 +189,8 @@ impl TestAuthority {
 /// Tells two nodes of each other, opens them and waits until both are connected.
 pub async fn connect(one: &TestNode, two: &TestNode) {
     introduce(one, two);
-    one.sees_up(two.id).await;
-    two.sees_up(one.id).await;
+    one.wait_until_up(two.id).await;
+    two.wait_until_up(one.id).await;
 }
 
 /// Tells two nodes of each other and opens them.
@@ -202,15 +202,15 @@ pub fn introduce(one: &TestNode, two: &TestNode) {
 }
 
 /// A deadline that a passing test never reaches.
-pub fn soon() -> Instant {
-    Instant::now() + PATIENCE
+pub fn test_deadline() -> Instant {
+    Instant::now() + TEST_TIMEOUT
 }
 
 /// A network path to one node that can be cut: what is sent to `addr` reaches the node from a port
 /// of the relay's own, one per sender.
 pub struct TestRelay {
     pub addr: SocketAddr,
-    cut: Arc<AtomicBool>,
+    partitioned: Arc<AtomicBool>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -220,12 +220,12 @@ impl TestRelay {
         let addr = socket.local_addr().unwrap();
         let cut = Arc::new(AtomicBool::new(false));
         let task = tokio::spawn(forward(socket, Arc::clone(&cut), target));
-        Self { addr, cut, task }
+        Self { addr, partitioned: cut, task }
     }
 
     /// Loses everything, in both directions, or nothing.
-    pub fn cut(&self, cut: bool) {
-        self.cut.store(cut, Ordering::SeqCst);
+    pub fn set_partitioned(&self, cut: bool) {
+        self.partitioned.store(cut, Ordering::SeqCst);
     }
 }
 

@@ -10,16 +10,16 @@ use rustls::RootCertStore;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
-use super::harness::{PATIENCE, TestAuthority, TestNode, connect, note};
+use super::harness::{TEST_TIMEOUT, TestCa, TestNode, connect, note};
 use crate::id::{Incarnation, NodeId};
 use crate::net::error::CloseCode;
-use crate::net::frame::{self, FrameKind, HEADER, MAX_BODY};
+use crate::net::frame::{self, FrameKind, HEADER_LEN, MAX_BODY};
 use crate::net::pending::MAX_PENDING;
 use crate::net::plane::Plane;
 use crate::net::tls_identity::TlsIdentity;
 use crate::net::{CertName, ServiceId, fuzzing};
 use crate::wire::hello::{HelloMessage, PREFIX_LEN};
-use crate::wire::{self, MAX_HEAD};
+use crate::wire::{self, MAX_ARCHIVE_BYTES};
 
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
@@ -28,15 +28,15 @@ const CALLS: u8 = ServiceId::Calls as u8;
 
 /// A program with the certificate of node 1 that says a proper hello to node 2.
 /// Returns its control and its data connection.
-async fn intruder(authority: &TestAuthority, victim: &TestNode) -> (Connection, Connection) {
+async fn intruder(authority: &TestCa, victim: &TestNode) -> (Connection, Connection) {
     let (config, control) = stranger(authority, victim).await;
     let data = greet(authority, &control, config).await;
-    victim.sees_up(ONE).await;
+    victim.wait_until_up(ONE).await;
     (control, data)
 }
 
 /// Says the hello, and dials the data connection with `config`.
-async fn greet(authority: &TestAuthority, conn: &Connection, config: ClientConfig) -> Connection {
+async fn greet(authority: &TestCa, conn: &Connection, config: ClientConfig) -> Connection {
     let (mut send, mut recv) = conn.open_bi().await.unwrap();
     let hello = HelloMessage::new(authority.0.cluster(), ONE, Incarnation(1)).encode();
     send.write_all(&hello).await.unwrap();
@@ -50,13 +50,13 @@ async fn greet(authority: &TestAuthority, conn: &Connection, config: ClientConfi
 }
 
 /// How to dial with a new certificate of node 1.
-fn as_node_one(authority: &TestAuthority) -> ClientConfig {
+fn as_node_one(authority: &TestCa) -> ClientConfig {
     let identity = authority.0.issue(ONE, &[]).unwrap();
-    TlsIdentity::new(identity, Default::default()).unwrap().dial(Plane::Control)
+    TlsIdentity::new(identity, Default::default()).unwrap().dial_config(Plane::Control)
 }
 
 /// Such a program before its hello.
-async fn stranger(authority: &TestAuthority, victim: &TestNode) -> (ClientConfig, Connection) {
+async fn stranger(authority: &TestCa, victim: &TestNode) -> (ClientConfig, Connection) {
     let config = as_node_one(authority);
     let endpoint = Endpoint::client(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
     let name = CertName { node: victim.id, cluster: authority.0.cluster() }.to_string();
@@ -70,7 +70,7 @@ async fn stranger(authority: &TestAuthority, victim: &TestNode) -> (ClientConfig
 
 /// Waits until the other end has closed the connection; returns its code and reason.
 async fn closed(conn: &Connection) -> (VarInt, String) {
-    let error = tokio::time::timeout(PATIENCE, conn.closed()).await;
+    let error = tokio::time::timeout(TEST_TIMEOUT, conn.closed()).await;
     match error.expect("the connection was left open") {
         ConnectionError::ApplicationClosed(close) => {
             (close.error_code, String::from_utf8_lossy(&close.reason).into_owned())
@@ -87,8 +87,8 @@ async fn stream_of(conn: &Connection, bytes: &[u8]) -> quinn::SendStream {
 }
 
 /// The start of a stream for calls, and a header with these changes.
-fn header_with(change: impl Fn(&mut [u8; HEADER])) -> Vec<u8> {
-    let mut header = frame::header(FrameKind::Message, 0, 4, 0).unwrap();
+fn header_with(change: impl Fn(&mut [u8; HEADER_LEN])) -> Vec<u8> {
+    let mut header = frame::encode_header(FrameKind::Message, 0, 4, 0).unwrap();
     change(&mut header);
     [&[CALLS], &header[..]].concat()
 }
@@ -105,7 +105,7 @@ fn bad_streams() -> Vec<(Vec<u8>, &'static str)> {
     let no_note = [&header_with(|header| header[4] = cut.len() as u8), cut].concat();
     vec![
         (b"\x02GET / HTTP/1.1\r\nHost: localhost\r\n".to_vec(), "invalid frame kind"),
-        (too_long(4, MAX_HEAD + 1), "is too large"),
+        (too_long(4, MAX_ARCHIVE_BYTES + 1), "is too large"),
         (too_long(4, u32::MAX as usize), "is too large"),
         (too_long(8, MAX_BODY + 1), "is too large"),
         (header_with(|header| header[12] = 1), "invalid request id 1 for frame kind Message"),
@@ -119,27 +119,27 @@ fn bad_streams() -> Vec<(Vec<u8>, &'static str)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_breaks_the_protocol_loses_its_connection_and_nobody_else_does() {
-    let authority = TestAuthority::new();
+    let authority = TestCa::new();
     let mut victim = TestNode::start(authority.setup(2, &[1, 3]));
     let honest = TestNode::start(authority.setup(3, &[2]));
     connect(&victim, &honest).await;
-    let link = victim.sees_up(THREE).await;
+    let link = victim.wait_until_up(THREE).await;
     for (bytes, expected) in bad_streams() {
         let (_control, conn) = intruder(&authority, &victim).await;
         let _stream = stream_of(&conn, &bytes).await;
         let (code, reason) = closed(&conn).await;
         assert!(reason.contains(expected), "`{reason}` came for `{expected}`");
         assert_eq!(code, CloseCode::Malformed.into());
-        victim.sees_error(ONE, expected).await;
+        victim.wait_for_error(ONE, expected).await;
     }
     honest.net.send(TWO, ServiceId::Calls, &note(5), Bytes::new()).unwrap();
     assert_eq!(victim.next_message().await.1, note(5));
-    assert_eq!(victim.sees_up(THREE).await, link);
+    assert_eq!(victim.wait_until_up(THREE).await, link);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_and_datagrams_that_no_peer_makes_end_the_connection() {
-    let authority = TestAuthority::new();
+    let authority = TestCa::new();
     let victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
     let whole = [&header_with(|_| ())[..], b"head"].concat();
@@ -185,19 +185,19 @@ async fn streams_and_datagrams_that_no_peer_makes_end_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_connection_with_another_certificate_is_refused() {
-    let authority = TestAuthority::new();
+async fn a_data_connection_with_another_certificate_is_rejected() {
+    let authority = TestCa::new();
     let victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
     let (_, control) = stranger(&authority, &victim).await;
     let _data = greet(&authority, &control, as_node_one(&authority)).await;
-    victim.sees_error(ONE, "presented a different certificate").await;
+    victim.wait_for_error(ONE, "presented a different certificate").await;
 }
 
 /// Whoever has a certificate may speak, but not without end before its hello.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hello_that_is_none_or_never_comes_is_refused() {
-    let authority = TestAuthority::new();
+async fn an_invalid_or_missing_hello_is_rejected() {
+    let authority = TestCa::new();
     let victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
     let (_, conn) = stranger(&authority, &victim).await;
@@ -205,7 +205,7 @@ async fn a_hello_that_is_none_or_never_comes_is_refused() {
     send.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
     let (code, reason) = closed(&conn).await;
     assert!(reason.contains("wrong magic bytes"), "{reason}");
-    assert_eq!(code, CloseCode::Refused.into());
+    assert_eq!(code, CloseCode::Rejected.into());
 
     let (_, conn) = stranger(&authority, &victim).await;
     let (_send, _recv) = conn.open_bi().await.unwrap();
@@ -213,8 +213,8 @@ async fn a_hello_that_is_none_or_never_comes_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_without_a_certificate_is_refused() {
-    let authority = TestAuthority::new();
+async fn a_program_without_a_certificate_is_rejected() {
+    let authority = TestCa::new();
     let victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
     let mut roots = RootCertStore::empty();
@@ -235,24 +235,25 @@ async fn a_program_without_a_certificate_is_refused() {
     let name = CertName { node: TWO, cluster: authority.0.cluster() }.to_string();
     let conn =
         endpoint.connect_with(config, victim.net.local_addr(), &name).unwrap().await.unwrap();
-    let error = tokio::time::timeout(PATIENCE, conn.closed()).await.unwrap();
+    let error = tokio::time::timeout(TEST_TIMEOUT, conn.closed()).await.unwrap();
     assert!(matches!(error, ConnectionError::ConnectionClosed(_)), "{error}");
-    victim.sees_error(ONE, "certificate").await;
+    victim.wait_for_error(ONE, "certificate").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn made_up_answers_change_nothing() {
-    let authority = TestAuthority::new();
+async fn unsolicited_replies_are_ignored() {
+    let authority = TestCa::new();
     let mut victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
     let (_control, conn) = intruder(&authority, &victim).await;
     let mut bytes = vec![CALLS];
     for id in 1..1000 {
-        bytes.extend_from_slice(&frame::header(FrameKind::Reply, id, 0, 0).unwrap());
-        bytes.extend_from_slice(&frame::header(FrameKind::Failure, id, 0, 0).unwrap());
+        bytes.extend_from_slice(&frame::encode_header(FrameKind::Reply, id, 0, 0).unwrap());
+        bytes.extend_from_slice(&frame::encode_header(FrameKind::Failure, id, 0, 0).unwrap());
     }
     let archive = wire::encode(&note(1));
-    bytes.extend_from_slice(&frame::header(FrameKind::Message, 0, archive.len(), 0).unwrap());
+    bytes
+        .extend_from_slice(&frame::encode_header(FrameKind::Message, 0, archive.len(), 0).unwrap());
     bytes.extend_from_slice(&archive);
     let _stream = stream_of(&conn, &bytes).await;
     assert_eq!(victim.next_message().await.1, note(1));
@@ -262,8 +263,8 @@ async fn made_up_answers_change_nothing() {
 /// A component that answers late is not buried under requests: those beyond the limit are
 /// answered at once, with an error.
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_beyond_the_limit_get_an_error_and_not_a_place() {
-    let authority = TestAuthority::new();
+async fn requests_beyond_the_limit_fail_immediately() {
+    let authority = TestCa::new();
     let mut victim = TestNode::start(authority.setup(2, &[1]));
     victim.net.open();
     let (_control, conn) = intruder(&authority, &victim).await;
@@ -271,12 +272,14 @@ async fn requests_beyond_the_limit_get_an_error_and_not_a_place() {
     let too_many = MAX_PENDING as u64 + 1;
     let mut bytes = vec![CALLS];
     for id in 1..=too_many {
-        bytes.extend_from_slice(&frame::header(FrameKind::Request, id, archive.len(), 0).unwrap());
+        bytes.extend_from_slice(
+            &frame::encode_header(FrameKind::Request, id, archive.len(), 0).unwrap(),
+        );
         bytes.extend_from_slice(&archive);
     }
     let _stream = stream_of(&conn, &bytes).await;
     let mut answers = conn.accept_uni().await.unwrap();
-    let mut first = vec![0; 1 + HEADER];
+    let mut first = vec![0; 1 + HEADER_LEN];
     answers.read_exact(&mut first).await.unwrap();
     assert_eq!(first[..2], [CALLS, FrameKind::Failure as u8]);
     assert_eq!(first[13..], too_many.to_le_bytes());

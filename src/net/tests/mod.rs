@@ -6,4 +6,4 @@ mod harness;
 mod hostile;
 mod membership;
 mod planes;
-mod refusals;
+mod rejections;

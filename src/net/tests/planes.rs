@@ -8,14 +8,14 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::harness::{TestAuthority, TestNode, connect, note, soon};
+use super::harness::{TestCa, TestNode, connect, note, test_deadline};
 use crate::net::plane::Plane;
 use crate::net::{Inbound, Peer, Replier, SendError, ServiceId};
 use crate::wire::MalformedMessage;
 
 /// A heartbeat that takes this long may trigger a leader election.
-const LATE: Duration = Duration::from_secs(1);
-static PIECE: [u8; 256 << 10] = [7; 256 << 10];
+const MAX_HEARTBEAT_LATENCY: Duration = Duration::from_secs(1);
+static CHUNK: [u8; 256 << 10] = [7; 256 << 10];
 
 /// Counts messages, and answers requests with the name of its thread.
 #[derive(Default)]
@@ -42,7 +42,7 @@ struct WorkingNode {
 
 impl WorkingNode {
     async fn pair() -> [Self; 2] {
-        let authority = TestAuthority::new();
+        let authority = TestCa::new();
         let pair = [(1, 2), (2, 1)].map(|(me, peer)| {
             let node = TestNode::start(authority.setup(me, &[peer]));
             let echo = Arc::new(ThreadEcho::default());
@@ -58,59 +58,65 @@ impl WorkingNode {
     async fn ask(&self, other: &Self, service: ServiceId) -> Bytes {
         self.node
             .net
-            .request(other.node.id, service, &note(1), Bytes::new(), soon())
+            .request(other.node.id, service, &note(1), Bytes::new(), test_deadline())
             .await
             .unwrap()
             .body
     }
 
     fn fill_queue(&self, to: &Self) {
-        let send = || self.node.net.send(to.node.id, ServiceId::Calls, &note(2), PIECE[..].into());
-        assert_eq!((0..100_000).find_map(|_| send().err()), Some(SendError::Full(to.node.id)));
+        let send = || self.node.net.send(to.node.id, ServiceId::Calls, &note(2), CHUNK[..].into());
+        assert_eq!((0..100_000).find_map(|_| send().err()), Some(SendError::QueueFull(to.node.id)));
     }
 }
 
 /// Heartbeats in both directions, each right after the sender's queue of calls was filled.
-async fn heartbeats_keep_their_time([one, two]: &[WorkingNode; 2]) {
+async fn assert_timely_heartbeats([one, two]: &[WorkingNode; 2]) {
     for (from, to) in [(one, two), (two, one)].repeat(25) {
         from.fill_queue(to);
-        timeout(LATE, from.ask(to, ServiceId::Consensus)).await.expect("a heartbeat is late");
+        timeout(MAX_HEARTBEAT_LATENCY, from.ask(to, ServiceId::Consensus))
+            .await
+            .expect("a heartbeat is late");
         sleep(Duration::from_millis(10)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heartbeats_keep_their_time_while_streams_that_nobody_reads_fill_the_window() {
+async fn heartbeats_are_timely_while_unread_streams_fill_the_window() {
     let pair = WorkingNode::pair().await;
     let [one, two] = &pair;
     let mut streams = Vec::new();
     for _ in 0..8 {
         streams.push(
-            one.node.net.bulk(two.node.id, ServiceId::Blobs, &note(3), soon()).await.unwrap(),
+            one.node
+                .net
+                .open_bulk(two.node.id, ServiceId::Blobs, &note(3), test_deadline())
+                .await
+                .unwrap(),
         );
     }
     let mut writers = JoinSet::new();
     for mut stream in streams {
         writers
-            .spawn(async move { while stream.send.write_chunk(PIECE[..].into()).await.is_ok() {} });
+            .spawn(async move { while stream.send.write_chunk(CHUNK[..].into()).await.is_ok() {} });
     }
     let link = one.node.net.shared.link(two.node.id).unwrap();
-    let deadline = soon();
+    let deadline = test_deadline();
     while link.conn(Plane::Data).stats().udp_tx.bytes < 16 << 20 {
         assert!(Instant::now() < deadline, "the window was not filled");
         sleep(Duration::from_millis(10)).await;
     }
-    heartbeats_keep_their_time(&pair).await;
+    assert_timely_heartbeats(&pair).await;
     assert!(writers.try_join_next().is_none(), "a stream has ended");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heartbeats_keep_their_time_while_both_nodes_send_all_they_can() {
+async fn heartbeats_are_timely_while_the_data_plane_is_saturated() {
     let pair = WorkingNode::pair().await;
-    let deadline = soon();
+    let deadline = test_deadline();
     while pair.iter().any(|node| node.echo.0.load(Ordering::Relaxed) < 16) {
         assert!(Instant::now() < deadline, "the data stands still");
-        heartbeats_keep_their_time(&pair).await;
+        assert_timely_heartbeats(&pair).await;
     }
 }
 
@@ -121,7 +127,9 @@ async fn when_one_connection_ends_both_are_made_again() {
         let link = one.node.net.shared.link(two.node.id).unwrap();
         link.conn(plane).close(0u32.into(), b"");
         let newer = |up: Peer| up.link > link.peer.link;
-        one.node.sees(two.node.id, "up again", |status| status.up.is_some_and(newer)).await;
+        one.node
+            .wait_for_status(two.node.id, "up again", |status| status.up.is_some_and(newer))
+            .await;
         assert!(link.conn(plane.other()).close_reason().is_some());
         assert_ne!(one.ask(&two, ServiceId::Consensus).await, "faasm-data");
         assert_eq!(one.ask(&two, ServiceId::Calls).await, "faasm-data");
@@ -133,9 +141,9 @@ async fn a_thread_that_waits_for_a_message_receives_it_by_itself() {
     let [one, two] = WorkingNode::pair().await;
     let (packets, over) = (two.node.net.packet_receiver(), Arc::new(AtomicBool::new(false)));
     let is_over = over.clone();
-    let waits = move || packets.receive_until(soon(), || is_over.load(Ordering::Acquire));
+    let waits = move || packets.receive_until(test_deadline(), || is_over.load(Ordering::Acquire));
     let waiter = std::thread::Builder::new().name("waiter".to_owned()).spawn(waits).unwrap();
-    let deadline = soon();
+    let deadline = test_deadline();
     while one.ask(&two, ServiceId::Calls).await != "waiter" {
         assert!(Instant::now() < deadline, "the executor's thread receives every packet");
     }

@@ -8,311 +8,327 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::LocalTierShared;
-use super::call_resources::CallHoldings;
-use super::copy::LocalCopy;
+use super::cached_value::CachedValue;
+use super::call_resources::CallStateResources;
 use super::pull::{self, PullRequest};
 use super::push::{self, BytesToSend};
-use super::value::{UsedValue, write_all, write_part};
+use super::value::{OpenCachedValue, begin_write_all, begin_write_part};
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
 use crate::ranges::ByteRanges;
 use crate::state::access::{
-    CopyWriter, FetchRequest, LockMode, LockReach, MissingValue, PushContent, StateHost,
-    UpcomingWrite, ValueCopy, ValuePart,
+    CachedValueHandle, CachedValueWriter, LockMode, MissingValue, PullScope, PushContent,
+    StateHost, StateLockScope, ValuePart, ValueWriteScope,
 };
 use crate::state::global::Destination;
-use crate::wire::state::{MAX_PIECE, OwnerAnswer, ValueOp, WriteCondition, WriteOp};
+use crate::wire::state::{MAX_FRAGMENT, OwnerResponse, ValueOp, WriteCondition, WriteOp};
 
 /// The timeout of a wait that has none. It is longer than any call runs.
-const LONG: Duration = Duration::from_secs(7 * 24 * 3600);
+const MAX_LOCK_WAIT: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Implements [`StateHost`] for one call.
 pub struct CallState {
-    inner: Arc<CallHoldings>,
+    inner: Arc<CallStateResources>,
 }
 
 impl CallState {
     pub fn new(shared: Arc<LocalTierShared>, call: CallId, user: &Name) -> Self {
-        Self { inner: Arc::new(CallHoldings::new(shared, call, user.to_string())) }
+        Self { inner: Arc::new(CallStateResources::new(shared, call, user.to_string())) }
     }
 }
 
 impl Drop for CallState {
     fn drop(&mut self) {
-        self.inner.end();
+        self.inner.release_all();
     }
 }
 
-impl CallHoldings {
-    async fn remove(&self, key: &str) -> Result<(), Errno> {
-        let to = self.to_write(key)?;
-        let copy = self.copy(key)?;
+impl CallStateResources {
+    async fn delete(&self, key: &str) -> Result<(), Errno> {
+        let to = self.write_destination(key)?;
+        let cached = self.cached(key)?;
         let slot = self.slot(key)?;
-        let write = WriteOp::Delete { only: WriteCondition::Any };
+        let write = WriteOp::Delete { condition: WriteCondition::Any };
         let deleted = self.shared.global.write(to, write, Bytes::new()).await;
         let deleted = deleted.map(drop).map_err(|error| error.errno());
         if matches!(deleted, Ok(()) | Err(Errno::NoEnt)) {
-            let begun = copy.iter().any(|copy| copy.chunks().generation.is_none());
-            for copy in copy.iter().chain(&slot.copy()) {
-                self.shared.table.forget(&slot, copy);
+            let was_local_only = cached.iter().any(|cached| cached.chunks().generation.is_none());
+            for cached in cached.iter().chain(&slot.cached()) {
+                self.shared.table.invalidate(&slot, cached);
             }
-            self.shared.meters.copies(self.shared.table.copies());
-            if begun {
+            self.shared.metrics.set_value_count(self.shared.table.value_count());
+            if was_local_only {
                 return Ok(());
             }
         }
-        self.told(key, None, deleted)
+        self.check_result(key, None, deleted)
     }
 
-    async fn push(&self, key: &str, what: PushContent) -> Result<(), Errno> {
-        let to = self.to_write(key)?;
+    async fn push(&self, key: &str, scope: PushContent) -> Result<(), Errno> {
+        let to = self.write_destination(key)?;
         let shared = &self.shared;
-        let Some(copy) = self.copy_to_send(key)? else {
+        let Some(cached) = self.cached_for_push(key)? else {
             // There are no local changes, so only check that the value exists.
-            return self.told(key, None, pull::stat(shared, &to).await.map(drop));
+            return self.check_result(key, None, pull::stat(shared, &to).await.map(drop));
         };
-        if copy.is_stale() {
+        if cached.is_stale() {
             return Err(Errno::Stale);
         }
-        let cleansed = self.cleanse(&copy, &to).await;
-        self.told(key, Some(&copy), cleansed)?;
-        let pushed = match what {
-            PushContent::Chunks => push::chunks_of(shared, &copy, to).await,
-            PushContent::Flagged => push::bytes_of(shared, &copy, to, BytesToSend::Flagged).await,
+        let discarded = self.discard_aborted_writes(&cached, &to).await;
+        self.check_result(key, Some(&cached), discarded)?;
+        let pushed = match scope {
+            PushContent::ChangedChunks => push::push_changed_chunks(shared, &cached, to).await,
+            PushContent::Flagged => {
+                push::push_bytes(shared, &cached, to, BytesToSend::Flagged).await
+            }
             PushContent::Part(part) => {
                 let end = part.end()?;
-                if end > copy.len() {
+                if end > cached.len() {
                     return Err(Errno::Inval);
                 }
                 let mut parts = ByteRanges::default();
                 parts.add(part.off..end);
-                push::bytes_of(shared, &copy, to, BytesToSend::Just(parts)).await
+                push::push_bytes(shared, &cached, to, BytesToSend::Ranges(parts)).await
             }
             PushContent::Masked(mask) => {
-                let parts = self.mask(&mask).await?;
-                push::bytes_of(shared, &copy, to, BytesToSend::Just(parts)).await
+                let parts = self.mask_ranges(&mask).await?;
+                push::push_bytes(shared, &cached, to, BytesToSend::Ranges(parts)).await
             }
         };
-        self.told(key, Some(&copy), pushed)
+        self.check_result(key, Some(&cached), pushed)
     }
 
     /// Returns the ranges in which the mask value is non-zero.
-    async fn mask(&self, key: &str) -> Result<ByteRanges, Errno> {
-        const STEP: u64 = 1 << 20;
+    async fn mask_ranges(&self, key: &str) -> Result<ByteRanges, Errno> {
+        const READ_SIZE: u64 = 1 << 20;
         let mask = self.open(key, MissingValue::Fail, None).await?;
-        let (mut parts, mut at, mut epoch) = (ByteRanges::default(), 0, None);
-        while at < mask.len() {
-            if epoch != Some(mask.epoch()) {
-                (parts, at, epoch) = (ByteRanges::default(), 0, Some(mask.epoch()));
-                let wish =
-                    PullRequest { range: 0..mask.len(), absent: true, changed: false, keep: false };
-                let filled = pull::pull(&self.shared, &mask, self.to(key)?, wish).await;
-                self.told(key, Some(&mask), filled)?;
+        let (mut parts, mut offset, mut invalidations) = (ByteRanges::default(), 0, None);
+        while offset < mask.len() {
+            if invalidations != Some(mask.invalidation_count()) {
+                (parts, offset, invalidations) =
+                    (ByteRanges::default(), 0, Some(mask.invalidation_count()));
+                let request = PullRequest {
+                    range: 0..mask.len(),
+                    absent: true,
+                    changed: false,
+                    keep_flagged: false,
+                };
+                let filled = pull::pull(&self.shared, &mask, self.destination(key)?, request).await;
+                self.check_result(key, Some(&mask), filled)?;
             }
-            let end = mask.len().min(at + STEP);
-            let copy = mask.clone();
-            let look = move || {
-                let mut bytes = vec![0; (end - at) as usize];
-                copy.read(at, &mut bytes)?;
+            let end = mask.len().min(offset + READ_SIZE);
+            let cached = mask.clone();
+            let scan = move || {
+                let mut bytes = vec![0; (end - offset) as usize];
+                cached.read(offset, &mut bytes)?;
                 let mut parts = ByteRanges::default();
-                push::of_mask(&bytes, at, &mut parts);
+                push::add_mask_ranges(&bytes, offset, &mut parts);
                 Ok(parts)
             };
-            let found = self.shared.crew.work(end - at, look).await??;
+            let found = self.shared.hash_pool.run(end - offset, scan).await??;
             // Otherwise the bytes may have been evicted during the scan, which then starts over.
-            if epoch == Some(mask.epoch()) {
+            if invalidations == Some(mask.invalidation_count()) {
                 parts.add_all(&found);
-                at = end;
+                offset = end;
             }
         }
         Ok(parts)
     }
 
-    async fn pull(&self, key: &str, what: FetchRequest) -> Result<(), Errno> {
-        let to = self.to(key)?;
-        let part = if let FetchRequest::Part(part) = what { Some(part) } else { None };
+    async fn pull(&self, key: &str, scope: PullScope) -> Result<(), Errno> {
+        let to = self.destination(key)?;
+        let part = if let PullScope::Part(part) = scope { Some(part) } else { None };
         let range = range_of(part)?;
-        let copy = match self.copy(key)? {
-            Some(copy) if copy.is_stale() => return Err(Errno::Stale),
-            Some(copy) => copy,
-            None => return self.bring(key, part, to).await,
+        let cached = match self.cached(key)? {
+            Some(cached) if cached.is_stale() => return Err(Errno::Stale),
+            Some(cached) => cached,
+            None => return self.pull_uncached(key, part, to).await,
         };
-        let known = self.has_asked_for(key, &copy)?;
-        if part.is_some() && range.end > copy.len() && copy.chunks().is_replaced() {
+        let was_opened = self.has_opened(key, &cached)?;
+        if part.is_some() && range.end > cached.len() && cached.chunks().is_replaced() {
             return Err(Errno::Inval);
         }
         // Without a range, only cached chunks are pulled. For a value that exists only locally,
         // that is all of them.
-        let keep = what == FetchRequest::Unflagged;
-        let wish =
-            PullRequest { range: range.clone(), absent: part.is_some(), changed: true, keep };
-        let pulled = pull::pull(&self.shared, &copy, to.clone(), wish).await;
+        let keep_flagged = scope == PullScope::Unflagged;
+        let request = PullRequest {
+            range: range.clone(),
+            absent: part.is_some(),
+            changed: true,
+            keep_flagged,
+        };
+        let pulled = pull::pull(&self.shared, &cached, to.clone(), request).await;
         if pulled.is_ok() && part.is_none() {
-            copy.discard(false);
+            cached.set_must_discard(false);
         }
-        match self.told(key, Some(&copy), pulled) {
+        match self.check_result(key, Some(&cached), pulled) {
             // The cached value had been deleted, but this call never used it.
-            Err(Errno::Stale) if !known => self.bring(key, part, to).await,
-            Ok(()) if part.is_some() && range.end > copy.len() => Err(Errno::Inval),
+            Err(Errno::Stale) if !was_opened => self.pull_uncached(key, part, to).await,
+            Ok(()) if part.is_some() && range.end > cached.len() => Err(Errno::Inval),
             pulled => pulled,
         }
     }
 
     /// Fetches all or part of a value that is not cached.
-    async fn bring(
+    async fn pull_uncached(
         &self,
         key: &str,
         part: Option<ValuePart>,
         to: Destination,
     ) -> Result<(), Errno> {
         let all = ValuePart { off: 0, len: u64::MAX };
-        let copy = self.open(key, MissingValue::Fail, Some(part.unwrap_or(all))).await?;
+        let cached = self.open(key, MissingValue::Fail, Some(part.unwrap_or(all))).await?;
         let range = range_of(part)?;
-        if part.is_some() && range.end > copy.len() {
+        if part.is_some() && range.end > cached.len() {
             return Err(Errno::Inval);
         }
-        if copy.chunks().has(range.clone()) {
+        if cached.chunks().is_resident(range.clone()) {
             return Ok(());
         }
-        let wish = PullRequest { range, absent: true, changed: true, keep: false };
-        let pulled = pull::pull(&self.shared, &copy, to, wish).await;
-        self.told(key, Some(&copy), pulled)
+        let request = PullRequest { range, absent: true, changed: true, keep_flagged: false };
+        let pulled = pull::pull(&self.shared, &cached, to, request).await;
+        self.check_result(key, Some(&cached), pulled)
     }
 
-    async fn appended(&self, key: &str, elements: u64, most: u64) -> Result<Vec<Bytes>, Errno> {
-        let to = self.to(key)?;
-        if most == 0 {
+    async fn read_appended(
+        &self,
+        key: &str,
+        elements: u64,
+        max_bytes: u64,
+    ) -> Result<Vec<Bytes>, Errno> {
+        let to = self.destination(key)?;
+        if max_bytes == 0 {
             let stat = pull::stat(&self.shared, &to).await;
-            return self.told(key, None, stat.map(|_| Vec::new()));
+            return self.check_result(key, None, stat.map(|_| Vec::new()));
         }
-        let (mut pieces, mut off, mut at) = (Vec::new(), 0, None);
-        while off < most {
-            let op = ValueOp::Appended { most: elements, off, at };
+        let (mut fragments, mut off, mut at) = (Vec::new(), 0, None);
+        while off < max_bytes {
+            let op = ValueOp::Appended { limit: elements, off, at };
             match self.shared.global.read(to.clone(), op).await {
-                Ok((OwnerAnswer::Pulled(pulled), body)) => {
+                Ok((OwnerResponse::Pulled(pulled), body)) => {
                     if body.is_empty() {
                         break;
                     }
-                    let room = usize::try_from(most - off).unwrap_or(usize::MAX);
-                    let body = body.slice(..body.len().min(room));
-                    self.shared.meters.pulled(body.len());
+                    let remaining = usize::try_from(max_bytes - off).unwrap_or(usize::MAX);
+                    let body = body.slice(..body.len().min(remaining));
+                    self.shared.metrics.add_pulled(body.len());
                     off += body.len() as u64;
                     at = Some(pulled.version);
-                    pieces.push(body);
+                    fragments.push(body);
                 }
                 Ok(_) => return Err(Errno::Io),
-                Err(error) => return self.told(key, None, Err(error.errno())),
+                Err(error) => return self.check_result(key, None, Err(error.errno())),
             }
         }
-        Ok(pieces)
+        Ok(fragments)
     }
 
     async fn write(&self, key: &str, write: WriteOp, body: Bytes) -> Result<(), Errno> {
-        let to = self.to_write(key)?;
-        self.shared.meters.pushed(body.len());
+        let to = self.write_destination(key)?;
+        self.shared.metrics.add_pushed(body.len());
         let written = self.shared.global.write(to, write, body).await;
-        self.told(key, None, written.map(drop).map_err(|error| error.errno()))
+        self.check_result(key, None, written.map(drop).map_err(|error| error.errno()))
     }
 
-    async fn lock_here(
+    async fn lock_local(
         &self,
         key: &str,
         mode: LockMode,
-        limit: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<(), Errno> {
         let slot = self.slot(key)?;
-        let taking = self.shared.take(&slot, self.who, mode);
-        match limit {
-            None => taking.await?,
-            Some(limit) => {
-                tokio::time::timeout(limit, taking).await.unwrap_or(Err(Errno::TimedOut))?
+        let acquire = self.shared.acquire_local_lock(&slot, self.holder, mode);
+        match timeout {
+            None => acquire.await?,
+            Some(timeout) => {
+                tokio::time::timeout(timeout, acquire).await.unwrap_or(Err(Errno::TimedOut))?
             }
         }
-        self.with(key, |held| {
-            held.local = Some(mode);
+        self.with_key(key, |held| {
+            held.local_lock = Some(mode);
             Ok(())
         })
     }
 
-    async fn lock_everywhere(
+    async fn lock_global(
         &self,
         key: &str,
         mode: LockMode,
-        limit: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> Result<(), Errno> {
-        let to = self.to(key)?;
+        let to = self.destination(key)?;
         if to.proof.is_some() {
             return Err(Errno::DeadLk);
         }
-        let deadline = Instant::now() + limit.unwrap_or(LONG).min(LONG);
+        let deadline = Instant::now() + timeout.unwrap_or(MAX_LOCK_WAIT).min(MAX_LOCK_WAIT);
         let locked = self.shared.locks.lock(to.key, mode, self.call, deadline).await;
-        self.locked(key, locked.map_err(|error| error.errno())?)
+        self.record_lock(key, locked.map_err(|error| error.errno())?)
     }
 
-    async fn unlock_everywhere(&self, key: &str, mode: LockMode) -> Result<(), Errno> {
-        let to = self.to(key)?;
-        self.unlocked(key, mode)?;
+    async fn unlock_global(&self, key: &str, mode: LockMode) -> Result<(), Errno> {
+        let to = self.destination(key)?;
+        self.record_unlock(key, mode)?;
         let unlocked = self.shared.locks.unlock(to.key, mode, self.call, to.deadline).await;
-        self.told(key, None, unlocked.map_err(|error| error.errno()))
+        self.check_result(key, None, unlocked.map_err(|error| error.errno()))
     }
 }
 
 impl StateHost for CallState {
-    fn value<'a>(
+    fn open_value<'a>(
         &'a self,
         key: &'a str,
         missing: MissingValue,
         hint: Option<ValuePart>,
-    ) -> BoxFuture<'a, Result<Arc<dyn ValueCopy>, Errno>> {
+    ) -> BoxFuture<'a, Result<Arc<dyn CachedValueHandle>, Errno>> {
         async move {
-            let copy = self.inner.open(key, missing, hint).await?;
-            let used = UsedValue { inner: self.inner.clone(), key: key.into(), copy };
-            Ok(Arc::new(used) as Arc<dyn ValueCopy>)
+            let cached = self.inner.open(key, missing, hint).await?;
+            let used = OpenCachedValue { inner: self.inner.clone(), key: key.into(), cached };
+            Ok(Arc::new(used) as Arc<dyn CachedValueHandle>)
         }
         .boxed()
     }
 
-    fn is_plain(&self) -> bool {
-        self.inner.is_plain()
+    fn has_no_global_locks(&self) -> bool {
+        self.inner.has_no_global_locks()
     }
 
     fn begin_write<'a>(
         &'a self,
         key: &'a str,
-        what: UpcomingWrite,
-    ) -> BoxFuture<'a, Result<Box<dyn CopyWriter>, Errno>> {
-        match what {
-            UpcomingWrite::All(len) => write_all(&self.inner, key, len).boxed(),
-            UpcomingWrite::Part(part, missing) => {
-                write_part(&self.inner, key, part, missing).boxed()
+        scope: ValueWriteScope,
+    ) -> BoxFuture<'a, Result<Box<dyn CachedValueWriter>, Errno>> {
+        match scope {
+            ValueWriteScope::All(len) => begin_write_all(&self.inner, key, len).boxed(),
+            ValueWriteScope::Part(part, missing) => {
+                begin_write_part(&self.inner, key, part, missing).boxed()
             }
         }
     }
 
-    fn flag(&self, key: &str, part: Option<ValuePart>) -> Result<(), Errno> {
-        let copy = self.inner.copy(key)?.ok_or(Errno::NoEnt)?;
-        let part = part.unwrap_or(ValuePart { off: 0, len: copy.len() });
+    fn flag_dirty(&self, key: &str, part: Option<ValuePart>) -> Result<(), Errno> {
+        let cached = self.inner.cached(key)?.ok_or(Errno::NoEnt)?;
+        let part = part.unwrap_or(ValuePart { off: 0, len: cached.len() });
         let end = part.end()?;
-        if end > copy.len() {
+        if end > cached.len() {
             return Err(Errno::Inval);
         }
-        copy.chunks().flag(part.off..end);
+        cached.chunks().flag(part.off..end);
         Ok(())
     }
 
     fn create<'a>(&'a self, key: &'a str, len: u64) -> BoxFuture<'a, Result<(), Errno>> {
         async move {
             let inner = &self.inner;
-            let created = inner.create(&inner.to(key)?, len).await;
-            let version = inner.told(key, None, created)?;
+            let created = inner.create(&inner.destination(key)?, len).await;
+            let version = inner.check_result(key, None, created)?;
             // Any cached value is of a deleted generation, unless another call has already replaced
             // it.
             let slot = inner.slot(key)?;
-            let other = |copy: &Arc<LocalCopy>| {
-                copy.chunks().generation.is_none_or(|known| known != version.generation)
+            let is_outdated = |cached: &Arc<CachedValue>| {
+                cached.chunks().generation.is_none_or(|generation| generation != version.generation)
             };
-            if let Some(copy) = slot.copy().filter(other) {
-                inner.shared.table.forget(&slot, &copy);
+            if let Some(cached) = slot.cached().filter(is_outdated) {
+                inner.shared.table.invalidate(&slot, &cached);
             }
             Ok(())
         }
@@ -322,31 +338,31 @@ impl StateHost for CallState {
     fn size<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<u64, Errno>> {
         async move {
             let inner = &self.inner;
-            let to = inner.to(key)?;
-            if let Some(copy) = inner.current(key)?.filter(|copy| copy.is_current()) {
-                return Ok(copy.len());
+            let to = inner.destination(key)?;
+            if let Some(cached) = inner.current(key)?.filter(|cached| cached.is_current()) {
+                return Ok(cached.len());
             }
             let stat = pull::stat(&inner.shared, &to).await;
-            inner.told(key, None, stat).map(|stat| stat.len)
+            inner.check_result(key, None, stat).map(|stat| stat.len)
         }
         .boxed()
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Errno>> {
-        self.inner.remove(key).boxed()
+        self.inner.delete(key).boxed()
     }
 
-    fn push<'a>(&'a self, key: &'a str, what: PushContent) -> BoxFuture<'a, Result<(), Errno>> {
-        self.inner.push(key, what).boxed()
+    fn push<'a>(&'a self, key: &'a str, scope: PushContent) -> BoxFuture<'a, Result<(), Errno>> {
+        self.inner.push(key, scope).boxed()
     }
 
-    fn pull<'a>(&'a self, key: &'a str, what: FetchRequest) -> BoxFuture<'a, Result<(), Errno>> {
-        self.inner.pull(key, what).boxed()
+    fn pull<'a>(&'a self, key: &'a str, scope: PullScope) -> BoxFuture<'a, Result<(), Errno>> {
+        self.inner.pull(key, scope).boxed()
     }
 
     fn append<'a>(&'a self, key: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), Errno>> {
         async move {
-            if bytes.len() > MAX_PIECE {
+            if bytes.len() > MAX_FRAGMENT {
                 return Err(Errno::TooBig);
             }
             self.inner.write(key, WriteOp::Append, bytes).await
@@ -354,13 +370,13 @@ impl StateHost for CallState {
         .boxed()
     }
 
-    fn appended<'a>(
+    fn read_appended<'a>(
         &'a self,
         key: &'a str,
         elements: u64,
-        most: u64,
+        max_bytes: u64,
     ) -> BoxFuture<'a, Result<Vec<Bytes>, Errno>> {
-        self.inner.appended(key, elements, most).boxed()
+        self.inner.read_appended(key, elements, max_bytes).boxed()
     }
 
     fn clear_appended<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Errno>> {
@@ -370,43 +386,47 @@ impl StateHost for CallState {
     fn lock<'a>(
         &'a self,
         key: &'a str,
-        reach: LockReach,
+        scope: StateLockScope,
         mode: LockMode,
-        limit: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> BoxFuture<'a, Result<(), Errno>> {
-        match reach {
-            LockReach::Node => self.inner.lock_here(key, mode, limit).boxed(),
-            LockReach::Cluster => self.inner.lock_everywhere(key, mode, limit).boxed(),
+        match scope {
+            StateLockScope::Node => self.inner.lock_local(key, mode, timeout).boxed(),
+            StateLockScope::Cluster => self.inner.lock_global(key, mode, timeout).boxed(),
         }
     }
 
-    fn try_lock(&self, key: &str, mode: LockMode) -> Option<Result<(), Errno>> {
-        let who = self.inner.who;
-        let taken = self.inner.with(key, |held| {
-            let taken = held.slot.lock.try_take(who, mode);
+    fn try_lock_local(&self, key: &str, mode: LockMode) -> Option<Result<(), Errno>> {
+        let holder = self.inner.holder;
+        let taken = self.inner.with_key(key, |held| {
+            let taken = held.slot.lock.try_acquire(holder, mode);
             if taken == Some(Ok(())) {
-                held.local = Some(mode);
+                held.local_lock = Some(mode);
             }
             Ok(taken)
         });
         taken.unwrap_or_else(|error| Some(Err(error)))
     }
 
-    fn unlock<'a>(&'a self, key: &'a str, mode: LockMode) -> BoxFuture<'a, Result<(), Errno>> {
-        self.inner.unlock_everywhere(key, mode).boxed()
+    fn unlock_global<'a>(
+        &'a self,
+        key: &'a str,
+        mode: LockMode,
+    ) -> BoxFuture<'a, Result<(), Errno>> {
+        self.inner.unlock_global(key, mode).boxed()
     }
 
-    fn unlock_here(&self, key: &str, mode: LockMode) -> Result<(), Errno> {
-        let who = self.inner.who;
-        self.inner.with(key, |held| {
-            held.slot.lock.release(who, mode)?;
-            held.local = None;
+    fn unlock_local(&self, key: &str, mode: LockMode) -> Result<(), Errno> {
+        let holder = self.inner.holder;
+        self.inner.with_key(key, |held| {
+            held.slot.lock.release(holder, mode)?;
+            held.local_lock = None;
             Ok(())
         })
     }
 
-    fn awaits(&self, child: Option<CallId>) {
-        self.inner.shared.waits.awaits(self.inner.who, child);
+    fn set_awaited_child(&self, child: Option<CallId>) {
+        self.inner.shared.waits.set_awaited_child(self.inner.holder, child);
     }
 }
 

@@ -11,13 +11,13 @@ use crate::ranges::ByteRanges;
 use crate::wire::state::{CHUNK, ValueVersion, chunk_hash};
 
 /// Chunk metadata is allocated in blocks of this many chunks.
-const BLOCK: usize = 16;
-const BLOCK_BYTES: u64 = BLOCK as u64 * CHUNK;
+const CHUNKS_PER_BLOCK: usize = 16;
+const BLOCK_BYTES: u64 = CHUNKS_PER_BLOCK as u64 * CHUNK;
 /// The sequence number of a chunk that was written locally and has never been synchronised.
-const LOCAL: u64 = u64::MAX;
+const LOCAL_SEQ: u64 = u64::MAX;
 /// The hash of such a chunk, which matches no contents.
-const UNKNOWN: u128 = 0;
-static ZEROS: LazyLock<u128> = LazyLock::new(|| chunk_hash(&[0; CHUNK as usize]));
+const UNKNOWN_HASH: u128 = 0;
+static ZERO_CHUNK_HASH: LazyLock<u128> = LazyLock::new(|| chunk_hash(&[0; CHUNK as usize]));
 
 /// One chunk, as of its last synchronisation.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +27,7 @@ struct LocalChunk {
     seq: u64,
 }
 
-const ABSENT: LocalChunk = LocalChunk { hash: UNKNOWN, seq: 0 };
+const ABSENT: LocalChunk = LocalChunk { hash: UNKNOWN_HASH, seq: 0 };
 
 /// Consecutive chunks with the same sequence number.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,10 +47,10 @@ pub struct LocalChunks {
     /// Whether the whole value was overwritten locally since the last synchronisation, in which
     /// case the local length takes precedence.
     replaced: bool,
-    blocks: BTreeMap<u64, Box<[LocalChunk; BLOCK]>>,
+    blocks: BTreeMap<u64, Box<[LocalChunk; CHUNKS_PER_BLOCK]>>,
     /// A sequence number and an end offset. Below that offset, chunks without a block are zeros as
     /// of that number.
-    blank: Option<(u64, u64)>,
+    zero_prefix: Option<(u64, u64)>,
     /// The mapped windows, in whole wasm pages, with their reference counts.
     mapped: BTreeMap<(u64, u64), usize>,
     /// The ranges that may have been written since the last synchronisation.
@@ -68,10 +68,10 @@ impl LocalChunks {
 
     /// A new value of zeros. Without a version, it does not exist at the primary yet.
     pub fn zeros(version: Option<ValueVersion>, len: u64) -> Self {
-        let seq = version.map_or(LOCAL, |version| version.seq);
-        let blank = Some((seq, len.next_multiple_of(CHUNK)));
+        let seq = version.map_or(LOCAL_SEQ, |version| version.seq);
+        let zero_prefix = Some((seq, len.next_multiple_of(CHUNK)));
         let generation = version.map(|version| version.generation);
-        Self { generation, len, blank, ..Self::default() }
+        Self { generation, len, zero_prefix, ..Self::default() }
     }
 
     pub fn len(&self) -> u64 {
@@ -80,7 +80,7 @@ impl LocalChunks {
 
     /// Adopts the primary's length. Chunks past the end are dropped, and new chunks are not
     /// resident.
-    pub fn resized_by_owner(&mut self, len: u64) {
+    pub fn resize_from_primary(&mut self, len: u64) {
         self.replaced = false;
         if len < self.len {
             self.touched.remove(len..u64::MAX);
@@ -89,7 +89,7 @@ impl LocalChunks {
             for at in chunks(len.next_multiple_of(CHUNK)..len.next_multiple_of(BLOCK_BYTES)) {
                 self.set(at, ABSENT);
             }
-            if let Some((_, to)) = &mut self.blank {
+            if let Some((_, to)) = &mut self.zero_prefix {
                 *to = len.next_multiple_of(CHUNK).min(*to);
             }
         }
@@ -97,24 +97,24 @@ impl LocalChunks {
     }
 
     /// Records that the whole value was overwritten locally, with this length.
-    pub fn replaced(&mut self, len: u64) {
+    pub fn mark_replaced(&mut self, len: u64) {
         self.blocks.clear();
         self.flagged = ByteRanges::default();
-        self.blank = None;
+        self.zero_prefix = None;
         self.len = len;
         self.replaced = true;
         for at in chunks(0..len) {
-            self.set(at, LocalChunk { hash: UNKNOWN, seq: LOCAL });
+            self.set(at, LocalChunk { hash: UNKNOWN_HASH, seq: LOCAL_SEQ });
         }
         self.touched = ByteRanges::default();
         self.touched.add(0..len);
     }
 
     /// Records a local write. Chunks that were not resident must have been written completely.
-    pub fn written(&mut self, range: Range<u64>) {
+    pub fn mark_written(&mut self, range: Range<u64>) {
         for at in chunks(range.clone()) {
             if self.get(at).seq == 0 {
-                self.set(at, LocalChunk { hash: UNKNOWN, seq: LOCAL });
+                self.set(at, LocalChunk { hash: UNKNOWN_HASH, seq: LOCAL_SEQ });
             }
         }
         self.touched.add(range);
@@ -152,13 +152,13 @@ impl LocalChunks {
     }
 
     /// Records that the value was created at the primary, with zeros wherever nothing was sent.
-    pub fn born(&mut self, version: ValueVersion) {
+    pub fn mark_created(&mut self, version: ValueVersion) {
         self.generation = Some(version.generation);
-        if let Some((seq, _)) = &mut self.blank {
+        if let Some((seq, _)) = &mut self.zero_prefix {
             *seq = version.seq;
         }
         for chunk in self.blocks.values_mut().flat_map(|block| block.iter_mut()) {
-            if chunk.seq == LOCAL && chunk.hash == *ZEROS {
+            if chunk.seq == LOCAL_SEQ && chunk.hash == *ZERO_CHUNK_HASH {
                 chunk.seq = version.seq;
             }
         }
@@ -170,37 +170,37 @@ impl LocalChunks {
     }
 
     /// Records that all local changes were pushed.
-    pub fn sent(&mut self) {
+    pub fn mark_pushed(&mut self) {
         self.replaced = false;
     }
 
     /// Turns the local contents of a deleted value into a new value. This is possible only if they
     /// replaced the whole value and the old one is not mapped.
-    pub fn begin_anew(&mut self) -> bool {
-        let may = self.replaced && self.mapped.is_empty();
-        if may {
+    pub fn try_recreate(&mut self) -> bool {
+        let is_possible = self.replaced && self.mapped.is_empty();
+        if is_possible {
             self.generation = None;
         }
-        may
+        is_possible
     }
 
     /// Whether the primary does not know the value's local length.
-    pub fn is_own(&self) -> bool {
+    pub fn has_local_length(&self) -> bool {
         self.replaced || self.generation.is_none()
     }
 
     /// Whether the value was created locally as zeros, and is not known to exist at the primary.
-    pub fn is_begun(&self) -> bool {
+    pub fn is_local_only(&self) -> bool {
         self.generation.is_none() && !self.replaced
     }
 
     /// Flags each of these chunks that has no flagged bytes, and returns the end of the last
     /// flagged range.
     pub fn flag_chunks(&mut self, written: &[Range<u64>]) -> u64 {
-        for chunk in written.iter().flat_map(|place| chunks(place.clone())) {
-            let whole = self.whole(chunk * CHUNK..(chunk + 1) * CHUNK);
-            if self.flagged.within(whole.clone()).next().is_none() {
-                self.flag(whole);
+        for chunk in written.iter().flat_map(|span| chunks(span.clone())) {
+            let aligned = self.align_to_chunks(chunk * CHUNK..(chunk + 1) * CHUNK);
+            if self.flagged.within(aligned.clone()).next().is_none() {
+                self.flag(aligned);
             }
         }
         self.flagged.iter().map(|part| part.end).max().unwrap_or_default()
@@ -244,12 +244,12 @@ impl LocalChunks {
 
     /// The resident chunks in a range that may have been written, in order.
     pub fn candidates(&self, range: Range<u64>) -> Vec<Range<u64>> {
-        let mut places = self.touched.clone();
-        self.mapped.keys().for_each(|(start, end)| places.add(*start..*end));
+        let mut spans = self.touched.clone();
+        self.mapped.keys().for_each(|(start, end)| spans.add(*start..*end));
         let mut found = ByteRanges::default();
-        for place in places.within(range.start..range.end.min(self.len)) {
-            let whole = self.whole(place);
-            self.runs(whole).into_iter().filter(|run| run.seq.is_some()).for_each(|run| {
+        for span in spans.within(range.start..range.end.min(self.len)) {
+            let aligned = self.align_to_chunks(span);
+            self.runs(aligned).into_iter().filter(|run| run.seq.is_some()).for_each(|run| {
                 found.add(run.range);
             });
         }
@@ -257,7 +257,7 @@ impl LocalChunks {
     }
 
     /// Whether the whole range is resident.
-    pub fn has(&self, range: Range<u64>) -> bool {
+    pub fn is_resident(&self, range: Range<u64>) -> bool {
         self.runs(range).iter().all(|run| run.seq.is_some())
     }
 
@@ -265,37 +265,37 @@ impl LocalChunks {
     /// number 0.
     pub fn runs(&self, range: Range<u64>) -> Vec<ChunkRun> {
         let mut runs: Vec<ChunkRun> = Vec::new();
-        let range = self.whole(range);
+        let range = self.align_to_chunks(range);
         let mut add = |from: u64, to: u64, chunk: LocalChunk| {
             let seq = match chunk.seq {
                 0 => None,
-                LOCAL => Some(0),
+                LOCAL_SEQ => Some(0),
                 seq => Some(seq),
             };
-            let place = (from * CHUNK).max(range.start)..(to * CHUNK).min(range.end);
+            let span = (from * CHUNK).max(range.start)..(to * CHUNK).min(range.end);
             match runs.last_mut() {
-                _ if place.is_empty() => {}
-                Some(last) if last.seq == seq => last.range.end = place.end,
-                _ => runs.push(ChunkRun { range: place, seq }),
+                _ if span.is_empty() => {}
+                Some(last) if last.seq == seq => last.range.end = span.end,
+                _ => runs.push(ChunkRun { range: span, seq }),
             }
         };
         let all = chunks(range.clone());
         let mut next = all.start;
-        let size = BLOCK as u64;
+        let size = CHUNKS_PER_BLOCK as u64;
         for (block, within) in self.blocks.range(all.start / size..all.end.div_ceil(size)) {
-            self.gap(next..block * size, &mut add);
+            self.add_gap(next..block * size, &mut add);
             within.iter().zip(block * size..).for_each(|(chunk, at)| add(at, at + 1, *chunk));
             next = (block + 1) * size;
         }
-        self.gap(next..all.end, &mut add);
+        self.add_gap(next..all.end, &mut add);
         runs
     }
 
     /// Adds the chunks of a gap between blocks.
-    fn gap(&self, gap: Range<u64>, add: &mut impl FnMut(u64, u64, LocalChunk)) {
-        let (seq, to) = self.blank.unwrap_or_default();
+    fn add_gap(&self, gap: Range<u64>, add: &mut impl FnMut(u64, u64, LocalChunk)) {
+        let (seq, to) = self.zero_prefix.unwrap_or_default();
         let to = (to / CHUNK).clamp(gap.start, gap.end.max(gap.start));
-        add(gap.start, to, LocalChunk { hash: *ZEROS, seq });
+        add(gap.start, to, LocalChunk { hash: *ZERO_CHUNK_HASH, seq });
         add(to, gap.end, ABSENT);
     }
 
@@ -313,21 +313,21 @@ impl LocalChunks {
     }
 
     /// Records that a chunk matches the primary at `seq`.
-    pub fn synced(&mut self, chunk: u64, hash: u128, seq: u64) {
+    pub fn mark_synced(&mut self, chunk: u64, hash: u128, seq: u64) {
         self.set(chunk, LocalChunk { hash, seq });
     }
 
     /// Advances the previously synchronised chunks of a range to `seq`.
-    pub fn unchanged(&mut self, range: Range<u64>, seq: u64) {
-        let range = self.whole(range);
-        if let Some((blank, to)) = &mut self.blank
-            && *blank != LOCAL
+    pub fn mark_unchanged(&mut self, range: Range<u64>, seq: u64) {
+        let range = self.align_to_chunks(range);
+        if let Some((zero_seq, to)) = &mut self.zero_prefix
+            && *zero_seq != LOCAL_SEQ
             && range.start == 0
             && range.end.next_multiple_of(CHUNK) >= *to
         {
-            *blank = seq.max(*blank);
+            *zero_seq = seq.max(*zero_seq);
         }
-        let (all, size) = (chunks(range), BLOCK as u64);
+        let (all, size) = (chunks(range), CHUNKS_PER_BLOCK as u64);
         for (block, within) in self.blocks.range_mut(all.start / size..all.end.div_ceil(size)) {
             for (chunk, at) in within.iter_mut().zip(block * size..) {
                 let older = chunk.seq != 0 && chunk.seq < seq;
@@ -348,44 +348,44 @@ impl LocalChunks {
     }
 
     /// Restores marks that were taken but not processed.
-    pub fn give_back(&mut self, touched: &ByteRanges, flagged: &ByteRanges) {
+    pub fn restore_marks(&mut self, touched: &ByteRanges, flagged: &ByteRanges) {
         self.touched.add_all(touched);
         self.flagged.add_all(flagged);
     }
 
     /// Marks the wasm pages that are clean, unmapped and outside `keep` as not resident, and
     /// returns them.
-    pub fn thin(&mut self, stays: &ByteRanges) -> Vec<Range<u64>> {
+    pub fn evict_clean(&mut self, keep: &ByteRanges) -> Vec<Range<u64>> {
         let pages = |part: Range<u64>| part.start / PAGE * PAGE..part.end.next_multiple_of(PAGE);
-        let (own, owners): (Vec<_>, Vec<_>) = self
+        let (local_runs, synced_runs): (Vec<_>, Vec<_>) = self
             .runs(0..self.len)
             .into_iter()
             .filter(|run| run.seq.is_some())
             .partition(|run| run.seq == Some(0));
-        let mut gone = ByteRanges::default();
-        owners.into_iter().for_each(|run| gone.add(pages(run.range)));
+        let mut evicted = ByteRanges::default();
+        synced_runs.into_iter().for_each(|run| evicted.add(pages(run.range)));
         let mapped = self.mapped.keys().map(|(start, end)| *start..*end);
-        let own = own.into_iter().map(|run| run.range);
-        let stay = mapped.chain(own).chain(self.touched.iter()).chain(self.flagged.iter());
-        stay.chain(stays.iter()).for_each(|place| gone.remove(pages(place)));
-        let gone: Vec<_> = gone.iter().collect();
+        let local_runs = local_runs.into_iter().map(|run| run.range);
+        let pinned = mapped.chain(local_runs).chain(self.touched.iter()).chain(self.flagged.iter());
+        pinned.chain(keep.iter()).for_each(|span| evicted.remove(pages(span)));
+        let evicted: Vec<_> = evicted.iter().collect();
         let len = self.len;
-        for at in gone.iter().flat_map(|part| chunks(part.start..part.end.min(len))) {
+        for at in evicted.iter().flat_map(|part| chunks(part.start..part.end.min(len))) {
             if self.get(at).seq != 0 {
                 self.set(at, ABSENT);
             }
         }
-        gone
+        evicted
     }
 
-    pub fn resident(&self) -> u64 {
-        let here = self.runs(0..self.len).into_iter().filter(|run| run.seq.is_some());
-        here.map(|run| run.range.end - run.range.start).sum()
+    pub fn resident_bytes(&self) -> u64 {
+        let resident = self.runs(0..self.len).into_iter().filter(|run| run.seq.is_some());
+        resident.map(|run| run.range.end - run.range.start).sum()
     }
 
     /// Clamps a range to the value and extends it to chunk boundaries, except at the end of the
     /// value.
-    fn whole(&self, range: Range<u64>) -> Range<u64> {
+    fn align_to_chunks(&self, range: Range<u64>) -> Range<u64> {
         let end = range.end.min(self.len);
         if range.start >= end {
             return end..end;
@@ -395,28 +395,31 @@ impl LocalChunks {
     }
 
     fn get(&self, chunk: u64) -> LocalChunk {
-        let (block, at) = place(chunk);
+        let (block, at) = block_position(chunk);
         match self.blocks.get(&block) {
             Some(block) => block.get(at).copied().unwrap_or(ABSENT),
-            None => self.empty(chunk),
+            None => self.default_chunk(chunk),
         }
     }
 
     /// The state of a chunk without a block.
-    fn empty(&self, chunk: u64) -> LocalChunk {
-        match self.blank {
-            Some((seq, to)) if chunk * CHUNK < to => LocalChunk { hash: *ZEROS, seq },
+    fn default_chunk(&self, chunk: u64) -> LocalChunk {
+        match self.zero_prefix {
+            Some((seq, to)) if chunk * CHUNK < to => LocalChunk { hash: *ZERO_CHUNK_HASH, seq },
             _ => ABSENT,
         }
     }
 
     fn set(&mut self, chunk: u64, to: LocalChunk) {
-        let (block, at) = place(chunk);
+        let (block, at) = block_position(chunk);
         if !self.blocks.contains_key(&block) {
-            let first = block * BLOCK as u64;
-            let mut made = Box::new([ABSENT; BLOCK]);
-            made.iter_mut().zip(first..).for_each(|(chunk, at)| *chunk = self.empty(at));
-            self.blocks.insert(block, made);
+            let first = block * CHUNKS_PER_BLOCK as u64;
+            let mut new_block = Box::new([ABSENT; CHUNKS_PER_BLOCK]);
+            new_block
+                .iter_mut()
+                .zip(first..)
+                .for_each(|(chunk, at)| *chunk = self.default_chunk(at));
+            self.blocks.insert(block, new_block);
         }
         if let Some(chunk) = self.blocks.get_mut(&block).and_then(|block| block.get_mut(at)) {
             *chunk = to;
@@ -429,6 +432,6 @@ pub fn chunks(range: Range<u64>) -> Range<u64> {
     if range.is_empty() { 0..0 } else { range.start / CHUNK..range.end.div_ceil(CHUNK) }
 }
 
-fn place(chunk: u64) -> (u64, usize) {
-    (chunk / BLOCK as u64, (chunk % BLOCK as u64) as usize)
+fn block_position(chunk: u64) -> (u64, usize) {
+    (chunk / CHUNKS_PER_BLOCK as u64, (chunk % CHUNKS_PER_BLOCK as u64) as usize)
 }

@@ -36,41 +36,41 @@ struct LocalLockState {
     writer: Option<LockHolder>,
     readers: Vec<LockHolder>,
     /// The waiters by ticket, which is their order of arrival.
-    line: BTreeMap<u64, LocalWaiter>,
+    queue: BTreeMap<u64, LocalWaiter>,
 }
 
 #[derive(Debug)]
 struct LocalWaiter {
-    who: LockHolder,
+    holder: LockHolder,
     mode: LockMode,
-    told: oneshot::Sender<Result<(), Errno>>,
+    reply: oneshot::Sender<Result<(), Errno>>,
 }
 
 impl LocalLockState {
-    fn holds(&self, who: LockHolder) -> bool {
-        self.writer == Some(who) || self.readers.contains(&who)
+    fn is_held_by(&self, holder: LockHolder) -> bool {
+        self.writer == Some(holder) || self.readers.contains(&holder)
     }
 
     fn is_free(&self, mode: LockMode) -> bool {
         self.writer.is_none() && (mode == LockMode::Read || self.readers.is_empty())
     }
 
-    fn give(&mut self, who: LockHolder, mode: LockMode) {
+    fn add_holder(&mut self, holder: LockHolder, mode: LockMode) {
         debug_assert!(self.is_free(mode), "granted a lock that conflicts with its holders");
         match mode {
-            LockMode::Read => self.readers.push(who),
-            LockMode::Write => self.writer = Some(who),
+            LockMode::Read => self.readers.push(holder),
+            LockMode::Write => self.writer = Some(holder),
         }
     }
 
-    fn take_back(&mut self, who: LockHolder, mode: LockMode) -> bool {
+    fn remove_holder(&mut self, holder: LockHolder, mode: LockMode) -> bool {
         match mode {
-            LockMode::Write if self.writer == Some(who) => {
+            LockMode::Write if self.writer == Some(holder) => {
                 self.writer = None;
                 true
             }
             LockMode::Write => false,
-            LockMode::Read => match self.readers.iter().position(|reader| *reader == who) {
+            LockMode::Read => match self.readers.iter().position(|reader| *reader == holder) {
                 Some(at) => {
                     self.readers.swap_remove(at);
                     true
@@ -81,104 +81,109 @@ impl LocalLockState {
     }
 
     /// Grants the lock to the waiters at the front of the queue that can have it now.
-    fn grant(&mut self) {
-        while let Some((_, first)) = self.line.first_key_value()
+    fn grant_waiters(&mut self) {
+        while let Some((_, first)) = self.queue.first_key_value()
             && self.is_free(first.mode)
         {
-            let Some((_, next)) = self.line.pop_first() else { return };
+            let Some((_, next)) = self.queue.pop_first() else { return };
             // Sending fails if the waiter was cancelled.
-            if next.told.send(Ok(())).is_ok() {
-                self.give(next.who, next.mode);
+            if next.reply.send(Ok(())).is_ok() {
+                self.add_holder(next.holder, next.mode);
             }
         }
     }
 }
 
-pub enum LockAttempt {
-    Given,
+pub enum LocalLockAttempt {
+    Granted,
     /// The call waits in the queue, and receives the result on this channel.
-    InLine(oneshot::Receiver<Result<(), Errno>>),
+    Queued(oneshot::Receiver<Result<(), Errno>>),
 }
 
 impl LocalLock {
     /// Acquires the lock, or returns `None` if that requires waiting. Fails with `FAASM_EDEADLK` if
     /// the call already holds it.
-    pub fn try_take(&self, who: LockHolder, mode: LockMode) -> Option<Result<(), Errno>> {
+    pub fn try_acquire(&self, holder: LockHolder, mode: LockMode) -> Option<Result<(), Errno>> {
         let mut state = self.state.lock();
-        if state.holds(who) {
+        if state.is_held_by(holder) {
             return Some(Err(Errno::DeadLk));
         }
-        if !state.is_free(mode) || !state.line.is_empty() {
+        if !state.is_free(mode) || !state.queue.is_empty() {
             return None;
         }
-        state.give(who, mode);
+        state.add_holder(holder, mode);
         Some(Ok(()))
     }
 
     /// Like [`Self::try_acquire`], but queues the call if it must wait. `ticket` must be greater
     /// than all earlier tickets.
-    pub fn ask(&self, who: LockHolder, mode: LockMode, number: u64) -> Result<LockAttempt, Errno> {
+    pub fn acquire_or_enqueue(
+        &self,
+        holder: LockHolder,
+        mode: LockMode,
+        ticket: u64,
+    ) -> Result<LocalLockAttempt, Errno> {
         let mut state = self.state.lock();
-        if state.holds(who) {
+        if state.is_held_by(holder) {
             return Err(Errno::DeadLk);
         }
-        if state.line.is_empty() && state.is_free(mode) {
-            state.give(who, mode);
-            return Ok(LockAttempt::Given);
+        if state.queue.is_empty() && state.is_free(mode) {
+            state.add_holder(holder, mode);
+            return Ok(LocalLockAttempt::Granted);
         }
-        if state.line.len() >= MAX_WAITERS {
+        if state.queue.len() >= MAX_WAITERS {
             return Err(Errno::Full);
         }
-        let (told, hears) = oneshot::channel();
-        state.line.insert(number, LocalWaiter { who, mode, told });
-        Ok(LockAttempt::InLine(hears))
+        let (reply, receiver) = oneshot::channel();
+        state.queue.insert(ticket, LocalWaiter { holder, mode, reply });
+        Ok(LocalLockAttempt::Queued(receiver))
     }
 
     /// Fails with `FAASM_EPERM` if the call does not hold the lock in this mode.
-    pub fn release(&self, who: LockHolder, mode: LockMode) -> Result<(), Errno> {
+    pub fn release(&self, holder: LockHolder, mode: LockMode) -> Result<(), Errno> {
         let mut state = self.state.lock();
-        if !state.take_back(who, mode) {
+        if !state.remove_holder(holder, mode) {
             return Err(Errno::Perm);
         }
-        state.grant();
+        state.grant_waiters();
         Ok(())
     }
 
     /// Whether the lock has no holders and no waiters.
     pub fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.writer.is_none() && state.readers.is_empty() && state.line.is_empty()
+        state.writer.is_none() && state.readers.is_empty() && state.queue.is_empty()
     }
 
     /// The calls that block a waiter: its predecessor in the queue, or else the holders.
-    pub fn blockers(&self, number: u64) -> Vec<LockHolder> {
+    pub fn blockers(&self, ticket: u64) -> Vec<LockHolder> {
         let state = self.state.lock();
-        if !state.line.contains_key(&number) {
+        if !state.queue.contains_key(&ticket) {
             return Vec::new();
         }
-        match state.line.range(..number).next_back() {
-            Some((_, before)) => vec![before.who],
+        match state.queue.range(..ticket).next_back() {
+            Some((_, previous)) => vec![previous.holder],
             None => state.writer.iter().chain(&state.readers).copied().collect(),
         }
     }
 
     /// Removes a waiter. If the lock was granted before the waiter noticed, it is released.
-    pub fn leave(&self, who: LockHolder, mode: LockMode, number: u64, granted: bool) {
+    pub fn cancel_wait(&self, holder: LockHolder, mode: LockMode, ticket: u64, granted: bool) {
         let mut state = self.state.lock();
-        state.line.remove(&number);
+        state.queue.remove(&ticket);
         if granted {
-            state.take_back(who, mode);
+            state.remove_holder(holder, mode);
         }
-        state.grant();
+        state.grant_waiters();
     }
 
     /// Fails a waiter with `FAASM_EDEADLK`.
-    pub fn fail(&self, number: u64) {
+    pub fn fail_waiter(&self, ticket: u64) {
         let mut state = self.state.lock();
-        if let Some(waiter) = state.line.remove(&number) {
+        if let Some(waiter) = state.queue.remove(&ticket) {
             // Sending fails if the waiter was cancelled.
-            let _ = waiter.told.send(Err(Errno::DeadLk));
-            state.grant();
+            let _ = waiter.reply.send(Err(Errno::DeadLk));
+            state.grant_waiters();
         }
     }
 }

@@ -20,39 +20,39 @@
 //! | `locks`, `waits` | Local locks and deadlock detection |
 
 mod budget;
+mod cached_value;
 mod call;
 mod call_resources;
 mod chunks;
-mod copy;
+mod eviction;
 mod locks;
 pub mod metrics;
-mod nearby;
-mod notes;
 mod open;
 mod pull;
 mod push;
-mod room;
+mod replica_read;
 mod scan;
 mod table;
 #[cfg(test)]
 mod tests;
 mod value;
 mod waits;
+mod write_marks;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::CopyBudget;
+use budget::ValueCacheBudget;
 use metrics::LocalTierMetrics;
 use scan::HashPool;
-use table::CopyTable;
+use table::CacheKeyTable;
 use tokio::runtime::Handle;
 use waits::WaitGraph;
 
 use super::global::{GlobalLocks, GlobalTier};
 use crate::id::{CallId, Name};
 use crate::quota::MappingQuota;
-use crate::state::access::{StateHost, StateSpace};
+use crate::state::access::{StateHost, StateProvider};
 use crate::wire::shards::StateKey;
 
 /// An unused cached value is evicted after one to two of these periods.
@@ -66,11 +66,11 @@ pub struct LocalTierSetup {
     /// The memory limit for each user's cached values, in bytes.
     pub user_memory: u64,
     /// The maximum number of cached values, each of which needs a file descriptor.
-    pub copies: usize,
+    pub max_values: usize,
     /// The number of threads that scan for modifications.
     pub threads: usize,
     /// How long an operation waits for a primary to reply.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// Runs background tasks and blocking work. It must have timers.
     pub runtime: Handle,
 }
@@ -88,42 +88,42 @@ impl LocalTier {
             locks,
             memory,
             user_memory,
-            copies,
+            max_values,
             threads,
-            patience,
+            timeout,
             runtime,
         } = setup;
         let shared = Arc::new(LocalTierShared {
             global,
             locks,
-            budget: Arc::new(CopyBudget::new(memory, user_memory)),
-            meters: Arc::new(LocalTierMetrics::register()),
-            crew: HashPool::new(threads.max(1), runtime.clone()),
-            table: CopyTable::default(),
+            budget: Arc::new(ValueCacheBudget::new(memory, user_memory)),
+            metrics: Arc::new(LocalTierMetrics::register()),
+            hash_pool: HashPool::new(threads.max(1), runtime.clone()),
+            table: CacheKeyTable::default(),
             waits: WaitGraph::default(),
-            places: MappingQuota::new(copies),
-            patience,
+            file_quota: MappingQuota::new(max_values),
+            timeout,
             runtime,
         });
         Self { shared }
     }
 
     /// Returns a value's resident bytes and whether it is mapped, or `None` if it is not cached.
-    pub fn copy(&self, key: &StateKey) -> Option<(u64, bool)> {
-        let copy = self.shared.table.find(key)?.copy()?;
-        let chunks = copy.chunks();
-        Some((chunks.resident(), chunks.is_mapped()))
+    pub fn residency(&self, key: &StateKey) -> Option<(u64, bool)> {
+        let cached = self.shared.table.find(key)?.cached()?;
+        let chunks = cached.chunks();
+        Some((chunks.resident_bytes(), chunks.is_mapped()))
     }
 
     /// Drops the cached values of a removed user, because the name may be reused.
     pub fn forget_user(&self, user: &Name) {
         let shared = &self.shared;
-        shared.table.forget_user(user.as_str());
-        shared.meters.copies(shared.table.copies());
+        shared.table.invalidate_user(user.as_str());
+        shared.metrics.set_value_count(shared.table.value_count());
     }
 
     /// Periodically evicts unused cached values, except for their unpushed changes. Never returns.
-    pub async fn evict_idle_copies(self) {
+    pub async fn evict_idle_values(self) {
         loop {
             let mark = self.shared.table.now();
             tokio::time::sleep(IDLE_PERIOD).await;
@@ -133,8 +133,8 @@ impl LocalTier {
         }
     }
 
-    pub fn copies(&self) -> usize {
-        self.shared.table.copies()
+    pub fn value_count(&self) -> usize {
+        self.shared.table.value_count()
     }
 
     /// The memory used by cached values, in bytes.
@@ -147,7 +147,7 @@ impl LocalTier {
     }
 }
 
-impl StateSpace for LocalTier {
+impl StateProvider for LocalTier {
     fn open(&self, call: CallId, user: &Name) -> Arc<dyn StateHost> {
         Arc::new(call::CallState::new(self.shared.clone(), call, user))
     }
@@ -157,13 +157,13 @@ impl StateSpace for LocalTier {
 struct LocalTierShared {
     global: Arc<dyn GlobalTier>,
     locks: Arc<dyn GlobalLocks>,
-    budget: Arc<CopyBudget>,
-    meters: Arc<LocalTierMetrics>,
-    crew: HashPool,
-    table: CopyTable,
+    budget: Arc<ValueCacheBudget>,
+    metrics: Arc<LocalTierMetrics>,
+    hash_pool: HashPool,
+    table: CacheKeyTable,
     waits: WaitGraph,
     /// Limits the number of cached values.
-    places: Arc<MappingQuota>,
-    patience: Duration,
+    file_quota: Arc<MappingQuota>,
+    timeout: Duration,
     runtime: Handle,
 }

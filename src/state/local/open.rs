@@ -5,39 +5,39 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::call_resources::CallHoldings;
+use super::cached_value::CachedValue;
+use super::call_resources::CallStateResources;
 use super::chunks::LocalChunks;
-use super::copy::LocalCopy;
 use super::pull::{self, OverwriteRule, PullRequest};
-use super::table::CopySlot;
-use super::{nearby, scan};
+use super::table::CacheKeySlot;
+use super::{replica_read, scan};
 use crate::errno::Errno;
 use crate::memfd::Memfd;
 use crate::net::ReplyBody;
 use crate::state::access::{LockMode, MissingValue, ValuePart};
 use crate::state::global::Destination;
-use crate::wire::state::{CHUNK, MAX_PIECE, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
+use crate::wire::state::{CHUNK, MAX_FRAGMENT, MAX_VALUE, PulledBytes, ValueVersion, WriteOp};
 
 /// The address space of a function, which limits how much of a value it can map.
-const MOST: u64 = 1 << 32;
-const PIECE: u64 = MAX_PIECE as u64;
+const MAX_MAPPABLE_BYTES: u64 = 1 << 32;
+const FRAGMENT_BYTES: u64 = MAX_FRAGMENT as u64;
 
-impl CallHoldings {
+impl CallStateResources {
     /// Returns the cached value, and adds it to the cache if necessary.
     pub async fn open(
         &self,
         key: &str,
         missing: MissingValue,
         hint: Option<ValuePart>,
-    ) -> Result<Arc<LocalCopy>, Errno> {
-        let to = self.to(key)?;
-        if let Some(copy) = self.current(key)? {
-            let cleansed = self.cleanse(&copy, &to).await;
-            match self.told(key, Some(&copy), cleansed) {
+    ) -> Result<Arc<CachedValue>, Errno> {
+        let to = self.destination(key)?;
+        if let Some(cached) = self.current(key)? {
+            let discarded = self.discard_aborted_writes(&cached, &to).await;
+            match self.check_result(key, Some(&cached), discarded) {
                 Ok(()) => {
-                    self.look_again(key, &copy, &to).await?;
-                    self.asks_for(key, &copy)?;
-                    return Ok(copy);
+                    self.merge_if_created(key, &cached, &to).await?;
+                    self.record_open(key, &cached)?;
+                    return Ok(cached);
                 }
                 // The value was deleted in the meantime.
                 Err(Errno::Stale | Errno::NoEnt) => {}
@@ -45,101 +45,105 @@ impl CallHoldings {
             }
         }
         let slot = self.slot(key)?;
-        let _making = slot.making.lock().await;
-        if let Some(copy) = self.current(key)? {
-            self.asks_for(key, &copy)?;
-            return Ok(copy);
+        let _opening = slot.open_lock.lock().await;
+        if let Some(cached) = self.current(key)? {
+            self.record_open(key, &cached)?;
+            return Ok(cached);
         }
-        let made = self.fetch(&to, &slot, missing, hint).await;
-        let copy = self.told(key, None, made)?;
-        self.shared.table.put(&slot, copy.clone());
-        self.shared.meters.copies(self.shared.table.copies());
-        self.asks_for(key, &copy)?;
-        Ok(copy)
+        let result = self.fetch(&to, &slot, missing, hint).await;
+        let cached = self.check_result(key, None, result)?;
+        self.shared.table.insert(&slot, cached.clone());
+        self.shared.metrics.set_value_count(self.shared.table.value_count());
+        self.record_open(key, &cached)?;
+        Ok(cached)
     }
 
     /// A value that was created only locally may since have been created by another node. If so,
     /// the local writes become modifications of that value. Each call checks this once.
-    async fn look_again(
+    async fn merge_if_created(
         &self,
         key: &str,
-        copy: &Arc<LocalCopy>,
+        cached: &Arc<CachedValue>,
         to: &Destination,
     ) -> Result<(), Errno> {
-        if !copy.chunks().is_begun() || self.has_asked_for(key, copy)? {
+        if !cached.chunks().is_local_only() || self.has_opened(key, cached)? {
             return Ok(());
         }
-        let there = match pull::stat(&self.shared, to).await {
+        let remote = match pull::stat(&self.shared, to).await {
             Err(Errno::NoEnt) => return Ok(()),
             stat => stat?,
         };
-        let places = copy.chunks().candidates(0..u64::MAX);
-        let written = scan::dirty(&self.shared.crew, copy, places).await?;
-        let end = copy.chunks().flag_chunks(&written);
-        if end > there.len {
+        let candidates = cached.chunks().candidates(0..u64::MAX);
+        let written = scan::find_modified(&self.shared.hash_pool, cached, candidates).await?;
+        let end = cached.chunks().flag_chunks(&written);
+        if end > remote.len {
             // The local writes do not fit, so leave them to the next push.
             return Ok(());
         }
-        let wish = PullRequest { range: 0..u64::MAX, absent: false, changed: true, keep: true };
-        match pull::pull(&self.shared, copy, to.clone(), wish).await {
+        let request =
+            PullRequest { range: 0..u64::MAX, absent: false, changed: true, keep_flagged: true };
+        match pull::pull(&self.shared, cached, to.clone(), request).await {
             Err(Errno::NoEnt) => Ok(()),
-            pulled => self.told(key, Some(copy), pulled),
+            pulled => self.check_result(key, Some(cached), pulled),
         }
     }
 
     async fn fetch(
         &self,
         to: &Destination,
-        slot: &CopySlot,
+        slot: &CacheKeySlot,
         missing: MissingValue,
         hint: Option<ValuePart>,
-    ) -> Result<Arc<LocalCopy>, Errno> {
+    ) -> Result<Arc<CachedValue>, Errno> {
         let found = match hint.map(|part| part.off..part.off.saturating_add(part.len)) {
-            Some(wanted) => match self.read_nearby(to, slot, wanted.clone()).await? {
-                Some(copy) => return Ok(copy),
+            Some(requested) => match self.read_from_replica(to, slot, requested.clone()).await? {
+                Some(cached) => return Ok(cached),
                 None => {
-                    let first = wanted.start..wanted.end.min(wanted.start.saturating_add(PIECE));
-                    let begun = pull::begin(&self.shared, to, first).await;
-                    begun.map(|(pulled, body)| {
-                        (pulled.version, pulled.len, Some((wanted, pulled, body)))
+                    let first = requested.start
+                        ..requested.end.min(requested.start.saturating_add(FRAGMENT_BYTES));
+                    let first_reply = pull::fetch_first(&self.shared, to, first).await;
+                    first_reply.map(|(pulled, body)| {
+                        (pulled.version, pulled.len, Some((requested, pulled, body)))
                     })
                 }
             },
             None => pull::stat(&self.shared, to).await.map(|stat| (stat.version, stat.len, None)),
         };
-        let (version, len, begun) = match found {
-            Err(Errno::NoEnt) => return self.begin(to, slot, missing).await,
+        let (version, len, first_reply) = match found {
+            Err(Errno::NoEnt) => return self.open_missing(to, slot, missing).await,
             found => found?,
         };
-        let copy = self.make(slot, LocalChunks::absent(version, len)).await?;
-        if let Some((wanted, pulled, body)) = begun {
-            self.finish_pull(to, &copy, wanted, (pulled, body)).await?;
+        let cached = self.allocate(slot, LocalChunks::absent(version, len)).await?;
+        if let Some((requested, pulled, body)) = first_reply {
+            self.finish_pull(to, &cached, requested, (pulled, body)).await?;
         }
-        Ok(copy)
+        Ok(cached)
     }
 
     /// Fills a new cached value from this node's replica, if it has one and the range is large
     /// enough.
-    async fn read_nearby(
+    async fn read_from_replica(
         &self,
         to: &Destination,
-        slot: &CopySlot,
-        wanted: Range<u64>,
-    ) -> Result<Option<Arc<LocalCopy>>, Errno> {
+        slot: &CacheKeySlot,
+        requested: Range<u64>,
+    ) -> Result<Option<Arc<CachedValue>>, Errno> {
         let Some((version, len)) = self.shared.global.stored_version(&to.key) else {
             return Ok(None);
         };
-        let here = wanted.start..wanted.end.min(len);
-        if !(nearby::WORTH_READING..MOST).contains(&here.end.saturating_sub(here.start)) {
+        let stored_range = requested.start..requested.end.min(len);
+        if !(replica_read::MIN_BYTES..MAX_MAPPABLE_BYTES)
+            .contains(&stored_range.end.saturating_sub(stored_range.start))
+        {
             return Ok(None);
         }
         // If the replica's version exceeds the budget, the primary's version may still fit.
-        let Ok(copy) = self.make(slot, LocalChunks::absent(version, len)).await else {
+        let Ok(cached) = self.allocate(slot, LocalChunks::absent(version, len)).await else {
             return Ok(None);
         };
-        let is_filled = self.shared.charge(&copy, here).await.is_ok()
-            && nearby::fill(&self.shared, &copy, to, (wanted, version)).await?;
-        Ok(is_filled.then_some(copy))
+        let is_filled = self.shared.charge(&cached, stored_range).await.is_ok()
+            && replica_read::fill(&self.shared, &cached, to, (requested, version)).await?;
+        Ok(is_filled.then_some(cached))
     }
 
     /// Writes the first reply into a new cached value, and fetches the rest at the same version,
@@ -147,71 +151,82 @@ impl CallHoldings {
     async fn finish_pull(
         &self,
         to: &Destination,
-        copy: &Arc<LocalCopy>,
-        wanted: Range<u64>,
+        cached: &Arc<CachedValue>,
+        requested: Range<u64>,
         (pulled, body): (PulledBytes, ReplyBody),
     ) -> Result<(), Errno> {
         let (shared, at) = (&self.shared, (pulled.version, pulled.len));
-        shared.charge(copy, part_of(&pulled)).await?;
-        let range = fetched(&wanted, &pulled);
-        shared.charge(copy, range.clone()).await?;
-        let left = pulled.done.next_multiple_of(CHUNK)..range.end;
-        let first = pull::apply(copy, pulled, body, OverwriteRule { absent: true, keep: false });
-        let (rest, first) = tokio::join!(pull::rest(shared, copy, to, left, at), first);
+        shared.charge(cached, reply_range(&pulled)).await?;
+        let range = first_pull_range(&requested, &pulled);
+        shared.charge(cached, range.clone()).await?;
+        let remaining = pulled.next_offset.next_multiple_of(CHUNK)..range.end;
+        let first = pull::apply_reply(
+            cached,
+            pulled,
+            body,
+            OverwriteRule { absent: true, keep_flagged: false },
+        );
+        let (rest, first) =
+            tokio::join!(pull::fetch_rest(shared, cached, to, remaining, at), first);
         match first.and(rest) {
             // A reply was interrupted, or the primary no longer has that version.
             Err(Errno::Again) => {
-                let wish = PullRequest { range, absent: true, changed: true, keep: false };
-                pull::pull(shared, copy, to.clone(), wish).await
+                let request =
+                    PullRequest { range, absent: true, changed: true, keep_flagged: false };
+                pull::pull(shared, cached, to.clone(), request).await
             }
             fetched => fetched,
         }
     }
 
     /// Handles a value that does not exist.
-    async fn begin(
+    async fn open_missing(
         &self,
         to: &Destination,
-        slot: &CopySlot,
+        slot: &CacheKeySlot,
         missing: MissingValue,
-    ) -> Result<Arc<LocalCopy>, Errno> {
+    ) -> Result<Arc<CachedValue>, Errno> {
         match missing {
             MissingValue::Fail => Err(Errno::NoEnt),
-            MissingValue::Begin(len) if len <= MAX_VALUE => {
-                self.make(slot, LocalChunks::zeros(None, len)).await
+            MissingValue::CreateLocally(len) if len <= MAX_VALUE => {
+                self.allocate(slot, LocalChunks::zeros(None, len)).await
             }
             MissingValue::Create(len) if len <= MAX_VALUE => {
                 // Charge first, so that a value that does not fit in the cache is not created
                 // globally.
-                let copy = self.make(slot, LocalChunks::zeros(None, len)).await?;
-                self.shared.charge(&copy, 0..len).await?;
+                let cached = self.allocate(slot, LocalChunks::zeros(None, len)).await?;
+                self.shared.charge(&cached, 0..len).await?;
                 match self.create(to, len).await {
                     Ok(version) => {
-                        copy.chunks().born(version);
-                        Ok(copy)
+                        cached.chunks().mark_created(version);
+                        Ok(cached)
                     }
                     // Another call has created it first, so use that value.
                     Err(Errno::Exist) => {
-                        drop(copy);
+                        drop(cached);
                         let stat = pull::stat(&self.shared, to).await?;
-                        self.make(slot, LocalChunks::absent(stat.version, stat.len)).await
+                        self.allocate(slot, LocalChunks::absent(stat.version, stat.len)).await
                     }
                     Err(error) => Err(error),
                 }
             }
-            MissingValue::Begin(_) | MissingValue::Create(_) => Err(Errno::TooBig),
+            MissingValue::CreateLocally(_) | MissingValue::Create(_) => Err(Errno::TooBig),
         }
     }
 
-    async fn make(&self, slot: &CopySlot, chunks: LocalChunks) -> Result<Arc<LocalCopy>, Errno> {
+    async fn allocate(
+        &self,
+        slot: &CacheKeySlot,
+        chunks: LocalChunks,
+    ) -> Result<Arc<CachedValue>, Errno> {
         let shared = &self.shared;
-        let place = shared.place(&slot.key.user).await?;
+        let permit = shared.acquire_file_permit(&slot.key.user).await?;
         let file = Memfd::new(MAX_VALUE).map_err(|error| {
             tracing::warn!(%error, "failed to allocate memory for a cached value");
             Errno::NoMem
         })?;
-        let (budget, meters) = (shared.budget.clone(), shared.meters.clone());
-        Ok(Arc::new(LocalCopy::new(slot.key.clone(), (chunks, file), place, budget, meters)))
+        let (budget, metrics) = (shared.budget.clone(), shared.metrics.clone());
+        Ok(Arc::new(CachedValue::new(slot.key.clone(), (chunks, file), permit, budget, metrics)))
     }
 
     /// Creates a value of zeros at its primary.
@@ -230,15 +245,15 @@ impl CallHoldings {
 
 /// The range that a first pull fills: all that was requested, or only the first reply if a function
 /// could not map that much.
-fn fetched(wanted: &Range<u64>, pulled: &PulledBytes) -> Range<u64> {
-    let range = wanted.start..wanted.end.min(pulled.len);
-    match pulled.done < range.end && range.end - range.start < MOST {
+fn first_pull_range(requested: &Range<u64>, pulled: &PulledBytes) -> Range<u64> {
+    let range = requested.start..requested.end.min(pulled.len);
+    match pulled.next_offset < range.end && range.end - range.start < MAX_MAPPABLE_BYTES {
         true => range,
-        false => part_of(pulled),
+        false => reply_range(pulled),
     }
 }
 
-fn part_of(pulled: &PulledBytes) -> Range<u64> {
+fn reply_range(pulled: &PulledBytes) -> Range<u64> {
     let start = pulled.extents.first().map_or(0, |extent| extent.off);
     let end = pulled.extents.last().and_then(|extent| extent.end()).unwrap_or(start);
     start..end

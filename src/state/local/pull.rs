@@ -8,33 +8,33 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 
 use super::LocalTierShared;
+use super::cached_value::CachedValue;
 use super::chunks::{ChunkRun, chunks};
-use super::copy::LocalCopy;
-use super::notes::ChangeNotes;
-use super::scan::dirty;
+use super::scan::find_modified;
+use super::write_marks::WriteMarks;
 use crate::coop::yield_now;
 use crate::errno::Errno;
 use crate::net::ReplyBody;
 use crate::ranges::ByteRanges;
 use crate::state::global::Destination;
 use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_EXTENTS, MAX_PIECE, OwnerAnswer, PullOp, PulledBytes, ValueOp,
+    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, OwnerResponse, PullOp, PulledBytes, ValueOp,
     ValueStat, ValueVersion, chunk_hash,
 };
 
-const STEP: usize = CHUNK as usize;
+const CHUNK_BYTES: usize = CHUNK as usize;
 /// The maximum number of concurrent requests of one pull.
-const IN_FLIGHT: usize = 4;
+const MAX_IN_FLIGHT: usize = 4;
 /// The bytes of a reply that are hashed and written at a time, while they are in the core's cache.
-const PORTION: u64 = 128 << 10;
+const PORTION_BYTES: u64 = 128 << 10;
 /// How long to wait for the next portion before the pull is retried.
-const STALL: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of runs with different sequence numbers that are requested separately. More
 /// are merged into one request from the oldest number, which may fetch chunks that are unchanged or
 /// not resident.
 const MAX_RUNS: usize = 16;
 /// A pull is retried if its version expires before it finishes, or if a reply is interrupted.
-const ATTEMPTS: u32 = 4;
+const MAX_ATTEMPTS: u32 = 4;
 
 /// What to fetch.
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub struct PullRequest {
     /// Fetch the chunks that changed at the primary, and those with unpushed local changes.
     pub changed: bool,
     /// Preserve the bytes that are flagged as dirty.
-    pub keep: bool,
+    pub keep_flagged: bool,
 }
 
 /// Which cached bytes the primary's bytes may overwrite.
@@ -54,12 +54,12 @@ pub struct OverwriteRule {
     /// Also write chunks that are not resident.
     pub absent: bool,
     /// Preserve the bytes that are flagged as dirty.
-    pub keep: bool,
+    pub keep_flagged: bool,
 }
 
 impl PullRequest {
-    fn over(&self) -> OverwriteRule {
-        OverwriteRule { absent: self.absent, keep: self.keep }
+    fn overwrite_rule(&self) -> OverwriteRule {
+        OverwriteRule { absent: self.absent, keep_flagged: self.keep_flagged }
     }
 }
 
@@ -69,154 +69,165 @@ struct PullSegment {
     range: Range<u64>,
     since: Option<ValueVersion>,
     /// Chunks to fetch even if they are unchanged at the primary, as first index and count.
-    also: Vec<(u64, u64)>,
+    modified_chunks: Vec<(u64, u64)>,
 }
 
 /// Performs a pull, retrying up to [`MAX_ATTEMPTS`] times.
 pub async fn pull(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     to: Destination,
-    wish: PullRequest,
+    request: PullRequest,
 ) -> Result<(), Errno> {
-    let wanted = wish.range.start..wish.range.end.min(copy.len());
-    if wish.absent && !wanted.is_empty() {
-        shared.make_room(copy, wanted).await?;
+    let requested = request.range.start..request.range.end.min(cached.len());
+    if request.absent && !requested.is_empty() {
+        shared.charge_or_shrink(cached, requested).await?;
     }
-    let _gate = copy.gate.lock().await;
+    let _sync = cached.sync_lock.lock().await;
     let mut attempt = 1;
     loop {
-        let pulled = once(shared, copy, &to, &wish).await;
+        let pulled = try_pull(shared, cached, &to, &request).await;
         match pulled {
-            Err(Errno::Again) if attempt < ATTEMPTS => attempt += 1,
+            Err(Errno::Again) if attempt < MAX_ATTEMPTS => attempt += 1,
             pulled => return pulled,
         }
     }
 }
 
-async fn once(
+async fn try_pull(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     to: &Destination,
-    wish: &PullRequest,
+    request: &PullRequest,
 ) -> Result<(), Errno> {
-    let mut notes = ChangeNotes::none(copy);
+    let mut marks = WriteMarks::new(cached);
     let mut written = Vec::new();
-    if wish.changed {
-        let places = match wish.keep {
-            true => notes.take_touched(wish.range.clone()),
-            false => notes.take(wish.range.clone()),
+    if request.changed {
+        let candidates = match request.keep_flagged {
+            true => marks.take_touched(request.range.clone()),
+            false => marks.take(request.range.clone()),
         };
-        written = dirty(&shared.crew, copy, places).await?;
+        written = find_modified(&shared.hash_pool, cached, candidates).await?;
     }
     let (segments, before) = {
-        let chunks = copy.chunks();
-        let runs = chunks.runs(wish.range.clone());
-        let segments = plan(wish, runs, chunks.generation, written);
-        if segments.is_empty() && !wish.changed {
+        let chunks = cached.chunks();
+        let runs = chunks.runs(request.range.clone());
+        let segments = plan_segments(request, runs, chunks.generation, written);
+        if segments.is_empty() && !request.changed {
             return Ok(());
         }
-        (segments, BytesBefore { len: chunks.len(), whole: chunks.has(0..chunks.len()) })
+        (
+            segments,
+            ResidencyBeforePull {
+                len: chunks.len(),
+                fully_resident: chunks.is_resident(0..chunks.len()),
+            },
+        )
     };
     let mut segments = segments.into_iter();
-    let mut left = Vec::new();
+    let mut remaining = Vec::new();
     let (version, len) = match segments.next() {
         // Nothing needs fetching, but the caller must learn whether the value was deleted or
         // resized.
         None => {
             let stat = stat(shared, to).await?;
-            adopt(copy, stat.version, stat.len, wish)?;
+            adopt_version(cached, stat.version, stat.len, request)?;
             (stat.version, stat.len)
         }
         Some(mut first) => {
-            let (pulled, body) = ask(shared, to, &first, None).await?;
+            let (pulled, body) = request_segment(shared, to, &first, None).await?;
             let (version, len) = (pulled.version, pulled.len);
-            adopt(copy, version, len, wish)?;
-            charge(shared, copy, &wish.range, wish.absent).await?;
-            first.range.start = pulled.done.max(first.range.start);
-            apply(copy, pulled, body, wish.over()).await?;
-            left.push(first);
+            adopt_version(cached, version, len, request)?;
+            charge(shared, cached, &request.range, request.absent).await?;
+            first.range.start = pulled.next_offset.max(first.range.start);
+            apply_reply(cached, pulled, body, request.overwrite_rule()).await?;
+            remaining.push(first);
             (version, len)
         }
     };
-    left.extend(segments);
-    let mut more = Vec::new();
-    if copy.len() > before.len {
-        join(shared, copy, to, (version, before.len), wish).await?;
-        let grown = grown(wish, &before, copy.len());
-        charge(shared, copy, &grown, true).await?;
-        let runs = copy.chunks().runs(grown.clone());
-        let all = PullRequest { range: grown, absent: true, changed: false, keep: wish.keep };
-        more = plan(&all, runs, None, Vec::new());
+    remaining.extend(segments);
+    let mut growth = Vec::new();
+    if cached.len() > before.len {
+        extend_last_chunk(shared, cached, to, (version, before.len), request).await?;
+        let grown = grown_range(request, &before, cached.len());
+        charge(shared, cached, &grown, true).await?;
+        let runs = cached.chunks().runs(grown.clone());
+        let all = PullRequest {
+            range: grown,
+            absent: true,
+            changed: false,
+            keep_flagged: request.keep_flagged,
+        };
+        growth = plan_segments(&all, runs, None, Vec::new());
     }
-    let all_of_it = OverwriteRule { absent: true, ..wish.over() };
-    let left = left.into_iter().map(|segment| (segment, wish.over()));
-    let all = left.chain(more.into_iter().map(|segment| (segment, all_of_it)));
-    let fetches = all.map(|segment| fetch(shared, copy, to, segment, (version, len)));
-    futures_util::stream::iter(fetches).buffer_unordered(IN_FLIGHT).try_collect::<()>().await?;
-    if wish.changed {
-        copy.chunks().unchanged(wish.range.clone(), version.seq);
+    let growth_rule = OverwriteRule { absent: true, ..request.overwrite_rule() };
+    let remaining = remaining.into_iter().map(|segment| (segment, request.overwrite_rule()));
+    let all = remaining.chain(growth.into_iter().map(|segment| (segment, growth_rule)));
+    let fetches = all.map(|segment| fetch_segment(shared, cached, to, segment, (version, len)));
+    futures_util::stream::iter(fetches).buffer_unordered(MAX_IN_FLIGHT).try_collect::<()>().await?;
+    if request.changed {
+        cached.chunks().mark_unchanged(request.range.clone(), version.seq);
     }
-    notes.done();
+    marks.commit();
     Ok(())
 }
 
-struct BytesBefore {
+struct ResidencyBeforePull {
     len: u64,
-    whole: bool,
+    fully_resident: bool,
 }
 
 /// The part of a value's growth to fetch. It is empty unless absent chunks were requested or the
 /// value was fully resident.
-fn grown(wish: &PullRequest, before: &BytesBefore, len: u64) -> Range<u64> {
-    match wish.absent || before.whole {
-        true => wish.range.start.max(before.len)..wish.range.end.min(len),
+fn grown_range(request: &PullRequest, before: &ResidencyBeforePull, len: u64) -> Range<u64> {
+    match request.absent || before.fully_resident {
+        true => request.range.start.max(before.len)..request.range.end.min(len),
         false => len..len,
     }
 }
 
 /// Completes the former last chunk of a value that has grown. Local writes to that chunk are
 /// preserved unless the pull covers them.
-async fn join(
+async fn extend_last_chunk(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     to: &Destination,
     (version, end): (ValueVersion, u64),
-    wish: &PullRequest,
+    request: &PullRequest,
 ) -> Result<(), Errno> {
     let range = end / CHUNK * CHUNK..end;
-    if range.is_empty() || !copy.chunks().has(range.clone()) {
+    if range.is_empty() || !cached.chunks().is_resident(range.clone()) {
         return Ok(());
     }
-    let segment = PullSegment { range: range.clone(), since: None, also: Vec::new() };
-    let (pulled, mut body) = ask(shared, to, &segment, Some(version)).await?;
-    let goes = wish.range.start < range.end && wish.range.end > range.start;
+    let segment = PullSegment { range: range.clone(), since: None, modified_chunks: Vec::new() };
+    let (pulled, mut body) = request_segment(shared, to, &segment, Some(version)).await?;
+    let is_discarded = request.range.start < range.end && request.range.end > range.start;
     let mut bytes = vec![0; (range.end - range.start) as usize];
-    copy.read(range.start, &mut bytes)?;
-    if goes || copy.chunks().hash(range.start / CHUNK) == chunk_hash(&bytes) {
-        let over = OverwriteRule { absent: true, ..wish.over() };
-        return apply(copy, pulled, body, over).await;
+    cached.read(range.start, &mut bytes)?;
+    if is_discarded || cached.chunks().hash(range.start / CHUNK) == chunk_hash(&bytes) {
+        let rule = OverwriteRule { absent: true, ..request.overwrite_rule() };
+        return apply_reply(cached, pulled, body, rule).await;
     }
-    let body = take(&mut body, pulled.extents.first().map_or(0, |only| only.len)).await?;
-    copy.write(end, body.get(bytes.len()..).unwrap_or_default())
+    let body = read_body(&mut body, pulled.extents.first().map_or(0, |only| only.len)).await?;
+    cached.write(end, body.get(bytes.len()..).unwrap_or_default())
 }
 
 /// Fetches the rest of a segment at the given version.
-async fn fetch(
+async fn fetch_segment(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     to: &Destination,
-    (mut segment, over): (PullSegment, OverwriteRule),
+    (mut segment, rule): (PullSegment, OverwriteRule),
     (version, len): (ValueVersion, u64),
 ) -> Result<(), Errno> {
     while segment.range.start < segment.range.end.min(len) {
-        let to = to.within(shared.patience);
-        let (pulled, body) = ask(shared, &to, &segment, Some(version)).await?;
-        if pulled.version != version || pulled.done <= segment.range.start {
+        let to = to.with_min_timeout(shared.timeout);
+        let (pulled, body) = request_segment(shared, &to, &segment, Some(version)).await?;
+        if pulled.version != version || pulled.next_offset <= segment.range.start {
             return Err(Errno::Io);
         }
-        segment.range.start = pulled.done;
-        apply(copy, pulled, body, over).await?;
+        segment.range.start = pulled.next_offset;
+        apply_reply(cached, pulled, body, rule).await?;
     }
     Ok(())
 }
@@ -224,68 +235,76 @@ async fn fetch(
 /// Requests a value's version and length.
 pub async fn stat(shared: &LocalTierShared, to: &Destination) -> Result<ValueStat, Errno> {
     match shared.global.read(to.clone(), ValueOp::Stat).await {
-        Ok((OwnerAnswer::Stat(stat), _)) => Ok(stat),
+        Ok((OwnerResponse::Stat(stat), _)) => Ok(stat),
         Ok(_) => Err(Errno::Io),
         Err(error) => Err(error.errno()),
     }
 }
 
 /// Requests the start of a range of a value that is not cached.
-pub async fn begin(
+pub async fn fetch_first(
     shared: &Arc<LocalTierShared>,
     to: &Destination,
     range: Range<u64>,
 ) -> Result<(PulledBytes, ReplyBody), Errno> {
-    ask(shared, to, &PullSegment { range, since: None, also: Vec::new() }, None).await
+    request_segment(
+        shared,
+        to,
+        &PullSegment { range, since: None, modified_chunks: Vec::new() },
+        None,
+    )
+    .await
 }
 
 /// Fetches the rest of what [`fetch_first`] started, at the same version. The cached value is not
 /// yet shared, so no scan is needed and the requests are independent.
-pub async fn rest(
+pub async fn fetch_rest(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     to: &Destination,
     range: Range<u64>,
     at: (ValueVersion, u64),
 ) -> Result<(), Errno> {
-    let over = OverwriteRule { absent: true, keep: false };
-    let fetches = pieces(range).map(|segment| fetch(shared, copy, to, (segment, over), at));
-    futures_util::stream::iter(fetches).buffer_unordered(IN_FLIGHT).try_collect().await
+    let rule = OverwriteRule { absent: true, keep_flagged: false };
+    let fetches = split_into_segments(range)
+        .map(|segment| fetch_segment(shared, cached, to, (segment, rule), at));
+    futures_util::stream::iter(fetches).buffer_unordered(MAX_IN_FLIGHT).try_collect().await
 }
 
 /// Splits a range into segments that each fit into one reply.
-fn pieces(range: Range<u64>) -> impl Iterator<Item = PullSegment> {
-    range.clone().step_by(MAX_PIECE).map(move |start| PullSegment {
-        range: start..range.end.min(start + MAX_PIECE as u64),
+fn split_into_segments(range: Range<u64>) -> impl Iterator<Item = PullSegment> {
+    range.clone().step_by(MAX_FRAGMENT).map(move |start| PullSegment {
+        range: start..range.end.min(start + MAX_FRAGMENT as u64),
         since: None,
-        also: Vec::new(),
+        modified_chunks: Vec::new(),
     })
 }
 
-async fn ask(
+async fn request_segment(
     shared: &Arc<LocalTierShared>,
     to: &Destination,
     segment: &PullSegment,
     at: Option<ValueVersion>,
 ) -> Result<(PulledBytes, ReplyBody), Errno> {
     let Range { start, end } = segment.range;
-    let also = segment.also.iter().filter(|(first, count)| (first + count) * CHUNK > start);
+    let also =
+        segment.modified_chunks.iter().filter(|(first, count)| (first + count) * CHUNK > start);
     let op = PullOp {
         range: ByteExtent { off: start, len: end.saturating_sub(start) },
         since: segment.since,
-        also: also.copied().collect(),
+        extra_chunks: also.copied().collect(),
         at,
     };
     match shared.global.pull(to.clone(), op).await {
-        Ok((OwnerAnswer::Pulled(pulled), body)) => {
+        Ok((OwnerResponse::Pulled(pulled), body)) => {
             let bytes = pulled.extents.iter().try_fold(0u64, |sum, extent| {
                 extent.end()?;
                 sum.checked_add(extent.len)
             });
-            if bytes != Some(body.left() as u64) {
+            if bytes != Some(body.remaining() as u64) {
                 return Err(Errno::Io);
             }
-            shared.meters.pulled(body.left());
+            shared.metrics.add_pulled(body.remaining());
             Ok((pulled, body))
         }
         Ok(_) => Err(Errno::Io),
@@ -295,156 +314,167 @@ async fn ask(
 
 /// Adopts the primary's generation and length. A pull that only fills gaps does not extend the
 /// value, and a locally set length is kept unless the whole value is pulled.
-fn adopt(
-    copy: &LocalCopy,
+fn adopt_version(
+    cached: &CachedValue,
     version: ValueVersion,
     len: u64,
-    wish: &PullRequest,
+    request: &PullRequest,
 ) -> Result<(), Errno> {
-    let generation = copy.chunks().generation;
+    let generation = cached.chunks().generation;
     if generation.is_some_and(|generation| generation != version.generation) {
         return Err(Errno::Stale);
     }
-    let all = wish.changed && wish.range.start == 0 && wish.range.end >= copy.len();
-    if copy.chunks().is_replaced() && !all {
+    let is_full_pull =
+        request.changed && request.range.start == 0 && request.range.end >= cached.len();
+    if cached.chunks().is_replaced() && !is_full_pull {
         // The bytes that are not pulled must still be pushed.
-        let own = copy.len();
-        copy.chunks().touch(0..own);
-    } else if wish.changed || len < copy.len() {
-        copy.set_len(len)?;
+        let own = cached.len();
+        cached.chunks().touch(0..own);
+    } else if request.changed || len < cached.len() {
+        cached.set_len(len)?;
     }
-    copy.chunks().generation = Some(version.generation);
+    cached.chunks().generation = Some(version.generation);
     Ok(())
 }
 
 /// Charges the memory for the chunks that will become resident.
 async fn charge(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     range: &Range<u64>,
     absent: bool,
 ) -> Result<(), Errno> {
-    let range = range.start..range.end.min(copy.len());
+    let range = range.start..range.end.min(cached.len());
     match absent && !range.is_empty() {
-        true => shared.charge(copy, range).await,
+        true => shared.charge(cached, range).await,
         false => Ok(()),
     }
 }
 
 /// Writes a reply into the cached value as it arrives. Fails with `FAASM_EAGAIN` if the reply is
 /// interrupted.
-pub async fn apply(
-    copy: &LocalCopy,
+pub async fn apply_reply(
+    cached: &CachedValue,
     pulled: PulledBytes,
     mut body: ReplyBody,
-    over: OverwriteRule,
+    rule: OverwriteRule,
 ) -> Result<(), Errno> {
-    let mut since_turn = 0;
+    let mut since_yield = 0;
     for extent in &pulled.extents {
         let end = extent.off + extent.len;
         if !extent.off.is_multiple_of(CHUNK) || end > pulled.len {
             return Err(Errno::Io);
         }
-        for off in (extent.off..end).step_by(PORTION as usize) {
-            if since_turn >= PORTION {
-                since_turn = 0;
+        for off in (extent.off..end).step_by(PORTION_BYTES as usize) {
+            if since_yield >= PORTION_BYTES {
+                since_yield = 0;
                 yield_now().await;
             }
-            let len = PORTION.min(end - off);
-            write(copy, (off, &take(&mut body, len).await?), pulled.version.seq, over)?;
-            since_turn += len;
+            let len = PORTION_BYTES.min(end - off);
+            write_allowed(
+                cached,
+                (off, &read_body(&mut body, len).await?),
+                pulled.version.seq,
+                rule,
+            )?;
+            since_yield += len;
         }
     }
     Ok(())
 }
 
-async fn take(body: &mut ReplyBody, len: u64) -> Result<Bytes, Errno> {
-    let taken = tokio::time::timeout(STALL, body.take(len as usize)).await;
+async fn read_body(body: &mut ReplyBody, len: u64) -> Result<Bytes, Errno> {
+    let taken = tokio::time::timeout(STALL_TIMEOUT, body.take(len as usize)).await;
     taken.ok().flatten().ok_or(Errno::Again)
 }
 
 /// Writes the chunks that the rule allows.
-fn write(
-    copy: &LocalCopy,
+fn write_allowed(
+    cached: &CachedValue,
     (off, bytes): (u64, &[u8]),
     seq: u64,
-    over: OverwriteRule,
+    rule: OverwriteRule,
 ) -> Result<(), Errno> {
     // The value may be longer at the primary than in the cache.
-    let room = usize::try_from(copy.len().saturating_sub(off)).unwrap_or(usize::MAX);
-    let bytes = bytes.get(..room).unwrap_or(bytes);
+    let remaining = usize::try_from(cached.len().saturating_sub(off)).unwrap_or(usize::MAX);
+    let bytes = bytes.get(..remaining).unwrap_or(bytes);
     if bytes.is_empty() {
         return Ok(());
     }
-    if over.absent || copy.chunks().has(off..off + bytes.len() as u64) {
-        return put(copy, (off, bytes), seq, over.keep);
+    if rule.absent || cached.chunks().is_resident(off..off + bytes.len() as u64) {
+        return write_chunks(cached, (off, bytes), seq, rule.keep_flagged);
     }
-    for (off, bytes) in (off..).step_by(STEP).zip(bytes.chunks(STEP)) {
-        if copy.chunks().has(off..off + 1) {
-            put(copy, (off, bytes), seq, over.keep)?;
+    for (off, bytes) in (off..).step_by(CHUNK_BYTES).zip(bytes.chunks(CHUNK_BYTES)) {
+        if cached.chunks().is_resident(off..off + 1) {
+            write_chunks(cached, (off, bytes), seq, rule.keep_flagged)?;
         }
     }
     Ok(())
 }
 
 /// Writes whole chunks from the primary, and marks them as synchronised at `seq`.
-fn put(copy: &LocalCopy, (off, bytes): (u64, &[u8]), seq: u64, keep: bool) -> Result<(), Errno> {
+fn write_chunks(
+    cached: &CachedValue,
+    (off, bytes): (u64, &[u8]),
+    seq: u64,
+    keep_flagged: bool,
+) -> Result<(), Errno> {
     let range = off..off + bytes.len() as u64;
-    copy.charge(range.clone())?;
-    let hashes: Vec<u128> = bytes.chunks(STEP).map(chunk_hash).collect();
-    if !keep {
-        copy.write(off, bytes)?;
+    cached.charge(range.clone())?;
+    let hashes: Vec<u128> = bytes.chunks(CHUNK_BYTES).map(chunk_hash).collect();
+    if !keep_flagged {
+        cached.write(off, bytes)?;
     }
-    let mut known = copy.chunks();
-    if keep {
+    let mut metadata = cached.chunks();
+    if keep_flagged {
         // Bytes are flagged before they are written, and flagging needs the lock that is held here.
-        for gap in known.not_flagged(range.clone()) {
+        for gap in metadata.not_flagged(range.clone()) {
             let from = (gap.start - off) as usize..(gap.end - off) as usize;
-            copy.write(gap.start, &bytes[from])?;
+            cached.write(gap.start, &bytes[from])?;
         }
     }
     for (chunk, hash) in chunks(range).zip(hashes) {
-        known.synced(chunk, hash, seq);
+        metadata.mark_synced(chunk, hash, seq);
     }
     Ok(())
 }
 
 /// Plans the requests of a pull.
-fn plan(
-    wish: &PullRequest,
+fn plan_segments(
+    request: &PullRequest,
     runs: Vec<ChunkRun>,
     generation: Option<u64>,
     mut written: Vec<Range<u64>>,
 ) -> Vec<PullSegment> {
     let mut segments = Vec::new();
-    let here: Vec<_> = runs.iter().filter(|run| run.seq.is_some()).collect();
-    if wish.changed {
-        let ages: Vec<(Range<u64>, u64)> = if here.len() <= MAX_RUNS {
-            here.iter().filter_map(|run| Some((run.range.clone(), run.seq?))).collect()
+    let resident: Vec<_> = runs.iter().filter(|run| run.seq.is_some()).collect();
+    if request.changed {
+        let seqs: Vec<(Range<u64>, u64)> = if resident.len() <= MAX_RUNS {
+            resident.iter().filter_map(|run| Some((run.range.clone(), run.seq?))).collect()
         } else {
-            let start = here.first().map_or(0, |run| run.range.start);
-            let end = here.last().map_or(0, |run| run.range.end);
+            let start = resident.first().map_or(0, |run| run.range.start);
+            let end = resident.last().map_or(0, |run| run.range.end);
             // Chunks that were never synchronised have no sequence number, so request them
             // explicitly.
             let mut named = ByteRanges::default();
-            written.into_iter().for_each(|place| named.add(place));
-            let own = here.iter().filter(|run| run.seq == Some(0));
+            written.into_iter().for_each(|span| named.add(span));
+            let own = resident.iter().filter(|run| run.seq == Some(0));
             own.for_each(|run| named.add(run.range.clone()));
             written = named.iter().collect();
-            let ages = here.iter().filter_map(|run| run.seq.filter(|seq| *seq > 0));
-            vec![(start..end, ages.min().unwrap_or_default())]
+            let seqs = resident.iter().filter_map(|run| run.seq.filter(|seq| *seq > 0));
+            vec![(start..end, seqs.min().unwrap_or_default())]
         };
-        for (range, seq) in ages {
+        for (range, seq) in seqs {
             let since =
                 generation.filter(|_| seq > 0).map(|generation| ValueVersion { generation, seq });
-            let also = also(&written, &range);
-            segments.push(PullSegment { range, since, also });
+            let also = modified_chunks(&written, &range);
+            segments.push(PullSegment { range, since, modified_chunks: also });
         }
     }
     // The primary may have bytes past the locally known end.
-    if wish.absent {
+    if request.absent {
         for run in runs.iter().filter(|run| run.seq.is_none()) {
-            segments.extend(pieces(run.range.clone()));
+            segments.extend(split_into_segments(run.range.clone()));
         }
     }
     segments
@@ -452,12 +482,12 @@ fn plan(
 
 /// Lists the locally modified chunks in a range. If there are too many for one request,
 /// neighbouring runs are merged with the gaps between them.
-fn also(written: &[Range<u64>], range: &Range<u64>) -> Vec<(u64, u64)> {
+fn modified_chunks(written: &[Range<u64>], range: &Range<u64>) -> Vec<(u64, u64)> {
     let mut also: Vec<(u64, u64)> = written
         .iter()
-        .map(|place| place.start.max(range.start)..place.end.min(range.end))
-        .filter(|place| !place.is_empty())
-        .map(|place| (place.start / CHUNK, place.end.div_ceil(CHUNK) - place.start / CHUNK))
+        .map(|span| span.start.max(range.start)..span.end.min(range.end))
+        .filter(|span| !span.is_empty())
+        .map(|span| (span.start / CHUNK, span.end.div_ceil(CHUNK) - span.start / CHUNK))
         .collect();
     while also.len() > MAX_EXTENTS {
         also = also

@@ -9,36 +9,36 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::LocalTierShared;
-use super::copy::LocalCopy;
-use super::notes::ChangeNotes;
-use super::scan::{changed, size};
+use super::cached_value::CachedValue;
+use super::scan::{for_each_modified, total_len};
+use super::write_marks::WriteMarks;
 use crate::errno::Errno;
 use crate::ranges::ByteRanges;
 use crate::state::global::{Destination, StateError, commit_time};
-use crate::state::stream::give_up;
+use crate::state::stream::unstage;
 use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_EXTENTS, MAX_PIECE, OpRefusal, PushOp, WriteCondition, WriteOp,
+    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, OpRejection, PushOp, WriteCondition, WriteOp,
     WriteOutcome, chunk_hash,
 };
 
 /// The maximum number of fragments in flight for one push.
-const IN_FLIGHT: usize = 4;
+const MAX_IN_FLIGHT: usize = 4;
 /// A fragment that grows beyond this size reserves its full capacity, to avoid reallocations.
-const FEW_BYTES: usize = 16 << 10;
+const PREALLOCATE_THRESHOLD: usize = 16 << 10;
 
-/// The extents of one message, with at most [`MAX_PIECE`] bytes.
+/// The extents of one message, with at most [`MAX_FRAGMENT`] bytes.
 #[derive(Default)]
-struct PushPiece {
+struct PushFragment {
     extents: Vec<ByteExtent>,
     body: Vec<u8>,
     /// The chunks that are sent completely, with their hashes.
-    whole: Vec<(u64, u128)>,
+    whole_chunks: Vec<(u64, u128)>,
 }
 
-impl PushPiece {
+impl PushFragment {
     fn fits(&self, off: u64, len: usize) -> bool {
         let follows = self.extents.last().and_then(ByteExtent::end) == Some(off);
-        self.body.len() + len <= MAX_PIECE && (follows || self.extents.len() < MAX_EXTENTS)
+        self.body.len() + len <= MAX_FRAGMENT && (follows || self.extents.len() < MAX_EXTENTS)
     }
 
     fn add(&mut self, off: u64, bytes: &[u8]) {
@@ -52,47 +52,49 @@ impl PushPiece {
 }
 
 /// Pushes all locally modified chunks, and the length if it was set locally.
-pub async fn chunks_of(
+pub async fn push_changed_chunks(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     to: Destination,
 ) -> Result<(), Errno> {
-    let _gate = copy.gate.lock().await;
-    match changed_chunks(shared, copy, to.clone()).await {
-        Err(Errno::Stale) if copy.chunks().begin_anew() => changed_chunks(shared, copy, to).await,
+    let _sync = cached.sync_lock.lock().await;
+    match try_push_chunks(shared, cached, to.clone()).await {
+        Err(Errno::Stale) if cached.chunks().try_recreate() => {
+            try_push_chunks(shared, cached, to).await
+        }
         pushed => pushed,
     }
 }
 
-async fn changed_chunks(
+async fn try_push_chunks(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     to: Destination,
 ) -> Result<(), Errno> {
     let (len, replaced, generation) = {
-        let chunks = copy.chunks();
+        let chunks = cached.chunks();
         (chunks.len(), chunks.is_replaced(), chunks.generation)
     };
-    let mut notes = ChangeNotes::none(copy);
-    let mut shares = shared.crew.shares(notes.take(0..u64::MAX));
+    let mut marks = WriteMarks::new(cached);
+    let mut batches = shared.hash_pool.partition(marks.take(0..u64::MAX));
     let mut upload = PushUpload::new(shared, to);
-    while !shares.is_empty() {
-        let cuts = shares.into_iter().map(|share| {
-            let copy = copy.clone();
-            shared.crew.work(size(&share), move || cut(&copy, share))
+    while !batches.is_empty() {
+        let tasks = batches.into_iter().map(|batch| {
+            let cached = cached.clone();
+            shared.hash_pool.run(total_len(&batch), move || build_fragments(&cached, batch))
         });
-        shares = Vec::new();
-        for cut in futures_util::future::try_join_all(cuts).await? {
-            let (pieces, rest) = cut?;
-            for piece in pieces {
-                upload.add(piece).await?;
+        batches = Vec::new();
+        for result in futures_util::future::try_join_all(tasks).await? {
+            let (fragments, rest) = result?;
+            for fragment in fragments {
+                upload.add(fragment).await?;
             }
-            shares.extend(Some(rest).filter(|rest| !rest.is_empty()));
+            batches.extend(Some(rest).filter(|rest| !rest.is_empty()));
         }
     }
     let create = generation.is_none();
     if upload.is_empty() && !replaced && !create {
-        notes.done();
+        marks.commit();
         return Ok(());
     }
     let push = PushOp {
@@ -102,104 +104,105 @@ async fn changed_chunks(
         create,
         // If another node has created the value in the meantime, keep the bytes not written here.
         replace: create && replaced,
-        only: generation.map_or(WriteCondition::Any, WriteCondition::Generation),
+        condition: generation.map_or(WriteCondition::Any, WriteCondition::Generation),
     };
     let (written, whole) = upload.commit(push).await?;
-    let mut chunks = copy.chunks();
+    let mut chunks = cached.chunks();
     for (chunk, hash) in whole {
-        chunks.synced(chunk, hash, written.version.seq);
+        chunks.mark_synced(chunk, hash, written.version.seq);
     }
     if written.version.is_first() {
         // The bytes that were not sent are zeros on both sides.
-        chunks.born(written.version);
+        chunks.mark_created(written.version);
     }
     chunks.generation = Some(written.version.generation);
-    chunks.sent();
+    chunks.mark_pushed();
     drop(chunks);
-    notes.done();
+    marks.commit();
     Ok(())
 }
 
 /// Packs the modified chunks in these ranges into at most [`MAX_IN_FLIGHT`] fragments. Also returns
 /// the ranges that remain to be scanned.
-fn cut(
-    copy: &LocalCopy,
-    places: Vec<Range<u64>>,
-) -> Result<(Vec<PushPiece>, Vec<Range<u64>>), Errno> {
-    let mut pieces = vec![PushPiece::default()];
-    let mut left = None;
-    let most = usize::try_from(size(&places)).unwrap_or(MAX_PIECE).min(MAX_PIECE);
-    changed(copy, &places, |chunk, hash, bytes| {
+fn build_fragments(
+    cached: &CachedValue,
+    ranges: Vec<Range<u64>>,
+) -> Result<(Vec<PushFragment>, Vec<Range<u64>>), Errno> {
+    let mut fragments = vec![PushFragment::default()];
+    let mut resume_at = None;
+    let capacity = usize::try_from(total_len(&ranges)).unwrap_or(MAX_FRAGMENT).min(MAX_FRAGMENT);
+    for_each_modified(cached, &ranges, |chunk, hash, bytes| {
         let off = chunk * CHUNK;
-        if pieces.last().is_none_or(|last| !last.fits(off, bytes.len())) {
-            if pieces.len() == IN_FLIGHT {
-                left = Some(off);
+        if fragments.last().is_none_or(|last| !last.fits(off, bytes.len())) {
+            if fragments.len() == MAX_IN_FLIGHT {
+                resume_at = Some(off);
                 return false;
             }
-            pieces.push(PushPiece::default());
+            fragments.push(PushFragment::default());
         }
-        if let Some(piece) = pieces.last_mut() {
-            if piece.body.len() + bytes.len() > FEW_BYTES {
-                piece.body.reserve_exact(most.saturating_sub(piece.body.len()));
+        if let Some(fragment) = fragments.last_mut() {
+            if fragment.body.len() + bytes.len() > PREALLOCATE_THRESHOLD {
+                fragment.body.reserve_exact(capacity.saturating_sub(fragment.body.len()));
             }
-            piece.add(off, bytes);
-            piece.whole.push((chunk, hash));
+            fragment.add(off, bytes);
+            fragment.whole_chunks.push((chunk, hash));
         }
         true
     })?;
-    pieces.retain(|piece| !piece.body.is_empty());
-    let cut = |left: u64| {
-        let behind = places.into_iter().map(move |place| place.start.max(left)..place.end);
-        behind.filter(|place| !place.is_empty()).collect()
+    fragments.retain(|fragment| !fragment.body.is_empty());
+    let ranges_from = |resume_at: u64| {
+        let remaining = ranges.into_iter().map(move |range| range.start.max(resume_at)..range.end);
+        remaining.filter(|range| !range.is_empty()).collect()
     };
-    Ok((pieces, left.map(cut).unwrap_or_default()))
+    Ok((fragments, resume_at.map(ranges_from).unwrap_or_default()))
 }
 
 /// Pushes exactly the given bytes, except for those that are not resident.
-pub async fn bytes_of(
+pub async fn push_bytes(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
+    cached: &Arc<CachedValue>,
     to: Destination,
     which: BytesToSend,
 ) -> Result<(), Errno> {
-    let _gate = copy.gate.lock().await;
+    let _sync = cached.sync_lock.lock().await;
     let (len, generation) = {
-        let chunks = copy.chunks();
+        let chunks = cached.chunks();
         (chunks.len(), chunks.generation)
     };
-    let mut notes = ChangeNotes::none(copy);
+    let mut marks = WriteMarks::new(cached);
     let parts = match which {
-        BytesToSend::Flagged => copy.chunks().flagged().clone(),
-        BytesToSend::Just(parts) => parts,
+        BytesToSend::Flagged => cached.chunks().flagged().clone(),
+        BytesToSend::Ranges(parts) => parts,
     };
-    notes.take_bytes(&parts);
+    marks.take_bytes(&parts);
     let mut upload = PushUpload::new(shared, to);
-    let mut piece = PushPiece::default();
-    let places: Vec<_> = {
-        let chunks = copy.chunks();
-        let here = |part: Range<u64>| chunks.runs(part).into_iter().filter(|run| run.seq.is_some());
+    let mut fragment = PushFragment::default();
+    let ranges: Vec<_> = {
+        let chunks = cached.chunks();
+        let resident =
+            |part: Range<u64>| chunks.runs(part).into_iter().filter(|run| run.seq.is_some());
         parts
             .within(0..len)
             .flat_map(|part| {
                 let clamp = |r: Range<u64>| r.start.max(part.start)..r.end.min(part.end);
-                here(part.clone()).map(|run| clamp(run.range)).collect::<Vec<_>>()
+                resident(part.clone()).map(|run| clamp(run.range)).collect::<Vec<_>>()
             })
             .collect()
     };
-    for place in places {
-        for (off, bytes) in copy_out(shared, copy, place).await? {
-            if !piece.fits(off, bytes.len()) {
-                upload.add(std::mem::take(&mut piece)).await?;
+    for range in ranges {
+        for (off, bytes) in copy_out(shared, cached, range).await? {
+            if !fragment.fits(off, bytes.len()) {
+                upload.add(std::mem::take(&mut fragment)).await?;
             }
-            whole_chunks(off, &bytes, &mut piece.whole);
-            piece.add(off, &bytes);
+            hash_whole_chunks(off, &bytes, &mut fragment.whole_chunks);
+            fragment.add(off, &bytes);
         }
     }
-    if !piece.body.is_empty() {
-        upload.add(piece).await?;
+    if !fragment.body.is_empty() {
+        upload.add(fragment).await?;
     }
     if upload.is_empty() && generation.is_some() {
-        notes.done();
+        marks.commit();
         return Ok(());
     }
     let push = PushOp {
@@ -208,49 +211,49 @@ pub async fn bytes_of(
         len: generation.is_none().then_some(len),
         create: generation.is_none(),
         replace: false,
-        only: generation.map_or(WriteCondition::Any, WriteCondition::Generation),
+        condition: generation.map_or(WriteCondition::Any, WriteCondition::Generation),
     };
     let (written, whole) = upload.commit(push).await?;
-    settle_parts(copy, &written, &whole)?;
-    notes.done();
+    mark_sent_chunks(cached, &written, &whole)?;
+    marks.commit();
     Ok(())
 }
 
 pub enum BytesToSend {
     Flagged,
-    Just(ByteRanges),
+    Ranges(ByteRanges),
 }
 
 /// Copies a range out of the cached value, in parts that are split at chunk boundaries.
 async fn copy_out(
     shared: &Arc<LocalTierShared>,
-    copy: &Arc<LocalCopy>,
-    place: Range<u64>,
+    cached: &Arc<CachedValue>,
+    range: Range<u64>,
 ) -> Result<Vec<(u64, Vec<u8>)>, Errno> {
     /// A multiple of the chunk size and a divisor of the fragment size.
-    const PART: u64 = 256 << 10;
-    let copy = copy.clone();
+    const PART_BYTES: u64 = 256 << 10;
+    let cached = cached.clone();
     let read = move || {
         let mut parts = Vec::new();
-        let mut at = place.start;
-        while at < place.end {
-            let end = ((at / PART + 1) * PART).min(place.end);
+        let mut at = range.start;
+        while at < range.end {
+            let end = ((at / PART_BYTES + 1) * PART_BYTES).min(range.end);
             let mut bytes = vec![0; (end - at) as usize];
-            copy.read(at, &mut bytes)?;
+            cached.read(at, &mut bytes)?;
             parts.push((at, bytes));
             at = end;
         }
         Ok(parts)
     };
-    shared.crew.work(place_len(&place), read).await?
+    shared.hash_pool.run(range_len(&range), read).await?
 }
 
-fn place_len(place: &Range<u64>) -> u64 {
-    place.end - place.start
+fn range_len(range: &Range<u64>) -> u64 {
+    range.end - range.start
 }
 
 /// Adds the index and hash of each chunk that lies completely within these bytes.
-fn whole_chunks(off: u64, bytes: &[u8], into: &mut Vec<(u64, u128)>) {
+fn hash_whole_chunks(off: u64, bytes: &[u8], into: &mut Vec<(u64, u128)>) {
     let skip = (off.next_multiple_of(CHUNK) - off) as usize;
     let first = off.div_ceil(CHUNK);
     let whole = bytes.get(skip..).unwrap_or_default().chunks_exact(CHUNK as usize);
@@ -260,28 +263,28 @@ fn whole_chunks(off: u64, bytes: &[u8], into: &mut Vec<(u64, u128)>) {
 /// Marks the pushed chunks as synchronised. A partly sent chunk is marked only if it now matches
 /// the primary's. Otherwise it keeps its sequence number, so that the next pull fetches other
 /// nodes' changes and the next push sends the remaining local ones.
-fn settle_parts(
-    copy: &LocalCopy,
+fn mark_sent_chunks(
+    cached: &CachedValue,
     written: &WriteOutcome,
     whole: &[(u64, u128)],
 ) -> Result<(), Errno> {
-    let len = copy.len();
-    let mut same = BTreeMap::new();
-    for (chunk, hash) in &written.parts {
+    let len = cached.len();
+    let mut matching = BTreeMap::new();
+    for (chunk, hash) in &written.partial_chunks {
         let start = chunk * CHUNK;
         let mut bytes = [0; CHUNK as usize];
         let end = len.saturating_sub(start).min(CHUNK) as usize;
         if let Some(bytes) = bytes.get_mut(..end) {
-            copy.read(start, bytes)?;
+            cached.read(start, bytes)?;
         }
         if chunk_hash(&bytes) == *hash {
-            same.insert(*chunk, *hash);
+            matching.insert(*chunk, *hash);
         }
     }
-    let mut chunks = copy.chunks();
+    let mut chunks = cached.chunks();
     chunks.generation = Some(written.version.generation);
-    for (chunk, hash) in same.iter().map(|(c, h)| (*c, *h)).chain(whole.iter().copied()) {
-        chunks.synced(chunk, hash, written.version.seq);
+    for (chunk, hash) in matching.iter().map(|(c, h)| (*c, *h)).chain(whole.iter().copied()) {
+        chunks.mark_synced(chunk, hash, written.version.seq);
     }
     Ok(())
 }
@@ -293,10 +296,10 @@ struct PushUpload {
     /// The number of the push, once a fragment has been staged.
     push: Option<u64>,
     /// The latest fragment, which is sent with the commit unless another one follows.
-    last: Option<PushPiece>,
-    whole: Vec<(u64, u128)>,
-    staged: u64,
-    under_way: FuturesUnordered<futures_util::future::BoxFuture<'static, Result<u64, StateError>>>,
+    last: Option<PushFragment>,
+    whole_chunks: Vec<(u64, u128)>,
+    staged_bytes: u64,
+    in_flight: FuturesUnordered<futures_util::future::BoxFuture<'static, Result<u64, StateError>>>,
 }
 
 impl PushUpload {
@@ -307,9 +310,9 @@ impl PushUpload {
             to,
             push: None,
             last: None,
-            whole: Vec::new(),
-            staged: 0,
-            under_way: Default::default(),
+            whole_chunks: Vec::new(),
+            staged_bytes: 0,
+            in_flight: Default::default(),
         }
     }
 
@@ -317,21 +320,21 @@ impl PushUpload {
         self.last.is_none()
     }
 
-    async fn add(&mut self, mut piece: PushPiece) -> Result<(), Errno> {
-        self.whole.append(&mut piece.whole);
-        let Some(before) = self.last.replace(piece) else { return Ok(()) };
-        self.staged += before.body.len() as u64;
+    async fn add(&mut self, mut fragment: PushFragment) -> Result<(), Errno> {
+        self.whole_chunks.append(&mut fragment.whole_chunks);
+        let Some(previous) = self.last.replace(fragment) else { return Ok(()) };
+        self.staged_bytes += previous.body.len() as u64;
         match self.push {
             // The number of the first write identifies the push.
             None => {
-                let number = self.stage(0, before).await.map_err(|error| error.errno())?;
+                let number = self.stage(0, previous).await.map_err(|error| error.errno())?;
                 self.push = Some(number);
             }
             Some(push) => {
-                let staging = self.stage(push, before);
-                self.under_way.push(staging);
-                if self.under_way.len() >= IN_FLIGHT {
-                    self.staged().await?;
+                let staging = self.stage(push, previous);
+                self.in_flight.push(staging);
+                if self.in_flight.len() >= MAX_IN_FLIGHT {
+                    self.wait_for_one().await?;
                 }
             }
         }
@@ -341,20 +344,20 @@ impl PushUpload {
     fn stage(
         &self,
         push: u64,
-        piece: PushPiece,
+        fragment: PushFragment,
     ) -> futures_util::future::BoxFuture<'static, Result<u64, StateError>> {
         let shared = self.shared.clone();
-        let to = self.to.within(shared.patience);
+        let to = self.to.with_min_timeout(shared.timeout);
         Box::pin(async move {
-            shared.meters.pushed(piece.body.len());
-            let write = WriteOp::Stage { push, extents: piece.extents };
-            let staged = shared.global.write(to, write, Bytes::from(piece.body)).await?;
+            shared.metrics.add_pushed(fragment.body.len());
+            let write = WriteOp::Stage { push, extents: fragment.extents };
+            let staged = shared.global.write(to, write, Bytes::from(fragment.body)).await?;
             Ok(staged.0)
         })
     }
 
-    async fn staged(&mut self) -> Result<(), Errno> {
-        match self.under_way.next().await {
+    async fn wait_for_one(&mut self) -> Result<(), Errno> {
+        match self.in_flight.next().await {
             Some(staged) => staged.map(drop).map_err(|error| error.errno()),
             None => Ok(()),
         }
@@ -362,21 +365,23 @@ impl PushUpload {
 
     /// Sends the last fragment and makes all of them visible.
     async fn commit(mut self, push: PushOp) -> Result<(WriteOutcome, Vec<(u64, u128)>), Errno> {
-        while !self.under_way.is_empty() {
-            self.staged().await?;
+        while !self.in_flight.is_empty() {
+            self.wait_for_one().await?;
         }
         let last = self.last.take().unwrap_or_default();
-        self.shared.meters.pushed(last.body.len());
-        let of_a_generation = matches!(push.only, WriteCondition::Generation(_));
+        self.shared.metrics.add_pushed(last.body.len());
+        let expects_generation = matches!(push.condition, WriteCondition::Generation(_));
         let write = WriteOp::Push(PushOp { staged: self.push, extents: last.extents, ..push });
-        let to = self.to.within(self.shared.patience + commit_time(self.staged));
+        let to = self.to.with_min_timeout(self.shared.timeout + commit_time(self.staged_bytes));
         let written = self.shared.global.write(to, write, Bytes::from(last.body)).await;
         match written {
             Ok((_, written)) => {
                 self.push = None;
-                Ok((written, std::mem::take(&mut self.whole)))
+                Ok((written, std::mem::take(&mut self.whole_chunks)))
             }
-            Err(StateError::Refused(OpRefusal::Missing)) if of_a_generation => Err(Errno::Stale),
+            Err(StateError::Rejected(OpRejection::Missing)) if expects_generation => {
+                Err(Errno::Stale)
+            }
             Err(error) => Err(error.errno()),
         }
     }
@@ -385,25 +390,29 @@ impl PushUpload {
 impl Drop for PushUpload {
     fn drop(&mut self) {
         if let Some(push) = self.push {
-            give_up(self.shared.global.clone(), self.to.within(self.shared.patience), push);
+            unstage(
+                self.shared.global.clone(),
+                self.to.with_min_timeout(self.shared.timeout),
+                push,
+            );
         }
     }
 }
 
 /// Adds the ranges in which `mask`, which starts at offset `off`, is non-zero.
-pub fn of_mask(mask: &[u8], off: u64, into: &mut ByteRanges) {
-    let mut begun = None;
+pub fn add_mask_ranges(mask: &[u8], off: u64, into: &mut ByteRanges) {
+    let mut run_start = None;
     for (at, byte) in (off..).zip(mask) {
-        match (byte, begun) {
+        match (byte, run_start) {
             (0, Some(start)) => {
                 into.add(start..at);
-                begun = None;
+                run_start = None;
             }
             (0, None) | (_, Some(_)) => {}
-            (_, None) => begun = Some(at),
+            (_, None) => run_start = Some(at),
         }
     }
-    if let Some(start) = begun {
+    if let Some(start) = run_start {
         into.add(start..off + mask.len() as u64);
     }
 }

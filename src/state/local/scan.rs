@@ -7,42 +7,42 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
+use super::cached_value::CachedValue;
 use super::chunks::{LocalChunks, chunks};
-use super::copy::LocalCopy;
 use crate::errno::Errno;
 use crate::wire::state::{CHUNK, chunk_hash};
 
 /// The bytes that are processed at a time, sized to stay in a core's cache.
-const BUFFER: u64 = 256 << 10;
+const BUFFER_BYTES: u64 = 256 << 10;
 /// The most bytes that a guest worker hashes itself, which takes about 50 µs.
-const INLINE: u64 = 128 << 10;
-const SHARE: u64 = 8 << 20;
+const MAX_INLINE_BYTES: u64 = 128 << 10;
+const MIN_BYTES_PER_THREAD: u64 = 8 << 20;
 
 /// Limits the number of blocking threads that scan and copy values.
 pub struct HashPool {
     permits: Arc<Semaphore>,
-    count: usize,
+    threads: usize,
     runtime: Handle,
 }
 
 impl HashPool {
-    pub fn new(count: usize, runtime: Handle) -> Self {
-        Self { permits: Arc::new(Semaphore::new(count)), count, runtime }
+    pub fn new(threads: usize, runtime: Handle) -> Self {
+        Self { permits: Arc::new(Semaphore::new(threads)), threads, runtime }
     }
 
     /// Runs work on `bytes` of data: inline if that is small, and otherwise on a blocking thread.
-    pub async fn work<T: Send + 'static>(
+    pub async fn run<T: Send + 'static>(
         &self,
         bytes: u64,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Errno> {
-        if bytes <= INLINE {
+        if bytes <= MAX_INLINE_BYTES {
             return Ok(work());
         }
-        self.apart(work).await
+        self.run_blocking(work).await
     }
 
-    pub async fn apart<T: Send + 'static>(
+    pub async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Errno> {
@@ -55,56 +55,56 @@ impl HashPool {
     }
 
     /// Splits ranges into one batch for each thread that is worth using.
-    pub fn shares(&self, places: Vec<Range<u64>>) -> Vec<Vec<Range<u64>>> {
-        let total = size(&places);
-        let count = (total / SHARE).clamp(1, self.count as u64);
-        let most = total.div_ceil(count).next_multiple_of(CHUNK).max(CHUNK);
-        let mut shares = vec![Vec::new()];
-        let mut room = most;
-        for mut place in places {
-            while !place.is_empty() {
-                if room == 0 {
-                    shares.push(Vec::new());
-                    room = most;
+    pub fn partition(&self, ranges: Vec<Range<u64>>) -> Vec<Vec<Range<u64>>> {
+        let total = total_len(&ranges);
+        let count = (total / MIN_BYTES_PER_THREAD).clamp(1, self.threads as u64);
+        let batch_bytes = total.div_ceil(count).next_multiple_of(CHUNK).max(CHUNK);
+        let mut batches = vec![Vec::new()];
+        let mut remaining = batch_bytes;
+        for mut range in ranges {
+            while !range.is_empty() {
+                if remaining == 0 {
+                    batches.push(Vec::new());
+                    remaining = batch_bytes;
                 }
-                let end = place.end.min(place.start + room);
-                if let Some(share) = shares.last_mut() {
-                    share.push(place.start..end);
+                let end = range.end.min(range.start + remaining);
+                if let Some(batch) = batches.last_mut() {
+                    batch.push(range.start..end);
                 }
-                room = room.saturating_sub((end - place.start).next_multiple_of(CHUNK));
-                place.start = end;
+                remaining = remaining.saturating_sub((end - range.start).next_multiple_of(CHUNK));
+                range.start = end;
             }
         }
-        shares
+        batches
     }
 }
 
-pub fn size(places: &[Range<u64>]) -> u64 {
-    places.iter().map(|place| place.end - place.start).sum()
+pub fn total_len(ranges: &[Range<u64>]) -> u64 {
+    ranges.iter().map(|range| range.end - range.start).sum()
 }
 
 /// Calls `visit` with the index, hash and bytes of each chunk that was modified since its last
 /// synchronisation. Stops early if it returns `false`.
-pub fn changed(
-    copy: &LocalCopy,
-    places: &[Range<u64>],
-    mut each: impl FnMut(u64, u128, &[u8]) -> bool,
+pub fn for_each_modified(
+    cached: &CachedValue,
+    ranges: &[Range<u64>],
+    mut visit: impl FnMut(u64, u128, &[u8]) -> bool,
 ) -> Result<(), Errno> {
-    let most = size(places).min(BUFFER);
-    let mut buffer = vec![0; most as usize];
+    let buffer_len = total_len(ranges).min(BUFFER_BYTES);
+    let mut buffer = vec![0; buffer_len as usize];
     let mut known = Vec::new();
-    for place in places {
-        let mut at = place.start;
-        while at < place.end {
-            let end = place.end.min(at + BUFFER);
+    for range in ranges {
+        let mut at = range.start;
+        while at < range.end {
+            let end = range.end.min(at + BUFFER_BYTES);
             let part = (end - at) as usize;
             let Some(bytes) = buffer.get_mut(..part) else { return Err(Errno::Io) };
-            copy.read(at, bytes)?;
-            hashes(&copy.chunks(), at..end, &mut known);
-            let pieces = bytes.chunks(CHUNK as usize).zip(chunks(at..end)).zip(&known);
-            for ((piece, chunk), known) in pieces {
-                let hash = chunk_hash(piece);
-                if hash != *known && !each(chunk, hash, piece) {
+            cached.read(at, bytes)?;
+            load_hashes(&cached.chunks(), at..end, &mut known);
+            let contents = bytes.chunks(CHUNK as usize).zip(chunks(at..end)).zip(&known);
+            for ((content, chunk), known) in contents {
+                let hash = chunk_hash(content);
+                if hash != *known && !visit(chunk, hash, content) {
                     return Ok(());
                 }
             }
@@ -114,22 +114,22 @@ pub fn changed(
     Ok(())
 }
 
-fn hashes(known: &LocalChunks, range: Range<u64>, into: &mut Vec<u128>) {
+fn load_hashes(known: &LocalChunks, range: Range<u64>, into: &mut Vec<u128>) {
     into.clear();
     into.extend(chunks(range).map(|chunk| known.hash(chunk)));
 }
 
 /// Returns the byte ranges of the locally modified chunks within these ranges.
-pub async fn dirty(
-    crew: &HashPool,
-    copy: &Arc<LocalCopy>,
-    places: Vec<Range<u64>>,
+pub async fn find_modified(
+    pool: &HashPool,
+    cached: &Arc<CachedValue>,
+    ranges: Vec<Range<u64>>,
 ) -> Result<Vec<Range<u64>>, Errno> {
-    let shares = crew.shares(places).into_iter().map(|share| {
-        let copy = copy.clone();
-        crew.work(size(&share), move || {
+    let batches = pool.partition(ranges).into_iter().map(|batch| {
+        let cached = cached.clone();
+        pool.run(total_len(&batch), move || {
             let mut found: Vec<Range<u64>> = Vec::new();
-            let scanned = changed(&copy, &share, |chunk, _, bytes| {
+            let scanned = for_each_modified(&cached, &batch, |chunk, _, bytes| {
                 let start = chunk * CHUNK;
                 let end = start + bytes.len() as u64;
                 match found.last_mut() {
@@ -142,7 +142,7 @@ pub async fn dirty(
         })
     });
     let mut all = Vec::new();
-    for found in futures_util::future::try_join_all(shares).await? {
+    for found in futures_util::future::try_join_all(batches).await? {
         all.extend(found?);
     }
     Ok(all)

@@ -3,14 +3,14 @@
 use bytes::Bytes;
 
 use crate::id::NodeId;
-use crate::wire::replicas::{LogPoint, ReplicaMessage, ReplicaTerm};
+use crate::wire::replicas::{LogPoint, ReplicaEpoch, ReplicaMessage};
 use crate::wire::shards::{ShardChange, ShardEntry};
 
 /// A record in a shard's log. An empty body is a no-op, with which a primary starts its epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaRecord {
     /// The epoch of the primary that created the record.
-    pub term: ReplicaTerm,
+    pub epoch: ReplicaEpoch,
     /// The sequence number. These start at 1 and have no gaps.
     pub seq: u64,
     /// Opaque to the replica. At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
@@ -21,9 +21,9 @@ pub struct ReplicaRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OpenedLog {
     /// The last compacted record. The log starts after it.
-    pub before: LogPoint,
+    pub base: LogPoint,
     /// The first sequence number of each epoch in the log, in order.
-    pub starts: Vec<(ReplicaTerm, u64)>,
+    pub epoch_starts: Vec<(ReplicaEpoch, u64)>,
     /// The last record in the log, or `base.seq` if the log is empty.
     pub last: u64,
     /// The last record that the values reflect. At least `base.seq`.
@@ -34,11 +34,11 @@ pub struct OpenedLog {
 
 /// What a primary leaves to its successor in the same process when the driver restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PastReign {
+pub struct PreviousPrimary {
     /// The epoch that it used, which other nodes may have seen.
-    pub term: ReplicaTerm,
+    pub epoch: ReplicaEpoch,
     /// Its pending proposal, which may still take effect.
-    pub proposed: Option<ShardChange>,
+    pub proposal: Option<ShardChange>,
 }
 
 /// A caller-chosen id that matches a write with its result.
@@ -51,13 +51,13 @@ pub enum WriteResult {
     Committed { seq: u64 },
     /// The primary was deposed or its disk failed, so the write may or may not take effect. Retry
     /// it with the same `WriteId`.
-    Lost,
+    Indeterminate,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ProposalOutcome {
     Done,
-    Refused,
+    Rejected,
     /// The proposal timed out or Raft had no quorum. It may still take effect.
     Unknown,
 }
@@ -103,7 +103,7 @@ pub enum ReplicaEvent {
     },
     /// A result of [`ReplicaEffect::ImportBegin`] or [`ReplicaEffect::Import`]: the store's next
     /// request to the primary's store.
-    ImportWants {
+    ImportRequest {
         round: u64,
         /// At most [`MAX_BODY`](crate::wire::replicas::MAX_BODY) bytes.
         request: Bytes,
@@ -139,7 +139,7 @@ pub enum ReplicaEffect {
     /// is [`ReplicaEvent::Read`].
     Read { to: NodeId, round: u64, from: u64, bytes: usize },
     /// Reports the result of a write.
-    Settle { ticket: WriteTicket, outcome: WriteResult },
+    CompleteWrite { ticket: WriteTicket, outcome: WriteResult },
     /// Proposes a change to Raft. [`ReplicaEvent::Proposed`] must follow within a few seconds.
     Propose(ShardChange),
     /// Builds one part of a diff from the current values. The result is [`ReplicaEvent::Exported`].

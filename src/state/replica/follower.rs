@@ -5,105 +5,107 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::base::{MergeOutcome, SnapshotBase, records};
+use super::common::{MergeOutcome, ReplicaCore, split_records};
 use super::event::{ReplicaEffect, ReplicaRecord};
 use super::import::ReplicaImport;
-use super::window::{fitting, head, join};
+use super::window::{concat_bodies, count_fitting, record_header};
 use crate::id::{Incarnation, NodeId};
 use crate::wire::MalformedMessage;
 use crate::wire::replicas::{
-    LogPoint, MAX_BODY, RecordHead, ReplicaMessage, ReplicaMessageKind, ReplicaTerm,
+    LogPoint, MAX_BODY, ReplicaEpoch, ReplicaMessage, ReplicaMessageKind, ReplicaRecordHeader,
 };
 
 /// How often a follower announces itself until the primary contacts it.
-const HELLO: Duration = Duration::from_millis(300);
+const HELLO_INTERVAL: Duration = Duration::from_millis(300);
 
 pub struct ReplicaFollower {
     /// Set by the first valid message from the primary.
-    owner: Option<NodeId>,
+    primary: Option<NodeId>,
     /// The primary's current round with this follower. Messages from older rounds are ignored.
     pub round: u64,
     /// The log is known to match the primary's up to this record.
-    verified: u64,
+    matched: u64,
     /// The highest commit point that the primary has reported.
-    told: u64,
+    primary_commit: u64,
     /// The last record acknowledged in this round.
     acked: Option<u64>,
     /// Whether to send an acknowledgement even if nothing new is durable.
-    pub due: bool,
-    hello_at: Instant,
+    pub ack_due: bool,
+    next_hello: Instant,
     pub import: Option<ReplicaImport>,
     /// The pending log read for a new primary's `Fetch`: the node, its round, and the record after
     /// which the tail starts.
-    tail: Option<(NodeId, u64, LogPoint)>,
+    pending_tail: Option<(NodeId, u64, LogPoint)>,
 }
 
 impl ReplicaFollower {
     pub fn new(now: Instant) -> Self {
         Self {
-            owner: None,
+            primary: None,
             round: 0,
-            verified: 0,
-            told: 0,
+            matched: 0,
+            primary_commit: 0,
             acked: None,
-            due: false,
-            hello_at: now,
+            ack_due: false,
+            next_hello: now,
             import: None,
-            tail: None,
+            pending_tail: None,
         }
     }
 
     /// Forgets the primary if the table has moved to a newer epoch.
-    pub fn table_changed(&mut self, base: &SnapshotBase, now: Instant) {
-        let owner = base.table.as_ref().map(|table| (table.owner, table.epoch));
-        let heard = self.owner.map(|owner| (owner, base.promised.epoch()));
-        if heard != owner && owner.is_some_and(|(_, epoch)| epoch > base.promised.epoch()) {
-            self.owner = None;
-            self.hello_at = now + HELLO;
+    pub fn on_table_changed(&mut self, core: &ReplicaCore, now: Instant) {
+        let primary = core.table.as_ref().map(|table| (table.owner, table.epoch));
+        let known = self.primary.map(|primary| (primary, core.max_epoch.shard_epoch()));
+        if known != primary
+            && primary.is_some_and(|(_, epoch)| epoch > core.max_epoch.shard_epoch())
+        {
+            self.primary = None;
+            self.next_hello = now + HELLO_INTERVAL;
         }
     }
 
     /// Announces a newly started follower as soon as the primary is reachable.
-    pub fn connected(&mut self, base: &mut SnapshotBase, now: Instant, node: NodeId) {
-        if base.table.as_ref().is_some_and(|table| table.owner == node) {
-            self.hello(base, now);
+    pub fn on_connected(&mut self, core: &mut ReplicaCore, now: Instant, node: NodeId) {
+        if core.table.as_ref().is_some_and(|table| table.owner == node) {
+            self.send_hello(core, now);
         }
     }
 
-    pub fn tick(&mut self, base: &mut SnapshotBase, now: Instant) {
-        if now >= self.hello_at {
-            self.hello(base, now);
+    pub fn tick(&mut self, core: &mut ReplicaCore, now: Instant) {
+        if now >= self.next_hello {
+            self.send_hello(core, now);
         }
     }
 
-    fn hello(&mut self, base: &mut SnapshotBase, now: Instant) {
-        self.hello_at = now + HELLO;
-        let Some(table) = &base.table else { return };
-        if self.owner.is_none() {
-            let (to, term) = (table.owner, ReplicaTerm::new(table.epoch, Incarnation(0), 0));
-            base.send(to, term, 0, ReplicaMessageKind::Hello, Bytes::new());
+    fn send_hello(&mut self, core: &mut ReplicaCore, now: Instant) {
+        self.next_hello = now + HELLO_INTERVAL;
+        let Some(table) = &core.table else { return };
+        if self.primary.is_none() {
+            let (to, epoch) = (table.owner, ReplicaEpoch::new(table.epoch, Incarnation(0), 0));
+            core.send(to, epoch, 0, ReplicaMessageKind::Hello, Bytes::new());
         }
     }
 
     /// Returns whether a message is from the current primary and round. If it is, adopts its epoch
     /// and round, which fences older ones.
-    fn heed(
+    fn accept_sender(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         from: NodeId,
-        term: ReplicaTerm,
+        epoch: ReplicaEpoch,
         round: u64,
     ) -> bool {
-        let Some(table) = &base.table else { return false };
-        let fits =
-            term.epoch() > table.epoch || (term.epoch() == table.epoch && from == table.owner);
-        if !fits || term < base.promised || term < base.log.last().term {
+        let Some(table) = &core.table else { return false };
+        let is_primary = epoch.shard_epoch() > table.epoch
+            || (epoch.shard_epoch() == table.epoch && from == table.owner);
+        if !is_primary || epoch < core.max_epoch || epoch < core.log.last().epoch {
             return false;
         }
-        if term > base.promised || self.owner != Some(from) {
-            base.promised = term;
-            let (hello_at, import) = (self.hello_at, self.import.take());
-            *self = Self { owner: Some(from), import, ..Self::new(hello_at) };
+        if epoch > core.max_epoch || self.primary != Some(from) {
+            core.max_epoch = epoch;
+            let (next_hello, import) = (self.next_hello, self.import.take());
+            *self = Self { primary: Some(from), import, ..Self::new(next_hello) };
         }
         if round < self.round {
             return false;
@@ -115,81 +117,83 @@ impl ReplicaFollower {
     }
 
     /// Handles a message from a node that claims to be the primary.
-    pub fn message(
+    pub fn handle_message(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         from: NodeId,
         message: ReplicaMessage,
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
-        let ReplicaMessage { term, round, what, .. } = message;
-        let owners = matches!(
-            what,
+        let ReplicaMessage { epoch, round, kind, .. } = message;
+        let is_from_primary = matches!(
+            kind,
             ReplicaMessageKind::Probe
                 | ReplicaMessageKind::Fetch(_)
                 | ReplicaMessageKind::Append { .. }
-                | ReplicaMessageKind::Begin { .. }
-                | ReplicaMessageKind::Part { .. }
+                | ReplicaMessageKind::BeginDiff { .. }
+                | ReplicaMessageKind::DiffPart { .. }
         );
-        if !owners || !self.heed(base, from, term, round) {
+        if !is_from_primary || !self.accept_sender(core, from, epoch, round) {
             return Ok(());
         }
-        if let Some(why) = base.failed.clone() {
-            base.send(from, term, round, ReplicaMessageKind::Failed { why }, Bytes::new());
+        if let Some(reason) = core.failure.clone() {
+            core.send(from, epoch, round, ReplicaMessageKind::Failed { reason }, Bytes::new());
             return Ok(());
         }
-        match what {
+        match kind {
             ReplicaMessageKind::Probe => {
-                let held = base.held();
-                base.send(from, term, round, ReplicaMessageKind::Position(held), Bytes::new());
+                let held = core.log_summary();
+                core.send(from, epoch, round, ReplicaMessageKind::Position(held), Bytes::new());
             }
             ReplicaMessageKind::Fetch(held) => {
-                self.tail = base.common(&held).map(|prev| (from, round, prev));
-                match self.tail {
+                self.pending_tail = core.common_point(&held).map(|prev| (from, round, prev));
+                match self.pending_tail {
                     None => {
-                        base.send(from, term, round, ReplicaMessageKind::TailGone, Bytes::new())
+                        core.send(from, epoch, round, ReplicaMessageKind::TailGone, Bytes::new())
                     }
                     Some((to, round, prev)) => {
                         let (from, bytes) = (prev.seq + 1, MAX_BODY);
-                        base.out.push(ReplicaEffect::Read { to, round, from, bytes });
+                        core.effects.push(ReplicaEffect::Read { to, round, from, bytes });
                     }
                 }
             }
-            ReplicaMessageKind::Append { prev, records: heads, commit, keep } => {
-                let records = checked(term, prev, &heads, &body)?;
-                self.append(base, prev, records);
-                self.told = self.told.max(commit);
+            ReplicaMessageKind::Append { prev, records: heads, commit, compact_through: keep } => {
+                let records = parse_records(epoch, prev, &heads, &body)?;
+                self.append(core, prev, records);
+                self.primary_commit = self.primary_commit.max(commit);
                 if keep > 0 {
-                    let through = keep.min(base.applied);
-                    base.out.push(ReplicaEffect::Compact { through });
+                    let through = keep.min(core.applied);
+                    core.effects.push(ReplicaEffect::Compact { through });
                 }
             }
-            ReplicaMessageKind::Begin { base: at } => self.import_begin(base, from, at),
-            ReplicaMessageKind::Part { number } => self.import_part(base, number, body),
+            ReplicaMessageKind::BeginDiff { base: point } => {
+                self.on_import_begin(core, from, point)
+            }
+            ReplicaMessageKind::DiffPart { number } => self.on_import_part(core, number, body),
             _ => {}
         }
         Ok(())
     }
 
-    fn append(&mut self, base: &mut SnapshotBase, prev: LogPoint, records: Vec<ReplicaRecord>) {
-        let owner = self.owner.expect("accepting a message sets the primary");
-        let last = base.log.last();
-        let merged = match base.blank {
+    fn append(&mut self, core: &mut ReplicaCore, prev: LogPoint, records: Vec<ReplicaRecord>) {
+        let primary = self.primary.expect("accepting a message sets the primary");
+        let last = core.log.last();
+        let merged = match core.blank {
             true => MergeOutcome::Mismatch,
-            false => base.merge(prev, records),
+            false => core.merge(prev, records),
         };
         match merged {
-            MergeOutcome::Through(through) => {
-                self.verified = self.verified.max(through);
+            MergeOutcome::Matched(through) => {
+                self.matched = self.matched.max(through);
                 // New records are acknowledged once they are durable, a heartbeat or duplicate at
                 // once.
-                self.due |= base.log.last() == last;
+                self.ack_due |= core.log.last() == last;
             }
             MergeOutcome::Mismatch => {
-                let held = base.held();
-                base.send(
-                    owner,
-                    base.promised,
+                let held = core.log_summary();
+                core.send(
+                    primary,
+                    core.max_epoch,
                     self.round,
                     ReplicaMessageKind::Behind(held),
                     Bytes::new(),
@@ -199,24 +203,24 @@ impl ReplicaFollower {
     }
 
     /// Sends the log tail that a new primary requested.
-    pub fn read(
+    pub fn on_log_read(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         to: NodeId,
         from: u64,
         records: &[ReplicaRecord],
     ) {
-        let Some((for_whom, round, prev)) = self.tail else { return };
-        if for_whom != to || from != prev.seq + 1 {
+        let Some((requester, round, prev)) = self.pending_tail else { return };
+        if requester != to || from != prev.seq + 1 {
             return;
         }
-        self.tail = None;
-        let count = fitting(records.iter());
+        self.pending_tail = None;
+        let count = count_fitting(records.iter());
         let records = records.iter().take(count);
-        let (heads, body) = (records.clone().map(head).collect(), join(records));
-        base.send(
+        let (heads, body) = (records.clone().map(record_header).collect(), concat_bodies(records));
+        core.send(
             to,
-            base.promised,
+            core.max_epoch,
             round,
             ReplicaMessageKind::Tail { prev, records: heads },
             body,
@@ -224,20 +228,21 @@ impl ReplicaFollower {
     }
 
     /// Applies committed records and acknowledges durable ones.
-    pub fn flush(&mut self, base: &mut SnapshotBase) {
-        base.committed(self.told.min(self.verified));
-        let Some(owner) = self.owner else { return };
-        let through = self.verified.min(base.log.durable());
-        let news = self.due || self.acked.unwrap_or(0) < through;
-        if !news || base.blank || base.failed.is_some() {
+    pub fn flush(&mut self, core: &mut ReplicaCore) {
+        core.commit_through(self.primary_commit.min(self.matched));
+        let Some(primary) = self.primary else { return };
+        let through = self.matched.min(core.log.durable());
+        let should_ack = self.ack_due || self.acked.unwrap_or(0) < through;
+        if !should_ack || core.blank || core.failure.is_some() {
             return;
         }
-        (self.due, self.acked) = (false, Some(through));
+        (self.ack_due, self.acked) = (false, Some(through));
         // A commit point in the primary's own epoch covers everything committed in earlier epochs.
-        base.proven |= through >= self.told && base.log.term_at(self.told) == Some(base.promised);
-        base.send(
-            owner,
-            base.promised,
+        core.known_complete |= through >= self.primary_commit
+            && core.log.epoch_at(self.primary_commit) == Some(core.max_epoch);
+        core.send(
+            primary,
+            core.max_epoch,
             self.round,
             ReplicaMessageKind::Ack { through },
             Bytes::new(),
@@ -245,8 +250,8 @@ impl ReplicaFollower {
     }
 
     /// Schedules the acknowledgement of an import that completed at `base`.
-    pub fn imported(&mut self, at: LogPoint) {
-        (self.verified, self.due, self.acked) = (at.seq, true, Some(0));
+    pub fn on_imported(&mut self, base: LogPoint) {
+        (self.matched, self.ack_due, self.acked) = (base.seq, true, Some(0));
     }
 
     /// Whether this follower has sent an acknowledgement in the current round.
@@ -254,22 +259,22 @@ impl ReplicaFollower {
         self.acked.is_some()
     }
 
-    pub fn owner(&self) -> Option<NodeId> {
-        self.owner
+    pub fn primary(&self) -> Option<NodeId> {
+        self.primary
     }
 }
 
 /// Splits a message body into records, and checks that none is from an epoch after the sender's.
-fn checked(
-    term: ReplicaTerm,
+fn parse_records(
+    epoch: ReplicaEpoch,
     prev: LogPoint,
-    heads: &[RecordHead],
+    heads: &[ReplicaRecordHeader],
     body: &Bytes,
 ) -> Result<Vec<ReplicaRecord>, MalformedMessage> {
-    let records = records(prev, heads, body)?;
-    if prev.term > term || records.last().is_some_and(|last| last.term > term) {
-        let why = "a record's epoch is newer than the sender's".to_owned();
-        return Err(MalformedMessage { what: "shard records", why });
+    let records = split_records(prev, heads, body)?;
+    if prev.epoch > epoch || records.last().is_some_and(|last| last.epoch > epoch) {
+        let reason = "a record's epoch is newer than the sender's".to_owned();
+        return Err(MalformedMessage { what: "shard records", reason });
     }
     Ok(records)
 }

@@ -4,17 +4,17 @@
 
 use std::time::{Duration, Instant};
 
-use super::base::SnapshotBase;
-use super::owner::{OwnerStage, ReplicaOwner};
+use super::common::ReplicaCore;
+use super::primary::{PrimaryStage, ReplicaPrimary};
 use super::progress::CatchUpMode;
 use crate::wire::shards::ShardStep;
 
 /// How long to wait for pending records to commit before serving again.
-const DRAIN: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay after a failed handover.
-const REST: Duration = Duration::from_secs(5);
+const HANDOVER_BACKOFF: Duration = Duration::from_secs(5);
 /// A handover starts when the target lags by at most this many records.
-const NEAR: u64 = 256;
+const MAX_HANDOVER_LAG: u64 = 256;
 
 pub enum HandoverStage {
     /// Rejecting writes until the pending ones are committed.
@@ -22,52 +22,53 @@ pub enum HandoverStage {
     /// The promotion was proposed, and its outcome is not yet known.
     Proposed,
     /// Serving again, with no new attempt before `until`.
-    Resting { until: Instant },
+    Postponed { until: Instant },
 }
 
-impl ReplicaOwner {
+impl ReplicaPrimary {
     /// Starts, continues or abandons a handover.
-    pub fn hand_over(&mut self, base: &mut SnapshotBase, now: Instant) {
-        if !matches!(self.stage, OwnerStage::Serving) {
+    pub fn advance_handover(&mut self, core: &mut ReplicaCore, now: Instant) {
+        if !matches!(self.stage, PrimaryStage::Serving) {
             return;
         }
-        let Some(table) = &base.table else { return };
-        let Some(first) = table.targets.first().copied().filter(|node| *node != base.me) else {
-            if !matches!(self.handing, Some(HandoverStage::Proposed)) {
-                self.handing = None;
+        let Some(table) = &core.table else { return };
+        let Some(target) = table.targets.first().copied().filter(|node| *node != core.me) else {
+            if !matches!(self.handover, Some(HandoverStage::Proposed)) {
+                self.handover = None;
             }
             return;
         };
-        let last = base.log.last().seq;
-        let near = self
-            .copies
-            .get(&first)
-            .is_some_and(|copy| copy.way == CatchUpMode::Streaming && copy.matched + NEAR >= last);
-        let able = table.in_sync.contains(&first) && near;
-        match &self.handing {
+        let last = core.log.last().seq;
+        let is_caught_up = self.followers.get(&target).is_some_and(|follower| {
+            follower.mode == CatchUpMode::Streaming && follower.matched + MAX_HANDOVER_LAG >= last
+        });
+        let is_eligible = table.in_sync.contains(&target) && is_caught_up;
+        match &self.handover {
             Some(HandoverStage::Proposed) => {}
-            Some(HandoverStage::Resting { until }) if now < *until => {}
-            Some(HandoverStage::Draining { until }) if now >= *until || !able => self.rest(now),
+            Some(HandoverStage::Postponed { until }) if now < *until => {}
+            Some(HandoverStage::Draining { until }) if now >= *until || !is_eligible => {
+                self.postpone_handover(now)
+            }
             Some(HandoverStage::Draining { .. }) => {
-                if base.commit == last && self.may_propose(now) {
-                    self.handing = Some(HandoverStage::Proposed);
-                    self.propose(base, now, ShardStep::Promote { owner: first });
+                if core.commit == last && self.can_propose(now) {
+                    self.handover = Some(HandoverStage::Proposed);
+                    self.propose(core, now, ShardStep::Promote { owner: target });
                 }
             }
-            _ if able && self.may_propose(now) => {
-                self.handing = Some(HandoverStage::Draining { until: now + DRAIN });
+            _ if is_eligible && self.can_propose(now) => {
+                self.handover = Some(HandoverStage::Draining { until: now + DRAIN_TIMEOUT });
             }
-            _ => self.handing = None,
+            _ => self.handover = None,
         }
     }
 
     /// Resumes serving, and delays the next attempt.
-    pub fn rest(&mut self, now: Instant) {
-        self.handing = Some(HandoverStage::Resting { until: now + REST });
+    pub fn postpone_handover(&mut self, now: Instant) {
+        self.handover = Some(HandoverStage::Postponed { until: now + HANDOVER_BACKOFF });
     }
 
     /// Whether a handover has paused serving.
-    pub fn hands_over(&self) -> bool {
-        matches!(self.handing, Some(HandoverStage::Draining { .. } | HandoverStage::Proposed))
+    pub fn is_handing_over(&self) -> bool {
+        matches!(self.handover, Some(HandoverStage::Draining { .. } | HandoverStage::Proposed))
     }
 }

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::base::SnapshotBase;
+use super::common::ReplicaCore;
 use super::event::ReplicaEffect;
 use super::follower::ReplicaFollower;
 use crate::id::NodeId;
@@ -11,29 +11,29 @@ use crate::wire::replicas::{LogPoint, ReplicaMessageKind};
 
 pub struct ReplicaImport {
     /// The primary's epoch and round that started the import.
-    from: (u64, u64),
+    origin: (u64, u64),
     base: LogPoint,
     /// Identifies the import in effects and events.
     id: u64,
     /// The part that is being requested or imported.
     number: u64,
     /// The unanswered request, or `None` while the store is importing a part.
-    asked: Option<Bytes>,
+    pending_request: Option<Bytes>,
 }
 
 impl ReplicaFollower {
     /// Handles `BeginDiff`: starts an import, or repeats the pending request if this round has started
     /// one.
-    pub fn import_begin(&mut self, base: &mut SnapshotBase, owner: NodeId, at: LogPoint) {
-        let from = (base.promised.0, self.round);
-        if let Some(import) = self.import.as_ref().filter(|import| import.from == from) {
+    pub fn on_import_begin(&mut self, core: &mut ReplicaCore, primary: NodeId, point: LogPoint) {
+        let origin = (core.max_epoch.0, self.round);
+        if let Some(import) = self.import.as_ref().filter(|import| import.origin == origin) {
             let number = import.number;
-            if let Some(request) = import.asked.clone() {
-                base.send(
-                    owner,
-                    base.promised,
+            if let Some(request) = import.pending_request.clone() {
+                core.send(
+                    primary,
+                    core.max_epoch,
                     self.round,
-                    ReplicaMessageKind::Want { number },
+                    ReplicaMessageKind::DiffRequest { number },
                     request,
                 );
             }
@@ -42,48 +42,52 @@ impl ReplicaFollower {
         if self.has_acked() {
             // The message was delayed, or the acknowledgement was lost. Starting another import
             // would revoke that acknowledgement.
-            self.due = true;
+            self.ack_due = true;
             return;
         }
-        base.blank = true;
-        base.imports += 1;
-        let id = base.imports;
-        self.import = Some(ReplicaImport { from, base: at, id, number: 0, asked: None });
-        base.out.push(ReplicaEffect::ImportBegin { round: id, base: at });
+        core.blank = true;
+        core.last_import_id += 1;
+        let id = core.last_import_id;
+        self.import =
+            Some(ReplicaImport { origin, base: point, id, number: 0, pending_request: None });
+        core.effects.push(ReplicaEffect::ImportBegin { round: id, base: point });
     }
 
     /// Forwards the store's request for the next part to the primary.
-    pub fn import_wants(&mut self, base: &mut SnapshotBase, id: u64, request: Bytes) {
+    pub fn on_import_request(&mut self, core: &mut ReplicaCore, id: u64, request: Bytes) {
         let Some(import) = self.import.as_mut().filter(|import| import.id == id) else { return };
         import.number += 1;
-        import.asked = Some(request.clone());
-        let (number, from) = (import.number, import.from);
-        if let Some(owner) = self.owner().filter(|_| from == (base.promised.0, self.round)) {
-            base.send(
-                owner,
-                base.promised,
+        import.pending_request = Some(request.clone());
+        let (number, origin) = (import.number, import.origin);
+        if let Some(primary) = self.primary().filter(|_| origin == (core.max_epoch.0, self.round)) {
+            core.send(
+                primary,
+                core.max_epoch,
                 self.round,
-                ReplicaMessageKind::Want { number },
+                ReplicaMessageKind::DiffRequest { number },
                 request,
             );
         }
     }
 
     /// Passes a part from the primary to the store, unless it is stale or a duplicate.
-    pub fn import_part(&mut self, base: &mut SnapshotBase, number: u64, part: Bytes) {
-        let from = (base.promised.0, self.round);
+    pub fn on_import_part(&mut self, core: &mut ReplicaCore, number: u64, part: Bytes) {
+        let origin = (core.max_epoch.0, self.round);
         let Some(import) = self.import.as_mut() else { return };
-        if import.from == from && import.number == number && import.asked.take().is_some() {
-            base.out.push(ReplicaEffect::Import { round: import.id, part });
+        if import.origin == origin
+            && import.number == number
+            && import.pending_request.take().is_some()
+        {
+            core.effects.push(ReplicaEffect::Import { round: import.id, part });
         }
     }
 
     /// Restarts the log after the import's base.
-    pub fn import_done(&mut self, base: &mut SnapshotBase, id: u64) {
+    pub fn on_import_done(&mut self, core: &mut ReplicaCore, id: u64) {
         let Some(import) = self.import.take_if(|import| import.id == id) else { return };
-        base.reset(import.base);
-        if import.from == (base.promised.0, self.round) {
-            self.imported(import.base);
+        core.reset(import.base);
+        if import.origin == (core.max_epoch.0, self.round) {
+            self.on_imported(import.base);
         }
     }
 }

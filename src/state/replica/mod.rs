@@ -16,7 +16,7 @@
 //!   Every node that can become primary therefore has all acknowledged writes.
 //! - A new primary surveys the members' logs, adopts the most up-to-date one, appends an empty
 //!   record in its own epoch, and serves only when that record is committed.
-//! - Records and messages carry a [`ReplicaTerm`](crate::wire::replicas::ReplicaTerm), which
+//! - Records and messages carry a [`ReplicaEpoch`](crate::wire::replicas::ReplicaEpoch), which
 //!   extends the shard's epoch with the primary's incarnation and attempt. A primary that restarts
 //!   within one shard epoch thus gets a higher epoch, and repeats the takeover.
 //! - A follower ignores messages from an epoch older than any that it has seen or logged. It
@@ -46,13 +46,13 @@
 //! - Messages between two nodes should arrive in order, and may be lost with their connection.
 //!   Duplicated, delayed and reordered messages are harmless.
 
-mod base;
+mod common;
 mod event;
 mod follower;
 mod handover;
 mod import;
 mod log;
-mod owner;
+mod primary;
 mod progress;
 mod proposals;
 mod sending;
@@ -67,22 +67,22 @@ use bytes::Bytes;
 
 use crate::id::{Incarnation, NodeId};
 use crate::wire::MalformedMessage;
-use crate::wire::replicas::{MAX_BODY, ReplicaTerm};
+use crate::wire::replicas::{MAX_BODY, ReplicaEpoch};
 use crate::wire::shards::{ShardEntry, ShardId};
 
 pub use event::{
-    OpenedLog, PastReign, ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord, WriteResult,
-    WriteTicket,
+    OpenedLog, PreviousPrimary, ProposalOutcome, ReplicaEffect, ReplicaEvent, ReplicaRecord,
+    WriteResult, WriteTicket,
 };
 
-use base::SnapshotBase;
+use common::ReplicaCore;
 use follower::ReplicaFollower;
-use owner::ReplicaOwner;
+use primary::ReplicaPrimary;
 
 /// The interval between [`ReplicaEvent::Tick`]s.
 pub const TICK: Duration = Duration::from_millis(100);
 /// Backpressure: above this many uncommitted bytes, writes fail with [`WriteError::Full`].
-pub const MAX_UNCOMMITTED: usize = 16 << 20;
+pub const MAX_UNCOMMITTED_BYTES: usize = 16 << 20;
 /// The same limit for the number of uncommitted records.
 pub const MAX_UNCOMMITTED_RECORDS: usize = 1 << 15;
 
@@ -106,248 +106,257 @@ pub enum WriteError {
     NotServing,
     /// Retry when some of the pending writes have completed.
     #[error(
-        "the shard has reached its limit of {MAX_UNCOMMITTED} uncommitted bytes or \
+        "the shard has reached its limit of {MAX_UNCOMMITTED_BYTES} uncommitted bytes or \
          {MAX_UNCOMMITTED_RECORDS} uncommitted records; retry later"
     )]
     Full,
     /// The record does not fit in one message.
     #[error("a record of {0} bytes exceeds the limit of {MAX_BODY} bytes")]
-    TooBig(usize),
+    TooLarge(usize),
 }
 
 /// The state that is specific to the replica's role.
-enum ReplicaDuty {
+enum ReplicaRoleState {
     None,
     Follower(ReplicaFollower),
-    Owner(Box<ReplicaOwner>),
+    Primary(Box<ReplicaPrimary>),
 }
 
 /// One node's replica of one shard.
 pub struct ShardReplica {
-    base: SnapshotBase,
-    duty: ReplicaDuty,
+    core: ReplicaCore,
+    state: ReplicaRoleState,
 }
 
 impl ShardReplica {
     /// Creates a replica from the recovered log. It is inactive until it receives a table.
-    pub fn new(me: NodeId, start: Incarnation, shard: ShardId, opened: &OpenedLog) -> Self {
-        Self { base: SnapshotBase::new(me, start, shard, opened), duty: ReplicaDuty::None }
+    pub fn new(me: NodeId, incarnation: Incarnation, shard: ShardId, opened: &OpenedLog) -> Self {
+        Self {
+            core: ReplicaCore::new(me, incarnation, shard, opened),
+            state: ReplicaRoleState::None,
+        }
     }
 
     /// Call this before delivering the first table, if this process has been the shard's primary
     /// before.
-    pub fn succeed(&mut self, past: PastReign) {
-        self.base.past = Some(past);
+    pub fn set_previous_primary(&mut self, previous: PreviousPrimary) {
+        self.core.previous_primary = Some(previous);
     }
 
     pub fn role(&self) -> ReplicaRole {
-        match &self.duty {
-            ReplicaDuty::None => ReplicaRole::None,
-            ReplicaDuty::Follower(_) => ReplicaRole::Follower,
-            ReplicaDuty::Owner(owner) => owner.role(),
+        match &self.state {
+            ReplicaRoleState::None => ReplicaRole::None,
+            ReplicaRoleState::Follower(_) => ReplicaRole::Follower,
+            ReplicaRoleState::Primary(primary) => primary.role(),
         }
     }
 
     /// The shard epoch in which this replica may serve requests, provided that the node's session
     /// is live.
-    pub fn serving(&self) -> Option<u64> {
-        match &self.duty {
-            ReplicaDuty::Owner(owner) if owner.role() == ReplicaRole::Serving => {
-                Some(owner.term().epoch())
+    pub fn serving_epoch(&self) -> Option<u64> {
+        match &self.state {
+            ReplicaRoleState::Primary(primary) if primary.role() == ReplicaRole::Serving => {
+                Some(primary.epoch().shard_epoch())
             }
             _ => None,
         }
     }
 
     /// This replica's epoch if it is the primary, whether or not it is serving.
-    pub fn reign(&self) -> Option<ReplicaTerm> {
-        match &self.duty {
-            ReplicaDuty::Owner(owner) => Some(owner.term()),
+    pub fn primary_epoch(&self) -> Option<ReplicaEpoch> {
+        match &self.state {
+            ReplicaRoleState::Primary(primary) => Some(primary.epoch()),
             _ => None,
         }
     }
 
     /// The sequence number of the next record.
     pub fn next_seq(&self) -> u64 {
-        self.base.log.last().seq + 1
+        self.core.log.last().seq + 1
     }
 
     /// The last record that this replica knows to be committed.
     pub fn committed(&self) -> u64 {
-        self.base.commit
+        self.core.commit
     }
 
     /// The last record covered by a [`ReplicaEffect::Apply`].
     pub fn applied(&self) -> u64 {
-        self.base.applied
+        self.core.applied
     }
 
     /// The shard's latest entry in the shard table.
     pub fn table(&self) -> Option<&ShardEntry> {
-        self.base.table.as_ref()
+        self.core.table.as_ref()
     }
 
     /// The failure that took this replica out of service, if any.
     pub fn failure(&self) -> Option<&str> {
-        self.base.failed.as_deref()
+        self.core.failure.as_deref()
     }
 
     /// Whether this is a failed primary that no other replica can replace, because there is none or
     /// promotion has already been tried.
     pub fn is_stuck(&self) -> bool {
-        let ReplicaDuty::Owner(owner) = &self.duty else { return false };
-        let members = self.base.table.as_ref().map_or(0, |table| table.in_sync.len());
-        let tried = self.base.given_away > 0 && !owner.is_proposing();
-        self.base.failed.is_some() && (members <= 1 || tried)
+        let ReplicaRoleState::Primary(primary) = &self.state else { return false };
+        let members = self.core.table.as_ref().map_or(0, |table| table.in_sync.len());
+        let tried = self.core.successor_proposals > 0 && !primary.is_proposing();
+        self.core.failure.is_some() && (members <= 1 || tried)
     }
 
     /// Appends a record and returns its sequence number. A later [`ReplicaEffect::CompleteWrite`]
     /// reports the result under `ticket`.
     pub fn write(&mut self, ticket: WriteTicket, body: Bytes) -> Result<u64, WriteError> {
-        match &mut self.duty {
-            ReplicaDuty::Owner(owner) => owner.write(&mut self.base, ticket, body),
+        match &mut self.state {
+            ReplicaRoleState::Primary(primary) => primary.write(&mut self.core, ticket, body),
             _ => Err(WriteError::NotServing),
         }
     }
 
     /// Reports that the store has removed the log up to and including record `through`.
-    pub fn compacted(&mut self, through: u64) {
-        self.base.log.compacted(through.min(self.base.applied));
+    pub fn on_compacted(&mut self, through: u64) {
+        self.core.log.mark_compacted(through.min(self.core.applied));
     }
 
     /// Processes an event. Fails if a peer's message violates the protocol.
     pub fn handle(&mut self, now: Instant, event: ReplicaEvent) -> Result<(), MalformedMessage> {
         match event {
-            ReplicaEvent::Table(table) => self.table_changed(now, table),
-            ReplicaEvent::Message { from, message, body } => match &mut self.duty {
-                ReplicaDuty::None => {}
-                ReplicaDuty::Follower(follower) => {
-                    follower.message(&mut self.base, from, message, body)?;
+            ReplicaEvent::Table(table) => self.on_table_changed(now, table),
+            ReplicaEvent::Message { from, message, body } => match &mut self.state {
+                ReplicaRoleState::None => {}
+                ReplicaRoleState::Follower(follower) => {
+                    follower.handle_message(&mut self.core, from, message, body)?;
                 }
-                ReplicaDuty::Owner(owner) => {
-                    owner.message(&mut self.base, now, from, message, body)?
+                ReplicaRoleState::Primary(primary) => {
+                    primary.handle_message(&mut self.core, now, from, message, body)?
                 }
             },
-            ReplicaEvent::Connected(node) => match &mut self.duty {
-                ReplicaDuty::None => {}
-                ReplicaDuty::Follower(follower) => follower.connected(&mut self.base, now, node),
-                ReplicaDuty::Owner(owner) => owner.connected(&self.base, now, node),
-            },
-            ReplicaEvent::Tick => match &mut self.duty {
-                ReplicaDuty::None => {}
-                ReplicaDuty::Follower(follower) => follower.tick(&mut self.base, now),
-                ReplicaDuty::Owner(owner) => owner.tick(&mut self.base, now),
-            },
-            ReplicaEvent::Synced { op } => self.base.log.synced(op),
-            ReplicaEvent::Read { to, round, from, records } => match &mut self.duty {
-                ReplicaDuty::None => {}
-                ReplicaDuty::Follower(follower) => {
-                    follower.read(&mut self.base, to, from, &records)
+            ReplicaEvent::Connected(node) => match &mut self.state {
+                ReplicaRoleState::None => {}
+                ReplicaRoleState::Follower(follower) => {
+                    follower.on_connected(&mut self.core, now, node)
                 }
-                ReplicaDuty::Owner(owner) => {
-                    owner.read(&mut self.base, now, (to, round, from), &records)
+                ReplicaRoleState::Primary(primary) => primary.on_connected(&self.core, now, node),
+            },
+            ReplicaEvent::Tick => match &mut self.state {
+                ReplicaRoleState::None => {}
+                ReplicaRoleState::Follower(follower) => follower.tick(&mut self.core, now),
+                ReplicaRoleState::Primary(primary) => primary.tick(&mut self.core, now),
+            },
+            ReplicaEvent::Synced { op } => self.core.log.mark_synced(op),
+            ReplicaEvent::Read { to, round, from, records } => match &mut self.state {
+                ReplicaRoleState::None => {}
+                ReplicaRoleState::Follower(follower) => {
+                    follower.on_log_read(&mut self.core, to, from, &records)
+                }
+                ReplicaRoleState::Primary(primary) => {
+                    primary.on_log_read(&mut self.core, now, (to, round, from), &records)
                 }
             },
             ReplicaEvent::Proposed { change, outcome } => {
-                if let ReplicaDuty::Owner(owner) = &mut self.duty {
-                    owner.proposed(&self.base, now, &change, outcome);
+                if let ReplicaRoleState::Primary(primary) = &mut self.state {
+                    primary.on_proposal_outcome(&self.core, now, &change, outcome);
                 }
             }
             ReplicaEvent::Exported { to, round, number, part } => {
-                if let ReplicaDuty::Owner(owner) = &mut self.duty {
-                    owner.exported(&mut self.base, (to, round, number), part);
+                if let ReplicaRoleState::Primary(primary) = &mut self.state {
+                    primary.on_exported(&mut self.core, (to, round, number), part);
                 }
             }
-            ReplicaEvent::ImportWants { round, request } => {
-                if let ReplicaDuty::Follower(follower) = &mut self.duty {
-                    follower.import_wants(&mut self.base, round, request);
+            ReplicaEvent::ImportRequest { round, request } => {
+                if let ReplicaRoleState::Follower(follower) = &mut self.state {
+                    follower.on_import_request(&mut self.core, round, request);
                 }
             }
             ReplicaEvent::ImportDone { round } => {
-                if let ReplicaDuty::Follower(follower) = &mut self.duty {
-                    follower.import_done(&mut self.base, round);
+                if let ReplicaRoleState::Follower(follower) = &mut self.state {
+                    follower.on_import_done(&mut self.core, round);
                 }
             }
-            ReplicaEvent::Failed(why) => self.failed(why),
-            ReplicaEvent::Reopened(opened) => self.reopened(now, &opened),
+            ReplicaEvent::Failed(reason) => self.on_failed(reason),
+            ReplicaEvent::Reopened(opened) => self.on_reopened(now, &opened),
         }
         Ok(())
     }
 
     /// Returns the effects to perform, in order.
     pub fn flush(&mut self, now: Instant) -> Vec<ReplicaEffect> {
-        match &mut self.duty {
-            ReplicaDuty::None => {}
-            ReplicaDuty::Follower(follower) => follower.flush(&mut self.base),
-            ReplicaDuty::Owner(owner) => owner.flush(&mut self.base, now),
+        match &mut self.state {
+            ReplicaRoleState::None => {}
+            ReplicaRoleState::Follower(follower) => follower.flush(&mut self.core),
+            ReplicaRoleState::Primary(primary) => primary.flush(&mut self.core, now),
         }
-        debug_assert!(self.base.applied <= self.base.commit, "applied an uncommitted record");
+        debug_assert!(self.core.applied <= self.core.commit, "applied an uncommitted record");
         debug_assert!(
-            self.base.failed.is_none() || self.serving().is_none(),
+            self.core.failure.is_none() || self.serving_epoch().is_none(),
             "a failed replica is serving"
         );
-        std::mem::take(&mut self.base.out)
+        std::mem::take(&mut self.core.effects)
     }
 
-    fn table_changed(&mut self, now: Instant, table: Option<ShardEntry>) {
-        let newer = match (&self.base.table, &table) {
+    fn on_table_changed(&mut self, now: Instant, table: Option<ShardEntry>) {
+        let is_newer = match (&self.core.table, &table) {
             (Some(old), Some(new)) => new.revision > old.revision,
             (None, Some(_)) => true,
             (_, None) => false,
         };
-        if !newer {
+        if !is_newer {
             return;
         }
-        self.base.table = table;
-        let Some(table) = &self.base.table else { return };
-        let (me, epoch) = (self.base.me, table.epoch);
-        let owns = table.owner == me;
-        let counts = table.in_sync.contains(&me) || table.targets.contains(&me);
-        if let ReplicaDuty::Owner(owner) = &mut self.duty {
-            if owns && owner.term().epoch() == epoch {
-                owner.table_changed(&mut self.base, now);
+        self.core.table = table;
+        let Some(table) = &self.core.table else { return };
+        let (me, shard_epoch) = (self.core.me, table.epoch);
+        let is_primary = table.owner == me;
+        let is_assigned = table.in_sync.contains(&me) || table.targets.contains(&me);
+        if let ReplicaRoleState::Primary(primary) = &mut self.state {
+            if is_primary && primary.epoch().shard_epoch() == shard_epoch {
+                primary.on_table_changed(&mut self.core, now);
                 return;
             }
-            owner.deposed(&mut self.base);
+            primary.on_deposed(&mut self.core);
         }
-        if owns {
+        if is_primary {
             // Attempts only need to be unique within one shard epoch.
-            self.base.attempt = 0;
-            let past = self.base.past.take().filter(|past| past.term.epoch() == epoch);
-            let owner = match past {
-                Some(past) => ReplicaOwner::after(past, &mut self.base, now),
-                None => ReplicaOwner::new(&mut self.base, now),
+            self.core.attempt = 0;
+            let previous = self
+                .core
+                .previous_primary
+                .take()
+                .filter(|previous| previous.epoch.shard_epoch() == shard_epoch);
+            let primary = match previous {
+                Some(previous) => ReplicaPrimary::resume(previous, &mut self.core, now),
+                None => ReplicaPrimary::new(&mut self.core, now),
             };
-            self.duty = ReplicaDuty::Owner(Box::new(owner));
-        } else if counts {
-            match &mut self.duty {
-                ReplicaDuty::Follower(follower) => follower.table_changed(&self.base, now),
+            self.state = ReplicaRoleState::Primary(Box::new(primary));
+        } else if is_assigned {
+            match &mut self.state {
+                ReplicaRoleState::Follower(follower) => follower.on_table_changed(&self.core, now),
                 _ => {
                     let mut follower = ReplicaFollower::new(now);
                     // Announce this replica, in case it missed the new primary's probe.
-                    follower.tick(&mut self.base, now);
-                    self.duty = ReplicaDuty::Follower(follower);
+                    follower.tick(&mut self.core, now);
+                    self.state = ReplicaRoleState::Follower(follower);
                 }
             }
         } else {
-            self.duty = ReplicaDuty::None;
-            self.base.out.push(ReplicaEffect::Discard);
+            self.state = ReplicaRoleState::None;
+            self.core.effects.push(ReplicaEffect::Discard);
         }
     }
 
-    fn failed(&mut self, why: String) {
-        self.base.failed = Some(why);
-        if let ReplicaDuty::Owner(owner) = &mut self.duty {
-            owner.stand_back(&mut self.base);
+    fn on_failed(&mut self, reason: String) {
+        self.core.failure = Some(reason);
+        if let ReplicaRoleState::Primary(primary) = &mut self.state {
+            primary.step_down(&mut self.core);
         }
     }
 
-    fn reopened(&mut self, now: Instant, opened: &OpenedLog) {
-        self.base.reopened(opened);
-        match &mut self.duty {
-            ReplicaDuty::None => {}
-            ReplicaDuty::Follower(follower) => *follower = ReplicaFollower::new(now),
-            ReplicaDuty::Owner(owner) => owner.reopened(now),
+    fn on_reopened(&mut self, now: Instant, opened: &OpenedLog) {
+        self.core.reopen(opened);
+        match &mut self.state {
+            ReplicaRoleState::None => {}
+            ReplicaRoleState::Follower(follower) => *follower = ReplicaFollower::new(now),
+            ReplicaRoleState::Primary(primary) => primary.on_reopened(now),
         }
     }
 }

@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use crate::wire::replicas::LogPoint;
 
 /// The flow control window per follower, in bytes.
-pub const MAX_INFLIGHT: usize = 4 << 20;
+pub const MAX_INFLIGHT_BYTES: usize = 4 << 20;
 /// The flow control window per follower, in messages.
-pub const MAX_MESSAGES: usize = 64;
+pub const MAX_INFLIGHT_MESSAGES: usize = 64;
 /// Messages that are unanswered for this long are considered lost.
-pub const RESEND: Duration = Duration::from_millis(300);
+pub const RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(300);
 /// How often an up-to-date follower receives an empty append.
-pub const BEAT: Duration = Duration::from_secs(5);
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// A member that does not respond for this long is dropped from the in-sync set. Its session may
 /// still be live if only its link to the primary is down.
-pub const SILENT: Duration = Duration::from_secs(5);
+pub const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A follower that has been silent for this long no longer delays log compaction.
-pub const ABSENT: Duration = Duration::from_secs(60);
+pub const LOG_RETENTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CatchUpMode {
@@ -26,14 +26,14 @@ pub enum CatchUpMode {
     /// Pipelining records from the log.
     Streaming,
     /// Sending a diff, after which the log continues from this point.
-    Difference(LogPoint),
+    Diff(LogPoint),
 }
 
 #[derive(Debug)]
 pub struct FollowerProgress {
     /// Changes whenever replication to this follower restarts.
     pub round: u64,
-    pub way: CatchUpMode,
+    pub mode: CatchUpMode,
     /// The next record to send.
     pub next: u64,
     /// The value of `next` at the last probe.
@@ -41,18 +41,18 @@ pub struct FollowerProgress {
     /// The follower's log is durable and matches the primary's up to this record.
     pub matched: u64,
     /// The commit point most recently sent.
-    pub told: u64,
+    pub sent_commit: u64,
     /// The last record and the size of each unacknowledged message.
     inflight: VecDeque<(u64, usize)>,
-    bytes: usize,
+    inflight_bytes: usize,
     /// When the pending log read for this follower started.
-    pub reading: Option<Instant>,
+    pub read_started: Option<Instant>,
     /// The number of the diff part that the store is exporting, and when it started.
     pub exporting: Option<(u64, Instant)>,
-    pub sent: Option<Instant>,
-    pub heard: Instant,
+    pub last_sent: Option<Instant>,
+    pub last_received: Instant,
     /// When the oldest unanswered message was sent.
-    owes: Option<Instant>,
+    unanswered_since: Option<Instant>,
 }
 
 impl FollowerProgress {
@@ -60,80 +60,84 @@ impl FollowerProgress {
     pub fn new(round: u64, next: u64, now: Instant) -> Self {
         Self {
             round,
-            way: CatchUpMode::Probing,
+            mode: CatchUpMode::Probing,
             next,
             probed: 0,
             matched: 0,
-            told: 0,
+            sent_commit: 0,
             inflight: VecDeque::new(),
-            bytes: 0,
-            reading: None,
+            inflight_bytes: 0,
+            read_started: None,
             exporting: None,
-            sent: None,
-            heard: now,
-            owes: None,
+            last_sent: None,
+            last_received: now,
+            unanswered_since: None,
         }
     }
 
     /// Discards all progress, and starts a new round at `next`.
-    pub fn restart(&mut self, round: u64, way: CatchUpMode, next: u64) {
-        let heard = self.heard;
-        *self = Self { way, heard, ..Self::new(round, next, heard) };
+    pub fn restart(&mut self, round: u64, mode: CatchUpMode, next: u64) {
+        let last_received = self.last_received;
+        *self = Self { mode, last_received, ..Self::new(round, next, last_received) };
     }
 
     /// Whether flow control allows another message.
-    pub fn has_room(&self) -> bool {
-        match self.way {
+    pub fn can_send(&self) -> bool {
+        match self.mode {
             CatchUpMode::Probing => self.inflight.is_empty(),
             CatchUpMode::Streaming => {
-                self.bytes < MAX_INFLIGHT && self.inflight.len() < MAX_MESSAGES
+                self.inflight_bytes < MAX_INFLIGHT_BYTES
+                    && self.inflight.len() < MAX_INFLIGHT_MESSAGES
             }
-            CatchUpMode::Difference(_) => false,
+            CatchUpMode::Diff(_) => false,
         }
     }
 
     /// Records a sent message that ends with record `last`.
-    pub fn sent(&mut self, last: u64, bytes: usize, now: Instant) {
+    pub fn record_send(&mut self, last: u64, bytes: usize, now: Instant) {
         self.inflight.push_back((last, bytes));
-        self.bytes += bytes;
+        self.inflight_bytes += bytes;
         self.next = last + 1;
-        self.sent = Some(now);
-        self.owes.get_or_insert(now);
+        self.last_sent = Some(now);
+        self.unanswered_since.get_or_insert(now);
     }
 
-    pub fn hear(&mut self, now: Instant) {
-        self.heard = now;
-        self.owes = None;
+    pub fn record_response(&mut self, now: Instant) {
+        self.last_received = now;
+        self.unanswered_since = None;
     }
 
     /// Whether a response has been outstanding for [`UNRESPONSIVE_TIMEOUT`].
-    pub fn is_silent(&self, now: Instant) -> bool {
-        self.owes.is_some_and(|since| now >= since + SILENT)
+    pub fn is_unresponsive(&self, now: Instant) -> bool {
+        self.unanswered_since.is_some_and(|since| now >= since + UNRESPONSIVE_TIMEOUT)
     }
 
     /// Records an acknowledgement of everything up to `through`.
-    pub fn acked(&mut self, through: u64, now: Instant) {
-        self.hear(now);
+    pub fn record_ack(&mut self, through: u64, now: Instant) {
+        self.record_response(now);
         self.matched = self.matched.max(through);
         self.next = self.next.max(self.matched + 1);
-        self.way = CatchUpMode::Streaming;
+        self.mode = CatchUpMode::Streaming;
         while let Some((last, bytes)) = self.inflight.front().copied() {
             if last > through {
                 break;
             }
-            self.bytes -= bytes;
+            self.inflight_bytes -= bytes;
             self.inflight.pop_front();
         }
-        debug_assert!(!self.inflight.is_empty() || self.bytes == 0, "in-flight bytes have leaked");
+        debug_assert!(
+            !self.inflight.is_empty() || self.inflight_bytes == 0,
+            "in-flight bytes have leaked"
+        );
     }
 
     /// Returns to probing at `next`, after lost messages or a log mismatch.
     pub fn probe(&mut self, next: u64) {
-        self.way = CatchUpMode::Probing;
+        self.mode = CatchUpMode::Probing;
         (self.next, self.probed) = (next, next);
         self.inflight.clear();
-        self.bytes = 0;
-        self.reading = None;
+        self.inflight_bytes = 0;
+        self.read_started = None;
     }
 
     /// Where to probe: after the last matched record, or at the end of the log if nothing has
@@ -144,7 +148,9 @@ impl FollowerProgress {
 
     /// Whether unanswered messages should be retransmitted.
     pub fn is_overdue(&self, now: Instant) -> bool {
-        let waits = !self.inflight.is_empty() || matches!(self.way, CatchUpMode::Difference(_));
-        waits && self.sent.is_none_or(|sent| now >= sent + RESEND) && now >= self.heard + RESEND
+        let is_waiting = !self.inflight.is_empty() || matches!(self.mode, CatchUpMode::Diff(_));
+        is_waiting
+            && self.last_sent.is_none_or(|sent| now >= sent + RETRANSMIT_TIMEOUT)
+            && now >= self.last_received + RETRANSMIT_TIMEOUT
     }
 }

@@ -4,199 +4,220 @@
 
 use std::time::{Duration, Instant};
 
-use super::base::SnapshotBase;
+use super::common::ReplicaCore;
 use super::event::{ProposalOutcome, ReplicaEffect};
 use super::handover::HandoverStage;
-use super::owner::{OwnerStage, ReplicaOwner};
+use super::primary::{PrimaryStage, ReplicaPrimary};
 use super::progress::CatchUpMode;
 use crate::id::NodeId;
 use crate::wire::shards::{ShardChange, ShardStep};
 
 /// The delay after a proposal completes. It is also the initial delay before a failed replica
 /// proposes a successor again, which doubles up to [`MAX_BACKOFF_DOUBLINGS`] times.
-const PAUSE: Duration = Duration::from_secs(1);
-const DOUBLINGS: u32 = 6;
+const PROPOSAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF_DOUBLINGS: u32 = 6;
 
-struct OpenShardChange {
+struct PendingShardChange {
     change: ShardChange,
     /// Whether an attempt is awaiting Raft's response.
-    asked: bool,
+    in_flight: bool,
     /// Whether an earlier attempt may still take effect.
-    doubt: bool,
+    indeterminate: bool,
 }
 
 pub struct ShardChangeProposals {
-    open: Option<OpenShardChange>,
+    pending: Option<PendingShardChange>,
     /// Nothing is proposed before this time.
-    after: Instant,
+    not_before: Instant,
     /// A member that must be dropped because it lost data.
     damaged: Option<NodeId>,
     /// The successor that was proposed last.
-    tried: Option<NodeId>,
+    last_successor: Option<NodeId>,
 }
 
 impl ShardChangeProposals {
     /// If all members have failed, each promotes the next. The exponential backoff keeps the shard
     /// from circulating rapidly among them.
-    pub fn new(given_away: u32, now: Instant) -> Self {
-        let times = given_away.checked_sub(1).map_or(0, |again| 1 << again.min(DOUBLINGS));
-        Self { open: None, after: now + PAUSE * times, damaged: None, tried: None }
+    pub fn new(successor_proposals: u32, now: Instant) -> Self {
+        let factor = successor_proposals
+            .checked_sub(1)
+            .map_or(0, |retries| 1 << retries.min(MAX_BACKOFF_DOUBLINGS));
+        Self {
+            pending: None,
+            not_before: now + PROPOSAL_BACKOFF * factor,
+            damaged: None,
+            last_successor: None,
+        }
     }
 }
 
-impl ReplicaOwner {
-    pub fn may_propose(&self, now: Instant) -> bool {
-        self.proposals.open.is_none() && now >= self.proposals.after
+impl ReplicaPrimary {
+    pub fn can_propose(&self, now: Instant) -> bool {
+        self.proposals.pending.is_none() && now >= self.proposals.not_before
     }
 
     pub fn is_proposing(&self) -> bool {
-        self.proposals.open.is_some()
+        self.proposals.pending.is_some()
     }
 
     /// Proposes a change to the current revision, unless a proposal is pending or the backoff has
     /// not elapsed.
-    pub fn propose(&mut self, base: &mut SnapshotBase, now: Instant, step: ShardStep) {
-        let Some(table) = base.table.as_ref().filter(|_| self.may_propose(now)) else { return };
-        let change = ShardChange { shard: base.shard, was: table.revision, step };
-        base.out.push(ReplicaEffect::Propose(change.clone()));
-        self.proposals.open = Some(OpenShardChange { change, asked: true, doubt: false });
+    pub fn propose(&mut self, core: &mut ReplicaCore, now: Instant, step: ShardStep) {
+        let Some(table) = core.table.as_ref().filter(|_| self.can_propose(now)) else { return };
+        let change = ShardChange { shard: core.shard, expected_revision: table.revision, step };
+        core.effects.push(ReplicaEffect::Propose(change.clone()));
+        self.proposals.pending =
+            Some(PendingShardChange { change, in_flight: true, indeterminate: false });
     }
 
     /// Inherits the previous primary's proposal, whose outcome is unknown.
-    pub fn take_up(&mut self, change: ShardChange) {
+    pub fn inherit_proposal(&mut self, change: ShardChange) {
         match change.step {
             ShardStep::Admit { node } => drop(self.admitting.insert(node)),
-            ShardStep::Promote { .. } => self.handing = Some(HandoverStage::Proposed),
+            ShardStep::Promote { .. } => self.handover = Some(HandoverStage::Proposed),
             // These are harmless if they take effect later.
-            ShardStep::Found { .. } | ShardStep::Aim { .. } | ShardStep::Drop { .. } => return,
+            ShardStep::Create { .. } | ShardStep::SetTargets { .. } | ShardStep::Drop { .. } => {
+                return;
+            }
         }
-        self.proposals.open = Some(OpenShardChange { change, asked: false, doubt: true });
+        self.proposals.pending =
+            Some(PendingShardChange { change, in_flight: false, indeterminate: true });
     }
 
     /// Resubmits a proposal whose outcome is unknown.
-    pub fn propose_again(&mut self, base: &mut SnapshotBase, now: Instant) {
-        let Some(open) = self.proposals.open.as_mut() else { return };
-        if !open.asked && now >= self.proposals.after {
-            open.asked = true;
-            base.out.push(ReplicaEffect::Propose(open.change.clone()));
+    pub fn retry_proposal(&mut self, core: &mut ReplicaCore, now: Instant) {
+        let Some(pending) = self.proposals.pending.as_mut() else { return };
+        if !pending.in_flight && now >= self.proposals.not_before {
+            pending.in_flight = true;
+            core.effects.push(ReplicaEffect::Propose(pending.change.clone()));
         }
     }
 
-    pub fn proposed(
+    pub fn on_proposal_outcome(
         &mut self,
-        base: &SnapshotBase,
+        core: &ReplicaCore,
         now: Instant,
         change: &ShardChange,
         outcome: ProposalOutcome,
     ) {
-        let Some(open) = self.proposals.open.as_mut().filter(|open| open.change == *change) else {
+        let Some(pending) =
+            self.proposals.pending.as_mut().filter(|pending| pending.change == *change)
+        else {
             return;
         };
-        open.asked = false;
-        open.doubt |= outcome == ProposalOutcome::Unknown;
-        self.proposals.after = now + PAUSE;
+        pending.in_flight = false;
+        pending.indeterminate |= outcome == ProposalOutcome::Unknown;
+        self.proposals.not_before = now + PROPOSAL_BACKOFF;
         // A drop is harmless if it takes effect later.
         let harmless = matches!(change.step, ShardStep::Drop { .. });
-        let unchanged = base.table.as_ref().is_some_and(|table| table.revision == change.was);
-        if outcome == ProposalOutcome::Refused && unchanged && (harmless || !open.doubt) {
+        let unchanged =
+            core.table.as_ref().is_some_and(|table| table.revision == change.expected_revision);
+        if outcome == ProposalOutcome::Rejected && unchanged && (harmless || !pending.indeterminate)
+        {
             self.close_proposal(now);
         }
     }
 
     /// Clears the pending proposal, which can no longer take effect.
     fn close_proposal(&mut self, now: Instant) {
-        self.proposals.open = None;
+        self.proposals.pending = None;
         self.admitting.clear();
-        if matches!(self.handing, Some(HandoverStage::Proposed)) {
-            self.handing = None;
-            self.rest(now);
+        if matches!(self.handover, Some(HandoverStage::Proposed)) {
+            self.handover = None;
+            self.postpone_handover(now);
         }
     }
 
     /// Closes a proposal that was based on an earlier revision of the table.
-    pub fn proposals_after_change(&mut self, base: &SnapshotBase) {
-        let Some(table) = &base.table else { return };
-        let over =
-            self.proposals.open.as_ref().is_some_and(|open| open.change.was < table.revision);
-        if over {
-            let now = self.proposals.after;
+    pub fn close_superseded_proposal(&mut self, core: &ReplicaCore) {
+        let Some(table) = &core.table else { return };
+        let is_superseded = self
+            .proposals
+            .pending
+            .as_ref()
+            .is_some_and(|pending| pending.change.expected_revision < table.revision);
+        if is_superseded {
+            let now = self.proposals.not_before;
             self.close_proposal(now);
         }
     }
 
     /// Proposes to drop a damaged or unresponsive member, or else to admit a replica that has
     /// caught up.
-    pub fn propose_due(&mut self, base: &mut SnapshotBase, now: Instant) {
-        if !self.may_propose(now) || self.hands_over() {
+    pub fn propose_membership_change(&mut self, core: &mut ReplicaCore, now: Instant) {
+        if !self.can_propose(now) || self.is_handing_over() {
             return;
         }
-        let Some(table) = &base.table else { return };
+        let Some(table) = &core.table else { return };
         if let Some(node) = self.proposals.damaged.take().filter(|n| table.in_sync.contains(n)) {
-            return self.propose(base, now, ShardStep::Drop { node });
+            return self.propose(core, now, ShardStep::Drop { node });
         }
-        let silent = |node: &&NodeId| self.copies.get(node).is_some_and(|copy| copy.is_silent(now));
-        if let Some(node) = table.in_sync.iter().find(silent).copied()
+        let is_unresponsive = |node: &&NodeId| {
+            self.followers.get(node).is_some_and(|follower| follower.is_unresponsive(now))
+        };
+        if let Some(node) = table.in_sync.iter().find(is_unresponsive).copied()
             && table.in_sync.len() > table.quorum()
         {
-            return self.propose(base, now, ShardStep::Drop { node });
+            return self.propose(core, now, ShardStep::Drop { node });
         }
         let needed = match self.stage {
-            OwnerStage::Settling { first } => first.max(base.commit),
-            OwnerStage::Serving => base.commit,
+            PrimaryStage::Committing { first } => first.max(core.commit),
+            PrimaryStage::Serving => core.commit,
             _ => return,
         };
         let ready = |node: &&NodeId| {
-            let copy = self.copies.get(node);
+            let follower = self.followers.get(node);
             !table.in_sync.contains(node)
-                && copy.is_some_and(|c| c.way == CatchUpMode::Streaming && c.matched >= needed)
+                && follower.is_some_and(|c| c.mode == CatchUpMode::Streaming && c.matched >= needed)
         };
         if let Some(node) = table.targets.iter().find(ready).copied() {
             // From now on commits wait for this replica, so it has every committed record when Raft
             // admits it.
             debug_assert!(self.admitting.is_empty(), "an admission outlived its proposal");
             self.admitting.insert(node);
-            self.propose(base, now, ShardStep::Admit { node });
+            self.propose(core, now, ShardStep::Admit { node });
         }
     }
 
     /// Handles a follower's report that its disk has failed.
-    pub fn failed(&mut self, base: &mut SnapshotBase, now: Instant, from: NodeId) {
-        if let Some(copy) = self.copies.get_mut(&from) {
-            copy.hear(now);
+    pub fn on_follower_failed(&mut self, core: &mut ReplicaCore, now: Instant, from: NodeId) {
+        if let Some(follower) = self.followers.get_mut(&from) {
+            follower.record_response(now);
         }
         // A takeover needs the logs of all members, so it waits until Raft drops this one or it
         // recovers.
-        self.lacks_much(base, now, from);
+        self.drop_damaged_member(core, now, from);
     }
 
     /// Proposes to drop a member that has lost acknowledged records, so that commits do not wait
     /// for it.
-    pub fn lacks_much(&mut self, base: &mut SnapshotBase, now: Instant, node: NodeId) {
-        if base.table.as_ref().is_some_and(|table| table.in_sync.contains(&node)) {
+    pub fn drop_damaged_member(&mut self, core: &mut ReplicaCore, now: Instant, node: NodeId) {
+        if core.table.as_ref().is_some_and(|table| table.in_sync.contains(&node)) {
             self.proposals.damaged = Some(node);
-            self.propose_due(base, now);
+            self.propose_membership_change(core, now);
         }
     }
 
     /// The disk has recovered, so the backoff from proposing successors no longer applies.
-    pub fn reopened(&mut self, now: Instant) {
-        self.proposals.after = now;
+    pub fn on_reopened(&mut self, now: Instant) {
+        self.proposals.not_before = now;
     }
 
     /// If this replica is damaged, proposes each other member in turn as the primary.
-    pub fn give_away(&mut self, base: &mut SnapshotBase, now: Instant) {
-        let damaged = base.failed.is_some() || base.blank;
-        let may = damaged && self.may_propose(now);
-        let Some(table) = base.table.as_ref().filter(|_| may) else { return };
+    pub fn propose_successor(&mut self, core: &mut ReplicaCore, now: Instant) {
+        let damaged = core.failure.is_some() || core.blank;
+        let can_propose = damaged && self.can_propose(now);
+        let Some(table) = core.table.as_ref().filter(|_| can_propose) else { return };
         let mut members: Vec<NodeId> = table.in_sync.clone();
-        let has = |node: &NodeId| self.copies.get(node).map_or(0, |copy| copy.matched);
-        members.retain(|node| *node != base.me);
-        members.sort_by_key(|node| (std::cmp::Reverse(has(node)), *node));
-        let tried = members.iter().position(|node| Some(*node) == self.proposals.tried);
+        let matched =
+            |node: &NodeId| self.followers.get(node).map_or(0, |follower| follower.matched);
+        members.retain(|node| *node != core.me);
+        members.sort_by_key(|node| (std::cmp::Reverse(matched(node)), *node));
+        let tried = members.iter().position(|node| Some(*node) == self.proposals.last_successor);
         let next = tried.map_or(0, |at| at + 1);
-        let Some(owner) = members.get(next).or(members.first()).copied() else { return };
-        self.proposals.tried = Some(owner);
-        base.given_away = base.given_away.saturating_add(1);
-        self.propose(base, now, ShardStep::Promote { owner });
+        let Some(successor) = members.get(next).or(members.first()).copied() else { return };
+        self.proposals.last_successor = Some(successor);
+        core.successor_proposals = core.successor_proposals.saturating_add(1);
+        self.propose(core, now, ShardStep::Promote { owner: successor });
     }
 }

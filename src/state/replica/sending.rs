@@ -4,276 +4,306 @@ use std::time::Instant;
 
 use bytes::Bytes;
 
-use super::base::SnapshotBase;
+use super::common::ReplicaCore;
 use super::event::{ReplicaEffect, ReplicaRecord};
-use super::owner::{OwnerStage, ReplicaOwner};
-use super::progress::{ABSENT, BEAT, CatchUpMode, FollowerProgress, RESEND};
-use super::window::{fitting, head, join};
+use super::primary::{PrimaryStage, ReplicaPrimary};
+use super::progress::{
+    CatchUpMode, FollowerProgress, HEARTBEAT_INTERVAL, LOG_RETENTION_TIMEOUT, RETRANSMIT_TIMEOUT,
+};
+use super::window::{concat_bodies, count_fitting, record_header};
 use crate::id::NodeId;
 use crate::wire::MalformedMessage;
-use crate::wire::replicas::{HeldLog, MAX_BODY, RecordHead, ReplicaMessageKind};
+use crate::wire::replicas::{MAX_BODY, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
 
-impl ReplicaOwner {
-    fn leads(&self) -> bool {
-        matches!(self.stage, OwnerStage::Settling { .. } | OwnerStage::Serving)
+impl ReplicaPrimary {
+    fn is_replicating(&self) -> bool {
+        matches!(self.stage, PrimaryStage::Committing { .. } | PrimaryStage::Serving)
     }
 
     /// Starts to track every member and target that is not tracked yet.
-    pub fn connect_all(&mut self, base: &SnapshotBase, now: Instant) {
-        let Some(table) = base.table.as_ref().filter(|_| self.leads()) else { return };
-        for node in table.in_sync.iter().chain(&table.targets).filter(|node| **node != base.me) {
-            if !self.copies.contains_key(node) {
-                let round = self.round();
-                self.copies
-                    .insert(*node, FollowerProgress::new(round, base.log.last().seq + 1, now));
+    pub fn track_followers(&mut self, core: &ReplicaCore, now: Instant) {
+        let Some(table) = core.table.as_ref().filter(|_| self.is_replicating()) else { return };
+        for node in table.in_sync.iter().chain(&table.targets).filter(|node| **node != core.me) {
+            if !self.followers.contains_key(node) {
+                let round = self.next_round();
+                self.followers
+                    .insert(*node, FollowerProgress::new(round, core.log.last().seq + 1, now));
             }
         }
     }
 
     /// Restarts replication to a follower that has just started or has not heard from this primary.
-    pub fn hello(&mut self, base: &mut SnapshotBase, now: Instant, from: NodeId) {
-        if let OwnerStage::Asking(asking) = &mut self.stage {
-            asking.again(now);
-            return self.ask(base, now);
+    pub fn on_hello(&mut self, core: &mut ReplicaCore, now: Instant, from: NodeId) {
+        if let PrimaryStage::Surveying(survey) = &mut self.stage {
+            survey.probe_now(now);
+            return self.send_probes(core, now);
         }
-        let round = self.round();
-        if let Some(copy) = self.copies.get_mut(&from) {
-            copy.hear(now);
-            copy.restart(round, CatchUpMode::Probing, base.log.last().seq + 1);
+        let round = self.next_round();
+        if let Some(follower) = self.followers.get_mut(&from) {
+            follower.record_response(now);
+            follower.restart(round, CatchUpMode::Probing, core.log.last().seq + 1);
         }
     }
 
-    fn current(&mut self, from: NodeId, round: u64) -> Option<&mut FollowerProgress> {
-        self.copies.get_mut(&from).filter(|copy| copy.round == round)
+    fn follower_in_round(&mut self, from: NodeId, round: u64) -> Option<&mut FollowerProgress> {
+        self.followers.get_mut(&from).filter(|follower| follower.round == round)
     }
 
     /// Handles a follower's acknowledgement of all records up to `through`.
-    pub fn acked(
+    pub fn on_ack(
         &mut self,
-        base: &SnapshotBase,
+        core: &ReplicaCore,
         now: Instant,
         (from, round): (NodeId, u64),
         through: u64,
     ) -> Result<(), MalformedMessage> {
-        let last = base.log.last().seq;
-        let Some(copy) = self.current(from, round) else { return Ok(()) };
+        let last = core.log.last().seq;
+        let Some(follower) = self.follower_in_round(from, round) else { return Ok(()) };
         if through > last {
-            let why = format!("record {through} is beyond the end of the log at {last}");
-            return Err(MalformedMessage { what: "shard acknowledgement", why });
+            let reason = format!("record {through} is beyond the end of the log at {last}");
+            return Err(MalformedMessage { what: "shard acknowledgement", reason });
         }
-        match copy.way {
+        match follower.mode {
             // The acknowledgement predates the diff.
-            CatchUpMode::Difference(point) if through < point.seq => {}
-            _ => copy.acked(through, now),
+            CatchUpMode::Diff(point) if through < point.seq => {}
+            _ => follower.record_ack(through, now),
         }
         Ok(())
     }
 
     /// Handles a follower's report that an append did not match its log.
-    pub fn behind(
+    pub fn on_log_mismatch(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         now: Instant,
         (from, round): (NodeId, u64),
-        held: HeldLog,
+        held: ReplicaLogStatus,
     ) {
-        let Some(copy) = self.current(from, round) else { return };
-        copy.hear(now);
-        if matches!(copy.way, CatchUpMode::Difference(_)) {
+        let Some(follower) = self.follower_in_round(from, round) else { return };
+        follower.record_response(now);
+        if matches!(follower.mode, CatchUpMode::Diff(_)) {
             return;
         }
-        if !held.blank && held.last.seq < copy.matched {
+        if !held.needs_diff && held.last.seq < follower.matched {
             // Either the message is stale, or the follower has lost acknowledged records. Probe it
             // again.
-            return self.hello(base, now, from);
+            return self.on_hello(core, now, from);
         }
-        let before = base.log.before().seq;
-        match base.common(&held) {
-            Some(point) => copy.probe(point.seq + 1),
+        let base_seq = core.log.base().seq;
+        match core.common_point(&held) {
+            Some(point) => follower.probe(point.seq + 1),
             // The follower may have the base record without knowing that it is committed.
-            None if !held.blank && held.last.seq >= before && copy.probed != before + 1 => {
-                copy.probe(before + 1);
+            None if !held.needs_diff
+                && held.last.seq >= base_seq
+                && follower.probed != base_seq + 1 =>
+            {
+                follower.probe(base_seq + 1);
             }
-            None => self.begin_difference(base, now, from),
+            None => self.start_diff(core, now, from),
         }
     }
 
     /// Starts a diff for a follower that the log cannot catch up.
-    pub fn begin_difference(&mut self, base: &mut SnapshotBase, now: Instant, node: NodeId) {
-        let Some(point) = base.log.point(base.applied) else { return };
-        let round = self.round();
-        if let Some(copy) = self.copies.get_mut(&node) {
-            copy.restart(round, CatchUpMode::Difference(point), point.seq + 1);
-            self.lacks_much(base, now, node);
+    pub fn start_diff(&mut self, core: &mut ReplicaCore, now: Instant, node: NodeId) {
+        let Some(point) = core.log.point(core.applied) else { return };
+        let round = self.next_round();
+        if let Some(follower) = self.followers.get_mut(&node) {
+            follower.restart(round, CatchUpMode::Diff(point), point.seq + 1);
+            self.drop_damaged_member(core, now, node);
         }
     }
 
     /// Handles a follower's request for a part of its diff.
-    pub fn wanted(
+    pub fn on_diff_request(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         now: Instant,
         (to, round, number): (NodeId, u64, u64),
         request: Bytes,
     ) {
         // A failed primary's values may lack records that the diff must contain.
-        let leads = self.leads();
-        let Some(copy) = self.current(to, round).filter(|_| leads) else { return };
-        copy.hear(now);
-        let busy = copy.exporting.is_some_and(|(of, since)| of == number && now < since + BEAT);
-        if !busy && matches!(copy.way, CatchUpMode::Difference(_)) {
-            copy.exporting = Some((number, now));
-            base.out.push(ReplicaEffect::Export { to, round, number, request });
+        let is_replicating = self.is_replicating();
+        let Some(follower) = self.follower_in_round(to, round).filter(|_| is_replicating) else {
+            return;
+        };
+        follower.record_response(now);
+        let busy = follower
+            .exporting
+            .is_some_and(|(of, since)| of == number && now < since + HEARTBEAT_INTERVAL);
+        if !busy && matches!(follower.mode, CatchUpMode::Diff(_)) {
+            follower.exporting = Some((number, now));
+            core.effects.push(ReplicaEffect::Export { to, round, number, request });
         }
     }
 
     /// Sends a part that the store has exported.
-    pub fn exported(
+    pub fn on_exported(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         (to, round, number): (NodeId, u64, u64),
         part: Bytes,
     ) {
-        let (term, leads) = (self.term, self.leads());
-        let Some(copy) = self.current(to, round).filter(|_| leads) else { return };
-        if copy.exporting.take_if(|(of, _)| *of == number).is_some() {
-            base.send(to, term, round, ReplicaMessageKind::Part { number }, part);
+        let (epoch, is_replicating) = (self.epoch, self.is_replicating());
+        let Some(follower) = self.follower_in_round(to, round).filter(|_| is_replicating) else {
+            return;
+        };
+        if follower.exporting.take_if(|(of, _)| *of == number).is_some() {
+            core.send(to, epoch, round, ReplicaMessageKind::DiffPart { number }, part);
         }
     }
 
     /// Sends each follower as many records as flow control allows.
-    pub fn send_all(&mut self, base: &mut SnapshotBase, now: Instant) {
-        if !self.leads() {
+    pub fn send_all(&mut self, core: &mut ReplicaCore, now: Instant) {
+        if !self.is_replicating() {
             return;
         }
-        let nodes: Vec<NodeId> = self.copies.keys().copied().collect();
-        nodes.into_iter().for_each(|node| self.pump(base, now, node));
+        let nodes: Vec<NodeId> = self.followers.keys().copied().collect();
+        nodes.into_iter().for_each(|node| self.send_to_follower(core, now, node));
     }
 
-    fn pump(&mut self, base: &mut SnapshotBase, now: Instant, node: NodeId) {
+    fn send_to_follower(&mut self, core: &mut ReplicaCore, now: Instant, node: NodeId) {
         loop {
-            let last = base.log.last().seq;
-            let Some(copy) = self.copies.get_mut(&node) else { return };
-            if let CatchUpMode::Difference(at) = copy.way {
-                if copy.sent.is_none() {
-                    copy.sent = Some(now);
-                    let round = copy.round;
-                    base.send(
+            let last = core.log.last().seq;
+            let Some(follower) = self.followers.get_mut(&node) else { return };
+            if let CatchUpMode::Diff(point) = follower.mode {
+                if follower.last_sent.is_none() {
+                    follower.last_sent = Some(now);
+                    let round = follower.round;
+                    core.send(
                         node,
-                        self.term,
+                        self.epoch,
                         round,
-                        ReplicaMessageKind::Begin { base: at },
+                        ReplicaMessageKind::BeginDiff { base: point },
                         Bytes::new(),
                     );
                 }
                 return;
             }
-            let (next, round) = (copy.next, copy.round);
-            let finds = copy.way == CatchUpMode::Probing && next > last;
-            if !copy.has_room() || copy.reading.is_some() || (next > last && !finds) {
+            let (next, round) = (follower.next, follower.round);
+            let needs_probe = follower.mode == CatchUpMode::Probing && next > last;
+            if !follower.can_send()
+                || follower.read_started.is_some()
+                || (next > last && !needs_probe)
+            {
                 return;
             }
-            if base.log.term_at(next - 1).is_none() {
+            if core.log.epoch_at(next - 1).is_none() {
                 // The preceding record has been compacted, so find out what the follower has.
-                copy.probe(last + 1);
+                follower.probe(last + 1);
                 continue;
             }
-            if finds {
-                return self.append_to(base, now, node, (Vec::new(), Bytes::new()));
+            if needs_probe {
+                return self.send_append(core, now, node, (Vec::new(), Bytes::new()));
             }
-            if !self.window.has(next) {
-                copy.reading = Some(now);
+            if !self.window.contains(next) {
+                follower.read_started = Some(now);
                 let effect = ReplicaEffect::Read { to: node, round, from: next, bytes: MAX_BODY };
-                return base.out.push(effect);
+                return core.effects.push(effect);
             }
             let Some(packed) = self.window.pack(next) else { return };
-            self.append_to(base, now, node, (packed.heads, packed.body));
+            self.send_append(core, now, node, (packed.heads, packed.body));
         }
     }
 
-    fn append_to(
+    fn send_append(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         now: Instant,
         node: NodeId,
-        (records, body): (Vec<RecordHead>, Bytes),
+        (records, body): (Vec<ReplicaRecordHeader>, Bytes),
     ) {
-        let keep = self.keep(base, now);
-        let Some(copy) = self.copies.get_mut(&node) else { return };
-        let Some(prev) = base.log.point(copy.next - 1) else { return };
-        copy.told = base.commit;
-        copy.sent(prev.seq + records.len() as u64, body.len(), now);
-        let what = ReplicaMessageKind::Append { prev, records, commit: base.commit, keep };
-        base.send(node, self.term, copy.round, what, body);
+        let keep = self.compaction_limit(core, now);
+        let Some(follower) = self.followers.get_mut(&node) else { return };
+        let Some(prev) = core.log.point(follower.next - 1) else { return };
+        follower.sent_commit = core.commit;
+        follower.record_send(prev.seq + records.len() as u64, body.len(), now);
+        let kind = ReplicaMessageKind::Append {
+            prev,
+            records,
+            commit: core.commit,
+            compact_through: keep,
+        };
+        core.send(node, self.epoch, follower.round, kind, body);
     }
 
     /// Sends records that were read from the log for a follower.
-    pub fn read(
+    pub fn on_log_read(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         now: Instant,
         (to, round, from): (NodeId, u64, u64),
         records: &[ReplicaRecord],
     ) {
-        let leads = self.leads();
-        let Some(copy) = self.current(to, round).filter(|_| leads) else { return };
+        let is_replicating = self.is_replicating();
+        let Some(follower) = self.follower_in_round(to, round).filter(|_| is_replicating) else {
+            return;
+        };
         // Ignore a read that belongs to an abandoned attempt.
-        if copy.reading.take().is_none() || copy.next != from {
+        if follower.read_started.take().is_none() || follower.next != from {
             return;
         }
-        let fits = |(at, record): (usize, &ReplicaRecord)| {
-            record.seq == from + at as u64 && base.log.term_at(record.seq) == Some(record.term)
+        let matches_log = |(at, record): (usize, &ReplicaRecord)| {
+            record.seq == from + at as u64 && core.log.epoch_at(record.seq) == Some(record.epoch)
         };
-        let count = fitting(records.iter());
-        if count == 0 || !records.iter().take(count).enumerate().all(fits) {
-            return copy.probe(base.log.last().seq + 1);
+        let count = count_fitting(records.iter());
+        if count == 0 || !records.iter().take(count).enumerate().all(matches_log) {
+            return follower.probe(core.log.last().seq + 1);
         }
         let records = records.iter().take(count);
-        let (heads, body) = (records.clone().map(head).collect(), join(records));
-        self.append_to(base, now, to, (heads, body));
+        let (heads, body) = (records.clone().map(record_header).collect(), concat_bodies(records));
+        self.send_append(core, now, to, (heads, body));
     }
 
     /// Retransmits lost messages, and sends heartbeats and new commit points to up-to-date
     /// followers.
-    pub fn resend(&mut self, base: &mut SnapshotBase, now: Instant) {
-        self.connect_all(base, now);
-        let last = base.log.last().seq;
-        let mut beats = Vec::new();
-        for (node, copy) in &mut self.copies {
-            copy.reading = copy.reading.filter(|since| now < *since + 10 * RESEND);
-            if copy.is_overdue(now) {
-                match copy.way {
-                    CatchUpMode::Difference(_) => copy.sent = None,
-                    _ => copy.probe(copy.resume_at(last)),
+    pub fn retransmit(&mut self, core: &mut ReplicaCore, now: Instant) {
+        self.track_followers(core, now);
+        let last = core.log.last().seq;
+        let mut heartbeats = Vec::new();
+        for (node, follower) in &mut self.followers {
+            follower.read_started =
+                follower.read_started.filter(|since| now < *since + 10 * RETRANSMIT_TIMEOUT);
+            if follower.is_overdue(now) {
+                match follower.mode {
+                    CatchUpMode::Diff(_) => follower.last_sent = None,
+                    _ => follower.probe(follower.resume_at(last)),
                 }
-            } else if copy.way == CatchUpMode::Streaming && copy.next > last && copy.has_room() {
-                let news = copy.told < base.commit && copy.matched == last;
-                if news || copy.sent.is_none_or(|sent| now >= sent + BEAT) {
-                    beats.push(*node);
+            } else if follower.mode == CatchUpMode::Streaming
+                && follower.next > last
+                && follower.can_send()
+            {
+                let has_new_commit = follower.sent_commit < core.commit && follower.matched == last;
+                if has_new_commit
+                    || follower.last_sent.is_none_or(|sent| now >= sent + HEARTBEAT_INTERVAL)
+                {
+                    heartbeats.push(*node);
                 }
             }
         }
-        for node in beats {
-            self.append_to(base, now, node, (Vec::new(), Bytes::new()));
+        for node in heartbeats {
+            self.send_append(core, now, node, (Vec::new(), Bytes::new()));
         }
     }
 
     /// The last record that no follower needs, ignoring those that have been silent for
     /// [`LOG_RETENTION_TIMEOUT`].
-    fn keep(&self, base: &SnapshotBase, now: Instant) -> u64 {
-        let present = self.copies.values().filter(|copy| now < copy.heard + ABSENT);
-        let held = present.map(|copy| match copy.way {
-            CatchUpMode::Difference(at) => at.seq,
-            _ => copy.matched,
+    fn compaction_limit(&self, core: &ReplicaCore, now: Instant) -> u64 {
+        let present = self
+            .followers
+            .values()
+            .filter(|follower| now < follower.last_received + LOG_RETENTION_TIMEOUT);
+        let held = present.map(|follower| match follower.mode {
+            CatchUpMode::Diff(at) => at.seq,
+            _ => follower.matched,
         });
-        held.fold(base.applied, u64::min)
+        held.fold(core.applied, u64::min)
     }
 
     /// Allows the store to remove the records that no follower needs.
-    pub fn compact(&mut self, base: &mut SnapshotBase, now: Instant) {
-        let through = self.keep(base, now);
-        if through > base.log.before().seq {
-            base.out.push(ReplicaEffect::Compact { through });
+    pub fn compact(&mut self, core: &mut ReplicaCore, now: Instant) {
+        let through = self.compaction_limit(core, now);
+        if through > core.log.base().seq {
+            core.effects.push(ReplicaEffect::Compact { through });
         }
     }
 }

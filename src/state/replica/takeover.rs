@@ -13,29 +13,29 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::TICK;
-use super::base::{MergeOutcome, SnapshotBase, records};
-use super::owner::{OwnerStage, ReplicaOwner};
-use super::progress::{RESEND, SILENT};
+use super::common::{MergeOutcome, ReplicaCore, split_records};
+use super::primary::{PrimaryStage, ReplicaPrimary};
+use super::progress::{RETRANSMIT_TIMEOUT, UNRESPONSIVE_TIMEOUT};
 use crate::id::NodeId;
 use crate::wire::MalformedMessage;
-use crate::wire::replicas::{HeldLog, LogPoint, RecordHead, ReplicaMessageKind};
+use crate::wire::replicas::{LogPoint, ReplicaLogStatus, ReplicaMessageKind, ReplicaRecordHeader};
 use crate::wire::shards::ShardStep;
 
 /// The members' responses so far.
 pub struct TailSurvey {
-    held: BTreeMap<NodeId, HeldLog>,
-    at: Instant,
-    since: Instant,
+    logs: BTreeMap<NodeId, ReplicaLogStatus>,
+    next_probe: Instant,
+    started: Instant,
 }
 
 impl TailSurvey {
     pub fn new(now: Instant) -> Self {
-        Self { held: BTreeMap::new(), at: now, since: now }
+        Self { logs: BTreeMap::new(), next_probe: now, started: now }
     }
 
     /// Makes the next probe due immediately.
-    pub fn again(&mut self, now: Instant) {
-        self.at = now;
+    pub fn probe_now(&mut self, now: Instant) {
+        self.next_probe = now;
     }
 }
 
@@ -46,135 +46,146 @@ pub struct TailAdoption {
     /// The last record merged. The local log may still differ after it.
     merged: Option<LogPoint>,
     /// When to repeat the fetch.
-    at: Instant,
+    next_fetch: Instant,
     /// When to abandon this member and survey again.
-    over: Instant,
+    deadline: Instant,
 }
 
-impl ReplicaOwner {
-    fn others(base: &SnapshotBase) -> Vec<NodeId> {
-        let members = base.table.iter().flat_map(|table| &table.in_sync);
-        members.filter(|node| **node != base.me).copied().collect()
+impl ReplicaPrimary {
+    fn other_members(core: &ReplicaCore) -> Vec<NodeId> {
+        let members = core.table.iter().flat_map(|table| &table.in_sync);
+        members.filter(|node| **node != core.me).copied().collect()
     }
 
     /// Probes the members that have not responded, if a probe is due.
-    pub fn ask(&mut self, base: &mut SnapshotBase, now: Instant) {
-        let (term, round) = (self.term, self.round());
-        let OwnerStage::Asking(asking) = &mut self.stage else { return };
-        if now < asking.at {
+    pub fn send_probes(&mut self, core: &mut ReplicaCore, now: Instant) {
+        let (epoch, round) = (self.epoch, self.next_round());
+        let PrimaryStage::Surveying(survey) = &mut self.stage else { return };
+        if now < survey.next_probe {
             return;
         }
-        asking.at = now + TICK;
-        let mut silent = Self::others(base);
-        silent.retain(|node| !asking.held.contains_key(node));
-        let long = now >= asking.since + SILENT;
+        survey.next_probe = now + TICK;
+        let mut silent = Self::other_members(core);
+        silent.retain(|node| !survey.logs.contains_key(node));
+        let timed_out = now >= survey.started + UNRESPONSIVE_TIMEOUT;
         for node in &silent {
-            base.send(*node, term, round, ReplicaMessageKind::Probe, Bytes::new());
+            core.send(*node, epoch, round, ReplicaMessageKind::Probe, Bytes::new());
         }
-        if let (true, Some(node)) = (long, silent.first().copied())
-            && base.table.as_ref().is_some_and(|table| table.in_sync.len() > table.quorum())
+        if let (true, Some(node)) = (timed_out, silent.first().copied())
+            && core.table.as_ref().is_some_and(|table| table.in_sync.len() > table.quorum())
         {
-            self.propose(base, now, ShardStep::Drop { node });
+            self.propose(core, now, ShardStep::Drop { node });
         }
-        self.decide(base, now);
+        self.try_finish_survey(core, now);
     }
 
-    pub fn position(&mut self, base: &mut SnapshotBase, now: Instant, from: NodeId, held: HeldLog) {
-        let OwnerStage::Asking(asking) = &mut self.stage else { return };
-        if base.table.as_ref().is_some_and(|table| table.in_sync.contains(&from)) {
-            asking.held.insert(from, held);
-            self.decide(base, now);
+    pub fn on_position(
+        &mut self,
+        core: &mut ReplicaCore,
+        now: Instant,
+        from: NodeId,
+        held: ReplicaLogStatus,
+    ) {
+        let PrimaryStage::Surveying(survey) = &mut self.stage else { return };
+        if core.table.as_ref().is_some_and(|table| table.in_sync.contains(&from)) {
+            survey.logs.insert(from, held);
+            self.try_finish_survey(core, now);
         }
     }
 
     /// Proceeds with the takeover if enough members have responded.
-    pub fn decide(&mut self, base: &mut SnapshotBase, now: Instant) {
-        let OwnerStage::Asking(asking) = &self.stage else { return };
-        let others = Self::others(base);
-        let is_least = base.table.as_ref().is_some_and(|t| t.in_sync.len() <= t.quorum());
-        let mut silent = others.iter().filter(|node| !asking.held.contains_key(node));
-        let is_target = |node| base.table.as_ref().is_some_and(|t| t.targets.contains(node));
-        let waited = now >= asking.since + SILENT || !silent.clone().any(is_target);
-        let goes_on = is_least && base.proven && !base.blank && waited;
-        if !goes_on && silent.next().is_some() {
+    pub fn try_finish_survey(&mut self, core: &mut ReplicaCore, now: Instant) {
+        let PrimaryStage::Surveying(survey) = &self.stage else { return };
+        let others = Self::other_members(core);
+        let is_at_quorum = core.table.as_ref().is_some_and(|t| t.in_sync.len() <= t.quorum());
+        let mut silent = others.iter().filter(|node| !survey.logs.contains_key(node));
+        let is_target = |node| core.table.as_ref().is_some_and(|t| t.targets.contains(node));
+        let waited = now >= survey.started + UNRESPONSIVE_TIMEOUT || !silent.clone().any(is_target);
+        let can_skip_silent = is_at_quorum && core.known_complete && !core.blank && waited;
+        if !can_skip_silent && silent.next().is_some() {
             return;
         }
-        let whole = others.iter().filter_map(|node| Some((*node, *asking.held.get(node)?)));
-        let best = whole.clone().filter(|(_, held)| !held.blank).max_by_key(|(_, held)| held.last);
-        let known = whole.map(|(_, held)| held.known).max().unwrap_or(0);
-        let last = best.map_or(0, |(_, held)| held.last.seq).max(base.log.last().seq);
-        if last < known {
+        let responses = others.iter().filter_map(|node| Some((*node, *survey.logs.get(node)?)));
+        let best = responses
+            .clone()
+            .filter(|(_, held)| !held.needs_diff)
+            .max_by_key(|(_, held)| held.last);
+        let known_commit = responses.map(|(_, held)| held.committed).max().unwrap_or(0);
+        let last = best.map_or(0, |(_, held)| held.last.seq).max(core.log.last().seq);
+        if last < known_commit {
             // No member has all committed records. Stay unavailable rather than serve partial data.
             return;
         }
         match best {
-            Some((node, _)) if base.blank => self.give_to(base, now, node),
-            Some((from, held)) if held.last > base.log.last() => {
-                let adopting = TailAdoption {
+            Some((node, _)) if core.blank => self.yield_to(core, now, node),
+            Some((from, held)) if held.last > core.log.last() => {
+                let adoption = TailAdoption {
                     from,
                     until: held.last,
                     merged: None,
-                    at: now,
-                    over: now + 10 * RESEND,
+                    next_fetch: now,
+                    deadline: now + 10 * RETRANSMIT_TIMEOUT,
                 };
-                self.stage = OwnerStage::Adopting(adopting);
-                self.adopt_again(base, now);
+                self.stage = PrimaryStage::Adopting(adoption);
+                self.retry_adoption(core, now);
             }
-            None if base.blank => {}
-            _ => self.settle(base, now),
+            None if core.blank => {}
+            _ => self.append_first_record(core, now),
         }
     }
 
-    fn fetch(&mut self, base: &mut SnapshotBase, now: Instant) {
-        let (term, round) = (self.term, self.round());
-        let OwnerStage::Adopting(adopting) = &mut self.stage else { return };
-        adopting.at = now + RESEND;
-        let held = base.held();
-        let last = adopting.merged.unwrap_or(held.last);
-        let (from, held) = (adopting.from, HeldLog { last, ..held });
-        base.send(from, term, round, ReplicaMessageKind::Fetch(held), Bytes::new());
+    fn fetch_tail(&mut self, core: &mut ReplicaCore, now: Instant) {
+        let (epoch, round) = (self.epoch, self.next_round());
+        let PrimaryStage::Adopting(adoption) = &mut self.stage else { return };
+        adoption.next_fetch = now + RETRANSMIT_TIMEOUT;
+        let held = core.log_summary();
+        let last = adoption.merged.unwrap_or(held.last);
+        let (from, held) = (adoption.from, ReplicaLogStatus { last, ..held });
+        core.send(from, epoch, round, ReplicaMessageKind::Fetch(held), Bytes::new());
     }
 
     /// Repeats an unanswered fetch, or restarts the survey after a timeout.
-    pub fn adopt_again(&mut self, base: &mut SnapshotBase, now: Instant) {
-        let OwnerStage::Adopting(adopting) = &self.stage else { return };
-        let is_member = Self::others(base).contains(&adopting.from);
-        if now >= adopting.over || !is_member {
-            self.stage = OwnerStage::Asking(TailSurvey::new(now));
-            self.ask(base, now);
-        } else if now >= adopting.at {
-            self.fetch(base, now);
+    pub fn retry_adoption(&mut self, core: &mut ReplicaCore, now: Instant) {
+        let PrimaryStage::Adopting(adoption) = &self.stage else { return };
+        let is_member = Self::other_members(core).contains(&adoption.from);
+        if now >= adoption.deadline || !is_member {
+            self.stage = PrimaryStage::Surveying(TailSurvey::new(now));
+            self.send_probes(core, now);
+        } else if now >= adoption.next_fetch {
+            self.fetch_tail(core, now);
         }
     }
 
     /// Merges a batch of records from the adopted log.
-    pub fn tail(
+    pub fn on_tail(
         &mut self,
-        base: &mut SnapshotBase,
+        core: &mut ReplicaCore,
         now: Instant,
         from: NodeId,
-        (prev, heads, body): (LogPoint, &[RecordHead], &Bytes),
+        (prev, heads, body): (LogPoint, &[ReplicaRecordHeader], &Bytes),
     ) -> Result<(), MalformedMessage> {
-        let OwnerStage::Adopting(adopting) = &self.stage else { return Ok(()) };
-        if adopting.from != from {
+        let PrimaryStage::Adopting(adoption) = &self.stage else { return Ok(()) };
+        if adoption.from != from {
             return Ok(());
         }
-        let until = adopting.until;
-        let records = records(prev, heads, body)?;
-        if records.last().is_some_and(|last| last.term > self.term) {
-            let why = "a record's epoch is newer than the primary's".to_owned();
-            return Err(MalformedMessage { what: "shard log tail", why });
+        let until = adoption.until;
+        let records = split_records(prev, heads, body)?;
+        if records.last().is_some_and(|last| last.epoch > self.epoch) {
+            let reason = "a record's epoch is newer than the primary's".to_owned();
+            return Err(MalformedMessage { what: "shard log tail", reason });
         }
-        let grew = !records.is_empty();
-        match base.merge(prev, records) {
-            MergeOutcome::Mismatch if base.blank => self.give_to(base, now, from),
-            MergeOutcome::Through(_) if base.log.last() >= until => self.settle(base, now),
-            MergeOutcome::Through(through) if grew => {
-                if let OwnerStage::Adopting(adopting) = &mut self.stage {
-                    adopting.over = now + 10 * RESEND;
-                    adopting.merged = base.log.point(through);
+        let has_records = !records.is_empty();
+        match core.merge(prev, records) {
+            MergeOutcome::Mismatch if core.blank => self.yield_to(core, now, from),
+            MergeOutcome::Matched(_) if core.log.last() >= until => {
+                self.append_first_record(core, now)
+            }
+            MergeOutcome::Matched(through) if has_records => {
+                if let PrimaryStage::Adopting(adoption) = &mut self.stage {
+                    adoption.deadline = now + 10 * RETRANSMIT_TIMEOUT;
+                    adoption.merged = core.log.point(through);
                 }
-                self.fetch(base, now);
+                self.fetch_tail(core, now);
             }
             _ => {}
         }
@@ -183,22 +194,22 @@ impl ReplicaOwner {
 
     /// The member has compacted records that this replica lacks, so it should become the primary
     /// instead.
-    pub fn tail_gone(&mut self, base: &mut SnapshotBase, now: Instant, from: NodeId) {
-        if matches!(&self.stage, OwnerStage::Adopting(adopting) if adopting.from == from) {
-            self.give_to(base, now, from);
+    pub fn on_tail_gone(&mut self, core: &mut ReplicaCore, now: Instant, from: NodeId) {
+        if matches!(&self.stage, PrimaryStage::Adopting(adopting) if adopting.from == from) {
+            self.yield_to(core, now, from);
         }
     }
 
-    fn settle(&mut self, base: &mut SnapshotBase, now: Instant) {
-        let first = base.log.last().seq + 1;
-        self.stage = OwnerStage::Settling { first };
+    fn append_first_record(&mut self, core: &mut ReplicaCore, now: Instant) {
+        let first = core.log.last().seq + 1;
+        self.stage = PrimaryStage::Committing { first };
         // Track the followers first, so that the record is sent to them immediately.
-        self.connect_all(base, now);
-        self.append(base, None, Bytes::new());
+        self.track_followers(core, now);
+        self.append(core, None, Bytes::new());
     }
 
-    fn give_to(&mut self, base: &mut SnapshotBase, now: Instant, owner: NodeId) {
-        self.stage = OwnerStage::StandingBack;
-        self.propose(base, now, ShardStep::Promote { owner });
+    fn yield_to(&mut self, core: &mut ReplicaCore, now: Instant, successor: NodeId) {
+        self.stage = PrimaryStage::SteppingDown;
+        self.propose(core, now, ShardStep::Promote { owner: successor });
     }
 }

@@ -7,12 +7,13 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::{
-    OpenedLog, PastReign, ReplicaEffect, ReplicaEvent, ReplicaRecord, ReplicaRole, ShardReplica,
-    TICK, WriteError, WriteResult,
+    OpenedLog, PreviousPrimary, ReplicaEffect, ReplicaEvent, ReplicaRecord, ReplicaRole,
+    ShardReplica, TICK, WriteError, WriteResult,
 };
 use crate::id::{Incarnation, NodeId};
 use crate::wire::replicas::{
-    HeldLog, LogPoint, RecordHead, ReplicaMessage, ReplicaMessageKind, ReplicaTerm,
+    LogPoint, ReplicaEpoch, ReplicaLogStatus, ReplicaMessage, ReplicaMessageKind,
+    ReplicaRecordHeader,
 };
 use crate::wire::shards::{ShardChange, ShardEntry, ShardId, ShardStep};
 
@@ -32,87 +33,91 @@ fn table(revision: u64, epoch: u64, owner: u64, in_sync: &[u64], targets: &[u64]
     }))
 }
 
-fn copy(me: u64) -> ShardReplica {
+fn new_replica(me: u64) -> ShardReplica {
     ShardReplica::new(NodeId(me), Incarnation(1), SHARD, &OpenedLog::default())
 }
 
-fn term(epoch: u64) -> ReplicaTerm {
-    ReplicaTerm::new(epoch, Incarnation(1), 0)
+fn primary_epoch(epoch: u64) -> ReplicaEpoch {
+    ReplicaEpoch::new(epoch, Incarnation(1), 0)
 }
 
 fn point(epoch: u64, seq: u64) -> LogPoint {
-    LogPoint { term: term(epoch), seq }
+    LogPoint { epoch: primary_epoch(epoch), seq }
 }
 
-fn told(
+fn message_from(
     from: u64,
     epoch: u64,
     round: u64,
-    what: ReplicaMessageKind,
+    kind: ReplicaMessageKind,
     body: &'static [u8],
 ) -> ReplicaEvent {
-    let message = ReplicaMessage { shard: SHARD, term: term(epoch), round, what };
+    let message = ReplicaMessage { shard: SHARD, epoch: primary_epoch(epoch), round, kind };
     ReplicaEvent::Message { from: NodeId(from), message, body: Bytes::from_static(body) }
 }
 
-fn send(to: u64, epoch: u64, round: u64, what: ReplicaMessageKind) -> ReplicaEffect {
-    let message = ReplicaMessage { shard: SHARD, term: term(epoch), round, what };
+fn send(to: u64, epoch: u64, round: u64, kind: ReplicaMessageKind) -> ReplicaEffect {
+    let message = ReplicaMessage { shard: SHARD, epoch: primary_epoch(epoch), round, kind };
     ReplicaEffect::Send { to: NodeId(to), message, body: Bytes::new() }
 }
 
 fn record(epoch: u64, seq: u64, body: &'static [u8]) -> ReplicaRecord {
-    ReplicaRecord { term: term(epoch), seq, body: Bytes::from_static(body) }
+    ReplicaRecord { epoch: primary_epoch(epoch), seq, body: Bytes::from_static(body) }
 }
 
 /// Delivers the events and returns the effects.
-fn after(
-    copy: &mut ShardReplica,
+fn deliver(
+    replica: &mut ShardReplica,
     now: Instant,
     events: impl IntoIterator<Item = ReplicaEvent>,
 ) -> Vec<ReplicaEffect> {
-    events.into_iter().for_each(|event| copy.handle(now, event).unwrap());
-    copy.flush(now)
+    events.into_iter().for_each(|event| replica.handle(now, event).unwrap());
+    replica.flush(now)
 }
 
 fn append(prev: LogPoint, heads: &[(u64, u32)], commit: u64) -> ReplicaMessageKind {
-    let records =
-        heads.iter().map(|(epoch, len)| RecordHead { term: term(*epoch), len: *len }).collect();
-    ReplicaMessageKind::Append { prev, records, commit, keep: 0 }
+    let records = heads
+        .iter()
+        .map(|(epoch, len)| ReplicaRecordHeader { epoch: primary_epoch(*epoch), len: *len })
+        .collect();
+    ReplicaMessageKind::Append { prev, records, commit, compact_through: 0 }
 }
 
 #[test]
-fn a_single_copy_serves_and_commits_when_its_disk_has_synced() {
-    let (mut copy, now) = (copy(1), Instant::now());
-    let effects = after(&mut copy, now, [table(1, 1, 1, &[1], &[1])]);
+fn a_single_replica_serves_and_commits_after_a_sync() {
+    let (mut replica, now) = (new_replica(1), Instant::now());
+    let effects = deliver(&mut replica, now, [table(1, 1, 1, &[1], &[1])]);
     assert_eq!(effects, [ReplicaEffect::Append { op: 1, records: vec![record(1, 1, b"")] }]);
-    assert_eq!((copy.role(), copy.serving()), (ReplicaRole::Activating, None));
-    assert_eq!(copy.write(1, Bytes::new()), Err(WriteError::NotServing));
-    let effects = after(&mut copy, now, [ReplicaEvent::Synced { op: 1 }]);
+    assert_eq!((replica.role(), replica.serving_epoch()), (ReplicaRole::Activating, None));
+    assert_eq!(replica.write(1, Bytes::new()), Err(WriteError::NotServing));
+    let effects = deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }]);
     assert_eq!(effects, [ReplicaEffect::Apply { through: 1 }]);
-    assert_eq!(copy.serving(), Some(1));
+    assert_eq!(replica.serving_epoch(), Some(1));
 
-    assert_eq!(copy.write(5, Bytes::from_static(b"a")), Ok(2));
-    assert_eq!(copy.write(6, Bytes::from_static(b"b")), Ok(3));
+    assert_eq!(replica.write(5, Bytes::from_static(b"a")), Ok(2));
+    assert_eq!(replica.write(6, Bytes::from_static(b"b")), Ok(3));
     let both = vec![record(1, 2, b"a"), record(1, 3, b"b")];
-    assert_eq!(copy.flush(now), [ReplicaEffect::Append { op: 2, records: both }]);
-    let settle =
-        |ticket, seq| ReplicaEffect::Settle { ticket, outcome: WriteResult::Committed { seq } };
-    let effects = after(&mut copy, now, [ReplicaEvent::Synced { op: 2 }]);
+    assert_eq!(replica.flush(now), [ReplicaEffect::Append { op: 2, records: both }]);
+    let settle = |ticket, seq| ReplicaEffect::CompleteWrite {
+        ticket,
+        outcome: WriteResult::Committed { seq },
+    };
+    let effects = deliver(&mut replica, now, [ReplicaEvent::Synced { op: 2 }]);
     assert_eq!(effects, [ReplicaEffect::Apply { through: 3 }, settle(5, 2), settle(6, 3)]);
 }
 
 #[test]
-fn an_idle_owner_frees_its_committed_records_and_keeps_the_others() {
-    let (mut copy, mut now) = (copy(1), Instant::now());
-    after(&mut copy, now, [table(1, 1, 1, &[1], &[1])]);
-    after(&mut copy, now, [ReplicaEvent::Synced { op: 1 }]);
+fn an_idle_primary_frees_only_committed_records() {
+    let (mut replica, mut now) = (new_replica(1), Instant::now());
+    deliver(&mut replica, now, [table(1, 1, 1, &[1], &[1])]);
+    deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }]);
     let body = Bytes::from(vec![7; 1_000]);
-    assert_eq!(copy.write(5, body.clone()), Ok(2));
+    assert_eq!(replica.write(5, body.clone()), Ok(2));
     let mut idle_after = |events: Vec<ReplicaEvent>| {
-        after(&mut copy, now, events);
+        deliver(&mut replica, now, events);
         for _ in 0..2 {
             now += Duration::from_secs(60);
-            after(&mut copy, now, [ReplicaEvent::Tick]);
+            deliver(&mut replica, now, [ReplicaEvent::Tick]);
         }
     };
     idle_after(Vec::new());
@@ -122,62 +127,79 @@ fn an_idle_owner_frees_its_committed_records_and_keeps_the_others() {
 }
 
 #[test]
-fn a_new_owner_asks_every_member_and_commits_with_every_member() {
-    let (mut copy, now) = (copy(1), Instant::now());
-    let effects = after(&mut copy, now, [table(1, 1, 1, &[1, 2, 3], &[1, 2, 3])]);
+fn a_new_primary_probes_and_waits_for_every_member() {
+    let (mut replica, now) = (new_replica(1), Instant::now());
+    let effects = deliver(&mut replica, now, [table(1, 1, 1, &[1, 2, 3], &[1, 2, 3])]);
     assert_eq!(
         effects,
         [send(2, 1, 1, ReplicaMessageKind::Probe), send(3, 1, 1, ReplicaMessageKind::Probe)]
     );
-    let empty = || ReplicaMessageKind::Position(HeldLog::default());
-    assert_eq!(after(&mut copy, now, [told(2, 1, 1, empty(), b"")]), [], "one has not answered");
-    let effects = after(&mut copy, now, [told(3, 1, 1, empty(), b"")]);
-    let told_of = |to, round| send(to, 1, round, append(LogPoint::default(), &[(1, 0)], 0));
+    let empty = || ReplicaMessageKind::Position(ReplicaLogStatus::default());
+    assert_eq!(
+        deliver(&mut replica, now, [message_from(2, 1, 1, empty(), b"")]),
+        [],
+        "one has not answered"
+    );
+    let effects = deliver(&mut replica, now, [message_from(3, 1, 1, empty(), b"")]);
+    let append_to = |to, round| send(to, 1, round, append(LogPoint::default(), &[(1, 0)], 0));
     let first = ReplicaEffect::Append { op: 1, records: vec![record(1, 1, b"")] };
-    assert_eq!(effects, [first, told_of(2, 2), told_of(3, 3)]);
+    assert_eq!(effects, [first, append_to(2, 2), append_to(3, 3)]);
     let ack = || ReplicaMessageKind::Ack { through: 1 };
-    let effects =
-        after(&mut copy, now, [ReplicaEvent::Synced { op: 1 }, told(2, 1, 2, ack(), b"")]);
-    assert_eq!((effects, copy.serving()), (vec![], None), "a member has not acknowledged it");
-    let effects = after(&mut copy, now, [told(3, 1, 3, ack(), b"")]);
-    assert_eq!((effects, copy.serving()), (vec![ReplicaEffect::Apply { through: 1 }], Some(1)));
+    let effects = deliver(
+        &mut replica,
+        now,
+        [ReplicaEvent::Synced { op: 1 }, message_from(2, 1, 2, ack(), b"")],
+    );
+    assert_eq!(
+        (effects, replica.serving_epoch()),
+        (vec![], None),
+        "a member has not acknowledged it"
+    );
+    let effects = deliver(&mut replica, now, [message_from(3, 1, 3, ack(), b"")]);
+    assert_eq!(
+        (effects, replica.serving_epoch()),
+        (vec![ReplicaEffect::Apply { through: 1 }], Some(1))
+    );
 }
 
 #[test]
-fn below_the_quorum_nothing_is_committed_and_a_deposed_owner_loses_its_tickets() {
-    let (mut copy, now) = (copy(1), Instant::now());
-    after(&mut copy, now, [table(1, 1, 1, &[1], &[1])]);
-    after(&mut copy, now, [ReplicaEvent::Synced { op: 1 }]);
-    after(&mut copy, now, [table(2, 1, 1, &[1], &[1, 2, 3])]);
-    assert_eq!(copy.write(5, Bytes::from_static(b"a")), Ok(2));
-    copy.flush(now);
-    assert_eq!(after(&mut copy, now, [ReplicaEvent::Synced { op: 2 }]), []);
-    let effects = after(&mut copy, now, [table(3, 2, 2, &[1, 2], &[1, 2, 3])]);
+fn nothing_commits_below_the_quorum_and_a_deposed_primary_abandons_its_writes() {
+    let (mut replica, now) = (new_replica(1), Instant::now());
+    deliver(&mut replica, now, [table(1, 1, 1, &[1], &[1])]);
+    deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }]);
+    deliver(&mut replica, now, [table(2, 1, 1, &[1], &[1, 2, 3])]);
+    assert_eq!(replica.write(5, Bytes::from_static(b"a")), Ok(2));
+    replica.flush(now);
+    assert_eq!(deliver(&mut replica, now, [ReplicaEvent::Synced { op: 2 }]), []);
+    let effects = deliver(&mut replica, now, [table(3, 2, 2, &[1, 2], &[1, 2, 3])]);
     let hello = ReplicaMessage {
         shard: SHARD,
-        term: ReplicaTerm::new(2, Incarnation(0), 0),
+        epoch: ReplicaEpoch::new(2, Incarnation(0), 0),
         round: 0,
-        what: ReplicaMessageKind::Hello,
+        kind: ReplicaMessageKind::Hello,
     };
     let hello = ReplicaEffect::Send { to: NodeId(2), message: hello, body: Bytes::new() };
-    assert_eq!(effects, [ReplicaEffect::Settle { ticket: 5, outcome: WriteResult::Lost }, hello]);
-    assert_eq!((copy.role(), copy.serving()), (ReplicaRole::Follower, None));
+    assert_eq!(
+        effects,
+        [ReplicaEffect::CompleteWrite { ticket: 5, outcome: WriteResult::Indeterminate }, hello]
+    );
+    assert_eq!((replica.role(), replica.serving_epoch()), (ReplicaRole::Follower, None));
 }
 
 #[test]
-fn a_follower_acknowledges_what_is_synced_and_removes_what_differs() {
-    let (mut copy, now) = (copy(2), Instant::now());
-    after(&mut copy, now, [table(1, 1, 1, &[1, 2], &[1, 2])]);
+fn a_follower_acknowledges_synced_records_and_truncates_conflicts() {
+    let (mut replica, now) = (new_replica(2), Instant::now());
+    deliver(&mut replica, now, [table(1, 1, 1, &[1, 2], &[1, 2])]);
     let two = append(LogPoint::default(), &[(1, 1), (1, 1)], 0);
-    let effects = after(&mut copy, now, [told(1, 1, 1, two, b"ab")]);
+    let effects = deliver(&mut replica, now, [message_from(1, 1, 1, two, b"ab")]);
     let records = vec![record(1, 1, b"a"), record(1, 2, b"b")];
     assert_eq!(effects, [ReplicaEffect::Append { op: 1, records }]);
-    let effects = after(&mut copy, now, [ReplicaEvent::Synced { op: 1 }]);
+    let effects = deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }]);
     assert_eq!(effects, [send(1, 1, 1, ReplicaMessageKind::Ack { through: 2 })]);
 
     let other = append(point(1, 1), &[(2, 1)], 1);
-    let news = [table(2, 2, 3, &[1, 2, 3], &[1, 2, 3]), told(3, 2, 1, other, b"c")];
-    let effects = after(&mut copy, now, news);
+    let events = [table(2, 2, 3, &[1, 2, 3], &[1, 2, 3]), message_from(3, 2, 1, other, b"c")];
+    let effects = deliver(&mut replica, now, events);
     let expected = [
         ReplicaEffect::Truncate { op: 2, after: 1 },
         ReplicaEffect::Append { op: 3, records: vec![record(2, 2, b"c")] },
@@ -187,27 +209,31 @@ fn a_follower_acknowledges_what_is_synced_and_removes_what_differs() {
     assert_eq!(effects, expected);
     let late = append(point(1, 2), &[(1, 1)], 2);
     assert_eq!(
-        after(&mut copy, now, [told(1, 1, 9, late, b"x")]),
+        deliver(&mut replica, now, [message_from(1, 1, 9, late, b"x")]),
         [],
         "the message is from an older epoch"
     );
-    let effects = after(&mut copy, now, [ReplicaEvent::Synced { op: 3 }]);
+    let effects = deliver(&mut replica, now, [ReplicaEvent::Synced { op: 3 }]);
     assert_eq!(effects, [send(3, 2, 1, ReplicaMessageKind::Ack { through: 2 })]);
 }
 
 /// The only other member is permanently down, and the third replica has not been admitted yet.
 #[test]
-fn a_new_owner_that_is_sure_to_have_all_goes_on_without_a_dead_member() {
-    let begins_after = |news: Vec<ReplicaEvent>| {
-        let (mut copy, now) = (copy(2), Instant::now());
-        after(&mut copy, now, [table(1, 1, 1, &[1, 2], &[1, 2, 3])]);
-        after(&mut copy, now, news);
-        after(&mut copy, now, [table(2, 2, 2, &[1, 2], &[1, 2, 3])]);
-        let effects = after(&mut copy, now + super::progress::SILENT, [ReplicaEvent::Tick]);
+fn a_complete_primary_takes_over_without_a_dead_member() {
+    let begins_after = |events: Vec<ReplicaEvent>| {
+        let (mut replica, now) = (new_replica(2), Instant::now());
+        deliver(&mut replica, now, [table(1, 1, 1, &[1, 2], &[1, 2, 3])]);
+        deliver(&mut replica, now, events);
+        deliver(&mut replica, now, [table(2, 2, 2, &[1, 2], &[1, 2, 3])]);
+        let effects = deliver(
+            &mut replica,
+            now + super::progress::UNRESPONSIVE_TIMEOUT,
+            [ReplicaEvent::Tick],
+        );
         effects.iter().any(|effect| matches!(effect, ReplicaEffect::Append { .. }))
     };
-    let first = || told(1, 1, 1, append(LogPoint::default(), &[(1, 0)], 0), b"");
-    let committed = told(1, 1, 1, append(point(1, 1), &[], 1), b"");
+    let first = || message_from(1, 1, 1, append(LogPoint::default(), &[(1, 0)], 0), b"");
+    let committed = message_from(1, 1, 1, append(point(1, 1), &[], 1), b"");
     assert!(begins_after(vec![first(), ReplicaEvent::Synced { op: 1 }, committed]));
     assert!(
         !begins_after(vec![first(), ReplicaEvent::Synced { op: 1 }]),
@@ -217,14 +243,14 @@ fn a_new_owner_that_is_sure_to_have_all_goes_on_without_a_dead_member() {
 }
 
 #[test]
-fn a_complete_owner_does_not_wait_for_a_member_that_is_being_replaced() {
+fn a_complete_primary_does_not_wait_for_a_replaced_member() {
     let begins_at_once = |commit: u64, targets: &[u64]| {
-        let (mut copy, now) = (copy(2), Instant::now());
-        after(&mut copy, now, [table(1, 1, 1, &[1, 2, 3], &[1, 2, 3])]);
-        let first = told(1, 1, 1, append(LogPoint::default(), &[(1, 0)], 0), b"");
-        let second = told(1, 1, 1, append(point(1, 1), &[], commit), b"");
-        after(&mut copy, now, [first, ReplicaEvent::Synced { op: 1 }, second]);
-        let effects = after(&mut copy, now, [table(2, 2, 2, &[2, 3], targets)]);
+        let (mut replica, now) = (new_replica(2), Instant::now());
+        deliver(&mut replica, now, [table(1, 1, 1, &[1, 2, 3], &[1, 2, 3])]);
+        let first = message_from(1, 1, 1, append(LogPoint::default(), &[(1, 0)], 0), b"");
+        let second = message_from(1, 1, 1, append(point(1, 1), &[], commit), b"");
+        deliver(&mut replica, now, [first, ReplicaEvent::Synced { op: 1 }, second]);
+        let effects = deliver(&mut replica, now, [table(2, 2, 2, &[2, 3], targets)]);
         effects.iter().any(|effect| matches!(effect, ReplicaEffect::Append { .. }))
     };
     assert!(begins_at_once(1, &[2, 4, 5]));
@@ -233,50 +259,62 @@ fn a_complete_owner_does_not_wait_for_a_member_that_is_being_replaced() {
 }
 
 #[test]
-fn a_copy_that_failed_acknowledges_nothing_and_says_why() {
-    let (mut copy, now) = (copy(2), Instant::now());
+fn a_failed_replica_reports_its_failure_and_acknowledges_nothing() {
+    let (mut replica, now) = (new_replica(2), Instant::now());
     let failed = ReplicaEvent::Failed("no space".into());
-    after(&mut copy, now, [table(1, 1, 1, &[1, 2], &[1, 2]), failed]);
+    deliver(&mut replica, now, [table(1, 1, 1, &[1, 2], &[1, 2]), failed]);
     let one = append(LogPoint::default(), &[(1, 1)], 1);
-    let effects = after(&mut copy, now, [told(1, 1, 1, one, b"a")]);
-    assert_eq!(effects, [send(1, 1, 1, ReplicaMessageKind::Failed { why: "no space".into() })]);
+    let effects = deliver(&mut replica, now, [message_from(1, 1, 1, one, b"a")]);
+    assert_eq!(effects, [send(1, 1, 1, ReplicaMessageKind::Failed { reason: "no space".into() })]);
 }
 
 /// Followers can be ahead of the primary within its epoch, until it restarts in a new one.
 #[test]
-fn an_owner_whose_disk_lost_what_it_sent_believes_nobody_who_has_it() {
-    let (mut copy, now) = (copy(1), Instant::now());
-    after(&mut copy, now, [table(1, 1, 1, &[1, 2], &[1, 2])]);
-    after(&mut copy, now, [told(2, 1, 1, ReplicaMessageKind::Position(HeldLog::default()), b"")]);
-    let ack = |through| told(2, 1, 2, ReplicaMessageKind::Ack { through }, b"");
-    after(&mut copy, now, [ReplicaEvent::Synced { op: 1 }, ack(1)]);
-    assert_eq!(copy.write(5, Bytes::from_static(b"a")), Ok(2));
-    copy.flush(now);
-    let opened =
-        OpenedLog { starts: vec![(term(1), 1)], last: 1, applied: 1, ..OpenedLog::default() };
-    after(
-        &mut copy,
+fn a_primary_ignores_responses_about_records_that_its_disk_lost() {
+    let (mut replica, now) = (new_replica(1), Instant::now());
+    deliver(&mut replica, now, [table(1, 1, 1, &[1, 2], &[1, 2])]);
+    deliver(
+        &mut replica,
+        now,
+        [message_from(2, 1, 1, ReplicaMessageKind::Position(ReplicaLogStatus::default()), b"")],
+    );
+    let ack = |through| message_from(2, 1, 2, ReplicaMessageKind::Ack { through }, b"");
+    deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }, ack(1)]);
+    assert_eq!(replica.write(5, Bytes::from_static(b"a")), Ok(2));
+    replica.flush(now);
+    let opened = OpenedLog {
+        epoch_starts: vec![(primary_epoch(1), 1)],
+        last: 1,
+        applied: 1,
+        ..OpenedLog::default()
+    };
+    deliver(
+        &mut replica,
         now,
         [ReplicaEvent::Failed("no space".into()), ReplicaEvent::Reopened(opened)],
     );
-    let behind = ReplicaMessageKind::Behind(HeldLog { last: point(1, 2), known: 1, blank: false });
-    assert_eq!(after(&mut copy, now, [ack(2), told(2, 1, 2, behind, b"")]), []);
+    let behind = ReplicaMessageKind::Behind(ReplicaLogStatus {
+        last: point(1, 2),
+        committed: 1,
+        needs_diff: false,
+    });
+    assert_eq!(deliver(&mut replica, now, [ack(2), message_from(2, 1, 2, behind, b"")]), []);
 }
 
 /// The node has not restarted, so the incarnation is the same and the old proposal may still take
 /// effect.
 #[test]
-fn an_owner_made_anew_has_another_term_and_stands_by_what_was_proposed() {
+fn a_resumed_primary_has_a_new_epoch_and_inherits_the_proposal() {
     let begin = |change: Option<ShardChange>| {
-        let (mut copy, now) = (copy(1), Instant::now());
-        copy.succeed(PastReign { term: term(1), proposed: change });
-        after(&mut copy, now, [table(3, 1, 1, &[1], &[1])]);
-        assert_eq!(copy.reign(), Some(ReplicaTerm::new(1, Incarnation(1), 1)));
-        after(&mut copy, now, [ReplicaEvent::Synced { op: 1 }]);
-        let serves = copy.serving().is_some();
-        (serves, after(&mut copy, now, [ReplicaEvent::Tick]))
+        let (mut replica, now) = (new_replica(1), Instant::now());
+        replica.set_previous_primary(PreviousPrimary { epoch: primary_epoch(1), proposal: change });
+        deliver(&mut replica, now, [table(3, 1, 1, &[1], &[1])]);
+        assert_eq!(replica.primary_epoch(), Some(ReplicaEpoch::new(1, Incarnation(1), 1)));
+        deliver(&mut replica, now, [ReplicaEvent::Synced { op: 1 }]);
+        let serves = replica.serving_epoch().is_some();
+        (serves, deliver(&mut replica, now, [ReplicaEvent::Tick]))
     };
-    let change = |was, step| ShardChange { shard: SHARD, was, step };
+    let change = |was, step| ShardChange { shard: SHARD, expected_revision: was, step };
     let proposes = |effects: &[ReplicaEffect], change: &ShardChange| {
         effects.contains(&ReplicaEffect::Propose(change.clone()))
     };
@@ -294,46 +332,49 @@ fn an_owner_made_anew_has_another_term_and_stands_by_what_was_proposed() {
 }
 
 #[test]
-fn copies_that_all_failed_do_not_pass_a_shard_around_without_pause() {
-    let (mut copy, start) = (copy(1), Instant::now());
-    after(&mut copy, start, [ReplicaEvent::Failed("no log".into())]);
+fn failed_replicas_back_off_when_they_promote_each_other() {
+    let (mut replica, start) = (new_replica(1), Instant::now());
+    deliver(&mut replica, start, [ReplicaEvent::Failed("no log".into())]);
     let mut proposed = 0;
     let mut revision = 1;
     for tick in 0..60_000 / TICK.as_millis() as u32 {
         let now = start + TICK * tick;
         // The other replica promotes this one again immediately.
         let back = table(revision, revision, 1, &[1, 2], &[1, 2]);
-        let effects = after(&mut copy, now, [back, ReplicaEvent::Tick]);
+        let effects = deliver(&mut replica, now, [back, ReplicaEvent::Tick]);
         let promotes = |effect: &ReplicaEffect| match effect {
             ReplicaEffect::Propose(change) => matches!(change.step, ShardStep::Promote { .. }),
             _ => false,
         };
         if effects.iter().any(promotes) {
             (proposed, revision) = (proposed + 1, revision + 2);
-            after(&mut copy, now, [table(revision - 1, revision - 1, 2, &[1, 2], &[1, 2])]);
+            deliver(&mut replica, now, [table(revision - 1, revision - 1, 2, &[1, 2], &[1, 2])]);
         }
     }
     assert!((3..10).contains(&proposed), "{proposed} times in a minute");
 }
 
 #[test]
-fn an_owner_begins_anew_as_soon_as_its_disk_works_however_often_it_gave_the_shard_away() {
-    let (mut copy, mut now) = (copy(1), Instant::now());
-    after(&mut copy, now, [ReplicaEvent::Failed("no space".into())]);
+fn a_primary_restarts_without_backoff_when_its_disk_recovers() {
+    let (mut replica, mut now) = (new_replica(1), Instant::now());
+    deliver(&mut replica, now, [ReplicaEvent::Failed("no space".into())]);
     for revision in [1, 3, 5, 7] {
         now += Duration::from_secs(60);
-        after(&mut copy, now, [table(revision, revision, 1, &[1, 2], &[1, 2])]);
+        deliver(&mut replica, now, [table(revision, revision, 1, &[1, 2], &[1, 2])]);
         now += Duration::from_secs(60);
-        after(&mut copy, now, [ReplicaEvent::Tick]);
-        after(&mut copy, now, [table(revision + 1, revision + 1, 2, &[1, 2], &[1, 2])]);
+        deliver(&mut replica, now, [ReplicaEvent::Tick]);
+        deliver(&mut replica, now, [table(revision + 1, revision + 1, 2, &[1, 2], &[1, 2])]);
     }
-    after(&mut copy, now, [table(9, 9, 1, &[1, 2], &[1, 2])]);
+    deliver(&mut replica, now, [table(9, 9, 1, &[1, 2], &[1, 2])]);
     now += TICK;
-    let effects =
-        after(&mut copy, now, [ReplicaEvent::Reopened(OpenedLog::default()), ReplicaEvent::Tick]);
+    let effects = deliver(
+        &mut replica,
+        now,
+        [ReplicaEvent::Reopened(OpenedLog::default()), ReplicaEvent::Tick],
+    );
     let asks = |effect: &ReplicaEffect| match effect {
         ReplicaEffect::Send { to, message, .. } => {
-            *to == NodeId(2) && message.what == ReplicaMessageKind::Probe
+            *to == NodeId(2) && message.kind == ReplicaMessageKind::Probe
         }
         _ => false,
     };
@@ -342,22 +383,23 @@ fn an_owner_begins_anew_as_soon_as_its_disk_works_however_often_it_gave_the_shar
 
 fn any_point(rng: &mut StdRng) -> LogPoint {
     let seq = [0, 1, 2, 3, 9, u64::MAX, u64::MAX - 1][rng.random_range(0..7)];
-    LogPoint { term: any_term(rng), seq }
+    LogPoint { epoch: any_epoch(rng), seq }
 }
 
-fn any_term(rng: &mut StdRng) -> ReplicaTerm {
-    [ReplicaTerm(0), term(1), term(2), term(3), ReplicaTerm(u64::MAX)][rng.random_range(0..5)]
+fn any_epoch(rng: &mut StdRng) -> ReplicaEpoch {
+    [ReplicaEpoch(0), primary_epoch(1), primary_epoch(2), primary_epoch(3), ReplicaEpoch(u64::MAX)]
+        [rng.random_range(0..5)]
 }
 
-fn any_held(rng: &mut StdRng) -> HeldLog {
+fn any_held(rng: &mut StdRng) -> ReplicaLogStatus {
     let known = any_point(rng).seq;
-    HeldLog { last: any_point(rng), known, blank: rng.random() }
+    ReplicaLogStatus { last: any_point(rng), committed: known, needs_diff: rng.random() }
 }
 
-fn any_what(rng: &mut StdRng) -> ReplicaMessageKind {
+fn any_kind(rng: &mut StdRng) -> ReplicaMessageKind {
     let records = (0..rng.random_range(0..4))
-        .map(|_| RecordHead {
-            term: any_term(rng),
+        .map(|_| ReplicaRecordHeader {
+            epoch: any_epoch(rng),
             len: [0, 1, 2, u32::MAX][rng.random_range(0..4)],
         })
         .collect();
@@ -365,11 +407,14 @@ fn any_what(rng: &mut StdRng) -> ReplicaMessageKind {
     match rng.random_range(0..13) {
         0 => ReplicaMessageKind::Probe,
         1 => ReplicaMessageKind::Fetch(any_held(rng)),
-        2..=4 => {
-            ReplicaMessageKind::Append { prev, records, commit: number, keep: any_point(rng).seq }
-        }
-        5 => ReplicaMessageKind::Begin { base: prev },
-        6 => ReplicaMessageKind::Part { number },
+        2..=4 => ReplicaMessageKind::Append {
+            prev,
+            records,
+            commit: number,
+            compact_through: any_point(rng).seq,
+        },
+        5 => ReplicaMessageKind::BeginDiff { base: prev },
+        6 => ReplicaMessageKind::DiffPart { number },
         7 => ReplicaMessageKind::Position(any_held(rng)),
         8 => ReplicaMessageKind::Tail { prev, records },
         9 => ReplicaMessageKind::TailGone,
@@ -377,41 +422,41 @@ fn any_what(rng: &mut StdRng) -> ReplicaMessageKind {
         11 => ReplicaMessageKind::Behind(any_held(rng)),
         _ => [
             ReplicaMessageKind::Hello,
-            ReplicaMessageKind::Want { number },
-            ReplicaMessageKind::Failed { why: "x".into() },
+            ReplicaMessageKind::DiffRequest { number },
+            ReplicaMessageKind::Failed { reason: "x".into() },
         ][rng.random_range(0..3)]
         .clone(),
     }
 }
 
 #[test]
-fn whatever_a_peer_says_is_taken_or_refused_without_a_panic() {
+fn arbitrary_peer_messages_never_cause_a_panic() {
     let start = Instant::now();
     for seed in 0..300 {
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut copy = copy(rng.random_range(1..=2));
+        let mut replica = new_replica(rng.random_range(1..=2));
         let mut now = start;
-        after(&mut copy, now, [table(1, 1, 1, &[1, 2], &[1, 2, 3])]);
+        deliver(&mut replica, now, [table(1, 1, 1, &[1, 2], &[1, 2, 3])]);
         for _ in 0..200 {
             now += super::TICK;
             let message = ReplicaMessage {
                 shard: SHARD,
-                term: any_term(&mut rng),
+                epoch: any_epoch(&mut rng),
                 round: rng.random_range(0..6),
-                what: any_what(&mut rng),
+                kind: any_kind(&mut rng),
             };
             let body = Bytes::from(vec![0; rng.random_range(0..4)]);
             let from = NodeId(rng.random_range(1..=3));
-            let _ = copy.handle(now, ReplicaEvent::Message { from, message, body });
-            let _ = copy.write(1, Bytes::from_static(b"w"));
-            copy.handle(now, ReplicaEvent::Tick).unwrap();
-            for effect in copy.flush(now) {
+            let _ = replica.handle(now, ReplicaEvent::Message { from, message, body });
+            let _ = replica.write(1, Bytes::from_static(b"w"));
+            replica.handle(now, ReplicaEvent::Tick).unwrap();
+            for effect in replica.flush(now) {
                 let (ReplicaEffect::Append { op, .. } | ReplicaEffect::Truncate { op, .. }) =
                     effect
                 else {
                     continue;
                 };
-                copy.handle(now, ReplicaEvent::Synced { op }).unwrap();
+                replica.handle(now, ReplicaEvent::Synced { op }).unwrap();
             }
         }
     }

@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 
 use super::event::ReplicaRecord;
-use crate::wire::replicas::{MAX_BODY, MAX_RECORDS, RecordHead};
+use crate::wire::replicas::{MAX_BODY, MAX_RECORDS, ReplicaRecordHeader};
 
 /// Committed records are evicted above this size.
-const KEPT: usize = 1 << 20;
+const MAX_CACHED_BYTES: usize = 1 << 20;
 /// Committed records are evicted above this count.
-const KEPT_RECORDS: usize = 1 << 12;
+const MAX_CACHED_RECORDS: usize = 1 << 12;
 /// How long the cache is kept after the last write. Without this, every idle shard would hold
 /// megabytes indefinitely. A follower that needs the records later is served from the log.
-const KEPT_FOR: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Consecutive records, oldest first.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub struct RecordWindow {
 
 /// The records of one message.
 pub struct PackedRecords {
-    pub heads: Vec<RecordHead>,
+    pub heads: Vec<ReplicaRecordHeader>,
     pub body: Bytes,
 }
 
@@ -44,7 +44,7 @@ impl RecordWindow {
 
     /// Frees all memory if every record is committed and none was added for [`IDLE_TIMEOUT`].
     pub fn tick(&mut self, commit: u64, now: Instant) {
-        let is_idle = now >= *self.idle_since.get_or_insert(now) + KEPT_FOR;
+        let is_idle = now >= *self.idle_since.get_or_insert(now) + IDLE_TIMEOUT;
         if is_idle && self.records.back().is_some_and(|last| last.seq <= commit) {
             *self = Self::default();
         }
@@ -54,14 +54,14 @@ impl RecordWindow {
         self.records.front().map(|record| record.seq)
     }
 
-    pub fn has(&self, seq: u64) -> bool {
+    pub fn contains(&self, seq: u64) -> bool {
         self.first().is_some_and(|first| seq >= first)
             && self.records.back().is_some_and(|last| seq <= last.seq)
     }
 
     /// Evicts the oldest committed records until the cache is within its limits.
     pub fn trim(&mut self, commit: u64) {
-        while self.bytes > KEPT || self.records.len() > KEPT_RECORDS {
+        while self.bytes > MAX_CACHED_BYTES || self.records.len() > MAX_CACHED_RECORDS {
             match self.records.front() {
                 Some(record) if record.seq <= commit => self.bytes -= record.body.len(),
                 _ => return,
@@ -74,20 +74,20 @@ impl RecordWindow {
     pub fn pack(&mut self, from: u64) -> Option<PackedRecords> {
         let skip = from.checked_sub(self.first()?)? as usize;
         let records = || self.records.iter().skip(skip);
-        let count = fitting(records());
+        let count = count_fitting(records());
         let end = from + count as u64;
         let body = match &self.packed {
             Some((first, last, body)) if (*first, *last) == (from, end) => body.clone(),
-            _ => join(records().take(count)),
+            _ => concat_bodies(records().take(count)),
         };
-        let heads = records().take(count).map(head).collect();
+        let heads = records().take(count).map(record_header).collect();
         self.packed = Some((from, end, body.clone()));
         Some(PackedRecords { heads, body })
     }
 }
 
 /// Counts the leading records that fit in one message.
-pub fn fitting<'a>(records: impl Iterator<Item = &'a ReplicaRecord>) -> usize {
+pub fn count_fitting<'a>(records: impl Iterator<Item = &'a ReplicaRecord>) -> usize {
     let mut bytes = 0;
     let fits = |record: &&ReplicaRecord| {
         bytes += record.body.len();
@@ -96,14 +96,14 @@ pub fn fitting<'a>(records: impl Iterator<Item = &'a ReplicaRecord>) -> usize {
     records.take(MAX_RECORDS).take_while(fits).count()
 }
 
-pub fn head(record: &ReplicaRecord) -> RecordHead {
-    RecordHead { term: record.term, len: record.body.len() as u32 }
+pub fn record_header(record: &ReplicaRecord) -> ReplicaRecordHeader {
+    ReplicaRecordHeader { epoch: record.epoch, len: record.body.len() as u32 }
 }
 
 /// Concatenates the bodies. A single non-empty body is not copied.
-pub fn join<'a>(records: impl Iterator<Item = &'a ReplicaRecord> + Clone) -> Bytes {
-    let mut full = records.clone().filter(|record| !record.body.is_empty());
-    match (full.next(), full.next()) {
+pub fn concat_bodies<'a>(records: impl Iterator<Item = &'a ReplicaRecord> + Clone) -> Bytes {
+    let mut non_empty = records.clone().filter(|record| !record.body.is_empty());
+    match (non_empty.next(), non_empty.next()) {
         (None, _) => return Bytes::new(),
         (Some(only), None) => return only.body.clone(),
         _ => {}

@@ -16,25 +16,25 @@ const SECOND: u64 = 1_000_000;
 const STEPS: usize = 40;
 
 /// Injects random faults while the clients run.
-pub fn rage(world: &mut StateSimWorld) -> Result<(), String> {
-    world.pass(world.now + SECOND)?;
+pub fn inject_faults(world: &mut StateSimWorld) -> Result<(), String> {
+    world.run_until(world.now + SECOND)?;
     for _ in 0..STEPS {
-        harm(world);
+        inject_fault(world);
         let length = [50_000, 500_000, 3 * SECOND][world.rng.random_range(0..3)];
         let length = world.rng.random_range(1_000..length);
-        world.pass(world.now + length)?;
+        world.run_until(world.now + length)?;
     }
     Ok(())
 }
 
-fn harm(world: &mut StateSimWorld) {
+fn inject_fault(world: &mut StateSimWorld) {
     let ids = world.ids();
     let Some(node) = ids.choose(&mut world.rng).copied() else { return };
     match world.rng.random_range(0..25) {
         0 => {
             let side: Vec<NodeId> =
                 ids.iter().filter(|id| id.0 % 2 == node.0 % 2).copied().collect();
-            world.network.split(&side, &ids);
+            world.network.partition(&side, &ids);
         }
         1 | 2 => {
             let (inward, outward) = (world.rng.random(), world.rng.random());
@@ -55,23 +55,23 @@ fn harm(world: &mut StateSimWorld) {
             let length = world.rng.random_range(SECOND / 20..6 * SECOND);
             let until = world.now + length;
             if let Some(node) = world.nodes.get_mut(&node) {
-                node.stalled = node.stalled.max(until);
+                node.paused_until = node.paused_until.max(until);
             }
         }
         17 => {
             world.network.loss = [0, 10, 100][world.rng.random_range(0..3)];
-            world.network.doubled = [0, 50][world.rng.random_range(0..2)];
-            world.network.late = [0, 20, 80][world.rng.random_range(0..3)];
+            world.network.duplicated = [0, 50][world.rng.random_range(0..2)];
+            world.network.delayed = [0, 20, 80][world.rng.random_range(0..3)];
         }
         18 => world.raft_fails = [0, 100, 500][world.rng.random_range(0..3)],
         19 | 20 => damage(world, node),
         21 => {
             let slow = [1_000, 5_000, 60_000, 400_000][world.rng.random_range(0..4)];
             if let Some(node) = world.nodes.get_mut(&node) {
-                node.disk = slow;
+                node.disk_latency = slow;
             }
         }
-        22 => fail(world, node),
+        22 => fail_disk(world, node),
         23 => {
             world.table.members.insert(node);
         }
@@ -86,40 +86,40 @@ fn harm(world: &mut StateSimWorld) {
 /// Wipes a node's disk or truncates its logs, unless that would leave a shard without an intact
 /// member.
 fn damage(world: &mut StateSimWorld, node: NodeId) {
-    world.checks.forgive(&world.nodes, &world.table);
+    world.checks.clear_recovered(&world.nodes, &world.table);
     for (shard, table) in &world.table.shards {
         let damaged = |member: &NodeId| world.checks.damaged.contains(&(*member, *shard));
         let mut others = table.in_sync.iter().filter(|member| **member != node).peekable();
-        let bare = others.peek().is_none() || others.any(damaged);
-        if table.in_sync.contains(&node) && bare {
+        let is_last_intact = others.peek().is_none() || others.any(damaged);
+        if table.in_sync.contains(&node) && is_last_intact {
             return;
         }
     }
     world.kill(node);
     let wipe = world.rng.random_bool(0.5);
-    let cut = world.rng.random_range(1..20);
+    let lost_records = world.rng.random_range(1..20);
     let Some(damaged) = world.nodes.get_mut(&node) else { return };
     for (shard, store) in &mut damaged.stores {
         world.checks.damaged.insert((node, *shard));
         match wipe {
             true => *store = Default::default(),
-            false => store.cut(cut),
+            false => store.lose_tail(lost_records),
         }
     }
 }
 
 /// Makes a node's disk reject writes for a while, and lose unsynced ones.
-fn fail(world: &mut StateSimWorld, node: NodeId) {
-    let Some(life) = world.process(node).map(|process| process.life) else { return };
+fn fail_disk(world: &mut StateSimWorld, node: NodeId) {
+    let Some(incarnation) = world.process(node).map(|process| process.incarnation) else { return };
     for shard in world.shards_of(node) {
         let mut rng = world.rng.clone();
         let Some(store) = world.store(node, shard) else { continue };
         store.crash(&mut rng);
         world.rng = rng;
-        let told = world.tell(node, shard, ReplicaEvent::Failed("no space".into()));
-        world.checks.note(told);
+        let result = world.deliver(node, shard, ReplicaEvent::Failed("no space".into()));
+        world.checks.record(result);
         let until = world.now + world.rng.random_range(1_000..8 * SECOND);
-        world.plan(until, StateSimEvent::Reopen(node, life, shard));
+        world.schedule(until, StateSimEvent::Reopen(node, incarnation, shard));
     }
 }
 
@@ -128,7 +128,7 @@ fn fail(world: &mut StateSimWorld, node: NodeId) {
 pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), String> {
     world.table.restores_quorums = true;
     world.table.members = world.ids().into_iter().collect();
-    world.pass(world.now + 10 * SECOND)?;
+    world.run_until(world.now + 10 * SECOND)?;
     let replicas = world.table.shards[&ShardId(0)].in_sync.clone();
     let victims: Vec<NodeId> = replicas.choose_multiple(&mut world.rng, 2).copied().collect();
     victims.iter().for_each(|node| world.kill(*node));
@@ -139,12 +139,12 @@ pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), String> {
         if world.now > killed + 10 * SECOND {
             return Err(format!("{stalled:?} commit nothing: {:?}", world.table.shards));
         }
-        world.pass(world.now + SECOND / 10)?;
+        world.run_until(world.now + SECOND / 10)?;
         stalled.retain(|shard| {
-            let owner = world.table.shards[shard].owner;
-            let replica = world.process(owner).and_then(|process| process.replicas.get(shard));
+            let primary = world.table.shards[shard].owner;
+            let replica = world.process(primary).and_then(|process| process.replicas.get(shard));
             // The record that was next when the primary was first seen serving must be committed.
-            replica.filter(|replica| replica.serving().is_some()).is_none_or(|replica| {
+            replica.filter(|replica| replica.serving_epoch().is_some()).is_none_or(|replica| {
                 replica.committed() < *writes.entry(*shard).or_insert(replica.next_seq())
             })
         });
@@ -155,19 +155,19 @@ pub fn lose_two_of_five(world: &mut StateSimWorld) -> Result<(), String> {
 /// Removes all faults, and checks that every shard serves and converges in time.
 pub fn heal(world: &mut StateSimWorld) -> Result<(), String> {
     world.network.cut.clear();
-    (world.network.loss, world.network.doubled, world.network.late) = (0, 0, 0);
+    (world.network.loss, world.network.duplicated, world.network.delayed) = (0, 0, 0);
     world.raft_fails = 0;
     for id in world.ids() {
         if let Some(node) = world.nodes.get_mut(&id) {
-            node.stalled = node.stalled.min(world.now);
-            node.disk = node.disk.min(5_000);
+            node.paused_until = node.paused_until.min(world.now);
+            node.disk_latency = node.disk_latency.min(5_000);
         }
         world.start(id);
     }
     let began = world.now;
-    world.pass(began + healed::SERVES)?;
-    healed::serves(world, began)?;
-    world.clients.iter_mut().for_each(|client| client.rests = true);
-    world.pass(began + healed::WHOLE)?;
-    healed::whole(world)
+    world.run_until(began + healed::AVAILABILITY_TIMEOUT)?;
+    healed::check_available(world, began)?;
+    world.clients.iter_mut().for_each(|client| client.stopped = true);
+    world.run_until(began + healed::CONVERGENCE_TIMEOUT)?;
+    healed::check_converged(world)
 }

@@ -8,13 +8,13 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use crate::state::replica::{OpenedLog, ReplicaRecord};
-use crate::wire::replicas::{LogPoint, ReplicaTerm};
+use crate::wire::replicas::{LogPoint, ReplicaEpoch};
 
 /// An append, identified by its client and request number.
 pub type SimAppend = (u32, u32);
 
 /// The number of elements in one part of a diff.
-const PART: usize = 7;
+const ELEMENTS_PER_PART: usize = 7;
 
 /// The appended elements, by the record that appended them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -55,15 +55,15 @@ enum SimWrite {
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct SimStoreImage {
-    pub before: LogPoint,
+pub struct SimStoreState {
+    pub base: LogPoint,
     pub records: Vec<ReplicaRecord>,
     pub values: SimValues,
     pub applied: LogPoint,
     pub blank: bool,
 }
 
-impl SimStoreImage {
+impl SimStoreState {
     fn write(&mut self, write: &SimWrite) {
         match write {
             SimWrite::Append(records) => self.records.extend(records.iter().cloned()),
@@ -72,24 +72,24 @@ impl SimStoreImage {
     }
 
     pub fn last(&self) -> u64 {
-        self.records.last().map_or(self.before.seq, |record| record.seq)
+        self.records.last().map_or(self.base.seq, |record| record.seq)
     }
 
     pub fn record(&self, seq: u64) -> Option<&ReplicaRecord> {
-        let at = seq.checked_sub(self.before.seq + 1)?;
+        let at = seq.checked_sub(self.base.seq + 1)?;
         self.records.get(at as usize).filter(|record| record.seq == seq)
     }
 
     fn opened(&self) -> OpenedLog {
-        let mut starts: Vec<(ReplicaTerm, u64)> = Vec::new();
+        let mut starts: Vec<(ReplicaEpoch, u64)> = Vec::new();
         for record in &self.records {
-            if starts.last().is_none_or(|(term, _)| *term != record.term) {
-                starts.push((record.term, record.seq));
+            if starts.last().is_none_or(|(epoch, _)| *epoch != record.epoch) {
+                starts.push((record.epoch, record.seq));
             }
         }
         OpenedLog {
-            before: self.before,
-            starts,
+            base: self.base,
+            epoch_starts: starts,
             last: self.last(),
             applied: self.applied.seq,
             blank: self.blank,
@@ -100,9 +100,9 @@ impl SimStoreImage {
 #[derive(Debug, Clone, Default)]
 pub struct SimStore {
     /// The state that the process sees.
-    pub live: SimStoreImage,
+    pub live: SimStoreState,
     /// The state that survives a crash.
-    pub durable: SimStoreImage,
+    pub durable: SimStoreState,
     writes: Vec<(u64, SimWrite)>,
     import: Option<(u64, LogPoint)>,
 }
@@ -147,7 +147,7 @@ impl SimStore {
             let record = self.live.record(seq).cloned();
             let record = record.ok_or_else(|| format!("cannot apply missing record {seq}"))?;
             self.live.values.apply(seq, &record.body, dedup);
-            self.live.applied = LogPoint { term: record.term, seq };
+            self.live.applied = LogPoint { epoch: record.epoch, seq };
             records.push(record);
         }
         Ok(records)
@@ -164,13 +164,13 @@ impl SimStore {
     /// Removes the log up to `through`, as far as the checkpoint allows. Returns the new base.
     pub fn compact(&mut self, through: u64) -> u64 {
         let through = through.min(self.durable.applied.seq);
-        for image in [&mut self.live, &mut self.durable] {
-            if let Some(record) = image.record(through) {
-                image.before = LogPoint { term: record.term, seq: through };
-                image.records.retain(|record| record.seq > through);
+        for state in [&mut self.live, &mut self.durable] {
+            if let Some(record) = state.record(through) {
+                state.base = LogPoint { epoch: record.epoch, seq: through };
+                state.records.retain(|record| record.seq > through);
             }
         }
-        self.live.before.seq.min(self.durable.before.seq)
+        self.live.base.seq.min(self.durable.base.seq)
     }
 
     pub fn read(&self, from: u64, bytes: usize) -> Vec<ReplicaRecord> {
@@ -190,7 +190,7 @@ impl SimStore {
     pub fn export(&self, request: &[u8]) -> Bytes {
         let after = request.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
         let mut part = Vec::new();
-        for (seq, op) in self.live.values.appended.range(after + 1..).take(PART) {
+        for (seq, op) in self.live.values.appended.range(after + 1..).take(ELEMENTS_PER_PART) {
             part.extend_from_slice(&seq.to_le_bytes());
             part.extend_from_slice(&body(*op, 0));
         }
@@ -219,19 +219,14 @@ impl SimStore {
         }
         self.import = None;
         let values = std::mem::take(&mut self.live.values);
-        self.live = SimStoreImage {
-            before: base,
-            records: Vec::new(),
-            values,
-            applied: base,
-            blank: false,
-        };
+        self.live =
+            SimStoreState { base, records: Vec::new(), values, applied: base, blank: false };
         self.durable = self.live.clone();
         self.writes.clear();
         None
     }
 
-    pub fn imports(&self, id: u64) -> bool {
+    pub fn is_importing(&self, id: u64) -> bool {
         self.import.is_some_and(|(of, _)| of == id)
     }
 
@@ -253,15 +248,15 @@ impl SimStore {
 
     /// Restarts the log after the checkpoint if it now ends before it.
     fn repair(&mut self) {
-        let image = &mut self.durable;
-        if image.last() < image.applied.seq {
-            image.records.clear();
-            image.before = image.applied;
+        let state = &mut self.durable;
+        if state.last() < state.applied.seq {
+            state.records.clear();
+            state.base = state.applied;
         }
     }
 
     /// Drops records from the end of the log.
-    pub fn cut(&mut self, records: usize) {
+    pub fn lose_tail(&mut self, records: usize) {
         let left = self.durable.records.len().saturating_sub(records);
         self.durable.records.truncate(left);
         self.repair();

@@ -16,7 +16,7 @@
 mod chaos;
 mod clients;
 mod disk;
-mod glue;
+mod driver;
 mod invariants;
 mod network;
 mod table;
@@ -24,22 +24,22 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use world::{StateFault, StateSimWorld};
+use world::{InjectedStateBug, StateSimWorld};
 
 /// The default number of seeds.
 const SEEDS: u64 = 200;
 /// An injected bug must be detected within this many seeds.
-const PLANTED: u64 = 200;
+const INJECTED_BUG_SEEDS: u64 = 200;
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
 /// Runs one seed: faults, and then healing. Returns a digest of all events.
-fn run(seed: u64, plant: Option<StateFault>) -> Result<u64, String> {
+fn run(seed: u64, bug: Option<InjectedStateBug>) -> Result<u64, String> {
     let run = || {
-        let mut world = StateSimWorld::new(seed, plant);
-        chaos::rage(&mut world)?;
+        let mut world = StateSimWorld::new(seed, bug);
+        chaos::inject_faults(&mut world)?;
         chaos::heal(&mut world)?;
         Ok(world.digest())
     };
@@ -50,13 +50,16 @@ fn run(seed: u64, plant: Option<StateFault>) -> Result<u64, String> {
 }
 
 /// Runs the seeds on all cores, and returns the lowest that fails.
-fn first_failure(seeds: std::ops::Range<u64>, plant: Option<StateFault>) -> Option<(u64, String)> {
+fn first_failure(
+    seeds: std::ops::Range<u64>,
+    bug: Option<InjectedStateBug>,
+) -> Option<(u64, String)> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from) as u64;
     std::thread::scope(|scope| {
         let share = |thread| {
             let seeds = seeds.clone().skip(thread as usize).step_by(threads as usize);
             scope.spawn(move || {
-                seeds.into_iter().find_map(|seed| run(seed, plant).err().map(|why| (seed, why)))
+                seeds.into_iter().find_map(|seed| run(seed, bug).err().map(|reason| (seed, reason)))
             })
         };
         let workers: Vec<_> = (0..threads).map(share).collect();
@@ -65,41 +68,41 @@ fn first_failure(seeds: std::ops::Range<u64>, plant: Option<StateFault>) -> Opti
 }
 
 #[test]
-fn no_schedule_of_failures_breaks_a_promise() {
-    let seeds = match number("FAASM_SEED") {
+fn no_schedule_of_failures_breaks_an_invariant() {
+    let seeds = match env_number("FAASM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
+        None => 0..env_number("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
     };
-    if let Some((seed, why)) = first_failure(seeds, None) {
-        panic!("{why}\nreplay it: FAASM_SEED={seed} cargo test --lib state::sim::no_schedule");
+    if let Some((seed, reason)) = first_failure(seeds, None) {
+        panic!("{reason}\nreplay it: FAASM_SEED={seed} cargo test --lib state::sim::no_schedule");
     }
 }
 
 /// The primary's disk failed and lost a record that it had sent. A follower acknowledged the record
 /// after the disk recovered, but before the primary restarted.
 #[test]
-fn an_owner_that_lost_what_a_copy_has_goes_on() {
+fn a_primary_recovers_after_losing_a_replicated_record() {
     assert_eq!(run(70_023, None).err(), None);
 }
 
 /// A failed primary's promotions were all rejected, because the other member was down. When its
 /// disk recovered, it still waited for the long backoff.
 #[test]
-fn an_owner_that_gave_its_shard_away_in_vain_goes_on_when_its_disk_works() {
+fn a_primary_recovers_promptly_after_rejected_promotions() {
     assert_eq!(run(4_390, None).err(), None);
 }
 
 /// A node's session ended, another node was promoted, and the first node got a new session before
 /// it had applied either change.
 #[test]
-fn a_session_counts_only_for_who_has_applied_what_was_before_it() {
+fn a_session_counts_only_after_earlier_entries_are_applied() {
     assert_eq!(run(6_593, None).err(), None);
 }
 
 /// A follower had a stale tail that extended past the start of the primary's log, and was probed
 /// forever.
 #[test]
-fn a_copy_whose_tail_fits_nowhere_is_made_anew() {
+fn a_follower_whose_log_never_matches_is_rebuilt() {
     assert_eq!(run(69_738, None).err(), None);
 }
 
@@ -120,24 +123,24 @@ fn a_seed_replays_the_same_run() {
 }
 
 /// Checks that the simulation detects an injected bug, with one of the expected messages.
-fn is_found(plant: StateFault, as_what: &[&str]) {
-    let (seed, why) =
-        first_failure(0..PLANTED, Some(plant)).expect("some seed should detect the injected bug");
-    let fits = as_what.iter().any(|what| why.contains(what));
-    assert!(fits, "seed {seed} found something else: {why}");
+fn assert_detected(bug: InjectedStateBug, expected: &[&str]) {
+    let (seed, reason) = first_failure(0..INJECTED_BUG_SEEDS, Some(bug))
+        .expect("some seed should detect the injected bug");
+    let fits = expected.iter().any(|what| reason.contains(what));
+    assert!(fits, "seed {seed} found something else: {reason}");
 }
 
 #[test]
 fn an_owner_that_serves_without_a_lease_is_found() {
-    is_found(StateFault::NoLease, &["two primaries", "stale read"]);
+    assert_detected(InjectedStateBug::NoLease, &["two primaries", "stale read"]);
 }
 
 #[test]
 fn an_acknowledgement_before_the_sync_is_found() {
-    is_found(StateFault::AckBeforeSync, &["is not durable"]);
+    assert_detected(InjectedStateBug::AckBeforeSync, &["is not durable"]);
 }
 
 #[test]
 fn an_append_without_duplicate_detection_is_found() {
-    is_found(StateFault::NoDedup, &["twice"]);
+    assert_detected(InjectedStateBug::NoDedup, &["twice"]);
 }

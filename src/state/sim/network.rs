@@ -13,9 +13,9 @@ pub struct StateNetwork {
     /// Messages lost, per thousand.
     pub loss: u32,
     /// Messages duplicated, per thousand.
-    pub doubled: u32,
+    pub duplicated: u32,
     /// Messages delayed and thus reordered, per thousand.
-    pub late: u32,
+    pub delayed: u32,
     /// Directed links that drop all messages.
     pub cut: BTreeSet<(NodeId, NodeId)>,
     last: BTreeMap<(NodeId, NodeId), u64>,
@@ -31,23 +31,23 @@ impl StateNetwork {
         if self.cut.contains(&(from, to)) || chance(self.loss) {
             return Vec::new();
         }
-        let (doubled, late) = (chance(self.doubled), chance(self.late));
+        let (duplicated, delayed) = (chance(self.duplicated), chance(self.delayed));
         let last = self.last.entry((from, to)).or_default();
         let mut arrivals = Vec::new();
-        if late {
+        if delayed {
             arrivals.push(now + rng.random_range(3_000..2_000_000));
         } else {
             *last = (*last + 1).max(now + rng.random_range(100..2_000));
             arrivals.push(*last);
         }
-        if doubled {
+        if duplicated {
             arrivals.push(now + rng.random_range(100..800_000));
         }
         arrivals
     }
 
     /// Partitions `side` from the other nodes.
-    pub fn split(&mut self, side: &[NodeId], all: &[NodeId]) {
+    pub fn partition(&mut self, side: &[NodeId], all: &[NodeId]) {
         for (a, b) in side.iter().flat_map(|a| all.iter().map(move |b| (*a, *b))) {
             if !side.contains(&b) {
                 self.cut.insert((a, b));

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::consensus::shards::plan::restore_quorum;
 use crate::id::NodeId;
-use crate::wire::shards::{COPIES, ShardChange, ShardEntry, ShardId, ShardStep};
+use crate::wire::shards::{SHARD_REPLICAS, ShardChange, ShardEntry, ShardId, ShardStep};
 
 /// The duration of a session lease on the node's clock, in microseconds.
 pub const LEASE: u64 = 3_000_000;
@@ -22,7 +22,7 @@ pub enum TableEntry {
 #[derive(Debug, Clone, Copy)]
 pub struct Session {
     /// The process that holds the session.
-    pub life: u64,
+    pub incarnation: u64,
     /// The entry that opened it, which distinguishes the sessions of one incarnation.
     pub entry: usize,
     pub until: u64,
@@ -42,10 +42,10 @@ pub struct SimShardTable {
 
 impl SimShardTable {
     /// Creates a table that assigns the shards to the founding members.
-    pub fn found(members: BTreeSet<NodeId>, shards: u16) -> Self {
+    pub fn bootstrap(members: BTreeSet<NodeId>, shards: u16) -> Self {
         let mut table = Self { members, ..Self::default() };
         for shard in (0..shards).map(ShardId) {
-            let targets = table.aim(shard);
+            let targets = table.choose_targets(shard);
             let Some(owner) = targets.first().copied() else { continue };
             let (in_sync, epoch, revision) = (targets.clone(), 1, 1);
             table.put(shard, ShardEntry { epoch, revision, owner, in_sync, targets });
@@ -58,34 +58,35 @@ impl SimShardTable {
         self.shards.insert(id, shard);
     }
 
-    fn aim(&self, shard: ShardId) -> Vec<NodeId> {
+    fn choose_targets(&self, shard: ShardId) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.members.iter().copied().collect();
         nodes.sort_by_key(|node| {
             xxhash_rust::xxh3::xxh3_64(&[u64::from(shard.0), node.0].map(u64::to_le_bytes).concat())
         });
-        nodes.truncate(COPIES);
+        nodes.truncate(SHARD_REPLICAS);
         nodes
     }
 
     /// Renews a node's session, or opens one. Returns the entry that opened it.
-    pub fn renewed(&mut self, node: NodeId, life: u64, now: u64) -> Option<usize> {
+    pub fn renew_session(&mut self, node: NodeId, incarnation: u64, now: u64) -> Option<usize> {
         let known = self.sessions.get(&node);
-        if known.is_some_and(|session| session.life > life) {
+        if known.is_some_and(|session| session.incarnation > incarnation) {
             return None;
         }
-        let known = known.filter(|session| session.life == life).map(|session| session.entry);
+        let known =
+            known.filter(|session| session.incarnation == incarnation).map(|session| session.entry);
         let entry = known.unwrap_or(self.log.len());
         if known.is_none() {
-            self.log.push(TableEntry::Opened(node, life));
+            self.log.push(TableEntry::Opened(node, incarnation));
         }
-        self.sessions.insert(node, Session { life, entry, until: now + LEASE * 11 / 10 });
+        self.sessions.insert(node, Session { incarnation, entry, until: now + LEASE * 11 / 10 });
         Some(entry)
     }
 
     pub fn expire(&mut self, now: u64) {
-        let over = self.sessions.iter().filter(|(_, session)| session.until <= now);
-        let over: Vec<NodeId> = over.map(|(node, _)| *node).collect();
-        for node in over {
+        let expired = self.sessions.iter().filter(|(_, session)| session.until <= now);
+        let expired: Vec<NodeId> = expired.map(|(node, _)| *node).collect();
+        for node in expired {
             self.sessions.remove(&node);
             self.log.push(TableEntry::Ended(node));
         }
@@ -94,64 +95,65 @@ impl SimShardTable {
     /// The leader's next change to a shard, if any.
     pub fn plan(&self, id: ShardId) -> Option<ShardChange> {
         let shard = self.shards.get(&id)?;
-        let lives = |node: &NodeId| self.sessions.contains_key(node);
-        let mut targets = self.aim(id);
-        if self.restores_quorums && !self.members.iter().all(lives) {
+        let has_session = |node: &NodeId| self.sessions.contains_key(node);
+        let mut targets = self.choose_targets(id);
+        if self.restores_quorums && !self.members.iter().all(has_session) {
             // Replicas do not move back while a node is down.
             let valid = shard.targets.iter().all(|node| self.members.contains(node));
             if valid && shard.targets.len() == targets.len() {
                 targets.clone_from(&shard.targets);
             }
             let members: Vec<NodeId> = self.members.iter().copied().collect();
-            restore_quorum(shard, &mut targets, &members, |node| lives(&node));
+            restore_quorum(shard, &mut targets, &members, |node| has_session(&node));
         }
         let step = if targets != shard.targets {
-            ShardStep::Aim { targets }
-        } else if !lives(&shard.owner) {
+            ShardStep::SetTargets { targets }
+        } else if !has_session(&shard.owner) {
             let best = targets.iter().chain(&shard.in_sync);
-            let owner = *best.into_iter().find(|n| shard.in_sync.contains(n) && lives(n))?;
+            let owner = *best.into_iter().find(|n| shard.in_sync.contains(n) && has_session(n))?;
             ShardStep::Promote { owner }
         } else {
-            let whole = targets.iter().all(|node| shard.in_sync.contains(node));
+            let all_in_sync = targets.iter().all(|node| shard.in_sync.contains(node));
             let mut others = shard.in_sync.iter().filter(|node| **node != shard.owner);
-            let node = *others.find(|n| !lives(n) || (whole && !targets.contains(n)))?;
+            let node =
+                *others.find(|n| !has_session(n) || (all_in_sync && !targets.contains(n)))?;
             ShardStep::Drop { node }
         };
-        Some(ShardChange { shard: id, was: shard.revision, step })
+        Some(ShardChange { shard: id, expected_revision: shard.revision, step })
     }
 
     /// Applies a change from the node `by`, or from the leader if that is `None`. Returns false if
     /// the change is rejected.
-    pub fn change(&mut self, change: &ShardChange, by: Option<NodeId>) -> bool {
+    pub fn apply_change(&mut self, change: &ShardChange, by: Option<NodeId>) -> bool {
         let Some(mut shard) = self.shards.get(&change.shard).cloned() else { return false };
-        let of_owner = by == Some(shard.owner);
-        let lives = |node: &NodeId| self.sessions.contains_key(node);
-        let fine = shard.revision == change.was
+        let is_from_primary = by == Some(shard.owner);
+        let has_session = |node: &NodeId| self.sessions.contains_key(node);
+        let is_valid = shard.revision == change.expected_revision
             && match &change.step {
-                ShardStep::Found { .. } => false,
-                ShardStep::Aim { .. } => by.is_none(),
+                ShardStep::Create { .. } => false,
+                ShardStep::SetTargets { .. } => by.is_none(),
                 ShardStep::Promote { owner } => {
                     shard.in_sync.contains(owner)
-                        && lives(owner)
-                        && (of_owner || (by.is_none() && !lives(&shard.owner)))
+                        && has_session(owner)
+                        && (is_from_primary || (by.is_none() && !has_session(&shard.owner)))
                 }
                 ShardStep::Admit { node } => {
-                    of_owner && shard.targets.contains(node) && !shard.in_sync.contains(node)
+                    is_from_primary && shard.targets.contains(node) && !shard.in_sync.contains(node)
                 }
                 ShardStep::Drop { node } => {
-                    (of_owner || by.is_none())
+                    (is_from_primary || by.is_none())
                         && *node != shard.owner
                         && shard.in_sync.contains(node)
                         && shard.in_sync.len() > shard.quorum()
                 }
             };
-        if !fine {
+        if !is_valid {
             return false;
         }
         shard.revision += 1;
         match &change.step {
-            ShardStep::Found { .. } => {}
-            ShardStep::Aim { targets } => shard.targets = targets.clone(),
+            ShardStep::Create { .. } => {}
+            ShardStep::SetTargets { targets } => shard.targets = targets.clone(),
             ShardStep::Promote { owner } => {
                 (shard.owner, shard.epoch) = (*owner, shard.epoch + 1);
             }

@@ -20,7 +20,7 @@ use crate::wire::shards::{ShardChange, ShardId};
 
 /// A deliberate bug that the simulation must detect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StateFault {
+pub enum InjectedStateBug {
     /// Nodes respond without checking their session.
     NoLease,
     /// A sync is reported before the data is durable.
@@ -30,10 +30,10 @@ pub enum StateFault {
 }
 
 pub struct SimProcess {
-    pub life: u64,
+    pub incarnation: u64,
     pub replicas: BTreeMap<ShardId, ShardReplica>,
     /// The number of Raft entries applied.
-    pub learned: usize,
+    pub raft_applied: usize,
     /// The latest lease: its session, and its expiry on this node's clock. It counts only once the
     /// node has applied the entry that opened the session, and thus all earlier promotions.
     pub lease: Option<(usize, u64)>,
@@ -47,13 +47,13 @@ pub struct SimProcess {
 pub struct SimStateNode {
     pub process: Option<SimProcess>,
     pub stores: BTreeMap<ShardId, SimStore>,
-    pub lives: u64,
+    pub starts: u64,
     /// The process is paused until this time.
-    pub stalled: u64,
+    pub paused_until: u64,
     /// The speed of its clock, as a percentage of true time.
-    pub rate: u64,
+    pub clock_rate: u64,
     /// The maximum disk latency, in microseconds.
-    pub disk: u64,
+    pub disk_latency: u64,
 }
 
 pub enum StateSimEvent {
@@ -64,14 +64,14 @@ pub enum StateSimEvent {
     /// The response to a renewal: the session and its expiry.
     Lease(NodeId, u64, (usize, u64)),
     /// A node applies committed Raft entries.
-    Learn(NodeId, u64),
-    Pulse,
+    ApplyRaftLog(NodeId, u64),
+    LeaderTick,
     Message(NodeId, NodeId, ReplicaMessage, Bytes),
     Synced(NodeId, u64, ShardId, u64),
     /// A failed disk recovers.
     Reopen(NodeId, u64, ShardId),
     /// The store or Raft delivers a result to a replica.
-    Told(NodeId, u64, ShardId, ReplicaEvent),
+    Deliver(NodeId, u64, ShardId, ReplicaEvent),
     /// A proposal reaches Raft. The flag is whether the response is lost.
     Propose(NodeId, u64, ShardChange, bool),
     Request(NodeId, SimRequest),
@@ -84,7 +84,7 @@ pub enum StateSimEvent {
 
 pub struct StateSimWorld {
     pub rng: StdRng,
-    pub plant: Option<StateFault>,
+    pub bug: Option<InjectedStateBug>,
     pub network: StateNetwork,
     pub table: SimShardTable,
     pub nodes: BTreeMap<NodeId, SimStateNode>,
@@ -103,14 +103,14 @@ pub struct StateSimWorld {
 
 impl StateSimWorld {
     /// Creates a running cluster of three to five nodes.
-    pub fn new(seed: u64, plant: Option<StateFault>) -> Self {
+    pub fn new(seed: u64, bug: Option<InjectedStateBug>) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes: Vec<NodeId> = (1..=rng.random_range(3..=5)).map(NodeId).collect();
         let founders = nodes.iter().copied().take(rng.random_range(1..=nodes.len()).max(2));
-        let mut table = SimShardTable::found(founders.collect(), rng.random_range(1..=3));
+        let mut table = SimShardTable::bootstrap(founders.collect(), rng.random_range(1..=3));
         table.restores_quorums = seed.is_multiple_of(4);
         let mut world = Self {
-            plant,
+            bug,
             network: StateNetwork::default(),
             checks: StateInvariants::default(),
             table,
@@ -129,20 +129,20 @@ impl StateSimWorld {
             let node = SimStateNode {
                 process: None,
                 stores: BTreeMap::new(),
-                lives: 0,
-                stalled: 0,
-                rate: world.rng.random_range(92..=109),
-                disk: [1_000, 5_000, 60_000][world.rng.random_range(0..3)],
+                starts: 0,
+                paused_until: 0,
+                clock_rate: world.rng.random_range(92..=109),
+                disk_latency: [1_000, 5_000, 60_000][world.rng.random_range(0..3)],
             };
             world.nodes.insert(*id, node);
             world.start(*id);
         }
         for number in 0..world.rng.random_range(2..=5) {
-            let home = nodes[world.rng.random_range(0..nodes.len())];
-            world.clients.push(SimClient::new(home));
-            world.plan(world.now + 50_000, StateSimEvent::Client(number));
+            let client_node = nodes[world.rng.random_range(0..nodes.len())];
+            world.clients.push(SimClient::new(client_node));
+            world.schedule(world.now + 50_000, StateSimEvent::Client(number));
         }
-        world.plan(0, StateSimEvent::Pulse);
+        world.schedule(0, StateSimEvent::LeaderTick);
         world
     }
 
@@ -152,7 +152,7 @@ impl StateSimWorld {
     }
 
     /// Adds an event to the digest.
-    pub fn note(&mut self, what: impl Hash) {
+    pub fn record(&mut self, what: impl Hash) {
         (self.now, what).hash(&mut self.digest);
     }
 
@@ -162,13 +162,13 @@ impl StateSimWorld {
 
     /// The nodes that are running and not paused.
     pub fn running(&self) -> Vec<NodeId> {
-        let runs = |node: &SimStateNode| node.process.is_some() && node.stalled <= self.now;
+        let runs = |node: &SimStateNode| node.process.is_some() && node.paused_until <= self.now;
         self.nodes.iter().filter(|(_, node)| runs(node)).map(|(id, _)| *id).collect()
     }
 
     /// A node's clock, in microseconds.
     pub fn micros(&self, id: NodeId) -> u64 {
-        self.now * self.nodes[&id].rate / 100
+        self.now * self.nodes[&id].clock_rate / 100
     }
 
     /// A node's clock.
@@ -182,15 +182,15 @@ impl StateSimWorld {
         running.contains(&id) && self.network.in_majority(id, &running, self.nodes.len())
     }
 
-    pub fn plan(&mut self, at: u64, what: StateSimEvent) {
+    pub fn schedule(&mut self, at: u64, what: StateSimEvent) {
         self.sequence += 1;
         self.queue.insert((at, self.sequence), what);
     }
 
     /// Schedules an event after a random delay.
-    pub fn soon(&mut self, longest: u64, what: StateSimEvent) {
-        let at = self.now + self.rng.random_range(50..longest.max(51));
-        self.plan(at, what);
+    pub fn schedule_soon(&mut self, max_delay: u64, what: StateSimEvent) {
+        let at = self.now + self.rng.random_range(50..max_delay.max(51));
+        self.schedule(at, what);
     }
 
     /// Starts a node's process, unless it is running.
@@ -198,16 +198,22 @@ impl StateSimWorld {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.process.is_none()) else {
             return;
         };
-        node.lives += 1;
-        node.stalled = 0;
-        let life = node.lives;
+        node.starts += 1;
+        node.paused_until = 0;
+        let incarnation = node.starts;
         let (replicas, tickets) = (BTreeMap::new(), BTreeMap::new());
-        let process =
-            SimProcess { life, replicas, learned: 0, lease: None, session: None, tickets };
+        let process = SimProcess {
+            incarnation,
+            replicas,
+            raft_applied: 0,
+            lease: None,
+            session: None,
+            tickets,
+        };
         node.process = Some(process);
-        self.soon(100_000, StateSimEvent::Tick(id, life));
-        self.soon(2_000, StateSimEvent::Renew(id, life));
-        self.soon(2_000, StateSimEvent::Learn(id, life));
+        self.schedule_soon(100_000, StateSimEvent::Tick(id, incarnation));
+        self.schedule_soon(2_000, StateSimEvent::Renew(id, incarnation));
+        self.schedule_soon(2_000, StateSimEvent::ApplyRaftLog(id, incarnation));
     }
 
     pub fn kill(&mut self, id: NodeId) {
@@ -220,14 +226,14 @@ impl StateSimWorld {
     }
 
     /// Processes events until the virtual time `until`.
-    pub fn pass(&mut self, until: u64) -> Result<(), String> {
+    pub fn run_until(&mut self, until: u64) -> Result<(), String> {
         while let Some(((at, _), _)) = self.queue.first_key_value() {
             if *at > until {
                 break;
             }
             if let Some(((at, _), what)) = self.queue.pop_first() {
                 self.now = self.now.max(at);
-                self.happen(what)?;
+                self.dispatch(what)?;
             }
         }
         self.now = until;
@@ -235,42 +241,44 @@ impl StateSimWorld {
     }
 
     /// Whether this incarnation of the node is running.
-    fn lives(&self, id: NodeId, life: u64) -> bool {
-        self.nodes[&id].process.as_ref().is_some_and(|process| process.life == life)
+    fn is_running(&self, id: NodeId, incarnation: u64) -> bool {
+        self.nodes[&id].process.as_ref().is_some_and(|process| process.incarnation == incarnation)
     }
 
-    fn happen(&mut self, what: StateSimEvent) -> Result<(), String> {
-        let (at, life) = match &what {
-            StateSimEvent::Tick(id, life)
-            | StateSimEvent::Renew(id, life)
-            | StateSimEvent::Lease(id, life, _)
-            | StateSimEvent::Learn(id, life)
-            | StateSimEvent::Synced(id, life, ..)
-            | StateSimEvent::Told(id, life, ..)
-            | StateSimEvent::Reopen(id, life, _)
-            | StateSimEvent::Read(id, life, ..) => (Some(*id), Some(*life)),
+    fn dispatch(&mut self, what: StateSimEvent) -> Result<(), String> {
+        let (at, incarnation) = match &what {
+            StateSimEvent::Tick(id, incarnation)
+            | StateSimEvent::Renew(id, incarnation)
+            | StateSimEvent::Lease(id, incarnation, _)
+            | StateSimEvent::ApplyRaftLog(id, incarnation)
+            | StateSimEvent::Synced(id, incarnation, ..)
+            | StateSimEvent::Deliver(id, incarnation, ..)
+            | StateSimEvent::Reopen(id, incarnation, _)
+            | StateSimEvent::Read(id, incarnation, ..) => (Some(*id), Some(*incarnation)),
             StateSimEvent::Message(_, id, ..) | StateSimEvent::Request(id, _) => (Some(*id), None),
             _ => (None, None),
         };
         if let Some(id) = at {
-            if self.nodes[&id].process.is_none() || life.is_some_and(|life| !self.lives(id, life)) {
+            if self.nodes[&id].process.is_none()
+                || incarnation.is_some_and(|incarnation| !self.is_running(id, incarnation))
+            {
                 return Ok(());
             }
-            let stalled = self.nodes[&id].stalled;
-            if stalled > self.now {
-                self.plan(stalled, what);
+            let paused_until = self.nodes[&id].paused_until;
+            if paused_until > self.now {
+                self.schedule(paused_until, what);
                 return Ok(());
             }
         }
-        self.do_it(what)
+        self.handle_event(what)
     }
 
-    fn do_it(&mut self, what: StateSimEvent) -> Result<(), String> {
+    fn handle_event(&mut self, what: StateSimEvent) -> Result<(), String> {
         match what {
-            StateSimEvent::Tick(id, life) => {
-                self.plan(self.now + 100_000, StateSimEvent::Tick(id, life));
+            StateSimEvent::Tick(id, incarnation) => {
+                self.schedule(self.now + 100_000, StateSimEvent::Tick(id, incarnation));
                 for shard in self.shards_of(id) {
-                    self.tell(id, shard, ReplicaEvent::Tick)?;
+                    self.deliver(id, shard, ReplicaEvent::Tick)?;
                     if self.rng.random_bool(0.02)
                         && let Some(store) = self.store(id, shard)
                     {
@@ -278,44 +286,47 @@ impl StateSimWorld {
                     }
                 }
             }
-            StateSimEvent::Learn(id, life) => {
-                self.soon(20_000, StateSimEvent::Learn(id, life));
+            StateSimEvent::ApplyRaftLog(id, incarnation) => {
+                self.schedule_soon(20_000, StateSimEvent::ApplyRaftLog(id, incarnation));
                 if self.reaches_raft(id) {
-                    let learned = self.nodes[&id].process.as_ref().map_or(0, |p| p.learned);
+                    let applied = self.nodes[&id].process.as_ref().map_or(0, |p| p.raft_applied);
                     let newest = self.table.log.len();
                     // A new process first reads everything that was committed before it started.
-                    let to = match learned {
+                    let to = match applied {
                         0 => newest,
-                        _ => self.rng.random_range(learned..=newest),
+                        _ => self.rng.random_range(applied..=newest),
                     };
-                    self.learn(id, to);
+                    self.apply_raft_log(id, to);
                 }
             }
             StateSimEvent::Message(from, id, message, body) => {
                 let shard = message.shard;
-                self.tell(id, shard, ReplicaEvent::Message { from, message, body })?;
+                self.deliver(id, shard, ReplicaEvent::Message { from, message, body })?;
             }
             StateSimEvent::Synced(id, _, shard, op) => {
                 if let Some(store) = self.store(id, shard) {
                     store.sync(op);
                 }
-                self.tell(id, shard, ReplicaEvent::Synced { op })?;
+                self.deliver(id, shard, ReplicaEvent::Synced { op })?;
             }
             StateSimEvent::Reopen(id, _, shard) => self.reopen(id, shard)?,
-            StateSimEvent::Told(id, _, shard, event) => self.tell(id, shard, event)?,
-            StateSimEvent::Pulse => self.pulse(),
-            StateSimEvent::Renew(id, life) => {
-                self.soon(800_000, StateSimEvent::Renew(id, life));
+            StateSimEvent::Deliver(id, _, shard, event) => self.deliver(id, shard, event)?,
+            StateSimEvent::LeaderTick => self.leader_tick(),
+            StateSimEvent::Renew(id, incarnation) => {
+                self.schedule_soon(800_000, StateSimEvent::Renew(id, incarnation));
                 let sent = self.micros(id);
-                self.soon(20_000, StateSimEvent::Renewed(id, life, sent));
+                self.schedule_soon(20_000, StateSimEvent::Renewed(id, incarnation, sent));
             }
-            StateSimEvent::Renewed(id, life, sent) => {
-                if self.lives(id, life)
+            StateSimEvent::Renewed(id, incarnation, sent) => {
+                if self.is_running(id, incarnation)
                     && self.reaches_raft(id)
-                    && let Some(session) = self.table.renewed(id, life, self.now)
+                    && let Some(session) = self.table.renew_session(id, incarnation, self.now)
                 {
                     let until = sent + super::table::LEASE;
-                    self.soon(20_000, StateSimEvent::Lease(id, life, (session, until)));
+                    self.schedule_soon(
+                        20_000,
+                        StateSimEvent::Lease(id, incarnation, (session, until)),
+                    );
                 }
             }
             StateSimEvent::Lease(id, _, lease) => {
@@ -323,20 +334,22 @@ impl StateSimWorld {
                     process.lease = process.lease.max(Some(lease));
                 }
             }
-            StateSimEvent::Propose(id, life, change, lost) => self.propose(id, life, change, lost),
-            StateSimEvent::Request(id, request) => self.request(id, request)?,
-            StateSimEvent::Read(id, _, request, epoch, list) => {
-                self.read(id, request, epoch, list)?
+            StateSimEvent::Propose(id, incarnation, change, lost) => {
+                self.propose(id, incarnation, change, lost)
             }
-            StateSimEvent::Reply(client, reply) => self.reply(client, reply)?,
-            StateSimEvent::Client(client) => self.client(client),
+            StateSimEvent::Request(id, request) => self.on_request(id, request)?,
+            StateSimEvent::Read(id, _, request, epoch, list) => {
+                self.complete_read(id, request, epoch, list)?
+            }
+            StateSimEvent::Reply(client, reply) => self.on_reply(client, reply)?,
+            StateSimEvent::Client(client) => self.on_client_timer(client),
         }
-        self.checks.broken()
+        self.checks.first_violation()
     }
 
     /// The Raft leader expires sessions and plans shard changes.
-    fn pulse(&mut self) {
-        self.soon(200_000, StateSimEvent::Pulse);
+    fn leader_tick(&mut self) {
+        self.schedule_soon(200_000, StateSimEvent::LeaderTick);
         if self.running().len() <= self.nodes.len() / 2 {
             return;
         }
@@ -344,10 +357,10 @@ impl StateSimWorld {
         let shards: Vec<ShardId> = self.table.shards.keys().copied().collect();
         for shard in shards {
             if let Some(change) = self.table.plan(shard).filter(|_| self.rng.random_bool(0.7)) {
-                self.table.change(&change, None);
+                self.table.apply_change(&change, None);
             }
         }
         let table = self.table.shards.clone();
-        self.note(format!("{table:?}"));
+        self.record(format!("{table:?}"));
     }
 }

@@ -6,15 +6,15 @@
 
 use std::sync::atomic::Ordering;
 
+use super::checkpoint_file;
 use super::log::LogStep;
-use super::meta;
 use super::{ShardStore, StoreError};
 use crate::state::values::FileId;
 use crate::wire::shards::ShardId;
 
 /// A checkpoint file is appended to until it exceeds both this size and twice its last full size.
 /// Then it is rewritten.
-const MIN_REWRITE: u64 = 1 << 20;
+const MIN_REWRITE_BYTES: u64 = 1 << 20;
 
 /// The shards whose logs were compacted, each with the last record removed.
 pub type CompactedShards = Vec<(ShardId, u64)>;
@@ -22,65 +22,66 @@ pub type CompactedShards = Vec<(ShardId, u64)>;
 /// A shard's checkpoint that is written but not yet durable.
 pub(super) struct WrittenCheckpoint {
     shard: ShardId,
-    life: u64,
-    meta: (u64, u64, u64),
-    doomed: Vec<FileId>,
+    generation: u64,
+    position: (u64, u64, u64),
+    obsolete_files: Vec<FileId>,
 }
 
 impl ShardStore {
     /// Whether the log has grown enough to need a checkpoint.
-    pub fn wants_checkpoint(&self) -> bool {
+    pub fn needs_checkpoint(&self) -> bool {
         // Also require growth, because a checkpoint cannot remove records that followers still
         // need.
-        let (size, most) = (self.log.size(), self.options.log_bytes);
-        size >= most && size >= self.left.load(Ordering::Relaxed) + most / 4
+        let (size, threshold) = (self.log.size(), self.options.log_bytes);
+        size >= threshold
+            && size >= self.log_size_after_checkpoint.load(Ordering::Relaxed) + threshold / 4
     }
 
     /// Allows a later checkpoint to remove the log up to `through`, which no other replica needs.
-    pub fn compact(&self, shard: ShardId, through: u64) -> Result<(), StoreError> {
-        let mut outline = self.outline(shard)?.lock();
-        outline.free = outline.free.max(through);
+    pub fn allow_compaction(&self, shard: ShardId, through: u64) -> Result<(), StoreError> {
+        let mut log_state = self.log_state(shard)?.lock();
+        log_state.compactable = log_state.compactable.max(through);
         Ok(())
     }
 
     /// Makes all values durable and compacts the logs. Returns the compacted shards, and the errors
     /// of replicas that failed. Deleted values release their space after the second checkpoint.
     pub fn checkpoint(&self, now: u64) -> Result<(CompactedShards, Vec<StoreError>), StoreError> {
-        let _one = self.checkpoints.lock();
+        let _guard = self.checkpoints.lock();
         let mut written = Vec::new();
         let mut failed = Vec::new();
         for shard in (0..).map(ShardId).take(self.shards.len()) {
-            match self.write_meta(shard, now) {
-                Ok(Some(one)) => written.push(one),
+            match self.write_checkpoint(shard, now) {
+                Ok(Some(checkpoint)) => written.push(checkpoint),
                 Ok(None) => {}
                 Err(error) => failed.push(error),
             }
         }
         self.sync_values()?;
-        let compacted = match self.note_metas(&written) {
+        let compacted = match self.commit_checkpoints(&written) {
             Ok(compacted) => compacted,
             Err(error) => {
-                self.unnoted(written)?;
+                self.abandon_checkpoints(written)?;
                 return Err(error);
             }
         };
-        for one in &written {
-            self.remove_doomed(one)?;
+        for checkpoint in &written {
+            self.remove_obsolete_files(checkpoint)?;
         }
         self.log.purge();
-        self.left.store(self.log.size(), Ordering::Relaxed);
+        self.log_size_after_checkpoint.store(self.log.size(), Ordering::Relaxed);
         // Space was freed, so measure it again.
-        self.room.lock().0 = None;
+        self.free_space.lock().0 = None;
         Ok((compacted, failed))
     }
 
     /// Handles checkpoints that the log failed to commit: the next ones must be full checkpoints.
-    fn unnoted(&self, written: Vec<WrittenCheckpoint>) -> Result<(), StoreError> {
-        for one in written {
-            let mut copy = self.shard(one.shard)?.lock();
-            if self.outline(one.shard)?.lock().life == one.life {
-                copy.unnoted = true;
-                copy.files.doomed.extend(one.doomed);
+    fn abandon_checkpoints(&self, written: Vec<WrittenCheckpoint>) -> Result<(), StoreError> {
+        for checkpoint in written {
+            let mut replica = self.shard(checkpoint.shard)?.lock();
+            if self.log_state(checkpoint.shard)?.lock().generation == checkpoint.generation {
+                replica.needs_full_checkpoint = true;
+                replica.files.obsolete.extend(checkpoint.obsolete_files);
             }
         }
         Ok(())
@@ -94,111 +95,118 @@ impl ShardStore {
         synced.map_err(|error| self.log.fail(&format!("failed to sync the value files: {error}")))
     }
 
-    pub(super) fn write_meta(
+    pub(super) fn write_checkpoint(
         &self,
         shard: ShardId,
         now: u64,
     ) -> Result<Option<WrittenCheckpoint>, StoreError> {
-        let mut copy = self.shard(shard)?.lock();
-        let (noted, blank, life) = {
-            let outline = self.outline(shard)?.lock();
-            (outline.note.meta, outline.note.blank, outline.life)
+        let mut replica = self.shard(shard)?.lock();
+        let (committed, blank, generation) = {
+            let log_state = self.log_state(shard)?.lock();
+            (log_state.metadata.checkpoint, log_state.metadata.blank, log_state.generation)
         };
-        if copy.damage.is_some() || blank {
+        if replica.damage.is_some() || blank {
             return Ok(None);
         }
-        let of = &mut *copy;
-        of.values.snapshots.expire(now);
-        of.files.kept().free(&mut of.values.snapshots.freed);
-        let files = of.values.snapshots.files.drain(..);
-        of.files.doomed.extend(files.map(FileId::Value));
-        let same = noted.map_or(0, |(_, _, applied)| applied) == of.values.applied;
-        if same && of.files.doomed.is_empty() {
+        let stored = &mut *replica;
+        stored.values.snapshots.expire(now);
+        stored.files.retained().free(&mut stored.values.snapshots.freed_slots);
+        let files = stored.values.snapshots.obsolete_files.drain(..);
+        stored.files.obsolete.extend(files.map(FileId::Value));
+        let is_unchanged = committed.map_or(0, |(_, _, applied)| applied) == stored.values.applied;
+        if is_unchanged && stored.files.obsolete.is_empty() {
             return Ok(None);
         }
-        let (number, len) = noted.map_or((1, 0), |(number, len, _)| (number, len));
-        let all = noted.is_none() || of.unnoted || len > MIN_REWRITE.max(2 * of.whole);
-        let at = if all && noted.is_some() { (number + 1, 0) } else { (number, len) };
-        let dir = of.files.dir().to_owned();
-        let flushed = of.files.flush();
+        let (number, len) = committed.map_or((1, 0), |(number, len, _)| (number, len));
+        let is_full = committed.is_none()
+            || stored.needs_full_checkpoint
+            || len > MIN_REWRITE_BYTES.max(2 * stored.full_checkpoint_len);
+        let at = if is_full && committed.is_some() { (number + 1, 0) } else { (number, len) };
+        let dir = stored.files.dir().to_owned();
+        let flushed = stored.files.flush();
         let result = flushed.and_then(|()| {
-            let written = meta::write(&dir, at, &mut of.values, all);
-            written.map_err(|error| super::files::fault("failed to write a checkpoint", &error))
+            let written = checkpoint_file::write(&dir, at, &mut stored.values, is_full);
+            written.map_err(|error| super::files::io_fault("failed to write a checkpoint", &error))
         });
-        let len = result.map_err(|fault| of.failed(shard, &fault))?;
-        if all {
-            (of.whole, of.unnoted) = (len, false);
+        let len = result.map_err(|fault| stored.record_fault(shard, &fault))?;
+        if is_full {
+            (stored.full_checkpoint_len, stored.needs_full_checkpoint) = (len, false);
         }
-        let meta = (at.0, len, of.values.applied);
-        let doomed = std::mem::take(&mut of.files.doomed);
-        Ok(Some(WrittenCheckpoint { shard, life, meta, doomed }))
+        let position = (at.0, len, stored.values.applied);
+        let obsolete_files = std::mem::take(&mut stored.files.obsolete);
+        Ok(Some(WrittenCheckpoint { shard, generation, position, obsolete_files }))
     }
 
     /// Commits references to the synced checkpoints in the log, and compacts each log as far as its
     /// checkpoint and its followers allow.
-    pub(super) fn note_metas(
+    pub(super) fn commit_checkpoints(
         &self,
         written: &[WrittenCheckpoint],
     ) -> Result<CompactedShards, StoreError> {
         let _writer = self.writer.lock();
-        let mut notes = Vec::new();
+        let mut updates = Vec::new();
         for shard in (0..).map(ShardId).take(self.shards.len()) {
-            let outline = self.outline(shard)?.lock();
-            let mut note = outline.note.clone();
-            let of = |one: &&WrittenCheckpoint| one.shard == shard && one.life == outline.life;
-            if let Some(one) = written.iter().find(of) {
-                note.meta = Some(one.meta);
+            let log_state = self.log_state(shard)?.lock();
+            let mut metadata = log_state.metadata.clone();
+            let is_current = |checkpoint: &&WrittenCheckpoint| {
+                checkpoint.shard == shard && checkpoint.generation == log_state.generation
+            };
+            if let Some(checkpoint) = written.iter().find(is_current) {
+                metadata.checkpoint = Some(checkpoint.position);
             }
-            let durable = note.meta.map_or(0, |(_, _, applied)| applied);
-            let through = outline.free.min(durable);
-            let compacts = through > note.before.1;
+            let durable = metadata.checkpoint.map_or(0, |(_, _, applied)| applied);
+            let through = log_state.compactable.min(durable);
+            let compacts = through > metadata.base.1;
             if compacts {
-                debug_assert!(through <= outline.last, "a checkpoint is ahead of its log");
-                note.before = (outline.term(through), through);
-                let last = outline.last;
-                let next = note.starts.iter().skip(1).map(|(_, first)| *first);
-                let gone = next.take_while(|first| *first <= through + 1).count();
-                note.starts.drain(..gone);
+                debug_assert!(through <= log_state.last, "a checkpoint is ahead of its log");
+                metadata.base = (log_state.epoch_at(through), through);
+                let last = log_state.last;
+                let next = metadata.epoch_starts.iter().skip(1).map(|(_, first)| *first);
+                let removed = next.take_while(|first| *first <= through + 1).count();
+                metadata.epoch_starts.drain(..removed);
                 if last == through {
-                    note.starts.clear();
+                    metadata.epoch_starts.clear();
                 }
             }
-            if note != outline.note {
-                notes.push((shard, note, compacts));
+            if metadata != log_state.metadata {
+                updates.push((shard, metadata, compacts));
             }
         }
         let mut steps = Vec::new();
-        for (shard, note, compacts) in &notes {
-            steps.push(LogStep::Note(*shard, note));
+        for (shard, metadata, compacts) in &updates {
+            steps.push(LogStep::Metadata(*shard, metadata));
             if *compacts {
-                steps.push(LogStep::Compact(*shard, note.before.1 + 1));
+                steps.push(LogStep::Compact(*shard, metadata.base.1 + 1));
             }
         }
         if !steps.is_empty() {
             self.log.commit(&steps)?;
         }
         let mut compacted = Vec::new();
-        for (shard, note, compacts) in notes {
+        for (shard, metadata, compacts) in updates {
             if compacts {
-                compacted.push((shard, note.before.1));
+                compacted.push((shard, metadata.base.1));
             }
-            self.outline(shard)?.lock().note = note;
+            self.log_state(shard)?.lock().metadata = metadata;
         }
         Ok(compacted)
     }
 
-    pub(super) fn remove_doomed(&self, one: &WrittenCheckpoint) -> Result<(), StoreError> {
-        let doomed = {
-            let copy = self.shard(one.shard)?.lock();
-            if self.outline(one.shard)?.lock().life != one.life {
+    pub(super) fn remove_obsolete_files(
+        &self,
+        checkpoint: &WrittenCheckpoint,
+    ) -> Result<(), StoreError> {
+        let obsolete_files = {
+            let replica = self.shard(checkpoint.shard)?.lock();
+            if self.log_state(checkpoint.shard)?.lock().generation != checkpoint.generation {
                 return Ok(());
             }
-            super::open::remove_metas(&copy, Some(one.meta.0));
-            copy.files.close(&one.doomed)
+            super::open::remove_checkpoints_except(&replica, Some(checkpoint.position.0));
+            replica.files.close(&checkpoint.obsolete_files)
         };
         // Removing a large file is slow, so the shard is not locked. The next start removes any
         // leftovers.
-        doomed.iter().for_each(|path| drop(std::fs::remove_file(path)));
+        obsolete_files.iter().for_each(|path| drop(std::fs::remove_file(path)));
         Ok(())
     }
 }

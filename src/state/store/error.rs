@@ -13,18 +13,18 @@ pub enum StoreError {
     #[error("the disk is full; free some space on the file system of the data directory")]
     Full,
     /// Corruption or an I/O error. The replica must be wiped and rebuilt from another.
-    #[error("the replica of {shard} cannot be used: {why}")]
-    Copy { shard: ShardId, why: String },
+    #[error("the replica of {shard} cannot be used: {reason}")]
+    Replica { shard: ShardId, reason: String },
     /// The request is invalid in the current state, and had no effect.
     #[error("{0}")]
-    Misuse(String),
+    InvalidRequest(String),
 }
 
 impl StoreError {
-    pub(super) fn copy(shard: ShardId, fault: &ApplyFault) -> Self {
+    pub(super) fn from_fault(shard: ShardId, fault: &ApplyFault) -> Self {
         match fault {
             ApplyFault::Full => Self::Full,
-            fault => Self::Copy { shard, why: fault.to_string() },
+            fault => Self::Replica { shard, reason: fault.to_string() },
         }
     }
 }

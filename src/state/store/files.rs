@@ -14,16 +14,16 @@ use crate::state::values::{ApplyFault, FileId, ShardFileSystem};
 use crate::wire::state::CHUNK;
 
 /// The most open files per shard.
-const MAX_OPEN: usize = 16;
+const MAX_OPEN_FILES: usize = 16;
 /// The most chunks retained for readers: 1 GiB.
-const MAX_KEPT: u64 = (1 << 30) / CHUNK;
+const MAX_RETAINED_CHUNKS: u64 = (1 << 30) / CHUNK;
 
 /// Overwritten chunks of all shards, in the slots of an unlinked file.
 #[derive(Debug)]
 pub struct ReplacedChunks {
     file: File,
     /// The free slots, and the number of slots in the file.
-    places: Mutex<(Vec<u64>, u64)>,
+    slots: Mutex<(Vec<u64>, u64)>,
 }
 
 impl ReplacedChunks {
@@ -32,43 +32,43 @@ impl ReplacedChunks {
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
         std::fs::remove_file(&path)?;
-        Ok(Self { file, places: Mutex::new((Vec::new(), 0)) })
+        Ok(Self { file, slots: Mutex::new((Vec::new(), 0)) })
     }
 
     fn put(&self, bytes: &[u8]) -> Option<u64> {
-        let place = {
-            let mut places = self.places.lock();
-            match places.0.pop() {
-                Some(place) => place,
-                None if places.1 < MAX_KEPT => {
-                    places.1 += 1;
-                    places.1 - 1
+        let slot = {
+            let mut slots = self.slots.lock();
+            match slots.0.pop() {
+                Some(slot) => slot,
+                None if slots.1 < MAX_RETAINED_CHUNKS => {
+                    slots.1 += 1;
+                    slots.1 - 1
                 }
                 None => return None,
             }
         };
-        match self.file.write_all_at(bytes, place * CHUNK) {
-            Ok(()) => Some(place),
+        match self.file.write_all_at(bytes, slot * CHUNK) {
+            Ok(()) => Some(slot),
             Err(_) => {
-                self.free(&mut vec![place]);
+                self.free(&mut vec![slot]);
                 None
             }
         }
     }
 
-    pub fn read(&self, place: u64, into: &mut [u8]) -> Result<(), ApplyFault> {
+    pub fn read(&self, slot: u64, into: &mut [u8]) -> Result<(), ApplyFault> {
         self.file
-            .read_exact_at(into, place * CHUNK)
-            .map_err(|error| fault("failed to read a retained chunk", &error))
+            .read_exact_at(into, slot * CHUNK)
+            .map_err(|error| io_fault("failed to read a retained chunk", &error))
     }
 
     /// Frees the slots, and drains the vector.
-    pub fn free(&self, places: &mut Vec<u64>) {
-        if places.is_empty() {
+    pub fn free(&self, slots: &mut Vec<u64>) {
+        if slots.is_empty() {
             return;
         }
-        let mut all = self.places.lock();
-        all.0.append(places);
+        let mut all = self.slots.lock();
+        all.0.append(slots);
         if all.0.len() as u64 == all.1 {
             *all = (Vec::new(), 0);
             // If this fails, the space is released the next time that all slots are free.
@@ -87,17 +87,17 @@ struct OpenFile {
 #[derive(Debug)]
 pub struct ShardFiles {
     dir: PathBuf,
-    kept: Arc<ReplacedChunks>,
+    retained: Arc<ReplacedChunks>,
     open: Mutex<HashMap<FileId, OpenFile>>,
-    behind: Mutex<WriteBackBuffer>,
+    write_back: Mutex<WriteBackBuffer>,
     /// Files to remove after the next checkpoint.
-    pub doomed: Vec<FileId>,
+    pub obsolete: Vec<FileId>,
 }
 
 impl ShardFiles {
-    pub fn new(dir: PathBuf, kept: Arc<ReplacedChunks>) -> Self {
-        let (open, behind) = (Mutex::default(), Mutex::default());
-        Self { dir, kept, open, behind, doomed: Vec::new() }
+    pub fn new(dir: PathBuf, retained: Arc<ReplacedChunks>) -> Self {
+        let (open, write_back) = (Mutex::default(), Mutex::default());
+        Self { dir, retained, open, write_back, obsolete: Vec::new() }
     }
 
     pub fn dir(&self) -> &Path {
@@ -105,10 +105,10 @@ impl ShardFiles {
     }
 
     fn path(&self, file: FileId) -> PathBuf {
-        self.dir.join(name(file))
+        self.dir.join(file_name(file))
     }
 
-    fn get(&self, file: FileId, make: bool) -> Result<Option<Arc<File>>, ApplyFault> {
+    fn open_file(&self, file: FileId, create: bool) -> Result<Option<Arc<File>>, ApplyFault> {
         let mut open = self.open.lock();
         if let Some(open) = open.get_mut(&file) {
             open.used = true;
@@ -116,7 +116,7 @@ impl ShardFiles {
         }
         let path = self.path(file);
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create(make).truncate(false);
+        options.read(true).write(true).create(create).truncate(false);
         let opened = options.open(&path).or_else(|error| {
             // The process may be out of descriptors, so close this shard's files and retry.
             if is_not_found(&error) {
@@ -127,10 +127,10 @@ impl ShardFiles {
         });
         let opened = match opened {
             Ok(file) => Arc::new(file),
-            Err(error) if is_not_found(&error) && !make => return Ok(None),
+            Err(error) if is_not_found(&error) && !create => return Ok(None),
             Err(error) => return Err(file_fault("open", file, &error)),
         };
-        if open.len() >= MAX_OPEN
+        if open.len() >= MAX_OPEN_FILES
             && let Some(first) = open.keys().next().copied()
         {
             open.remove(&first);
@@ -145,40 +145,40 @@ impl ShardFiles {
         match self.flush_one(file) {
             // The file alone is stale, so it must be read through the write-back buffer.
             Err(ApplyFault::Full) => Ok(None),
-            flushed => flushed.and_then(|()| self.get(file, false)),
+            flushed => flushed.and_then(|()| self.open_file(file, false)),
         }
     }
 
     /// Flushes the write-back buffer. Data that cannot be written stays in the buffer.
     pub fn flush(&self) -> Result<(), ApplyFault> {
-        let mut behind = self.behind.lock();
-        let put = |file, off, bytes: &[u8]| self.put(file, off, bytes);
-        behind.files().into_iter().try_for_each(|file| behind.flush(file, &put))
+        let mut write_back = self.write_back.lock();
+        let put = |file, off, bytes: &[u8]| self.write_through(file, off, bytes);
+        write_back.files().into_iter().try_for_each(|file| write_back.flush(file, &put))
     }
 
     fn flush_one(&self, file: FileId) -> Result<(), ApplyFault> {
-        self.behind.lock().flush(file, &|file, off, bytes| self.put(file, off, bytes))
+        self.write_back.lock().flush(file, &|file, off, bytes| self.write_through(file, off, bytes))
     }
 
-    fn put(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault> {
-        let Some(open) = self.get(file, true)? else { return Ok(()) };
+    fn write_through(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault> {
+        let Some(open) = self.open_file(file, true)? else { return Ok(()) };
         open.write_all_at(bytes, off).map_err(|error| file_fault("write", file, &error))
     }
 
     /// Closes the files that were unused since the last call.
-    pub fn rest(&self) {
+    pub fn close_idle(&self) {
         self.open.lock().retain(|_, open| std::mem::take(&mut open.used));
     }
 
-    pub fn kept(&self) -> &Arc<ReplacedChunks> {
-        &self.kept
+    pub fn retained(&self) -> &Arc<ReplacedChunks> {
+        &self.retained
     }
 
     /// Closes obsolete files, discards their buffered writes, and returns their paths.
     pub fn close(&self, files: &[FileId]) -> Vec<PathBuf> {
-        let (mut behind, mut open) = (self.behind.lock(), self.open.lock());
+        let (mut write_back, mut open) = (self.write_back.lock(), self.open.lock());
         let close = |file: &FileId| {
-            behind.forget(*file);
+            write_back.discard(*file);
             open.remove(file);
             self.path(*file)
         };
@@ -191,15 +191,15 @@ impl ShardFiles {
     }
 
     /// Discards buffered writes and scheduled removals.
-    pub fn forget(&mut self) {
-        self.behind.lock().clear();
-        self.doomed.clear();
+    pub fn discard_pending(&mut self) {
+        self.write_back.lock().clear();
+        self.obsolete.clear();
     }
 
     /// Removes all files, including checkpoints.
     pub fn wipe(&mut self) -> std::io::Result<()> {
         self.open.lock().clear();
-        self.forget();
+        self.discard_pending();
         match std::fs::remove_dir_all(&self.dir) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -209,7 +209,7 @@ impl ShardFiles {
 
     pub fn list(&self) -> std::io::Result<Vec<FileId>> {
         let entries = std::fs::read_dir(&self.dir)?;
-        let names = entries.filter_map(|entry| parse(entry.ok()?.file_name().to_str()?));
+        let names = entries.filter_map(|entry| parse_file_name(entry.ok()?.file_name().to_str()?));
         Ok(names.collect())
     }
 }
@@ -232,41 +232,41 @@ pub fn read_at(file: Option<&File>, off: u64, into: &mut [u8]) -> std::io::Resul
 
 impl ShardFileSystem for ShardFiles {
     fn read(&self, file: FileId, off: u64, into: &mut [u8]) -> Result<(), ApplyFault> {
-        let mut behind = self.behind.lock();
-        let covered = behind.covers(file, off, into.len());
+        let mut write_back = self.write_back.lock();
+        let covered = write_back.covers(file, off, into.len());
         if !covered {
-            let open = self.get(file, false)?;
+            let open = self.open_file(file, false)?;
             read_at(open.as_deref(), off, into)
                 .map_err(|error| file_fault("read", file, &error))?;
         }
-        behind.lay_over(file, off, into);
+        write_back.overlay(file, off, into);
         if covered || !matches!(file, FileId::Value(_)) {
             return Ok(());
         }
-        let put = |file, off, bytes: &[u8]| self.put(file, off, bytes);
-        match behind.remember(file, (off, into), &put) {
+        let put = |file, off, bytes: &[u8]| self.write_through(file, off, bytes);
+        match write_back.cache_read(file, (off, into), &put) {
             // Caching is optional.
             Err(ApplyFault::Full) => Ok(()),
-            remembered => remembered,
+            result => result,
         }
     }
 
     fn write(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault> {
-        let put = |file, off, bytes: &[u8]| self.put(file, off, bytes);
-        self.behind.lock().write(file, (off, bytes), &put)
+        let put = |file, off, bytes: &[u8]| self.write_through(file, off, bytes);
+        self.write_back.lock().write(file, (off, bytes), &put)
     }
 
-    fn cut(&self, file: FileId, len: u64) -> Result<(), ApplyFault> {
+    fn truncate(&self, file: FileId, len: u64) -> Result<(), ApplyFault> {
         self.flush_one(file)?;
-        let Some(open) = self.get(file, false)? else { return Ok(()) };
-        let there = open.metadata().map_err(|error| file_fault("stat", file, &error))?.len();
-        if there <= len {
+        let Some(open) = self.open_file(file, false)? else { return Ok(()) };
+        let current_len = open.metadata().map_err(|error| file_fault("stat", file, &error))?.len();
+        if current_len <= len {
             return Ok(());
         }
         open.set_len(len).map_err(|error| file_fault("truncate", file, &error))
     }
 
-    fn adopt(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault> {
+    fn hard_link(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault> {
         self.flush_one(file)?;
         // A file with this name may be left over from before a restart.
         self.remove(&[name]);
@@ -281,17 +281,17 @@ impl ShardFileSystem for ShardFiles {
         }
     }
 
-    fn same(&self, one: FileId, other: FileId) -> bool {
+    fn is_same_file(&self, one: FileId, other: FileId) -> bool {
         let inode = |file| std::fs::metadata(self.path(file)).map(|found| found.ino()).ok();
         inode(one).is_some() && inode(one) == inode(other)
     }
 
-    fn doom(&mut self, file: FileId) {
-        self.doomed.push(file);
+    fn schedule_removal(&mut self, file: FileId) {
+        self.obsolete.push(file);
     }
 
-    fn keep(&self, bytes: &[u8]) -> Option<u64> {
-        self.kept.put(bytes)
+    fn retain_chunk(&self, bytes: &[u8]) -> Option<u64> {
+        self.retained.put(bytes)
     }
 }
 
@@ -299,7 +299,7 @@ fn is_not_found(error: &std::io::Error) -> bool {
     error.kind() == ErrorKind::NotFound
 }
 
-fn name(file: FileId) -> String {
+fn file_name(file: FileId) -> String {
     match file {
         FileId::Value(seq) => format!("v{seq:016x}"),
         FileId::Bounds(seq) => format!("b{seq:016x}"),
@@ -309,7 +309,7 @@ fn name(file: FileId) -> String {
     }
 }
 
-fn parse(name: &str) -> Option<FileId> {
+fn parse_file_name(name: &str) -> Option<FileId> {
     let kind = name.chars().next()?;
     let seq = u64::from_str_radix(name.get(1..)?, 16).ok()?;
     match kind {
@@ -323,13 +323,13 @@ fn parse(name: &str) -> Option<FileId> {
 }
 
 fn file_fault(operation: &str, file: FileId, error: &std::io::Error) -> ApplyFault {
-    fault(&format!("failed to {operation} file {}", name(file)), error)
+    io_fault(&format!("failed to {operation} file {}", file_name(file)), error)
 }
 
 /// Classifies an I/O error, and prefixes its message with `context`.
-pub fn fault(what: &str, error: &std::io::Error) -> ApplyFault {
+pub fn io_fault(context: &str, error: &std::io::Error) -> ApplyFault {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => ApplyFault::Full,
-        _ => ApplyFault::Io(format!("{what}: {error}")),
+        _ => ApplyFault::Io(format!("{context}: {error}")),
     }
 }

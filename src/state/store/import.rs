@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use super::checkpoint_file::{self, ChunkMetadata, KeyMetadata, StageMetadata};
 use super::diff::{
-    DiffPart, DiffRequest, MAX_PAGES, RowPieces, WantedPages, bound_pages, frame, unframe,
+    DiffPageRange, DiffPart, DiffRequest, DiffRow, MAX_PAGES, bound_pages, frame, unframe,
 };
-use super::log::{RecordPoint, ShardNote};
-use super::meta::{self, ChunkRow, KeyRow, StageRow};
+use super::log::{RecordPoint, ShardLogMetadata};
 use super::shard::StoredShard;
 use super::{ShardStore, StoreError};
 use crate::state::values::{
-    ApplyFault, BOUND, ElementBound, FileId, IMPORTED, KeyEntry, ShardFileSystem, ShardValues,
-    StageId, StagedBytes, StoredRow,
+    ApplyFault, BOUND_BYTES, ElementBound, FIRST_IMPORTED_FILE, FileId, KeyEntry, ShardFileSystem,
+    ShardValues, StageId, StagedBytes, StoredRow,
 };
 use crate::wire;
 use crate::wire::shards::{ShardId, StateKey};
@@ -25,23 +25,23 @@ pub struct StoreImport {
     /// The values that are complete so far.
     values: ShardValues,
     /// The last key listed.
-    after: Option<StateKey>,
+    last_key: Option<StateKey>,
     /// Whether more keys remain to be listed.
-    more: bool,
+    has_more_keys: bool,
     /// The key whose chunk list is incomplete, and where the list continues.
     listing: Option<(StateKey, u64)>,
     /// Incomplete keys, each with its number of missing pages.
     missing: BTreeMap<StateKey, (KeyEntry, u64)>,
     /// The pages still to request.
-    wants: VecDeque<WantedPages>,
+    page_requests: VecDeque<DiffPageRange>,
     /// Keys to list again, because the listed version is no longer available.
-    again: VecDeque<StateKey>,
+    keys_to_relist: VecDeque<StateKey>,
     /// The number of row fragments written.
-    pieces: u64,
+    row_fragments: u64,
     /// Whether all data has been received.
-    whole: bool,
+    complete: bool,
     /// The length of the import's checkpoint, once it is written.
-    written: Option<u64>,
+    checkpoint_len: Option<u64>,
 }
 
 impl ShardStore {
@@ -49,40 +49,40 @@ impl ShardStore {
     /// [`export`](Self::export). The replica is blank, with an empty log, until the import
     /// finishes.
     pub fn import_begin(&self, shard: ShardId, base: RecordPoint) -> Result<Bytes, StoreError> {
-        let mut copy = self.shard(shard)?.lock();
-        self.blank(&[shard])?;
-        std::fs::create_dir_all(copy.files.dir()).map_err(|error| {
-            StoreError::copy(
+        let mut replica = self.shard(shard)?.lock();
+        self.mark_blank(&[shard])?;
+        std::fs::create_dir_all(replica.files.dir()).map_err(|error| {
+            StoreError::from_fault(
                 shard,
-                &super::files::fault("failed to create the shard's directory", &error),
+                &super::files::io_fault("failed to create the shard's directory", &error),
             )
         })?;
         // Older checkpoints refer to records that are no longer in the log.
-        super::open::remove_metas(&copy, None);
+        super::open::remove_checkpoints_except(&replica, None);
         // A staging file may be a hard link to a value's file, so it must not be reused.
-        let all = copy.files.list().map_err(|error| {
-            StoreError::copy(
+        let all = replica.files.list().map_err(|error| {
+            StoreError::from_fault(
                 shard,
-                &super::files::fault("failed to list the shard's files", &error),
+                &super::files::io_fault("failed to list the shard's files", &error),
             )
         })?;
         let staged = all
             .into_iter()
             .filter(|file| matches!(file, FileId::Stage(_) | FileId::Packed(_) | FileId::Rows(_)));
-        copy.files.remove(&staged.collect::<Vec<_>>());
-        copy.forget();
-        copy.import = Some(StoreImport {
+        replica.files.remove(&staged.collect::<Vec<_>>());
+        replica.reset();
+        replica.import = Some(StoreImport {
             base,
             values: ShardValues::default(),
-            after: None,
-            more: true,
+            last_key: None,
+            has_more_keys: true,
             listing: None,
             missing: BTreeMap::new(),
-            wants: VecDeque::new(),
-            again: VecDeque::new(),
-            pieces: 0,
-            whole: false,
-            written: None,
+            page_requests: VecDeque::new(),
+            keys_to_relist: VecDeque::new(),
+            row_fragments: 0,
+            complete: false,
+            checkpoint_len: None,
         });
         Ok(frame(&DiffRequest::Staged(None), &[]))
     }
@@ -90,20 +90,23 @@ impl ShardStore {
     /// Imports a part from [`export`](Self::export), and returns the next request. After `None`,
     /// call [`import_finish`](Self::import_finish).
     pub fn import(&self, shard: ShardId, part: &Bytes) -> Result<Option<Bytes>, StoreError> {
-        let bad =
-            |error: wire::MalformedMessage| StoreError::Copy { shard, why: error.to_string() };
-        let (head, bytes) = unframe(part).map_err(bad)?;
-        let part: DiffPart = wire::decode("shard diff part", &head).map_err(bad)?;
-        if !self.has_space_for_others(bytes.len() as u64) {
+        let malformed = |error: wire::MalformedMessage| StoreError::Replica {
+            shard,
+            reason: error.to_string(),
+        };
+        let (head, bytes) = unframe(part).map_err(malformed)?;
+        let part: DiffPart = wire::decode("shard diff part", &head).map_err(malformed)?;
+        if !self.has_space_for_replication(bytes.len() as u64) {
             return Err(StoreError::Full);
         }
-        let mut copy = self.usable(shard)?;
-        let StoredShard { import, files, .. } = &mut *copy;
-        let none = || StoreError::Misuse(format!("no import of {shard} is in progress"));
-        let import = import.as_mut().ok_or_else(none)?;
-        let next = import.eat(part, &bytes, files);
-        let next = next.map_err(|fault| StoreError::copy(shard, &fault))?;
-        import.whole = next.is_none();
+        let mut replica = self.lock_usable(shard)?;
+        let StoredShard { import, files, .. } = &mut *replica;
+        let not_started =
+            || StoreError::InvalidRequest(format!("no import of {shard} is in progress"));
+        let import = import.as_mut().ok_or_else(not_started)?;
+        let next = import.import_part(part, &bytes, files);
+        let next = next.map_err(|fault| StoreError::from_fault(shard, &fault))?;
+        import.complete = next.is_none();
         Ok(next.map(|request| frame(&request, &[])))
     }
 
@@ -114,51 +117,56 @@ impl ShardStore {
         &self,
         shards: &[ShardId],
     ) -> Result<Vec<(ShardId, StoreError)>, StoreError> {
-        let _one = self.checkpoints.lock();
+        let _guard = self.checkpoints.lock();
         let mut failed = Vec::new();
         for shard in shards {
             let written = write_import(&mut self.shard(*shard)?.lock());
-            failed.extend(written.err().map(|fault| (*shard, StoreError::copy(*shard, &fault))));
+            failed.extend(
+                written.err().map(|fault| (*shard, StoreError::from_fault(*shard, &fault))),
+            );
         }
         self.sync_values()?;
         // Hold the locks until the log marks the replicas as complete, so that a concurrent restart
         // of an import is not overwritten.
-        let mut copies = self.hold(shards)?;
+        let mut replicas = self.lock_shards(shards)?;
         let mut logs = Vec::new();
-        for (shard, copy) in &mut copies {
-            let Some(import) = copy.import.take_if(|import| import.written.is_some()) else {
+        for (shard, replica) in &mut replicas {
+            let Some(import) = replica.import.take_if(|import| import.checkpoint_len.is_some())
+            else {
                 continue;
             };
-            copy.whole = import.written.expect("only imports with a checkpoint are taken");
-            let meta = Some((1, copy.whole, import.base.1));
-            let note = ShardNote { before: import.base, meta, ..ShardNote::default() };
-            logs.push((*shard, Some(note)));
-            copy.values = import.values;
-            copy.values.rows.loaded();
-            super::open::remove_others(copy, Some(1), true);
+            replica.full_checkpoint_len =
+                import.checkpoint_len.expect("only imports with a checkpoint are taken");
+            let checkpoint = Some((1, replica.full_checkpoint_len, import.base.1));
+            let metadata =
+                ShardLogMetadata { base: import.base, checkpoint, ..ShardLogMetadata::default() };
+            logs.push((*shard, Some(metadata)));
+            replica.values = import.values;
+            replica.values.rows.finish_loading();
+            super::open::remove_unused_files(replica, Some(1), true);
         }
-        self.begin_logs(&logs)?;
+        self.reset_logs(&logs)?;
         Ok(failed)
     }
 }
 
 /// Writes the checkpoint of a complete import.
-fn write_import(copy: &mut StoredShard) -> Result<(), ApplyFault> {
-    let dir = copy.files.dir().to_owned();
-    let StoredShard { import, files, .. } = copy;
-    let Some(import) = import.as_mut().filter(|import| import.whole) else { return Ok(()) };
+fn write_import(replica: &mut StoredShard) -> Result<(), ApplyFault> {
+    let dir = replica.files.dir().to_owned();
+    let StoredShard { import, files, .. } = replica;
+    let Some(import) = import.as_mut().filter(|import| import.complete) else { return Ok(()) };
     files.flush()?;
-    (import.values.term, import.values.applied) = import.base;
-    let written = meta::write(&dir, (1, 0), &mut import.values, true);
+    (import.values.epoch, import.values.applied) = import.base;
+    let written = checkpoint_file::write(&dir, (1, 0), &mut import.values, true);
     let written =
-        written.map_err(|error| super::files::fault("failed to write a checkpoint", &error))?;
-    import.written = Some(written);
+        written.map_err(|error| super::files::io_fault("failed to write a checkpoint", &error))?;
+    import.checkpoint_len = Some(written);
     Ok(())
 }
 
 impl StoreImport {
     /// Imports a part, and returns the next request.
-    fn eat(
+    fn import_part(
         &mut self,
         part: DiffPart,
         bytes: &Bytes,
@@ -166,67 +174,74 @@ impl StoreImport {
     ) -> Result<Option<DiffRequest>, ApplyFault> {
         match part {
             DiffPart::Staged { rows, next } => {
-                self.staged(rows, bytes, files)?;
+                self.import_staged(rows, bytes, files)?;
                 if next.is_some() {
                     return Ok(Some(DiffRequest::Staged(next)));
                 }
             }
             DiffPart::Keys { keys, more, next } => {
-                self.after = keys.last().map(|(row, _)| row.key.clone()).or(self.after.take());
-                self.more = next;
-                let last = self.after.clone();
+                self.last_key =
+                    keys.last().map(|(row, _)| row.key.clone()).or(self.last_key.take());
+                self.has_more_keys = next;
+                let last = self.last_key.clone();
                 for (row, chunks) in keys {
                     let more = more.filter(|_| last.as_ref() == Some(&row.key));
-                    self.key(row, &chunks, 0, more, files)?;
+                    self.import_key(row, &chunks, 0, more, files)?;
                 }
             }
             DiffPart::Key { row: None, .. } => self.listing = None,
             DiffPart::Key { row: Some((row, chunks)), first, more } => {
-                self.key(row, &chunks, first, more, files)?;
+                self.import_key(row, &chunks, first, more, files)?;
             }
-            DiffPart::Pages { got, gone } => self.pages(&got, gone, bytes, files)?,
+            DiffPart::Pages { ranges, unavailable } => {
+                self.import_pages(&ranges, unavailable, bytes, files)?
+            }
             DiffPart::Sessions { rows, next, applied } => {
                 for row in rows {
-                    let (id, session) = row.session();
+                    let (id, session) = row.into_session();
                     self.values.sessions.all.insert(id, session);
                 }
-                self.values.lenient = self.values.lenient.max(applied);
+                self.values.replay_through = self.values.replay_through.max(applied);
                 return Ok(Some(match next {
                     Some(next) => DiffRequest::Sessions(Some(next)),
                     None => DiffRequest::Rows(None),
                 }));
             }
             DiffPart::Rows { rows, next, applied } => {
-                self.values.lenient = self.values.lenient.max(applied);
-                self.rows(rows, bytes, files)?;
+                self.values.replay_through = self.values.replay_through.max(applied);
+                self.import_rows(rows, bytes, files)?;
                 return Ok(next.map(|next| DiffRequest::Rows(Some(next))));
             }
         }
-        Ok(Some(self.next()))
+        Ok(Some(self.next_request()))
     }
 
     /// Imports rows. A row that spans parts continues from the previous part, or restarts if it has
     /// changed.
-    fn rows(
+    fn import_rows(
         &mut self,
-        rows: Vec<RowPieces>,
+        rows: Vec<DiffRow>,
         bytes: &Bytes,
         files: &dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
         let mut rest: &[u8] = bytes;
-        for RowPieces { row, seq, first, pieces } in rows {
+        for DiffRow { row, seq, first, fragments } in rows {
             let known = self.values.rows.get(row.call).filter(|known| known.seq == seq);
             let mut stored = match known.filter(|_| first > 0) {
                 Some(known) => known.clone(),
-                None => StoredRow { row, seq, order: Vec::new(), end: Vec::new() },
+                None => StoredRow { row, seq, spec: Vec::new(), outcome: Vec::new() },
             };
-            for (of_order, len) in pieces {
+            for (is_spec, len) in fragments {
                 let len = usize::try_from(len).unwrap_or(usize::MAX);
-                let (mine, behind) = rest.split_at_checked(len).ok_or_else(cut_off)?;
-                rest = behind;
-                self.pieces += 1;
-                let place = self.values.rows.write(IMPORTED | self.pieces, mine, files)?;
-                if of_order { &mut stored.order } else { &mut stored.end }.push(place);
+                let (data, remainder) = rest.split_at_checked(len).ok_or_else(truncated_diff)?;
+                rest = remainder;
+                self.row_fragments += 1;
+                let fragment = self.values.rows.append_fragment(
+                    FIRST_IMPORTED_FILE | self.row_fragments,
+                    data,
+                    files,
+                )?;
+                if is_spec { &mut stored.spec } else { &mut stored.outcome }.push(fragment);
                 // Register the fragment now, because a segment without live fragments is removed
                 // when the next one starts.
                 self.values.rows.put(stored.clone());
@@ -236,58 +251,59 @@ impl StoreImport {
         Ok(())
     }
 
-    fn next(&mut self) -> DiffRequest {
+    fn next_request(&mut self) -> DiffRequest {
         if let Some((key, from)) = &self.listing {
             let version = self.missing.get(key).and_then(|(entry, _)| entry.value.as_ref());
             let at = version.map(|value| (value.version, *from));
             return DiffRequest::Key { key: key.clone(), at };
         }
-        let mut wants = Vec::new();
-        let mut room = MAX_PAGES;
-        while room > 0
-            && let Some(mut want) = self.wants.pop_front()
+        let mut ranges = Vec::new();
+        let mut capacity = MAX_PAGES;
+        while capacity > 0
+            && let Some(mut range) = self.page_requests.pop_front()
         {
-            let (first, count) = want.pages;
-            if count > room {
-                let rest = WantedPages { pages: (first + room, count - room), ..want.clone() };
-                self.wants.push_front(rest);
-                want.pages.1 = room;
+            let (first, count) = range.pages;
+            if count > capacity {
+                let rest =
+                    DiffPageRange { pages: (first + capacity, count - capacity), ..range.clone() };
+                self.page_requests.push_front(rest);
+                range.pages.1 = capacity;
             }
-            room -= want.pages.1;
-            wants.push(want);
+            capacity -= range.pages.1;
+            ranges.push(range);
         }
-        if !wants.is_empty() {
-            return DiffRequest::Pages(wants);
+        if !ranges.is_empty() {
+            return DiffRequest::Pages(ranges);
         }
-        if let Some(key) = self.again.pop_front() {
+        if let Some(key) = self.keys_to_relist.pop_front() {
             return DiffRequest::Key { key, at: None };
         }
-        if self.more {
-            return DiffRequest::Keys(self.after.clone());
+        if self.has_more_keys {
+            return DiffRequest::Keys(self.last_key.clone());
         }
         DiffRequest::Sessions(None)
     }
 
-    fn staged(
+    fn import_staged(
         &mut self,
-        rows: Vec<(StageRow, u64)>,
+        rows: Vec<(StageMetadata, u64)>,
         bytes: &Bytes,
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
         let mut rest: &[u8] = bytes;
         for (row, first) in rows {
             let (key, file) = (row.key.clone(), row.file);
-            let (id, staged): (StageId, _) = row.staged(0);
-            let there =
+            let (id, staged): (StageId, _) = row.into_staged(0);
+            let existing =
                 self.values.staged.entry(id).or_insert_with(|| StagedBytes::new(key, file, 0));
-            for (number, piece) in (first..).zip(staged.pieces()) {
-                let len = usize::try_from(piece.bytes()).unwrap_or(usize::MAX);
-                let (mine, behind) = rest.split_at_checked(len).ok_or_else(cut_off)?;
-                rest = behind;
+            for (number, fragment) in (first..).zip(staged.fragments()) {
+                let len = usize::try_from(fragment.bytes()).unwrap_or(usize::MAX);
+                let (data, remainder) = rest.split_at_checked(len).ok_or_else(truncated_diff)?;
+                rest = remainder;
                 // Ignore fragments of a push that was applied in the meantime. Its value is
                 // imported later.
-                if number == there.pieces().len() as u64 {
-                    there.import(piece, mine, files)?;
+                if number == existing.fragments().len() as u64 {
+                    existing.import(fragment, data, files)?;
                 }
             }
         }
@@ -296,33 +312,33 @@ impl StoreImport {
 
     /// Imports a key or more of its chunk list, and queues requests for the chunks that differ
     /// locally.
-    fn key(
+    fn import_key(
         &mut self,
-        row: KeyRow,
-        chunks: &[ChunkRow],
+        row: KeyMetadata,
+        chunks: &[ChunkMetadata],
         first: u64,
         more: Option<u64>,
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
         let key = row.key.clone();
         self.listing = more.map(|from| (key.clone(), from));
-        let same = first > 0;
+        let is_continuation = first > 0;
         let (mut entry, mut pages) = match self.missing.remove(&key) {
-            Some(old) if same => old,
+            Some(old) if is_continuation => old,
             _ => {
-                self.wants.retain(|want| want.key != key);
-                (row.entry().1, 0)
+                self.page_requests.retain(|request_pages| request_pages.key != key);
+                (row.into_entry().1, 0)
             }
         };
-        meta::add(&mut entry, chunks);
+        checkpoint_file::add_chunks(&mut entry, chunks);
         let Some(value) = &entry.value else {
             self.values.put(&key, entry);
             return Ok(());
         };
         let (file, version) = (FileId::Value(value.file), value.version);
-        let mut want = |bounds: Option<u64>, page: u64, count: u64| {
+        let mut request_pages = |bounds: Option<u64>, page: u64, count: u64| {
             pages += count;
-            match self.wants.back_mut() {
+            match self.page_requests.back_mut() {
                 Some(last)
                     if last.key == key
                         && last.bounds == bounds
@@ -332,7 +348,7 @@ impl StoreImport {
                 }
                 _ => {
                     let key = key.clone();
-                    self.wants.push_back(WantedPages {
+                    self.page_requests.push_back(DiffPageRange {
                         key,
                         version,
                         bounds,
@@ -345,12 +361,12 @@ impl StoreImport {
         for (at, _, hash) in chunks {
             files.read(file, at * CHUNK, &mut page)?;
             if chunk_hash(&page) != *hash {
-                want(None, *at, 1);
+                request_pages(None, *at, 1);
             }
         }
         let elements = value.elements;
-        if !same && elements.count > 0 {
-            want(Some(elements.file), 0, bound_pages(elements.count));
+        if !is_continuation && elements.count > 0 {
+            request_pages(Some(elements.file), 0, bound_pages(elements.count));
         }
         if pages == 0 && more.is_none() {
             self.values.put(&key, entry);
@@ -360,30 +376,30 @@ impl StoreImport {
         Ok(())
     }
 
-    fn pages(
+    fn import_pages(
         &mut self,
-        got: &[WantedPages],
-        gone: Vec<StateKey>,
+        ranges: &[DiffPageRange],
+        unavailable: Vec<StateKey>,
         bytes: &Bytes,
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
         let mut rest: &[u8] = bytes;
-        for want in got {
-            let len = usize::try_from(want.pages.1 * CHUNK).unwrap_or(usize::MAX);
-            let (mine, behind) = rest.split_at_checked(len).ok_or_else(cut_off)?;
-            rest = behind;
-            let Some((entry, pages)) = self.missing.get_mut(&want.key) else { continue };
-            let Some(value) = entry.value.as_ref().filter(|v| v.version == want.version) else {
+        for range in ranges {
+            let len = usize::try_from(range.pages.1 * CHUNK).unwrap_or(usize::MAX);
+            let (data, remainder) = rest.split_at_checked(len).ok_or_else(truncated_diff)?;
+            rest = remainder;
+            let Some((entry, pages)) = self.missing.get_mut(&range.key) else { continue };
+            let Some(value) = entry.value.as_ref().filter(|v| v.version == range.version) else {
                 continue;
             };
-            let off = want.pages.0 * CHUNK;
-            match want.bounds {
+            let off = range.pages.0 * CHUNK;
+            match range.bounds {
                 Some(file) => {
-                    let mine = bounds(mine, value.elements.count * BOUND, off)?;
-                    files.write(FileId::Bounds(file), off, mine)?;
+                    let data = verify_bounds(data, value.elements.count * BOUND_BYTES, off)?;
+                    files.write(FileId::Bounds(file), off, data)?;
                 }
                 None => {
-                    for (at, page) in (want.pages.0..).zip(mine.chunks(CHUNK as usize)) {
+                    for (at, page) in (range.pages.0..).zip(data.chunks(CHUNK as usize)) {
                         let hash = value.chunks.get(at).map(|chunk| chunk.hash);
                         if hash != Some(chunk_hash(page)) {
                             return Err(ApplyFault::Damaged(
@@ -391,23 +407,23 @@ impl StoreImport {
                             ));
                         }
                     }
-                    files.write(FileId::Value(value.file), off, mine)?;
+                    files.write(FileId::Value(value.file), off, data)?;
                 }
             }
-            *pages = pages.saturating_sub(want.pages.1);
-            let listed = self.listing.as_ref().is_some_and(|(key, _)| *key == want.key);
+            *pages = pages.saturating_sub(range.pages.1);
+            let listed = self.listing.as_ref().is_some_and(|(key, _)| *key == range.key);
             if *pages == 0
                 && !listed
-                && let Some((entry, _)) = self.missing.remove(&want.key)
+                && let Some((entry, _)) = self.missing.remove(&range.key)
             {
-                self.values.put(&want.key, entry);
+                self.values.put(&range.key, entry);
             }
         }
-        for key in gone {
+        for key in unavailable {
             self.missing.remove(&key);
-            self.wants.retain(|want| want.key != key);
-            if !self.again.contains(&key) {
-                self.again.push_back(key);
+            self.page_requests.retain(|range| range.key != key);
+            if !self.keys_to_relist.contains(&key) {
+                self.keys_to_relist.push_back(key);
             }
         }
         Ok(())
@@ -415,15 +431,15 @@ impl StoreImport {
 }
 
 /// Trims a page range of a bounds file to the file's length `end`, and verifies it.
-fn bounds(bytes: &[u8], end: u64, off: u64) -> Result<&[u8], ApplyFault> {
+fn verify_bounds(bytes: &[u8], end: u64, off: u64) -> Result<&[u8], ApplyFault> {
     let len = usize::try_from(end.saturating_sub(off)).unwrap_or(usize::MAX);
     let bytes = &bytes[..len.min(bytes.len())];
-    if bytes.chunks(BOUND as usize).any(|one| ElementBound::decode(one).is_none()) {
+    if bytes.chunks(BOUND_BYTES as usize).any(|one| ElementBound::decode(one).is_none()) {
         return Err(ApplyFault::Damaged("checksum mismatch in imported element bounds".into()));
     }
     Ok(bytes)
 }
 
-fn cut_off() -> ApplyFault {
+fn truncated_diff() -> ApplyFault {
     ApplyFault::Damaged("the shard diff is truncated".into())
 }

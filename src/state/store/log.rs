@@ -4,7 +4,7 @@
 //! The engine truncates its newest file at the first bad checksum, whether a crash tore the last
 //! write or the disk corrupted an earlier one. To distinguish the two, each commit stores its
 //! number, as in the Raft log, and the number of the last durable commit is recorded [outside the
-//! log](crate::consensus::confirmed). A log that ends before that commit has lost acknowledged
+//! log](crate::consensus::durability_marker). A log that ends before that commit has lost acknowledged
 //! writes.
 
 use std::io::ErrorKind;
@@ -20,7 +20,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::StoreError;
 use super::log_files::{self, LogEngine};
-use crate::consensus::confirmed::{Beside, Confirmed};
+use crate::consensus::durability_marker::{DurabilityMarker, DurabilityMarkerFile};
 use crate::wire;
 use crate::wire::shards::ShardId;
 
@@ -30,23 +30,23 @@ const FILE_SIZE: ReadableSize = ReadableSize::mb(16);
 /// files.
 const PURGE_SIZE: ReadableSize = ReadableSize::mb(64);
 /// The most records returned by one read.
-const MAX_READ: u64 = 4_096;
+const MAX_READ_RECORDS: u64 = 4_096;
 
-const KEY: &[u8] = b"shard";
+const KEY_METADATA: &[u8] = b"shard";
 const KEY_FORMAT: &[u8] = b"format";
 /// The number of the last commit. Logs of earlier releases do not have it.
 const KEY_COMMITS: &[u8] = b"commits";
 /// The file beside the log directory that holds the number of the last durable commit.
 pub const CONFIRMED_FILE: &str = "confirmed";
 /// The engine region for keys that belong to no shard.
-const NODE: u64 = 1_000;
+const NODE_REGION: u64 = 1_000;
 /// The format version of the engine's keys and values.
 const FORMAT: u8 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardRecord {
     /// The epoch of the primary that created the record.
-    pub term: u64,
+    pub epoch: u64,
     pub seq: u64,
     /// Empty for a no-op.
     pub body: Bytes,
@@ -57,15 +57,15 @@ pub type RecordPoint = (u64, u64);
 
 /// The metadata that the engine stores with a shard's records.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
-pub struct ShardNote {
+pub struct ShardLogMetadata {
     /// The last compacted record. The log starts after it.
-    pub before: RecordPoint,
+    pub base: RecordPoint,
     /// The first record of each epoch in the log.
-    pub starts: Vec<RecordPoint>,
+    pub epoch_starts: Vec<RecordPoint>,
     /// The last valid record, if the engine still holds later ones that were truncated.
     pub end: Option<u64>,
     /// The checkpoint's file number, valid length and last applied record.
-    pub meta: Option<(u64, u64, u64)>,
+    pub checkpoint: Option<(u64, u64, u64)>,
     /// Whether the values are incomplete.
     pub blank: bool,
 }
@@ -84,7 +84,7 @@ impl MessageExt for EngineEntries {
 pub enum LogStep<'a> {
     /// Appends records, replacing any existing ones from the first sequence number on.
     Entries(ShardId, &'a [ShardRecord]),
-    Note(ShardId, &'a ShardNote),
+    Metadata(ShardId, &'a ShardLogMetadata),
     /// Removes the records below this sequence number.
     Compact(ShardId, u64),
     /// Removes a shard's records and metadata.
@@ -95,11 +95,11 @@ pub struct ShardLog {
     engine: LogEngine,
     failed: AtomicBool,
     /// Compactions to repeat in the next commit; see [`ShardLog::repeat_compaction`].
-    back: Mutex<Vec<(ShardId, u64)>>,
+    repeated_compactions: Mutex<Vec<(ShardId, u64)>>,
     /// The buffer of the last commit, for reuse.
     batch: Mutex<LogBatch>,
     /// The number of the last durable commit, and the file that records it.
-    confirmed: Mutex<(u64, Beside)>,
+    confirmed: Mutex<(u64, DurabilityMarkerFile)>,
     truncated: bool,
 }
 
@@ -121,33 +121,33 @@ impl ShardLog {
                 "the storage engine panicked; see stderr for details".into(),
             ))
         })?;
-        match engine.get(NODE, KEY_FORMAT) {
+        match engine.get(NODE_REGION, KEY_FORMAT) {
             Some(format) if format == [FORMAT] => {}
             Some(other) => {
-                let why = format!(
+                let reason = format!(
                     "unsupported log format {other:?}; this build supports format {FORMAT}"
                 );
-                return Err(raft_engine::Error::Other(why.into()));
+                return Err(raft_engine::Error::Other(reason.into()));
             }
             None => {
                 let mut batch = LogBatch::default();
-                batch.put(NODE, KEY_FORMAT.to_vec(), vec![FORMAT])?;
+                batch.put(NODE_REGION, KEY_FORMAT.to_vec(), vec![FORMAT])?;
                 engine.write(&mut batch, true)?;
             }
         }
-        let commits = match engine.get(NODE, KEY_COMMITS).map(<[u8; 8]>::try_from) {
+        let commits = match engine.get(NODE_REGION, KEY_COMMITS).map(<[u8; 8]>::try_from) {
             None => 0,
             Some(Ok(bytes)) => u64::from_be_bytes(bytes),
             Some(Err(_)) => {
                 return Err(raft_engine::Error::Corruption("invalid commit number".into()));
             }
         };
-        let (file, confirmed) = Beside::open(&dir.with_file_name(CONFIRMED_FILE))?;
+        let (file, confirmed) = DurabilityMarkerFile::open(&dir.with_file_name(CONFIRMED_FILE))?;
         let confirmed = confirmed.map_or(0, |confirmed| confirmed.writes);
         Ok(Self {
             engine,
             failed: AtomicBool::new(false),
-            back: Mutex::default(),
+            repeated_compactions: Mutex::default(),
             batch: Mutex::default(),
             confirmed: Mutex::new((commits.max(confirmed), file)),
             truncated: commits < confirmed,
@@ -167,24 +167,25 @@ impl ShardLog {
                 "an earlier failure has made the log read-only; restart the node".into(),
             ));
         }
-        let mut back = self.back.lock();
-        let again = back.iter().map(|(shard, below)| LogStep::Compact(*shard, *below));
+        let mut repeated = self.repeated_compactions.lock();
+        let compactions = repeated.iter().map(|(shard, below)| LogStep::Compact(*shard, *below));
         // Reuse the last commit's buffer. It is put back only on success.
         let mut batch = std::mem::take(&mut *self.batch.lock());
-        for step in again.collect::<Vec<_>>().iter().chain(steps) {
-            add(&mut batch, step).map_err(|error| StoreError::Misuse(error.to_string()))?;
+        for step in compactions.collect::<Vec<_>>().iter().chain(steps) {
+            add_step(&mut batch, step)
+                .map_err(|error| StoreError::InvalidRequest(error.to_string()))?;
         }
         let (commits, file) = &mut *self.confirmed.lock();
         let number = (*commits + 1).to_be_bytes().to_vec();
-        let numbered = batch.put(NODE, KEY_COMMITS.to_vec(), number);
-        numbered.map_err(|error| StoreError::Misuse(error.to_string()))?;
+        let numbered = batch.put(NODE_REGION, KEY_COMMITS.to_vec(), number);
+        numbered.map_err(|error| StoreError::InvalidRequest(error.to_string()))?;
         // The engine panics when an fsync fails. From then on it is unknown what is durable.
         let written = catch_unwind(AssertUnwindSafe(|| self.engine.write(&mut batch, true)));
-        let why = match written {
+        let reason = match written {
             Ok(Ok(_)) => {
                 *commits += 1;
-                file.write(&Confirmed { writes: *commits, ..Confirmed::default() });
-                back.clear();
+                file.write(&DurabilityMarker { writes: *commits, ..DurabilityMarker::default() });
+                repeated.clear();
                 *self.batch.lock() = batch;
                 return Ok(());
             }
@@ -193,14 +194,14 @@ impl ShardLog {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the storage engine panicked; see stderr for details".into(),
         };
-        Err(self.fail(&why))
+        Err(self.fail(&reason))
     }
 
     /// Schedules the removal of compacted records that have reappeared. The engine rewrites old
     /// records into new files, and can lose the compaction command with the old file. The next
     /// commit must remove them again, because the engine cannot handle the gap that follows them.
-    pub fn remove_again(&self, shard: ShardId, below: u64) {
-        self.back.lock().push((shard, below));
+    pub fn repeat_compaction(&self, shard: ShardId, below: u64) {
+        self.repeated_compactions.lock().push((shard, below));
     }
 
     pub fn has_failed(&self) -> bool {
@@ -208,13 +209,13 @@ impl ShardLog {
     }
 
     /// Rejects all further commits, and returns the error to report.
-    pub fn fail(&self, why: &str) -> StoreError {
+    pub fn fail(&self, reason: &str) -> StoreError {
         self.failed.store(true, Ordering::Release);
-        StoreError::Log(why.to_owned())
+        StoreError::Log(reason.to_owned())
     }
 
-    pub fn note(&self, shard: ShardId) -> Result<Option<ShardNote>, String> {
-        let Some(bytes) = self.engine.get(region(shard), KEY) else { return Ok(None) };
+    pub fn metadata(&self, shard: ShardId) -> Result<Option<ShardLogMetadata>, String> {
+        let Some(bytes) = self.engine.get(region(shard), KEY_METADATA) else { return Ok(None) };
         wire::decode("shard log metadata", &bytes).map(Some).map_err(|error| error.to_string())
     }
 
@@ -232,7 +233,7 @@ impl ShardLog {
         bytes: usize,
     ) -> Result<Vec<ShardRecord>, StoreError> {
         let mut entries = Vec::new();
-        let end = end.min(from.saturating_add(MAX_READ));
+        let end = end.min(from.saturating_add(MAX_READ_RECORDS));
         if from >= end {
             return Ok(Vec::new());
         }
@@ -246,11 +247,11 @@ impl ShardLog {
                 &mut entries,
             )
         }));
-        let why = match read {
+        let reason = match read {
             Ok(Ok(_)) if entries.is_empty() => format!("record {from} is missing from the log"),
             Ok(Ok(_)) => {
                 let record = |entry: Entry| ShardRecord {
-                    term: entry.term,
+                    epoch: entry.term,
                     seq: entry.index,
                     body: entry.data,
                 };
@@ -261,7 +262,7 @@ impl ShardLog {
                 "failed to read the log: the storage engine panicked; see stderr for details".into()
             }
         };
-        Err(StoreError::Copy { shard, why })
+        Err(StoreError::Replica { shard, reason })
     }
 
     /// Frees the write buffer, which is as large as the largest commit so far.
@@ -295,11 +296,11 @@ fn is_full(error: &raft_engine::Error) -> bool {
     }
 }
 
-fn add(batch: &mut LogBatch, step: &LogStep<'_>) -> Result<(), raft_engine::Error> {
+fn add_step(batch: &mut LogBatch, step: &LogStep<'_>) -> Result<(), raft_engine::Error> {
     match step {
         LogStep::Entries(shard, records) => {
             let entry = |record: &ShardRecord| Entry {
-                term: record.term,
+                term: record.epoch,
                 index: record.seq,
                 data: record.body.clone(),
                 ..Entry::default()
@@ -307,8 +308,8 @@ fn add(batch: &mut LogBatch, step: &LogStep<'_>) -> Result<(), raft_engine::Erro
             let entries: Vec<Entry> = records.iter().map(entry).collect();
             batch.add_entries::<EngineEntries>(region(*shard), &entries)
         }
-        LogStep::Note(shard, note) => {
-            batch.put(region(*shard), KEY.to_vec(), wire::encode(*note).to_vec())
+        LogStep::Metadata(shard, metadata) => {
+            batch.put(region(*shard), KEY_METADATA.to_vec(), wire::encode(*metadata).to_vec())
         }
         LogStep::Compact(shard, index) => {
             batch.add_command(region(*shard), Command::Compact { index: *index });

@@ -20,12 +20,12 @@ use rustix::fs::{Advice, fadvise};
 /// The file system's block size.
 const BLOCK: u64 = 4 << 10;
 /// Larger writes do not trigger zero-filling, which would cost more than it saves.
-const SHORT: usize = 32 << 10;
+const MAX_SMALL_WRITE: usize = 32 << 10;
 /// One zero-fill.
 static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
 
-type PlainHandle = <DefaultFileSystem as FileSystem>::Handle;
-type PlainWriter = <DefaultFileSystem as FileSystem>::Writer;
+type DefaultLogHandle = <DefaultFileSystem as FileSystem>::Handle;
+type DefaultLogWriter = <DefaultFileSystem as FileSystem>::Writer;
 
 pub type LogEngine = Engine<LogFiles>;
 
@@ -38,12 +38,12 @@ pub fn open(config: Config) -> raft_engine::Result<LogEngine> {
 pub struct LogFiles;
 
 pub struct LogFile {
-    plain: Arc<PlainHandle>,
+    inner: Arc<DefaultLogHandle>,
     path: PathBuf,
 }
 
 pub struct LogWriter {
-    plain: PlainWriter,
+    inner: DefaultLogWriter,
     /// A second descriptor for `fadvise`, because the engine does not expose its own.
     file: Option<File>,
     /// The end of the allocated blocks.
@@ -54,15 +54,15 @@ pub struct LogWriter {
 
 impl Handle for LogFile {
     fn truncate(&self, offset: usize) -> io::Result<()> {
-        self.plain.truncate(offset)
+        self.inner.truncate(offset)
     }
 
     fn file_size(&self) -> io::Result<usize> {
-        self.plain.file_size()
+        self.inner.file_size()
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.plain.sync()
+        self.inner.sync()
     }
 }
 
@@ -72,13 +72,13 @@ impl FileSystem for LogFiles {
     type Writer = LogWriter;
 
     fn create<P: AsRef<Path>>(&self, path: P) -> io::Result<LogFile> {
-        let plain = Arc::new(DefaultFileSystem.create(&path)?);
-        Ok(LogFile { plain, path: path.as_ref().to_owned() })
+        let inner = Arc::new(DefaultFileSystem.create(&path)?);
+        Ok(LogFile { inner, path: path.as_ref().to_owned() })
     }
 
     fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> io::Result<LogFile> {
-        let plain = Arc::new(DefaultFileSystem.open(&path, permission)?);
-        Ok(LogFile { plain, path: path.as_ref().to_owned() })
+        let inner = Arc::new(DefaultFileSystem.open(&path, permission)?);
+        Ok(LogFile { inner, path: path.as_ref().to_owned() })
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> io::Result<()> {
@@ -90,12 +90,12 @@ impl FileSystem for LogFiles {
     }
 
     fn new_reader(&self, handle: Arc<LogFile>) -> io::Result<Self::Reader> {
-        DefaultFileSystem.new_reader(handle.plain.clone())
+        DefaultFileSystem.new_reader(handle.inner.clone())
     }
 
     fn new_writer(&self, handle: Arc<LogFile>) -> io::Result<LogWriter> {
-        let plain = DefaultFileSystem.new_writer(handle.plain.clone())?;
-        Ok(LogWriter { plain, file: File::open(&handle.path).ok(), allocated: 0, filled: 0 })
+        let inner = DefaultFileSystem.new_writer(handle.inner.clone())?;
+        Ok(LogWriter { inner, file: File::open(&handle.path).ok(), allocated: 0, filled: 0 })
     }
 }
 
@@ -108,39 +108,39 @@ impl LogWriter {
     }
 
     /// Zero-fills the blocks after `end`, and seeks back to it.
-    fn fill_behind(&mut self, end: u64) -> io::Result<()> {
+    fn zero_fill_after(&mut self, end: u64) -> io::Result<()> {
         self.filled = ((end + ZEROS.len() as u64) / BLOCK * BLOCK).min(self.allocated);
         // This is only an optimisation, so errors are ignored.
-        let _ = self.plain.write_all(&ZEROS[..self.filled.saturating_sub(end) as usize]);
-        self.plain.seek(SeekFrom::Start(end)).map(drop)
+        let _ = self.inner.write_all(&ZEROS[..self.filled.saturating_sub(end) as usize]);
+        self.inner.seek(SeekFrom::Start(end)).map(drop)
     }
 }
 
 impl Write for LogWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let at = self.plain.stream_position()?;
+        let at = self.inner.stream_position()?;
         let end = at + bytes.len() as u64;
         let needs_pages = end > self.filled;
         if needs_pages {
             self.uncache(at);
         }
-        self.plain.write_all(bytes)?;
+        self.inner.write_all(bytes)?;
         // Do not fill after the file header, or a log of large writes would waste a fill on most
         // files.
-        if at > 0 && bytes.len() <= SHORT && needs_pages {
-            self.fill_behind(end)?;
+        if at > 0 && bytes.len() <= MAX_SMALL_WRITE && needs_pages {
+            self.zero_fill_after(end)?;
         }
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.plain.flush()
+        self.inner.flush()
     }
 }
 
 impl Drop for LogWriter {
     fn drop(&mut self) {
-        if let Ok(end) = self.plain.stream_position() {
+        if let Ok(end) = self.inner.stream_position() {
             self.uncache(end);
         }
     }
@@ -148,18 +148,18 @@ impl Drop for LogWriter {
 
 impl Seek for LogWriter {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        self.plain.seek(to)
+        self.inner.seek(to)
     }
 }
 
 impl WriteExt for LogWriter {
     fn truncate(&mut self, offset: usize) -> io::Result<()> {
         (self.allocated, self.filled) = (0, 0);
-        self.plain.truncate(offset)
+        self.inner.truncate(offset)
     }
 
     fn allocate(&mut self, offset: usize, size: usize) -> io::Result<()> {
-        self.plain.allocate(offset, size)?;
+        self.inner.allocate(offset, size)?;
         self.allocated = (offset + size) as u64;
         Ok(())
     }
@@ -174,14 +174,14 @@ mod tests {
     use super::*;
 
     fn bytes(random: &mut StdRng) -> Vec<u8> {
-        let around = [40, 4_000, SHORT, ZEROS.len()][random.random_range(0..4)];
+        let around = [40, 4_000, MAX_SMALL_WRITE, ZEROS.len()][random.random_range(0..4)];
         let mut bytes = vec![0; random.random_range(around / 2..around * 3 / 2)];
         random.fill_bytes(&mut bytes);
         bytes
     }
 
     #[test]
-    fn a_file_holds_what_was_written_and_zeros_behind_it_within_what_is_allocated() {
+    fn zero_filling_preserves_data_and_stays_within_the_allocation() {
         let dir = tempfile::tempdir().unwrap();
         let (path, mut random) = (dir.path().join("log"), StdRng::seed_from_u64(1));
         let mut writer = LogFiles.new_writer(Arc::new(LogFiles.create(&path).unwrap())).unwrap();
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_on_the_disk_leaves_the_page_cache_with_the_next_long_write() {
+    fn a_large_write_evicts_synced_pages() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let file = Arc::new(LogFiles.create(&path).unwrap());
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engine_by_itself_reads_such_a_log_and_the_other_way_round() {
+    fn logs_are_compatible_with_the_default_file_system() {
         fn add<F: FileSystem>(engine: &Engine<F>, kept: &mut Vec<Vec<u8>>, random: &mut StdRng) {
             for (key, value) in (0..).zip(kept.iter()) {
                 assert!(engine.get(1, &[key]).as_ref() == Some(value), "entry {key}");

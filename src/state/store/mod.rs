@@ -30,14 +30,14 @@
 //! [`ShardStore::import_finish`], which can complete many imports at once.
 
 mod checkpoint;
+mod checkpoint_file;
 mod diff;
 mod error;
 mod files;
 mod import;
+mod local_read;
 mod log;
 mod log_files;
-mod meta;
-mod nearby;
 mod open;
 mod read;
 mod shard;
@@ -55,14 +55,14 @@ pub use checkpoint::CompactedShards;
 pub use error::StoreError;
 pub use log::{RecordPoint, ShardRecord};
 pub use shard::OpenedShard;
-pub use write::{ApplyTurn, LogWrite};
+pub use write::{AppliedBatch, LogWrite};
 
 use crate::wire::shards::ShardId;
-use shard::{ShardOutline, StoredShard};
+use shard::{ShardLogState, StoredShard};
 
 /// How long a measurement of free disk space is reused. Measuring for every write would take longer
 /// than deciding it. The reserve covers what other writers use in the meantime.
-const FREE_FOR: Duration = Duration::from_millis(20);
+const FREE_SPACE_TTL: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone)]
 pub struct StoreOptions {
@@ -90,21 +90,21 @@ pub struct ShardStore {
     /// Opened before the first write and kept open for `syncfs`, which is only certain to report
     /// write-back errors that happened after its descriptor was opened.
     values_dir: std::fs::File,
-    outlines: Vec<Mutex<ShardOutline>>,
+    log_states: Vec<Mutex<ShardLogState>>,
     shards: Vec<Mutex<StoredShard>>,
     /// Held while the log is written.
     writer: Mutex<()>,
     /// Serialises checkpoints and the completion of imports. It is held during slow disk I/O, so
     /// latency-sensitive paths must not take it.
     checkpoints: Mutex<()>,
-    left: AtomicU64,
+    log_size_after_checkpoint: AtomicU64,
     /// When free disk space was last measured, and the estimate in bytes.
-    room: Mutex<(Option<Instant>, u64)>,
+    free_space: Mutex<(Option<Instant>, u64)>,
 }
 
 impl ShardStore {
     fn shard(&self, shard: ShardId) -> Result<&Mutex<StoredShard>, StoreError> {
-        self.shards.get(usize::from(shard.0)).ok_or_else(|| unknown(shard))
+        self.shards.get(usize::from(shard.0)).ok_or_else(|| unknown_shard(shard))
     }
 
     /// Whether the log has failed. Only a restart of the node can determine what is durable.
@@ -113,7 +113,7 @@ impl ShardStore {
     }
 
     /// Locks several replicas in ascending order, to avoid deadlock.
-    fn hold(
+    fn lock_shards(
         &self,
         shards: &[ShardId],
     ) -> Result<Vec<(ShardId, MutexGuard<'_, StoredShard>)>, StoreError> {
@@ -122,46 +122,49 @@ impl ShardStore {
     }
 
     /// Locks a replica, or fails if it is damaged.
-    fn usable(&self, shard: ShardId) -> Result<MutexGuard<'_, StoredShard>, StoreError> {
-        let copy = self.shard(shard)?.lock();
-        match &copy.damage {
-            Some(why) => Err(StoreError::Copy { shard, why: why.clone() }),
-            None => Ok(copy),
+    fn lock_usable(&self, shard: ShardId) -> Result<MutexGuard<'_, StoredShard>, StoreError> {
+        let replica = self.shard(shard)?.lock();
+        match &replica.damage {
+            Some(reason) => Err(StoreError::Replica { shard, reason: reason.clone() }),
+            None => Ok(replica),
         }
     }
 
-    fn outline(&self, shard: ShardId) -> Result<&Mutex<ShardOutline>, StoreError> {
-        self.outlines.get(usize::from(shard.0)).ok_or_else(|| unknown(shard))
+    fn log_state(&self, shard: ShardId) -> Result<&Mutex<ShardLogState>, StoreError> {
+        self.log_states.get(usize::from(shard.0)).ok_or_else(|| unknown_shard(shard))
     }
 
     /// Frees the log's write buffer, and closes files that were unused since the last call. Skips
     /// replicas that are locked.
-    pub fn rest(&self) {
+    pub fn release_idle_resources(&self) {
         self.log.free_buffer();
-        self.shards.iter().filter_map(Mutex::try_lock).for_each(|copy| copy.files.rest());
+        self.shards
+            .iter()
+            .filter_map(Mutex::try_lock)
+            .for_each(|replica| replica.files.close_idle());
     }
 
     /// Whether a client write of this size leaves the whole reserve free.
     pub fn has_space(&self, bytes: u64) -> bool {
-        self.free() >= bytes.saturating_add(self.options.reserve)
+        self.free_bytes() >= bytes.saturating_add(self.options.reserve)
     }
 
     /// Whether replicating this many bytes from a primary leaves half of the reserve free.
-    pub fn has_space_for_others(&self, bytes: u64) -> bool {
-        self.free() >= bytes.saturating_add(self.options.reserve / 2)
+    pub fn has_space_for_replication(&self, bytes: u64) -> bool {
+        self.free_bytes() >= bytes.saturating_add(self.options.reserve / 2)
     }
 
     /// Whether logging this many bytes leaves a quarter of the reserve free. This applies even to
     /// operations that free space.
     pub fn has_log_space(&self, bytes: u64) -> bool {
-        self.free() >= bytes.saturating_add(self.options.reserve / 4)
+        self.free_bytes() >= bytes.saturating_add(self.options.reserve / 4)
     }
 
     /// The most recent measurement of free disk space, minus the writes since.
-    pub fn free(&self) -> u64 {
-        let mut free = self.room.lock();
+    pub fn free_bytes(&self) -> u64 {
+        let mut free = self.free_space.lock();
         let now = Instant::now();
-        if free.0.is_none_or(|since| now.saturating_duration_since(since) >= FREE_FOR) {
+        if free.0.is_none_or(|since| now.saturating_duration_since(since) >= FREE_SPACE_TTL) {
             let stat = rustix::fs::statvfs(&self.options.dir);
             *free = (Some(now), stat.map_or(0, |stat| stat.f_bavail * stat.f_frsize));
         }
@@ -169,14 +172,14 @@ impl ShardStore {
     }
 
     /// Deducts an upcoming write from the estimate of free space.
-    fn spend(&self, bytes: u64) {
-        let mut free = self.room.lock();
+    fn deduct_space(&self, bytes: u64) {
+        let mut free = self.free_space.lock();
         free.1 = free.1.saturating_sub(bytes);
     }
 }
 
-fn unknown(shard: ShardId) -> StoreError {
-    StoreError::Misuse(format!("{shard} does not exist"))
+fn unknown_shard(shard: ShardId) -> StoreError {
+    StoreError::InvalidRequest(format!("{shard} does not exist"))
 }
 
 #[cfg(test)]

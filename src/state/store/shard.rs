@@ -5,24 +5,24 @@ use std::collections::VecDeque;
 use super::StoreError;
 use super::files::ShardFiles;
 use super::import::StoreImport;
-use super::log::{RecordPoint, ShardNote, ShardRecord};
+use super::log::{RecordPoint, ShardLogMetadata, ShardRecord};
 use crate::state::values::{ApplyFault, ShardValues, StoredValue};
 use crate::wire::shards::{ShardId, StateKey};
 
 /// The most bytes of unapplied records to cache. This exceeds what can be in flight to a follower
 /// awaiting commit. Evicted records are read from disk.
-const MAX_TAIL: usize = 8 << 20;
+const MAX_TAIL_BYTES: usize = 8 << 20;
 
 /// How long a chunk list is kept for an importer that fetches it in parts.
-pub const EXPORT_MS: u64 = 30_000;
+pub const EXPORT_TIMEOUT_MS: u64 = 30_000;
 
 /// The state of a shard on disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OpenedShard {
     /// The last compacted record. The log starts after it.
-    pub before: RecordPoint,
+    pub base: RecordPoint,
     /// The first record of each epoch in the log.
-    pub starts: Vec<RecordPoint>,
+    pub epoch_starts: Vec<RecordPoint>,
     /// The last record in the log, or the base if the log is empty.
     pub last: u64,
     /// The last record that the values reflect.
@@ -37,22 +37,22 @@ pub struct OpenedShard {
 
 /// The bounds of a shard's log, and a cache of its unapplied records.
 #[derive(Debug, Default)]
-pub struct ShardOutline {
+pub struct ShardLogState {
     /// As last committed to the engine.
-    pub note: ShardNote,
+    pub metadata: ShardLogMetadata,
     pub last: u64,
     /// The most recent unapplied records.
     pub tail: VecDeque<ShardRecord>,
     pub tail_bytes: usize,
     /// No other replica needs the records up to this one.
-    pub free: u64,
+    pub compactable: u64,
     /// Whether the disk has no trace of the shard.
     pub is_new: bool,
     /// Incremented when the replica is reset, to invalidate a checkpoint in progress.
-    pub life: u64,
+    pub generation: u64,
 }
 
-impl ShardOutline {
+impl ShardLogState {
     pub fn push(&mut self, records: &[ShardRecord]) {
         for record in records {
             debug_assert_eq!(record.seq, self.last + 1, "an append left a gap in the log");
@@ -60,7 +60,7 @@ impl ShardOutline {
             self.tail_bytes += record.body.len();
             self.tail.push_back(record.clone());
         }
-        while self.tail_bytes > MAX_TAIL
+        while self.tail_bytes > MAX_TAIL_BYTES
             && let Some(record) = self.tail.pop_front()
         {
             self.tail_bytes -= record.body.len();
@@ -68,13 +68,13 @@ impl ShardOutline {
     }
 
     /// Evicts the cached records that `keep` rejects.
-    pub fn drop_tail(&mut self, keep: impl Fn(u64) -> bool) {
+    pub fn retain_tail(&mut self, keep: impl Fn(u64) -> bool) {
         self.tail.retain(|record| keep(record.seq));
         self.tail_bytes = self.tail.iter().map(|record| record.body.len()).sum();
     }
 
     /// The records `seq..=through`, if the first is cached.
-    pub fn from(&self, seq: u64, through: u64) -> Option<Vec<ShardRecord>> {
+    pub fn cached_records(&self, seq: u64, through: u64) -> Option<Vec<ShardRecord>> {
         let first = self.tail.front()?.seq;
         let skip = usize::try_from(seq.checked_sub(first)?).ok()?;
         let count = usize::try_from((through + 1).checked_sub(seq)?).ok()?;
@@ -82,12 +82,12 @@ impl ShardOutline {
         (!records.is_empty()).then_some(records)
     }
 
-    pub fn term(&self, seq: u64) -> u64 {
-        let starts = self.note.starts.iter().rev();
+    pub fn epoch_at(&self, seq: u64) -> u64 {
+        let starts = self.metadata.epoch_starts.iter().rev();
         starts
             .clone()
             .find(|(_, first)| *first <= seq)
-            .map_or(self.note.before.0, |(term, _)| *term)
+            .map_or(self.metadata.base.0, |(epoch, _)| *epoch)
     }
 }
 
@@ -98,11 +98,11 @@ pub struct StoredShard {
     /// The failure that makes the replica unusable, if any.
     pub damage: Option<String>,
     /// The size of the last full checkpoint.
-    pub whole: u64,
+    pub full_checkpoint_len: u64,
     /// Set if the log may not have committed the last checkpoint.
-    pub unnoted: bool,
+    pub needs_full_checkpoint: bool,
     /// The partially applied record.
-    pub long: Option<ShardRecord>,
+    pub partial_record: Option<ShardRecord>,
     pub import: Option<StoreImport>,
     /// Values whose chunks are being listed for an importer, each with an expiry time.
     pub exports: Vec<(StateKey, StoredValue, u64)>,
@@ -114,31 +114,31 @@ impl StoredShard {
             values: ShardValues::default(),
             files,
             damage: None,
-            whole: 0,
-            unnoted: false,
-            long: None,
+            full_checkpoint_len: 0,
+            needs_full_checkpoint: false,
+            partial_record: None,
             import: None,
             exports: Vec::new(),
         }
     }
 
     /// Clears all in-memory state, including snapshots and buffered writes.
-    pub fn forget(&mut self) {
+    pub fn reset(&mut self) {
         self.values.snapshots.clear();
-        self.files.kept().free(&mut self.values.snapshots.freed);
-        self.files.forget();
+        self.files.retained().free(&mut self.values.snapshots.freed_slots);
+        self.files.discard_pending();
         (self.values, self.damage) = (ShardValues::default(), None);
-        (self.whole, self.unnoted) = (0, false);
-        (self.long, self.import) = (None, None);
+        (self.full_checkpoint_len, self.needs_full_checkpoint) = (0, false);
+        (self.partial_record, self.import) = (None, None);
         self.exports.clear();
     }
 
     /// Marks the replica as damaged, unless the fault is only a full disk. Returns the error to
     /// report.
-    pub fn failed(&mut self, shard: ShardId, fault: &ApplyFault) -> StoreError {
+    pub fn record_fault(&mut self, shard: ShardId, fault: &ApplyFault) -> StoreError {
         if *fault != ApplyFault::Full {
             self.damage = Some(fault.to_string());
         }
-        StoreError::copy(shard, fault)
+        StoreError::from_fault(shard, fault)
     }
 }

@@ -1,7 +1,7 @@
 //! Writing, reading and applying the logs of shards.
 
-use super::log::{LogStep, ShardNote, ShardRecord};
-use super::shard::ShardOutline;
+use super::log::{LogStep, ShardLogMetadata, ShardRecord};
+use super::shard::ShardLogState;
 use super::{ShardStore, StoreError};
 use crate::state::values::{AppliedRecord, ApplyFault, ApplyProgress};
 use crate::wire::shards::ShardId;
@@ -15,17 +15,17 @@ pub enum LogWrite {
 
 /// The result of one [`ShardStore::apply_batch`].
 #[derive(Debug, Default)]
-pub struct ApplyTurn {
+pub struct AppliedBatch {
     /// The records that this batch completed.
     pub applied: Vec<(u64, AppliedRecord)>,
     /// All records up to this one are applied, except `partial`.
-    pub reached: u64,
+    pub applied_through: u64,
     /// The partially applied record, if any.
-    pub part: Option<u64>,
+    pub partial: Option<u64>,
 }
 
 /// The bytes applied in one batch. Other shards wait during a batch.
-const APPLY_SLICE: usize = 1 << 20;
+const APPLY_BATCH_BYTES: usize = 1 << 20;
 /// The fixed cost of applying a record, in equivalent bytes.
 const RECORD_COST: usize = 512;
 
@@ -54,7 +54,7 @@ impl ShardStore {
             return Err(StoreError::Full);
         }
         // The data is written twice: to the log, and to the value files.
-        self.spend(2 * bytes as u64);
+        self.deduct_space(2 * bytes as u64);
         let mut at = 0;
         // A second write to a shard depends on the metadata of the first, so it starts a new
         // commit.
@@ -65,41 +65,41 @@ impl ShardStore {
                 seen.push(next.shard());
                 end += 1;
             }
-            self.write_some(&writes[at..end])?;
+            self.commit_group(&writes[at..end])?;
             at = end;
         }
         Ok(())
     }
 
     /// Commits writes to distinct shards with one fsync.
-    fn write_some(&self, writes: &[LogWrite]) -> Result<(), StoreError> {
+    fn commit_group(&self, writes: &[LogWrite]) -> Result<(), StoreError> {
         let _writer = self.writer.lock();
-        let mut notes: Vec<Option<ShardNote>> = Vec::with_capacity(writes.len());
+        let mut updates: Vec<Option<ShardLogMetadata>> = Vec::with_capacity(writes.len());
         for write in writes {
-            let outline = self.outline(write.shard())?.lock();
-            notes.push(changed(&outline, write)?);
+            let log_state = self.log_state(write.shard())?.lock();
+            updates.push(updated_metadata(&log_state, write)?);
         }
         let mut steps = Vec::new();
-        for (write, note) in writes.iter().zip(&notes) {
-            if let Some(note) = note {
-                steps.push(LogStep::Note(write.shard(), note));
+        for (write, metadata) in writes.iter().zip(&updates) {
+            if let Some(metadata) = metadata {
+                steps.push(LogStep::Metadata(write.shard(), metadata));
             }
             if let LogWrite::Append(shard, records) = write {
                 steps.push(LogStep::Entries(*shard, records));
             }
         }
         self.log.commit(&steps)?;
-        for (write, note) in writes.iter().zip(notes) {
-            let mut outline = self.outline(write.shard())?.lock();
-            if let Some(note) = note {
-                outline.note = note;
+        for (write, metadata) in writes.iter().zip(updates) {
+            let mut log_state = self.log_state(write.shard())?.lock();
+            if let Some(metadata) = metadata {
+                log_state.metadata = metadata;
             }
-            outline.is_new = false;
+            log_state.is_new = false;
             match write {
-                LogWrite::Append(_, records) => outline.push(records),
+                LogWrite::Append(_, records) => log_state.push(records),
                 LogWrite::Truncate(_, after) => {
-                    outline.last = outline.last.min(*after);
-                    outline.drop_tail(|seq| seq <= *after);
+                    log_state.last = log_state.last.min(*after);
+                    log_state.retain_tail(|seq| seq <= *after);
                 }
             }
         }
@@ -108,23 +108,23 @@ impl ShardStore {
 
     /// Reads up to `bytes` bytes of the log, but at least one record. Returns nothing if the log
     /// does not contain `from`.
-    pub fn log_read(
+    pub fn read_log(
         &self,
         shard: ShardId,
         from: u64,
         bytes: usize,
     ) -> Result<Vec<ShardRecord>, StoreError> {
         let last = {
-            let outline = self.outline(shard)?.lock();
-            if from <= outline.note.before.1 || from > outline.last {
+            let log_state = self.log_state(shard)?.lock();
+            if from <= log_state.metadata.base.1 || from > log_state.last {
                 return Ok(Vec::new());
             }
-            outline.last
+            log_state.last
         };
-        self.records(shard, from, last + 1, bytes)
+        self.read_records(shard, from, last + 1, bytes)
     }
 
-    fn records(
+    fn read_records(
         &self,
         shard: ShardId,
         from: u64,
@@ -132,8 +132,8 @@ impl ShardStore {
         bytes: usize,
     ) -> Result<Vec<ShardRecord>, StoreError> {
         self.log.read(shard, from, end, bytes).inspect_err(|error| {
-            if let (StoreError::Copy { why, .. }, Ok(copy)) = (error, self.shard(shard)) {
-                copy.lock().damage = Some(why.clone());
+            if let (StoreError::Replica { reason, .. }, Ok(replica)) = (error, self.shard(shard)) {
+                replica.lock().damage = Some(reason.clone());
             }
         })
     }
@@ -147,64 +147,65 @@ impl ShardStore {
     ) -> Result<Vec<(u64, AppliedRecord)>, StoreError> {
         let mut all = Vec::new();
         loop {
-            let turn = self.apply_some(shard, through, now)?;
-            all.extend(turn.applied);
-            if turn.part.is_none() && turn.reached >= through {
+            let batch = self.apply_batch(shard, through, now)?;
+            all.extend(batch.applied);
+            if batch.partial.is_none() && batch.applied_through >= through {
                 return Ok(all);
             }
         }
     }
 
     /// Like [`Self::apply`], but stops after a few milliseconds of work.
-    pub fn apply_some(
+    pub fn apply_batch(
         &self,
         shard: ShardId,
         through: u64,
         now: u64,
-    ) -> Result<ApplyTurn, StoreError> {
-        let mut turn = ApplyTurn::default();
-        let mut done = 0;
+    ) -> Result<AppliedBatch, StoreError> {
+        let mut batch = AppliedBatch::default();
+        let mut work = 0;
         // A separate statement, so that the shard's lock is released before the block below.
-        let long = self.usable(shard)?.long.clone();
-        if let Some(record) = long {
+        let partial = self.lock_usable(shard)?.partial_record.clone();
+        if let Some(record) = partial {
             // The record's own size does not include the staged fragment that it writes.
-            done = APPLY_SLICE / 2;
-            if let RecordProgress::Done = self.apply_one(shard, &record, now, &mut turn)? {
+            work = APPLY_BATCH_BYTES / 2;
+            if let RecordProgress::Done = self.apply_one(shard, &record, now, &mut batch)? {
                 // End the batch, so that blocked readers are served before the next large push
                 // starts.
-                done = APPLY_SLICE;
+                work = APPLY_BATCH_BYTES;
             }
         }
-        let mut waits = false;
-        while !waits && done < APPLY_SLICE {
-            let from = self.usable(shard)?.values.reached() + 1;
+        let mut is_blocked = false;
+        while !is_blocked && work < APPLY_BATCH_BYTES {
+            let from = self.lock_usable(shard)?.values.applied_through() + 1;
             if from > through {
                 break;
             }
             for record in self.records_to_apply(shard, from, through)? {
-                done += record.body.len() + RECORD_COST;
-                match self.apply_one(shard, &record, now, &mut turn)? {
+                work += record.body.len() + RECORD_COST;
+                match self.apply_one(shard, &record, now, &mut batch)? {
                     RecordProgress::Done => {}
-                    RecordProgress::Part => done = APPLY_SLICE,
-                    RecordProgress::Waits => waits = true,
+                    RecordProgress::Partial => work = APPLY_BATCH_BYTES,
+                    RecordProgress::Blocked => is_blocked = true,
                 }
-                if waits || done >= APPLY_SLICE {
+                if is_blocked || work >= APPLY_BATCH_BYTES {
                     break;
                 }
             }
         }
         let applied = {
-            let copy = self.usable(shard)?;
-            (turn.reached, turn.part) = (copy.values.reached(), copy.values.partial());
+            let replica = self.lock_usable(shard)?;
+            (batch.applied_through, batch.partial) =
+                (replica.values.applied_through(), replica.values.partial_seq());
             debug_assert_eq!(
-                copy.long.as_ref().map(|record| record.seq),
-                turn.part,
+                replica.partial_record.as_ref().map(|record| record.seq),
+                batch.partial,
                 "the store and the values disagree on the partially applied record"
             );
-            copy.values.applied
+            replica.values.applied
         };
-        self.outline(shard)?.lock().drop_tail(|seq| seq > applied);
-        Ok(turn)
+        self.log_state(shard)?.lock().retain_tail(|seq| seq > applied);
+        Ok(batch)
     }
 
     fn records_to_apply(
@@ -214,17 +215,17 @@ impl ShardStore {
         through: u64,
     ) -> Result<Vec<ShardRecord>, StoreError> {
         let (records, last) = {
-            let outline = self.outline(shard)?.lock();
-            (outline.from(from, through), outline.last)
+            let log_state = self.log_state(shard)?.lock();
+            (log_state.cached_records(from, through), log_state.last)
         };
         if through > last {
-            let why =
+            let reason =
                 format!("cannot apply record {through} of {shard}: the log ends at record {last}");
-            return Err(StoreError::Misuse(why));
+            return Err(StoreError::InvalidRequest(reason));
         }
         match records {
             Some(records) => Ok(records),
-            None => self.records(shard, from, through + 1, APPLY_SLICE),
+            None => self.read_records(shard, from, through + 1, APPLY_BATCH_BYTES),
         }
     }
 
@@ -233,73 +234,79 @@ impl ShardStore {
         shard: ShardId,
         record: &ShardRecord,
         now: u64,
-        turn: &mut ApplyTurn,
+        batch: &mut AppliedBatch,
     ) -> Result<RecordProgress, StoreError> {
-        let mut copy = self.usable(shard)?;
-        let of = &mut *copy;
-        let applied = of.values.apply(record.term, record.seq, &record.body, now, &mut of.files);
+        let mut replica = self.lock_usable(shard)?;
+        let stored = &mut *replica;
+        let applied =
+            stored.values.apply(record.epoch, record.seq, &record.body, now, &mut stored.files);
         let progress = match applied {
             Ok(progress) => progress,
-            Err(ApplyFault::Full) => return Err(self.fall_back(shard, of, now)),
-            Err(fault) => return Err(of.failed(shard, &fault)),
+            Err(ApplyFault::Full) => return Err(self.roll_back(shard, stored, now)),
+            Err(fault) => return Err(stored.record_fault(shard, &fault)),
         };
         Ok(match progress {
             ApplyProgress::Done(applied) => {
-                of.long.take_if(|long| long.seq == record.seq);
-                turn.applied.push((record.seq, applied));
+                stored.partial_record.take_if(|partial| partial.seq == record.seq);
+                batch.applied.push((record.seq, applied));
                 RecordProgress::Done
             }
-            ApplyProgress::Part => {
-                if of.long.is_none() {
-                    of.long = Some(record.clone());
+            ApplyProgress::Partial => {
+                if stored.partial_record.is_none() {
+                    stored.partial_record = Some(record.clone());
                 }
-                RecordProgress::Part
+                RecordProgress::Partial
             }
-            ApplyProgress::Waits => RecordProgress::Waits,
+            ApplyProgress::Blocked => RecordProgress::Blocked,
         })
     }
 }
 
 enum RecordProgress {
     Done,
-    Part,
-    Waits,
+    Partial,
+    Blocked,
 }
 
 /// Validates a write, and returns the new log metadata if the write changes it.
-fn changed(outline: &ShardOutline, write: &LogWrite) -> Result<Option<ShardNote>, StoreError> {
-    let mut note = outline.note.clone();
-    let misuse = |why: String| Err(StoreError::Misuse(why));
+fn updated_metadata(
+    log_state: &ShardLogState,
+    write: &LogWrite,
+) -> Result<Option<ShardLogMetadata>, StoreError> {
+    let mut metadata = log_state.metadata.clone();
+    let invalid = |reason: String| Err(StoreError::InvalidRequest(reason));
     match write {
         LogWrite::Append(shard, records) => {
-            note.end = None;
-            let (mut last, mut term) = (outline.last, outline.term(outline.last));
+            metadata.end = None;
+            let (mut last, mut epoch) = (log_state.last, log_state.epoch_at(log_state.last));
             for record in records {
-                if record.seq != last + 1 || record.term < term {
-                    let found = (record.term, record.seq);
-                    return misuse(format!(
+                if record.seq != last + 1 || record.epoch < epoch {
+                    let found = (record.epoch, record.seq);
+                    return invalid(format!(
                         "cannot append record {found:?} to the log of {shard} after record \
                          {:?}",
-                        (term, last)
+                        (epoch, last)
                     ));
                 }
-                if record.term > term || (note.starts.is_empty() && last == note.before.1) {
-                    note.starts.push((record.term, record.seq));
+                if record.epoch > epoch
+                    || (metadata.epoch_starts.is_empty() && last == metadata.base.1)
+                {
+                    metadata.epoch_starts.push((record.epoch, record.seq));
                 }
-                (last, term) = (record.seq, record.term);
+                (last, epoch) = (record.seq, record.epoch);
             }
         }
         LogWrite::Truncate(shard, after) => {
-            if *after < note.before.1 {
-                return misuse(format!(
+            if *after < metadata.base.1 {
+                return invalid(format!(
                     "cannot truncate the log of {shard} to record {after}, which is compacted"
                 ));
             }
-            if *after < outline.last {
-                note.end = Some(*after);
-                note.starts.retain(|(_, first)| *first <= *after);
+            if *after < log_state.last {
+                metadata.end = Some(*after);
+                metadata.epoch_starts.retain(|(_, first)| *first <= *after);
             }
         }
     }
-    Ok((note != outline.note).then_some(note))
+    Ok((metadata != log_state.metadata).then_some(metadata))
 }

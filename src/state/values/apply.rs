@@ -4,11 +4,11 @@ use bytes::Bytes;
 
 use super::change::{ShardChangeRecord, WriteEffect};
 use super::chunks::StoredChunks;
-use super::decide::written;
-use super::head::{ValueBrief, after};
-use super::snapshots::SNAPSHOT_MS;
+use super::decide::write_outcome;
+use super::snapshots::SNAPSHOT_PIN_MS;
 use super::staged::{StageId, StagedBytes};
 use super::table::{AppendedElements, KeyEntry, PartialPush, ShardValues, StoredValue};
+use super::unapplied::{ValueSummary, value_after_write};
 use crate::wire::shards::StateKey;
 use crate::wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome};
 use xxhash_rust::xxh3::xxh3_128;
@@ -45,35 +45,35 @@ pub trait ShardFileSystem {
     /// Creates the file if it does not exist.
     fn write(&self, file: FileId, off: u64, bytes: &[u8]) -> Result<(), ApplyFault>;
     /// Does nothing if the file does not exist or is already shorter.
-    fn cut(&self, file: FileId, len: u64) -> Result<(), ApplyFault>;
+    fn truncate(&self, file: FileId, len: u64) -> Result<(), ApplyFault>;
     /// Adds a second name for a file. Returns false if hard links are unavailable.
-    fn adopt(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault>;
+    fn hard_link(&mut self, file: FileId, name: FileId) -> Result<bool, ApplyFault>;
     /// Whether both names refer to the same inode.
-    fn same(&self, one: FileId, other: FileId) -> bool;
+    fn is_same_file(&self, one: FileId, other: FileId) -> bool;
     /// Removes the file once the next checkpoint is durable.
-    fn doom(&mut self, file: FileId);
+    fn schedule_removal(&mut self, file: FileId);
     /// Saves an overwritten chunk for readers, and returns its slot. Returns `None` if there is no
     /// capacity.
-    fn keep(&self, bytes: &[u8]) -> Option<u64>;
+    fn retain_chunk(&self, bytes: &[u8]) -> Option<u64>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedRecord {
     /// The write's id and outcome, if the record is a write.
-    pub written: Option<(WriteId, WriteOutcome)>,
+    pub outcome: Option<(WriteId, WriteOutcome)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ApplyProgress {
     Done(AppliedRecord),
     /// One fragment of a large push was applied. Call again with the same record.
-    Part,
+    Partial,
     /// The record must wait for the partially applied one.
-    Waits,
+    Blocked,
 }
 
 /// The encoded size of an [`ElementBound`].
-pub const BOUND: u64 = 32;
+pub const BOUND_BYTES: u64 = 32;
 
 /// The position of one appended element.
 pub struct ElementBound {
@@ -87,11 +87,11 @@ pub struct ElementBound {
 
 impl ElementBound {
     /// Encodes the bound with a checksum.
-    pub fn encode(&self) -> [u8; BOUND as usize] {
-        let mut bytes = [0; BOUND as usize];
+    pub fn encode(&self) -> [u8; BOUND_BYTES as usize] {
+        let mut bytes = [0; BOUND_BYTES as usize];
         let words = [self.off, self.end, self.seq];
-        for (place, word) in bytes.chunks_exact_mut(8).zip(words) {
-            place.copy_from_slice(&word.to_le_bytes());
+        for (field, word) in bytes.chunks_exact_mut(8).zip(words) {
+            field.copy_from_slice(&word.to_le_bytes());
         }
         let hash = xxhash_rust::xxh3::xxh3_64(&bytes[..24]);
         bytes[24..].copy_from_slice(&hash.to_le_bytes());
@@ -113,11 +113,11 @@ pub(super) struct ValueRecord<'a> {
     id: WriteId,
     /// Whether the files may already reflect this record or later ones, so that mismatches are
     /// expected.
-    pub lenient: bool,
+    pub is_replay: bool,
     pub key: &'a StateKey,
     /// The value's version after the write.
     version: ValueVersion,
-    does: &'a WriteEffect,
+    effect: &'a WriteEffect,
     /// The payload.
     bytes: &'a Bytes,
     /// The staged data that the record refers to.
@@ -127,12 +127,12 @@ pub(super) struct ValueRecord<'a> {
 
 impl ShardValues {
     /// The sequence number of the partially applied record, if any.
-    pub fn partial(&self) -> Option<u64> {
+    pub fn partial_seq(&self) -> Option<u64> {
         self.partial.as_ref().map(|partial| partial.seq)
     }
 
     /// All records up to this one are applied, except a partially applied one.
-    pub fn reached(&self) -> u64 {
+    pub fn applied_through(&self) -> u64 {
         self.partial.as_ref().map_or(self.applied, |partial| partial.seq + partial.ahead.0)
     }
 
@@ -145,39 +145,41 @@ impl ShardValues {
         now: u64,
         files: &mut dyn ShardFileSystem,
     ) -> Result<ApplyProgress, ApplyFault> {
-        let partial = self.partial();
-        let goes_on = partial == Some(seq);
-        if seq <= self.reached() && !goes_on {
-            return Ok(ApplyProgress::Done(AppliedRecord { written: None }));
+        let partial = self.partial_seq();
+        let is_resumed = partial == Some(seq);
+        if seq <= self.applied_through() && !is_resumed {
+            return Ok(ApplyProgress::Done(AppliedRecord { outcome: None }));
         }
-        if seq != self.reached() + 1 && !goes_on {
-            let why =
-                format!("cannot apply record {seq}: the last applied record is {}", self.reached());
-            return Err(ApplyFault::Damaged(why));
+        if seq != self.applied_through() + 1 && !is_resumed {
+            let reason = format!(
+                "cannot apply record {seq}: the last applied record is {}",
+                self.applied_through()
+            );
+            return Err(ApplyFault::Damaged(reason));
         }
         let ahead = self.partial.as_ref().map_or((0, 0), |partial| partial.ahead);
-        let mut applied = AppliedRecord { written: None };
+        let mut applied = AppliedRecord { outcome: None };
         if !body.is_empty() {
             let (change, bytes) = ShardChangeRecord::decode(body)
                 .map_err(|error| ApplyFault::Damaged(error.to_string()))?;
-            if !goes_on && self.partial.as_ref().is_some_and(|partial| partial.holds_up(&change)) {
-                return Ok(ApplyProgress::Waits);
+            if !is_resumed && self.partial.as_ref().is_some_and(|partial| partial.blocks(&change)) {
+                return Ok(ApplyProgress::Blocked);
             }
-            applied.written = self.change(seq, &change, &bytes, now, files)?;
-            if self.partial() == Some(seq) {
-                return Ok(ApplyProgress::Part);
+            applied.outcome = self.apply_change(seq, &change, &bytes, now, files)?;
+            if self.partial_seq() == Some(seq) {
+                return Ok(ApplyProgress::Partial);
             }
-            self.settle_head(seq, &change);
+            self.untrack_applied(seq, &change);
         }
         match &mut self.partial {
             Some(partial) => partial.ahead = (partial.ahead.0 + 1, term),
-            None if ahead.0 > 0 => (self.applied, self.term) = (seq + ahead.0, ahead.1),
-            None => (self.applied, self.term) = (seq, term),
+            None if ahead.0 > 0 => (self.applied, self.epoch) = (seq + ahead.0, ahead.1),
+            None => (self.applied, self.epoch) = (seq, term),
         }
         Ok(ApplyProgress::Done(applied))
     }
 
-    fn change(
+    fn apply_change(
         &mut self,
         seq: u64,
         change: &ShardChangeRecord,
@@ -193,35 +195,44 @@ impl ShardValues {
                 self.put(key, entry);
                 Ok(None)
             }
-            ShardChangeRecord::Write { id, key, token, version, does } => {
-                self.snapshots.expire_of(key, now);
-                let staged = match does {
+            ShardChangeRecord::Write { id, key, token, version, effect } => {
+                self.snapshots.expire_key(key, now);
+                let staged = match effect {
                     WriteEffect::Push { staged, .. } => staged.map(|push| (id.session, push)),
                     WriteEffect::Stage { push, .. } | WriteEffect::Unstage { push } => {
                         Some((id.session, *push))
                     }
                     _ => None,
                 };
-                let (version, lenient) = (*version, seq <= self.lenient);
-                let record =
-                    ValueRecord { seq, id: *id, lenient, key, version, does, bytes, staged, now };
-                let mut parts = Vec::new();
-                match does {
+                let (version, is_replay) = (*version, seq <= self.replay_through);
+                let record = ValueRecord {
+                    seq,
+                    id: *id,
+                    is_replay,
+                    key,
+                    version,
+                    effect,
+                    bytes,
+                    staged,
+                    now,
+                };
+                let mut partial_chunks = Vec::new();
+                match effect {
                     WriteEffect::Stage { at, extents, .. } => {
-                        self.stage(&record, *at, extents, files)?
+                        self.apply_stage(&record, *at, extents, files)?
                     }
                     WriteEffect::Unstage { push } => self.unstage((id.session, *push), files),
-                    _ => parts = self.write(&record, *token, files)?,
+                    _ => partial_chunks = self.apply_write(&record, *token, files)?,
                 }
-                if self.partial() == Some(seq) {
+                if self.partial_seq() == Some(seq) {
                     return Ok(None);
                 }
-                let mut answer = self.answer(key, version, does);
-                answer.parts = parts;
-                if !(record.lenient && self.sessions.has(id)) {
-                    self.sessions.keep(id, answer.clone());
+                let mut outcome = self.write_outcome_of(key, version, effect);
+                outcome.partial_chunks = partial_chunks;
+                if !(record.is_replay && self.sessions.contains(id)) {
+                    self.sessions.record(id, outcome.clone());
                 }
-                Ok(Some((*id, answer)))
+                Ok(Some((*id, outcome)))
             }
             ShardChangeRecord::Unstage { pushes } => {
                 for id in pushes {
@@ -229,9 +240,9 @@ impl ShardValues {
                 }
                 Ok(None)
             }
-            ShardChangeRecord::Forget { sessions } => {
+            ShardChangeRecord::ForgetSessions { sessions } => {
                 for session in sessions {
-                    self.sessions.forget(*session);
+                    self.sessions.remove(*session);
                 }
                 Ok(None)
             }
@@ -242,21 +253,26 @@ impl ShardValues {
         }
     }
 
-    fn answer(&self, key: &StateKey, version: ValueVersion, does: &WriteEffect) -> WriteOutcome {
-        let there = || self.keys.get(key).and_then(|entry| entry.value.as_ref());
-        match does {
+    fn write_outcome_of(
+        &self,
+        key: &StateKey,
+        version: ValueVersion,
+        effect: &WriteEffect,
+    ) -> WriteOutcome {
+        let current = || self.keys.get(key).and_then(|entry| entry.value.as_ref());
+        match effect {
             WriteEffect::Create { len } | WriteEffect::Push { len, .. } => {
-                written(version, *len, 0)
+                write_outcome(version, *len, 0)
             }
             WriteEffect::Stage { .. } | WriteEffect::Unstage { .. } => {
-                written(version, there().map_or(0, |value| value.len), 0)
+                write_outcome(version, current().map_or(0, |value| value.len), 0)
             }
-            WriteEffect::Append { at, len, .. } => written(version, at + len, *at),
-            WriteEffect::Clear | WriteEffect::Delete => written(version, 0, 0),
+            WriteEffect::Append { at, len, .. } => write_outcome(version, at + len, *at),
+            WriteEffect::Clear | WriteEffect::Delete => write_outcome(version, 0, 0),
         }
     }
 
-    fn stage(
+    fn apply_stage(
         &mut self,
         record: &ValueRecord<'_>,
         at: u64,
@@ -265,27 +281,27 @@ impl ShardValues {
     ) -> Result<(), ApplyFault> {
         let Some(id) = record.staged else { return Ok(()) };
         let bytes = record.bytes;
-        let there = self.staged.get(&id).map_or(0, StagedBytes::bytes);
-        if there < at && !record.lenient {
+        let staged_len = self.staged.get(&id).map_or(0, StagedBytes::bytes);
+        if staged_len < at && !record.is_replay {
             return Err(inconsistent(record, "staged data is missing"));
         }
-        if there < at {
+        if staged_len < at {
             return Ok(());
         }
         let new = || StagedBytes::new(record.key.clone(), record.seq, record.now);
         let staged = self.staged.entry(id).or_insert_with(new);
-        staged.since = record.now;
+        staged.last_write_ms = record.now;
         staged.write((at, extents), (xxh3_128(bytes), bytes), files)
     }
 
     fn unstage(&mut self, id: StageId, files: &mut dyn ShardFileSystem) {
         if let Some(staged) = self.staged.remove(&id) {
-            files.doom(FileId::Stage(staged.file));
-            files.doom(FileId::Packed(staged.file));
+            files.schedule_removal(FileId::Stage(staged.file));
+            files.schedule_removal(FileId::Packed(staged.file));
         }
     }
 
-    fn write(
+    fn apply_write(
         &mut self,
         record: &ValueRecord<'_>,
         token: Option<u64>,
@@ -298,16 +314,16 @@ impl ShardValues {
         }
         let mut entry = self.take(record.key);
         let result = self.write_entry(record, &mut entry, files);
-        if result.is_ok() && self.partial() == Some(record.seq) {
+        if result.is_ok() && self.partial_seq() == Some(record.seq) {
             self.put(record.key, entry);
             return Ok(Vec::new());
         }
         entry.token = entry.token.max(token.unwrap_or(0));
         entry.seq = record.seq;
         self.put(record.key, entry);
-        let parts = result?;
+        let partial_chunks = result?;
         staged.into_iter().for_each(|id| self.unstage(id, files));
-        Ok(parts)
+        Ok(partial_chunks)
     }
 
     fn write_entry(
@@ -316,91 +332,97 @@ impl ShardValues {
         entry: &mut KeyEntry,
         files: &mut dyn ShardFileSystem,
     ) -> Result<Vec<(u64, u128)>, ApplyFault> {
-        let ValueRecord { seq, version, does, .. } = *record;
-        let makes = version.seq == seq && version.is_first();
-        let same = entry.value.as_ref().is_some_and(|v| v.version.generation == version.generation);
-        if !makes && !same {
+        let ValueRecord { seq, version, effect, .. } = *record;
+        let creates = version.seq == seq && version.is_first();
+        let same_generation =
+            entry.value.as_ref().is_some_and(|v| v.version.generation == version.generation);
+        if !creates && !same_generation {
             // The value was deleted or recreated before this replica was imported.
-            return if record.lenient {
+            return if record.is_replay {
                 Ok(Vec::new())
             } else {
                 Err(inconsistent(record, "the value does not exist"))
             };
         }
-        if makes && entry.value.is_some() {
+        if creates && entry.value.is_some() {
             return Err(inconsistent(record, "the value already exists"));
         }
         let fresh =
-            matches!(does, WriteEffect::Create { .. } | WriteEffect::Clear | WriteEffect::Delete)
+            matches!(effect, WriteEffect::Create { .. } | WriteEffect::Clear | WriteEffect::Delete)
                 || matches!(
-                    does,
+                    effect,
                     WriteEffect::Push { fresh: true, .. } | WriteEffect::Append { fresh: true, .. }
                 );
-        let was = entry.value.as_ref().map(super::head::brief);
-        let Some(brief) = after(was, seq, version, does) else {
+        let previous = entry.value.as_ref().map(super::unapplied::summarize);
+        let Some(summary) = value_after_write(previous, seq, version, effect) else {
             let old = entry.value.take();
             old.into_iter().for_each(|old| self.drop_value(record, old, files));
             return Ok(Vec::new());
         };
-        let mut begun = self.begin(record, was, fresh);
-        let there =
-            if fresh { begun.as_mut().and_then(|b| b.value.take()) } else { entry.value.take() };
-        let mut value = there.unwrap_or_else(|| StoredValue {
+        let mut partial = self.begin_staged_push(record, previous, fresh);
+        let existing =
+            if fresh { partial.as_mut().and_then(|b| b.value.take()) } else { entry.value.take() };
+        let mut value = existing.unwrap_or_else(|| StoredValue {
             version,
             len: 0,
             file: seq,
             elements: AppendedElements::default(),
             chunks: StoredChunks::new(seq),
         });
-        let parts = match self.write_value(record, &mut value, (brief.len, begun.as_mut()), files) {
-            Ok(Some(parts)) => Ok(parts),
-            Ok(None) => {
-                let place = match &mut begun {
-                    Some(begun) if fresh => &mut begun.value,
-                    _ => &mut entry.value,
-                };
-                *place = Some(value);
-                self.partial = begun;
-                return Ok(Vec::new());
-            }
-            Err(fault) => Err(fault),
-        };
+        let partial_chunks =
+            match self.write_value(record, &mut value, (summary.len, partial.as_mut()), files) {
+                Ok(Some(partial_chunks)) => Ok(partial_chunks),
+                Ok(None) => {
+                    let destination = match &mut partial {
+                        Some(partial) if fresh => &mut partial.value,
+                        _ => &mut entry.value,
+                    };
+                    *destination = Some(value);
+                    self.partial = partial;
+                    return Ok(Vec::new());
+                }
+                Err(fault) => Err(fault),
+            };
         let old = entry.value.take();
         old.into_iter().for_each(|old| self.drop_value(record, old, files));
-        if begun.is_some()
-            && let Some(was) = was
+        if partial.is_some()
+            && let Some(previous) = previous
         {
-            self.snapshots.let_go(record.key, was.version, record.now + SNAPSHOT_MS);
+            self.snapshots.set_pin_expiry(
+                record.key,
+                previous.version,
+                record.now + SNAPSHOT_PIN_MS,
+            );
         }
         let old = value.elements.file;
-        if old != 0 && old != brief.elements.file {
-            files.doom(FileId::Bounds(old));
+        if old != 0 && old != summary.elements.file {
+            files.schedule_removal(FileId::Bounds(old));
         }
-        (value.version, value.len, value.elements) = (version, brief.len, brief.elements);
+        (value.version, value.len, value.elements) = (version, summary.len, summary.elements);
         entry.value = Some(value);
-        parts
+        partial_chunks
     }
 
     /// Starts or resumes a push of staged data. Returns `None` for other writes.
-    fn begin(
+    fn begin_staged_push(
         &mut self,
         record: &ValueRecord<'_>,
-        was: Option<ValueBrief>,
+        previous: Option<ValueSummary>,
         fresh: bool,
     ) -> Option<PartialPush> {
         let id = record.staged?;
-        if self.partial() == Some(record.seq) {
+        if self.partial_seq() == Some(record.seq) {
             return self.partial.take();
         }
         // Readers on the primary must see the old version until the whole push is applied.
-        if let (Some(was), false) = (was, fresh)
+        if let (Some(previous), false) = (previous, fresh)
             && self.pending_write(id.0, record.id.number).is_some()
         {
-            self.snapshots.hold(record.key, (was.version, was.len), u64::MAX);
+            self.snapshots.pin(record.key, (previous.version, previous.len), u64::MAX);
         }
         let (seq, key) = (record.seq, record.key.clone());
-        let (pieces, parts, value, ahead) = (0, Vec::new(), None, (0, 0));
-        Some(PartialPush { seq, key, id, pieces, parts, value, ahead })
+        let (pieces, partial_chunks, value, ahead) = (0, Vec::new(), None, (0, 0));
+        Some(PartialPush { seq, key, id, fragments: pieces, partial_chunks, value, ahead })
     }
 
     fn drop_value(
@@ -411,10 +433,10 @@ impl ShardValues {
     ) {
         let (file, bounds) = (old.file, old.elements.file);
         if bounds != 0 {
-            files.doom(FileId::Bounds(bounds));
+            files.schedule_removal(FileId::Bounds(bounds));
         }
-        if !self.snapshots.keep_all(record.key, old, record.seq) {
-            files.doom(FileId::Value(file));
+        if !self.snapshots.retain_value(record.key, old, record.seq) {
+            files.schedule_removal(FileId::Value(file));
         }
     }
 
@@ -424,59 +446,64 @@ impl ShardValues {
         &mut self,
         record: &ValueRecord<'_>,
         value: &mut StoredValue,
-        (len, mut begun): (u64, Option<&mut PartialPush>),
+        (len, mut partial): (u64, Option<&mut PartialPush>),
         files: &mut dyn ShardFileSystem,
     ) -> Result<Option<Vec<(u64, u128)>>, ApplyFault> {
         let bytes = record.bytes;
-        let mut parts = Vec::new();
-        if len < value.len && begun.as_ref().is_none_or(|begun| begun.pieces == 0) {
+        let mut partial_chunks = Vec::new();
+        if len < value.len && partial.as_ref().is_none_or(|partial| partial.fragments == 0) {
             self.shrink(record, value, len, files)?;
         }
-        let whole = |off: u64, len: u64| ByteExtent { off, len };
-        match record.does {
+        let extent = |off: u64, len: u64| ByteExtent { off, len };
+        match record.effect {
             WriteEffect::Push { extents, .. } => {
-                if let Some(begun) = &mut begun {
-                    if !self.push_staged(record, value, begun, files)? {
+                if let Some(partial) = &mut partial {
+                    if !self.push_staged(record, value, partial, files)? {
                         return Ok(None);
                     }
-                    parts = std::mem::take(&mut begun.parts);
+                    partial_chunks = std::mem::take(&mut partial.partial_chunks);
                 }
-                parts.append(&mut self.extents(record, value, (extents, bytes), files)?);
+                partial_chunks.append(&mut self.write_extents(
+                    record,
+                    value,
+                    (extents, bytes),
+                    files,
+                )?);
             }
-            WriteEffect::Append { at, index, before, len, .. } => {
-                let extents = [whole(*at, *len)];
-                self.extents(record, value, (&extents, bytes), files)?;
+            WriteEffect::Append { at, index, preceding_bytes, len, .. } => {
+                let extents = [extent(*at, *len)];
+                self.write_extents(record, value, (&extents, bytes), files)?;
                 let file = if *index == 0 { record.seq } else { value.elements.file };
-                let bound = ElementBound { off: *at, end: before + len, seq: record.seq };
-                files.write(FileId::Bounds(file), index * BOUND, &bound.encode())?;
+                let bound = ElementBound { off: *at, end: preceding_bytes + len, seq: record.seq };
+                files.write(FileId::Bounds(file), index * BOUND_BYTES, &bound.encode())?;
             }
             _ => {}
         }
-        parts.sort_unstable_by_key(|(chunk, _)| *chunk);
-        parts.dedup_by_key(|(chunk, _)| *chunk);
+        partial_chunks.sort_unstable_by_key(|(chunk, _)| *chunk);
+        partial_chunks.dedup_by_key(|(chunk, _)| *chunk);
         // The response must fit in one message. The client fetches chunks whose hash is omitted.
-        parts.truncate(2 * MAX_EXTENTS);
-        for (chunk, hash) in &mut parts {
+        partial_chunks.truncate(2 * MAX_EXTENTS);
+        for (chunk, hash) in &mut partial_chunks {
             *hash = value.chunks.get(*chunk).map_or(0, |chunk| chunk.hash);
         }
-        Ok(Some(parts))
+        Ok(Some(partial_chunks))
     }
 }
 
 impl PartialPush {
     /// Whether a later record must wait until this push is fully applied.
-    fn holds_up(&self, change: &ShardChangeRecord) -> bool {
+    fn blocks(&self, change: &ShardChangeRecord) -> bool {
         match change {
             ShardChangeRecord::Write {
-                does: WriteEffect::Push { staged: Some(_), .. }, ..
+                effect: WriteEffect::Push { staged: Some(_), .. }, ..
             } => true,
             ShardChangeRecord::Write {
                 id,
-                does: WriteEffect::Stage { push, .. } | WriteEffect::Unstage { push },
+                effect: WriteEffect::Stage { push, .. } | WriteEffect::Unstage { push },
                 ..
             } => self.id == (id.session, *push),
             ShardChangeRecord::Unstage { pushes } => pushes.contains(&self.id),
-            ShardChangeRecord::Forget { .. } | ShardChangeRecord::Rows(_) => false,
+            ShardChangeRecord::ForgetSessions { .. } | ShardChangeRecord::Rows(_) => false,
             ShardChangeRecord::Write { key, .. } | ShardChangeRecord::Fence { key, .. } => {
                 *key == self.key
             }
@@ -484,14 +511,14 @@ impl PartialPush {
     }
 }
 
-pub(super) fn inconsistent(record: &ValueRecord<'_>, why: &str) -> ApplyFault {
+pub(super) fn inconsistent(record: &ValueRecord<'_>, reason: &str) -> ApplyFault {
     ApplyFault::Damaged(format!(
-        "record {} is inconsistent with value {}: {why}",
+        "record {} is inconsistent with value {}: {reason}",
         record.seq, record.key
     ))
 }
 
 /// The error for a part of a value that fails its checksum.
-pub fn damaged(key: &StateKey, what: &str) -> ApplyFault {
+pub fn checksum_mismatch(key: &StateKey, what: &str) -> ApplyFault {
     ApplyFault::Damaged(format!("checksum mismatch in {what} of value {key}"))
 }

@@ -2,7 +2,9 @@
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::apply::{ApplyFault, FileId, ShardFileSystem, ValueRecord, damaged, inconsistent};
+use super::apply::{
+    ApplyFault, FileId, ShardFileSystem, ValueRecord, checksum_mismatch, inconsistent,
+};
 use super::chunks::StoredChunk;
 use super::snapshots::ReplacedChunk;
 use super::staged::StagedBytes;
@@ -10,8 +12,8 @@ use super::table::{PartialPush, ShardValues, StoredValue};
 use crate::wire::state::{ByteExtent, CHUNK, chunk_hash};
 
 /// The most chunks that a truncation retains for readers. Beyond this, readers must restart.
-const MAX_CUT: usize = 1 << 14;
-const LEN: usize = CHUNK as usize;
+const MAX_RETAINED_ON_TRUNCATE: usize = 1 << 14;
+const CHUNK_LEN: usize = CHUNK as usize;
 
 impl ShardValues {
     /// Writes the next staged fragment, or all of them if their file can become the value's file.
@@ -20,136 +22,144 @@ impl ShardValues {
         &mut self,
         record: &ValueRecord<'_>,
         value: &mut StoredValue,
-        begun: &mut PartialPush,
+        partial: &mut PartialPush,
         files: &mut dyn ShardFileSystem,
     ) -> Result<bool, ApplyFault> {
         let file = FileId::Value(value.file);
-        let Some(mut staged) = self.staged.remove(&begun.id) else {
+        let Some(mut staged) = self.staged.remove(&partial.id) else {
             return Err(inconsistent(record, "staged data is missing"));
         };
-        let written = self.next_piece(record, value, (&mut staged, begun), (file, files));
-        self.staged.insert(begun.id, staged);
+        let written =
+            self.write_next_fragment(record, value, (&mut staged, partial), (file, files));
+        self.staged.insert(partial.id, staged);
         written
     }
 
-    fn next_piece(
+    fn write_next_fragment(
         &mut self,
         record: &ValueRecord<'_>,
         value: &mut StoredValue,
-        (staged, begun): (&mut StagedBytes, &mut PartialPush),
+        (staged, partial): (&mut StagedBytes, &mut PartialPush),
         (file, files): (FileId, &mut dyn ShardFileSystem),
     ) -> Result<bool, ApplyFault> {
-        let new = value.file == record.seq && value.chunks.count() == 0;
-        if new && let Some(chunks) = staged.give((file, record.seq), files)? {
+        let is_new_file = value.file == record.seq && value.chunks.count() == 0;
+        if is_new_file && let Some(chunks) = staged.link_as_value((file, record.seq), files)? {
             value.chunks = chunks;
-            let end = staged.reach();
-            begun.parts.extend((end % CHUNK > 0).then_some((end / CHUNK, 0)));
+            let end = staged.end();
+            partial.partial_chunks.extend((end % CHUNK > 0).then_some((end / CHUNK, 0)));
             return Ok(true);
         }
-        let Some(piece) = staged.pieces().get(begun.pieces) else { return Ok(true) };
-        let bytes = staged.read(piece, files)?;
-        if xxh3_128(&bytes) != piece.hash {
+        let Some(fragment) = staged.fragments().get(partial.fragments) else { return Ok(true) };
+        let bytes = staged.read(fragment, files)?;
+        if xxh3_128(&bytes) != fragment.hash {
             // If the staging file became the value's file before a crash, later records may have
             // modified it. They are replayed too.
-            let given = record.lenient && files.same(FileId::Stage(staged.file), file);
-            if !given {
-                return Err(damaged(record.key, "the staged data"));
+            let is_linked =
+                record.is_replay && files.is_same_file(FileId::Stage(staged.file), file);
+            if !is_linked {
+                return Err(checksum_mismatch(record.key, "the staged data"));
             }
         }
-        begun.parts.extend(self.extents(record, value, (&piece.extents, &bytes), files)?);
-        begun.pieces += 1;
-        Ok(begun.pieces >= staged.pieces().len())
+        partial.partial_chunks.extend(self.write_extents(
+            record,
+            value,
+            (&fragment.extents, &bytes),
+            files,
+        )?);
+        partial.fragments += 1;
+        Ok(partial.fragments >= staged.fragments().len())
     }
 
     /// Writes `bytes` to the extents in order. Returns the partially written chunks with their
     /// hashes.
-    pub(super) fn extents(
+    pub(super) fn write_extents(
         &mut self,
         record: &ValueRecord<'_>,
         value: &mut StoredValue,
         (extents, bytes): (&[ByteExtent], &[u8]),
         files: &mut dyn ShardFileSystem,
     ) -> Result<Vec<(u64, u128)>, ApplyFault> {
-        let (mut rest, mut parts) = (bytes, Vec::new());
+        let (mut rest, mut partial_chunks) = (bytes, Vec::new());
         // Collect the writes to one chunk, which can be hundreds, so that it is read and hashed
         // only once.
-        let mut pieces: Vec<(u64, &[u8])> = Vec::new();
+        let mut fragments: Vec<(u64, &[u8])> = Vec::new();
         for extent in extents {
             let len = usize::try_from(extent.len).unwrap_or(usize::MAX);
-            let (mine, behind) = rest
+            let (data, remainder) = rest
                 .split_at_checked(len)
                 .ok_or_else(|| inconsistent(record, "the payload is shorter than its extents"))?;
-            rest = behind;
-            let (mut off, mut left) = (extent.off, mine);
+            rest = remainder;
+            let (mut off, mut left) = (extent.off, data);
             while !left.is_empty() {
-                let (piece, next) = left.split_at(left.len().min(LEN - (off % CHUNK) as usize));
-                if pieces.first().is_some_and(|(first, _)| first / CHUNK != off / CHUNK) {
-                    parts.extend(self.chunk(record, value, &pieces, files)?);
-                    pieces.clear();
+                let (fragment, next) =
+                    left.split_at(left.len().min(CHUNK_LEN - (off % CHUNK) as usize));
+                if fragments.first().is_some_and(|(first, _)| first / CHUNK != off / CHUNK) {
+                    partial_chunks.extend(self.update_chunk(record, value, &fragments, files)?);
+                    fragments.clear();
                 }
-                pieces.push((off, piece));
-                off += piece.len() as u64;
+                fragments.push((off, fragment));
+                off += fragment.len() as u64;
                 left = next;
             }
-            if mine.len() >= LEN {
+            if data.len() >= CHUNK_LEN {
                 // Write the extent with one call, after its chunks have been hashed and retained.
-                parts.extend(self.chunk(record, value, &pieces, files)?);
-                pieces.clear();
-                files.write(FileId::Value(value.file), extent.off, mine)?;
+                partial_chunks.extend(self.update_chunk(record, value, &fragments, files)?);
+                fragments.clear();
+                files.write(FileId::Value(value.file), extent.off, data)?;
             }
         }
-        parts.extend(self.chunk(record, value, &pieces, files)?);
-        Ok(parts)
+        partial_chunks.extend(self.update_chunk(record, value, &fragments, files)?);
+        Ok(partial_chunks)
     }
 
     /// Updates one chunk's hash, and retains its old contents if readers need them. A partial write
     /// is also performed here, and returns the new hash. The caller writes whole chunks.
-    fn chunk(
+    fn update_chunk(
         &mut self,
         record: &ValueRecord<'_>,
         value: &mut StoredValue,
-        pieces: &[(u64, &[u8])],
+        fragments: &[(u64, &[u8])],
         files: &mut dyn ShardFileSystem,
     ) -> Result<Option<(u64, u128)>, ApplyFault> {
-        let Some((first, piece)) = pieces.first() else { return Ok(None) };
-        let (chunk, is_whole) = (first / CHUNK, piece.len() == LEN);
+        let Some((first, fragment)) = fragments.first() else { return Ok(None) };
+        let (chunk, is_whole) = (first / CHUNK, fragment.len() == CHUNK_LEN);
         let old = value.chunks.get(chunk);
         let is_first = old.is_none_or(|old| old.seq < record.seq);
-        let wants = is_first && self.snapshots.wants(record.key);
-        if is_whole && !wants {
-            value.chunks.set(chunk, StoredChunk { seq: record.seq, hash: chunk_hash(piece) });
+        let has_readers = is_first && self.snapshots.has_readers(record.key);
+        if is_whole && !has_readers {
+            value.chunks.set(chunk, StoredChunk { seq: record.seq, hash: chunk_hash(fragment) });
             return Ok(None);
         }
-        let mut whole = [0; LEN];
+        let mut contents = [0; CHUNK_LEN];
         // Verify the old contents, so that corruption does not get a valid hash.
         if old.is_some() {
-            files.read(FileId::Value(value.file), chunk * CHUNK, &mut whole)?;
-            let intact = old.is_some_and(|old| chunk_hash(&whole) == old.hash);
-            if !intact && !record.lenient {
-                return Err(damaged(record.key, "a chunk"));
+            files.read(FileId::Value(value.file), chunk * CHUNK, &mut contents)?;
+            let intact = old.is_some_and(|old| chunk_hash(&contents) == old.hash);
+            if !intact && !record.is_replay {
+                return Err(checksum_mismatch(record.key, "a chunk"));
             }
         }
-        if wants {
-            self.keep_old(record, value, chunk, &whole, files);
+        if has_readers {
+            self.retain_old_chunk(record, value, chunk, &contents, files);
         }
-        let (mut start, mut end) = (LEN, 0);
-        for (off, piece) in pieces {
+        let (mut start, mut end) = (CHUNK_LEN, 0);
+        for (off, fragment) in fragments {
             let within = (off % CHUNK) as usize;
-            whole[within..within + piece.len()].copy_from_slice(piece);
-            (start, end) = (start.min(within), end.max(within + piece.len()));
+            contents[within..within + fragment.len()].copy_from_slice(fragment);
+            (start, end) = (start.min(within), end.max(within + fragment.len()));
         }
         if !is_whole {
             // The file may hold stale bytes, from before a rebuild or from a later record.
-            let written = if old.is_none() { 0..LEN } else { start..end };
+            let written = if old.is_none() { 0..CHUNK_LEN } else { start..end };
             let at = chunk * CHUNK + written.start as u64;
-            files.write(FileId::Value(value.file), at, &whole[written])?;
+            files.write(FileId::Value(value.file), at, &contents[written])?;
         }
-        let hash = chunk_hash(&whole);
+        let hash = chunk_hash(&contents);
         value.chunks.set(chunk, StoredChunk { seq: record.seq, hash });
         Ok((!is_whole).then_some((chunk, hash)))
     }
 
-    fn keep_old(
+    fn retain_old_chunk(
         &mut self,
         record: &ValueRecord<'_>,
         value: &StoredValue,
@@ -157,17 +167,17 @@ impl ShardValues {
         bytes: &[u8],
         files: &dyn ShardFileSystem,
     ) {
-        let there = value.chunks.get(chunk);
-        let kept = match there {
+        let current = value.chunks.get(chunk);
+        let slot = match current {
             None => None,
-            Some(_) => match files.keep(bytes) {
-                Some(kept) => Some(kept),
-                None => return self.snapshots.give_up(record.key),
+            Some(_) => match files.retain_chunk(bytes) {
+                Some(slot) => Some(slot),
+                None => return self.snapshots.invalidate(record.key),
             },
         };
         let old =
-            ReplacedChunk { until: record.seq, kept, hash: there.map_or(0, |chunk| chunk.hash) };
-        self.snapshots.keep(record.key, value.file, chunk, old);
+            ReplacedChunk { until: record.seq, slot, hash: current.map_or(0, |chunk| chunk.hash) };
+        self.snapshots.retain_chunk(record.key, value.file, chunk, old);
     }
 
     pub(super) fn shrink(
@@ -179,24 +189,25 @@ impl ShardValues {
     ) -> Result<(), ApplyFault> {
         let file = FileId::Value(value.file);
         let first = len.div_ceil(CHUNK);
-        if self.snapshots.wants(record.key) {
-            let gone: Vec<_> = value.chunks.iter_from(first).take(MAX_CUT + 1).collect();
-            if gone.len() > MAX_CUT {
-                self.snapshots.give_up(record.key);
+        if self.snapshots.has_readers(record.key) {
+            let removed: Vec<_> =
+                value.chunks.iter_from(first).take(MAX_RETAINED_ON_TRUNCATE + 1).collect();
+            if removed.len() > MAX_RETAINED_ON_TRUNCATE {
+                self.snapshots.invalidate(record.key);
             }
-            for (chunk, _) in gone {
-                let mut bytes = [0; LEN];
+            for (chunk, _) in removed {
+                let mut bytes = [0; CHUNK_LEN];
                 files.read(file, chunk * CHUNK, &mut bytes)?;
-                self.keep_old(record, value, chunk, &bytes, files);
+                self.retain_old_chunk(record, value, chunk, &bytes, files);
             }
         }
         let within = (len % CHUNK) as usize;
         if within > 0 && value.chunks.get(len / CHUNK).is_some() {
-            let zeros = [0; LEN];
-            let piece = &zeros[within..];
-            self.chunk(record, value, &[(len, piece)], files)?;
+            let zeros = [0; CHUNK_LEN];
+            let fragment = &zeros[within..];
+            self.update_chunk(record, value, &[(len, fragment)], files)?;
         }
-        value.chunks.cut_from(first, record.seq);
-        files.cut(file, len)
+        value.chunks.truncate(first, record.seq);
+        files.truncate(file, len)
     }
 }

@@ -22,12 +22,12 @@ pub enum ShardChangeRecord {
         /// The value's version after the write. For a deletion, the deleted version; for
         /// [`WriteEffect::Stage`], the current one.
         version: ValueVersion,
-        does: WriteEffect,
+        effect: WriteEffect,
     },
     /// Discards abandoned staged data.
     Unstage { pushes: Vec<(SessionId, u64)> },
     /// Discards the write outcomes of sessions that have ended.
-    Forget { sessions: Vec<SessionId> },
+    ForgetSessions { sessions: Vec<SessionId> },
     /// Changes the rows of durable calls.
     Rows(Box<RowChange>),
 }
@@ -53,7 +53,7 @@ pub enum WriteEffect {
         /// Whether the value is created or replaced, and so starts as zeros.
         fresh: bool,
         /// Whether the bounds of the appended elements are discarded.
-        forget: bool,
+        clears_elements: bool,
     },
     /// Appends the payload as an element.
     Append {
@@ -62,7 +62,7 @@ pub enum WriteEffect {
         /// The element's index, from 0.
         index: u64,
         /// The total length of the earlier elements.
-        before: u64,
+        preceding_bytes: u64,
         len: u64,
         /// Whether this creates the value.
         fresh: bool,
@@ -77,32 +77,32 @@ pub enum WriteEffect {
 }
 
 /// A body starts with the length of the encoded change.
-const HEAD: usize = 4;
+const LENGTH_PREFIX: usize = 4;
 
 impl ShardChangeRecord {
     /// Builds a record's body: the encoded change, followed by the payload `bytes`.
     pub fn encode(&self, bytes: &[u8]) -> Bytes {
-        let head = wire::encode(self);
-        let mut body = Vec::with_capacity(HEAD + head.len() + bytes.len());
-        body.extend_from_slice(&u32::try_from(head.len()).unwrap_or(u32::MAX).to_le_bytes());
-        body.extend_from_slice(&head);
+        let header = wire::encode(self);
+        let mut body = Vec::with_capacity(LENGTH_PREFIX + header.len() + bytes.len());
+        body.extend_from_slice(&u32::try_from(header.len()).unwrap_or(u32::MAX).to_le_bytes());
+        body.extend_from_slice(&header);
         body.extend_from_slice(bytes);
         body.into()
     }
 
     pub fn decode(body: &Bytes) -> Result<(Self, Bytes), MalformedMessage> {
-        let short = || MalformedMessage { what: "shard record", why: "truncated".into() };
-        let (len, rest) = body.split_first_chunk::<HEAD>().ok_or_else(short)?;
+        let truncated = || MalformedMessage { what: "shard record", reason: "truncated".into() };
+        let (len, rest) = body.split_first_chunk::<LENGTH_PREFIX>().ok_or_else(truncated)?;
         let len = u32::from_le_bytes(*len) as usize;
-        let head = rest.get(..len).ok_or_else(short)?;
-        Ok((wire::decode("shard record", head)?, body.slice(HEAD + len..)))
+        let header = rest.get(..len).ok_or_else(truncated)?;
+        Ok((wire::decode("shard record", header)?, body.slice(LENGTH_PREFIX + len..)))
     }
 
     /// The key that the change affects, if there is exactly one.
     pub fn key(&self) -> Option<&StateKey> {
         match self {
             Self::Fence { key, .. } | Self::Write { key, .. } => Some(key),
-            Self::Unstage { .. } | Self::Forget { .. } | Self::Rows(_) => None,
+            Self::Unstage { .. } | Self::ForgetSessions { .. } | Self::Rows(_) => None,
         }
     }
 }

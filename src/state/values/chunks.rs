@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 /// The index is allocated in blocks of this many chunks.
-pub const BLOCK: u64 = 256;
+pub const BLOCK_CHUNKS: u64 = 256;
 /// Older truncations are merged above this count, which can only overstate what changed.
-const MAX_CUTS: usize = 32;
+const MAX_TRUNCATIONS: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredChunk {
@@ -25,22 +25,22 @@ pub struct StoredChunks {
     count: u64,
     /// Pairs of a chunk and a record that zeroed everything from that chunk on. Both increase along
     /// the list.
-    cuts: Vec<(u64, u64)>,
+    truncations: Vec<(u64, u64)>,
 }
 
 impl StoredChunks {
     /// An empty index for a value that record `created` created.
-    pub fn new(born: u64) -> Self {
-        Self { blocks: BTreeMap::new(), count: 0, cuts: vec![(0, born)] }
+    pub fn new(created: u64) -> Self {
+        Self { blocks: BTreeMap::new(), count: 0, truncations: vec![(0, created)] }
     }
 
     /// An empty index with truncations loaded from a checkpoint or a peer.
-    pub fn with_cuts(cuts: Vec<(u64, u64)>) -> Self {
-        Self { blocks: BTreeMap::new(), count: 0, cuts }
+    pub fn with_truncations(truncations: Vec<(u64, u64)>) -> Self {
+        Self { blocks: BTreeMap::new(), count: 0, truncations }
     }
 
-    pub fn cuts(&self) -> &[(u64, u64)] {
-        &self.cuts
+    pub fn truncations(&self) -> &[(u64, u64)] {
+        &self.truncations
     }
 
     pub fn count(&self) -> u64 {
@@ -49,43 +49,43 @@ impl StoredChunks {
 
     /// Returns `None` for a chunk that was never written or was truncated.
     pub fn get(&self, at: u64) -> Option<StoredChunk> {
-        let block = self.blocks.get(&(at / BLOCK))?;
-        block.get((at % BLOCK) as usize).copied().filter(|chunk| chunk.seq > 0)
+        let block = self.blocks.get(&(at / BLOCK_CHUNKS))?;
+        block.get((at % BLOCK_CHUNKS) as usize).copied().filter(|chunk| chunk.seq > 0)
     }
 
     /// The record that last wrote or zeroed a chunk.
-    pub fn changed(&self, at: u64) -> u64 {
-        self.get(at).map_or_else(|| self.cut(at), |chunk| chunk.seq)
+    pub fn last_changed(&self, at: u64) -> u64 {
+        self.get(at).map_or_else(|| self.last_truncated(at), |chunk| chunk.seq)
     }
 
-    fn cut(&self, at: u64) -> u64 {
-        self.cuts.iter().rev().find(|(from, _)| *from <= at).map_or(0, |(_, seq)| *seq)
+    fn last_truncated(&self, at: u64) -> u64 {
+        self.truncations.iter().rev().find(|(from, _)| *from <= at).map_or(0, |(_, seq)| *seq)
     }
 
     /// The first chunk in `start..end` that changed after record `seq`.
     pub fn next_changed(&self, start: u64, end: u64, seq: u64) -> Option<u64> {
         // A truncation after `seq` changed every chunk from its position on.
-        let cut = self.cuts.iter().find(|(_, when)| *when > seq);
-        let cut = cut.map_or(u64::MAX, |(from, _)| *from);
+        let truncation = self.truncations.iter().find(|(_, when)| *when > seq);
+        let truncation = truncation.map_or(u64::MAX, |(from, _)| *from);
         let mut at = start;
-        while at < end.min(cut) {
-            let Some((index, block)) = self.blocks.range(at / BLOCK..).next() else { break };
-            let first = at.max(index * BLOCK);
-            let stop = (index * BLOCK + block.len() as u64).min(end).min(cut);
+        while at < end.min(truncation) {
+            let Some((index, block)) = self.blocks.range(at / BLOCK_CHUNKS..).next() else { break };
+            let first = at.max(index * BLOCK_CHUNKS);
+            let stop = (index * BLOCK_CHUNKS + block.len() as u64).min(end).min(truncation);
             let newer = |chunk: &u64| {
-                block.get((chunk % BLOCK) as usize).is_some_and(|chunk| chunk.seq > seq)
+                block.get((chunk % BLOCK_CHUNKS) as usize).is_some_and(|chunk| chunk.seq > seq)
             };
             if let Some(found) = (first..stop).find(newer) {
                 return Some(found);
             }
-            at = (index + 1) * BLOCK;
+            at = (index + 1) * BLOCK_CHUNKS;
         }
-        Some(start.max(cut)).filter(|at| *at < end)
+        Some(start.max(truncation)).filter(|at| *at < end)
     }
 
     pub fn set(&mut self, at: u64, chunk: StoredChunk) {
-        let block = self.blocks.entry(at / BLOCK).or_default();
-        let slot = (at % BLOCK) as usize;
+        let block = self.blocks.entry(at / BLOCK_CHUNKS).or_default();
+        let slot = (at % BLOCK_CHUNKS) as usize;
         if block.len() <= slot {
             block.reserve_exact(slot + 1 - block.len());
             block.resize(slot + 1, ABSENT);
@@ -95,32 +95,32 @@ impl StoredChunks {
     }
 
     /// Attributes all chunks, and the gaps between them, to record `seq`.
-    pub fn stamp(&mut self, seq: u64) {
+    pub fn attribute_to(&mut self, seq: u64) {
         for chunk in self.blocks.values_mut().flatten().filter(|chunk| chunk.seq > 0) {
             chunk.seq = seq;
         }
-        self.cuts = vec![(0, seq)];
+        self.truncations = vec![(0, seq)];
     }
 
     /// Removes the chunks from `from` on, which read as zeros as of record `seq`.
-    pub fn cut_from(&mut self, from: u64, seq: u64) {
-        let mut gone = self.blocks.split_off(&(from / BLOCK));
-        if let Some(mut block) = gone.remove(&(from / BLOCK)) {
-            let keep = (from % BLOCK) as usize;
-            self.count -= written(block.get(keep..).unwrap_or_default());
+    pub fn truncate(&mut self, from: u64, seq: u64) {
+        let mut removed = self.blocks.split_off(&(from / BLOCK_CHUNKS));
+        if let Some(mut block) = removed.remove(&(from / BLOCK_CHUNKS)) {
+            let keep = (from % BLOCK_CHUNKS) as usize;
+            self.count -= count_written(block.get(keep..).unwrap_or_default());
             block.truncate(keep);
             if !block.is_empty() {
-                self.blocks.insert(from / BLOCK, block);
+                self.blocks.insert(from / BLOCK_CHUNKS, block);
             }
         }
-        self.count -= gone.values().map(|block| written(block)).sum::<u64>();
-        self.cuts.retain(|(at, _)| *at < from);
-        self.cuts.push((from, seq));
-        if self.cuts.len() > MAX_CUTS {
+        self.count -= removed.values().map(|block| count_written(block)).sum::<u64>();
+        self.truncations.retain(|(at, _)| *at < from);
+        self.truncations.push((from, seq));
+        if self.truncations.len() > MAX_TRUNCATIONS {
             // Merge two truncations, keeping the lower position and the later record.
-            let (from, _) = self.cuts.remove(1);
-            let first = self.cuts.get(1).map_or(seq, |(_, seq)| *seq);
-            if let Some(next) = self.cuts.get_mut(1) {
+            let (from, _) = self.truncations.remove(1);
+            let first = self.truncations.get(1).map_or(seq, |(_, seq)| *seq);
+            if let Some(next) = self.truncations.get_mut(1) {
                 *next = (from, first);
             }
         }
@@ -129,16 +129,16 @@ impl StoredChunks {
     /// The written chunks from `from` on, in order.
     pub fn iter_from(&self, from: u64) -> impl Iterator<Item = (u64, StoredChunk)> + '_ {
         self.blocks
-            .range(from / BLOCK..)
+            .range(from / BLOCK_CHUNKS..)
             .flat_map(|(index, block)| {
-                let first = index * BLOCK;
+                let first = index * BLOCK_CHUNKS;
                 block.iter().enumerate().map(move |(at, chunk)| (first + at as u64, *chunk))
             })
             .filter(move |(at, chunk)| *at >= from && chunk.seq > 0)
     }
 }
 
-fn written(block: &[StoredChunk]) -> u64 {
+fn count_written(block: &[StoredChunk]) -> u64 {
     block.iter().filter(|chunk| chunk.seq > 0).count() as u64
 }
 
@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn chunks_that_changed_are_found_through_gaps_and_cuts() {
+    fn changed_chunks_are_found_across_gaps_and_truncations() {
         let mut chunks = StoredChunks::new(5);
         let set = |chunks: &mut StoredChunks, at, seq| chunks.set(at, StoredChunk { seq, hash: 1 });
         set(&mut chunks, 3, 6);
@@ -157,23 +157,23 @@ mod tests {
         assert_eq!(chunks.next_changed(4, 1_000, 5), None);
         assert_eq!(chunks.next_changed(0, 10, 4), Some(0), "the value was created after record 4");
         assert_eq!(chunks.count(), 2);
-        chunks.cut_from(10, 8);
+        chunks.truncate(10, 8);
         assert_eq!(chunks.count(), 1);
         assert_eq!(chunks.next_changed(0, 100, 6), Some(10), "record 8 zeroed the chunk");
         assert_eq!(chunks.next_changed(0, 100, 8), None);
         set(&mut chunks, 20, 9);
         assert_eq!(chunks.next_changed(0, 100, 8), Some(20));
-        assert_eq!(chunks.changed(3), 6);
-        assert_eq!(chunks.changed(4), 5);
+        assert_eq!(chunks.last_changed(3), 6);
+        assert_eq!(chunks.last_changed(4), 5);
     }
 
     #[test]
-    fn many_cuts_are_joined_and_never_hide_a_change() {
+    fn merged_truncations_never_hide_a_change() {
         let mut chunks = StoredChunks::new(1);
         for at in 0..200 {
-            chunks.cut_from(at + 1, at + 2);
+            chunks.truncate(at + 1, at + 2);
         }
-        assert!(chunks.cuts().len() <= MAX_CUTS);
-        assert!((0..200).all(|at| chunks.changed(at + 1) >= at + 2));
+        assert!(chunks.truncations().len() <= MAX_TRUNCATIONS);
+        assert!((0..200).all(|at| chunks.last_changed(at + 1) >= at + 2));
     }
 }

@@ -3,203 +3,212 @@
 use bytes::Bytes;
 
 use super::change::{ShardChangeRecord, WriteEffect};
-use super::head::KeyHead;
 use super::read::ReadPlan;
 use super::row_rules::{self, RowDecision};
-use super::rows::RowPlace;
+use super::rows::RowFragment;
 use super::sessions::WriteStatus;
 use super::staged::StagedBytes;
 use super::table::{KEY_COST, ShardValues};
+use super::unapplied::ProjectedKey;
 use crate::plural::counted;
 use crate::wire::locks::LockMode;
-use crate::wire::records::{MAX_ROW_PIECE, RowAnswer, RowRequest};
+use crate::wire::records::{MAX_ROW_FRAGMENT, RowRequest, RowResponse};
 use crate::wire::shards::StateKey;
 use crate::wire::state::{
-    ByteExtent, CHUNK, MAX_EXTENTS, MAX_PIECE, MAX_STAGED, MAX_VALUE, OpRefusal, OwnerAnswer,
-    OwnerRequest, PushOp, ValueOp, ValueVersion, WriteCondition, WriteId, WriteOp, WriteOutcome,
+    ByteExtent, CHUNK, MAX_EXTENTS, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, OwnerRequest,
+    OwnerResponse, PushOp, ValueOp, ValueVersion, WriteCondition, WriteId, WriteOp, WriteOutcome,
 };
 
 /// What the primary must do about an operation.
 #[derive(Debug)]
 pub enum OpDecision {
-    Answer(OwnerAnswer),
+    Respond(OwnerResponse),
     /// Log this record and [track](ShardValues::track_logged) it. Respond with its outcome when it
     /// is applied.
     Append(Bytes),
     /// Log this record and track it. Decide again when it is applied.
-    Fence(Bytes),
+    AppendAndRetry(Bytes),
     /// Decide again when this logged record is applied.
-    After(u64),
+    WaitFor(u64),
     Read(ReadPlan),
     /// Respond with these fragments of a durable call, skipping the given number of leading bytes.
-    Row(RowAnswer, Vec<RowPlace>, u64),
+    Row(RowResponse, Vec<RowFragment>, u64),
 }
 
 /// The position of the next record, and the limits that apply to it.
-pub struct NextRecord<'a> {
+pub struct DecisionContext<'a> {
     pub epoch: u64,
     pub seq: u64,
     /// In milliseconds.
     pub now: u64,
     /// Returns the bytes left in a user's quota.
-    pub room: &'a dyn Fn(&str) -> u64,
+    pub quota_left: &'a dyn Fn(&str) -> u64,
     /// The bytes that the user may still stage.
-    pub staging: u64,
+    pub staging_left: u64,
     /// Returns whether the disk has capacity for this many bytes.
-    pub space: &'a dyn Fn(u64) -> bool,
+    pub has_space: &'a dyn Fn(u64) -> bool,
 }
 
-impl NextRecord<'_> {
+impl DecisionContext<'_> {
     fn generation(&self) -> u64 {
         (self.epoch << 40) | self.seq
     }
 }
 
 /// A write that is being decided.
-struct WriteQuestion<'a> {
+struct CandidateWrite<'a> {
     key: &'a StateKey,
     id: WriteId,
     /// The length of the payload.
     bytes: u64,
     /// The key's state after all logged records.
-    head: KeyHead,
-    next: &'a NextRecord<'a>,
+    projected: ProjectedKey,
+    context: &'a DecisionContext<'a>,
 }
 
-type ResolvedWrite = Result<(ValueVersion, WriteEffect), OpRefusal>;
+type ResolvedWrite = Result<(ValueVersion, WriteEffect), OpRejection>;
 
 impl ShardValues {
     /// Decides an operation. The caller has already checked the global lock, and that this node is
     /// the shard's primary.
     pub fn decide(
         &mut self,
-        ask: &OwnerRequest,
+        request: &OwnerRequest,
         body: &Bytes,
-        next: &NextRecord<'_>,
+        context: &DecisionContext<'_>,
     ) -> OpDecision {
-        if !ask.key.is_valid() && !ask.key.is_of_files() {
-            return refuse(OpRefusal::Invalid("invalid key".into()));
+        if !request.key.is_valid() && !request.key.is_file_key() {
+            return reject(OpRejection::Invalid("invalid key".into()));
         }
-        if self.logged_through() + 1 != next.seq {
+        if self.logged_through() + 1 != context.seq {
             // The log has a record that is neither tracked nor applied, so any decision could be
             // stale.
-            return refuse(OpRefusal::NotOwner);
+            return reject(OpRejection::NotOwner);
         }
-        if let ValueOp::Row(row_request) = &ask.op {
-            return self.decide_row(row_request, body, next);
+        if let ValueOp::Row(row_request) = &request.op {
+            return self.decide_row(row_request, body, context);
         }
-        let head = self.key_head(&ask.key);
-        if let ValueOp::Write { id, .. } = &ask.op {
-            match self.sessions.find(id) {
-                WriteStatus::Done(written) => {
-                    return OpDecision::Answer(OwnerAnswer::Written(written));
+        let projected = self.projected_key(&request.key);
+        if let ValueOp::Write { id, .. } = &request.op {
+            match self.sessions.status(id) {
+                WriteStatus::Done(outcome) => {
+                    return OpDecision::Respond(OwnerResponse::Written(outcome));
                 }
-                WriteStatus::Outside => {
-                    return refuse(OpRefusal::Invalid(
+                WriteStatus::OutsideWindow => {
+                    return reject(OpRejection::Invalid(
                         "the write's sequence number is outside the session's window".into(),
                     ));
                 }
                 WriteStatus::New => {}
             }
             if let Some(seq) = self.pending_write(id.session, id.number) {
-                return OpDecision::After(seq);
+                return OpDecision::WaitFor(seq);
             }
         }
         // An unapplied push of staged data blocks writes to its value, and other such pushes.
-        let long = self.long().map(|(seq, key)| (seq, *key == ask.key));
-        if let (Some((seq, same)), ValueOp::Write { write, .. }) = (long, &ask.op) {
+        let staged_push = self.staged_push().map(|(seq, key)| (seq, *key == request.key));
+        if let (Some((seq, is_same_key)), ValueOp::Write { write, .. }) = (staged_push, &request.op)
+        {
             match write {
                 WriteOp::Stage { .. } => {}
-                WriteOp::Push(push) if same || push.staged.is_some() => {
-                    return OpDecision::After(seq);
+                WriteOp::Push(push) if is_same_key || push.staged.is_some() => {
+                    return OpDecision::WaitFor(seq);
                 }
-                _ if same => return OpDecision::After(seq),
+                _ if is_same_key => return OpDecision::WaitFor(seq),
                 _ => {}
             }
         }
-        match self.resolve(ask, body, &head, next) {
-            Err(refusal) => self.settled(ask, &head, || refuse(refusal)),
+        match self.resolve(request, body, &projected, context) {
+            Err(rejection) => self.respond_when_stable(request, &projected, || reject(rejection)),
             Ok(Some(change)) => {
                 let needed = body.len() as u64 * 2 + (64 << 10);
                 // Operations that free space may use the disk's reserve.
-                let frees = matches!(
+                let frees_space = matches!(
                     &change,
                     ShardChangeRecord::Write {
-                        does: WriteEffect::Delete
+                        effect: WriteEffect::Delete
                             | WriteEffect::Clear
                             | WriteEffect::Unstage { .. },
                         ..
                     } | ShardChangeRecord::Fence { .. }
                 );
-                if !frees && !(next.space)(needed + self.staged_by(&change)) {
-                    return refuse(OpRefusal::NoSpace);
+                if !frees_space && !(context.has_space)(needed + self.staged_copy_bytes(&change)) {
+                    return reject(OpRejection::NoSpace);
                 }
                 OpDecision::Append(change.encode(body))
             }
             Ok(None) => {
-                let token = ask.proof.map_or(0, |proof| proof.token);
-                let known = self.keys.get(&ask.key).map_or(0, |entry| entry.token);
-                if token > known && head.token >= token {
-                    return OpDecision::After(head.pending);
+                let token = request.proof.map_or(0, |proof| proof.token);
+                let stored_token = self.keys.get(&request.key).map_or(0, |entry| entry.token);
+                if token > stored_token && projected.token >= token {
+                    return OpDecision::WaitFor(projected.pending);
                 }
-                if token > known {
-                    let before = long.filter(|(_, same)| *same);
-                    return before.map_or_else(|| fence(ask), |(seq, _)| OpDecision::After(seq));
+                if token > stored_token {
+                    let blocking_push = staged_push.filter(|(_, is_same_key)| *is_same_key);
+                    return blocking_push.map_or_else(
+                        || fence_record(request),
+                        |(seq, _)| OpDecision::WaitFor(seq),
+                    );
                 }
-                self.plan(ask, next.now)
+                self.plan_read(request, context.now)
             }
         }
     }
 
     /// Decides a request for the row of a durable call.
-    fn decide_row(&self, request: &RowRequest, body: &Bytes, next: &NextRecord<'_>) -> OpDecision {
+    fn decide_row(
+        &self,
+        request: &RowRequest,
+        body: &Bytes,
+        context: &DecisionContext<'_>,
+    ) -> OpDecision {
         if let Some(seq) = self.rows.pending(request.call) {
-            return OpDecision::After(seq);
+            return OpDecision::WaitFor(seq);
         }
         let bytes = body.len() as u64;
-        if body.len() > MAX_ROW_PIECE {
-            return refuse(OpRefusal::Invalid(
+        if body.len() > MAX_ROW_FRAGMENT {
+            return reject(OpRejection::Invalid(
                 "the payload of a durable call request is too large".into(),
             ));
         }
         let stored = self.rows.get(request.call);
         match row_rules::decide(stored.map(|stored| &stored.row), &request.op, bytes) {
-            RowDecision::Answer(answer) => {
-                let (places, skip) = self.rows.beside(request).unwrap_or_default();
-                OpDecision::Row(answer, places, skip)
+            RowDecision::Respond(response) => {
+                let (fragments, skip) = self.rows.response_fragments(request).unwrap_or_default();
+                OpDecision::Row(response, fragments, skip)
             }
             RowDecision::Change(change) => {
-                let adds = request.op.needs_quota();
-                let (user, room) = (&request.user, (next.room)(&request.user));
-                if adds && bytes.saturating_add(KEY_COST) > room {
-                    let left = counted(room, "byte");
-                    return refuse(OpRefusal::TooBig(format!(
+                let needs_quota = request.op.needs_quota();
+                let (user, remaining) = (&request.user, (context.quota_left)(&request.user));
+                if needs_quota && bytes.saturating_add(KEY_COST) > remaining {
+                    let left = counted(remaining, "byte");
+                    return reject(OpRejection::TooBig(format!(
                         "the quota of {user} has {left} left, and the inputs and outputs of \
                          durable calls count towards it; remove values or files, or ask an \
                          administrator to raise state.user_bytes"
                     )));
                 }
-                if adds && !(next.space)(2 * bytes + (64 << 10)) {
-                    return refuse(OpRefusal::NoSpace);
+                if needs_quota && !(context.has_space)(2 * bytes + (64 << 10)) {
+                    return reject(OpRejection::NoSpace);
                 }
-                OpDecision::Fence(ShardChangeRecord::Rows(change).encode(body))
+                OpDecision::AppendAndRetry(ShardChangeRecord::Rows(change).encode(body))
             }
         }
     }
 
     /// The number of staged bytes that applying `change` will copy.
-    fn staged_by(&self, change: &ShardChangeRecord) -> u64 {
+    fn staged_copy_bytes(&self, change: &ShardChangeRecord) -> u64 {
         match change {
             ShardChangeRecord::Write {
                 id,
-                does: WriteEffect::Push { staged: Some(push), fresh, .. },
+                effect: WriteEffect::Push { staged: Some(push), fresh, .. },
                 ..
             } => {
                 // A staging file that becomes the value's file is not copied.
                 let whole =
-                    self.staged.get(&(id.session, *push)).is_some_and(StagedBytes::is_whole);
+                    self.staged.get(&(id.session, *push)).is_some_and(StagedBytes::is_linkable);
                 let copied = if *fresh && whole { None } else { Some(()) };
-                copied.and_then(|()| self.stage_head((id.session, *push)).len).unwrap_or(0)
+                copied.and_then(|()| self.projected_stage((id.session, *push)).len).unwrap_or(0)
             }
             _ => 0,
         }
@@ -207,163 +216,182 @@ impl ShardValues {
 
     /// Delays a response until the key's logged records are applied and the request's fencing token
     /// is recorded.
-    fn settled(
+    fn respond_when_stable(
         &self,
-        ask: &OwnerRequest,
-        head: &KeyHead,
-        answer: impl FnOnce() -> OpDecision,
+        request: &OwnerRequest,
+        projected: &ProjectedKey,
+        response: impl FnOnce() -> OpDecision,
     ) -> OpDecision {
-        if head.pending > 0 {
-            return OpDecision::After(head.pending);
+        if projected.pending > 0 {
+            return OpDecision::WaitFor(projected.pending);
         }
-        match ask.proof {
-            Some(proof) if proof.token > head.token => fence(ask),
-            _ => answer(),
+        match request.proof {
+            Some(proof) if proof.token > projected.token => fence_record(request),
+            _ => response(),
         }
     }
 
     /// Returns the change to log, or `None` for a read.
     fn resolve(
         &self,
-        ask: &OwnerRequest,
+        request: &OwnerRequest,
         body: &Bytes,
-        head: &KeyHead,
-        next: &NextRecord<'_>,
-    ) -> Result<Option<ShardChangeRecord>, OpRefusal> {
-        if ask.proof.is_some_and(|proof| proof.token < head.token) {
-            return Err(OpRefusal::LockLost);
+        projected: &ProjectedKey,
+        context: &DecisionContext<'_>,
+    ) -> Result<Option<ShardChangeRecord>, OpRejection> {
+        if request.proof.is_some_and(|proof| proof.token < projected.token) {
+            return Err(OpRejection::LockLost);
         }
-        let ValueOp::Write { id, write } = &ask.op else { return Ok(None) };
-        if ask.proof.is_some_and(|proof| proof.mode == LockMode::Read) {
-            return Err(OpRefusal::ReadLock);
+        let ValueOp::Write { id, write } = &request.op else { return Ok(None) };
+        if request.proof.is_some_and(|proof| proof.mode == LockMode::Read) {
+            return Err(OpRejection::ReadLock);
         }
         let bytes = body.len() as u64;
-        let asked = WriteQuestion { key: &ask.key, id: *id, bytes, head: *head, next };
-        let (version, does) = self.resolve_write(&asked, write)?;
-        let token = ask.proof.map(|proof| proof.token);
-        Ok(Some(ShardChangeRecord::Write { id: *id, key: ask.key.clone(), token, version, does }))
+        let candidate =
+            CandidateWrite { key: &request.key, id: *id, bytes, projected: *projected, context };
+        let (version, effect) = self.resolve_write(&candidate, write)?;
+        let token = request.proof.map(|proof| proof.token);
+        Ok(Some(ShardChangeRecord::Write {
+            id: *id,
+            key: request.key.clone(),
+            token,
+            version,
+            effect,
+        }))
     }
 
-    fn resolve_write(&self, asked: &WriteQuestion<'_>, write: &WriteOp) -> ResolvedWrite {
-        let WriteQuestion { bytes, head, next, .. } = *asked;
-        let made = ValueVersion { generation: next.generation(), seq: next.seq };
-        let changed = |was: ValueVersion| ValueVersion { seq: next.seq, ..was };
-        let carries = matches!(
+    fn resolve_write(&self, candidate: &CandidateWrite<'_>, write: &WriteOp) -> ResolvedWrite {
+        let CandidateWrite { bytes, projected, context, .. } = *candidate;
+        let created = ValueVersion { generation: context.generation(), seq: context.seq };
+        let changed = |was: ValueVersion| ValueVersion { seq: context.seq, ..was };
+        let has_payload = matches!(
             write,
             WriteOp::Stage { .. } | WriteOp::Push(_) | WriteOp::Append | WriteOp::AppendUnmetered
         );
-        if bytes > MAX_PIECE as u64 || (!carries && bytes > 0) {
-            return Err(OpRefusal::Invalid(
+        if bytes > MAX_FRAGMENT as u64 || (!has_payload && bytes > 0) {
+            return Err(OpRejection::Invalid(
                 "the write's payload is too large or unexpected".into(),
             ));
         }
         match write {
             WriteOp::Create { len } => {
-                if head.value.is_some() {
-                    return Err(OpRefusal::Exists);
+                if projected.value.is_some() {
+                    return Err(OpRejection::Exists);
                 }
                 check_len(*len)?;
-                asked.check_quota(0, 0)?;
-                Ok((made, WriteEffect::Create { len: *len }))
+                candidate.check_quota(0, 0)?;
+                Ok((created, WriteEffect::Create { len: *len }))
             }
-            WriteOp::Stage { push, extents } => self.resolve_stage(asked, *push, extents),
+            WriteOp::Stage { push, extents } => self.resolve_stage(candidate, *push, extents),
             WriteOp::Unstage { push } => {
-                let staged = self.stage_head((asked.id.session, *push)).len;
-                staged.ok_or(OpRefusal::Missing)?;
-                Ok((staged_beside(head), WriteEffect::Unstage { push: *push }))
+                let staged = self.projected_stage((candidate.id.session, *push)).len;
+                staged.ok_or(OpRejection::Missing)?;
+                Ok((current_version(projected), WriteEffect::Unstage { push: *push }))
             }
-            WriteOp::Push(push) => self.resolve_push(asked, push),
+            WriteOp::Push(push) => self.resolve_push(candidate, push),
             WriteOp::Append | WriteOp::AppendUnmetered => {
-                let value = head.value;
+                let value = projected.value;
                 let at = value.map_or(0, |value| value.len);
                 let elements = value.map(|value| value.elements).unwrap_or_default();
                 check_len(at + bytes)?;
-                if *write == WriteOp::Append || !asked.key.is_of_files() {
-                    asked.check_quota(bytes, 0)?;
+                if *write == WriteOp::Append || !candidate.key.is_file_key() {
+                    candidate.check_quota(bytes, 0)?;
                 }
-                let (index, before) = (elements.count, elements.bytes);
-                let does =
-                    WriteEffect::Append { at, index, before, len: bytes, fresh: value.is_none() };
-                Ok((value.map_or(made, |value| changed(value.version)), does))
+                let (index, preceding_bytes) = (elements.count, elements.bytes);
+                let effect = WriteEffect::Append {
+                    at,
+                    index,
+                    preceding_bytes,
+                    len: bytes,
+                    fresh: value.is_none(),
+                };
+                Ok((value.map_or(created, |value| changed(value.version)), effect))
             }
             WriteOp::ClearAppended => {
-                let value = head.value.ok_or(OpRefusal::Missing)?;
+                let value = projected.value.ok_or(OpRejection::Missing)?;
                 Ok((changed(value.version), WriteEffect::Clear))
             }
-            WriteOp::Delete { only } => {
-                let version = head.value.map(|value| value.version);
-                check_only(*only, version)?;
-                Ok((version.ok_or(OpRefusal::Missing)?, WriteEffect::Delete))
+            WriteOp::Delete { condition } => {
+                let version = projected.value.map(|value| value.version);
+                check_condition(*condition, version)?;
+                Ok((version.ok_or(OpRejection::Missing)?, WriteEffect::Delete))
             }
         }
     }
 
     fn resolve_stage(
         &self,
-        asked: &WriteQuestion<'_>,
+        candidate: &CandidateWrite<'_>,
         push: u64,
         extents: &[ByteExtent],
     ) -> ResolvedWrite {
-        let WriteQuestion { key, id, bytes, head, .. } = *asked;
+        let CandidateWrite { key, id, bytes, projected, .. } = *candidate;
         let end = check_extents(extents, bytes)?;
         check_len(end)?;
-        asked.check_staging(bytes)?;
-        let staged = self.stage_head((id.session, push));
+        candidate.check_staging(bytes)?;
+        let staged = self.projected_stage((id.session, push));
         let at = match staged.len {
             Some(len) => len,
             None if push == id.number => 0,
-            None => return Err(OpRefusal::Again),
+            None => return Err(OpRejection::Retry),
         };
         if at + bytes > MAX_STAGED {
-            return Err(OpRefusal::TooBig(format!("a push can stage at most {MAX_STAGED} bytes")));
+            return Err(OpRejection::TooBig(format!(
+                "a push can stage at most {MAX_STAGED} bytes"
+            )));
         }
         if self.staged.get(&(id.session, push)).is_some_and(|staged| staged.key != *key) {
-            return Err(OpRefusal::Invalid("the staged data belongs to a different value".into()));
+            return Err(OpRejection::Invalid(
+                "the staged data belongs to a different value".into(),
+            ));
         }
-        Ok((staged_beside(head), WriteEffect::Stage { push, at, extents: extents.to_vec() }))
+        Ok((current_version(projected), WriteEffect::Stage { push, at, extents: extents.to_vec() }))
     }
 
-    fn resolve_push(&self, asked: &WriteQuestion<'_>, push: &PushOp) -> ResolvedWrite {
-        let WriteQuestion { key, id, bytes, head, next } = *asked;
+    fn resolve_push(&self, candidate: &CandidateWrite<'_>, push: &PushOp) -> ResolvedWrite {
+        let CandidateWrite { key, id, bytes, projected, context } = *candidate;
         let mut end = check_extents(&push.extents, bytes)?;
-        let version = head.value.map(|value| value.version);
-        check_only(push.only, version)?;
+        let version = projected.value.map(|value| value.version);
+        check_condition(push.condition, version)?;
         if version.is_none() && !push.create {
-            return Err(OpRefusal::Missing);
+            return Err(OpRejection::Missing);
         }
         let mut size = bytes;
         if let Some(number) = push.staged {
-            let staged = self.stage_head((id.session, number));
-            size += staged.len.ok_or(OpRefusal::Again)?;
-            end = end.max(staged.reach);
+            let staged = self.projected_stage((id.session, number));
+            size += staged.len.ok_or(OpRejection::Retry)?;
+            end = end.max(staged.end);
             if self.staged.get(&(id.session, number)).is_some_and(|staged| staged.key != *key) {
-                return Err(OpRefusal::Invalid(
+                return Err(OpRejection::Invalid(
                     "the staged data belongs to a different value".into(),
                 ));
             }
         }
         let fresh = push.replace || version.is_none();
-        let was = if fresh { 0 } else { head.value.map_or(0, |value| value.len) };
-        let least = if push.create { was } else { 0 };
-        let len = push.len.map_or(was.max(end), |len| len.max(least));
+        let old_len = if fresh { 0 } else { projected.value.map_or(0, |value| value.len) };
+        let min_len = if push.create { old_len } else { 0 };
+        let len = push.len.map_or(old_len.max(end), |len| len.max(min_len));
         if end > len {
-            return Err(OpRefusal::Invalid("the write extends past the end of the value".into()));
+            return Err(OpRejection::Invalid("the write extends past the end of the value".into()));
         }
         check_len(len)?;
         // Overwriting existing chunks uses no more quota, so it is always allowed.
-        let grows = fresh || end > was || self.fills_gaps(key, push, size);
+        let grows = fresh || end > old_len || self.fills_gaps(key, push, size);
         if grows && !key.is_compaction_output() {
             let freed = if fresh { self.cost(key) } else { 0 };
-            asked.check_quota(size, freed)?;
+            candidate.check_quota(size, freed)?;
         }
-        let appended = head.value.map_or(0, |value| value.elements.end);
-        let forget = fresh || len < appended;
-        let seq = next.seq;
-        let version = version.map_or(ValueVersion { generation: next.generation(), seq }, |v| {
+        let appended = projected.value.map_or(0, |value| value.elements.end);
+        let clears_elements = fresh || len < appended;
+        let seq = context.seq;
+        let version = version.map_or(ValueVersion { generation: context.generation(), seq }, |v| {
             ValueVersion { seq, ..v }
         });
         let extents = push.extents.clone();
-        Ok((version, WriteEffect::Push { staged: push.staged, extents, len, fresh, forget }))
+        Ok((
+            version,
+            WriteEffect::Push { staged: push.staged, extents, len, fresh, clears_elements },
+        ))
     }
 
     /// Whether a push may write chunks that are not yet allocated.
@@ -382,18 +410,18 @@ impl ShardValues {
 
     /// Builds the record that discards staged data which has expired or whose session has ended, if
     /// there is any.
-    pub fn overdue(
+    pub fn expired_staging_record(
         &self,
         now: u64,
-        is_over: &dyn Fn(crate::wire::consensus::SessionId) -> bool,
+        has_ended: &dyn Fn(crate::wire::consensus::SessionId) -> bool,
     ) -> Option<Bytes> {
-        let late = |since: u64| now.saturating_sub(since) >= STAGED_MS;
+        let is_expired = |since: u64| now.saturating_sub(since) >= STAGING_TIMEOUT_MS;
         let pushes: Vec<_> = self
             .staged
             .iter()
-            .filter(|(id, staged)| late(staged.since) || is_over(id.0))
+            .filter(|(id, staged)| is_expired(staged.last_write_ms) || has_ended(id.0))
             .map(|(id, _)| *id)
-            .filter(|id| self.stage_head(*id).pending == 0)
+            .filter(|id| self.projected_stage(*id).pending == 0)
             .take(MAX_EXTENTS)
             .collect();
         (!pushes.is_empty()).then(|| ShardChangeRecord::Unstage { pushes }.encode(&[]))
@@ -401,42 +429,43 @@ impl ShardValues {
 
     /// Builds the record that discards the write outcomes of ended sessions. The caller must
     /// already be rejecting their writes, because a retry would otherwise be applied twice.
-    pub fn forget(
+    pub fn ended_sessions_record(
         &self,
-        is_over: &dyn Fn(crate::wire::consensus::SessionId) -> bool,
+        has_ended: &dyn Fn(crate::wire::consensus::SessionId) -> bool,
     ) -> Option<Bytes> {
-        let over = self.sessions.all.keys().copied().filter(|session| is_over(*session));
-        let sessions: Vec<_> = over.take(MAX_EXTENTS).collect();
-        (!sessions.is_empty()).then(|| ShardChangeRecord::Forget { sessions }.encode(&[]))
+        let ended = self.sessions.all.keys().copied().filter(|session| has_ended(*session));
+        let sessions: Vec<_> = ended.take(MAX_EXTENTS).collect();
+        (!sessions.is_empty()).then(|| ShardChangeRecord::ForgetSessions { sessions }.encode(&[]))
     }
 }
 
-impl WriteQuestion<'_> {
+impl CandidateWrite<'_> {
     /// Staged data has its own allowance, as large as the quota, so that any value can be replaced.
-    fn check_staging(&self, more: u64) -> Result<(), OpRefusal> {
-        let (user, room) = (&self.key.user, self.next.staging);
-        if more.saturating_add(KEY_COST) <= room || self.key.is_compaction_output() {
+    fn check_staging(&self, needed: u64) -> Result<(), OpRejection> {
+        let (user, remaining) = (&self.key.user, self.context.staging_left);
+        if needed.saturating_add(KEY_COST) <= remaining || self.key.is_compaction_output() {
             return Ok(());
         }
-        let (left, timeout) = (counted(room, "byte"), STAGED_MS / 1000);
-        Err(OpRefusal::TooBig(format!(
+        let (left, timeout) = (counted(remaining, "byte"), STAGING_TIMEOUT_MS / 1000);
+        Err(OpRejection::TooBig(format!(
             "unfinished pushes and uploads of {user} have {left} left, but this write needs \
-             {more}; a push or upload cannot exceed the user's quota, and abandoned ones are \
+             {needed}; a push or upload cannot exceed the user's quota, and abandoned ones are \
              discarded after {timeout} s"
         )))
     }
 
-    /// Checks that a write which adds `more` bytes and releases `freed` stays within the user's
+    /// Checks that a write which adds `needed` bytes and releases `freed` stays within the user's
     /// quota.
-    fn check_quota(&self, more: u64, freed: u64) -> Result<(), OpRefusal> {
-        let (user, room) = (&self.key.user, (self.next.room)(&self.key.user));
-        let more = more.saturating_add(if self.head.value.is_none() { KEY_COST } else { 0 });
-        if more.saturating_sub(freed) <= room {
+    fn check_quota(&self, needed: u64, freed: u64) -> Result<(), OpRejection> {
+        let (user, remaining) = (&self.key.user, (self.context.quota_left)(&self.key.user));
+        let needed =
+            needed.saturating_add(if self.projected.value.is_none() { KEY_COST } else { 0 });
+        if needed.saturating_sub(freed) <= remaining {
             return Ok(());
         }
-        let left = counted(room, "byte");
-        Err(OpRefusal::TooBig(format!(
-            "the quota of {user} has {left} left, but this write needs {more} (each value counts \
+        let left = counted(remaining, "byte");
+        Err(OpRejection::TooBig(format!(
+            "the quota of {user} has {left} left, but this write needs {needed} (each value counts \
              as {KEY_COST} bytes, plus {CHUNK} for each chunk with data); remove values, or ask an \
              administrator to raise state.user_bytes"
         )))
@@ -444,34 +473,36 @@ impl WriteQuestion<'_> {
 }
 
 /// The value's current version, which staging leaves unchanged, or zeros if there is no value.
-fn staged_beside(head: KeyHead) -> ValueVersion {
-    head.value.map_or(ValueVersion { generation: 0, seq: 0 }, |value| value.version)
+fn current_version(projected: ProjectedKey) -> ValueVersion {
+    projected.value.map_or(ValueVersion { generation: 0, seq: 0 }, |value| value.version)
 }
 
 /// Staged data is discarded this long after its last fragment arrived.
-pub const STAGED_MS: u64 = 60_000;
+pub const STAGING_TIMEOUT_MS: u64 = 60_000;
 
-fn refuse(refusal: OpRefusal) -> OpDecision {
-    OpDecision::Answer(OwnerAnswer::Refused(refusal))
+fn reject(rejection: OpRejection) -> OpDecision {
+    OpDecision::Respond(OwnerResponse::Rejected(rejection))
 }
 
-fn fence(ask: &OwnerRequest) -> OpDecision {
-    let token = ask.proof.map_or(0, |proof| proof.token);
-    OpDecision::Fence(ShardChangeRecord::Fence { key: ask.key.clone(), token }.encode(&[]))
+fn fence_record(request: &OwnerRequest) -> OpDecision {
+    let token = request.proof.map_or(0, |proof| proof.token);
+    OpDecision::AppendAndRetry(
+        ShardChangeRecord::Fence { key: request.key.clone(), token }.encode(&[]),
+    )
 }
 
-fn check_len(len: u64) -> Result<(), OpRefusal> {
+fn check_len(len: u64) -> Result<(), OpRejection> {
     if len <= MAX_VALUE {
         return Ok(());
     }
-    Err(OpRefusal::TooBig(format!(
+    Err(OpRejection::TooBig(format!(
         "a value of {len} bytes would exceed the limit of {MAX_VALUE} bytes"
     )))
 }
 
 /// Validates the extents against the payload length `bytes`, and returns their highest end offset.
-fn check_extents(extents: &[ByteExtent], bytes: u64) -> Result<u64, OpRefusal> {
-    let invalid = |why: &str| OpRefusal::Invalid(why.into());
+fn check_extents(extents: &[ByteExtent], bytes: u64) -> Result<u64, OpRejection> {
+    let invalid = |reason: &str| OpRejection::Invalid(reason.into());
     if extents.len() > MAX_EXTENTS {
         return Err(invalid("too many extents"));
     }
@@ -488,23 +519,26 @@ fn check_extents(extents: &[ByteExtent], bytes: u64) -> Result<u64, OpRefusal> {
     Ok(end)
 }
 
-fn check_only(only: WriteCondition, version: Option<ValueVersion>) -> Result<(), OpRefusal> {
-    let fits = match only {
+fn check_condition(
+    condition: WriteCondition,
+    version: Option<ValueVersion>,
+) -> Result<(), OpRejection> {
+    let is_met = match condition {
         WriteCondition::Any => true,
-        WriteCondition::Generation(wanted) => {
+        WriteCondition::Generation(expected) => {
             return match version {
-                Some(version) if version.generation == wanted => Ok(()),
-                _ => Err(OpRefusal::Stale),
+                Some(version) if version.generation == expected => Ok(()),
+                _ => Err(OpRejection::Stale),
             };
         }
-        WriteCondition::Version(wanted) => version == Some(wanted),
+        WriteCondition::Version(expected) => version == Some(expected),
         WriteCondition::Exists => version.is_some(),
         WriteCondition::Missing => version.is_none(),
     };
-    if fits { Ok(()) } else { Err(OpRefusal::Mismatch(version)) }
+    if is_met { Ok(()) } else { Err(OpRejection::Mismatch(version)) }
 }
 
 /// A write's outcome, without chunk hashes.
-pub(super) fn written(version: ValueVersion, len: u64, at: u64) -> WriteOutcome {
-    WriteOutcome { version, len, at, parts: Vec::new() }
+pub(super) fn write_outcome(version: ValueVersion, len: u64, at: u64) -> WriteOutcome {
+    WriteOutcome { version, len, offset: at, partial_chunks: Vec::new() }
 }

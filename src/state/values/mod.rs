@@ -24,7 +24,7 @@
 //! one fragment per call, and later records for other values can be applied in between. Readers see
 //! the old contents until the last fragment is written. A shard has at most one such push in
 //! flight, and other writes to its value wait for it. Staged data is discarded after 60 s or when
-//! its session ends. The push then fails with [`Again`](crate::wire::state::OpRefusal::Again), and
+//! its session ends. The push then fails with [`Again`](crate::wire::state::OpRejection::Retry), and
 //! must be staged again.
 //!
 //! # Elements
@@ -37,7 +37,6 @@ mod bytes;
 mod change;
 mod chunks;
 mod decide;
-mod head;
 mod read;
 pub mod row_rules;
 mod rows;
@@ -45,16 +44,18 @@ mod sessions;
 mod snapshots;
 mod staged;
 mod table;
+mod unapplied;
 
 pub use apply::{
-    AppliedRecord, ApplyFault, ApplyProgress, BOUND, ElementBound, FileId, ShardFileSystem, damaged,
+    AppliedRecord, ApplyFault, ApplyProgress, BOUND_BYTES, ElementBound, FileId, ShardFileSystem,
+    checksum_mismatch,
 };
 pub use change::{ShardChangeRecord, WriteEffect};
-pub use chunks::{BLOCK, StoredChunk, StoredChunks};
-pub use decide::{NextRecord, OpDecision, STAGED_MS};
+pub use chunks::{BLOCK_CHUNKS, StoredChunk, StoredChunks};
+pub use decide::{DecisionContext, OpDecision, STAGING_TIMEOUT_MS};
 pub use read::{ChunkSource, ReadPlan, ReadTarget};
-pub use rows::{CallRows, IMPORTED, RowPlace, StoredRow};
+pub use rows::{CallRows, FIRST_IMPORTED_FILE, RowFragment, StoredRow};
 pub use sessions::{WriteStatus, WriterSession, WriterSessions};
-pub use snapshots::SNAPSHOT_MS;
-pub use staged::{StageId, StagedBytes, StagedPiece};
+pub use snapshots::SNAPSHOT_PIN_MS;
+pub use staged::{StageId, StagedBytes, StagedFragment};
 pub use table::{AppendedElements, KEY_COST, KeyEntry, ShardValues, StoredValue};

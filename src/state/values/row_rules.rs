@@ -3,15 +3,17 @@
 //! A transition is idempotent: when it has already happened, the request succeeds without a change.
 //! A request with a stale fencing token is answered with the current row.
 
-use crate::wire::records::{CallRow, RowAnswer, RowBytes, RowChange, RowOp, RowPhase, RowWriter};
+use crate::wire::records::{
+    CallRow, RowBodyUpdate, RowChange, RowOp, RowPhase, RowResponse, RowWriter,
+};
 
 /// If a schedule fires this long after the staging of its replacement began, the writer is presumed
 /// to have failed and the staged bytes are discarded.
-const STAGING_MS: u64 = 600_000;
+const SCHEDULE_STAGING_TIMEOUT_MS: u64 = 600_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowDecision {
-    Answer(RowAnswer),
+    Respond(RowResponse),
     /// Make this change durable, and then decide again.
     Change(Box<RowChange>),
 }
@@ -20,152 +22,208 @@ pub enum RowDecision {
 pub fn decide(row: Option<&CallRow>, op: &RowOp, bytes: u64) -> RowDecision {
     if let RowOp::Accept(new) = op {
         return match row {
-            Some(row) if is_same_request(row, new) => done(row),
-            Some(row) => other(row),
+            Some(row) if is_same_request(row, new) => success(row),
+            Some(row) => conflict(row),
             None => {
-                let new = CallRow { order: bytes, end: 0, ..CallRow::clone(new) };
-                put(new, RowBytes::Order)
+                let new = CallRow { spec_len: bytes, outcome_len: 0, ..CallRow::clone(new) };
+                put(new, RowBodyUpdate::AppendSpec)
             }
         };
     }
-    let Some(row) = row else { return RowDecision::Answer(RowAnswer::Missing) };
+    let Some(row) = row else { return RowDecision::Respond(RowResponse::Missing) };
     match *op {
-        RowOp::Accept(_) | RowOp::Get | RowOp::Read { .. } => done(row),
-        RowOp::More { term, from } => more(row, term, from, bytes),
-        RowOp::Prepared { term } => match row.phase {
-            RowPhase::Preparing if row.term == term => {
+        RowOp::Accept(_) | RowOp::Get | RowOp::Read { .. } => success(row),
+        RowOp::Append { fencing_token, offset: from } => {
+            append_fragment(row, fencing_token, from, bytes)
+        }
+        RowOp::Prepared { fencing_token } => match row.phase {
+            RowPhase::Preparing if row.fencing_token == fencing_token => {
                 let phase = if row.session == 0 { RowPhase::Waiting } else { RowPhase::Running };
-                put(CallRow { phase, ..row.clone() }, RowBytes::Keep)
+                put(CallRow { phase, ..row.clone() }, RowBodyUpdate::Keep)
             }
-            _ => told(row, row.term == term),
+            _ => succeed_if(row, row.fencing_token == fencing_token),
         },
-        RowOp::End { term, from, ended_ms, code, node } => {
-            if row.is_over() || row.term != term {
+        RowOp::Complete { fencing_token, offset: from, ended_ms, code, node } => {
+            if row.is_completed() || row.fencing_token != fencing_token {
                 // The shard's primary uses the same fencing token when it fails a call whose
                 // coordinator it considers lost, so the token alone does not identify a retry.
-                let is_repeat =
-                    (row.term, row.ended_ms, row.code, row.node) == (term, ended_ms, code, node);
-                return told(row, row.is_over() && is_repeat);
+                let is_retry = (row.fencing_token, row.ended_ms, row.code, row.node)
+                    == (fencing_token, ended_ms, code, node);
+                return succeed_if(row, row.is_completed() && is_retry);
             }
             let failed = code != 0;
-            let phase = if failed { RowPhase::Failed } else { RowPhase::Ended };
-            let (order, end, bytes_are) = match (row.end == from, failed) {
-                (true, false) => (0, from + bytes, RowBytes::LastEnd),
-                (true, true) => (row.order, from + bytes, RowBytes::End),
+            let phase = if failed { RowPhase::Failed } else { RowPhase::Succeeded };
+            let (order, end, payload_use) = match (row.outcome_len == from, failed) {
+                (true, false) => (0, from + bytes, RowBodyUpdate::FinishOutcome),
+                (true, true) => (row.spec_len, from + bytes, RowBodyUpdate::AppendOutcome),
                 // The coordinator reports a different outcome than the one that is partly stored.
-                (false, _) if from == 0 => (row.order, bytes, RowBytes::NewEnd),
-                (false, _) => return other(row),
+                (false, _) if from == 0 => (row.spec_len, bytes, RowBodyUpdate::ReplaceOutcome),
+                (false, _) => return conflict(row),
             };
-            let ended = CallRow { phase, ended_ms, code, node, order, end, ..row.clone() };
-            put(ended, bytes_are)
+            let completed = CallRow {
+                phase,
+                ended_ms,
+                code,
+                node,
+                spec_len: order,
+                outcome_len: end,
+                ..row.clone()
+            };
+            put(completed, payload_use)
         }
-        RowOp::Take { term, home, session, tries } => {
-            if row.is_over() || row.term != term {
-                return told(row, row.term == term + 1 && row.is_of(home, session));
+        RowOp::TakeOver { fencing_token, coordinator, session, prior_attempts: tries } => {
+            if row.is_completed() || row.fencing_token != fencing_token {
+                return succeed_if(
+                    row,
+                    row.fencing_token == fencing_token + 1
+                        && row.is_coordinated_by(coordinator, session),
+                );
             }
-            let (phase, term) = (RowPhase::Running, term + 1);
+            let (phase, fencing_token) = (RowPhase::Running, fencing_token + 1);
             put(
-                CallRow { phase, term, home, session, tries, end: 0, ..row.clone() },
-                RowBytes::NoEnd,
+                CallRow {
+                    phase,
+                    fencing_token,
+                    coordinator,
+                    session,
+                    prior_attempts: tries,
+                    outcome_len: 0,
+                    ..row.clone()
+                },
+                RowBodyUpdate::ClearOutcome,
             )
         }
-        RowOp::Again { term, due_ms, tries } => {
-            if row.is_over() || row.term != term {
-                return told(row, row.term == term + 1 && row.session == 0);
+        RowOp::Reschedule { fencing_token, due_ms, prior_attempts: tries } => {
+            if row.is_completed() || row.fencing_token != fencing_token {
+                return succeed_if(row, row.fencing_token == fencing_token + 1 && row.session == 0);
             }
-            let (phase, term, session) = (RowPhase::Waiting, term + 1, 0);
+            let (phase, fencing_token, session) = (RowPhase::Waiting, fencing_token + 1, 0);
             let is_staging = !row.schedule.is_empty()
-                && row.due_ms < row.writer().requested_us / 1000 + STAGING_MS;
-            let (end, bytes_are) =
-                if is_staging { (row.end, RowBytes::Keep) } else { (0, RowBytes::NoEnd) };
-            put(CallRow { phase, term, session, due_ms, tries, end, ..row.clone() }, bytes_are)
+                && row.due_ms < row.writer().requested_us / 1000 + SCHEDULE_STAGING_TIMEOUT_MS;
+            let (end, payload_use) = if is_staging {
+                (row.outcome_len, RowBodyUpdate::Keep)
+            } else {
+                (0, RowBodyUpdate::ClearOutcome)
+            };
+            put(
+                CallRow {
+                    phase,
+                    fencing_token,
+                    session,
+                    due_ms,
+                    prior_attempts: tries,
+                    outcome_len: end,
+                    ..row.clone()
+                },
+                payload_use,
+            )
         }
-        RowOp::Retry { term, tries } => match row.is_over() || row.term != term {
-            true => other(row),
-            false if row.tries >= tries => done(row),
-            false => put(CallRow { tries, ..row.clone() }, RowBytes::Keep),
-        },
-        RowOp::Stage { .. } | RowOp::Replace { .. } if row.schedule.is_empty() => other(row),
-        RowOp::Stage { writer, from } => stage(row, writer, from, bytes),
-        RowOp::Replace { term, staged, ref new } => replace(row, term, new, (staged, bytes)),
-        RowOp::Withdraw { term } => match row.is_over() || row.term != term {
-            true => other(row),
-            false => RowDecision::Change(Box::new(RowChange::Forget(vec![row.call]))),
-        },
+        RowOp::Retry { fencing_token, prior_attempts: tries } => {
+            match row.is_completed() || row.fencing_token != fencing_token {
+                true => conflict(row),
+                false if row.prior_attempts >= tries => success(row),
+                false => put(CallRow { prior_attempts: tries, ..row.clone() }, RowBodyUpdate::Keep),
+            }
+        }
+        RowOp::Stage { .. } | RowOp::Replace { .. } if row.schedule.is_empty() => conflict(row),
+        RowOp::Stage { writer, offset: from } => stage(row, writer, from, bytes),
+        RowOp::Replace { fencing_token, staged, ref new } => {
+            replace(row, fencing_token, new, (staged, bytes))
+        }
+        RowOp::Withdraw { fencing_token } => {
+            match row.is_completed() || row.fencing_token != fencing_token {
+                true => conflict(row),
+                false => RowDecision::Change(Box::new(RowChange::Delete(vec![row.call]))),
+            }
+        }
     }
 }
 
-fn more(row: &CallRow, term: u32, from: u64, bytes: u64) -> RowDecision {
-    if row.is_over() || row.term != term {
-        return other(row);
+fn append_fragment(row: &CallRow, fencing_token: u32, from: u64, bytes: u64) -> RowDecision {
+    if row.is_completed() || row.fencing_token != fencing_token {
+        return conflict(row);
     }
-    let prepares = row.phase == RowPhase::Preparing;
-    let there = if prepares { row.order } else { row.end };
-    if from + bytes <= there {
-        return done(row);
+    let is_preparing = row.phase == RowPhase::Preparing;
+    let stored = if is_preparing { row.spec_len } else { row.outcome_len };
+    if from + bytes <= stored {
+        return success(row);
     }
-    if there != from {
-        return other(row);
+    if stored != from {
+        return conflict(row);
     }
     let mut row = row.clone();
-    match prepares {
-        true => row.order += bytes,
-        false => row.end += bytes,
+    match is_preparing {
+        true => row.spec_len += bytes,
+        false => row.outcome_len += bytes,
     }
-    put(row, if prepares { RowBytes::Order } else { RowBytes::End })
+    put(row, if is_preparing { RowBodyUpdate::AppendSpec } else { RowBodyUpdate::AppendOutcome })
 }
 
 fn stage(row: &CallRow, writer: RowWriter, from: u64, bytes: u64) -> RowDecision {
-    let staged = if row.writer() == writer { row.end } else { 0 };
+    let staged = if row.writer() == writer { row.outcome_len } else { 0 };
     let end = from.saturating_add(bytes);
     if end <= staged {
-        return done(row);
+        return success(row);
     }
     if from != staged {
-        return other(row);
+        return conflict(row);
     }
-    let bytes_are = if from == 0 { RowBytes::NewEnd } else { RowBytes::End };
-    put(CallRow { end, ..row.clone() }.written_by(writer), bytes_are)
+    let payload_use =
+        if from == 0 { RowBodyUpdate::ReplaceOutcome } else { RowBodyUpdate::AppendOutcome };
+    put(CallRow { outcome_len: end, ..row.clone() }.written_by(writer), payload_use)
 }
 
 /// A replaced schedule keeps its creation time, which determines its position in listings and is
 /// part of the ids of its calls. So a listing cannot miss it, and no occurrence fires twice.
-fn replace(row: &CallRow, term: u32, new: &CallRow, (staged, bytes): (u64, u64)) -> RowDecision {
+fn replace(
+    row: &CallRow,
+    fencing_token: u32,
+    new: &CallRow,
+    (staged, bytes): (u64, u64),
+) -> RowDecision {
     let is_writer = row.writer() == new.writer();
-    if row.term != term {
-        return told(row, is_writer && row.end == 0 && row.term > term);
+    if row.fencing_token != fencing_token {
+        return succeed_if(
+            row,
+            is_writer && row.outcome_len == 0 && row.fencing_token > fencing_token,
+        );
     }
-    if staged > 0 && !(is_writer && row.end == staged) {
-        return other(row);
+    if staged > 0 && !(is_writer && row.outcome_len == staged) {
+        return conflict(row);
     }
     let replaced = CallRow {
         call: row.call,
         requested_us: row.requested_us,
-        term: term + 1,
-        order: staged + bytes,
-        end: 0,
+        fencing_token: fencing_token + 1,
+        spec_len: staged + bytes,
+        outcome_len: 0,
         ..new.clone()
     };
-    put(replaced, if staged == 0 { RowBytes::NewOrder } else { RowBytes::StagedOrder })
+    put(
+        replaced,
+        if staged == 0 { RowBodyUpdate::ReplaceSpec } else { RowBodyUpdate::CommitStagedSpec },
+    )
 }
 
 /// Whether `new` is a retry of the request that created the row.
 fn is_same_request(row: &CallRow, new: &CallRow) -> bool {
-    row.term == new.term && row.is_of(new.home, new.session) && row.requested_us == new.requested_us
+    row.fencing_token == new.fencing_token
+        && row.is_coordinated_by(new.coordinator, new.session)
+        && row.requested_us == new.requested_us
 }
 
-fn put(row: CallRow, bytes: RowBytes) -> RowDecision {
+fn put(row: CallRow, bytes: RowBodyUpdate) -> RowDecision {
     RowDecision::Change(Box::new(RowChange::Put(row, bytes)))
 }
 
-fn told(row: &CallRow, is_so: bool) -> RowDecision {
-    if is_so { done(row) } else { other(row) }
+fn succeed_if(row: &CallRow, condition: bool) -> RowDecision {
+    if condition { success(row) } else { conflict(row) }
 }
 
-fn done(row: &CallRow) -> RowDecision {
-    RowDecision::Answer(RowAnswer::Done(row.clone()))
+fn success(row: &CallRow) -> RowDecision {
+    RowDecision::Respond(RowResponse::Done(row.clone()))
 }
 
-fn other(row: &CallRow) -> RowDecision {
-    RowDecision::Answer(RowAnswer::Other(row.clone()))
+fn conflict(row: &CallRow) -> RowDecision {
+    RowDecision::Respond(RowResponse::Conflict(row.clone()))
 }

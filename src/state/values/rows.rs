@@ -9,21 +9,21 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::apply::{ApplyFault, FileId, ShardFileSystem};
 use crate::id::{CallId, NodeId};
 use crate::wire::records::{
-    CallRow, ListRows, MAX_ROW_PIECE, RowBytes, RowChange, RowOp, RowRequest,
+    CallRow, ListRows, MAX_ROW_FRAGMENT, RowBodyUpdate, RowChange, RowOp, RowRequest,
 };
 
 /// A new segment file is started when the current one reaches this size.
-const FULL: u64 = if cfg!(test) { 256 << 10 } else { 8 << 20 };
+const SEGMENT_BYTES: u64 = if cfg!(test) { 256 << 10 } else { 8 << 20 };
 /// Imported segment files are numbered from here, above every record's sequence number.
-pub const IMPORTED: u64 = 1 << 63;
+pub const FIRST_IMPORTED_FILE: u64 = 1 << 63;
 /// The bytes that each row counts towards its user's quota, in addition to its payloads.
 const ROW_COST: u64 = 256;
 /// The most rows that one record removes.
-const MAX_FORGOTTEN: usize = 4_096;
+const MAX_REMOVED_ROWS: usize = 4_096;
 
 /// The location and checksum of one fragment of a row's payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RowPlace {
+pub struct RowFragment {
     /// The segment file, identified by the record that created it.
     pub file: u64,
     pub off: u64,
@@ -38,34 +38,34 @@ pub struct StoredRow {
     /// The last record that changed the row.
     pub seq: u64,
     /// The fragments of the spec, which describes how to run the call.
-    pub order: Vec<RowPlace>,
+    pub spec: Vec<RowFragment>,
     /// The fragments of the call's outcome.
-    pub end: Vec<RowPlace>,
+    pub outcome: Vec<RowFragment>,
 }
 
 /// A segment file.
 #[derive(Debug, Clone, Copy, Default)]
-struct RowFile {
+struct RowSegment {
     len: u64,
     /// The number of fragments that rows still refer to.
-    needed: usize,
+    live_fragments: usize,
 }
 
 #[derive(Debug, Default)]
 pub struct CallRows {
     all: BTreeMap<CallId, StoredRow>,
-    files: BTreeMap<u64, RowFile>,
+    files: BTreeMap<u64, RowSegment>,
     /// The segment file that is being appended to.
     current: Option<u64>,
     /// Unfinished calls with their due times, by coordinator and session.
-    open: BTreeMap<(NodeId, u64), BTreeSet<(u64, CallId)>>,
+    unfinished: BTreeMap<(NodeId, u64), BTreeSet<(u64, CallId)>>,
     /// Completed calls, ordered by expiry time.
-    ended: BTreeSet<(u64, CallId)>,
+    completed: BTreeSet<(u64, CallId)>,
     users: HashMap<String, UserRows>,
     /// Rows that changed since the last checkpoint.
     pub dirty: BTreeSet<CallId>,
     /// Segment files without live fragments.
-    doomed: Vec<u64>,
+    obsolete_files: Vec<u64>,
     /// The last unapplied record for each row.
     logged: HashMap<CallId, u64>,
 }
@@ -77,20 +77,20 @@ struct UserRows {
 }
 
 /// The index key of calls that have no coordinator.
-const NOBODY: (NodeId, u64) = (NodeId(0), 0);
+const NO_COORDINATOR: (NodeId, u64) = (NodeId(0), 0);
 
 fn cost(row: &CallRow) -> u64 {
-    ROW_COST + row.order + row.end
+    ROW_COST + row.spec_len + row.outcome_len
 }
 
 /// The coordinator and session that are responsible for an unfinished call.
-fn answers(row: &CallRow) -> (NodeId, u64) {
-    if row.session == 0 { NOBODY } else { (row.home, row.session) }
+fn coordinator_of(row: &CallRow) -> (NodeId, u64) {
+    if row.session == 0 { NO_COORDINATOR } else { (row.coordinator, row.session) }
 }
 
 /// When a completed call's row expires, in milliseconds.
-fn kept_until(row: &CallRow) -> u64 {
-    row.ended_ms.saturating_add(row.keep_ms)
+fn expiry_ms(row: &CallRow) -> u64 {
+    row.ended_ms.saturating_add(row.retention_ms)
 }
 
 impl CallRows {
@@ -99,7 +99,7 @@ impl CallRows {
     }
 
     /// The rows whose ids are greater than `call`, in order.
-    pub fn after(&self, call: Option<CallId>) -> impl Iterator<Item = &StoredRow> {
+    pub fn iter_after(&self, call: Option<CallId>) -> impl Iterator<Item = &StoredRow> {
         use std::ops::Bound::{Excluded, Unbounded};
         let from = call.map_or(Unbounded, Excluded);
         self.all.range((from, Unbounded)).map(|(_, stored)| stored)
@@ -111,22 +111,22 @@ impl CallRows {
     }
 
     /// Tracks a newly logged change.
-    pub fn note(&mut self, seq: u64, change: &RowChange) {
-        for call in calls(change) {
+    pub fn track_logged(&mut self, seq: u64, change: &RowChange) {
+        for call in affected_calls(change) {
             self.logged.insert(*call, seq);
         }
     }
 
     /// Stops tracking a change that has been applied.
-    pub fn settle(&mut self, seq: u64, change: &RowChange) {
-        for call in calls(change) {
+    pub fn untrack_applied(&mut self, seq: u64, change: &RowChange) {
+        for call in affected_calls(change) {
             if self.logged.get(call).is_some_and(|logged| *logged <= seq) {
                 self.logged.remove(call);
             }
         }
     }
 
-    pub fn forget_logged(&mut self) {
+    pub fn clear_unapplied(&mut self) {
         self.logged.clear();
     }
 
@@ -144,89 +144,94 @@ impl CallRows {
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
         match change {
-            RowChange::Put(row, bytes_are) => {
-                let was = self.all.get(&row.call);
-                if was.is_some_and(|was| was.seq >= seq) {
+            RowChange::Put(row, payload_use) => {
+                let previous = self.all.get(&row.call);
+                if previous.is_some_and(|previous| previous.seq >= seq) {
                     return Ok(());
                 }
-                let (mut order, mut end) =
-                    was.map(|was| (was.order.clone(), was.end.clone())).unwrap_or_default();
-                let place = match bytes.is_empty() {
+                let (mut spec, mut outcome) = previous
+                    .map(|previous| (previous.spec.clone(), previous.outcome.clone()))
+                    .unwrap_or_default();
+                let fragment = match bytes.is_empty() {
                     true => None,
-                    false => Some(self.write(seq, bytes, files)?),
+                    false => Some(self.append_fragment(seq, bytes, files)?),
                 };
-                match bytes_are {
-                    RowBytes::Keep => {}
-                    RowBytes::NoEnd => end.clear(),
-                    RowBytes::Order => order.extend(place),
-                    RowBytes::End => end.extend(place),
-                    RowBytes::NewEnd => end = place.into_iter().collect(),
-                    RowBytes::NewOrder => {
-                        end.clear();
-                        order = place.into_iter().collect();
+                match payload_use {
+                    RowBodyUpdate::Keep => {}
+                    RowBodyUpdate::ClearOutcome => outcome.clear(),
+                    RowBodyUpdate::AppendSpec => spec.extend(fragment),
+                    RowBodyUpdate::AppendOutcome => outcome.extend(fragment),
+                    RowBodyUpdate::ReplaceOutcome => outcome = fragment.into_iter().collect(),
+                    RowBodyUpdate::ReplaceSpec => {
+                        outcome.clear();
+                        spec = fragment.into_iter().collect();
                     }
-                    RowBytes::StagedOrder => {
-                        order = std::mem::take(&mut end);
-                        order.extend(place);
+                    RowBodyUpdate::CommitStagedSpec => {
+                        spec = std::mem::take(&mut outcome);
+                        spec.extend(fragment);
                     }
-                    RowBytes::LastEnd => {
-                        order.clear();
-                        end.extend(place);
+                    RowBodyUpdate::FinishOutcome => {
+                        spec.clear();
+                        outcome.extend(fragment);
                     }
                 }
-                self.put(StoredRow { row: row.clone(), seq, order, end });
+                self.put(StoredRow { row: row.clone(), seq, spec, outcome });
             }
-            RowChange::Forget(calls) => {
+            RowChange::Delete(calls) => {
                 for call in calls {
-                    if self.all.get(call).is_some_and(|was| was.seq < seq) {
+                    if self.all.get(call).is_some_and(|previous| previous.seq < seq) {
                         self.remove(*call);
                     }
                 }
             }
         }
-        for file in self.doomed.drain(..) {
-            files.doom(FileId::Rows(file));
+        for file in self.obsolete_files.drain(..) {
+            files.schedule_removal(FileId::Rows(file));
         }
         Ok(())
     }
 
     /// Appends a fragment to the current segment file. If a new file is needed, it is numbered
     /// `name`.
-    pub fn write(
+    pub fn append_fragment(
         &mut self,
         name: u64,
         bytes: &[u8],
         files: &dyn ShardFileSystem,
-    ) -> Result<RowPlace, ApplyFault> {
+    ) -> Result<RowFragment, ApplyFault> {
         let current = self.current.and_then(|name| Some((name, *self.files.get(&name)?)));
         let (file, off) = match current {
-            Some((name, file)) if file.len < FULL => (name, file.len),
+            Some((name, file)) if file.len < SEGMENT_BYTES => (name, file.len),
             _ => (name, 0),
         };
-        if let Some((name, RowFile { needed: 0, .. })) = current.filter(|(name, _)| *name != file) {
+        if let Some((name, RowSegment { live_fragments: 0, .. })) =
+            current.filter(|(name, _)| *name != file)
+        {
             self.files.remove(&name);
-            self.doomed.push(name);
+            self.obsolete_files.push(name);
         }
         self.current = Some(file);
         files.write(FileId::Rows(file), off, bytes)?;
         let len = bytes.len() as u64;
         self.files.entry(file).or_default().len = off + len;
-        Ok(RowPlace { file, off, len, hash: xxh3_64(bytes) })
+        Ok(RowFragment { file, off, len, hash: xxh3_64(bytes) })
     }
 
     /// Inserts or replaces a row, and updates the indexes and the counts of live fragments.
     pub fn put(&mut self, stored: StoredRow) {
-        for place in stored.order.iter().chain(&stored.end) {
-            let file = self.files.entry(place.file).or_default();
-            file.needed += 1;
-            file.len = file.len.max(place.off + place.len);
+        for fragment in stored.spec.iter().chain(&stored.outcome) {
+            let file = self.files.entry(fragment.file).or_default();
+            file.live_fragments += 1;
+            file.len = file.len.max(fragment.off + fragment.len);
         }
         let call = stored.row.call;
         self.remove(call);
         let row = &stored.row;
-        match row.is_over() {
-            true => drop(self.ended.insert((kept_until(row), call))),
-            false => drop(self.open.entry(answers(row)).or_default().insert((row.due_ms, call))),
+        match row.is_completed() {
+            true => drop(self.completed.insert((expiry_ms(row), call))),
+            false => drop(
+                self.unfinished.entry(coordinator_of(row)).or_default().insert((row.due_ms, call)),
+            ),
         }
         let user = match self.users.get_mut(&stored.row.user) {
             Some(user) => user,
@@ -238,37 +243,37 @@ impl CallRows {
     }
 
     /// Call this after loading all rows, to discard the bookkeeping that loading produced.
-    pub fn loaded(&mut self) {
+    pub fn finish_loading(&mut self) {
         self.current = None;
-        self.doomed.clear();
+        self.obsolete_files.clear();
         self.dirty.clear();
     }
 
     pub fn remove(&mut self, call: CallId) {
         self.dirty.insert(call);
-        let Some(was) = self.all.remove(&call) else { return };
-        self.ended.remove(&(kept_until(&was.row), call));
-        let by = answers(&was.row);
-        if let Some(open) = self.open.get_mut(&by) {
-            open.remove(&(was.row.due_ms, call));
-            if open.is_empty() {
-                self.open.remove(&by);
+        let Some(previous) = self.all.remove(&call) else { return };
+        self.completed.remove(&(expiry_ms(&previous.row), call));
+        let coordinator = coordinator_of(&previous.row);
+        if let Some(unfinished) = self.unfinished.get_mut(&coordinator) {
+            unfinished.remove(&(previous.row.due_ms, call));
+            if unfinished.is_empty() {
+                self.unfinished.remove(&coordinator);
             }
         }
-        if let Some(user) = self.users.get_mut(&was.row.user) {
-            user.by_time.remove(&(was.row.requested_us, call));
-            user.bytes = user.bytes.saturating_sub(cost(&was.row));
+        if let Some(user) = self.users.get_mut(&previous.row.user) {
+            user.by_time.remove(&(previous.row.requested_us, call));
+            user.bytes = user.bytes.saturating_sub(cost(&previous.row));
             if user.by_time.is_empty() {
-                self.users.remove(&was.row.user);
+                self.users.remove(&previous.row.user);
             }
         }
-        for place in was.order.iter().chain(&was.end) {
+        for fragment in previous.spec.iter().chain(&previous.outcome) {
             let file =
-                self.files.get_mut(&place.file).expect("a file with live fragments is tracked");
-            file.needed -= 1;
-            if file.needed == 0 && Some(place.file) != self.current {
-                self.files.remove(&place.file);
-                self.doomed.push(place.file);
+                self.files.get_mut(&fragment.file).expect("a file with live fragments is tracked");
+            file.live_fragments -= 1;
+            if file.live_fragments == 0 && Some(fragment.file) != self.current {
+                self.files.remove(&fragment.file);
+                self.obsolete_files.push(fragment.file);
             }
         }
     }
@@ -280,27 +285,33 @@ impl CallRows {
 
     /// The fragments to send with the response to a request, and the number of leading bytes to
     /// skip.
-    pub fn beside(&self, request: &RowRequest) -> Option<(Vec<RowPlace>, u64)> {
+    pub fn response_fragments(&self, request: &RowRequest) -> Option<(Vec<RowFragment>, u64)> {
         let stored = self.get(request.call)?;
-        let (places, from) = match request.op {
-            RowOp::Get => (&stored.end, 0),
-            RowOp::Read { order, from } => (if order { &stored.order } else { &stored.end }, from),
+        let (fragments, from) = match request.op {
+            RowOp::Get => (&stored.outcome, 0),
+            RowOp::Read { spec: order, offset: from } => {
+                (if order { &stored.spec } else { &stored.outcome }, from)
+            }
             _ => return None,
         };
-        Some(Self::pieces(places, from, MAX_ROW_PIECE as u64))
+        Some(Self::fragments_in_range(fragments, from, MAX_ROW_FRAGMENT as u64))
     }
 
     /// The fragments that overlap `max_len` bytes starting at `from`, and the number of leading
     /// bytes to skip.
-    pub fn pieces(places: &[RowPlace], from: u64, most: u64) -> (Vec<RowPlace>, u64) {
+    pub fn fragments_in_range(
+        fragments: &[RowFragment],
+        from: u64,
+        max_len: u64,
+    ) -> (Vec<RowFragment>, u64) {
         let (mut at, mut skip, mut found) = (0, 0, Vec::new());
-        for place in places {
-            let end = at + place.len;
-            if end > from && at < from.saturating_add(most) {
+        for fragment in fragments {
+            let end = at + fragment.len;
+            if end > from && at < from.saturating_add(max_len) {
                 if found.is_empty() {
                     skip = from.saturating_sub(at);
                 }
-                found.push(*place);
+                found.push(*fragment);
             }
             at = end;
         }
@@ -308,49 +319,56 @@ impl CallRows {
     }
 
     /// Rows that need a coordinator: theirs has lost its session, or they have none and are due.
-    pub fn deserted(
+    pub fn orphaned(
         &self,
         now_ms: u64,
-        is_over: &dyn Fn(NodeId, u64) -> bool,
-        most: usize,
+        has_ended: &dyn Fn(NodeId, u64) -> bool,
+        max: usize,
     ) -> Vec<CallRow> {
-        let open = self.open.iter().filter(|(by, _)| **by == NOBODY || is_over(by.0, by.1));
-        let open = open.flat_map(|(by, open)| {
-            let due = move |(at, _): &&(u64, CallId)| *by != NOBODY || *at <= now_ms;
-            open.iter().take_while(due)
+        let unfinished = self.unfinished.iter().filter(|(coordinator, _)| {
+            **coordinator == NO_COORDINATOR || has_ended(coordinator.0, coordinator.1)
         });
-        let rows = open.filter_map(|(_, call)| self.all.get(call));
-        rows.map(|stored| stored.row.clone()).take(most).collect()
+        let unfinished = unfinished.flat_map(|(coordinator, unfinished)| {
+            let due =
+                move |(at, _): &&(u64, CallId)| *coordinator != NO_COORDINATOR || *at <= now_ms;
+            unfinished.iter().take_while(due)
+        });
+        let rows = unfinished.filter_map(|(_, call)| self.all.get(call));
+        rows.map(|stored| stored.row.clone()).take(max).collect()
     }
 
     /// The change that removes expired rows, and the oldest completed rows above the per-user and
     /// per-shard limits.
-    pub fn overdue(&self, now_ms: u64, (of_user, of_all): (usize, usize)) -> Option<RowChange> {
+    pub fn expired(
+        &self,
+        now_ms: u64,
+        (max_per_user, max_total): (usize, usize),
+    ) -> Option<RowChange> {
         let old =
-            self.ended.iter().take_while(|(until, _)| *until <= now_ms).map(|(_, call)| *call);
-        let mut gone: BTreeSet<CallId> = old.take(MAX_FORGOTTEN).collect();
-        let surplus = self.all.len().saturating_sub(of_all);
-        gone.extend(self.ended.iter().map(|(_, call)| *call).take(surplus));
-        for user in self.users.values().filter(|user| user.by_time.len() > of_user) {
-            let surplus = user.by_time.len() - of_user;
+            self.completed.iter().take_while(|(until, _)| *until <= now_ms).map(|(_, call)| *call);
+        let mut removed: BTreeSet<CallId> = old.take(MAX_REMOVED_ROWS).collect();
+        let surplus = self.all.len().saturating_sub(max_total);
+        removed.extend(self.completed.iter().map(|(_, call)| *call).take(surplus));
+        for user in self.users.values().filter(|user| user.by_time.len() > max_per_user) {
+            let surplus = user.by_time.len() - max_per_user;
             let calls = user.by_time.iter().map(|(_, call)| *call);
-            let ended =
-                |call: &CallId| self.all.get(call).is_some_and(|stored| stored.row.is_over());
-            gone.extend(calls.take(2 * surplus).filter(ended).take(surplus));
+            let is_completed =
+                |call: &CallId| self.all.get(call).is_some_and(|stored| stored.row.is_completed());
+            removed.extend(calls.take(2 * surplus).filter(is_completed).take(surplus));
         }
-        self.forget(gone.into_iter())
+        self.removal_of(removed.into_iter())
     }
 
     /// The change that removes a deleted user's rows for requests before `before_us`.
-    pub fn of_removed(&self, user: &str, before_us: u64) -> Option<RowChange> {
+    pub fn of_removed_user(&self, user: &str, before_us: u64) -> Option<RowChange> {
         let calls = self.users.get(user)?.by_time.range(..(before_us, CallId(0)));
-        self.forget(calls.map(|(_, call)| *call))
+        self.removal_of(calls.map(|(_, call)| *call))
     }
 
-    fn forget(&self, gone: impl Iterator<Item = CallId>) -> Option<RowChange> {
-        let gone = gone.filter(|call| !self.logged.contains_key(call));
-        let gone: Vec<CallId> = gone.take(MAX_FORGOTTEN).collect();
-        (!gone.is_empty()).then_some(RowChange::Forget(gone))
+    fn removal_of(&self, removed: impl Iterator<Item = CallId>) -> Option<RowChange> {
+        let removed = removed.filter(|call| !self.logged.contains_key(call));
+        let removed: Vec<CallId> = removed.take(MAX_REMOVED_ROWS).collect();
+        (!removed.is_empty()).then_some(RowChange::Delete(removed))
     }
 
     /// Lists rows, newest first.
@@ -364,17 +382,17 @@ impl CallRows {
                 Some(after) => user.by_time.range(..after),
             };
             let rows = older.rev().filter_map(|(_, call)| self.all.get(call)).map(|s| &s.row);
-            let fits = rows.filter(|row| list.fits(row));
-            found.extend(fits.take(list.most as usize).cloned());
+            let matching = rows.filter(|row| list.matches(row));
+            found.extend(matching.take(list.limit as usize).cloned());
         }
-        list.cut(&mut found);
+        list.sort_and_truncate(&mut found);
         found
     }
 }
 
-fn calls(change: &RowChange) -> &[CallId] {
+fn affected_calls(change: &RowChange) -> &[CallId] {
     match change {
         RowChange::Put(row, _) => std::slice::from_ref(&row.call),
-        RowChange::Forget(calls) => calls,
+        RowChange::Delete(calls) => calls,
     }
 }

@@ -10,9 +10,9 @@ use crate::wire::state::{WRITE_WINDOW, WriteId, WriteOutcome};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WriterSession {
     /// The client has received the outcomes of all writes with lower numbers.
-    pub settled: u64,
+    pub acknowledged_below: u64,
     /// Outcomes by write number.
-    pub answers: BTreeMap<u64, WriteOutcome>,
+    pub outcomes: BTreeMap<u64, WriteOutcome>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub enum WriteStatus {
     Done(WriteOutcome),
     /// The client has already acknowledged the write's outcome, or the number is invalid or too far
     /// ahead.
-    Outside,
+    OutsideWindow,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,42 +33,49 @@ pub struct WriterSessions {
 }
 
 impl WriterSessions {
-    pub fn find(&self, id: &WriteId) -> WriteStatus {
-        if id.number == 0 || id.settled > id.number || id.number - id.settled >= WRITE_WINDOW {
-            return WriteStatus::Outside;
+    pub fn status(&self, id: &WriteId) -> WriteStatus {
+        if id.number == 0
+            || id.acknowledged_below > id.number
+            || id.number - id.acknowledged_below >= WRITE_WINDOW
+        {
+            return WriteStatus::OutsideWindow;
         }
         let Some(session) = self.all.get(&id.session) else { return WriteStatus::New };
-        match session.answers.get(&id.number) {
-            Some(written) => WriteStatus::Done(written.clone()),
-            None if id.number < session.settled => WriteStatus::Outside,
+        match session.outcomes.get(&id.number) {
+            Some(outcome) => WriteStatus::Done(outcome.clone()),
+            None if id.number < session.acknowledged_below => WriteStatus::OutsideWindow,
             None => WriteStatus::New,
         }
     }
 
     /// Whether the write's outcome is stored or has been acknowledged.
-    pub fn has(&self, id: &WriteId) -> bool {
+    pub fn contains(&self, id: &WriteId) -> bool {
         let session = self.all.get(&id.session);
         session.is_some_and(|session| {
-            id.number < session.settled || session.answers.contains_key(&id.number)
+            id.number < session.acknowledged_below || session.outcomes.contains_key(&id.number)
         })
     }
 
     /// Stores an outcome, and discards those that the client has acknowledged.
-    pub fn keep(&mut self, id: &WriteId, written: WriteOutcome) {
+    pub fn record(&mut self, id: &WriteId, outcome: WriteOutcome) {
         let session = self.all.entry(id.session).or_default();
-        if id.settled > session.settled {
-            session.settled = id.settled;
-            while session.answers.first_entry().is_some_and(|first| *first.key() < id.settled) {
-                session.answers.pop_first();
+        if id.acknowledged_below > session.acknowledged_below {
+            session.acknowledged_below = id.acknowledged_below;
+            while session
+                .outcomes
+                .first_entry()
+                .is_some_and(|first| *first.key() < id.acknowledged_below)
+            {
+                session.outcomes.pop_first();
             }
         }
-        if id.number >= session.settled {
-            session.answers.insert(id.number, written);
+        if id.number >= session.acknowledged_below {
+            session.outcomes.insert(id.number, outcome);
         }
         self.dirty.insert(id.session);
     }
 
-    pub fn forget(&mut self, session: SessionId) {
+    pub fn remove(&mut self, session: SessionId) {
         if self.all.remove(&session).is_some() {
             self.dirty.insert(session);
         }

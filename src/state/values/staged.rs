@@ -7,11 +7,11 @@ use super::apply::{ApplyFault, FileId, ShardFileSystem};
 use super::chunks::{StoredChunk, StoredChunks};
 use crate::wire::consensus::SessionId;
 use crate::wire::shards::StateKey;
-use crate::wire::state::{ByteExtent, CHUNK, MAX_PIECE, chunk_hash};
+use crate::wire::state::{ByteExtent, CHUNK, MAX_FRAGMENT, chunk_hash};
 
 /// The most extents in a fragment that is stored in place, because each needs a write call.
-const MAX_PLACED: usize = 8;
-const LEN: usize = CHUNK as usize;
+const MAX_IN_PLACE_EXTENTS: usize = 8;
+const CHUNK_LEN: usize = CHUNK as usize;
 
 /// The writer's session and the number of the push.
 pub type StageId = (SessionId, u64);
@@ -22,19 +22,19 @@ pub struct StagedBytes {
     /// The record that staged the first fragment, which identifies the files.
     pub file: u64,
     /// When the last fragment arrived, in milliseconds on this node's clock.
-    pub since: u64,
-    pieces: Vec<StagedPiece>,
+    pub last_write_ms: u64,
+    fragments: Vec<StagedFragment>,
     bytes: u64,
-    reach: u64,
+    end: u64,
     /// The chunks of the fragments that are stored in place.
     chunks: StoredChunks,
     /// Whether all fragments are stored in place, and their chunk hashes are known.
-    whole: bool,
+    linkable: bool,
 }
 
 /// The payload of one staging request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StagedPiece {
+pub struct StagedFragment {
     /// Its destination in the value.
     pub extents: Vec<ByteExtent>,
     /// The hash of the whole payload.
@@ -43,21 +43,21 @@ pub struct StagedPiece {
     packed: Option<u64>,
 }
 
-impl StagedPiece {
+impl StagedFragment {
     pub fn bytes(&self) -> u64 {
         self.extents.iter().map(|extent| extent.len).sum()
     }
 }
 
 impl StagedBytes {
-    pub fn new(key: StateKey, file: u64, since: u64) -> Self {
-        let (pieces, chunks) = (Vec::new(), StoredChunks::new(0));
-        Self { key, file, since, pieces, bytes: 0, reach: 0, chunks, whole: true }
+    pub fn new(key: StateKey, file: u64, last_write_ms: u64) -> Self {
+        let (fragments, chunks) = (Vec::new(), StoredChunks::new(0));
+        Self { key, file, last_write_ms, fragments, bytes: 0, end: 0, chunks, linkable: true }
     }
 
     /// In order of arrival.
-    pub fn pieces(&self) -> &[StagedPiece] {
-        &self.pieces
+    pub fn fragments(&self) -> &[StagedFragment] {
+        &self.fragments
     }
 
     pub fn bytes(&self) -> u64 {
@@ -65,33 +65,33 @@ impl StagedBytes {
     }
 
     /// The highest end offset in the value.
-    pub fn reach(&self) -> u64 {
-        self.reach
+    pub fn end(&self) -> u64 {
+        self.end
     }
 
     /// Whether the staging file can become the value's file.
-    pub fn is_whole(&self) -> bool {
-        self.whole
+    pub fn is_linkable(&self) -> bool {
+        self.linkable
     }
 
     /// Registers a fragment that is already in the files.
-    pub fn add_known(&mut self, extents: Vec<ByteExtent>, hash: u128) {
+    pub fn register(&mut self, extents: Vec<ByteExtent>, hash: u128) {
         self.add(extents, hash, None);
     }
 
     fn add(&mut self, extents: Vec<ByteExtent>, hash: u128, bytes: Option<&[u8]>) {
-        let placed = self.fits(&extents);
-        let packed = (!placed).then_some(self.bytes);
-        self.whole &= placed && bytes.is_some();
+        let in_place = self.fits_in_place(&extents);
+        let packed = (!in_place).then_some(self.bytes);
+        self.linkable &= in_place && bytes.is_some();
         let mut rest = bytes.unwrap_or_default();
         for extent in &extents {
             let len = usize::try_from(extent.len).unwrap_or(usize::MAX).min(rest.len());
-            let (mine, behind) = rest.split_at(len);
-            rest = behind;
+            let (data, remainder) = rest.split_at(len);
+            rest = remainder;
             self.bytes = self.bytes.saturating_add(extent.len);
-            self.reach = self.reach.max(extent.end().unwrap_or(u64::MAX));
-            if placed {
-                let mut chunks = mine.chunks(LEN);
+            self.end = self.end.max(extent.end().unwrap_or(u64::MAX));
+            if in_place {
+                let mut chunks = data.chunks(CHUNK_LEN);
                 let first = extent.off / CHUNK;
                 for chunk in first..first + extent.len.div_ceil(CHUNK) {
                     let hash = chunks.next().map_or(0, chunk_hash);
@@ -99,14 +99,14 @@ impl StagedBytes {
                 }
             }
         }
-        self.pieces.push(StagedPiece { extents, hash, packed });
+        self.fragments.push(StagedFragment { extents, hash, packed });
     }
 
     /// Whether a fragment can be stored in place. This depends only on the earlier fragments, so
     /// all replicas agree.
-    fn fits(&self, extents: &[ByteExtent]) -> bool {
+    fn fits_in_place(&self, extents: &[ByteExtent]) -> bool {
         let mut end = 0;
-        extents.len() <= MAX_PLACED
+        extents.len() <= MAX_IN_PLACE_EXTENTS
             && extents.iter().all(|extent| {
                 let Some(stop) = extent.end() else { return false };
                 let (first, last) = (extent.off / CHUNK, stop.div_ceil(CHUNK));
@@ -129,17 +129,17 @@ impl StagedBytes {
         if at == self.bytes {
             self.add(extents.to_vec(), hash, Some(bytes));
         }
-        let last = self.pieces.last().map_or(0, StagedPiece::bytes);
+        let last = self.fragments.last().map_or(0, StagedFragment::bytes);
         let mut before = self.bytes - last;
-        if let Some(piece) = self.pieces.last().filter(|_| before == at) {
-            return self.put(piece, bytes, files);
+        if let Some(fragment) = self.fragments.last().filter(|_| before == at) {
+            return self.write_fragment(fragment, bytes, files);
         }
         before = 0;
-        for piece in &self.pieces {
+        for fragment in &self.fragments {
             if before == at {
-                return self.put(piece, bytes, files);
+                return self.write_fragment(fragment, bytes, files);
             }
-            before += piece.bytes();
+            before += fragment.bytes();
         }
         Ok(())
     }
@@ -147,32 +147,32 @@ impl StagedBytes {
     /// Stores a fragment received from another replica.
     pub fn import(
         &mut self,
-        piece: &StagedPiece,
+        fragment: &StagedFragment,
         bytes: &[u8],
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
-        self.write((self.bytes, &piece.extents), (piece.hash, bytes), files)
+        self.write((self.bytes, &fragment.extents), (fragment.hash, bytes), files)
     }
 
-    fn put(
+    fn write_fragment(
         &self,
-        piece: &StagedPiece,
+        fragment: &StagedFragment,
         bytes: &[u8],
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
-        if let Some(at) = piece.packed {
+        if let Some(at) = fragment.packed {
             return files.write(FileId::Packed(self.file), at, bytes);
         }
         let (file, mut rest) = (FileId::Stage(self.file), bytes);
-        for extent in &piece.extents {
+        for extent in &fragment.extents {
             let len = usize::try_from(extent.len).unwrap_or(usize::MAX).min(rest.len());
-            let (mine, behind) = rest.split_at(len);
-            rest = behind;
-            files.write(file, extent.off, mine)?;
-            let within = mine.len() % LEN;
+            let (data, remainder) = rest.split_at(len);
+            rest = remainder;
+            files.write(file, extent.off, data)?;
+            let within = data.len() % CHUNK_LEN;
             if within > 0 {
-                let zeros = [0; LEN];
-                let end = extent.off + mine.len() as u64;
+                let zeros = [0; CHUNK_LEN];
+                let end = extent.off + data.len() as u64;
                 files.write(file, end, &zeros[within..])?;
             }
         }
@@ -182,38 +182,38 @@ impl StagedBytes {
     /// Reads a fragment, without verifying its hash.
     pub fn read(
         &self,
-        piece: &StagedPiece,
+        fragment: &StagedFragment,
         files: &dyn ShardFileSystem,
     ) -> Result<Vec<u8>, ApplyFault> {
-        let len = usize::try_from(piece.bytes()).unwrap_or(usize::MAX).min(MAX_PIECE);
+        let len = usize::try_from(fragment.bytes()).unwrap_or(usize::MAX).min(MAX_FRAGMENT);
         let mut bytes = vec![0; len];
-        if let Some(at) = piece.packed {
+        if let Some(at) = fragment.packed {
             files.read(FileId::Packed(self.file), at, &mut bytes)?;
             return Ok(bytes);
         }
         let mut rest = bytes.as_mut_slice();
-        for extent in &piece.extents {
+        for extent in &fragment.extents {
             let len = usize::try_from(extent.len).unwrap_or(usize::MAX).min(rest.len());
-            let (mine, behind) = rest.split_at_mut(len);
-            rest = behind;
-            files.read(FileId::Stage(self.file), extent.off, mine)?;
+            let (data, remainder) = rest.split_at_mut(len);
+            rest = remainder;
+            files.read(FileId::Stage(self.file), extent.off, data)?;
         }
         Ok(bytes)
     }
 
     /// Links the staging file as the value's `file`, and returns its chunks. Returns `None` if the
     /// data must be copied instead.
-    pub(super) fn give(
+    pub(super) fn link_as_value(
         &mut self,
         (file, seq): (FileId, u64),
         files: &mut dyn ShardFileSystem,
     ) -> Result<Option<StoredChunks>, ApplyFault> {
-        if !self.whole || !files.adopt(FileId::Stage(self.file), file)? {
+        if !self.linkable || !files.hard_link(FileId::Stage(self.file), file)? {
             return Ok(None);
         }
-        self.whole = false;
+        self.linkable = false;
         let mut chunks = std::mem::take(&mut self.chunks);
-        chunks.stamp(seq);
+        chunks.attribute_to(seq);
         Ok(Some(chunks))
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::chunks::StoredChunks;
-use super::head::LoggedHead;
 use super::rows::CallRows;
 use super::sessions::WriterSessions;
 use super::snapshots::ValueSnapshots;
 use super::staged::{StageId, StagedBytes};
-use crate::wire::shards::{FILES, StateKey};
+use super::unapplied::UnappliedRecords;
+use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
 use crate::wire::state::{CHUNK, ListValues, ListedValue, ValueStat, ValueVersion};
 
 /// The bytes that each key counts towards its user's quota, in addition to its chunks.
@@ -55,9 +55,9 @@ pub(super) struct PartialPush {
     pub key: StateKey,
     pub id: StageId,
     /// The number of fragments written so far.
-    pub pieces: usize,
+    pub fragments: usize,
     /// The chunks that they wrote partially, with their hashes.
-    pub parts: Vec<(u64, u128)>,
+    pub partial_chunks: Vec<(u64, u128)>,
     /// The new value, if the push creates or replaces one.
     pub value: Option<StoredValue>,
     /// The number of later records that are already applied, and the epoch of the last of them.
@@ -70,15 +70,15 @@ pub struct ShardValues {
     /// All records up to this one are fully applied.
     pub applied: u64,
     /// The epoch of that record.
-    pub term: u64,
+    pub epoch: u64,
     /// The files may already reflect records up to this one, fully or in part, after a crash or an
     /// import.
-    pub lenient: u64,
+    pub replay_through: u64,
     pub keys: BTreeMap<StateKey, KeyEntry>,
     pub staged: BTreeMap<StageId, StagedBytes>,
     pub sessions: WriterSessions,
     pub rows: CallRows,
-    pub head: LoggedHead,
+    pub unapplied: UnappliedRecords,
     pub snapshots: ValueSnapshots,
     /// The bytes that each user's keys and chunks count towards the quota.
     usage: HashMap<String, u64>,
@@ -92,9 +92,9 @@ impl ShardValues {
     pub fn usage(&self, user: &str) -> (u64, u64) {
         let staged = self.staged.values().filter(|staged| staged.key.user == user);
         let staged: u64 = staged.map(|staged| staged.bytes() + KEY_COST).sum();
-        let (more, more_staged) = self.charged(user);
+        let (unapplied, unapplied_staged) = self.charged(user);
         let used = self.usage.get(user).copied().unwrap_or(0) + self.rows.usage(user);
-        (used + more, staged + more_staged)
+        (used + unapplied, staged + unapplied_staged)
     }
 
     /// The bytes that a key counts towards the quota.
@@ -105,14 +105,14 @@ impl ShardValues {
     /// Replaces a key's entry, or removes it if it has neither a value nor a fencing token.
     pub fn put(&mut self, key: &StateKey, entry: KeyEntry) {
         let cost = cost(&entry);
-        let was = if entry.value.is_none() && entry.token == 0 {
+        let previous = if entry.value.is_none() && entry.token == 0 {
             self.keys.remove(key)
-        } else if let Some(place) = self.keys.get_mut(key) {
-            Some(std::mem::replace(place, entry))
+        } else if let Some(existing) = self.keys.get_mut(key) {
+            Some(std::mem::replace(existing, entry))
         } else {
             self.keys.insert(key.clone(), entry)
         };
-        self.recount(key, was.as_ref().map_or(0, self::cost), cost);
+        self.update_usage(key, previous.as_ref().map_or(0, self::cost), cost);
         if !self.dirty.contains(key) {
             self.dirty.insert(key.clone());
         }
@@ -121,19 +121,19 @@ impl ShardValues {
     /// Takes a key's entry for modification, leaving an empty one until it is put back.
     pub fn take(&mut self, key: &StateKey) -> KeyEntry {
         let entry = self.keys.get_mut(key).map(std::mem::take).unwrap_or_default();
-        self.recount(key, cost(&entry), 0);
+        self.update_usage(key, cost(&entry), 0);
         entry
     }
 
-    fn recount(&mut self, key: &StateKey, was: u64, is: u64) {
-        if was == is {
+    fn update_usage(&mut self, key: &StateKey, old_cost: u64, new_cost: u64) {
+        if old_cost == new_cost {
             return;
         }
         if !self.usage.contains_key(&key.user) {
             self.usage.insert(key.user.clone(), 0);
         }
         if let Some(bytes) = self.usage.get_mut(&key.user) {
-            *bytes = (*bytes + is).saturating_sub(was);
+            *bytes = (*bytes + new_cost).saturating_sub(old_cost);
         }
     }
 
@@ -157,14 +157,14 @@ impl ShardValues {
             })
             .filter(|(key, _)| key.key.starts_with(&list.prefix))
             // The keys of file trees are listed only if the prefix selects them.
-            .filter(|(key, _)| !key.is_of_files() || list.prefix.starts_with(FILES))
+            .filter(|(key, _)| !key.is_file_key() || list.prefix.starts_with(FILE_KEY_PREFIX))
             .filter_map(|(key, entry)| Some(ListedValue { key: key.clone(), stat: stat(entry)? }))
-            .take(list.most as usize)
+            .take(list.limit as usize)
             .collect()
     }
 
     /// The files that are in use: values, element bounds and staged data.
-    pub fn files(&self) -> (BTreeSet<u64>, BTreeSet<u64>, BTreeSet<u64>) {
+    pub fn files_in_use(&self) -> (BTreeSet<u64>, BTreeSet<u64>, BTreeSet<u64>) {
         let values = || self.keys.values().filter_map(|entry| entry.value.as_ref());
         (
             values().map(|value| value.file).collect(),
@@ -177,8 +177,8 @@ impl ShardValues {
 fn cost(entry: &KeyEntry) -> u64 {
     let chunks = entry.value.as_ref().map(|value| value.chunks.count() * CHUNK);
     // A deleted key still costs its entry if it has a fencing token.
-    let known = chunks.is_some() || entry.token > 0;
-    chunks.unwrap_or(0) + if known { KEY_COST } else { 0 }
+    let has_entry = chunks.is_some() || entry.token > 0;
+    chunks.unwrap_or(0) + if has_entry { KEY_COST } else { 0 }
 }
 
 fn stat(entry: &KeyEntry) -> Option<ValueStat> {

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use faasm::api::files::{FileView, FilesView};
-use faasm::api::times::moment;
+use faasm::api::times::format_timestamp;
 use faasm::wire::bundle;
 
 use super::shell;
@@ -70,7 +70,7 @@ impl Tree {
                 kind: kind.to_owned(),
                 size: about.size(),
                 mode: format!("{:04o}", about.mode() & 0o7777),
-                modified: moment(nanos.unwrap_or(0)),
+                modified: format_timestamp(nanos.unwrap_or(0)),
                 target: None,
                 etag: about.is_file().then(|| about.ino().to_string()),
             };
@@ -88,7 +88,7 @@ impl Tree {
             cluster.ask(1, &format!("GET /v1/files/alice/{root}{path}"), b"")
         };
         for view in get(dir).json::<FilesView>().files {
-            let (path, is_folder) = (format!("{dir}/{}", view.name), view.is_folder());
+            let (path, is_folder) = (format!("{dir}/{}", view.name), view.is_directory());
             let content = match &view.target {
                 Some(target) => target.clone().into_bytes(),
                 None if is_folder => Vec::new(),

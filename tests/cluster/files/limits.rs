@@ -16,7 +16,8 @@ fn usage(cluster: &Processes, path: &str) -> UsageView {
 
 /// An archive of members without content.
 fn archive(members: impl Iterator<Item = (String, TarKind)>) -> Vec<u8> {
-    let head = |(path, kind)| TarMember { path, kind, mode: 0o644, size: 0, modified: 0 }.head();
+    let head =
+        |(path, kind)| TarMember { path, kind, mode: 0o644, size: 0, modified: 0 }.pax_header();
     members.flat_map(head).chain(END).collect()
 }
 

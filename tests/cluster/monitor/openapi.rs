@@ -66,7 +66,8 @@ fn the_described_parameters_are_those_that_handlers_take() {
         };
         described.retain(|name| !required.contains(&format!("{name}=")));
         let answer = CLUSTER.ask(1, &format!("{line}?{required}unknown"), b"").text();
-        let named = answer.split_once("`unknown`; allowed parameters: ").map_or("none", |(_, rest)| rest);
+        let named =
+            answer.split_once("`unknown`; allowed parameters: ").map_or("none", |(_, rest)| rest);
         let named = named.split('"').next().unwrap().split(", ");
         let taken: BTreeSet<_> = named.filter(|name| *name != "none").collect();
         let agree = if is_part { described.is_subset(&taken) } else { described == taken };

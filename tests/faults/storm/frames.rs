@@ -10,10 +10,10 @@ use faasm::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use faasm::net::fuzzing as net;
 use faasm::wire::blobs::HaveBlobs;
 use faasm::wire::calls::{
-    CallMessage, CallPhase, CallRequest, PayloadLocation, PayloadRef, RoomReport,
+    CallMessage, CallPhase, CallRequest, CapacityReport, PayloadLocation, PayloadRef,
 };
 use faasm::wire::consensus::{
-    ConsensusMessage, ConsensusRequest, MessagePart, RenewalRequest, SessionId,
+    ConsensusMessage, ConsensusRequest, RaftFragmentHeader, RenewalRequest, SessionId,
 };
 use faasm::wire::load::{LoadReport, NodeLoad};
 use faasm::wire::{WireEncode, encode};
@@ -218,8 +218,9 @@ impl Storm {
                     message = raft::usual(raft::KINDS[8], self.term, 0);
                     (message.from, message.to) = (1, 2);
                 }
-                let part = ConsensusMessage::Raft(MessagePart { message: 1, part: 0, parts: 1 });
-                return (bytes(&part), consensus::raft_bytes(&message));
+                let part =
+                    ConsensusMessage::Raft(RaftFragmentHeader { message: 1, index: 0, count: 1 });
+                return (bytes(&part), consensus::encode_raft_message(&message));
             }
         };
         (bytes(&message), Vec::new())
@@ -229,10 +230,15 @@ impl Storm {
         CallId(u128::from(self.mutator.number(5)))
     }
 
-    fn room(&mut self) -> RoomReport {
+    fn room(&mut self) -> CapacityReport {
         let mut number = || u32::try_from(self.mutator.number(1)).unwrap_or(u32::MAX);
         let (free_slots, free_places) = (number(), number());
-        RoomReport { free_slots, free_places, running: number(), live: number() }
+        CapacityReport {
+            free_run_permits: free_slots,
+            free_instance_permits: free_places,
+            running: number(),
+            live: number(),
+        }
     }
 
     fn load(&mut self) -> NodeLoad {
@@ -241,7 +247,7 @@ impl Storm {
         let accepting = false;
         NodeLoad {
             seq: self.mutator.number(1),
-            room: self.room(),
+            capacity: self.room(),
             cpu_percent,
             accepting,
             ..NodeLoad::default()
@@ -257,7 +263,7 @@ impl Storm {
                 None,
                 None,
             ),
-            _ => CallRequest::Clear(self.call_id(), 1),
+            _ => CallRequest::FenceTree(self.call_id(), 1),
         }
     }
 
@@ -276,7 +282,7 @@ impl Storm {
                 start.limits.output = self.mutator.number(100);
                 start.limits.instances =
                     u32::try_from(self.mutator.number(100)).unwrap_or(u32::MAX);
-                start.tree.left_ms = self.mutator.rng().random_range(0..200);
+                start.tree.remaining_ms = self.mutator.rng().random_range(0..200);
                 start.tree.depth = u32::try_from(self.mutator.number(1)).unwrap_or(u32::MAX);
                 start.tree.clock = self.mutator.number(1);
                 start.may_queue = self.mutator.rng().random();
@@ -285,19 +291,19 @@ impl Storm {
             1..12 => CallMessage::Accepted(call, attempt, room),
             12..24 => {
                 let error = CallError::new(Errno::Full, "no");
-                CallMessage::Refused(call, attempt, error, room)
+                CallMessage::Rejected(call, attempt, error, room)
             }
             24..36 => {
                 let mut done = corpus::done(0);
-                (done.call, done.attempt, done.room) = (call, attempt, room);
+                (done.call, done.attempt, done.capacity) = (call, attempt, room);
                 done.clock = self.mutator.number(1);
                 done.times.ended_us = self.mutator.number(1);
                 CallMessage::Done(done)
             }
             36..44 => CallMessage::Cancel(call, attempt),
             44..48 => CallMessage::CancelTree(call, 1),
-            48..52 => CallMessage::CancelBelow(call),
-            _ => CallMessage::Keep(Box::new(self.record())),
+            48..52 => CallMessage::CancelDescendants(call),
+            _ => CallMessage::StoreRecord(Box::new(self.record())),
         };
         (bytes(&message), Vec::new())
     }
@@ -307,12 +313,12 @@ impl Storm {
         record.call = self.call_id();
         record.phase =
             if self.mutator.rng().random() { CallPhase::Done } else { CallPhase::Queued };
-        record.home = NodeId(self.mutator.number(2));
+        record.coordinator = NodeId(self.mutator.number(2));
         record.times.started_us = self.mutator.number(1);
         let len = self.mutator.number(7);
         let (node, incarnation) = (NodeId(9), Incarnation(len));
         let at = PayloadLocation { node, incarnation, attempt: Attempt(0), len };
-        record.output = PayloadRef::At(at);
+        record.output = PayloadRef::Remote(at);
         record
     }
 

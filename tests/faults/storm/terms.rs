@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ::raft::eraftpb::MessageType;
 use faasm::consensus::fuzzing as consensus;
 use faasm::net::fuzzing as net;
-use faasm::wire::consensus::{ConsensusMessage, MessagePart};
+use faasm::wire::consensus::{ConsensusMessage, RaftFragmentHeader};
 use faasm::wire::encode;
 
 use crate::common::intruder::{Intruder, Shows};
@@ -56,8 +56,11 @@ fn frame(number: usize, term: u64) -> Vec<u8> {
         // With the word that the leader asked for it.
         message.context = b"CampaignTransfer".as_slice().into();
     }
-    let part =
-        ConsensusMessage::Raft(MessagePart { message: number as u64 + 1, part: 0, parts: 1 });
+    let part = ConsensusMessage::Raft(RaftFragmentHeader {
+        message: number as u64 + 1,
+        index: 0,
+        count: 1,
+    });
     let head = encode(&part);
-    net::frame(1, 0, &head, &consensus::raft_bytes(&message)).expect("short parts")
+    net::frame(1, 0, &head, &consensus::encode_raft_message(&message)).expect("short parts")
 }

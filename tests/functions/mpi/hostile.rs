@@ -69,7 +69,7 @@ fn argument(parameter: &AbiParameter) -> String {
         HandleKind::File,
         HandleKind::Session,
     ];
-    match (parameter.handle, parameter.pass) {
+    match (parameter.handle, parameter.mode) {
         (Some(kind), _) => {
             let at = kinds.iter().position(|known| *known == kind).expect("all are there");
             format!("handle({at})")
@@ -86,13 +86,13 @@ fn argument(parameter: &AbiParameter) -> String {
 /// The calls, as C: one function that makes the nth.
 fn calls() -> String {
     let called: Vec<&AbiFunction> =
-        functions().iter().filter(|function| !LEFT_OUT.contains(&function.base)).collect();
+        functions().iter().filter(|function| !LEFT_OUT.contains(&function.base_name)).collect();
     let (mut declared, mut made, mut waits) = (String::new(), String::new(), String::new());
     let names: Vec<_> = called.iter().map(|function| format!("\"{}\"", function.name)).collect();
     for (at, function) in called.iter().enumerate() {
         // Some by their other name.
         let name = format!("{}{}", ["", "P"][at % 2], function.name);
-        let types: Vec<_> = function.parameters.iter().map(|p| c_type(p.pass)).collect();
+        let types: Vec<_> = function.parameters.iter().map(|p| c_type(p.mode)).collect();
         let types = if types.is_empty() { "void".to_owned() } else { types.join(", ") };
         writeln!(
             declared,
@@ -111,7 +111,7 @@ fn calls() -> String {
             arguments.join(", ")
         )
         .unwrap();
-        if WAITS.contains(&function.base) {
+        if WAITS.contains(&function.base_name) {
             write!(waits, "which == {at} || ").unwrap();
         }
     }

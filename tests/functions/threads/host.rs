@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use faasm::errno::Errno;
-use faasm::instance::JobOutcome;
+use faasm::instance::TaskOutcome;
 
 use super::host_node::{Running, ThreadNode, Upload, wait_until};
 use crate::guests::guest;
@@ -53,7 +53,7 @@ fn crowd(main: &str, last: &str) -> Bytes {
 }
 
 #[track_caller]
-fn fails(outcome: JobOutcome, code: Errno, text: &str) {
+fn fails(outcome: TaskOutcome, code: Errno, text: &str) {
     let error = outcome.result.unwrap_err();
     assert!(error.code == code && error.detail.contains(text), "{error}");
 }
@@ -118,9 +118,9 @@ fn whatever_ends_a_call_ends_all_of_its_threads() {
         let control = call.control.clone();
         call.cancel();
         node.is_empty();
-        let ran = control.ran();
+        let ran = control.run_time();
         std::thread::sleep(Duration::from_millis(3));
-        assert_eq!(control.ran(), ran, "a thread runs on");
+        assert_eq!(control.run_time(), ran, "a thread runs on");
     }
 }
 
@@ -199,9 +199,9 @@ fn a_call_waits_only_while_all_of_its_threads_do() {
 
 /// How many workers each call has, on average.
 fn workers_of<const N: usize>(calls: [&Running; N]) -> [f64; N] {
-    let (begun, before) = (Instant::now(), calls.map(|call| call.control.ran()));
+    let (begun, before) = (Instant::now(), calls.map(|call| call.control.run_time()));
     std::thread::sleep(Duration::from_millis(700));
-    let ran = std::array::from_fn(|at| calls[at].control.ran().saturating_sub(before[at]));
+    let ran = std::array::from_fn(|at| calls[at].control.run_time().saturating_sub(before[at]));
     ran.map(|ran| ran.div_duration_f64(begun.elapsed()))
 }
 

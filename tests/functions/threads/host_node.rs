@@ -9,8 +9,8 @@ use faasm::config::FunctionOptions;
 use faasm::errno::{CallError, Errno};
 use faasm::id::{BlobHash, CallId, FunctionKey};
 use faasm::instance::{
-    CallControl, CallDescription, CallHost, ChainTarget, EndReason, FunctionJob, FunctionSetup,
-    Functions, JobOutcome,
+    CallControl, CallDescription, CallHost, CallTask, ChainTarget, FunctionSetup, Functions,
+    TaskOutcome, TerminationReason,
 };
 use faasm::state::local::{LocalTier, LocalTierSetup};
 use faasm::wire::calls::CallEntry;
@@ -46,7 +46,7 @@ pub struct Upload<'a> {
 pub struct Running {
     pub control: Arc<CallControl>,
     pub host: Arc<CountingHost>,
-    outcome: mpsc::Receiver<JobOutcome>,
+    outcome: mpsc::Receiver<TaskOutcome>,
 }
 
 impl ThreadNode {
@@ -65,9 +65,9 @@ impl ThreadNode {
             locks: Arc::new(Locks::default()),
             memory: 1 << 30,
             user_memory: 1 << 30,
-            copies: 1 << 16,
+            max_values: 1 << 16,
             threads: 2,
-            patience: Duration::from_secs(10),
+            timeout: Duration::from_secs(10),
             runtime: control.handle().clone(),
         });
         Self { functions: functions.unwrap(), source, state, _control: control, _dir: dir }
@@ -109,7 +109,7 @@ impl ThreadNode {
         Running { control, host, outcome }
     }
 
-    pub fn run(&self, wasm: &Bytes, upload: &Upload<'_>) -> JobOutcome {
+    pub fn run(&self, wasm: &Bytes, upload: &Upload<'_>) -> TaskOutcome {
         self.start(wasm, upload).wait()
     }
 
@@ -123,9 +123,9 @@ impl ThreadNode {
 fn job(
     call: CallDescription,
     host: Arc<dyn CallHost>,
-    done: impl FnOnce(JobOutcome) + Send + 'static,
-) -> FunctionJob {
-    FunctionJob {
+    done: impl FnOnce(TaskOutcome) + Send + 'static,
+) -> CallTask {
+    CallTask {
         call: Arc::new(call),
         control: CallControl::new(),
         host,
@@ -139,13 +139,13 @@ fn job(
 }
 
 impl Running {
-    pub fn wait(self) -> JobOutcome {
+    pub fn wait(self) -> TaskOutcome {
         self.outcome.recv_timeout(PATIENCE).expect("the call ends")
     }
 
     #[track_caller]
     pub fn cancel(self) {
-        self.control.end(EndReason::Cancelled);
+        self.control.terminate(TerminationReason::Cancelled);
         assert_eq!(self.wait().result.unwrap_err().code, Errno::Cancelled);
     }
 }
@@ -163,7 +163,7 @@ pub fn wait_until(what: &str, reached: impl Fn() -> bool) {
 pub struct CountingHost {
     functions: Functions,
     call: CallDescription,
-    children: Mutex<Vec<Option<oneshot::Receiver<JobOutcome>>>>,
+    children: Mutex<Vec<Option<oneshot::Receiver<TaskOutcome>>>>,
     pub waits: AtomicUsize,
     pub resumes: AtomicUsize,
     pub long: AtomicUsize,
@@ -201,14 +201,14 @@ impl CallHost for CountingHost {
     fn error_text(&self, child: u32) -> Result<String, Errno> {
         Alone.error_text(child)
     }
-    fn waiting(&self) {
+    fn on_blocked(&self) {
         self.waits.fetch_add(1, Ordering::SeqCst);
     }
-    fn resumed(&self) {
+    fn on_resumed(&self) {
         self.resumes.fetch_add(1, Ordering::SeqCst);
     }
-    fn long_running(&self) {
+    fn on_long_running(&self) {
         self.long.fetch_add(1, Ordering::SeqCst);
     }
-    fn started(&self) {}
+    fn on_started(&self) {}
 }

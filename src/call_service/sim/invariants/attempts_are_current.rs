@@ -1,13 +1,13 @@
 //! An output comes from an execution of the same call, with the same result, and of the attempt
 //! that the record names.
 
-use super::{AttemptRun, ObservedEnd};
+use super::{AttemptRun, ObservedResult};
 use crate::id::{Attempt, CallId};
 
 pub fn check(
     executions: &[AttemptRun],
     call: CallId,
-    end: ObservedEnd,
+    end: ObservedResult,
     attempt: Option<Attempt>,
     output: &[u8],
 ) -> Result<(), String> {

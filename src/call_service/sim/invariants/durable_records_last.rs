@@ -1,7 +1,7 @@
 //! No node denies knowing a durable call, or shows it as running after a client has seen its
 //! outcome.
 
-use super::AcceptedCall;
+use super::AcknowledgedCall;
 use crate::errno::{CallError, Errno};
 use crate::id::CallId;
 use crate::wire::calls::CallRecord;
@@ -9,11 +9,11 @@ use crate::wire::calls::CallRecord;
 /// Compares the result of a lookup with what was known before it began.
 pub fn check(
     call: CallId,
-    before: &AcceptedCall,
+    before: &AcknowledgedCall,
     found: &Result<CallRecord, CallError>,
 ) -> Result<(), String> {
     match (found, &before.seen) {
-        _ if !before.reserved => Ok(()),
+        _ if !before.is_durable => Ok(()),
         (Err(error), _) if error.code == Errno::NoEnt => Err(format!("{call} has vanished")),
         (Ok(record), Some(end)) if record.result.is_none() => {
             Err(format!("{call} ended with {end:?}, and is then shown as {:?}", record.phase))

@@ -9,7 +9,7 @@ use crate::id::NodeId;
 
 /// How long after its deadline a response may arrive: the time to write the row, the grace for an
 /// unresponsive node, and a margin for ticks and messages.
-const BOUND: Duration = Duration::from_millis(6_500);
+const MAX_RESPONSE_DELAY: Duration = Duration::from_millis(6_500);
 
 /// No client waits for too long at a node that runs.
 pub fn answered(
@@ -17,9 +17,11 @@ pub fn answered(
     now: Instant,
     runs: impl Fn(NodeId) -> bool,
 ) -> Result<(), String> {
-    match open.values().find(|open| now > open.due + BOUND && runs(open.node)) {
+    match open.values().find(|open| now > open.due + MAX_RESPONSE_DELAY && runs(open.node)) {
         None => Ok(()),
-        Some(open) => Err(format!("{} is not answered {BOUND:?} after its time", open.what)),
+        Some(open) => {
+            Err(format!("{} is not answered {MAX_RESPONSE_DELAY:?} after its time", open.what))
+        }
     }
 }
 

@@ -7,8 +7,8 @@ mod no_call_ends_twice;
 mod nothing_leaks;
 mod results_are_right;
 mod retries_are_counted;
+mod retries_do_not_overlap;
 mod starts_are_allowed;
-mod terms_do_not_overlap;
 mod trees_end_together;
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use crate::id::{Attempt, CallId, NodeId};
 use crate::wire::calls::CallRecord;
 
 /// The part of a call's outcome that all observers must agree on.
-pub type ObservedEnd = Result<u8, Errno>;
+pub type ObservedResult = Result<u8, Errno>;
 
 /// One run of one attempt.
 #[derive(Debug, Clone)]
@@ -29,37 +29,37 @@ pub struct AttemptRun {
     pub call: CallId,
     pub attempt: Attempt,
     pub root: CallId,
-    pub home: NodeId,
+    pub coordinator: NodeId,
     /// The node that sent it, if it was another one.
     pub sent_by: Option<NodeId>,
     /// When that node or the root's coordinator was killed.
     pub parent_lost: Option<Instant>,
     pub node: NodeId,
-    pub term: u32,
+    pub fencing_token: u32,
     /// The session of its node when it began.
     pub session: u64,
     /// Its user's quota. Only one user has one.
     pub quota: u32,
     pub retries: u32,
     pub deadline: Instant,
-    pub begun: Instant,
-    pub ended: Option<ObservedEnd>,
+    pub started: Instant,
+    pub ended: Option<ObservedResult>,
     /// Its node was killed.
     pub killed: bool,
 }
 
 /// A root call whose id a client has received.
 #[derive(Debug, Clone)]
-pub struct AcceptedCall {
+pub struct AcknowledgedCall {
     pub program: GuestProgram,
     pub deadline: Instant,
-    pub home: NodeId,
+    pub coordinator: NodeId,
     pub cancelled: Option<Instant>,
-    pub seen: Option<(ObservedEnd, String)>,
+    pub seen: Option<(ObservedResult, String)>,
     /// Its coordinator was killed or lost its session, so other nodes may declare the call lost.
-    pub home_was_lost: bool,
+    pub coordinator_was_lost: bool,
     /// No observer may ever see a different outcome of a durable call.
-    pub reserved: bool,
+    pub is_durable: bool,
 }
 
 /// A client request that has no response yet.
@@ -74,84 +74,84 @@ pub struct OpenRequest {
 #[derive(Default)]
 pub struct CallInvariants {
     pub executions: Vec<AttemptRun>,
-    pub accepted: BTreeMap<CallId, AcceptedCall>,
+    pub acknowledged: BTreeMap<CallId, AcknowledgedCall>,
     pub open: BTreeMap<u64, OpenRequest>,
     pub last_fault: Option<Instant>,
-    pub fickle: bool,
+    pub impatient_clients: bool,
     pub answers: u64,
     /// The newest attempt of each call that began, and when.
     newest: BTreeMap<CallId, (Attempt, Instant)>,
-    broken: Option<String>,
+    violation: Option<String>,
 }
 
 impl CallInvariants {
-    pub fn new(fickle: bool) -> Self {
-        Self { fickle, ..Self::default() }
+    pub fn new(impatient_clients: bool) -> Self {
+        Self { impatient_clients, ..Self::default() }
     }
 
     /// Records a violation. Only the first is reported.
-    pub fn fail(&mut self, why: String) {
-        self.broken.get_or_insert(why);
+    pub fn fail(&mut self, reason: String) {
+        self.violation.get_or_insert(reason);
     }
 
     fn note(&mut self, checked: Result<(), String>) {
-        if let Err(why) = checked {
-            self.fail(why);
+        if let Err(reason) = checked {
+            self.fail(reason);
         }
     }
 
     /// Whether no fault has occurred for `length`.
-    pub fn calm_since(&self, now: Instant, length: Duration) -> bool {
+    pub fn is_fault_free_for(&self, now: Instant, length: Duration) -> bool {
         self.last_fault.is_none_or(|at| now.saturating_duration_since(at) > length)
     }
 
     /// Records the start of an instance, and returns the number of its execution.
-    pub fn begins(
+    pub fn on_start(
         &mut self,
         execution: AttemptRun,
         session_is_live: bool,
         lasts: impl Fn(&AttemptRun) -> bool,
     ) -> u64 {
-        self.note(terms_do_not_overlap::check(&self.executions, &execution, lasts));
+        self.note(retries_do_not_overlap::check(&self.executions, &execution, lasts));
         let checked = starts_are_allowed::check(&self.executions, &execution, session_is_live);
         self.note(checked);
         self.note(retries_are_counted::start(&self.executions, &execution));
-        let began = (execution.attempt, execution.begun);
+        let began = (execution.attempt, execution.started);
         let newest = self.newest.entry(execution.call).or_insert(began);
         *newest = (*newest).max(began);
         self.executions.push(execution);
         self.executions.len() as u64 - 1
     }
 
-    pub fn ends(&mut self, number: u64, end: ObservedEnd) {
+    pub fn on_exit(&mut self, number: u64, end: ObservedResult) {
         if let Some(execution) = self.executions.get_mut(number as usize) {
             execution.ended = Some(end);
         }
     }
 
     /// Checks an outcome that a client has observed.
-    pub fn seen(&mut self, call: CallId, end: ObservedEnd, by: String) {
+    pub fn seen(&mut self, call: CallId, end: ObservedResult, by: String) {
         self.answers += 1;
-        let quiet = self.last_fault.is_none() && !self.fickle;
-        let Some(accepted) = self.accepted.get_mut(&call) else { return };
-        let checked = no_call_ends_twice::check(call, accepted, &end, &by)
-            .and_then(|()| results_are_right::check(call, accepted, &end, quiet));
-        accepted.seen.get_or_insert((end, by));
+        let quiet = self.last_fault.is_none() && !self.impatient_clients;
+        let Some(acknowledged) = self.acknowledged.get_mut(&call) else { return };
+        let checked = no_call_ends_twice::check(call, acknowledged, &end, &by)
+            .and_then(|()| results_are_right::check(call, acknowledged, &end, quiet));
+        acknowledged.seen.get_or_insert((end, by));
         self.note(checked);
     }
 
     /// The record of a completed call names this attempt.
     pub fn final_attempt(&mut self, call: CallId, attempt: Attempt) {
-        if self.accepted.get(&call).is_some_and(|accepted| accepted.reserved) {
+        if self.acknowledged.get(&call).is_some_and(|acknowledged| acknowledged.is_durable) {
             self.note(retries_are_counted::record(&self.executions, call, attempt));
         }
     }
 
     /// A client looked a call up; `before` is what was known of it when the lookup began.
-    pub fn looked_up(
+    pub fn check_lookup(
         &mut self,
         call: CallId,
-        before: &AcceptedCall,
+        before: &AcknowledgedCall,
         found: &Result<CallRecord, CallError>,
     ) {
         self.note(durable_records_last::check(call, before, found));
@@ -161,7 +161,7 @@ impl CallInvariants {
     pub fn output(
         &mut self,
         call: CallId,
-        end: ObservedEnd,
+        end: ObservedResult,
         attempt: Option<Attempt>,
         output: &[u8],
     ) {
@@ -169,8 +169,8 @@ impl CallInvariants {
         self.note(checked);
     }
 
-    pub fn killed(&mut self, node: NodeId, now: Instant) {
-        let above = |e: &&mut AttemptRun| e.home == node || e.sent_by == Some(node);
+    pub fn on_killed(&mut self, node: NodeId, now: Instant) {
+        let above = |e: &&mut AttemptRun| e.coordinator == node || e.sent_by == Some(node);
         for execution in self.executions.iter_mut().filter(above) {
             execution.parent_lost.get_or_insert(now);
         }
@@ -178,13 +178,13 @@ impl CallInvariants {
             execution.killed |= execution.ended.is_none();
         }
         self.open.retain(|_, open| open.node != node);
-        for accepted in self.accepted.values_mut() {
-            accepted.home_was_lost |= accepted.home == node;
+        for acknowledged in self.acknowledged.values_mut() {
+            acknowledged.coordinator_was_lost |= acknowledged.coordinator == node;
         }
     }
 
     /// Extends the deadlines of the requests on a node that was paused.
-    pub fn stood_still(&mut self, node: NodeId, length: Duration) {
+    pub fn on_paused(&mut self, node: NodeId, length: Duration) {
         for open in self.open.values_mut().filter(|open| open.node == node) {
             open.due += length;
         }
@@ -196,11 +196,11 @@ impl CallInvariants {
         self.note(checked);
         let checked = trees_end_together::check(self, now);
         self.note(checked);
-        self.broken.clone().map_or(Ok(()), Err)
+        self.violation.clone().map_or(Ok(()), Err)
     }
 
     /// The final checks, after all faults are healed and all deadlines have passed.
-    pub fn settled(&self, nodes: &BTreeMap<NodeId, SimCallNode>) -> Result<(), String> {
+    pub fn check_final_state(&self, nodes: &BTreeMap<NodeId, SimCallNode>) -> Result<(), String> {
         every_call_ends::settled(&self.open, &self.executions)?;
         nodes.values().try_for_each(nothing_leaks::check)
     }

@@ -6,13 +6,15 @@ pub fn check(node: &SimCallNode) -> Result<(), String> {
     let calls = &node.service.calls;
     let counts = [
         ("calls in the tree", usize::from(!calls.read(|tree| tree.is_empty()))),
-        ("living calls and roots", node.service.records.living_here()),
+        ("living calls and roots", node.service.records.active_call_count()),
     ];
-    let all =
-        counts.into_iter().chain(calls.accounts.leftovers()).chain(node.scheduler.leftovers());
+    let all = counts
+        .into_iter()
+        .chain(calls.accounts.held_resources())
+        .chain(node.scheduler.outstanding());
     let left: Vec<_> = all.filter(|(_, count)| *count != 0).collect();
     if left.is_empty() {
         return Ok(());
     }
-    Err(format!("{} has these left: {left:?}", node.life.node))
+    Err(format!("{} has these left: {left:?}", node.process.node))
 }

@@ -1,7 +1,7 @@
 //! A call completes with the result of its program, or with an error that a fault or limit
 //! explains.
 
-use super::{AcceptedCall, ObservedEnd};
+use super::{AcknowledgedCall, ObservedResult};
 use crate::call_service::sim::guests::CHILD_FAILED;
 use crate::errno::Errno;
 use crate::id::CallId;
@@ -21,11 +21,11 @@ const EXPLAINED: [Errno; 8] = [
 /// Compares with the program; `quiet` when nothing has happened that may fail a call.
 pub fn check(
     call: CallId,
-    accepted: &AcceptedCall,
-    end: &ObservedEnd,
+    acknowledged: &AcknowledgedCall,
+    end: &ObservedResult,
     quiet: bool,
 ) -> Result<(), String> {
-    let expected = accepted.program.expected();
+    let expected = acknowledged.program.expected();
     let fine = match end {
         Ok(code) => *code == expected || (*code == CHILD_FAILED && !quiet),
         Err(error) => !quiet && EXPLAINED.contains(error),

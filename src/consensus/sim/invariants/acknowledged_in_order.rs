@@ -12,7 +12,7 @@ use crate::id::NodeId;
 #[derive(Default)]
 pub struct AcknowledgedOrder {
     /// The highest index that has been acknowledged to any client.
-    told: u64,
+    acknowledged: u64,
     proposals: BTreeMap<(NodeId, u64), u64>,
     reads: BTreeMap<(NodeId, u64), u64>,
     settled: Vec<(NodeId, u64, u64)>,
@@ -20,7 +20,7 @@ pub struct AcknowledgedOrder {
 
 impl AcknowledgedOrder {
     pub fn proposed(&mut self, node: NodeId, number: u64) {
-        self.proposals.insert((node, number), self.told);
+        self.proposals.insert((node, number), self.acknowledged);
     }
 
     /// A client's proposal was acknowledged at this index.
@@ -31,17 +31,17 @@ impl AcknowledgedOrder {
         if index <= before {
             return Err(format!("a proposal was applied at {index}, before {before} was known"));
         }
-        self.told = self.told.max(index);
+        self.acknowledged = self.acknowledged.max(index);
         self.settled.push((node, number, index));
         Ok(())
     }
 
-    pub fn given_up(&mut self, node: NodeId, number: u64) {
+    pub fn timed_out(&mut self, node: NodeId, number: u64) {
         self.proposals.remove(&(node, number));
     }
 
     pub fn read_began(&mut self, node: NodeId, number: u64) {
-        self.reads.insert((node, number), self.told);
+        self.reads.insert((node, number), self.acknowledged);
     }
 
     /// A client's read completed at this applied index.
@@ -49,14 +49,14 @@ impl AcknowledgedOrder {
         let Some(before) = self.reads.remove(&(node, number)) else {
             return Err(format!("read {number} of {node} was done twice, or never begun"));
         };
-        self.told = self.told.max(index);
+        self.acknowledged = self.acknowledged.max(index);
         if index >= before {
             return Ok(());
         }
         Err(format!("a read at {node} saw {index} when {before} had been acknowledged"))
     }
 
-    pub fn read_given_up(&mut self, node: NodeId, number: u64) {
+    pub fn read_timed_out(&mut self, node: NodeId, number: u64) {
         self.reads.remove(&(node, number));
     }
 
@@ -77,7 +77,7 @@ impl AcknowledgedOrder {
     }
 
     /// Checks that each acknowledged proposal is in the log at its acknowledged index.
-    pub fn acknowledged_are_in(&self, log: &CommittedLog) -> Result<(), String> {
+    pub fn check_in_log(&self, log: &CommittedLog) -> Result<(), String> {
         for (node, number, index) in &self.settled {
             let id = log.entry(*index).and_then(|data| decode_entry(data).ok()).map(|p| p.id);
             if id.is_none_or(|id| (id.node, id.number) != (*node, *number)) {

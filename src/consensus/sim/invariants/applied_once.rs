@@ -8,7 +8,7 @@ use crate::consensus::core::ConsensusCore;
 use crate::consensus::entry::decode_entry;
 use crate::consensus::machine::StateMachine;
 use crate::consensus::raft::group_config::GroupConfig;
-use crate::consensus::sim::disk::{CHANGE, SimRaftDisk};
+use crate::consensus::sim::disk::{CONF_CHANGE_TAG, SimRaftDisk};
 use crate::wire::consensus::{ConsensusCommand, RequestId};
 
 /// Compares a node's functions with those that the model derives from the log.
@@ -35,12 +35,12 @@ fn model(
 ) -> Result<BTreeMap<String, u64>, String> {
     let mut functions = BTreeMap::new();
     let mut done: BTreeSet<RequestId> = BTreeSet::new();
-    let mut replay = StateMachine::begin(1, groups.get(&1).cloned().unwrap_or_default());
+    let mut replay = StateMachine::bootstrap(1, groups.get(&1).cloned().unwrap_or_default());
     for (index, data) in log.entries() {
         if let Some(conf) = groups.get(&index) {
             replay.reconfigure(index, conf.clone());
         }
-        if data.is_empty() || data.first() == Some(&CHANGE) {
+        if data.is_empty() || data.first() == Some(&CONF_CHANGE_TAG) {
             continue;
         }
         let proposal = decode_entry(data).map_err(|error| error.to_string())?;
@@ -48,8 +48,8 @@ fn model(
         let removed = replay.members().was_removed(id.node);
         replay.apply(index, data).map_err(|error| error.to_string())?;
         let newest = done.iter().filter(|other| other.node == id.node).max();
-        let older_life = newest.is_some_and(|newest| newest.incarnation > id.incarnation);
-        if removed || older_life || !done.insert(id) {
+        let is_stale = newest.is_some_and(|newest| newest.incarnation > id.incarnation);
+        if removed || is_stale || !done.insert(id) {
             continue;
         }
         match proposal.command {

@@ -30,7 +30,12 @@ impl CommittedLog {
         self.seen.remove(&id);
     }
 
-    pub fn stepped(&mut self, id: NodeId, applied: u64, disk: &SimRaftDisk) -> Result<(), String> {
+    pub fn after_step(
+        &mut self,
+        id: NodeId,
+        applied: u64,
+        disk: &SimRaftDisk,
+    ) -> Result<(), String> {
         let seen = self.seen.entry(id).or_default();
         let low = *seen + 1;
         *seen = applied;

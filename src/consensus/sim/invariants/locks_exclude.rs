@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use crate::consensus::locks::request::LockNews;
+use crate::consensus::locks::request::LockEvent;
 use crate::consensus::sim::world::SimRaftNode;
 use crate::id::{CallId, NodeId};
 use crate::wire::locks::{FencingToken, LockMode};
@@ -20,30 +20,30 @@ pub struct LockExclusion {
 }
 
 impl LockExclusion {
-    pub fn told(
+    pub fn on_event(
         &mut self,
         id: NodeId,
-        told: &LockNews,
+        event: &LockEvent,
         nodes: &BTreeMap<NodeId, SimRaftNode>,
         clocks: &BTreeMap<NodeId, Instant>,
         removed: &BTreeSet<NodeId>,
     ) -> Result<(), String> {
-        match told {
-            LockNews::Answer { call, key, mode, result: Ok(grant), .. } => {
+        match event {
+            LockEvent::Response { call, key, mode, result: Ok(grant), .. } => {
                 let name = (key.clone(), id, *call);
                 self.held.insert(name.clone(), (*mode, grant.token));
                 let believes = |node: &NodeId| {
-                    let until = nodes.get(node).and_then(|node| node.believed);
+                    let until = nodes.get(node).and_then(|node| node.lease_expiry);
                     !removed.contains(node) && until.is_some_and(|until| until > clocks[node])
                 };
                 if !believes(&id) {
                     return Ok(());
                 }
-                for (other, (how, token)) in &self.held {
+                for (other, (other_mode, token)) in &self.held {
                     if other.0 != *key || *other == name || !believes(&other.1) {
                         continue;
                     }
-                    if *mode == LockMode::Write || *how == LockMode::Write {
+                    if *mode == LockMode::Write || *other_mode == LockMode::Write {
                         return Err(format!("{name:?} and {other:?} both have the lock"));
                     }
                     if *token == 0 || grant.token == 0 {
@@ -51,8 +51,8 @@ impl LockExclusion {
                     }
                 }
             }
-            LockNews::Ended { call, key, .. } => self.released(id, *call, key),
-            LockNews::Answer { .. } | LockNews::Queued(_) | LockNews::Done(_) => {}
+            LockEvent::Revoked { call, key, .. } => self.released(id, *call, key),
+            LockEvent::Response { .. } | LockEvent::Queued(_) | LockEvent::Done(_) => {}
         }
         Ok(())
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::consensus::locks::table::{HeldLock, LockSnapshot};
+use crate::consensus::locks::table::{HeldLock, LockStatus};
 use crate::consensus::machine::StateMachine;
 use crate::id::NodeId;
 use crate::wire::locks::{FencingToken, LockMode};
@@ -18,14 +18,14 @@ pub struct LockQueues {
 }
 
 impl LockQueues {
-    pub fn stepped(&mut self, id: NodeId, machine: &StateMachine) -> Result<(), String> {
+    pub fn after_step(&mut self, id: NodeId, machine: &StateMachine) -> Result<(), String> {
         let before = self.seen.entry(id).or_default();
         if before.0 == machine.applied() {
             return Ok(());
         }
         for (key, now) in &machine.locks().keys {
             if let Some(old) = before.1.get(key) {
-                in_order(key, old, now)?;
+                check_fifo(key, old, now)?;
             }
         }
         for lock in machine.locks().view(1000) {
@@ -54,7 +54,7 @@ impl LockQueues {
     }
 }
 
-fn check(lock: &LockSnapshot, machine: &StateMachine) -> Result<(), String> {
+fn check(lock: &LockStatus, machine: &StateMachine) -> Result<(), String> {
     let key = &lock.key;
     if lock.mode == LockMode::Write && lock.holders.len() != 1 {
         return Err(format!("{} hold {key} for writing", lock.holders.len()));
@@ -81,7 +81,7 @@ fn check(lock: &LockSnapshot, machine: &StateMachine) -> Result<(), String> {
         }
     }
     for (holder, _) in &lock.waiters {
-        if machine.locks().is_stuck(*holder) {
+        if machine.locks().is_deadlocked(*holder) {
             return Err(format!("{holder:?} is deadlocked on {key}"));
         }
     }
@@ -89,10 +89,10 @@ fn check(lock: &LockSnapshot, machine: &StateMachine) -> Result<(), String> {
 }
 
 /// Checks that no call overtook the first request that is still queued.
-fn in_order(key: &StateKey, old: &HeldLock, now: &HeldLock) -> Result<(), String> {
-    let stays = old.line.keys().find(|number| now.line.contains_key(number));
+fn check_fifo(key: &StateKey, old: &HeldLock, now: &HeldLock) -> Result<(), String> {
+    let stays = old.queue.keys().find(|number| now.queue.contains_key(number));
     let Some(first) = stays else { return Ok(()) };
-    let ahead = |holder| old.line.range(..first).any(|(_, (waiter, _))| waiter == holder);
+    let ahead = |holder| old.queue.range(..first).any(|(_, (waiter, _))| waiter == holder);
     let new = now.holders.keys().filter(|holder| !old.holders.contains_key(holder));
     for holder in new {
         if !ahead(holder) {

@@ -3,16 +3,16 @@
 mod acknowledged_in_order;
 mod applied_once;
 mod committed_never_lost;
-mod group_as_wanted;
-mod lockers_answered;
+mod config_converges;
+mod lock_requests_resolved;
 mod locks_exclude;
 mod locks_in_order;
+mod new_voters_caught_up;
 mod no_live_session_expired;
 mod one_leader_per_term;
 mod quorums_intersect;
 mod registries_equal;
-mod voters_know_all;
-mod who_left_never_leads;
+mod removed_never_leads;
 
 use std::collections::BTreeMap;
 
@@ -27,23 +27,23 @@ pub struct ConsensusInvariants {
     leaders: one_leader_per_term::TermLeaders,
     log: committed_never_lost::CommittedLog,
     pub groups: quorums_intersect::GroupHistory,
-    gone: who_left_never_leads::RemovedNodes,
+    removed: removed_never_leads::RemovedNodes,
     pub exclusion: locks_exclude::LockExclusion,
-    pub answered: lockers_answered::LockerAnswers,
-    lines: locks_in_order::LockQueues,
+    pub answered: lock_requests_resolved::PendingLockResponses,
+    queues: locks_in_order::LockQueues,
 }
 
 impl ConsensusInvariants {
-    pub fn stepped(&mut self, id: NodeId, node: &SimRaftNode) -> Result<(), String> {
+    pub fn after_step(&mut self, id: NodeId, node: &SimRaftNode) -> Result<(), String> {
         let Some(core) = &node.core else { return Ok(()) };
-        self.leaders.stepped(id, core)?;
-        self.gone.stepped(id, core)?;
-        self.lines.stepped(id, core.machine())?;
-        self.log.stepped(id, core.machine().applied(), &node.disk)
+        self.leaders.after_step(id, core)?;
+        self.removed.after_step(id, core)?;
+        self.queues.after_step(id, core.machine())?;
+        self.log.after_step(id, core.machine().applied(), &node.disk)
     }
 
     /// Checks a configuration change that a node has applied.
-    pub fn grouped(
+    pub fn on_config_change(
         &mut self,
         index: u64,
         conf: &GroupConfig,
@@ -52,7 +52,7 @@ impl ConsensusInvariants {
         let all = self.groups.all();
         if !all.contains_key(&index) {
             let before = all.range(..index).next_back().map(|(_, before)| before);
-            voters_know_all::changed(index, before, conf, nodes)?;
+            new_voters_caught_up::changed(index, before, conf, nodes)?;
         }
         self.groups.changed(index, conf)
     }
@@ -62,17 +62,17 @@ impl ConsensusInvariants {
         self.order.killed(id);
         self.exclusion.killed(id);
         self.answered.killed(id);
-        self.lines.killed(id);
+        self.queues.killed(id);
     }
 
     /// Checks liveness and convergence, well after all faults were healed.
-    pub fn healed(&self, nodes: &BTreeMap<NodeId, SimRaftNode>) -> Result<(), String> {
+    pub fn after_healing(&self, nodes: &BTreeMap<NodeId, SimRaftNode>) -> Result<(), String> {
         let cores: Vec<_> = nodes.values().filter_map(|node| node.core.as_ref()).collect();
         registries_equal::check(&cores)?;
-        cores.iter().take(1).try_for_each(|core| group_as_wanted::check(core))?;
+        cores.iter().take(1).try_for_each(|core| config_converges::check(core))?;
         self.order.all_settled()?;
-        self.answered.all(&cores)?;
-        self.order.acknowledged_are_in(&self.log)?;
+        self.answered.check_all_resolved(&cores)?;
+        self.order.check_in_log(&self.log)?;
         let groups = self.groups.all();
         cores.iter().try_for_each(|core| applied_once::check(&self.log, groups, core))
     }

@@ -21,7 +21,7 @@ impl EndedSessions {
         clocks: &BTreeMap<NodeId, Instant>,
     ) -> Result<(), String> {
         for change in changes {
-            let MachineChange::Ended(id) = change else { continue };
+            let MachineChange::SessionEnded(id) = change else { continue };
             if !self.0.insert(*id) {
                 continue;
             }
@@ -30,7 +30,7 @@ impl EndedSessions {
             if node.incarnation() != id.incarnation {
                 continue;
             }
-            if node.believed.is_some_and(|until| until > clocks[&id.node]) {
+            if node.lease_expiry.is_some_and(|until| until > clocks[&id.node]) {
                 return Err(format!("{id:?} was ended, but its node still considers it live"));
             }
         }

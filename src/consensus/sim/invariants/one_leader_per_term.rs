@@ -10,8 +10,12 @@ use crate::id::NodeId;
 pub struct TermLeaders(BTreeMap<u64, NodeId>);
 
 impl TermLeaders {
-    pub fn stepped(&mut self, id: NodeId, core: &ConsensusCore<SimRaftDisk>) -> Result<(), String> {
-        if !core.raft().leads() {
+    pub fn after_step(
+        &mut self,
+        id: NodeId,
+        core: &ConsensusCore<SimRaftDisk>,
+    ) -> Result<(), String> {
+        if !core.raft().is_leader() {
             return Ok(());
         }
         let term = core.raft().term();

@@ -43,7 +43,7 @@ impl GroupHistory {
 /// A quorum of `a` that is disjoint from some quorum of `b`.
 fn disjoint(a: &GroupConfig, b: &GroupConfig) -> Option<Vec<NodeId>> {
     let mut all: Vec<NodeId> =
-        a.all().chain(b.all()).filter(|n| a.votes(*n) || b.votes(*n)).collect();
+        a.all().chain(b.all()).filter(|n| a.is_voter(*n) || b.is_voter(*n)).collect();
     all.sort_unstable();
     all.dedup();
     (0..1_u32 << all.len()).find_map(|bits| {
@@ -51,7 +51,7 @@ fn disjoint(a: &GroupConfig, b: &GroupConfig) -> Option<Vec<NodeId>> {
             let at = all.iter().position(|other| *other == node);
             at.is_some_and(|at| bits & (1 << at) != 0)
         };
-        let both = a.quorum(chosen) && b.quorum(|node| !chosen(node));
+        let both = a.has_quorum(chosen) && b.has_quorum(|node| !chosen(node));
         both.then(|| all.iter().copied().filter(|node| chosen(*node)).collect())
     })
 }

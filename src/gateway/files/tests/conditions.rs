@@ -13,7 +13,8 @@ const CHANGES: [&str; 4] =
 /// A fixture with the file `f`, and its tag.
 async fn with_file() -> (FilesFixture, String) {
     let files = FilesFixture::new();
-    let tag = files.ask(&format!("PUT alice/f?{WRITTEN}"), "old").await.header("etag").to_owned();
+    let tag =
+        files.request(&format!("PUT alice/f?{WRITTEN}"), "old").await.header("etag").to_owned();
     (files, tag)
 }
 
@@ -27,13 +28,13 @@ async fn a_change_fails_if_a_write_is_applied_after_its_condition_was_first_chec
             // The write is queued first, and is not yet applied when the second request is checked.
             let (write, change, other) = tokio::join!(
                 biased;
-                files.ask("PUT alice/f", "new"),
-                files.ask_with(line, &condition, "lost"),
-                files.ask("PUT alice/other", "bytes in the same record"),
+                files.request("PUT alice/f", "new"),
+                files.request_with(line, &condition, "lost"),
+                files.request("PUT alice/other", "bytes in the same record"),
             );
             assert_eq!((write.status, change.status, other.status), (200, 412, 201), "{line}");
-            assert_eq!(files.ask("GET alice/f", "").await.body, "new");
-            assert_eq!(files.ask("GET alice/other", "").await.body, "bytes in the same record");
+            assert_eq!(files.request("GET alice/f", "").await.body, "new");
+            assert_eq!(files.request("GET alice/other", "").await.body, "bytes in the same record");
             assert_eq!(files.names("GET alice").await, ["f", "other"]);
         }
     }
@@ -60,7 +61,7 @@ async fn conditions_are_evaluated_as_rfc_9110_says() {
         ] {
             let (files, _) = with_file().await;
             assert_eq!(
-                files.ask_with(line, &headers, "").await.status,
+                files.request_with(line, &headers, "").await.status,
                 status,
                 "{line} {headers:?}"
             );
@@ -73,7 +74,11 @@ async fn conditions_are_evaluated_as_rfc_9110_says() {
         (vec![(IF_MODIFIED_SINCE, THEN), (IF_NONE_MATCH, "\"0-0\"")], 200),
         (vec![(IF_UNMODIFIED_SINCE, BEFORE)], 412),
     ] {
-        assert_eq!(files.ask_with("GET alice/f", &headers, "").await.status, status, "{headers:?}");
+        assert_eq!(
+            files.request_with("GET alice/f", &headers, "").await.status,
+            status,
+            "{headers:?}"
+        );
     }
 }
 
@@ -83,19 +88,23 @@ async fn conditions_apply_to_directories_and_create_no_parents_when_they_fail() 
     let empty = || crate::wire::tar::END.to_vec();
     for query in ["", "&folder", "&link=x", "&unpack"] {
         let line = format!("PUT alice/d/e?parents{query}");
-        assert_eq!(files.ask_with(&line, &[(IF_MATCH, "*")], empty()).await.status, 412, "{line}");
+        assert_eq!(
+            files.request_with(&line, &[(IF_MATCH, "*")], empty()).await.status,
+            412,
+            "{line}"
+        );
     }
     assert!(files.names("GET alice").await.is_empty());
 
     let absent = [(IF_NONE_MATCH, "*")];
-    let create = || files.ask_with("PUT alice/d?unpack&parents", &absent, empty());
+    let create = || files.request_with("PUT alice/d?unpack&parents", &absent, empty());
     let (first, second) = tokio::join!(biased; create(), create());
     assert_eq!((first.status, second.status), (200, 412));
 
-    files.ask("PUT alice/d/sub/f?parents", "text").await;
+    files.request("PUT alice/d/sub/f?parents", "text").await;
     let (old, any) = ([(IF_UNMODIFIED_SINCE, THEN)], [(IF_MATCH, "*")]);
-    assert_eq!(files.ask_with("DELETE alice/d?recursive", &old, "").await.status, 412);
-    assert_eq!(files.ask("GET alice/d/sub/f", "").await.body, "text");
-    assert_eq!(files.ask_with("DELETE alice/d?recursive", &any, "").await.status, 200);
+    assert_eq!(files.request_with("DELETE alice/d?recursive", &old, "").await.status, 412);
+    assert_eq!(files.request("GET alice/d/sub/f", "").await.body, "text");
+    assert_eq!(files.request_with("DELETE alice/d?recursive", &any, "").await.status, 200);
     assert!(files.names("GET alice").await.is_empty());
 }

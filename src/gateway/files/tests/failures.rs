@@ -12,13 +12,14 @@ async fn with_files(count: usize, size: usize) -> FilesFixture {
     let (files, mut archive) = (FilesFixture::new(), Vec::new());
     for number in 0..count {
         let (path, kind) = (format!("f{number:05}"), TarKind::File);
-        archive
-            .extend(TarMember { path, kind, mode: 0o644, size: size as u64, modified: 0 }.head());
+        archive.extend(
+            TarMember { path, kind, mode: 0o644, size: size as u64, modified: 0 }.pax_header(),
+        );
         archive.extend(vec![number as u8; size]);
         archive.extend(vec![0; padding(size as u64)]);
     }
     archive.extend(END);
-    assert_eq!(files.ask_with("PUT alice/d?unpack&parents", &[], archive).await.status, 200);
+    assert_eq!(files.request_with("PUT alice/d?unpack&parents", &[], archive).await.status, 200);
     files
 }
 
@@ -35,7 +36,7 @@ async fn an_archive_that_breaks_off_fails_in_http_and_in_tar() {
     for (count, size) in [(60, 100 << 10), (2, 6 << 20)] {
         let files = with_files(count, size).await;
         let mut body = files.send("GET alice/d?pack", &[], "").await.into_body();
-        files.owner.refuse(Some(StateError::Unavailable("down".into())));
+        files.owner.fail_with(Some(StateError::Unavailable("down".into())));
         let mut received = Vec::new();
         while let Ok(frame) = body.frame().await.expect("the body should end with an error") {
             received.extend(frame.into_data().unwrap());
@@ -48,10 +49,10 @@ async fn an_archive_that_breaks_off_fails_in_http_and_in_tar() {
 async fn a_download_is_one_version_although_the_file_is_overwritten_in_place() {
     let files = with_files(1, 6 << 20).await;
     let body = files.send("GET alice/d/f00000", &[], "").await.into_body();
-    let number = there(&files.mount, "/d/f00000", false).unwrap().about.number;
+    let number = resolve_entry(&files.mount, "/d/f00000", false).unwrap().metadata.inode;
     let write =
         crate::files::change::TreeChange::Write { file: number, off: 5 << 20, len: 3, piece: None };
-    files.mount.change(vec![write], vec!["new".into()], None).await.unwrap();
+    files.mount.commit_changes(vec![write], vec!["new".into()], None).await.unwrap();
     assert!(body.collect().await.unwrap().to_bytes() == vec![0; 6 << 20]);
 }
 
@@ -67,20 +68,20 @@ async fn downloads_and_copies_do_not_fill_the_cache_of_files() {
 #[tokio::test]
 async fn the_last_piece_counts_to_the_budget_until_the_client_has_it() {
     let files = with_files(1, 1 << 20).await;
-    let free = files.budget.left();
+    let free = files.budget.available();
     let mut body = files.send("GET alice/d/f00000", &[], "").await.into_body();
     let piece = body.frame().await.unwrap().unwrap();
     drop(body);
-    assert_eq!(files.budget.left(), free - (1 << 20));
+    assert_eq!(files.budget.available(), free - (1 << 20));
     drop(piece);
-    assert_eq!(files.budget.left(), free);
+    assert_eq!(files.budget.available(), free);
 }
 
 #[tokio::test]
 async fn small_files_of_several_packs_keep_their_bytes() {
     let files = with_files(2_001, 3).await;
     for number in [0, 999, 1_000, 1_999, 2_000] {
-        let got = files.ask(&format!("GET alice/d/f{number:05}"), "").await;
+        let got = files.request(&format!("GET alice/d/f{number:05}"), "").await;
         assert_eq!(got.body, vec![number as u8; 3]);
     }
 }
@@ -89,7 +90,7 @@ async fn small_files_of_several_packs_keep_their_bytes() {
 async fn a_copy_that_has_begun_to_appear_completes_although_its_client_disconnects() {
     let files = with_files(2_001, 3).await;
     let has_entry = async |path: &str| {
-        while there(&files.mount, path, false).is_err() {
+        while resolve_entry(&files.mount, path, false).is_err() {
             tokio::task::yield_now().await;
         }
     };

@@ -16,18 +16,18 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             _ => Ok(i32::try_from(caller.data().call.input.len()).unwrap_or(i32::MAX)),
         };
         async "__faasm_write_output"(at: u32, len: u32) -> () =>
-            must("write_output", calls::output_write(&mut caller, at, len).await?).map(drop);
+            or_abort("write_output", calls::output_write(&mut caller, at, len).await?).map(drop);
         async "__faasm_chain_name"(name: u32, input: u32, len: u32) -> i32 => {
             let Some(name) = guest::read_string(&mut caller, name)? else {
-                return must("chain_name", Err(Errno::Inval));
+                return or_abort("chain_name", Err(Errno::Inval));
             };
             let chained = calls::chain_name(&mut caller, &name, input, len).await?;
             let what = |_| format!("chain_name of {}", String::from_utf8_lossy(&name));
-            must(&chained.err().map_or_else(String::new, what), chained)
+            or_abort(&chained.err().map_or_else(String::new, what), chained)
         };
         async "__faasm_chain_ptr"(index: u32, input: u32, len: u32) -> i32 => {
             let chained = calls::chain(&mut caller, ChainTarget::Table(index), input, len).await?;
-            must("chain_ptr", chained)
+            or_abort("chain_ptr", chained)
         };
         async "__faasm_await_call"(call: u32) -> i32 =>
             Ok(calls::wait(&mut caller, call, -1).await);
@@ -51,8 +51,8 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-fn empty_string(mut caller: Caller<'_, InstanceState>, at: u32, len: u32) -> wasmtime::Result<()> {
-    if len > 0 { guest::write(&mut caller, at, &[0]) } else { Ok(()) }
+fn empty_string(mut caller: Caller<'_, InstanceState>, ptr: u32, len: u32) -> wasmtime::Result<()> {
+    if len > 0 { guest::write(&mut caller, ptr, &[0]) } else { Ok(()) }
 }
 
 /// Whether a Faasm configuration flag is set. Nodes have no such flags, except for `ALWAYS_ON`,
@@ -91,11 +91,11 @@ async fn await_output(
         Err(_) => {
             let detail = "__faasm_await_call_output requires the module to export `malloc`; \
                           link it with --export=malloc, as faasm-cc does";
-            return Err(calls::stop(CallError::new(Errno::NoSys, detail)));
+            return Err(calls::abort_call(CallError::new(Errno::NoSys, detail)));
         }
     };
     guest::check(caller, pointer, size)?;
-    guest::write_long(caller, pointer, &bytes).await?;
+    guest::write_large(caller, pointer, &bytes).await?;
     guest::write(caller, pointer.wrapping_add(size - 1), &[0])?;
     guest::write_u32(caller, output, pointer)?;
     guest::write_u32(caller, len, size - 1)?;
@@ -106,9 +106,9 @@ async fn await_output(
 fn backtrace(caller: Caller<'_, InstanceState>, depth: i32) -> wasmtime::Result<()> {
     let mut caller = caller;
     let trace = WasmBacktrace::force_capture(&caller);
-    let most = usize::try_from(depth).ok().filter(|depth| *depth > 0).unwrap_or(usize::MAX);
+    let max_frames = usize::try_from(depth).ok().filter(|depth| *depth > 0).unwrap_or(usize::MAX);
     let mut text = String::new();
-    for (n, frame) in trace.frames().iter().take(most).enumerate() {
+    for (n, frame) in trace.frames().iter().take(max_frames).enumerate() {
         let name = frame.func_name().unwrap_or("?");
         text.push_str(&format!("#{n} {name} (function {})\n", frame.func_index()));
     }
@@ -116,9 +116,9 @@ fn backtrace(caller: Caller<'_, InstanceState>, depth: i32) -> wasmtime::Result<
 }
 
 /// Fails the call on an error, for imports that cannot return one.
-pub fn must(what: &str, result: Result<i32, Errno>) -> wasmtime::Result<i32> {
+pub fn or_abort(import: &str, result: Result<i32, Errno>) -> wasmtime::Result<i32> {
     result.map_err(|error| {
-        let detail = format!("__faasm_{what} failed, and this import cannot return an error");
-        calls::stop(CallError::new(error, detail))
+        let detail = format!("__faasm_{import} failed, and this import cannot return an error");
+        calls::abort_call(CallError::new(error, detail))
     })
 }

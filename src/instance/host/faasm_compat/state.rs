@@ -14,8 +14,8 @@ use crate::instance::host::state_key::GuestKey;
 use crate::instance::host::state_windows;
 use crate::instance::host::{calls, guest, imports};
 use crate::state::access::{
-    FetchRequest, LockMode, LockReach, MissingValue, PushContent, UpcomingWrite, ValueCopy,
-    ValuePart,
+    CachedValueHandle, LockMode, MissingValue, PullScope, PushContent, StateLockScope, ValuePart,
+    ValueWriteScope,
 };
 
 const MODULE: &str = "env";
@@ -23,51 +23,51 @@ const MODULE: &str = "env";
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     add_reads(linker)?;
     add_writes(linker)?;
-    add_transfers(linker)?;
+    add_push_and_pull(linker)?;
     add_locks(linker)
 }
 
 fn add_reads(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_read_state"(key: u32, into: u32, len: i32) -> i32 => {
-            let key = GuestKey::read_c(&mut caller, key)?;
+            let key = GuestKey::read_c_string(&mut caller, key)?;
             let read = read_state(&mut caller, key.as_ref(), into, len).await?;
-            told("read_state", key.as_ref(), read)
+            or_abort("read_state", key.as_ref(), read)
         };
         async "__faasm_read_state_offset"(
             key: u32, total: i32, off: i32, into: u32, len: i32,
         ) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
-            let read = match (part(off, len), length(total)) {
+            let key = GuestKey::read_c_string(&mut caller, key)?;
+            let read = match (value_range(off, len), length(total)) {
                 (Ok(part), Ok(total)) => {
                     read_part(&mut caller, key.as_ref(), part, total, into).await?
                 }
                 (Err(error), _) | (_, Err(error)) => Err(error),
             };
-            told("read_state_offset", key.as_ref(), read)
+            or_abort("read_state_offset", key.as_ref(), read)
         };
         async "__faasm_read_state_ptr"(key: u32, total: i32) -> u32 => {
-            let key = GuestKey::read_c(&mut caller, key)?;
-            let got = pointer(&mut caller, key.as_ref(), total, None).await?;
-            told("read_state_ptr", key.as_ref(), got)
+            let key = GuestKey::read_c_string(&mut caller, key)?;
+            let got = map_value(&mut caller, key.as_ref(), total, None).await?;
+            or_abort("read_state_ptr", key.as_ref(), got)
         };
         async "__faasm_read_state_offset_ptr"(key: u32, total: i32, off: i32, len: i32) -> u32 => {
-            let key = GuestKey::read_c(&mut caller, key)?;
-            let got = match part(off, len) {
-                Ok(part) => pointer(&mut caller, key.as_ref(), total, Some(part)).await?,
+            let key = GuestKey::read_c_string(&mut caller, key)?;
+            let got = match value_range(off, len) {
+                Ok(part) => map_value(&mut caller, key.as_ref(), total, Some(part)).await?,
                 Err(error) => Err(error),
             };
-            told("read_state_offset_ptr", key.as_ref(), got)
+            or_abort("read_state_offset_ptr", key.as_ref(), got)
         };
         async "__faasm_read_appended_state"(key: u32, at: u32, len: u32, elements: i32) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
+            let key = GuestKey::read_c_string(&mut caller, key)?;
             let read = match (&key, u64::try_from(elements)) {
                 (Some(key), Ok(elements)) => {
                     state::read_appended(&mut caller, key.as_str(), elements, at, len).await?
                 }
                 _ => Err(Errno::Inval),
             };
-            told("read_appended_state", key.as_ref(), read).map(drop)
+            or_abort("read_appended_state", key.as_ref(), read).map(drop)
         };
     });
     Ok(())
@@ -76,47 +76,47 @@ fn add_reads(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 fn add_writes(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_write_state"(key: u32, at: u32, len: u32) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
+            let key = GuestKey::read_c_string(&mut caller, key)?;
             let set = match &key {
                 Some(key) => {
-                    let what = UpcomingWrite::All(u64::from(len));
+                    let what = ValueWriteScope::All(u64::from(len));
                     state::set(&mut caller, key.as_str(), what, 0, at, len).await?
                 }
                 None => Err(Errno::Inval),
             };
-            told("write_state", key.as_ref(), set)
+            or_abort("write_state", key.as_ref(), set)
         };
         async "__faasm_write_state_offset"(
             key: u32, total: i32, off: i32, at: u32, len: i32,
         ) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
-            let set = match (&key, part(off, len), missing(total)) {
+            let key = GuestKey::read_c_string(&mut caller, key)?;
+            let set = match (&key, value_range(off, len), create_on_push(total)) {
                 (Some(key), Ok(part), Ok(missing)) => {
-                    let what = UpcomingWrite::Part(part, missing);
+                    let what = ValueWriteScope::Part(part, missing);
                     let len = len.cast_unsigned();
                     state::set(&mut caller, key.as_str(), what, part.off, at, len).await?
                 }
                 _ => Err(Errno::Inval),
             };
-            told("write_state_offset", key.as_ref(), set)
+            or_abort("write_state_offset", key.as_ref(), set)
         };
         async "__faasm_write_state_from_file"(key: u32, path: u32) -> i32 => {
             // There are no host files to read. Both arguments are still read, so that a bad pointer
             // traps.
-            let key = GuestKey::read_c(&mut caller, key)?;
+            let key = GuestKey::read_c_string(&mut caller, key)?;
             guest::read_string(&mut caller, path)?;
-            told("write_state_from_file", key.as_ref(), Err(Errno::NoEnt))
+            or_abort("write_state_from_file", key.as_ref(), Err(Errno::NoEnt))
         };
         async "__faasm_append_state"(key: u32, at: u32, len: u32) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
+            let key = GuestKey::read_c_string(&mut caller, key)?;
             let appended = match &key {
                 Some(key) => state::append(&mut caller, key.as_str(), at, len).await?,
                 None => Err(Errno::Inval),
             };
-            told("append_state", key.as_ref(), appended)
+            or_abort("append_state", key.as_ref(), appended)
         };
         async "__faasm_clear_appended_state"(key: u32) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
+            let key = GuestKey::read_c_string(&mut caller, key)?;
             let cleared = match &key {
                 Some(key) => match state::clear_appended(&mut caller, key.as_str()).await {
                     // Programs clear a key in case an earlier run left elements in it.
@@ -125,27 +125,27 @@ fn add_writes(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 },
                 None => Err(Errno::Inval),
             };
-            told("clear_appended_state", key.as_ref(), cleared)
+            or_abort("clear_appended_state", key.as_ref(), cleared)
         };
     });
     Ok(())
 }
 
-fn add_transfers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_flag_state_dirty"(key: u32, total: i32) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
-            let flagged = flag(&mut caller, key.as_ref(), total, part(0, total)).await;
-            told("flag_state_dirty", key.as_ref(), flagged)
+            let key = GuestKey::read_c_string(&mut caller, key)?;
+            let flagged = flag_dirty(&mut caller, key.as_ref(), total, value_range(0, total)).await;
+            or_abort("flag_state_dirty", key.as_ref(), flagged)
         };
         async "__faasm_flag_state_offset_dirty"(key: u32, total: i32, off: i32, len: i32) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
-            let flagged = flag(&mut caller, key.as_ref(), total, part(off, len)).await;
-            told("flag_state_offset_dirty", key.as_ref(), flagged)
+            let key = GuestKey::read_c_string(&mut caller, key)?;
+            let flagged = flag_dirty(&mut caller, key.as_ref(), total, value_range(off, len)).await;
+            or_abort("flag_state_offset_dirty", key.as_ref(), flagged)
         };
         async "__faasm_push_state_partial_mask"(key: u32, mask: u32) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
-            let mask = GuestKey::read_c(&mut caller, mask)?;
+            let key = GuestKey::read_c_string(&mut caller, key)?;
+            let mask = GuestKey::read_c_string(&mut caller, mask)?;
             let pushed = match (&key, mask) {
                 (Some(key), Some(mask)) => {
                     let what = PushContent::Masked(mask.as_str().to_owned());
@@ -153,20 +153,20 @@ fn add_transfers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                 }
                 _ => Err(Errno::Inval),
             };
-            told("push_state_partial_mask", key.as_ref(), pushed)
+            or_abort("push_state_partial_mask", key.as_ref(), pushed)
         };
         async "__faasm_pull_state"(key: u32, total: i32) -> () => {
-            let key = GuestKey::read_c(&mut caller, key)?;
+            let key = GuestKey::read_c_string(&mut caller, key)?;
             let pulled = pull(&mut caller, key.as_ref(), total).await;
-            told("pull_state", key.as_ref(), pulled)
+            or_abort("pull_state", key.as_ref(), pulled)
         };
     });
     for (name, flagged) in [("push_state", false), ("push_state_partial", true)] {
         let import = &format!("__faasm_{name}");
         imports!(linker, MODULE, |caller| {
             async import(key: u32) -> () => {
-                let what = if flagged { PushContent::Flagged } else { PushContent::Chunks };
-                let key = GuestKey::read_c(&mut caller, key)?;
+                let what = if flagged { PushContent::Flagged } else { PushContent::ChangedChunks };
+                let key = GuestKey::read_c_string(&mut caller, key)?;
                 let pushed = match &key {
                     Some(key) => match state::push(&mut caller, key.as_str(), what).await {
                         // Nothing was written, so there is nothing to push.
@@ -175,7 +175,7 @@ fn add_transfers(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
                     },
                     None => Err(Errno::Inval),
                 };
-                told(name, key.as_ref(), pushed)
+                or_abort(name, key.as_ref(), pushed)
             };
         });
     }
@@ -193,17 +193,17 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         let import = &format!("__faasm_{name}");
         imports!(linker, MODULE, |caller| {
             async import(key: u32) -> () => {
-                let key = GuestKey::read_c(&mut caller, key)?;
+                let key = GuestKey::read_c_string(&mut caller, key)?;
                 let done = match &key {
                     None => Err(Errno::Inval),
                     Some(key) if take => {
-                        state::lock(&mut caller, key.as_str(), LockReach::Node, mode, None).await
+                        state::lock(&mut caller, key.as_str(), StateLockScope::Node, mode, None).await
                     }
                     Some(key) => {
-                        state::unlock(&mut caller, key.as_str(), LockReach::Node, mode).await
+                        state::unlock(&mut caller, key.as_str(), StateLockScope::Node, mode).await
                     }
                 };
-                told(name, key.as_ref(), done)
+                or_abort(name, key.as_ref(), done)
             };
         });
     }
@@ -217,8 +217,8 @@ async fn pull(
     total: i32,
 ) -> Result<(), Errno> {
     let key = key.ok_or(Errno::Inval)?;
-    missing(total)?;
-    match state::pull(caller, key.as_str(), FetchRequest::All).await {
+    create_on_push(total)?;
+    match state::pull(caller, key.as_str(), PullScope::All).await {
         Err(Errno::NoEnt) => Ok(()),
         pulled => pulled,
     }
@@ -229,7 +229,7 @@ async fn pull(
 async fn read_state(
     caller: &mut Caller<'_, InstanceState>,
     key: Option<&GuestKey>,
-    into: u32,
+    ptr: u32,
     len: i32,
 ) -> ImportOutcome<i32> {
     let (Some(key), Ok(len)) = (key, u32::try_from(len)) else { return Ok(Err(Errno::Inval)) };
@@ -242,7 +242,7 @@ async fn read_state(
     }
     let value = match open(caller, key, MissingValue::Fail).await {
         Err(Errno::NoEnt) => {
-            guest::clear(caller, into, len).await?;
+            guest::fill_zeros(caller, ptr, len).await?;
             return Ok(to_i32(u64::from(len)));
         }
         Ok(value) => value,
@@ -251,7 +251,7 @@ async fn read_state(
     let count = u32::try_from(value.size()).unwrap_or(u32::MAX).min(len);
     let read = match count {
         0 => Ok(()),
-        count => state::read(caller, &value, 0, into, count).await?,
+        count => state::read(caller, &value, 0, ptr, count).await?,
     };
     Ok(read.and_then(|()| to_i32(u64::from(count))))
 }
@@ -262,93 +262,101 @@ async fn read_part(
     key: Option<&GuestKey>,
     part: ValuePart,
     total: u64,
-    into: u32,
+    ptr: u32,
 ) -> ImportOutcome<()> {
     let (Some(key), Ok(end)) = (key, part.end()) else { return Ok(Err(Errno::Inval)) };
     let len = u32::try_from(part.len).unwrap_or(u32::MAX);
     let value = match open(caller, key, MissingValue::Fail).await {
-        Err(Errno::NoEnt) if end <= total => return guest::clear(caller, into, len).await.map(Ok),
+        Err(Errno::NoEnt) if end <= total => {
+            return guest::fill_zeros(caller, ptr, len).await.map(Ok);
+        }
         Err(Errno::NoEnt) => return Ok(Err(Errno::Inval)),
         Ok(value) => value,
         Err(error) => return Ok(Err(error)),
     };
-    if let Err(error) = state_windows::reach(caller, &value, part).await {
+    if let Err(error) = state_windows::ensure_range(caller, &value, part).await {
         return Ok(Err(error));
     }
-    state::read(caller, &value, part.off, into, len).await
+    state::read(caller, &value, part.off, ptr, len).await
 }
 
-async fn pointer(
+async fn map_value(
     caller: &mut Caller<'_, InstanceState>,
     key: Option<&GuestKey>,
     total: i32,
     part: Option<ValuePart>,
 ) -> ImportOutcome<u32> {
-    let (Some(key), Ok(missing)) = (key, missing(total)) else { return Ok(Err(Errno::Inval)) };
+    let (Some(key), Ok(missing)) = (key, create_on_push(total)) else {
+        return Ok(Err(Errno::Inval));
+    };
     let (pointer, size) = match state_windows::get(caller, key.as_str(), part, missing, 0).await? {
-        Ok(got) => got,
+        Ok(result) => result,
         Err(error) => return Ok(Err(error)),
     };
     // The guest will access `total` bytes, so the value must be at least that large.
     if part.is_some() || size >= u64::from(total.cast_unsigned()) {
         return Ok(Ok(pointer));
     }
-    if let Err(error) = grown(caller, key, total).await {
+    if let Err(error) = refresh_size(caller, key, total).await {
         return Ok(Err(error));
     }
-    let got = state_windows::get(caller, key.as_str(), part, missing, 0).await?;
-    Ok(got.map(|(pointer, _)| pointer))
+    let result = state_windows::get(caller, key.as_str(), part, missing, 0).await?;
+    Ok(result.map(|(pointer, _)| pointer))
 }
 
 /// Fails unless the value has at least `total` bytes, in case another node has extended it.
-async fn grown(
+async fn refresh_size(
     caller: &mut Caller<'_, InstanceState>,
     key: &GuestKey,
     total: i32,
 ) -> Result<(), Errno> {
     let value = open(caller, key, MissingValue::Fail).await?;
-    state_windows::reach(caller, &value, part(0, total)?).await
+    state_windows::ensure_range(caller, &value, value_range(0, total)?).await
 }
 
-async fn flag(
+async fn flag_dirty(
     caller: &mut Caller<'_, InstanceState>,
     key: Option<&GuestKey>,
     total: i32,
     part: Result<ValuePart, Errno>,
 ) -> Result<(), Errno> {
     let (key, part) = (key.ok_or(Errno::Inval)?, part?);
-    let flagged = caller.data_mut().views.host()?.flag(key.as_str(), Some(part));
+    let flagged = caller.data_mut().views.host()?.flag_dirty(key.as_str(), Some(part));
     if !matches!(flagged, Err(Errno::NoEnt | Errno::Inval)) {
         return flagged;
     }
-    let value = open(caller, key, missing(total)?).await?;
-    state_windows::reach(caller, &value, part).await?;
-    caller.data_mut().views.host()?.flag(key.as_str(), Some(part))
+    let value = open(caller, key, create_on_push(total)?).await?;
+    state_windows::ensure_range(caller, &value, part).await?;
+    caller.data_mut().views.host()?.flag_dirty(key.as_str(), Some(part))
 }
 
 async fn open(
     caller: &mut Caller<'_, InstanceState>,
     key: &GuestKey,
     missing: MissingValue,
-) -> Result<Arc<dyn ValueCopy>, Errno> {
-    let host = state::host(caller)?;
-    state::resting(caller, host.value(key.as_str(), missing, None)).await
+) -> Result<Arc<dyn CachedValueHandle>, Errno> {
+    let host = state::state_host(caller)?;
+    state::block_if_pending(caller, host.open_value(key.as_str(), missing, None)).await
 }
 
 /// Fails the call on an error, for imports that cannot return one. The message names the key and
 /// the cause.
-fn told<T>(import: &str, key: Option<&GuestKey>, result: Result<T, Errno>) -> wasmtime::Result<T> {
+fn or_abort<T>(
+    import: &str,
+    key: Option<&GuestKey>,
+    result: Result<T, Errno>,
+) -> wasmtime::Result<T> {
     result.map_err(|error| {
         let cause = match key {
-            Some(key) => format!("failed for key {}: {}", key.as_str(), why(error)),
+            Some(key) => format!("failed for key {}: {}", key.as_str(), describe_error(error)),
             None => "failed: a key must be 1 to 512 bytes of NUL-terminated UTF-8".to_owned(),
         };
         let detail = format!("__faasm_{import} {cause}; this import cannot return an error");
-        calls::stop(CallError::new(error, detail))
+        calls::abort_call(CallError::new(error, detail))
     })
 }
 
-fn why(error: Errno) -> &'static str {
+fn describe_error(error: Errno) -> &'static str {
     match error {
         Errno::Inval => "a length or offset is negative or outside the value",
         Errno::NoEnt => "no such value or file",
@@ -370,7 +378,7 @@ fn why(error: Errno) -> &'static str {
     }
 }
 
-fn part(off: i32, len: i32) -> Result<ValuePart, Errno> {
+fn value_range(off: i32, len: i32) -> Result<ValuePart, Errno> {
     let number = |value: i32| u64::try_from(value).map_err(|_| Errno::Inval);
     Ok(ValuePart { off: number(off)?, len: number(len)? })
 }
@@ -379,6 +387,6 @@ fn length(total: i32) -> Result<u64, Errno> {
     u64::try_from(total).map_err(|_| Errno::Inval)
 }
 
-fn missing(total: i32) -> Result<MissingValue, Errno> {
-    length(total).map(MissingValue::Begin)
+fn create_on_push(total: i32) -> Result<MissingValue, Errno> {
+    length(total).map(MissingValue::CreateLocally)
 }

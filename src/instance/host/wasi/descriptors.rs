@@ -5,15 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::copies::PipeEnd;
 use super::errors::{WasiResult, errno};
-use crate::instance::files::made::DeviceFile;
-use crate::instance::files::{Place, SpaceFile};
+use super::pipes::PipeEnd;
+use crate::instance::files::synthetic::DeviceFile;
+use crate::instance::files::{InodeRef, RegularFile};
 use crate::instance::network::socket::GuestSocket;
 
 /// The descriptor of the only preopened directory, the root.
-pub const FIRST: u32 = 3;
-const MAX_OPEN: usize = 1024;
+pub const PREOPEN_FD: u32 = 3;
+const MAX_DESCRIPTORS: usize = 1024;
 
 /// WASI's `rights` bits.
 pub mod rights {
@@ -23,52 +23,52 @@ pub mod rights {
     pub const SET_FLAGS: u64 = 1 << 3;
     pub const WRITE: u64 = 1 << 6;
     pub const ALLOCATE: u64 = 1 << 8;
-    pub const MAKE_FOLDER: u64 = 1 << 9;
-    pub const MAKE_FILE: u64 = 1 << 10;
-    pub const LINK_FROM: u64 = 1 << 11;
-    pub const LINK_TO: u64 = 1 << 12;
+    pub const CREATE_DIRECTORY: u64 = 1 << 9;
+    pub const CREATE_FILE: u64 = 1 << 10;
+    pub const LINK_SOURCE: u64 = 1 << 11;
+    pub const LINK_TARGET: u64 = 1 << 12;
     pub const OPEN: u64 = 1 << 13;
-    pub const LIST: u64 = 1 << 14;
+    pub const READDIR: u64 = 1 << 14;
     pub const READ_LINK: u64 = 1 << 15;
-    pub const RENAME_FROM: u64 = 1 << 16;
-    pub const RENAME_TO: u64 = 1 << 17;
-    pub const PATH_ABOUT: u64 = 1 << 18;
-    pub const PATH_SIZE: u64 = 1 << 19;
-    pub const PATH_TIMES: u64 = 1 << 20;
-    pub const ABOUT: u64 = 1 << 21;
-    pub const SIZE: u64 = 1 << 22;
-    pub const TIMES: u64 = 1 << 23;
+    pub const RENAME_SOURCE: u64 = 1 << 16;
+    pub const RENAME_TARGET: u64 = 1 << 17;
+    pub const PATH_FILESTAT_GET: u64 = 1 << 18;
+    pub const PATH_SET_SIZE: u64 = 1 << 19;
+    pub const PATH_SET_TIMES: u64 = 1 << 20;
+    pub const FILESTAT_GET: u64 = 1 << 21;
+    pub const SET_SIZE: u64 = 1 << 22;
+    pub const SET_TIMES: u64 = 1 << 23;
     pub const SYMLINK: u64 = 1 << 24;
-    pub const REMOVE_FOLDER: u64 = 1 << 25;
-    pub const REMOVE_FILE: u64 = 1 << 26;
+    pub const REMOVE_DIRECTORY: u64 = 1 << 25;
+    pub const UNLINK_FILE: u64 = 1 << 26;
     pub const POLL: u64 = 1 << 27;
     pub const ALL: u64 = (1 << 30) - 1;
-    pub const OF_FILES: u64 = 0b1_1111_1111 | ABOUT | SIZE | TIMES | POLL;
-    pub const OF_FOLDERS: u64 = (((1 << 28) - (1 << 9)) & !SIZE) | SET_FLAGS | 1 << 4;
+    pub const FOR_FILES: u64 = 0b1_1111_1111 | FILESTAT_GET | SET_SIZE | SET_TIMES | POLL;
+    pub const FOR_DIRECTORIES: u64 = (((1 << 28) - (1 << 9)) & !SET_SIZE) | SET_FLAGS | 1 << 4;
     /// With any more rights, libc would treat a stream as a regular file.
-    pub const OF_STREAMS: u64 = SET_FLAGS | ABOUT | POLL;
+    pub const FOR_STREAMS: u64 = SET_FLAGS | FILESTAT_GET | POLL;
 }
 
 /// WASI's `fdflags` bits.
 pub mod flags {
     pub const APPEND: u16 = 1;
     /// `DSYNC`, `RSYNC` and `SYNC`. With any of them, a write is durable before it returns.
-    pub const KEPT: u16 = 1 << 1 | 1 << 3 | 1 << 4;
+    pub const ANY_SYNC: u16 = 1 << 1 | 1 << 3 | 1 << 4;
     pub const NONBLOCK: u16 = 1 << 2;
     pub const ALL: u16 = (1 << 5) - 1;
 }
 
 /// What an open file refers to. For each kind, `streams` implements reading and writing, `files`
 /// implements `stat`, and `poll` decides readiness.
-pub enum OpenDescriptor {
+pub enum OpenFileKind {
     /// A device or a standard stream.
     Device(DeviceFile),
     /// The preopened directory.
     Root,
-    Folder(Place),
-    File(SpaceFile),
+    Directory(InodeRef),
+    File(RegularFile),
     /// A synthetic file, with the contents generated when it was opened.
-    Text(Place, Bytes),
+    Synthetic(InodeRef, Bytes),
     Pipe(PipeEnd),
     Socket(Arc<GuestSocket>),
 }
@@ -76,48 +76,50 @@ pub enum OpenDescriptor {
 /// The mutable state of an open file.
 #[derive(Debug, Clone, Copy)]
 pub struct OpenState {
-    pub at: u64,
+    pub offset: u64,
     pub flags: u16,
     pub rights: u64,
     /// The rights available to files that are opened through this directory.
     pub inherited: u64,
     /// The bits that were explicitly removed from `rights` and from `inherited`.
-    pub given_up: (u64, u64),
+    pub dropped_rights: (u64, u64),
 }
 
 /// An open file description, as in POSIX. Duplicated descriptors share one.
 pub struct OpenFile {
-    pub what: OpenDescriptor,
+    pub kind: OpenFileKind,
     pub state: Mutex<OpenState>,
 }
 
 impl OpenFile {
     /// Grants the rights that apply to `kind`. Only files, pipes and non-stream devices use the
     /// requested `rights`.
-    pub fn new(what: OpenDescriptor, rights: u64, flags: u16) -> Arc<Self> {
-        let (rights, inherited) = match &what {
-            OpenDescriptor::Root | OpenDescriptor::Folder(_) => (rights::OF_FOLDERS, rights::ALL),
-            OpenDescriptor::Device(DeviceFile::Input) => (rights::OF_STREAMS | rights::READ, 0),
-            OpenDescriptor::Device(DeviceFile::Stdout | DeviceFile::Log) => {
-                (rights::OF_STREAMS | rights::WRITE, 0)
+    pub fn new(kind: OpenFileKind, rights: u64, flags: u16) -> Arc<Self> {
+        let (rights, inherited) = match &kind {
+            OpenFileKind::Root | OpenFileKind::Directory(_) => {
+                (rights::FOR_DIRECTORIES, rights::ALL)
             }
-            OpenDescriptor::Pipe(_) => (rights::OF_STREAMS | rights, 0),
-            OpenDescriptor::Socket(_) => (rights::OF_STREAMS | rights::READ | rights::WRITE, 0),
-            _ => (rights & rights::OF_FILES, 0),
+            OpenFileKind::Device(DeviceFile::Stdin) => (rights::FOR_STREAMS | rights::READ, 0),
+            OpenFileKind::Device(DeviceFile::Stdout | DeviceFile::Stderr) => {
+                (rights::FOR_STREAMS | rights::WRITE, 0)
+            }
+            OpenFileKind::Pipe(_) => (rights::FOR_STREAMS | rights, 0),
+            OpenFileKind::Socket(_) => (rights::FOR_STREAMS | rights::READ | rights::WRITE, 0),
+            _ => (rights & rights::FOR_FILES, 0),
         };
-        let state = OpenState { at: 0, flags, rights, inherited, given_up: (0, 0) };
-        Arc::new(Self { what, state: Mutex::new(state) })
+        let state = OpenState { offset: 0, flags, rights, inherited, dropped_rights: (0, 0) };
+        Arc::new(Self { kind, state: Mutex::new(state) })
     }
 
     /// Returns the current state. Fails with `ENOTCAPABLE` if the right was dropped, and with
     /// `EBADF` if the file was not opened for the reading or writing that is requested.
-    pub fn may(&self, right: u64) -> WasiResult<OpenState> {
+    pub fn check_right(&self, right: u64) -> WasiResult<OpenState> {
         let state = *self.state.lock();
-        if state.given_up.0 & right != 0 {
+        if state.dropped_rights.0 & right != 0 {
             return Err(errno::NOTCAPABLE.into());
         }
-        let is_open_for = right & (rights::READ | rights::WRITE);
-        if state.rights & is_open_for != is_open_for {
+        let access_mode = right & (rights::READ | rights::WRITE);
+        if state.rights & access_mode != access_mode {
             return Err(errno::BADF.into());
         }
         Ok(state)
@@ -129,22 +131,22 @@ impl OpenFile {
         if rights & !state.rights != 0 || inherited & !state.inherited != 0 {
             return Err(errno::NOTCAPABLE.into());
         }
-        state.given_up.0 |= state.rights & !rights;
-        state.given_up.1 |= state.inherited & !inherited;
+        state.dropped_rights.0 |= state.rights & !rights;
+        state.dropped_rights.1 |= state.inherited & !inherited;
         (state.rights, state.inherited) = (rights, inherited);
         Ok(())
     }
 
-    pub fn file(&self) -> Option<&SpaceFile> {
-        match &self.what {
-            OpenDescriptor::File(file) => Some(file),
+    pub fn file(&self) -> Option<&RegularFile> {
+        match &self.kind {
+            OpenFileKind::File(file) => Some(file),
             _ => None,
         }
     }
 
     pub fn socket(&self) -> Option<&Arc<GuestSocket>> {
-        match &self.what {
-            OpenDescriptor::Socket(socket) => Some(socket),
+        match &self.kind {
+            OpenFileKind::Socket(socket) => Some(socket),
             _ => None,
         }
     }
@@ -157,25 +159,24 @@ pub struct DescriptorTable {
 }
 
 impl DescriptorTable {
-    fn all(&mut self) -> &mut Vec<Option<Arc<OpenFile>>> {
+    fn entries(&mut self) -> &mut Vec<Option<Arc<OpenFile>>> {
         if self.open.is_empty() {
-            let devices = [DeviceFile::Input, DeviceFile::Stdout, DeviceFile::Log];
-            let first =
-                devices.map(OpenDescriptor::Device).into_iter().chain([OpenDescriptor::Root]);
-            self.open.extend(first.map(|what| Some(OpenFile::new(what, 0, 0))));
+            let devices = [DeviceFile::Stdin, DeviceFile::Stdout, DeviceFile::Stderr];
+            let first = devices.map(OpenFileKind::Device).into_iter().chain([OpenFileKind::Root]);
+            self.open.extend(first.map(|kind| Some(OpenFile::new(kind, 0, 0))));
         }
         &mut self.open
     }
 
     pub fn get(&mut self, fd: u32) -> WasiResult<Arc<OpenFile>> {
-        self.all().get(fd as usize).cloned().flatten().ok_or_else(|| errno::BADF.into())
+        self.entries().get(fd as usize).cloned().flatten().ok_or_else(|| errno::BADF.into())
     }
 
     /// Assigns the lowest free descriptor that is at least `min_fd`.
-    pub fn add(&mut self, file: Arc<OpenFile>, least: usize) -> WasiResult<u32> {
-        let free = self.all().iter().skip(least).position(Option::is_none);
-        let index = free.map_or(self.open.len().max(least), |free| least + free);
-        if index >= MAX_OPEN {
+    pub fn add(&mut self, file: Arc<OpenFile>, min_fd: usize) -> WasiResult<u32> {
+        let free = self.entries().iter().skip(min_fd).position(Option::is_none);
+        let index = free.map_or(self.open.len().max(min_fd), |free| min_fd + free);
+        if index >= MAX_DESCRIPTORS {
             return Err(errno::MFILE.into());
         }
         self.put(file, index);
@@ -183,21 +184,21 @@ impl DescriptorTable {
     }
 
     fn put(&mut self, file: Arc<OpenFile>, index: usize) -> Option<Arc<OpenFile>> {
-        let open = self.all();
+        let open = self.entries();
         if index >= open.len() {
             open.resize_with(index + 1, || None);
         }
-        open.get_mut(index).and_then(|place| place.replace(file))
+        open.get_mut(index).and_then(|entry| entry.replace(file))
     }
 
     /// Frees a descriptor and returns its open file.
     pub fn take(&mut self, fd: u32) -> WasiResult<Arc<OpenFile>> {
-        self.all().get_mut(fd as usize).and_then(Option::take).ok_or_else(|| errno::BADF.into())
+        self.entries().get_mut(fd as usize).and_then(Option::take).ok_or_else(|| errno::BADF.into())
     }
 
     /// Assigns a specific descriptor, and returns the open file that it referred to before.
     pub fn replace(&mut self, file: Arc<OpenFile>, fd: u32) -> WasiResult<Option<Arc<OpenFile>>> {
-        if fd as usize >= MAX_OPEN {
+        if fd as usize >= MAX_DESCRIPTORS {
             return Err(errno::BADF.into());
         }
         Ok(self.put(file, fd as usize))
@@ -207,7 +208,7 @@ impl DescriptorTable {
     /// open, unless it is the descriptor of a standard stream.
     pub fn renumber(&mut self, from: u32, to: u32) -> WasiResult<Option<Arc<OpenFile>>> {
         self.get(from)?;
-        if to >= FIRST {
+        if to >= PREOPEN_FD {
             self.get(to)?;
         }
         if from == to {
@@ -218,12 +219,12 @@ impl DescriptorTable {
     }
 
     /// Whether any descriptor refers to this open file.
-    pub fn has(&self, open: *const OpenFile) -> bool {
+    pub fn contains(&self, open: *const OpenFile) -> bool {
         self.open.iter().flatten().any(|other| Arc::as_ptr(other) == open)
     }
 
     /// Returns the regular file of each descriptor that has one.
-    pub fn files(&self) -> impl Iterator<Item = SpaceFile> + '_ {
+    pub fn files(&self) -> impl Iterator<Item = RegularFile> + '_ {
         self.open.iter().flatten().filter_map(|open| open.file().cloned())
     }
 }
@@ -240,11 +241,11 @@ mod tests {
     }
 
     fn null() -> Arc<OpenFile> {
-        OpenFile::new(OpenDescriptor::Device(DeviceFile::Null), rights::READ | rights::SEEK, 0)
+        OpenFile::new(OpenFileKind::Device(DeviceFile::Null), rights::READ | rights::SEEK, 0)
     }
 
     #[test]
-    fn the_lowest_free_descriptor_is_taken_also_that_of_a_stream() {
+    fn the_lowest_free_descriptor_is_used_even_if_it_is_a_standard_stream() {
         let mut table = DescriptorTable::default();
         assert_eq!(table.add(null(), 0).unwrap(), 4);
         table.take(1).unwrap();
@@ -261,17 +262,17 @@ mod tests {
     }
 
     #[test]
-    fn rights_can_only_be_given_up() {
+    fn rights_can_only_be_dropped() {
         let file = null();
         assert_eq!(
-            errno_of(file.may(rights::WRITE)),
+            errno_of(file.check_right(rights::WRITE)),
             errno::BADF,
             "the file was not opened for writing"
         );
         assert_eq!(errno_of(file.restrict(rights::WRITE, 0)), errno::NOTCAPABLE);
         file.restrict(rights::SEEK, 0).unwrap();
-        assert_eq!(errno_of(file.may(rights::READ)), errno::NOTCAPABLE);
+        assert_eq!(errno_of(file.check_right(rights::READ)), errno::NOTCAPABLE);
         assert_eq!(errno_of(file.restrict(rights::READ | rights::SEEK, 0)), errno::NOTCAPABLE);
-        file.may(rights::SEEK).unwrap();
+        file.check_right(rights::SEEK).unwrap();
     }
 }

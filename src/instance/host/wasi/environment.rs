@@ -10,30 +10,35 @@ use crate::instance::host::{guest, imports};
 type Guest<'a> = Caller<'a, InstanceState>;
 
 /// Returns additional variables for an instance, as `NAME=value` strings.
-pub type MoreNames = fn(&InstanceState) -> Vec<String>;
+pub type ExtraVariables = fn(&InstanceState) -> Vec<String>;
 
 /// Registers the two imports. To replace earlier ones, the linker must allow shadowing.
-pub fn add(linker: &mut Linker<InstanceState>, more: MoreNames) -> Result<()> {
+pub fn add(linker: &mut Linker<InstanceState>, extra: ExtraVariables) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         sync "environ_sizes_get"(count: u32, size: u32) -> i32 =>
-            write_sizes(caller, more, count, size);
+            write_sizes(caller, extra, count, size);
         sync "environ_get"(pointers: u32, buffer: u32) -> i32 =>
-            write_variables(caller, more, pointers, buffer);
+            write_variables(caller, extra, pointers, buffer);
     });
     Ok(())
 }
 
-fn write_sizes(mut caller: Guest<'_>, more: MoreNames, count: u32, size: u32) -> Result<i32> {
-    let all = environment(caller.data(), more);
+fn write_sizes(mut caller: Guest<'_>, extra: ExtraVariables, count: u32, size: u32) -> Result<i32> {
+    let all = environment(caller.data(), extra);
     let bytes: usize = all.iter().map(|text| text.len() + 1).sum();
     guest::write_u32(&mut caller, count, u32::try_from(all.len()).unwrap_or(u32::MAX))?;
     guest::write_u32(&mut caller, size, u32::try_from(bytes).unwrap_or(u32::MAX))?;
     Ok(errno::SUCCESS)
 }
 
-fn write_variables(mut caller: Guest<'_>, more: MoreNames, list: u32, buffer: u32) -> Result<i32> {
+fn write_variables(
+    mut caller: Guest<'_>,
+    extra: ExtraVariables,
+    list: u32,
+    buffer: u32,
+) -> Result<i32> {
     let (mut starts, mut texts) = (Vec::new(), Vec::new());
-    for text in environment(caller.data(), more) {
+    for text in environment(caller.data(), extra) {
         let offset = u32::try_from(texts.len()).unwrap_or(u32::MAX);
         starts.extend_from_slice(&buffer.wrapping_add(offset).to_le_bytes());
         texts.extend_from_slice(text.as_bytes());
@@ -46,31 +51,31 @@ fn write_variables(mut caller: Guest<'_>, more: MoreNames, list: u32, buffer: u3
 
 /// Returns all variables. The job's override the function's settings, which override the host's
 /// defaults. `PWD` always comes from the host.
-fn environment(state: &InstanceState, more: MoreNames) -> Vec<String> {
+fn environment(state: &InstanceState, extra: ExtraVariables) -> Vec<String> {
     let wasi = &state.wasi;
     let mut all = vec![format!("USER={}", state.call.key.user)];
     let directory = match &wasi.files {
-        InstanceFiles::Unused(source) => {
+        InstanceFiles::Unmounted(source) => {
             all.push("HOME=/".to_owned());
-            source.directory()
+            source.working_directory()
         }
-        InstanceFiles::Ready(space) => {
+        InstanceFiles::Mounted(space) => {
             if state.mpi.is_none() {
                 all.push("HOME=/".to_owned());
             }
-            space.directory()
+            space.working_directory()
         }
     };
-    all.extend(more(state));
+    all.extend(extra(state));
     let settings = wasi.settings.environment.iter().chain(&wasi.settings.secrets);
     all.extend(settings.map(|(name, value)| format!("{name}={value}")));
-    all.extend(wasi.given.iter().cloned());
+    all.extend(wasi.job_environment.iter().cloned());
     all.push(format!("PWD={directory}"));
-    last_of_each(all)
+    keep_last_values(all)
 }
 
 /// Keeps only the last definition of each name.
-fn last_of_each(all: Vec<String>) -> Vec<String> {
+fn keep_last_values(all: Vec<String>) -> Vec<String> {
     let name = |text: &str| text.split('=').next().unwrap_or_default().to_owned();
     let mut seen = std::collections::HashSet::new();
     let mut last: Vec<String> =
@@ -86,6 +91,6 @@ mod tests {
     #[test]
     fn the_last_value_of_a_name_counts() {
         let all = ["A=1", "B=2=3", "A=4", "AB=5"].map(str::to_owned).to_vec();
-        assert_eq!(last_of_each(all), ["B=2=3", "A=4", "AB=5"]);
+        assert_eq!(keep_last_values(all), ["B=2=3", "A=4", "AB=5"]);
     }
 }

@@ -58,14 +58,14 @@ impl From<wasmtime::Error> for WasiFailure {
 impl From<FileError> for WasiFailure {
     fn from(error: FileError) -> Self {
         Self::Errno(match error {
-            FileError::Missing => errno::NOENT,
+            FileError::NotFound => errno::NOENT,
             FileError::Exists => errno::EXIST,
-            FileError::IsFolder => errno::ISDIR,
-            FileError::NoFolder => errno::NOTDIR,
+            FileError::IsDirectory => errno::ISDIR,
+            FileError::NotDirectory => errno::NOTDIR,
             FileError::NotEmpty => errno::NOTEMPTY,
-            FileError::Full => errno::NOSPC,
+            FileError::NoSpace => errno::NOSPC,
             FileError::Quota => errno::DQUOT,
-            FileError::TooBig => errno::FBIG,
+            FileError::TooLarge => errno::FBIG,
             FileError::Invalid => errno::INVAL,
             FileError::NameTooLong => errno::NAMETOOLONG,
             FileError::Loop => errno::LOOP,
@@ -78,7 +78,7 @@ impl From<FileError> for WasiFailure {
 }
 
 /// Converts a result to the return value of an import.
-pub fn answer(result: WasiResult<()>) -> wasmtime::Result<i32> {
+pub fn return_errno(result: WasiResult<()>) -> wasmtime::Result<i32> {
     match result {
         Ok(()) => Ok(errno::SUCCESS),
         Err(WasiFailure::Errno(errno)) => Ok(errno),

@@ -32,7 +32,7 @@ pub struct LockTarget {
 }
 
 impl LockTarget {
-    fn is(&self, other: &Self) -> bool {
+    fn is_same(&self, other: &Self) -> bool {
         self.file == other.file && Arc::ptr_eq(&self.mount, &other.mount)
     }
 }
@@ -102,13 +102,19 @@ impl HeldLocks {
                 self.claims.iter().find(is_own).map_or_else(|| new_owner(-1), |claim| claim.id)
             }
         };
-        let own = self.claims.iter().filter(|claim| claim.id == id && claim.target.is(target));
+        let own = self.claims.iter().filter(|claim| claim.id == id && claim.target.is_same(target));
         (id, own.filter_map(|claim| claim.session).next())
     }
 
     /// Records a request before it is sent, so that the lock is released even if the call is
     /// aborted.
-    pub fn begin(&mut self, open: &Arc<OpenFile>, target: &LockTarget, scope: LockScope, id: u64) {
+    pub fn begin_request(
+        &mut self,
+        open: &Arc<OpenFile>,
+        target: &LockTarget,
+        scope: LockScope,
+        id: u64,
+    ) {
         if let Some(claim) = self.claim(open, id) {
             claim.pending += 1;
             return;
@@ -118,7 +124,7 @@ impl HeldLocks {
     }
 
     /// Records the result of a request: the session of an acquired lock, or `None` for an unlock.
-    pub fn end(
+    pub fn end_request(
         &mut self,
         open: &Arc<OpenFile>,
         id: u64,
@@ -133,11 +139,13 @@ impl HeldLocks {
             return;
         }
         self.claims.retain_mut(|claim| {
-            if claim.id != id || !claim.target.is(&target) {
+            if claim.id != id || !claim.target.is_same(&target) {
                 return true;
             }
             claim.session = claim.session.filter(|&session| {
-                target.mount.look(|tree| tree.locks().holds(target.file, LockOwner { session, id }))
+                target
+                    .mount
+                    .with_tree(|tree| tree.locks().holds(target.file, LockOwner { session, id }))
             });
             claim.session.is_some() || claim.pending > 0
         });
@@ -152,14 +160,16 @@ impl HeldLocks {
     /// Returns the next claim to release, because a descriptor of `closed` was closed or because
     /// its open file has no descriptors left. The same claim is returned until
     /// [`mark_released`](Self::mark_released) is called.
-    pub fn next_ended(
+    pub fn next_to_release(
         &mut self,
         table: &DescriptorTable,
         closed: Option<&LockTarget>,
     ) -> Option<LockClaim> {
         let has_ended = |claim: &LockClaim| match claim.scope {
-            LockScope::Process(_) if closed.is_some_and(|closed| claim.target.is(closed)) => true,
-            _ => !table.has(claim.open.as_ptr()),
+            LockScope::Process(_) if closed.is_some_and(|closed| claim.target.is_same(closed)) => {
+                true
+            }
+            _ => !table.contains(claim.open.as_ptr()),
         };
         // A claim that is only waiting has nothing to release yet; `end_request` handles it.
         let is_due =
@@ -168,7 +178,7 @@ impl HeldLocks {
             let index = self.claims.iter().position(is_due)?;
             let claim = self.claims[index].clone();
             let shares = |other: &LockClaim| {
-                other.id == claim.id && other.target.is(&claim.target) && !has_ended(other)
+                other.id == claim.id && other.target.is_same(&claim.target) && !has_ended(other)
             };
             if claim.scope != LockScope::Unspecified || !self.claims.iter().any(shares) {
                 return Some(claim);
@@ -178,9 +188,9 @@ impl HeldLocks {
     }
 
     /// Records that the claim's owner no longer holds any lock on its target.
-    pub fn released(&mut self, ended: &LockClaim) {
+    pub fn mark_released(&mut self, ended: &LockClaim) {
         self.claims.retain_mut(|claim| {
-            let is_same = claim.id == ended.id && claim.target.is(&ended.target);
+            let is_same = claim.id == ended.id && claim.target.is_same(&ended.target);
             claim.session = claim.session.filter(|_| !is_same);
             !is_same || claim.pending > 0
         });
@@ -189,14 +199,16 @@ impl HeldLocks {
     /// Returns the session that fences writes to this tree: they are rejected if its locks were
     /// lost.
     pub fn fence(&self, mount: &Arc<TreeMount>) -> Option<SessionId> {
-        let here = self.claims.iter().filter(|claim| Arc::ptr_eq(&claim.target.mount, mount));
-        here.filter_map(|claim| claim.session).min_by_key(|session| session.opened)
+        let on_mount = self.claims.iter().filter(|claim| Arc::ptr_eq(&claim.target.mount, mount));
+        on_mount.filter_map(|claim| claim.session).min_by_key(|session| session.opened)
     }
 
     /// Fails if the instance has lost a lock that it has not released yet.
     pub fn check(&self) -> Result<(), FileError> {
         self.claims.iter().try_for_each(|claim| match claim.session {
-            Some(session) => claim.target.mount.look(|tree| tree.locks().check_session(session)),
+            Some(session) => {
+                claim.target.mount.with_tree(|tree| tree.locks().check_session(session))
+            }
             None => Ok(()),
         })
     }

@@ -7,16 +7,16 @@ use std::time::{Duration, Instant};
 
 use wasmtime::{Caller, Linker};
 
-use super::descriptors::{OpenDescriptor, OpenFile, rights};
-use super::errors::{WasiResult, answer, errno};
-use super::files::{space, wait};
+use super::descriptors::{OpenFile, OpenFileKind, rights};
+use super::errors::{WasiResult, errno, return_errno};
+use super::files::{mounted_namespace, wait_io};
 use super::held_locks::{LockScope, LockTarget, pid_of};
-use super::of;
 use super::poll::MAX_SLEEP;
+use super::wasi_state;
 use crate::files::locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
 use crate::files::{FileError, LockRequest};
 use crate::instance::InstanceState;
-use crate::instance::host::state::resting;
+use crate::instance::host::state::block_if_pending;
 use crate::instance::host::{guest, imports};
 
 /// The lock types of `fcntl`.
@@ -40,17 +40,17 @@ struct GuestLock {
     scope: LockScope,
     range: Range<u64>,
     /// `READ`, `WRITE` or `UNLOCK`.
-    kind: i32,
+    lock_type: i32,
 }
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
         async "file_lock_control"(fd: u32, owner: u32, command: u32, at: u32) -> i32 =>
-            answer(control(&mut caller, fd, owner, command, at).await);
+            return_errno(control(&mut caller, fd, owner, command, at).await);
         async "file_lock"(fd: u32, how: u32, start: u64, len: u64, ms: i64) -> i32 => {
             // A lock without an end includes `FLOCK`, so it conflicts with both kinds.
             let end = if len == 0 { u64::MAX } else { start.saturating_add(len) };
-            answer(unspecified(&mut caller, fd, how, start..end, ms).await)
+            return_errno(legacy_lock(&mut caller, fd, how, start..end, ms).await)
         };
     });
     Ok(())
@@ -62,13 +62,13 @@ async fn control(
     fd: u32,
     owner: u32,
     command: u32,
-    at: u32,
+    ptr: u32,
 ) -> WasiResult<()> {
-    let open = of(caller).table.get(fd)?;
+    let open = wasi_state(caller).table.get(fd)?;
     let mut words = [[0; 8]; 3];
-    guest::read_into(caller, at, words.as_flattened_mut())?;
+    guest::read_into(caller, ptr, words.as_flattened_mut())?;
     let [start, len, rest] = words.map(u64::from_le_bytes);
-    let (kind, pid) = ((rest as u32).cast_signed(), ((rest >> 32) as u32).cast_signed());
+    let (lock_type, pid) = ((rest as u32).cast_signed(), ((rest >> 32) as u32).cast_signed());
     let end = if len == 0 { RECORD_LOCKS.end } else { start.saturating_add(len) };
     let (scope, range) = match owner {
         PROCESS | OPEN_FILE if start >= end || end > RECORD_LOCKS.end => {
@@ -79,22 +79,22 @@ async fn control(
         WHOLE_FILE => (LockScope::OpenFile, FLOCK),
         _ => return Err(errno::INVAL.into()),
     };
-    let needs = match kind {
+    let required_right = match lock_type {
         READ => rights::READ,
         WRITE => rights::WRITE,
         UNLOCK if command != TEST => 0,
         _ => return Err(errno::INVAL.into()),
     };
-    let is_readable_directory = needs == rights::READ && open.file().is_none();
+    let is_readable_directory = required_right == rights::READ && open.file().is_none();
     if command != TEST && range != FLOCK && !is_readable_directory {
-        open.may(needs)?;
+        open.check_right(required_right)?;
     }
-    let lock = GuestLock { open, scope, range, kind };
+    let lock = GuestLock { open, scope, range, lock_type };
     match command {
-        TRY => set(caller, lock, Duration::ZERO).await,
-        WAIT => set(caller, lock, MAX_SLEEP).await,
+        TRY => set_lock(caller, lock, Duration::ZERO).await,
+        WAIT => set_lock(caller, lock, MAX_SLEEP).await,
         TEST => {
-            let words = match test(caller, lock).await? {
+            let words = match find_conflict(caller, lock).await? {
                 None => [start, len, UNLOCK as u64],
                 Some(held) => {
                     let len = if held.end >= RECORD_LOCKS.end { 0 } else { held.end - held.start };
@@ -102,7 +102,7 @@ async fn control(
                     [held.start, len, pid << 32 | u64::from(held.exclusive)]
                 }
             };
-            Ok(guest::write(caller, at, words.map(u64::to_le_bytes).as_flattened())?)
+            Ok(guest::write(caller, ptr, words.map(u64::to_le_bytes).as_flattened())?)
         }
         _ => Err(errno::INVAL.into()),
     }
@@ -110,83 +110,87 @@ async fn control(
 
 /// `file_lock`, which modules of earlier SDKs import. `how` is 0 to unlock, 1 or 2 for a shared or
 /// an exclusive lock, and 3 or 4 to test for one. A negative `ms` waits without a limit.
-async fn unspecified(
+async fn legacy_lock(
     caller: &mut Guest<'_>,
     fd: u32,
     how: u32,
     range: Range<u64>,
     ms: i64,
 ) -> WasiResult<()> {
-    let open = of(caller).table.get(fd)?;
-    let kind = *[UNLOCK, READ, WRITE, READ, WRITE].get(how as usize).ok_or(errno::INVAL)?;
-    let lock = GuestLock { open, scope: LockScope::Unspecified, range, kind };
+    let open = wasi_state(caller).table.get(fd)?;
+    let lock_type = *[UNLOCK, READ, WRITE, READ, WRITE].get(how as usize).ok_or(errno::INVAL)?;
+    let lock = GuestLock { open, scope: LockScope::Unspecified, range, lock_type };
     if how < 3 {
-        let limit = u64::try_from(ms).map_or(MAX_SLEEP, Duration::from_millis).min(MAX_SLEEP);
-        return set(caller, lock, limit).await;
+        let timeout = u64::try_from(ms).map_or(MAX_SLEEP, Duration::from_millis).min(MAX_SLEEP);
+        return set_lock(caller, lock, timeout).await;
     }
-    test(caller, lock).await?.map_or(Ok(()), |_| Err(errno::AGAIN.into()))
+    find_conflict(caller, lock).await?.map_or(Ok(()), |_| Err(errno::AGAIN.into()))
 }
 
 /// Returns the inode to lock for an open file or directory.
 async fn target_of(caller: &mut Guest<'_>, open: &OpenFile) -> WasiResult<LockTarget> {
-    let place = match &open.what {
-        OpenDescriptor::File(file) => {
-            return Ok(LockTarget { mount: file.mount.clone(), file: file.copy.number });
+    let inode = match &open.kind {
+        OpenFileKind::File(file) => {
+            return Ok(LockTarget { mount: file.mount.clone(), file: file.cached.inode });
         }
-        OpenDescriptor::Folder(place) => *place,
-        OpenDescriptor::Root => space(caller).await?.find(None, ".", true)?.there()?,
+        OpenFileKind::Directory(inode) => *inode,
+        OpenFileKind::Root => {
+            mounted_namespace(caller).await?.resolve(None, ".", true)?.existing()?
+        }
         _ => return Err(errno::INVAL.into()),
     };
-    let space = space(caller).await?;
-    let (mount, file) = space.tree(place).map_err(|_| errno::INVAL)?;
+    let namespace = mounted_namespace(caller).await?;
+    let (mount, file) = namespace.locate(inode).map_err(|_| errno::INVAL)?;
     Ok(LockTarget { mount: mount.clone(), file })
 }
 
-async fn request(
+async fn build_request(
     caller: &mut Guest<'_>,
     lock: &GuestLock,
 ) -> WasiResult<(LockTarget, LockRequest)> {
     let target = target_of(caller, &lock.open).await?;
-    let (owner, session) = of(caller).locks.owner(&lock.open, &target, lock.scope);
-    let (file, range, exclusive) = (target.file, lock.range.clone(), lock.kind == WRITE);
+    let (owner, session) = wasi_state(caller).locks.owner(&lock.open, &target, lock.scope);
+    let (file, range, exclusive) = (target.file, lock.range.clone(), lock.lock_type == WRITE);
     Ok((target, LockRequest { file, owner, session, range, exclusive }))
 }
 
-async fn test(caller: &mut Guest<'_>, lock: GuestLock) -> WasiResult<Option<FileLock>> {
-    let (target, request) = request(caller, &lock).await?;
-    Ok(wait(caller, target.mount.conflicting_lock(&request)).await?)
+async fn find_conflict(caller: &mut Guest<'_>, lock: GuestLock) -> WasiResult<Option<FileLock>> {
+    let (target, request) = build_request(caller, &lock).await?;
+    Ok(wait_io(caller, target.mount.conflicting_lock(&request)).await?)
 }
 
 /// Acquires, converts or releases a lock, waiting up to `timeout` for conflicting owners.
-async fn set(caller: &mut Guest<'_>, lock: GuestLock, limit: Duration) -> WasiResult<()> {
-    let (target, request) = request(caller, &lock).await?;
+async fn set_lock(caller: &mut Guest<'_>, lock: GuestLock, timeout: Duration) -> WasiResult<()> {
+    let (target, request) = build_request(caller, &lock).await?;
     let (mount, id) = (&target.mount, request.owner);
     // Converting a lock lets others in, just as releasing it does.
     let flushed = if request.session.is_some() { flush_all(caller).await } else { Ok(()) };
-    if lock.kind != UNLOCK {
+    if lock.lock_type != UNLOCK {
         flushed?;
     }
-    of(caller).locks.begin(&lock.open, &target, lock.scope, id);
-    let result = match (lock.kind, request.session) {
+    wasi_state(caller).locks.begin_request(&lock.open, &target, lock.scope, id);
+    let result = match (lock.lock_type, request.session) {
         (UNLOCK, None) => Ok(None),
         (UNLOCK, Some(session)) => {
             let unlock = mount.unlock_file(target.file, LockOwner { session, id }, lock.range);
-            wait(caller, unlock).await.map(|()| None)
+            wait_io(caller, unlock).await.map(|()| None)
         }
-        _ => resting(caller, mount.lock_file(&request, Instant::now() + limit)).await.map(Some),
+        _ => block_if_pending(caller, mount.lock_file(&request, Instant::now() + timeout))
+            .await
+            .map(Some),
     };
-    of(caller).locks.end(&lock.open, id, result);
+    wasi_state(caller).locks.end_request(&lock.open, id, result);
     // Another thread may have closed the descriptor while this one waited.
     release_ended(caller, None).await?;
     match flushed.and(result) {
-        Err(FileError::Full) if flushed.is_ok() => Err(errno::NOLCK.into()),
+        Err(FileError::NoSpace) if flushed.is_ok() => Err(errno::NOLCK.into()),
         result => Ok(result.map(drop)?),
     }
 }
 
 /// Releases the locks that are affected by closing a descriptor of this open file.
-pub async fn closed(caller: &mut Guest<'_>, open: &OpenFile) -> WasiResult<()> {
-    if of(caller).locks.is_empty() {
+pub async fn release_on_close(caller: &mut Guest<'_>, open: &OpenFile) -> WasiResult<()> {
+    if wasi_state(caller).locks.is_empty() {
         return Ok(());
     }
     // Streams and sockets have no locks.
@@ -197,25 +201,27 @@ pub async fn closed(caller: &mut Guest<'_>, open: &OpenFile) -> WasiResult<()> {
 async fn release_ended(caller: &mut Guest<'_>, closed: Option<&LockTarget>) -> WasiResult<()> {
     let mut all = Ok(());
     loop {
-        let state = of(caller);
-        let Some(claim) = state.locks.next_ended(&state.table, closed) else { return Ok(all?) };
+        let state = wasi_state(caller);
+        let Some(claim) = state.locks.next_to_release(&state.table, closed) else {
+            return Ok(all?);
+        };
         all = all.and(flush_all(caller).await);
         let LockTarget { mount, file } = &claim.target;
-        match wait(caller, mount.unlock_file(*file, claim.owner()?, 0..u64::MAX)).await {
+        match wait_io(caller, mount.unlock_file(*file, claim.owner()?, 0..u64::MAX)).await {
             // The claim stays, for the next attempt or the end of the call.
             Err(error) if error != FileError::LockLost => return Err(error.into()),
             unlocked => all = all.and(unlocked),
         }
-        of(caller).locks.released(&claim);
+        wasi_state(caller).locks.mark_released(&claim);
     }
 }
 
 /// Flushes every file that the instance has open: a lock often guards other files than its own.
 async fn flush_all(caller: &mut Guest<'_>) -> Result<(), FileError> {
-    let dirty: Vec<_> = of(caller).table.files().filter(|file| !file.is_clean()).collect();
+    let dirty: Vec<_> = wasi_state(caller).table.files().filter(|file| !file.is_clean()).collect();
     let mut all = Ok(());
     for file in dirty {
-        all = all.and(wait(caller, file.sync()).await);
+        all = all.and(wait_io(caller, file.sync()).await);
     }
     all
 }

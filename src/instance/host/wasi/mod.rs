@@ -9,10 +9,9 @@
 //! | `paths` | Operations on paths |
 //! | `poll` | Waiting for descriptors and clocks |
 //! | `locks`, `held_locks` | Extension: `flock` and `fcntl` locks |
-//! | `copies` | Extension: `dup` and pipes |
+//! | `pipes` | Extension: `dup` and pipes |
 //! | `errors` | Error numbers |
 
-mod copies;
 pub mod descriptors;
 pub mod environment;
 mod errors;
@@ -20,6 +19,7 @@ pub(super) mod files;
 mod held_locks;
 mod locks;
 pub(super) mod paths;
+mod pipes;
 pub(super) mod poll;
 pub(super) mod process;
 pub(super) mod stdout;
@@ -33,19 +33,19 @@ use wasmtime::{Caller, Linker};
 
 use super::imports;
 use crate::instance::InstanceState;
-use crate::instance::files::{InstanceFiles, SpaceFile};
+use crate::instance::files::{InstanceFiles, RegularFile};
 use crate::wire::function::FunctionSettings;
 use descriptors::DescriptorTable;
-pub use errors::{WasiFailure, WasiResult, answer, errno};
+pub use errors::{WasiFailure, WasiResult, errno, return_errno};
 pub use held_locks::HeldLocks;
 
 /// The wasm module of these imports.
 pub const MODULE: &str = "wasi_snapshot_preview1";
 
 /// A background request for more stdin. Dropping it cancels the request.
-pub struct Ahead(pub JoinHandle<Bytes>);
+pub struct StdinPrefetch(pub JoinHandle<Bytes>);
 
-impl Drop for Ahead {
+impl Drop for StdinPrefetch {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -56,49 +56,53 @@ pub struct WasiState {
     pub table: DescriptorTable,
     pub files: InstanceFiles,
     /// A request that `poll_oneoff` started and no read has consumed yet.
-    pub ahead: Option<Ahead>,
+    pub stdin_prefetch: Option<StdinPrefetch>,
     /// Variables set by a rank's job, as `NAME=value` strings.
-    pub given: Vec<String>,
+    pub job_environment: Vec<String>,
     pub settings: Arc<FunctionSettings>,
     /// Buffers stdout while it is to become the call's output.
-    pub printed: Option<Vec<u8>>,
+    pub captured_stdout: Option<Vec<u8>>,
     /// A reusable buffer for copies between files and the guest.
     buffer: Vec<u8>,
     /// Closed files whose flush failed. The call fails unless they can be flushed when it
     /// completes.
-    unsent: Vec<SpaceFile>,
+    unflushed: Vec<RegularFile>,
     /// Counts the opens that were denied because the path was not uploaded with the job.
-    told: usize,
+    logged_denials: usize,
     pub locks: HeldLocks,
 }
 
 impl WasiState {
-    pub fn new(files: InstanceFiles, settings: Arc<FunctionSettings>, given: Vec<String>) -> Self {
+    pub fn new(
+        files: InstanceFiles,
+        settings: Arc<FunctionSettings>,
+        job_environment: Vec<String>,
+    ) -> Self {
         Self {
             table: DescriptorTable::default(),
             files,
-            ahead: None,
-            given,
-            printed: settings.stdout_is_output.then(Vec::new),
+            stdin_prefetch: None,
+            job_environment,
+            captured_stdout: settings.stdout_is_output.then(Vec::new),
             settings,
             buffer: Vec::new(),
-            unsent: Vec::new(),
-            told: 0,
+            unflushed: Vec::new(),
+            logged_denials: 0,
             locks: HeldLocks::default(),
         }
     }
 
     /// Returns the files that still need flushing when the instance terminates.
-    pub fn take_unsent(&mut self) -> Vec<SpaceFile> {
-        let mut unsent = std::mem::take(&mut self.unsent);
-        unsent.extend(self.table.files());
-        unsent.retain(|file| !file.is_clean());
-        unsent
+    pub fn take_unflushed(&mut self) -> Vec<RegularFile> {
+        let mut unflushed = std::mem::take(&mut self.unflushed);
+        unflushed.extend(self.table.files());
+        unflushed.retain(|file| !file.is_clean());
+        unflushed
     }
 
     /// Drops closed files that have since been deleted, so that their storage is reclaimed.
     fn forget_unlinked(&mut self) {
-        self.unsent.retain(SpaceFile::is_linked);
+        self.unflushed.retain(RegularFile::is_linked);
     }
 }
 
@@ -110,17 +114,17 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     files::add(linker)?;
     paths::add(linker)?;
     poll::add(linker)?;
-    copies::add(linker)?;
+    pipes::add(linker)?;
     locks::add(linker)?;
-    refused(linker)
+    add_unsupported(linker)
 }
 
 /// Registers the imports that always fail: functions have no signals and cannot accept connections.
-fn refused(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+fn add_unsupported(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         sync "proc_raise"(_signal: u32) -> i32 => Ok(errno::NOTSUP);
         sync "sock_accept"(fd: u32, _flags: u32, _into: u32) -> i32 =>
-            Ok(match of(&mut caller).table.get(fd) {
+            Ok(match wasi_state(&mut caller).table.get(fd) {
                 Ok(open) if open.socket().is_some() => errno::PERM,
                 Ok(_) => errno::NOTSOCK,
                 Err(_) => errno::BADF,
@@ -129,6 +133,6 @@ fn refused(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-pub fn of<'a>(caller: &'a mut Caller<'_, InstanceState>) -> &'a mut WasiState {
+pub fn wasi_state<'a>(caller: &'a mut Caller<'_, InstanceState>) -> &'a mut WasiState {
     &mut caller.data_mut().wasi
 }

@@ -4,60 +4,64 @@ use std::sync::Arc;
 
 use wasmtime::{Caller, Linker};
 
-use super::descriptors::{OpenDescriptor, OpenFile, flags, rights};
-use super::errors::{WasiFailure, WasiResult, answer, errno};
-use super::files::{NewTimes, space, stat_of, times, wait};
-use super::{MODULE, of, process};
+use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
+use super::errors::{WasiFailure, WasiResult, errno, return_errno};
+use super::files::{NewTimes, mounted_namespace, parse_times, stat_of, wait_io};
+use super::{MODULE, process, wasi_state};
 use crate::files::MAX_PATH;
 use crate::files::change::NewEntry;
 use crate::instance::InstanceState;
-use crate::instance::files::made::{MadeEntry, MadeKind, TextFacts};
-use crate::instance::files::{FileSpace, OpenManner, OpenedPath, PathStart, Place};
+use crate::instance::files::synthetic::{GuestProcessInfo, SyntheticEntry, SyntheticKind};
+use crate::instance::files::{FileNamespace, InodeRef, OpenFlags, OpenedPath, PathStart};
 use crate::instance::host::{guest, imports};
 
 /// Limits the log lines about denied paths, because a program may retry forever.
-const MOST_TOLD: usize = 10;
+const MAX_LOGGED_DENIALS: usize = 10;
 /// WASI's `lookupflags`: follow a symbolic link in the last component.
 const FOLLOW: u32 = 1;
 /// WASI's `oflags` bits.
 const CREATE: u32 = 1;
-const FOLDER: u32 = 2;
+const DIRECTORY: u32 = 2;
 const EXCLUSIVE: u32 = 4;
 const TRUNCATE: u32 = 8;
 
 /// The address and length of a path in guest memory.
 type GuestPath = (u32, u32);
 
-fn name(caller: &mut Caller<'_, InstanceState>, (at, len): GuestPath) -> WasiResult<String> {
+fn read_path(caller: &mut Caller<'_, InstanceState>, (ptr, len): GuestPath) -> WasiResult<String> {
     if len as usize > MAX_PATH {
         return Err(errno::NAMETOOLONG.into());
     }
-    String::from_utf8(guest::read(caller, at, len)?).map_err(|_| errno::ILSEQ.into())
+    String::from_utf8(guest::read(caller, ptr, len)?).map_err(|_| errno::ILSEQ.into())
 }
 
 /// Returns the directory to which paths are relative for `fd`, after checking that it has `right`.
-fn start(caller: &mut Caller<'_, InstanceState>, fd: u32, right: u64) -> WasiResult<PathStart> {
-    let open = of(caller).table.get(fd)?;
-    let start = match open.what {
-        OpenDescriptor::Root => None,
-        OpenDescriptor::Folder(place) => Some(place),
+fn start_directory(
+    caller: &mut Caller<'_, InstanceState>,
+    fd: u32,
+    right: u64,
+) -> WasiResult<PathStart> {
+    let open = wasi_state(caller).table.get(fd)?;
+    let start = match open.kind {
+        OpenFileKind::Root => None,
+        OpenFileKind::Directory(inode) => Some(inode),
         _ => return Err(errno::NOTDIR.into()),
     };
-    open.may(right)?;
+    open.check_right(right)?;
     Ok(start)
 }
 
 /// Returns the namespace and the start directory for a lookup. The namespace is refreshed first, so
 /// that the lookup sees all acknowledged changes (close-to-open consistency).
-async fn folder(
+async fn prepare_lookup(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
     right: u64,
-) -> WasiResult<(Arc<FileSpace>, PathStart)> {
-    let start = start(caller, fd, right)?;
-    let space = space(caller).await?;
-    wait(caller, space.refresh()).await?;
-    Ok((space, start))
+) -> WasiResult<(Arc<FileNamespace>, PathStart)> {
+    let start = start_directory(caller, fd, right)?;
+    let namespace = mounted_namespace(caller).await?;
+    wait_io(caller, namespace.refresh()).await?;
+    Ok((namespace, start))
 }
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
@@ -66,129 +70,133 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             fd: u32, follow: u32, path: u32, len: u32, how: u32, rights: u64, inherited: u64,
             flags: u32, into: u32,
         ) -> i32 => {
-            let args = AskedOpen { fd, follow, how, rights, inherited, flags };
-            let opened = match name(&mut caller, (path, len)) {
+            let args = PathOpenArgs { fd, lookup_flags: follow, open_flags: how, rights, inherited, fd_flags: flags };
+            let opened = match read_path(&mut caller, (path, len)) {
                 Ok(path) => open(&mut caller, &path, args).await,
                 Err(error) => Err(error),
             };
-            answer(opened.and_then(|fd| Ok(guest::write_u32(&mut caller, into, fd)?)))
+            return_errno(opened.and_then(|fd| Ok(guest::write_u32(&mut caller, into, fd)?)))
         };
         async "path_filestat_get"(fd: u32, how: u32, path: u32, len: u32, into: u32) -> i32 =>
-            answer(filestat(&mut caller, fd, how, (path, len), into).await);
+            return_errno(filestat(&mut caller, fd, how, (path, len), into).await);
         async "path_filestat_set_times"(
             fd: u32, how: u32, path: u32, len: u32, accessed: u64, modified: u64, which: u32,
         ) -> i32 => {
-            let times = times(accessed, modified, which);
-            answer(set_times(&mut caller, fd, how, (path, len), times).await)
+            let times = parse_times(accessed, modified, which);
+            return_errno(set_times(&mut caller, fd, how, (path, len), times).await)
         };
         async "path_create_directory"(fd: u32, path: u32, len: u32) -> i32 =>
-            answer(make(&mut caller, fd, (path, len), NewEntry::Folder).await);
+            return_errno(create(&mut caller, fd, (path, len), NewEntry::Directory).await);
         async "path_remove_directory"(fd: u32, path: u32, len: u32) -> i32 =>
-            answer(remove(&mut caller, fd, (path, len), true).await);
+            return_errno(remove(&mut caller, fd, (path, len), true).await);
         async "path_unlink_file"(fd: u32, path: u32, len: u32) -> i32 =>
-            answer(remove(&mut caller, fd, (path, len), false).await);
+            return_errno(remove(&mut caller, fd, (path, len), false).await);
         async "path_rename"(fd: u32, from: u32, n: u32, to_fd: u32, to: u32, m: u32) -> i32 =>
-            answer(rename(&mut caller, (fd, (from, n)), (to_fd, (to, m))).await);
+            return_errno(rename(&mut caller, (fd, (from, n)), (to_fd, (to, m))).await);
         async "path_link"(
             fd: u32, how: u32, from: u32, n: u32, to_fd: u32, to: u32, m: u32,
-        ) -> i32 => answer(link(&mut caller, (fd, (from, n)), how, (to_fd, (to, m))).await);
+        ) -> i32 => return_errno(link(&mut caller, (fd, (from, n)), how, (to_fd, (to, m))).await);
         async "path_symlink"(target: u32, n: u32, fd: u32, path: u32, len: u32) -> i32 =>
-            answer(match name(&mut caller, (target, n)) {
+            return_errno(match read_path(&mut caller, (target, n)) {
                 Ok(target) if target.is_empty() => Err(errno::NOENT.into()),
-                Ok(target) => make(&mut caller, fd, (path, len), NewEntry::Link(target)).await,
+                Ok(target) => create(&mut caller, fd, (path, len), NewEntry::Link(target)).await,
                 Err(error) => Err(error),
             });
         async "path_readlink"(
             fd: u32, path: u32, len: u32, into: u32, capacity: u32, used: u32,
-        ) -> i32 => answer(read_link(&mut caller, fd, (path, len), (into, capacity), used).await);
+        ) -> i32 => return_errno(read_link(&mut caller, fd, (path, len), (into, capacity), used).await);
     });
     Ok(())
 }
 
-struct AskedOpen {
+struct PathOpenArgs {
     fd: u32,
-    follow: u32,
-    how: u32,
+    lookup_flags: u32,
+    open_flags: u32,
     rights: u64,
     inherited: u64,
-    flags: u32,
+    fd_flags: u32,
 }
 
 /// Implements `path_open`, and returns the new descriptor.
 async fn open(
     caller: &mut Caller<'_, InstanceState>,
     name: &str,
-    asked: AskedOpen,
+    args: PathOpenArgs,
 ) -> WasiResult<u32> {
-    let parent = of(caller).table.get(asked.fd)?;
-    let given_up = parent.state.lock().given_up.1;
-    let flags = u16::try_from(asked.flags).ok().filter(|flags| flags & !flags::ALL == 0);
+    let parent = wasi_state(caller).table.get(args.fd)?;
+    let dropped_rights = parent.state.lock().dropped_rights.1;
+    let flags = u16::try_from(args.fd_flags).ok().filter(|flags| flags & !flags::ALL == 0);
     let flags = flags.ok_or(errno::INVAL)?;
-    let has = |flag| asked.how & flag != 0;
+    let has = |flag| args.open_flags & flag != 0;
     let mut needed = rights::OPEN;
-    needed |= if has(CREATE) { rights::MAKE_FILE } else { 0 };
-    needed |= if has(TRUNCATE) { rights::PATH_SIZE } else { 0 };
-    let (space, start) = folder(caller, asked.fd, needed).await?;
-    if (asked.rights | asked.inherited) & given_up != 0 {
+    needed |= if has(CREATE) { rights::CREATE_FILE } else { 0 };
+    needed |= if has(TRUNCATE) { rights::PATH_SET_SIZE } else { 0 };
+    let (namespace, start) = prepare_lookup(caller, args.fd, needed).await?;
+    if (args.rights | args.inherited) & dropped_rights != 0 {
         return Err(errno::NOTCAPABLE.into());
     }
     if has(TRUNCATE) {
-        of(caller).locks.check()?;
+        wasi_state(caller).locks.check()?;
     }
-    let manner = OpenManner {
-        follow: asked.follow & FOLLOW != 0,
+    let open_flags = OpenFlags {
+        follow: args.lookup_flags & FOLLOW != 0,
         create: has(CREATE),
         exclusive: has(EXCLUSIVE),
-        folder: has(FOLDER),
+        directory: has(DIRECTORY),
         truncate: has(TRUNCATE),
-        write: asked.rights & rights::WRITE != 0,
+        write: args.rights & rights::WRITE != 0,
     };
-    let opened = wait(caller, space.open(start, name, manner)).await.map_err(WasiFailure::from);
+    let opened =
+        wait_io(caller, namespace.open(start, name, open_flags)).await.map_err(WasiFailure::from);
     if let Err(WasiFailure::Errno(errno::ACCES)) = &opened {
-        refused(caller, &space, name);
+        log_not_uploaded(caller, &namespace, name);
     }
-    let what = match opened? {
-        OpenedPath::File(file) => OpenDescriptor::File(file),
-        OpenedPath::Folder(place) => OpenDescriptor::Folder(place),
-        OpenedPath::Made(entry) => made(caller, entry)?,
+    let kind = match opened? {
+        OpenedPath::File(file) => OpenFileKind::File(file),
+        OpenedPath::Directory(inode) => OpenFileKind::Directory(inode),
+        OpenedPath::Synthetic(entry) => open_synthetic(caller, entry)?,
     };
-    let file = OpenFile::new(what, asked.rights, flags);
-    if given_up != 0 {
-        file.state.lock().inherited &= !given_up;
+    let file = OpenFile::new(kind, args.rights, flags);
+    if dropped_rights != 0 {
+        file.state.lock().inherited &= !dropped_rights;
     }
-    of(caller).table.add(file, 0)
+    wasi_state(caller).table.add(file, 0)
 }
 
 /// Opens a synthetic entry. The contents of a file are generated now.
-fn made(caller: &mut Caller<'_, InstanceState>, entry: MadeEntry) -> WasiResult<OpenDescriptor> {
-    let place = Place::Made(entry);
+fn open_synthetic(
+    caller: &mut Caller<'_, InstanceState>,
+    entry: SyntheticEntry,
+) -> WasiResult<OpenFileKind> {
+    let inode = InodeRef::Synthetic(entry);
     let text = match entry.kind() {
-        MadeKind::Folder => return Ok(OpenDescriptor::Folder(place)),
-        MadeKind::Device(device) => return Ok(OpenDescriptor::Device(device)),
-        MadeKind::Text(text) => text,
+        SyntheticKind::Directory => return Ok(OpenFileKind::Directory(inode)),
+        SyntheticKind::Device(device) => return Ok(OpenFileKind::Device(device)),
+        SyntheticKind::File(text) => text,
     };
     let memory = guest::memory(caller)?.size as u64;
     let state = caller.data();
-    let facts = TextFacts {
+    let info = GuestProcessInfo {
         memory,
         threads: state.thread.as_ref().map_or(1, |thread| thread.group.count),
         user: state.call.key.user.as_str(),
         arguments: &process::args(state),
         clock: process::clock(state, 1).expect("clock 1 is the monotonic clock"),
     };
-    Ok(OpenDescriptor::Text(place, text.text(&facts).into()))
+    Ok(OpenFileKind::Synthetic(inode, text.contents(&info).into()))
 }
 
 /// Logs that a path outside a job's working directory was not uploaded, because many programs do
 /// not report which file they failed to open.
-fn refused(caller: &mut Caller<'_, InstanceState>, space: &FileSpace, name: &str) {
-    if space.folder.home.is_none() {
+fn log_not_uploaded(caller: &mut Caller<'_, InstanceState>, namespace: &FileNamespace, name: &str) {
+    if namespace.workdir.client_paths.is_none() {
         return;
     }
     // Remove the working directory, which libc prepended.
-    let directory = format!("{}/", space.directory());
+    let directory = format!("{}/", namespace.working_directory());
     let name = match name.strip_prefix(directory.trim_start_matches('/')) {
-        Some(within) => within.to_owned(),
+        Some(relative) => relative.to_owned(),
         None if name.starts_with("..") => name.to_owned(),
         None => format!("/{}", name.trim_start_matches('/')),
     };
@@ -197,65 +205,66 @@ fn refused(caller: &mut Caller<'_, InstanceState>, space: &FileSpace, name: &str
          with the job; pass it as an argument or with --file\n"
     );
     let state = caller.data_mut();
-    state.wasi.told += 1;
-    if state.wasi.told <= MOST_TOLD {
-        state.note(&line);
+    state.wasi.logged_denials += 1;
+    if state.wasi.logged_denials <= MAX_LOGGED_DENIALS {
+        state.log_host_message(&line);
     }
 }
 
 async fn filestat(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
-    how: u32,
+    lookup_flags: u32,
     path: GuestPath,
     into: u32,
 ) -> WasiResult<()> {
-    let name = name(caller, path)?;
-    let (space, start) = folder(caller, fd, rights::PATH_ABOUT).await?;
-    let there = space.find(start, &name, how & FOLLOW != 0)?.there()?;
-    let stat = stat_of(&space, there)?;
-    guest::write(caller, into, &stat.bytes())?;
+    let name = read_path(caller, path)?;
+    let (namespace, start) = prepare_lookup(caller, fd, rights::PATH_FILESTAT_GET).await?;
+    let inode = namespace.resolve(start, &name, lookup_flags & FOLLOW != 0)?.existing()?;
+    let stat = stat_of(&namespace, inode)?;
+    guest::write(caller, into, &stat.to_bytes())?;
     Ok(())
 }
 
 async fn set_times(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
-    how: u32,
+    lookup_flags: u32,
     path: GuestPath,
     times: WasiResult<NewTimes>,
 ) -> WasiResult<()> {
-    let (name, (accessed, modified)) = (name(caller, path)?, times?);
-    let (space, start) = folder(caller, fd, rights::PATH_TIMES).await?;
-    let there = space.find(start, &name, how & FOLLOW != 0)?.there()?;
-    Ok(wait(caller, space.set_times(there, accessed, modified)).await?)
+    let (name, (accessed, modified)) = (read_path(caller, path)?, times?);
+    let (namespace, start) = prepare_lookup(caller, fd, rights::PATH_SET_TIMES).await?;
+    let inode = namespace.resolve(start, &name, lookup_flags & FOLLOW != 0)?.existing()?;
+    Ok(wait_io(caller, namespace.set_times(inode, accessed, modified)).await?)
 }
 
-async fn make(
+async fn create(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
     path: GuestPath,
-    what: NewEntry,
+    kind: NewEntry,
 ) -> WasiResult<()> {
-    let name = name(caller, path)?;
-    let right = if what == NewEntry::Folder { rights::MAKE_FOLDER } else { rights::SYMLINK };
-    let (space, start) = folder(caller, fd, right).await?;
-    let found = space.find_name(start, &name)?;
-    Ok(wait(caller, space.make_new(&found, what)).await?)
+    let name = read_path(caller, path)?;
+    let right =
+        if kind == NewEntry::Directory { rights::CREATE_DIRECTORY } else { rights::SYMLINK };
+    let (namespace, start) = prepare_lookup(caller, fd, right).await?;
+    let resolved = namespace.resolve_nofollow(start, &name)?;
+    Ok(wait_io(caller, namespace.create_new(&resolved, kind)).await?)
 }
 
 async fn remove(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
     path: GuestPath,
-    is_folder: bool,
+    is_directory: bool,
 ) -> WasiResult<()> {
-    let name = name(caller, path)?;
-    let right = if is_folder { rights::REMOVE_FOLDER } else { rights::REMOVE_FILE };
-    let (space, start) = folder(caller, fd, right).await?;
-    let found = space.find_name(start, &name)?;
-    wait(caller, space.remove(&found, is_folder)).await?;
-    of(caller).forget_unlinked();
+    let name = read_path(caller, path)?;
+    let right = if is_directory { rights::REMOVE_DIRECTORY } else { rights::UNLINK_FILE };
+    let (namespace, start) = prepare_lookup(caller, fd, right).await?;
+    let resolved = namespace.resolve_nofollow(start, &name)?;
+    wait_io(caller, namespace.remove(&resolved, is_directory)).await?;
+    wasi_state(caller).forget_unlinked();
     Ok(())
 }
 
@@ -264,28 +273,29 @@ async fn rename(
     (fd, from): (u32, GuestPath),
     (to_fd, to): (u32, GuestPath),
 ) -> WasiResult<()> {
-    let (from, to) = (name(caller, from)?, name(caller, to)?);
-    let into = start(caller, to_fd, rights::RENAME_TO)?;
-    let (space, start) = folder(caller, fd, rights::RENAME_FROM).await?;
-    let (from, to) = (space.find_name(start, &from)?, space.find_name(into, &to)?);
-    of(caller).locks.check()?;
-    wait(caller, space.rename(&from, &to)).await.ok_or(errno::XDEV)??;
-    of(caller).forget_unlinked();
+    let (from, to) = (read_path(caller, from)?, read_path(caller, to)?);
+    let into = start_directory(caller, to_fd, rights::RENAME_TARGET)?;
+    let (namespace, start) = prepare_lookup(caller, fd, rights::RENAME_SOURCE).await?;
+    let (from, to) =
+        (namespace.resolve_nofollow(start, &from)?, namespace.resolve_nofollow(into, &to)?);
+    wasi_state(caller).locks.check()?;
+    wait_io(caller, namespace.rename(&from, &to)).await.ok_or(errno::XDEV)??;
+    wasi_state(caller).forget_unlinked();
     Ok(())
 }
 
 async fn link(
     caller: &mut Caller<'_, InstanceState>,
     (fd, from): (u32, GuestPath),
-    how: u32,
+    lookup_flags: u32,
     (to_fd, to): (u32, GuestPath),
 ) -> WasiResult<()> {
-    let (from, to) = (name(caller, from)?, name(caller, to)?);
-    let into = start(caller, to_fd, rights::LINK_TO)?;
-    let (space, start) = folder(caller, fd, rights::LINK_FROM).await?;
-    let file = space.find(start, &from, how & FOLLOW != 0)?.there()?;
-    let to = space.find_name(into, &to)?;
-    let linked = wait(caller, space.link(file, &to)).await;
+    let (from, to) = (read_path(caller, from)?, read_path(caller, to)?);
+    let into = start_directory(caller, to_fd, rights::LINK_TARGET)?;
+    let (namespace, start) = prepare_lookup(caller, fd, rights::LINK_SOURCE).await?;
+    let file = namespace.resolve(start, &from, lookup_flags & FOLLOW != 0)?.existing()?;
+    let to = namespace.resolve_nofollow(into, &to)?;
+    let linked = wait_io(caller, namespace.link(file, &to)).await;
     Ok(linked.ok_or(errno::XDEV)??)
 }
 
@@ -294,14 +304,14 @@ async fn read_link(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
     path: GuestPath,
-    (into, room): (u32, u32),
+    (into, capacity): (u32, u32),
     used: u32,
 ) -> WasiResult<()> {
-    let name = name(caller, path)?;
-    let (space, start) = folder(caller, fd, rights::READ_LINK).await?;
-    let there = space.find(start, &name, false)?.there()?;
-    let target = space.target(there)?.ok_or(errno::INVAL)?;
-    let bytes = &target.as_bytes()[..target.len().min(room as usize)];
+    let name = read_path(caller, path)?;
+    let (namespace, start) = prepare_lookup(caller, fd, rights::READ_LINK).await?;
+    let inode = namespace.resolve(start, &name, false)?.existing()?;
+    let target = namespace.link_target(inode)?.ok_or(errno::INVAL)?;
+    let bytes = &target.as_bytes()[..target.len().min(capacity as usize)];
     guest::write(caller, into, bytes)?;
     guest::write_u32(caller, used, u32::try_from(bytes.len()).unwrap_or(u32::MAX))?;
     Ok(())

@@ -6,22 +6,22 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, select_all};
 use wasmtime::{Caller, Linker};
 
-use super::copies::PipeEnd;
-use super::descriptors::{OpenDescriptor, OpenFile, rights};
+use super::descriptors::{OpenFile, OpenFileKind, rights};
 use super::errors::{WasiFailure, WasiResult, errno};
+use super::pipes::PipeEnd;
 use super::process::clock;
-use super::{MODULE, of, streams};
+use super::{MODULE, streams, wasi_state};
 use crate::instance::InstanceState;
-use crate::instance::files::made::DeviceFile;
+use crate::instance::files::synthetic::DeviceFile;
 use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::socket::{GuestSocket, SocketEvent};
 
 const MAX_SUBSCRIPTIONS: u32 = 1024;
 /// Sizes of the structures, in bytes.
-const SUBSCRIPTION: usize = 48;
-const EVENT: usize = 32;
+const SUBSCRIPTION_SIZE: usize = 48;
+const EVENT_SIZE: usize = 32;
 /// How often stdin is checked while also waiting for sockets or pipes.
-const TURN: Duration = Duration::from_millis(10);
+const STDIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// WASI's `eventtype` values.
 const CLOCK: u8 = 0;
 const FD_READ: u8 = 1;
@@ -62,49 +62,53 @@ async fn poll(
     caller: &mut Caller<'_, InstanceState>,
     subscriptions: u32,
     n: u32,
-) -> wasmtime::Result<Vec<[u8; EVENT]>> {
-    let bytes = guest::read(caller, subscriptions, n * SUBSCRIPTION as u32)?;
-    let asked: Vec<_> = bytes.chunks_exact(SUBSCRIPTION).map(PollSubscription::parse).collect();
-    let (found, awaited) = ready_events(caller, &asked);
-    let first = asked.iter().filter_map(|item| item.left(caller.data())).min();
-    if found.is_empty() && !(awaited.sockets.is_empty() && awaited.pipes.is_empty()) {
-        if wait_for_streams(caller, &awaited, first).await {
-            return Ok(ready_events(caller, &asked).0);
+) -> wasmtime::Result<Vec<[u8; EVENT_SIZE]>> {
+    let bytes = guest::read(caller, subscriptions, n * SUBSCRIPTION_SIZE as u32)?;
+    let requested: Vec<_> =
+        bytes.chunks_exact(SUBSCRIPTION_SIZE).map(PollSubscription::parse).collect();
+    let (events, wait_set) = ready_events(caller, &requested);
+    let timeout = requested.iter().filter_map(|item| item.remaining(caller.data())).min();
+    if events.is_empty() && !(wait_set.sockets.is_empty() && wait_set.pipes.is_empty()) {
+        if wait_for_streams(caller, &wait_set, timeout).await {
+            return Ok(ready_events(caller, &requested).0);
         }
-    } else if awaited.stdin {
-        let within = if found.is_empty() { first } else { Some(Duration::ZERO) };
-        if streams::stdin_comes(caller, within).await {
-            return Ok(ready_events(caller, &asked).0);
+    } else if wait_set.stdin {
+        let within = if events.is_empty() { timeout } else { Some(Duration::ZERO) };
+        if streams::wait_for_stdin(caller, within).await {
+            return Ok(ready_events(caller, &requested).0);
         }
-    } else if found.is_empty() {
-        sleep(caller, first.unwrap_or_default()).await;
+    } else if events.is_empty() {
+        sleep(caller, timeout.unwrap_or_default()).await;
     }
-    if !found.is_empty() {
-        return Ok(found);
+    if !events.is_empty() {
+        return Ok(events);
     }
-    let (first, state) = (first.unwrap_or_default(), caller.data());
-    let passed = asked.iter().filter(|item| item.left(state).is_some_and(|left| left <= first));
-    Ok(passed.map(|item| item.event(errno::SUCCESS)).collect())
+    let (timeout, state) = (timeout.unwrap_or_default(), caller.data());
+    let expired = requested
+        .iter()
+        .filter(|item| item.remaining(state).is_some_and(|remaining| remaining <= timeout));
+    Ok(expired.map(|item| item.event(errno::SUCCESS)).collect())
 }
 
 /// Waits until a socket, a pipe or stdin in the set is ready. Returns `false` on timeout.
 async fn wait_for_streams(
     caller: &mut Caller<'_, InstanceState>,
-    awaited: &Awaited,
-    first: Option<Duration>,
+    wait_set: &PollWaitSet,
+    timeout: Option<Duration>,
 ) -> bool {
-    let end = tokio::time::Instant::now() + first.map_or(MAX_SLEEP, |left| left.min(MAX_SLEEP));
+    let deadline = tokio::time::Instant::now()
+        + timeout.map_or(MAX_SLEEP, |remaining| remaining.min(MAX_SLEEP));
     loop {
-        let left = end.saturating_duration_since(tokio::time::Instant::now());
-        if left.is_zero() {
+        let remaining = deadline.saturating_duration_since(tokio::time::Instant::now());
+        if remaining.is_zero() {
             return false;
         }
-        let turn = if awaited.stdin { left.min(TURN) } else { left };
-        let comes = waits::away(caller, tokio::time::timeout(turn, awaited.one_comes())).await;
-        if comes.is_ok() && awaited.one_is_ready() {
+        let interval = if wait_set.stdin { remaining.min(STDIN_POLL_INTERVAL) } else { remaining };
+        let woken = waits::block(caller, tokio::time::timeout(interval, wait_set.wait_any())).await;
+        if woken.is_ok() && wait_set.is_any_ready() {
             return true;
         }
-        if awaited.stdin && streams::stdin_comes(caller, Some(Duration::ZERO)).await {
+        if wait_set.stdin && streams::wait_for_stdin(caller, Some(Duration::ZERO)).await {
             return true;
         }
     }
@@ -113,40 +117,40 @@ async fn wait_for_streams(
 /// Sleeps without holding the run permit. Cancelling the call interrupts the sleep.
 async fn sleep(caller: &mut Caller<'_, InstanceState>, time: Duration) {
     // This uses the control runtime's timer, because the guest runtime has none.
-    waits::away(caller, tokio::time::sleep(time.min(MAX_SLEEP))).await;
+    waits::block(caller, tokio::time::sleep(time.min(MAX_SLEEP))).await;
 }
 
 /// The streams that are not ready yet.
 #[derive(Default)]
-struct Awaited {
+struct PollWaitSet {
     stdin: bool,
     sockets: Vec<(Arc<GuestSocket>, SocketEvent)>,
     pipes: Vec<Arc<OpenFile>>,
 }
 
-impl Awaited {
+impl PollWaitSet {
     fn pipes(&self) -> impl Iterator<Item = &PipeEnd> {
-        self.pipes.iter().filter_map(|open| match &open.what {
-            OpenDescriptor::Pipe(pipe) => Some(pipe),
+        self.pipes.iter().filter_map(|open| match &open.kind {
+            OpenFileKind::Pipe(pipe) => Some(pipe),
             _ => None,
         })
     }
 
     /// Waits until a socket or pipe is ready. Panics if the set has neither.
-    async fn one_comes(&self) {
+    async fn wait_any(&self) {
         let mut all: Vec<BoxFuture<'_, ()>> = Vec::new();
         for (socket, event) in &self.sockets {
             all.push(Box::pin(socket.wait_ready(*event)));
         }
         for pipe in self.pipes() {
-            all.push(Box::pin(pipe.comes(1)));
+            all.push(Box::pin(pipe.wait_ready(1)));
         }
         select_all(all).await;
     }
 
-    fn one_is_ready(&self) -> bool {
+    fn is_any_ready(&self) -> bool {
         self.sockets.iter().any(|(socket, event)| socket.is_ready(*event))
-            || self.pipes().any(|pipe| pipe.passes(1))
+            || self.pipes().any(|pipe| pipe.is_ready(1))
     }
 }
 
@@ -154,24 +158,26 @@ impl Awaited {
 /// the streams to wait for.
 fn ready_events(
     caller: &mut Caller<'_, InstanceState>,
-    asked: &[PollSubscription],
-) -> (Vec<[u8; EVENT]>, Awaited) {
-    let (mut events, mut awaited) = (Vec::new(), Awaited::default());
-    for subscription in asked {
+    requested: &[PollSubscription],
+) -> (Vec<[u8; EVENT_SIZE]>, PollWaitSet) {
+    let (mut events, mut wait_set) = (Vec::new(), PollWaitSet::default());
+    for subscription in requested {
         match subscription.kind {
             PollKind::Clock { id, .. } if clock(caller.data(), id).is_none() => {
                 events.push(subscription.event(errno::INVAL))
             }
-            PollKind::Clock { .. } if subscription.left(caller.data()) == Some(Duration::ZERO) => {
+            PollKind::Clock { .. }
+                if subscription.remaining(caller.data()) == Some(Duration::ZERO) =>
+            {
                 events.push(subscription.event(errno::SUCCESS));
             }
             PollKind::Clock { .. } => {}
             PollKind::Stream { fd, write } => match readiness(caller, fd, write) {
-                Ok(Readiness::Now(bytes)) => events.push(subscription.ready(bytes)),
-                Ok(Readiness::Stdin) => awaited.stdin = true,
-                Ok(Readiness::Socket(socket, event)) => awaited.sockets.push((socket, event)),
+                Ok(Readiness::Now(bytes)) => events.push(subscription.ready_event(bytes)),
+                Ok(Readiness::Stdin) => wait_set.stdin = true,
+                Ok(Readiness::Socket(socket, event)) => wait_set.sockets.push((socket, event)),
                 Ok(Readiness::Pipe(open)) if caller.data().thread.is_some() => {
-                    awaited.pipes.push(open);
+                    wait_set.pipes.push(open);
                 }
                 // Without other threads, the pipe can never become ready.
                 Ok(Readiness::Pipe(_)) => {}
@@ -181,7 +187,7 @@ fn ready_events(
             PollKind::Invalid(_) => events.push(subscription.event(errno::INVAL)),
         }
     }
-    (events, awaited)
+    (events, wait_set)
 }
 
 /// Whether a descriptor is ready, or else what it waits for.
@@ -198,28 +204,28 @@ fn readiness(
     fd: u32,
     write: bool,
 ) -> WasiResult<Readiness> {
-    let open = of(caller).table.get(fd)?;
-    open.may(rights::POLL)?;
-    Ok(match &open.what {
-        OpenDescriptor::Device(DeviceFile::Input) if write => return Err(errno::BADF.into()),
-        OpenDescriptor::Device(DeviceFile::Stdout | DeviceFile::Log) if !write => {
+    let open = wasi_state(caller).table.get(fd)?;
+    open.check_right(rights::POLL)?;
+    Ok(match &open.kind {
+        OpenFileKind::Device(DeviceFile::Stdin) if write => return Err(errno::BADF.into()),
+        OpenFileKind::Device(DeviceFile::Stdout | DeviceFile::Stderr) if !write => {
             return Err(errno::BADF.into());
         }
-        OpenDescriptor::Device(DeviceFile::Input) => {
+        OpenFileKind::Device(DeviceFile::Stdin) => {
             let state = caller.data();
-            match streams::stdin_waits(state) {
+            match streams::would_stdin_block(state) {
                 true => Readiness::Stdin,
                 false => Readiness::Now(state.stdin.len() as u64),
             }
         }
         // A file is always ready.
-        OpenDescriptor::File(file) if !write => {
-            Readiness::Now(file.copy.len().saturating_sub(open.state.lock().at))
+        OpenFileKind::File(file) if !write => {
+            Readiness::Now(file.cached.len().saturating_sub(open.state.lock().offset))
         }
-        OpenDescriptor::Pipe(pipe) => {
-            pipe.ready().map_or_else(|| Readiness::Pipe(open.clone()), Readiness::Now)
+        OpenFileKind::Pipe(pipe) => {
+            pipe.ready_bytes().map_or_else(|| Readiness::Pipe(open.clone()), Readiness::Now)
         }
-        OpenDescriptor::Socket(socket) => {
+        OpenFileKind::Socket(socket) => {
             let event = if write { SocketEvent::Writable } else { SocketEvent::Readable };
             match socket.is_ready(event) {
                 true => Readiness::Now(0),
@@ -251,31 +257,31 @@ impl PollSubscription {
 
     /// Returns the time until a clock subscription expires, or `None` for other kinds. A relative
     /// timeout is measured from now.
-    fn left(&self, state: &InstanceState) -> Option<Duration> {
-        self.left_at(|id| clock(state, id))
+    fn remaining(&self, state: &InstanceState) -> Option<Duration> {
+        self.remaining_with(|id| clock(state, id))
     }
 
-    fn left_at(&self, clock: impl Fn(u32) -> Option<u64>) -> Option<Duration> {
+    fn remaining_with(&self, clock: impl Fn(u32) -> Option<u64>) -> Option<Duration> {
         let PollKind::Clock { id, timeout, absolute } = self.kind else { return None };
         let now = if absolute { clock(id)? } else { 0 };
         Some(Duration::from_nanos(timeout.saturating_sub(now)))
     }
 
     /// Returns a successful event that reports `bytes` available bytes.
-    fn ready(&self, bytes: u64) -> [u8; EVENT] {
+    fn ready_event(&self, bytes: u64) -> [u8; EVENT_SIZE] {
         let mut event = self.event(errno::SUCCESS);
         event[16..24].copy_from_slice(&bytes.to_le_bytes());
         event
     }
 
-    fn event(&self, error: i32) -> [u8; EVENT] {
+    fn event(&self, error: i32) -> [u8; EVENT_SIZE] {
         let tag = match self.kind {
             PollKind::Clock { .. } => CLOCK,
             PollKind::Stream { write: false, .. } => FD_READ,
             PollKind::Stream { write: true, .. } => FD_WRITE,
             PollKind::Invalid(tag) => tag,
         };
-        let mut event = [0; EVENT];
+        let mut event = [0; EVENT_SIZE];
         event[..8].copy_from_slice(&self.userdata.to_le_bytes());
         event[8..10].copy_from_slice(&u16::try_from(error).unwrap_or(u16::MAX).to_le_bytes());
         event[10] = tag;
@@ -288,19 +294,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn subscriptions_are_read_as_the_specification_lays_them_out() {
-        let mut bytes = [0; SUBSCRIPTION];
+    fn subscriptions_are_parsed_in_the_wasi_layout() {
+        let mut bytes = [0; SUBSCRIPTION_SIZE];
         bytes[..8].copy_from_slice(&7u64.to_le_bytes());
         bytes[16] = 1;
         bytes[24..32].copy_from_slice(&5_000u64.to_le_bytes());
         let relative = PollSubscription::parse(&bytes);
         let kind = PollKind::Clock { id: 1, timeout: 5_000, absolute: false };
         assert_eq!(relative, PollSubscription { userdata: 7, kind });
-        assert_eq!(relative.left_at(|_| None), Some(Duration::from_nanos(5_000)));
+        assert_eq!(relative.remaining_with(|_| None), Some(Duration::from_nanos(5_000)));
         bytes[8] = FD_WRITE;
         let stream = PollSubscription::parse(&bytes);
         assert_eq!(stream.kind, PollKind::Stream { fd: 1, write: true });
-        assert_eq!(stream.left_at(|_| None), None);
+        assert_eq!(stream.remaining_with(|_| None), None);
         let event = stream.event(errno::BADF);
         assert_eq!((event[0], event[8], event[10]), (7, 8, FD_WRITE));
     }
@@ -309,7 +315,7 @@ mod tests {
     fn an_absolute_time_that_passed_needs_no_wait() {
         let kind = PollKind::Clock { id: 0, timeout: 1, absolute: true };
         assert_eq!(
-            PollSubscription { userdata: 0, kind }.left_at(|_| Some(2)),
+            PollSubscription { userdata: 0, kind }.remaining_with(|_| Some(2)),
             Some(Duration::ZERO)
         );
     }

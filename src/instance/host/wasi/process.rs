@@ -9,7 +9,7 @@ use crate::instance::host::{guest, imports};
 use crate::instance::{GuestStop, InstanceState};
 
 /// The random bytes generated between yields to the worker's other tasks.
-const RANDOM_PIECE: usize = 16 << 10;
+const RANDOM_CHUNK: usize = 16 << 10;
 
 type Result = wasmtime::Result<i32>;
 
@@ -43,12 +43,12 @@ pub fn clock(state: &InstanceState, id: u32) -> Option<u64> {
         1 => clock.monotonic(),
         // The CPU time of the process and of the thread.
         2 | 3 => {
-            let ran = match (&state.thread, id) {
-                (None, _) => state.control.ran(),
-                (Some(thread), 2) => state.control.ran() + thread.this_turn(),
-                (Some(thread), _) => thread.ran(),
+            let cpu_time = match (&state.thread, id) {
+                (None, _) => state.control.run_time(),
+                (Some(thread), 2) => state.control.run_time() + thread.current_poll_time(),
+                (Some(thread), _) => thread.run_time(),
             };
-            u64::try_from(ran.as_nanos()).unwrap_or(u64::MAX)
+            u64::try_from(cpu_time.as_nanos()).unwrap_or(u64::MAX)
         }
         _ => return None,
     };
@@ -87,31 +87,31 @@ pub fn args(state: &InstanceState) -> Vec<&str> {
     std::iter::once(state.call.key.name.as_str()).chain(state.args()).collect()
 }
 
-fn clock_res_get(mut caller: Caller<'_, InstanceState>, id: u32, at: u32) -> Result {
+fn clock_res_get(mut caller: Caller<'_, InstanceState>, id: u32, ptr: u32) -> Result {
     if clock(caller.data(), id).is_none() {
         return Ok(errno::INVAL);
     }
     let resolution = resolution(caller.data());
-    guest::write(&mut caller, at, &resolution.to_le_bytes())?;
+    guest::write(&mut caller, ptr, &resolution.to_le_bytes())?;
     Ok(errno::SUCCESS)
 }
 
-fn clock_time_get(mut caller: Caller<'_, InstanceState>, id: u32, at: u32) -> Result {
+fn clock_time_get(mut caller: Caller<'_, InstanceState>, id: u32, ptr: u32) -> Result {
     let Some(now) = clock(caller.data(), id) else { return Ok(errno::INVAL) };
-    guest::write(&mut caller, at, &now.to_le_bytes())?;
+    guest::write(&mut caller, ptr, &now.to_le_bytes())?;
     Ok(errno::SUCCESS)
 }
 
-async fn random_get(caller: &mut Caller<'_, InstanceState>, at: u32, len: u32) -> Result {
-    guest::check(caller, at, len)?;
+async fn random_get(caller: &mut Caller<'_, InstanceState>, ptr: u32, len: u32) -> Result {
+    guest::check(caller, ptr, len)?;
     let mut done = 0;
     while done < len {
         if done > 0 {
             yield_now().await;
         }
-        let mut bytes = vec![0; RANDOM_PIECE.min((len - done) as usize)];
+        let mut bytes = vec![0; RANDOM_CHUNK.min((len - done) as usize)];
         rand::rng().fill_bytes(&mut bytes);
-        guest::write(caller, at + done, &bytes)?;
+        guest::write(caller, ptr + done, &bytes)?;
         done += u32::try_from(bytes.len()).unwrap_or(u32::MAX);
     }
     Ok(errno::SUCCESS)

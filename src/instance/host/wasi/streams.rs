@@ -8,76 +8,76 @@ use bytes::Bytes;
 use rand::RngCore;
 use wasmtime::{Caller, Linker};
 
-use super::copies::PipeEnd;
-use super::descriptors::{OpenDescriptor, OpenFile, flags, rights};
-use super::errors::{WasiFailure, WasiResult, answer, errno};
-use super::files::wait;
+use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
+use super::errors::{WasiFailure, WasiResult, errno, return_errno};
+use super::files::wait_io;
+use super::pipes::PipeEnd;
 use super::poll::MAX_SLEEP;
-use super::{Ahead, MODULE, of, stdout};
+use super::{MODULE, StdinPrefetch, stdout, wasi_state};
 use crate::coop::yield_now;
 use crate::instance::InstanceState;
-use crate::instance::files::SpaceFile;
-use crate::instance::files::made::DeviceFile;
+use crate::instance::files::RegularFile;
+use crate::instance::files::synthetic::DeviceFile;
 use crate::instance::host::{guest, imports, sockets, waits};
 
 /// The maximum number of buffers in one read or write.
-pub const MAX_BUFFERS: u32 = 1024;
+pub const IOV_MAX: u32 = 1024;
 /// The maximum number of bytes in one read or write.
-const MAX_BYTES: u32 = i32::MAX as u32;
+const MAX_TRANSFER: u32 = i32::MAX as u32;
 /// The bytes copied between yields to the worker's other tasks, about 50 µs of work.
-const PIECE: u32 = 128 << 10;
+const COPY_CHUNK: u32 = 128 << 10;
 /// The largest write that `O_APPEND` appends atomically.
-const ATOMIC_APPEND: usize = 16 << 20;
-const FROM_END: u32 = 2;
+const MAX_ATOMIC_APPEND: usize = 16 << 20;
+const SEEK_END: u32 = 2;
 /// The largest atomic write to a pipe, as on Linux.
 const PIPE_BUF: usize = 4096;
 /// How long a new request for stdin may take, even if the program polls without a timeout.
-const ANSWER: Duration = Duration::from_millis(10);
+const MIN_STDIN_WAIT: Duration = Duration::from_millis(10);
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, MODULE, |caller| {
         async "fd_read"(fd: u32, buffers: u32, n: u32, done: u32) -> i32 =>
-            answer(read(&mut caller, fd, (buffers, n), None, done).await);
+            return_errno(read(&mut caller, fd, (buffers, n), None, done).await);
         async "fd_pread"(fd: u32, buffers: u32, n: u32, at: u64, done: u32) -> i32 =>
-            answer(read(&mut caller, fd, (buffers, n), Some(at), done).await);
+            return_errno(read(&mut caller, fd, (buffers, n), Some(at), done).await);
         async "fd_write"(fd: u32, buffers: u32, n: u32, done: u32) -> i32 =>
-            answer(write(&mut caller, fd, (buffers, n), None, done).await);
+            return_errno(write(&mut caller, fd, (buffers, n), None, done).await);
         async "fd_pwrite"(fd: u32, buffers: u32, n: u32, at: u64, done: u32) -> i32 =>
-            answer(write(&mut caller, fd, (buffers, n), Some(at), done).await);
+            return_errno(write(&mut caller, fd, (buffers, n), Some(at), done).await);
         async "fd_seek"(fd: u32, offset: i64, whence: u32, into: u32) -> i32 => {
             // Another node may have changed the length.
-            let open = of(&mut caller).table.get(fd).ok().filter(|_| whence == FROM_END);
+            let open = wasi_state(&mut caller).table.get(fd).ok().filter(|_| whence == SEEK_END);
             if let Some(file) = open.as_deref().and_then(OpenFile::file)
-                && let Err(error) = wait(&mut caller, file.mount.refresh()).await
+                && let Err(error) = wait_io(&mut caller, file.mount.refresh()).await
             {
-                return answer(Err(error.into()));
+                return return_errno(Err(error.into()));
             }
-            answer(seek(&mut caller, fd, (offset, whence), into))
+            return_errno(seek(&mut caller, fd, (offset, whence), into))
         };
-        sync "fd_tell"(fd: u32, into: u32) -> i32 => answer(seek(&mut caller, fd, (0, 1), into));
+        sync "fd_tell"(fd: u32, into: u32) -> i32 => return_errno(seek(&mut caller, fd, (0, 1), into));
     });
     Ok(())
 }
 
 /// Iterates in chunks over the buffers of a guest's `iovec` array.
-struct GuestBuffers {
+struct IovecCursor {
     /// The address of the next `iovec`.
-    table: u32,
-    left: u32,
+    next_iovec: u32,
+    iovecs_left: u32,
     /// The unconsumed part of the current buffer.
-    at: u32,
+    ptr: u32,
     len: u32,
     /// How many more bytes may be transferred in total.
-    room: u32,
+    budget: u32,
 }
 
-impl GuestBuffers {
+impl IovecCursor {
     fn new(caller: &mut Caller<'_, InstanceState>, (table, count): (u32, u32)) -> WasiResult<Self> {
-        if count > MAX_BUFFERS {
+        if count > IOV_MAX {
             return Err(errno::INVAL.into());
         }
         guest::check(caller, table, count * 8)?;
-        Ok(Self { table, left: count, at: 0, len: 0, room: MAX_BYTES })
+        Ok(Self { next_iovec: table, iovecs_left: count, ptr: 0, len: 0, budget: MAX_TRANSFER })
     }
 
     /// Returns the address and length of the next chunk of at most `max_len` bytes, or `None` at
@@ -85,27 +85,28 @@ impl GuestBuffers {
     fn next(
         &mut self,
         caller: &mut Caller<'_, InstanceState>,
-        most: u32,
+        max_len: u32,
     ) -> WasiResult<Option<(u32, u32)>> {
         while self.len == 0 {
-            if self.left == 0 {
+            if self.iovecs_left == 0 {
                 return Ok(None);
             }
             let mut buffer = [0; 8];
-            guest::read_into(caller, self.table, &mut buffer)?;
+            guest::read_into(caller, self.next_iovec, &mut buffer)?;
             let [a, b, c, d, e, f, g, h] = buffer;
-            (self.at, self.len) =
+            (self.ptr, self.len) =
                 (u32::from_le_bytes([a, b, c, d]), u32::from_le_bytes([e, f, g, h]));
-            (self.table, self.left) = (self.table.wrapping_add(8), self.left - 1);
+            (self.next_iovec, self.iovecs_left) =
+                (self.next_iovec.wrapping_add(8), self.iovecs_left - 1);
             // An empty buffer may have any address.
             if self.len > 0 {
-                guest::check(caller, self.at, self.len)?;
+                guest::check(caller, self.ptr, self.len)?;
             }
         }
-        let part = (self.at, self.len.min(most).min(self.room));
+        let part = (self.ptr, self.len.min(max_len).min(self.budget));
         // This wraps only after a buffer that ends at the top of a 4 GiB memory.
-        self.at = self.at.wrapping_add(part.1);
-        (self.len, self.room) = (self.len - part.1, self.room - part.1);
+        self.ptr = self.ptr.wrapping_add(part.1);
+        (self.len, self.budget) = (self.len - part.1, self.budget - part.1);
         Ok(Some(part).filter(|(_, len)| *len > 0))
     }
 }
@@ -115,106 +116,111 @@ async fn read(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
     buffers: (u32, u32),
-    at: Option<u64>,
-    told: u32,
+    offset: Option<u64>,
+    count_ptr: u32,
 ) -> WasiResult<()> {
-    let open = of(caller).table.get(fd)?;
-    if let OpenDescriptor::Root | OpenDescriptor::Folder(_) = open.what {
+    let open = wasi_state(caller).table.get(fd)?;
+    if let OpenFileKind::Root | OpenFileKind::Directory(_) = open.kind {
         return Err(errno::ISDIR.into());
     }
-    let from = place(at, open.may(rights::READ)?.at)?;
+    let from = start_offset(offset, open.check_right(rights::READ)?.offset)?;
     if let Some(socket) = open.socket() {
-        return match at {
+        return match offset {
             Some(_) => Err(errno::SPIPE.into()),
-            None => sockets::read(caller, socket, buffers, told).await,
+            None => sockets::read(caller, socket, buffers, count_ptr).await,
         };
     }
-    let mut buffers = GuestBuffers::new(caller, buffers)?;
-    match &open.what {
-        OpenDescriptor::Device(DeviceFile::Input) | OpenDescriptor::Pipe(_) if at.is_some() => {
+    let mut buffers = IovecCursor::new(caller, buffers)?;
+    match &open.kind {
+        OpenFileKind::Device(DeviceFile::Stdin) | OpenFileKind::Pipe(_) if offset.is_some() => {
             return Err(errno::SPIPE.into());
         }
-        OpenDescriptor::Device(DeviceFile::Input) => more_stdin(caller).await,
-        OpenDescriptor::Pipe(pipe) => drop(pipe_comes(caller, &open, pipe, 1).await),
+        OpenFileKind::Device(DeviceFile::Stdin) => refill_stdin(caller).await,
+        OpenFileKind::Pipe(pipe) => drop(wait_for_pipe(caller, &open, pipe, 1).await),
         _ => {}
     }
-    let mut bytes = std::mem::take(&mut of(caller).buffer);
-    let (mut done, mut rested) = (0_u32, 0);
-    while let Some((into, len)) = buffers.next(caller, PIECE)? {
-        if done - rested >= PIECE {
+    let mut bytes = std::mem::take(&mut wasi_state(caller).buffer);
+    let (mut done, mut last_yield) = (0_u32, 0);
+    while let Some((into, len)) = buffers.next(caller, COPY_CHUNK)? {
+        if done - last_yield >= COPY_CHUNK {
             yield_now().await;
-            rested = done;
+            last_yield = done;
         }
         if bytes.len() < len as usize {
             bytes.resize(len as usize, 0);
         }
-        let piece = &mut bytes[..len as usize];
-        let count = match read_piece(caller, &open, from + u64::from(done), piece).await {
+        let chunk = &mut bytes[..len as usize];
+        let count = match read_chunk(caller, &open, from + u64::from(done), chunk).await {
             // Report the partial read instead of the error.
             Err(_) if done > 0 => break,
             count => count?,
         };
-        guest::write(caller, into, &piece[..count])?;
+        guest::write(caller, into, &chunk[..count])?;
         done += u32::try_from(count).expect("a read returns at most one chunk");
         if count < len as usize {
             break;
         }
     }
-    of(caller).buffer = bytes;
-    if at.is_none() {
-        open.state.lock().at = from + u64::from(done);
+    wasi_state(caller).buffer = bytes;
+    if offset.is_none() {
+        open.state.lock().offset = from + u64::from(done);
     }
-    guest::write_u32(caller, told, done)?;
+    guest::write_u32(caller, count_ptr, done)?;
     Ok(())
 }
 
 /// Returns the explicit offset of `pread` or `pwrite`, or else the descriptor's current offset.
-fn place(named: Option<u64>, own: u64) -> WasiResult<u64> {
-    match named {
-        Some(at) if at > i64::MAX as u64 => Err(errno::INVAL.into()),
-        named => Ok(named.unwrap_or(own)),
+fn start_offset(explicit: Option<u64>, current: u64) -> WasiResult<u64> {
+    match explicit {
+        Some(offset) if offset > i64::MAX as u64 => Err(errno::INVAL.into()),
+        explicit => Ok(explicit.unwrap_or(current)),
     }
 }
 
 /// Reads one chunk at `offset`. A short read means that no more data is available.
-async fn read_piece(
+async fn read_chunk(
     caller: &mut Caller<'_, InstanceState>,
     open: &OpenFile,
-    at: u64,
+    offset: u64,
     into: &mut [u8],
 ) -> WasiResult<usize> {
-    Ok(match &open.what {
-        OpenDescriptor::File(SpaceFile { mount, copy, .. }) => match copy.read_here(at, into) {
-            Some(count) => count,
-            None => wait(caller, mount.read_file(copy, at, into)).await?,
-        },
-        OpenDescriptor::Text(_, text) => {
-            let rest = usize::try_from(at).ok().and_then(|at| text.get(at..)).unwrap_or_default();
+    Ok(match &open.kind {
+        OpenFileKind::File(RegularFile { mount, cached, .. }) => {
+            match cached.try_read_cached(offset, into) {
+                Some(count) => count,
+                None => wait_io(caller, mount.read_file(cached, offset, into)).await?,
+            }
+        }
+        OpenFileKind::Synthetic(_, text) => {
+            let rest = usize::try_from(offset)
+                .ok()
+                .and_then(|offset| text.get(offset..))
+                .unwrap_or_default();
             let count = rest.len().min(into.len());
             into.iter_mut().zip(rest).for_each(|(into, byte)| *into = *byte);
             count
         }
-        OpenDescriptor::Device(DeviceFile::Input) => {
+        OpenFileKind::Device(DeviceFile::Stdin) => {
             let stdin = &mut caller.data_mut().stdin;
             let part = stdin.split_to(stdin.len().min(into.len()));
             into.iter_mut().zip(&part).for_each(|(into, byte)| *into = *byte);
             part.len()
         }
-        OpenDescriptor::Pipe(pipe) => pipe.read(into)?,
-        OpenDescriptor::Device(DeviceFile::Null) => 0,
-        OpenDescriptor::Device(DeviceFile::Zero | DeviceFile::Full) => {
+        OpenFileKind::Pipe(pipe) => pipe.read(into)?,
+        OpenFileKind::Device(DeviceFile::Null) => 0,
+        OpenFileKind::Device(DeviceFile::Zero | DeviceFile::Full) => {
             into.fill(0);
             into.len()
         }
-        OpenDescriptor::Device(DeviceFile::Random) => {
+        OpenFileKind::Device(DeviceFile::Random) => {
             rand::rng().fill_bytes(into);
             into.len()
         }
-        OpenDescriptor::Device(DeviceFile::Stdout | DeviceFile::Log) => {
+        OpenFileKind::Device(DeviceFile::Stdout | DeviceFile::Stderr) => {
             return Err(errno::BADF.into());
         }
-        OpenDescriptor::Root | OpenDescriptor::Folder(_) => return Err(errno::ISDIR.into()),
-        OpenDescriptor::Socket(_) => return Err(errno::BADF.into()),
+        OpenFileKind::Root | OpenFileKind::Directory(_) => return Err(errno::ISDIR.into()),
+        OpenFileKind::Socket(_) => return Err(errno::BADF.into()),
     })
 }
 
@@ -224,40 +230,40 @@ async fn write(
     caller: &mut Caller<'_, InstanceState>,
     fd: u32,
     buffers: (u32, u32),
-    at: Option<u64>,
-    told: u32,
+    offset: Option<u64>,
+    count_ptr: u32,
 ) -> WasiResult<()> {
-    let open = of(caller).table.get(fd)?;
-    let state = open.may(rights::WRITE)?;
+    let open = wasi_state(caller).table.get(fd)?;
+    let state = open.check_right(rights::WRITE)?;
     if let Some(socket) = open.socket() {
-        return match at {
+        return match offset {
             Some(_) => Err(errno::SPIPE.into()),
-            None => sockets::write(caller, socket, buffers, told).await,
+            None => sockets::write(caller, socket, buffers, count_ptr).await,
         };
     }
     let is_stream = matches!(
-        open.what,
-        OpenDescriptor::Device(DeviceFile::Stdout | DeviceFile::Log) | OpenDescriptor::Pipe(_)
+        open.kind,
+        OpenFileKind::Device(DeviceFile::Stdout | DeviceFile::Stderr) | OpenFileKind::Pipe(_)
     );
-    if at.is_some() && is_stream {
+    if offset.is_some() && is_stream {
         return Err(errno::SPIPE.into());
     }
     // As on Linux, `O_APPEND` also applies to `pwrite`.
     let appends = state.flags & flags::APPEND != 0 && open.file().is_some();
-    let most = if appends { ATOMIC_APPEND } else { PIECE as usize };
-    let mut buffers = GuestBuffers::new(caller, buffers)?;
-    let mut bytes = std::mem::take(&mut of(caller).buffer);
-    let (mut position, mut done) = (place(at, state.at)?, 0_u32);
+    let max_len = if appends { MAX_ATOMIC_APPEND } else { COPY_CHUNK as usize };
+    let mut buffers = IovecCursor::new(caller, buffers)?;
+    let mut bytes = std::mem::take(&mut wasi_state(caller).buffer);
+    let (mut position, mut done) = (start_offset(offset, state.offset)?, 0_u32);
     loop {
         // Gather the buffers into one write, so that concurrent appends cannot interleave with it.
         bytes.clear();
         while let Some((from, len)) =
-            buffers.next(caller, (most - bytes.len()).min(PIECE as usize) as u32)?
+            buffers.next(caller, (max_len - bytes.len()).min(COPY_CHUNK as usize) as u32)?
         {
-            if bytes.len() >= PIECE as usize {
+            if bytes.len() >= COPY_CHUNK as usize {
                 yield_now().await;
             }
-            guest::read_onto(caller, from, len, &mut bytes)?;
+            guest::read_append(caller, from, len, &mut bytes)?;
         }
         if bytes.is_empty() {
             break;
@@ -266,7 +272,7 @@ async fn write(
             yield_now().await;
         }
         let (end, count) =
-            match write_piece(caller, &open, (!appends).then_some(position), &bytes).await {
+            match write_chunk(caller, &open, (!appends).then_some(position), &bytes).await {
                 Err(WasiFailure::Errno(_)) if done > 0 => break,
                 written => written?,
             };
@@ -276,49 +282,49 @@ async fn write(
             break;
         }
     }
-    if bytes.capacity() <= 2 * PIECE as usize {
-        of(caller).buffer = bytes;
+    if bytes.capacity() <= 2 * COPY_CHUNK as usize {
+        wasi_state(caller).buffer = bytes;
     }
-    if let Some(file) = open.file().filter(|_| state.flags & flags::KEPT != 0 && done > 0) {
-        wait(caller, file.sync()).await?;
+    if let Some(file) = open.file().filter(|_| state.flags & flags::ANY_SYNC != 0 && done > 0) {
+        wait_io(caller, file.sync()).await?;
     }
-    if at.is_none() && done > 0 {
-        open.state.lock().at = position;
+    if offset.is_none() && done > 0 {
+        open.state.lock().offset = position;
     }
-    guest::write_u32(caller, told, done)?;
+    guest::write_u32(caller, count_ptr, done)?;
     Ok(())
 }
 
 /// Writes one chunk at `offset`, or appends it if that is `None`. Returns the offset after the
 /// write and the number of bytes written.
-async fn write_piece(
+async fn write_chunk(
     caller: &mut Caller<'_, InstanceState>,
     open: &OpenFile,
-    at: Option<u64>,
+    offset: Option<u64>,
     bytes: &[u8],
 ) -> WasiResult<(u64, usize)> {
-    let end = at.unwrap_or_default().saturating_add(bytes.len() as u64);
-    match (&open.what, at) {
-        (OpenDescriptor::File(file), at) => {
-            file.check()?;
-            let fence = of(caller).locks.fence(&file.mount);
-            wait(caller, file.mount.write(&file.copy, at, bytes, fence)).await?;
-            if at.is_none() {
-                return Ok((file.copy.len(), bytes.len()));
+    let end = offset.unwrap_or_default().saturating_add(bytes.len() as u64);
+    match (&open.kind, offset) {
+        (OpenFileKind::File(file), offset) => {
+            file.check_writeback()?;
+            let fence = wasi_state(caller).locks.fence(&file.mount);
+            wait_io(caller, file.mount.write(&file.cached, offset, bytes, fence)).await?;
+            if offset.is_none() {
+                return Ok((file.cached.len(), bytes.len()));
             }
         }
-        (OpenDescriptor::Pipe(pipe), _) => {
+        (OpenFileKind::Pipe(pipe), _) => {
             return Ok((0, write_pipe(caller, open, pipe, bytes).await?));
         }
-        (OpenDescriptor::Device(DeviceFile::Stdout), _) => {
+        (OpenFileKind::Device(DeviceFile::Stdout), _) => {
             stdout::write(caller.data_mut(), bytes).map_err(wasmtime::Error::new)?;
         }
-        (OpenDescriptor::Device(DeviceFile::Log), _) => {
+        (OpenFileKind::Device(DeviceFile::Stderr), _) => {
             caller.data_mut().write_log(bytes).map_err(wasmtime::Error::new)?;
         }
-        (OpenDescriptor::Device(DeviceFile::Full), _) => return Err(errno::NOSPC.into()),
-        (OpenDescriptor::Device(DeviceFile::Input), _) => return Err(errno::BADF.into()),
-        (OpenDescriptor::Device(_), _) => {}
+        (OpenFileKind::Device(DeviceFile::Full), _) => return Err(errno::NOSPC.into()),
+        (OpenFileKind::Device(DeviceFile::Stdin), _) => return Err(errno::BADF.into()),
+        (OpenFileKind::Device(_), _) => {}
         _ => return Err(errno::BADF.into()),
     }
     Ok((end, bytes.len()))
@@ -327,7 +333,7 @@ async fn write_piece(
 /// Waits until `bytes` bytes can be transferred, or the pipe's other end is closed. Returns `false`
 /// without waiting if the descriptor is non-blocking, or if the module has no threads that could
 /// make the pipe ready.
-async fn pipe_comes(
+async fn wait_for_pipe(
     caller: &mut Caller<'_, InstanceState>,
     open: &OpenFile,
     pipe: &PipeEnd,
@@ -337,8 +343,8 @@ async fn pipe_comes(
         return false;
     }
     // Another thread may use the pipe before this one reacquires the call's resources.
-    while !pipe.passes(bytes) {
-        waits::away(caller, pipe.comes(bytes)).await;
+    while !pipe.is_ready(bytes) {
+        waits::block(caller, pipe.wait_ready(bytes)).await;
     }
     true
 }
@@ -352,12 +358,12 @@ async fn write_pipe(
 ) -> WasiResult<usize> {
     let mut done = 0;
     while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {
-        let waits = pipe_comes(caller, open, pipe, rest.len().min(PIPE_BUF)).await;
+        let blocking = wait_for_pipe(caller, open, pipe, rest.len().min(PIPE_BUF)).await;
         match pipe.write(rest) {
             Err(_) if done > 0 => break,
             written => done += written?,
         }
-        if !waits {
+        if !blocking {
             break;
         }
     }
@@ -371,88 +377,93 @@ fn seek(
     (offset, whence): (i64, u32),
     into: u32,
 ) -> WasiResult<()> {
-    let open = of(caller).table.get(fd)?;
-    let size = match &open.what {
-        OpenDescriptor::File(file) => file.copy.len(),
-        OpenDescriptor::Text(_, text) => text.len() as u64,
-        OpenDescriptor::Device(DeviceFile::Input | DeviceFile::Stdout | DeviceFile::Log)
-        | OpenDescriptor::Pipe(_)
-        | OpenDescriptor::Socket(_) => return Err(errno::SPIPE.into()),
-        OpenDescriptor::Device(_) => 0,
-        OpenDescriptor::Root | OpenDescriptor::Folder(_) => return Err(errno::BADF.into()),
+    let open = wasi_state(caller).table.get(fd)?;
+    let size = match &open.kind {
+        OpenFileKind::File(file) => file.cached.len(),
+        OpenFileKind::Synthetic(_, text) => text.len() as u64,
+        OpenFileKind::Device(DeviceFile::Stdin | DeviceFile::Stdout | DeviceFile::Stderr)
+        | OpenFileKind::Pipe(_)
+        | OpenFileKind::Socket(_) => return Err(errno::SPIPE.into()),
+        OpenFileKind::Device(_) => 0,
+        OpenFileKind::Root | OpenFileKind::Directory(_) => return Err(errno::BADF.into()),
     };
-    let is_question = offset == 0 && whence == 1;
-    let state = open.may(if is_question { rights::TELL } else { rights::SEEK })?;
+    let is_tell = offset == 0 && whence == 1;
+    let state = open.check_right(if is_tell { rights::TELL } else { rights::SEEK })?;
     let from = match whence {
         0 => 0,
-        1 => state.at,
-        FROM_END => size,
+        1 => state.offset,
+        SEEK_END => size,
         _ => return Err(errno::INVAL.into()),
     };
-    let at = from.checked_add_signed(offset).filter(|at| *at <= i64::MAX as u64);
-    let at = at.ok_or(errno::INVAL)?;
-    open.state.lock().at = at;
-    guest::write(caller, into, &at.to_le_bytes())?;
+    let position = from.checked_add_signed(offset).filter(|position| *position <= i64::MAX as u64);
+    let position = position.ok_or(errno::INVAL)?;
+    open.state.lock().offset = position;
+    guest::write(caller, into, &position.to_le_bytes())?;
     Ok(())
 }
 
 /// Waits for more stdin if the buffered input has been consumed.
-async fn more_stdin(caller: &mut Caller<'_, InstanceState>) {
+async fn refill_stdin(caller: &mut Caller<'_, InstanceState>) {
     // Loop, because another thread may consume the new input first.
-    while let Some((at, mut ahead)) = ask_ahead(caller) {
-        let more = waits::away(caller, &mut ahead.0).await.unwrap_or_else(unanswered);
-        came(caller, at, more);
+    while let Some((offset, mut prefetch)) = request_stdin(caller) {
+        let more = waits::block(caller, &mut prefetch.0).await.unwrap_or_else(propagate_panic);
+        accept_stdin(caller, offset, more);
     }
 }
 
 /// Starts a request for more stdin, or takes the one in flight, and returns it with its offset in
 /// the stream. Returns `None` if a read would not block.
-fn ask_ahead(caller: &mut Caller<'_, InstanceState>) -> Option<(u64, Ahead)> {
+fn request_stdin(caller: &mut Caller<'_, InstanceState>) -> Option<(u64, StdinPrefetch)> {
     let state = caller.data_mut();
-    let at = state.typed.filter(|_| state.stdin.is_empty())?;
+    let offset = state.stdin_received.filter(|_| state.stdin.is_empty())?;
     let (host, runtime) = (state.host.clone(), state.control_runtime.clone());
-    let ask = || Ahead(runtime.spawn(async move { host.typed(at).await }));
-    Some((at, state.wasi.ahead.take().unwrap_or_else(ask)))
+    let spawn = || StdinPrefetch(runtime.spawn(async move { host.read_stdin(offset).await }));
+    Some((offset, state.wasi.stdin_prefetch.take().unwrap_or_else(spawn)))
 }
 
 /// Fails the call if the stdin task panicked, which would otherwise look like the end of the input.
 /// The task is cancelled only when the job has finished.
-fn unanswered(error: tokio::task::JoinError) -> Bytes {
+fn propagate_panic(error: tokio::task::JoinError) -> Bytes {
     error.try_into_panic().map_or_else(|_| Bytes::new(), |panic| std::panic::resume_unwind(panic))
 }
 
 /// Buffers the input that was received for `offset`. Empty input marks the end of the stream.
-fn came(caller: &mut Caller<'_, InstanceState>, at: u64, more: Bytes) {
+fn accept_stdin(caller: &mut Caller<'_, InstanceState>, offset: u64, more: Bytes) {
     let state = caller.data_mut();
     // Another thread has already received this input.
-    if state.typed != Some(at) {
+    if state.stdin_received != Some(offset) {
         return;
     }
-    state.wasi.ahead = None;
-    state.typed = state.typed.filter(|_| !more.is_empty()).map(|at| at + more.len() as u64);
+    state.wasi.stdin_prefetch = None;
+    state.stdin_received =
+        state.stdin_received.filter(|_| !more.is_empty()).map(|offset| offset + more.len() as u64);
     state.stdin = more;
 }
 
 /// Whether stdin is empty but has not reached its end.
-pub fn stdin_waits(state: &InstanceState) -> bool {
-    state.stdin.is_empty() && state.typed.is_some()
+pub fn would_stdin_block(state: &InstanceState) -> bool {
+    state.stdin.is_empty() && state.stdin_received.is_some()
 }
 
 /// Waits up to `timeout` for stdin to become readable, and returns whether it is.
-pub async fn stdin_comes(caller: &mut Caller<'_, InstanceState>, within: Option<Duration>) -> bool {
-    let is_new = caller.data().wasi.ahead.is_none();
-    let Some((at, mut ahead)) = ask_ahead(caller) else { return true };
+pub async fn wait_for_stdin(
+    caller: &mut Caller<'_, InstanceState>,
+    timeout: Option<Duration>,
+) -> bool {
+    let is_new = caller.data().wasi.stdin_prefetch.is_none();
+    let Some((offset, mut prefetch)) = request_stdin(caller) else { return true };
     // A program that polls with a zero timeout must still see input that has already arrived.
-    let least = if is_new { ANSWER } else { Duration::ZERO };
-    let within = within.map_or(MAX_SLEEP, |within| within.clamp(least, MAX_SLEEP));
-    match waits::away(caller, tokio::time::timeout(within, &mut ahead.0)).await {
+    let min_wait = if is_new { MIN_STDIN_WAIT } else { Duration::ZERO };
+    let timeout = timeout.map_or(MAX_SLEEP, |timeout| timeout.clamp(min_wait, MAX_SLEEP));
+    match waits::block(caller, tokio::time::timeout(timeout, &mut prefetch.0)).await {
         Ok(more) => {
-            came(caller, at, more.unwrap_or_else(unanswered));
+            accept_stdin(caller, offset, more.unwrap_or_else(propagate_panic));
             true
         }
         Err(_) => {
             let state = caller.data_mut();
-            state.wasi.ahead = Some(ahead).filter(|_| state.typed == Some(at));
+            state.wasi.stdin_prefetch =
+                Some(prefetch).filter(|_| state.stdin_received == Some(offset));
             false
         }
     }

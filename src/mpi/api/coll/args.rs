@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::mpi::api::types;
-use crate::mpi::coll::{CollectiveRoot, CollectiveWork};
+use crate::mpi::coll::{CollectiveOperation, CollectiveRoot};
 use crate::mpi::comm::{Communicator, Errhandler};
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -11,33 +11,33 @@ use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{Result, error};
 use crate::mpi::types::Datatype;
 
-pub fn comm(
+pub fn comm_arg(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    at: usize,
+    index: usize,
 ) -> Result<Arc<Communicator>> {
-    cx.rank().comm(args.i32(at))
+    cx.rank().comm(args.i32(index))
 }
 
 /// Returns the communicator of a collective that is not defined on intercommunicators.
-pub fn intra(
+pub fn intracomm_arg(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    at: usize,
+    index: usize,
 ) -> Result<Arc<Communicator>> {
-    let comm = comm(cx, args, at)?;
+    let comm = comm_arg(cx, args, index)?;
     match comm.remote.is_some() {
         true => error(c::MPI_ERR_COMM, "this collective is not defined on intercommunicators"),
         false => Ok(comm),
     }
 }
 
-pub fn root(comm: &Communicator, args: &CallArguments, at: usize) -> Result<CollectiveRoot> {
-    let rank = args.i32(at);
+pub fn root_arg(comm: &Communicator, args: &CallArguments, index: usize) -> Result<CollectiveRoot> {
+    let rank = args.i32(index);
     match (rank, u32::try_from(rank)) {
-        (c::MPI_ROOT, _) if comm.remote.is_some() => Ok(CollectiveRoot::Me),
-        (c::MPI_PROC_NULL, _) if comm.remote.is_some() => Ok(CollectiveRoot::Aside),
-        (_, Ok(root)) if root < comm.peers().size() => Ok(CollectiveRoot::At(root)),
+        (c::MPI_ROOT, _) if comm.remote.is_some() => Ok(CollectiveRoot::ThisRank),
+        (c::MPI_PROC_NULL, _) if comm.remote.is_some() => Ok(CollectiveRoot::NonParticipant),
+        (_, Ok(root)) if root < comm.peers().size() => Ok(CollectiveRoot::Rank(root)),
         _ => {
             let size = comm.peers().size();
             error(c::MPI_ERR_ROOT, format!("invalid root {rank} for a group of size {size}"))
@@ -48,47 +48,51 @@ pub fn root(comm: &Communicator, args: &CallArguments, at: usize) -> Result<Coll
 /// Whether the calling rank is the root. On an intercommunicator, the root passes `MPI_ROOT`.
 pub fn is_root(comm: &Communicator, root: CollectiveRoot) -> bool {
     match root {
-        CollectiveRoot::At(root) => comm.remote.is_none() && comm.rank == root,
-        CollectiveRoot::Me => true,
-        CollectiveRoot::Aside => false,
+        CollectiveRoot::Rank(root) => comm.remote.is_none() && comm.rank == root,
+        CollectiveRoot::ThisRank => true,
+        CollectiveRoot::NonParticipant => false,
     }
 }
 
 /// Returns an empty operation for a rank that passed `MPI_PROC_NULL` as the root.
-pub fn nothing(cx: &CallContext<'_>) -> CollectiveWork {
+pub fn no_work(cx: &CallContext<'_>) -> CollectiveOperation {
     let (memory, datatype) = (cx.memory().clone(), Datatype::byte());
-    let buffer = MemorySpan { memory, at: 0, count: 0, datatype };
-    CollectiveWork::Bcast { root: CollectiveRoot::Aside, buffer }
+    let buffer = MemorySpan { memory, address: 0, count: 0, datatype };
+    CollectiveOperation::Bcast { root: CollectiveRoot::NonParticipant, buffer }
 }
 
 /// Whether a buffer argument is `MPI_IN_PLACE`, which is an error on an intercommunicator.
-pub fn in_place(comm: &Communicator, args: &CallArguments, at: usize) -> Result<bool> {
-    let in_place = args.i32(at) == c::MPI_IN_PLACE;
+pub fn is_in_place(comm: &Communicator, args: &CallArguments, index: usize) -> Result<bool> {
+    let in_place = args.i32(index) == c::MPI_IN_PLACE;
     if in_place && comm.remote.is_some() {
-        let why = "MPI_IN_PLACE is not allowed on intercommunicators";
-        return error(c::MPI_ERR_BUFFER, why);
+        let reason = "MPI_IN_PLACE is not allowed on intercommunicators";
+        return error(c::MPI_ERR_BUFFER, reason);
     }
     Ok(in_place)
 }
 
 /// Parses three consecutive arguments: a buffer, a count and a datatype.
-pub fn span(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Result<MemorySpan> {
-    let datatype = types::of(cx, args.i32(at + 2))?;
-    elements(cx, args.ptr(at), args.int(at + 1), datatype)
+pub fn span_arg(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    index: usize,
+) -> Result<MemorySpan> {
+    let datatype = types::committed_datatype(cx, args.i32(index + 2))?;
+    checked_span(cx, args.ptr(index), args.int(index + 1), datatype)
 }
 
-pub fn elements(
+pub fn checked_span(
     cx: &CallContext<'_>,
-    at: u32,
+    address: u32,
     count: i64,
     datatype: Datatype,
 ) -> Result<MemorySpan> {
-    let count = counted(count)?;
-    usable(at, count, &datatype)?;
-    Ok(MemorySpan { memory: cx.memory().clone(), at: u64::from(at), count, datatype })
+    let count = checked_count(count)?;
+    check_buffer(address, count, &datatype)?;
+    Ok(MemorySpan { memory: cx.memory().clone(), address: u64::from(address), count, datatype })
 }
 
-pub fn counted(count: i64) -> Result<u64> {
+pub fn checked_count(count: i64) -> Result<u64> {
     match u64::try_from(count) {
         Ok(count) => Ok(count),
         Err(_) => error(c::MPI_ERR_COUNT, format!("invalid count {count}")),
@@ -96,20 +100,26 @@ pub fn counted(count: i64) -> Result<u64> {
 }
 
 /// A null buffer is allowed with a derived datatype, whose displacements may be absolute addresses.
-fn usable(at: u32, count: u64, datatype: &Datatype) -> Result<()> {
-    let absolute = datatype.named().is_none();
-    if at == c::MPI_IN_PLACE.cast_unsigned() {
+fn check_buffer(address: u32, count: u64, datatype: &Datatype) -> Result<()> {
+    let absolute = datatype.as_predefined().is_none();
+    if address == c::MPI_IN_PLACE.cast_unsigned() {
         return error(c::MPI_ERR_BUFFER, "MPI_IN_PLACE is not allowed for this buffer");
     }
-    if at == 0 && count > 0 && datatype.size() > 0 && !absolute {
+    if address == 0 && count > 0 && datatype.size() > 0 && !absolute {
         return error(c::MPI_ERR_BUFFER, "the buffer is a null pointer, but its count is not 0");
     }
     Ok(())
 }
 
 /// Rejects send and receive buffers that have the same address.
-pub fn apart(args: &CallArguments, one: usize, other: usize, count: u64) -> Result<()> {
-    match args.ptr(one) == args.ptr(other) && args.ptr(one) != 0 && count > 0 {
+pub fn check_not_aliased(
+    args: &CallArguments,
+    send_index: usize,
+    receive_index: usize,
+    count: u64,
+) -> Result<()> {
+    match args.ptr(send_index) == args.ptr(receive_index) && args.ptr(send_index) != 0 && count > 0
+    {
         true => error(c::MPI_ERR_BUFFER, "the buffers are aliased; use MPI_IN_PLACE"),
         false => Ok(()),
     }
@@ -122,39 +132,45 @@ pub fn is_lenient(comm: &Communicator) -> bool {
 }
 
 /// Parses a buffer, a count and a datatype into consecutive blocks of equal size.
-pub fn blocks(
+pub fn uniform_blocks(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    at: usize,
-    number: u32,
+    index: usize,
+    block_count: u32,
 ) -> Result<Vec<MemorySpan>> {
-    if number == 0 {
+    if block_count == 0 {
         // A rank without neighbours may have no buffer, whatever the count.
         return Ok(Vec::new());
     }
-    let one = span(cx, args, at)?;
-    let count = one.count.cast_signed();
-    let step = one.datatype.extent().wrapping_mul(count);
+    let first = span_arg(cx, args, index)?;
+    let count = first.count.cast_signed();
+    let step = first.datatype.extent().wrapping_mul(count);
     let block = |rank: u32| MemorySpan {
-        at: one.at.wrapping_add_signed(step.wrapping_mul(i64::from(rank))),
-        ..one.clone()
+        address: first.address.wrapping_add_signed(step.wrapping_mul(i64::from(rank))),
+        ..first.clone()
     };
-    Ok((0..number).map(block).collect())
+    Ok((0..block_count).map(block).collect())
 }
 
 /// Parses the `v` form: a buffer, counts, displacements in extents, and a datatype.
 pub fn blocks_v(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    at: usize,
-    number: u32,
+    index: usize,
+    block_count: u32,
 ) -> Result<Vec<MemorySpan>> {
-    let datatype = types::of(cx, args.i32(at + 3))?;
-    let (counts, places) = arrays(cx, args, at, number)?;
+    let datatype = types::committed_datatype(cx, args.i32(index + 3))?;
+    let (counts, displacements) = read_counts_and_displacements(cx, args, index, block_count)?;
     let extent = datatype.extent();
-    let all = counts.into_iter().zip(places);
-    all.map(|(count, place)| {
-        block(cx, args.ptr(at), place.wrapping_mul(extent), count, datatype.clone())
+    let all = counts.into_iter().zip(displacements);
+    all.map(|(count, displacement)| {
+        displaced_block(
+            cx,
+            args.ptr(index),
+            displacement.wrapping_mul(extent),
+            count,
+            datatype.clone(),
+        )
     })
     .collect()
 }
@@ -164,48 +180,53 @@ pub fn blocks_v(
 pub fn blocks_w(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    at: usize,
-    number: u32,
+    index: usize,
+    block_count: u32,
 ) -> Result<Vec<MemorySpan>> {
-    let (counts, places) = arrays(cx, args, at, number)?;
-    let handles = array(cx, args.ptr(at + 3), number, false)?;
+    let (counts, displacements) = read_counts_and_displacements(cx, args, index, block_count)?;
+    let handles = read_array(cx, args.ptr(index + 3), block_count, false)?;
     let mut all = Vec::with_capacity(handles.len());
-    for ((count, place), handle) in counts.into_iter().zip(places).zip(handles) {
+    for ((count, displacement), handle) in counts.into_iter().zip(displacements).zip(handles) {
         let datatype = match (count, i32::try_from(handle).unwrap_or(c::MPI_DATATYPE_NULL)) {
             (0, c::MPI_DATATYPE_NULL) => Datatype::byte(),
-            (_, handle) => types::of(cx, handle)?,
+            (_, handle) => types::committed_datatype(cx, handle)?,
         };
-        all.push(block(cx, args.ptr(at), place, count, datatype)?);
+        all.push(displaced_block(cx, args.ptr(index), displacement, count, datatype)?);
     }
     Ok(all)
 }
 
-fn block(
+fn displaced_block(
     cx: &CallContext<'_>,
-    at: u32,
-    place: i64,
+    address: u32,
+    displacement: i64,
     count: i64,
     datatype: Datatype,
 ) -> Result<MemorySpan> {
-    let span = elements(cx, at, count, datatype)?;
-    Ok(MemorySpan { at: span.at.wrapping_add_signed(place), ..span })
+    let span = checked_span(cx, address, count, datatype)?;
+    Ok(MemorySpan { address: span.address.wrapping_add_signed(displacement), ..span })
 }
 
-fn arrays(
+fn read_counts_and_displacements(
     cx: &CallContext<'_>,
     args: &CallArguments,
-    at: usize,
-    number: u32,
+    index: usize,
+    block_count: u32,
 ) -> Result<(Vec<i64>, Vec<i64>)> {
-    let counts = array(cx, args.ptr(at + 1), number, args.large)?;
+    let counts = read_array(cx, args.ptr(index + 1), block_count, args.large)?;
     // Displacements are `int` or `MPI_Aint`, both of which have 32 bits.
-    Ok((counts, array(cx, args.ptr(at + 2), number, false)?))
+    Ok((counts, read_array(cx, args.ptr(index + 2), block_count, false)?))
 }
 
 /// Reads an array of integers, which have 64 bits if `wide` is set and 32 bits otherwise.
-pub fn array(cx: &CallContext<'_>, at: u32, number: u32, wide: bool) -> Result<Vec<i64>> {
-    if at == 0 && number > 0 {
+pub fn read_array(
+    cx: &CallContext<'_>,
+    address: u32,
+    block_count: u32,
+    wide: bool,
+) -> Result<Vec<i64>> {
+    if address == 0 && block_count > 0 {
         return error(c::MPI_ERR_ARG, "a count, displacement or datatype array is null");
     }
-    cx.memory().read_array(at, number as usize, wide)
+    cx.memory().read_array(address, block_count as usize, wide)
 }

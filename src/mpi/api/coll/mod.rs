@@ -2,11 +2,11 @@
 //! into a [`CollectivePlan`], which then runs in blocking, nonblocking or persistent form.
 
 mod args;
-mod moves;
+mod data_movement;
 mod neighbours;
 mod ops;
 mod reductions;
-mod user;
+mod user_ops;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,12 +15,12 @@ use std::task::{Context, Waker};
 use futures_util::FutureExt;
 use tokio::task::AbortHandle;
 
-pub use user::{UserOpWaiters, serve, serve_job};
+pub use user_ops::{UserOpWaiters, apply_queued_op, apply_queued_ops};
 
-use super::p2p::{RequestEntry, Restartable};
+use super::p2p::{PersistentOperation, RequestEntry};
 use crate::mpi::coll::combine::UserOp;
 use crate::mpi::coll::queue::UserOpQueue;
-use crate::mpi::coll::{CollectivePlan, CollectiveWork};
+use crate::mpi::coll::{CollectiveOperation, CollectivePlan};
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -28,7 +28,7 @@ use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::mpi::engine::{RankRequest, RequestStatus};
 use crate::mpi::error::{MpiError, Result};
 use crate::mpi::handles::HandleTable;
-use moves as m;
+use data_movement as m;
 use neighbours as n;
 use reductions as r;
 
@@ -38,9 +38,9 @@ macro_rules! collectives {
     ($($count:literal $prepare:path, $blocking:literal, $nonblocking:literal, $init:literal;)*) => {
         &[
             $(
-                ($blocking, MpiHandler::Wait(|cx, args| Box::pin(run(cx, args, $prepare)))),
-                ($nonblocking, MpiHandler::Now(|cx, args| begin(cx, args, $prepare, $count))),
-                ($init, MpiHandler::Now(|cx, args| keep(cx, args, $prepare, $count + 1))),
+                ($blocking, MpiHandler::Wait(|cx, args| Box::pin(run_blocking(cx, args, $prepare)))),
+                ($nonblocking, MpiHandler::Now(|cx, args| start_nonblocking(cx, args, $prepare, $count))),
+                ($init, MpiHandler::Now(|cx, args| init_persistent(cx, args, $prepare, $count + 1))),
             )*
         ]
     };
@@ -73,7 +73,7 @@ pub const TABLE: HandlerTable = collectives! {
 };
 
 /// Handlers for the functions that manage reduction operations.
-pub const OPS: HandlerTable = &[
+pub const OP_TABLE: HandlerTable = &[
     ("MPI_Op_create", MpiHandler::Now(ops::create)),
     ("MPI_Op_free", MpiHandler::Now(ops::free)),
     ("MPI_Op_commutative", MpiHandler::Now(ops::commutative)),
@@ -82,7 +82,7 @@ pub const OPS: HandlerTable = &[
 
 /// A rank's user-defined operations and running collectives.
 #[derive(Debug)]
-pub struct CollectiveCalls {
+pub struct CollectiveApiState {
     /// User-defined operations, from `MPI_Op_create`.
     pub ops: HandleTable<UserOp>,
     /// Requests from collectives to apply a user-defined operation.
@@ -90,32 +90,32 @@ pub struct CollectiveCalls {
     /// The threads that wait on `queue`.
     pub waiters: Arc<UserOpWaiters>,
     /// Set when a user-defined operation traps or exits. The rank then terminates with this error.
-    pub ended: Option<MpiError>,
+    pub fatal_error: Option<MpiError>,
     /// The tasks of nonblocking and persistent collectives.
     tasks: Vec<AbortHandle>,
     /// Finished tasks are removed when `tasks` reaches this length.
-    crowd: usize,
+    prune_at: usize,
 }
 
-impl Default for CollectiveCalls {
+impl Default for CollectiveApiState {
     fn default() -> Self {
         let (queue, waiters, tasks) = (Arc::default(), Arc::default(), Vec::new());
-        Self { ops: HandleTable::new(6), queue, waiters, ended: None, tasks, crowd: 64 }
+        Self { ops: HandleTable::new(6), queue, waiters, fatal_error: None, tasks, prune_at: 64 }
     }
 }
 
-impl Drop for CollectiveCalls {
+impl Drop for CollectiveApiState {
     fn drop(&mut self) {
         self.queue.close();
         self.tasks.iter().for_each(AbortHandle::abort);
     }
 }
 
-impl CollectiveCalls {
-    fn watch(&mut self, task: AbortHandle) {
-        if self.tasks.len() >= self.crowd {
+impl CollectiveApiState {
+    fn track_task(&mut self, task: AbortHandle) {
+        if self.tasks.len() >= self.prune_at {
             self.tasks.retain(|task| !task.is_finished());
-            self.crowd = (self.tasks.len() * 2).max(64);
+            self.prune_at = (self.tasks.len() * 2).max(64);
         }
         self.tasks.push(task);
     }
@@ -123,57 +123,62 @@ impl CollectiveCalls {
 
 /// Parses the arguments of a collective. It detects all argument errors, before anything is sent.
 type PrepareCollective =
-    fn(&mut CallContext<'_>, &CallArguments) -> Result<(Arc<Communicator>, CollectiveWork)>;
+    fn(&mut CallContext<'_>, &CallArguments) -> Result<(Arc<Communicator>, CollectiveOperation)>;
 
-fn plan(
+fn build_plan(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     prepare: PrepareCollective,
 ) -> Result<CollectivePlan> {
     let (comm, work) = prepare(cx, args)?;
-    let (endpoint, tag) = (cx.rank().endpoint.clone(), comm.begin());
-    Ok(CollectivePlan { endpoint, comm, tag, work })
+    let (endpoint, tag) = (cx.rank().endpoint.clone(), comm.next_collective_tag());
+    Ok(CollectivePlan { endpoint, comm, tag, operation: work })
 }
 
-async fn run(
+async fn run_blocking(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     prepare: PrepareCollective,
 ) -> Result<()> {
-    let plan = plan(cx, args, prepare)?;
+    let plan = build_plan(cx, args, prepare)?;
     cx.wait(plan.run(0)).await
 }
 
-fn begin(
+fn start_nonblocking(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     prepare: PrepareCollective,
-    at: usize,
+    request_index: usize,
 ) -> Result<()> {
-    requested(cx, args, at)?;
-    let plan = plan(cx, args, prepare)?;
+    check_request_arg(cx, args, request_index)?;
+    let plan = build_plan(cx, args, prepare)?;
     let request = RankRequest::pending();
-    hand_out(cx, args.ptr(at), &plan.comm, RequestEntry::Once(request.clone()))?;
+    write_request(cx, args.ptr(request_index), &plan.comm, RequestEntry::Once(request.clone()))?;
     launch(cx, Arc::new(plan), 0, request);
     Ok(())
 }
 
-fn keep(
+fn init_persistent(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     prepare: PrepareCollective,
-    at: usize,
+    request_index: usize,
 ) -> Result<()> {
-    requested(cx, args, at)?;
-    let plan = Arc::new(plan(cx, args, prepare)?);
+    check_request_arg(cx, args, request_index)?;
+    let plan = Arc::new(build_plan(cx, args, prepare)?);
     let comm = plan.comm.clone();
-    let again = Arc::new(PersistentCollective { plan, starts: AtomicU32::new(0) });
-    hand_out(cx, args.ptr(at), &comm, RequestEntry::Persistent { again, active: None })
+    let operation = Arc::new(PersistentCollective { plan, starts: AtomicU32::new(0) });
+    write_request(
+        cx,
+        args.ptr(request_index),
+        &comm,
+        RequestEntry::Persistent { operation, active: None },
+    )
 }
 
 /// Checks that the rank may create another request, and that the request pointer is valid.
-fn requested(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Result<()> {
-    cx.rank().p2p.has_room()?;
+fn check_request_arg(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Result<()> {
+    cx.rank().p2p.check_capacity()?;
     match args.ptr(at) {
         0 => Err(MpiError::arg("`request` is a null pointer")),
         at => cx.memory().read_i32(at).map(drop),
@@ -181,14 +186,14 @@ fn requested(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Resul
 }
 
 /// Registers a request and writes its handle to guest memory.
-fn hand_out(
+fn write_request(
     cx: &mut CallContext<'_>,
-    at: u32,
+    address: u32,
     comm: &Arc<Communicator>,
     entry: RequestEntry,
 ) -> Result<()> {
     let handle = cx.rank().p2p.insert_on(comm, entry)?;
-    cx.memory().write_i32(at, handle)
+    cx.memory().write_i32(address, handle)
 }
 
 /// Polls a collective once on the calling thread, and continues it in a task if it is still
@@ -208,7 +213,7 @@ fn launch(
     });
     if task.poll_unpin(&mut Context::from_waker(Waker::noop())).is_pending() {
         let task = cx.rank().endpoint.spawn(task);
-        cx.rank().coll.watch(task);
+        cx.rank().coll.track_task(task);
     }
 }
 
@@ -220,7 +225,7 @@ struct PersistentCollective {
     starts: AtomicU32,
 }
 
-impl Restartable for PersistentCollective {
+impl PersistentOperation for PersistentCollective {
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         let request = RankRequest::pending();
         let start = self.starts.fetch_add(1, Ordering::Relaxed);

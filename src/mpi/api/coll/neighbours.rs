@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::args::{blocks, blocks_v, blocks_w, intra, span};
-use crate::mpi::coll::CollectiveWork;
+use super::args::{blocks_v, blocks_w, intracomm_arg, span_arg, uniform_blocks};
+use crate::mpi::coll::CollectiveOperation;
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -11,7 +11,7 @@ use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{Result, error};
 use crate::mpi::topology::Neighbours;
 
-type PreparedNeighbours = Result<(Arc<Communicator>, CollectiveWork)>;
+type PreparedNeighbours = Result<(Arc<Communicator>, CollectiveOperation)>;
 
 /// Parses one block per neighbour from the arguments that start at the given index.
 type NeighbourBlockReader =
@@ -19,10 +19,11 @@ type NeighbourBlockReader =
 
 /// Returns this rank's neighbours in topology order, including `MPI_PROC_NULL` entries, and whether
 /// the topology is Cartesian, with two neighbours per dimension.
-fn neighbours(comm: &Communicator) -> Result<(Neighbours, bool)> {
-    let grid = comm.topology.as_ref().is_some_and(|topology| topology.kind() == c::MPI_CART);
+fn neighbours_of(comm: &Communicator) -> Result<(Neighbours, bool)> {
+    let is_cartesian =
+        comm.topology.as_ref().is_some_and(|topology| topology.kind() == c::MPI_CART);
     match comm.neighbours() {
-        Some(neighbours) => Ok((neighbours, grid)),
+        Some(neighbours) => Ok((neighbours, is_cartesian)),
         None => error(c::MPI_ERR_TOPOLOGY, "the communicator has no topology"),
     }
 }
@@ -32,13 +33,18 @@ fn neighbours(comm: &Communicator) -> Result<(Neighbours, bool)> {
 /// In a Cartesian grid, a block sent in the negative direction arrives from the positive direction.
 /// Receives therefore set `swap_pairs`, so that messages match in the right order when both
 /// neighbours in a dimension are the same rank.
-fn paired(ranks: &[i32], blocks: Vec<MemorySpan>, crossed: bool) -> Vec<(u32, MemorySpan)> {
+fn pair_with_ranks(
+    ranks: &[i32],
+    blocks: Vec<MemorySpan>,
+    swap_pairs: bool,
+) -> Vec<(u32, MemorySpan)> {
     let mut all: Vec<_> = ranks.iter().copied().zip(blocks).collect();
-    if crossed {
+    if swap_pairs {
         all.chunks_mut(2).for_each(<[_]>::reverse);
     }
-    let some = all.into_iter().filter_map(|(rank, span)| Some((u32::try_from(rank).ok()?, span)));
-    some.collect()
+    let present =
+        all.into_iter().filter_map(|(rank, span)| Some((u32::try_from(rank).ok()?, span)));
+    present.collect()
 }
 
 fn count(ranks: &[i32]) -> u32 {
@@ -46,51 +52,55 @@ fn count(ranks: &[i32]) -> u32 {
 }
 
 pub fn allgather(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
-    gather_as(cx, args, blocks, 6)
+    prepare_allgather(cx, args, uniform_blocks, 6)
 }
 
 pub fn allgatherv(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
-    gather_as(cx, args, blocks_v, 7)
+    prepare_allgather(cx, args, blocks_v, 7)
 }
 
-fn gather_as(
+fn prepare_allgather(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    read: NeighbourBlockReader,
-    at: usize,
+    read_blocks: NeighbourBlockReader,
+    comm_index: usize,
 ) -> PreparedNeighbours {
-    let comm = intra(cx, args, at)?;
-    let (of, grid) = neighbours(&comm)?;
-    let mine = span(cx, args, 0)?;
-    let receive = read(cx, args, 3, count(&of.sources))?;
-    let send = paired(&of.destinations, vec![mine; of.destinations.len()], false);
-    let receive = paired(&of.sources, receive, grid);
-    Ok((comm, CollectiveWork::Neighbours { send, receive }))
+    let comm = intracomm_arg(cx, args, comm_index)?;
+    let (neighbours, is_cartesian) = neighbours_of(&comm)?;
+    let send_block = span_arg(cx, args, 0)?;
+    let receive = read_blocks(cx, args, 3, count(&neighbours.sources))?;
+    let send = pair_with_ranks(
+        &neighbours.destinations,
+        vec![send_block; neighbours.destinations.len()],
+        false,
+    );
+    let receive = pair_with_ranks(&neighbours.sources, receive, is_cartesian);
+    Ok((comm, CollectiveOperation::Neighbours { send, receive }))
 }
 
 pub fn alltoall(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
-    alltoall_as(cx, args, blocks, [3, 6])
+    prepare_alltoall(cx, args, uniform_blocks, [3, 6])
 }
 
 pub fn alltoallv(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
-    alltoall_as(cx, args, blocks_v, [4, 8])
+    prepare_alltoall(cx, args, blocks_v, [4, 8])
 }
 
 pub fn alltoallw(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
-    alltoall_as(cx, args, blocks_w, [4, 8])
+    prepare_alltoall(cx, args, blocks_w, [4, 8])
 }
 
-fn alltoall_as(
+fn prepare_alltoall(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    read: NeighbourBlockReader,
-    [to, at]: [usize; 2],
+    read_blocks: NeighbourBlockReader,
+    [receive_index, comm_index]: [usize; 2],
 ) -> PreparedNeighbours {
-    let comm = intra(cx, args, at)?;
-    let (of, grid) = neighbours(&comm)?;
-    let send = read(cx, args, 0, count(&of.destinations))?;
-    let receive = read(cx, args, to, count(&of.sources))?;
-    let send = paired(&of.destinations, send, false);
-    let receive = paired(&of.sources, receive, grid);
-    Ok((comm, CollectiveWork::Neighbours { send, receive }))
+    let comm = intracomm_arg(cx, args, comm_index)?;
+    let (neighbours, is_cartesian) = neighbours_of(&comm)?;
+    let send = read_blocks(cx, args, 0, count(&neighbours.destinations))?;
+    let receive = read_blocks(cx, args, receive_index, count(&neighbours.sources))?;
+    let send = pair_with_ranks(&neighbours.destinations, send, false);
+    let receive = pair_with_ranks(&neighbours.sources, receive, is_cartesian);
+    Ok((comm, CollectiveOperation::Neighbours { send, receive }))
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::args::{apart, elements};
-use super::user;
+use super::args::{check_not_aliased, checked_span};
+use super::user_ops;
 use crate::mpi::api::types;
-use crate::mpi::coll::combine::{Combiner, UserCall, UserOp};
+use crate::mpi::coll::combine::{BoundUserOp, Combiner, UserOp};
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{MpiError, Result, error};
@@ -18,7 +18,7 @@ pub fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     }
     let op = UserOp { function: args.ptr(0), commutes: args.i32(1) != 0, large: args.large };
     let coll = &mut cx.rank().coll;
-    coll.queue.will_be_used();
+    coll.queue.mark_used();
     let handle = coll.ops.insert(op);
     let handle = handle.ok_or_else(|| MpiError::new(c::MPI_ERR_OTHER, "too many operations"))?;
     cx.memory().write_i32(args.ptr(2), handle)
@@ -26,7 +26,7 @@ pub fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 pub fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = cx.memory().read_i32(args.ptr(0))?;
-    if ReductionOp::of(handle).is_some() {
+    if ReductionOp::from_handle(handle).is_some() {
         return error(c::MPI_ERR_OP, "a predefined operation cannot be freed");
     }
     if cx.rank().coll.ops.remove(handle).is_none() {
@@ -36,19 +36,19 @@ pub fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 pub fn commutative(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let commutes = match ReductionOp::of(args.i32(0)) {
-        Some(op) => op.commutes(),
+    let commutes = match ReductionOp::from_handle(args.i32(0)) {
+        Some(op) => op.is_commutative(),
         None => user_op(cx, args.i32(0))?.commutes,
     };
     cx.memory().write_i32(args.ptr(1), i32::from(commutes))
 }
 
 pub async fn reduce_local(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (combine, datatype) = combine(cx, args.i32(4), args.i32(3))?;
-    let input = elements(cx, args.ptr(0), args.int(2), datatype.clone())?;
-    let inout = elements(cx, args.ptr(1), args.int(2), datatype)?;
-    apart(args, 0, 1, input.count)?;
-    user::reduce_local(cx, &combine, &input, &inout).await
+    let (combine, datatype) = resolve_op(cx, args.i32(4), args.i32(3))?;
+    let input = checked_span(cx, args.ptr(0), args.int(2), datatype.clone())?;
+    let inout = checked_span(cx, args.ptr(1), args.int(2), datatype)?;
+    check_not_aliased(args, 0, 1, input.count)?;
+    user_ops::reduce_local(cx, &combine, &input, &inout).await
 }
 
 fn user_op(cx: &mut CallContext<'_>, handle: i32) -> Result<UserOp> {
@@ -59,26 +59,26 @@ fn user_op(cx: &mut CallContext<'_>, handle: i32) -> Result<UserOp> {
 }
 
 /// Resolves an operation and a datatype. Fails if the operation is not defined on that datatype.
-pub fn combine(cx: &mut CallContext<'_>, op: i32, handle: i32) -> Result<(Combiner, Datatype)> {
-    let datatype = types::of(cx, handle)?;
-    match ReductionOp::of(op) {
+pub fn resolve_op(cx: &mut CallContext<'_>, op: i32, handle: i32) -> Result<(Combiner, Datatype)> {
+    let datatype = types::committed_datatype(cx, handle)?;
+    match ReductionOp::from_handle(op) {
         Some(ReductionOp::Replace | ReductionOp::NoOp) => {
             error(c::MPI_ERR_OP, "MPI_REPLACE and MPI_NO_OP require one-sided communication")
         }
-        Some(op) => match single(&datatype) {
-            Some(basic) if op.takes(basic) => Ok((Combiner::Builtin(op, basic), datatype)),
+        Some(op) => match single_basic_type(&datatype) {
+            Some(basic) if op.supports(basic) => Ok((Combiner::Builtin(op, basic), datatype)),
             _ => error(c::MPI_ERR_OP, format!("{op:?} is not defined on type {handle:#x}")),
         },
         None => {
             let op = user_op(cx, op)?;
             let queue = cx.rank().coll.queue.clone();
-            let user = UserCall { queue, op, datatype: datatype.clone(), handle };
+            let user = BoundUserOp { queue, op, datatype: datatype.clone(), handle };
             Ok((Combiner::User(Arc::new(user)), datatype))
         }
     }
 }
 
 /// Returns the predefined type of which the datatype contains exactly one element, if any.
-fn single(datatype: &Datatype) -> Option<BasicType> {
-    datatype.basic().filter(|basic| basic.size() == datatype.size())
+fn single_basic_type(datatype: &Datatype) -> Option<BasicType> {
+    datatype.uniform_type().filter(|basic| basic.size() == datatype.size())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use wasmtime::Val;
 
-use super::{hooks, out, predefined};
+use super::{non_null, predefined, support};
 use crate::mpi::attributes::{AttributeKey, AttributeOwner, AttributeValues};
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
@@ -12,7 +12,7 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{MpiError, Result, error};
 
 /// Attribute values that have been copied but not yet attached to the new object.
-pub type PredefinedAttributes = Vec<(Arc<AttributeKey>, u32)>;
+pub type CopiedAttributes = Vec<(Arc<AttributeKey>, u32)>;
 
 /// An object that has attributes, with its handle.
 #[derive(Debug, Clone)]
@@ -27,7 +27,7 @@ impl AttributeHolder {
     }
 
     fn datatype(cx: &mut CallContext<'_>, handle: i32) -> Result<Self> {
-        hooks::is_type(cx, handle)?;
+        support::check_datatype(cx, handle)?;
         Ok(Self::Type(handle))
     }
 
@@ -44,7 +44,7 @@ impl AttributeHolder {
         }
     }
 
-    fn with<R>(
+    fn with_attributes<R>(
         &self,
         cx: &mut CallContext<'_>,
         change: impl FnOnce(&mut AttributeValues) -> R,
@@ -53,17 +53,17 @@ impl AttributeHolder {
             Self::Comm(comm, _) => change(&mut comm.state.lock().attributes),
             Self::Type(handle) => {
                 let types = &mut cx.rank().comm.types;
-                let done = change(types.entry(*handle).or_default());
+                let result = change(types.entry(*handle).or_default());
                 if types.get(handle).is_some_and(|attributes| attributes.last().is_none()) {
                     types.remove(handle);
                 }
-                done
+                result
             }
         }
     }
 }
 
-fn key(
+fn find_key(
     cx: &mut CallContext<'_>,
     object: &AttributeHolder,
     number: i32,
@@ -71,13 +71,13 @@ fn key(
     match cx.rank().comm.keys.find(object.owner(), number) {
         Some(key) => Ok(key),
         None => {
-            let why = format!("invalid attribute key {number} for this kind of object");
-            error(c::MPI_ERR_KEYVAL, why)
+            let reason = format!("invalid attribute key {number} for this kind of object");
+            error(c::MPI_ERR_KEYVAL, reason)
         }
     }
 }
 
-fn outcome(code: Option<i32>) -> Result<()> {
+fn callback_result(code: Option<i32>) -> Result<()> {
     match code.unwrap_or(c::MPI_SUCCESS) {
         c::MPI_SUCCESS => Ok(()),
         code => Err(MpiError::Code(code)),
@@ -89,22 +89,23 @@ async fn set(
     object: AttributeHolder,
     args: &CallArguments,
 ) -> Result<()> {
-    let key = key(cx, &object, args.i32(1))?;
-    if let Some((key, value)) = object.with(cx, |attributes| attributes.get(key.number)) {
+    let key = find_key(cx, &object, args.i32(1))?;
+    if let Some((key, value)) = object.with_attributes(cx, |attributes| attributes.get(key.number))
+    {
         call_delete(cx, &key, object.handle(), value).await?;
     }
-    match object.with(cx, |attributes| attributes.set(key, args.ptr(2))) {
+    match object.with_attributes(cx, |attributes| attributes.set(key, args.ptr(2))) {
         true => Ok(()),
         false => error(c::MPI_ERR_NO_MEM, "the object has too many attributes"),
     }
 }
 
 fn get(cx: &mut CallContext<'_>, object: &AttributeHolder, args: &CallArguments) -> Result<()> {
-    let key = key(cx, object, args.i32(1))?;
-    let (at, flag) = (out(args.ptr(2))?, out(args.ptr(3))?);
-    let found = object.with(cx, |attributes| attributes.get(key.number));
+    let key = find_key(cx, object, args.i32(1))?;
+    let (address, flag) = (non_null(args.ptr(2))?, non_null(args.ptr(3))?);
+    let found = object.with_attributes(cx, |attributes| attributes.get(key.number));
     if let Some((_, value)) = &found {
-        cx.memory().write_i32(at, value.cast_signed())?;
+        cx.memory().write_i32(address, value.cast_signed())?;
     }
     cx.memory().write_i32(flag, found.is_some().into())
 }
@@ -114,12 +115,13 @@ async fn delete(
     object: AttributeHolder,
     args: &CallArguments,
 ) -> Result<()> {
-    let key = key(cx, &object, args.i32(1))?;
-    let Some((key, value)) = object.with(cx, |attributes| attributes.get(key.number)) else {
+    let key = find_key(cx, &object, args.i32(1))?;
+    let Some((key, value)) = object.with_attributes(cx, |attributes| attributes.get(key.number))
+    else {
         return error(c::MPI_ERR_KEYVAL, format!("no attribute is set for key {}", key.number));
     };
     call_delete(cx, &key, object.handle(), value).await?;
-    object.with(cx, |attributes| attributes.remove(key.number));
+    object.with_attributes(cx, |attributes| attributes.remove(key.number));
     Ok(())
 }
 
@@ -132,38 +134,39 @@ async fn call_delete(
     if key.delete == c::MPI_COMM_NULL_DELETE_FN.cast_unsigned() {
         return Ok(());
     }
-    let args = [handle, key.number, value.cast_signed(), key.extra.cast_signed()].map(Val::I32);
-    outcome(cx.call(key.delete, &args, true).await?)
+    let args =
+        [handle, key.number, value.cast_signed(), key.extra_state.cast_signed()].map(Val::I32);
+    callback_result(cx.call_guest(key.delete, &args, true).await?)
 }
 
 /// Deletes all attributes of an object, in reverse order of creation. If a delete callback fails,
 /// its code is returned, and that attribute and all earlier ones remain.
 pub async fn delete_all(cx: &mut CallContext<'_>, object: &AttributeHolder) -> Result<()> {
-    while let Some((key, value)) = object.with(cx, |attributes| attributes.last()) {
+    while let Some((key, value)) = object.with_attributes(cx, |attributes| attributes.last()) {
         call_delete(cx, &key, object.handle(), value).await?;
-        object.with(cx, |attributes| attributes.remove(key.number));
+        object.with_attributes(cx, |attributes| attributes.remove(key.number));
     }
     Ok(())
 }
 
 /// Runs the copy callbacks of an object, and returns the attributes for its duplicate.
-pub async fn copied(
+pub async fn copy_all(
     cx: &mut CallContext<'_>,
     object: &AttributeHolder,
-) -> Result<PredefinedAttributes> {
-    let all = object.with(cx, |attributes| attributes.all());
-    let calls = |key: &AttributeKey| key.copy > c::MPI_COMM_DUP_FN.cast_unsigned();
+) -> Result<CopiedAttributes> {
+    let all = object.with_attributes(cx, |attributes| attributes.all());
+    let has_callback = |key: &AttributeKey| key.copy > c::MPI_COMM_DUP_FN.cast_unsigned();
     // Guest memory for the outputs of the callbacks: the value and the flag.
-    let places = match all.iter().any(|(key, _)| calls(key)) {
+    let scratch = match all.iter().any(|(key, _)| has_callback(key)) {
         true => cx.malloc(8).await?.ok_or_else(no_memory)?,
         false => 0,
     };
-    let (mut values, mut failed) = (PredefinedAttributes::new(), None);
+    let (mut values, mut failed) = (CopiedAttributes::new(), None);
     for (key, value) in all {
         let copy = match key.copy.cast_signed() {
             c::MPI_COMM_NULL_COPY_FN => Ok(None),
             c::MPI_COMM_DUP_FN => Ok(Some(value)),
-            _ => call_copy(cx, &key, object.handle(), value, places).await,
+            _ => call_copy(cx, &key, object.handle(), value, scratch).await,
         };
         match copy {
             Ok(copy) => values.extend(copy.map(|value| (key, value))),
@@ -173,13 +176,13 @@ pub async fn copied(
             }
         }
     }
-    if places != 0 && !matches!(failed, Some(MpiError::End(_))) {
-        cx.free(places).await?;
+    if scratch != 0 && !matches!(failed, Some(MpiError::Terminate(_))) {
+        cx.free(scratch).await?;
     }
     match failed {
         None => Ok(values),
         Some(error) => {
-            drop_values(cx, object, values).await?;
+            discard_copies(cx, object, values).await?;
             Err(error)
         }
     }
@@ -190,30 +193,31 @@ async fn call_copy(
     key: &AttributeKey,
     handle: i32,
     value: u32,
-    places: u32,
+    scratch: u32,
 ) -> Result<Option<u32>> {
-    let flag = places + 4;
-    cx.memory().write_array(places, &[0, 0], false)?;
-    let [extra, value, value_at, flag_at] = [key.extra, value, places, flag].map(u32::cast_signed);
+    let flag = scratch + 4;
+    cx.memory().write_array(scratch, &[0, 0], false)?;
+    let [extra, value, value_at, flag_at] =
+        [key.extra_state, value, scratch, flag].map(u32::cast_signed);
     let args = [handle, key.number, extra, value, value_at, flag_at].map(Val::I32);
-    outcome(cx.call(key.copy, &args, true).await?)?;
+    callback_result(cx.call_guest(key.copy, &args, true).await?)?;
     match cx.memory().read_i32(flag)? {
         0 => Ok(None),
-        _ => Ok(Some(cx.memory().read_i32(places)?.cast_unsigned())),
+        _ => Ok(Some(cx.memory().read_i32(scratch)?.cast_unsigned())),
     }
 }
 
 /// Runs the delete callbacks of copied attributes after a failed duplication. Their error codes are
 /// ignored.
-pub async fn drop_values(
+pub async fn discard_copies(
     cx: &mut CallContext<'_>,
     object: &AttributeHolder,
-    values: PredefinedAttributes,
+    values: CopiedAttributes,
 ) -> Result<()> {
     for (key, value) in values.into_iter().rev() {
         let deleted = call_delete(cx, &key, object.handle(), value).await;
-        if let Err(MpiError::End(error)) = deleted {
-            return Err(MpiError::End(error));
+        if let Err(MpiError::Terminate(error)) = deleted {
+            return Err(MpiError::Terminate(error));
         }
     }
     Ok(())
@@ -225,8 +229,8 @@ fn no_memory() -> MpiError {
 
 /// Copies the attributes of a datatype to its duplicate.
 pub async fn copy_type_attributes(cx: &mut CallContext<'_>, old: i32, new: i32) -> Result<()> {
-    let values = copied(cx, &AttributeHolder::Type(old)).await?;
-    AttributeHolder::Type(new).with(cx, |attributes| {
+    let values = copy_all(cx, &AttributeHolder::Type(old)).await?;
+    AttributeHolder::Type(new).with_attributes(cx, |attributes| {
         for (key, value) in values {
             attributes.set(key, value);
         }
@@ -272,18 +276,18 @@ pub async fn delete_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
 }
 
 /// Windows are not supported, so every window handle is invalid.
-fn no_window(args: &CallArguments) -> Result<()> {
+fn invalid_window(args: &CallArguments) -> Result<()> {
     error(c::MPI_ERR_WIN, format!("invalid window {:#x}", args.i32(0)))
 }
 
 pub fn set_win(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    no_window(args)
+    invalid_window(args)
 }
 
 pub fn get_win(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    no_window(args)
+    invalid_window(args)
 }
 
 pub fn delete_win(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    no_window(args)
+    invalid_window(args)
 }

@@ -1,6 +1,6 @@
 //! Group accessors, constructors and destructors.
 
-use super::{count, out, too_many};
+use super::{checked_count, non_null, too_many_handles};
 use crate::mpi::api::env::session;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -8,41 +8,41 @@ use crate::mpi::error::{Result, error};
 use crate::mpi::group::{GroupComparison, ProcessGroup};
 
 /// The number of ranks translated at a time, which bounds the host memory used.
-const PIECE: usize = 1 << 16;
+const TRANSLATE_BATCH: usize = 1 << 16;
 
 /// Registers a group and returns its handle. All empty groups have the handle `MPI_GROUP_EMPTY`.
 pub fn insert(cx: &mut CallContext<'_>, group: ProcessGroup) -> Result<i32> {
     if group.size() == 0 {
         return Ok(c::MPI_GROUP_EMPTY);
     }
-    cx.rank().groups.insert(group).ok_or_else(too_many)
+    cx.rank().groups.insert(group).ok_or_else(too_many_handles)
 }
 
-fn give(cx: &mut CallContext<'_>, at: u32, group: ProcessGroup) -> Result<()> {
-    let at = out(at)?;
+fn write_group(cx: &mut CallContext<'_>, address: u32, group: ProcessGroup) -> Result<()> {
+    let address = non_null(address)?;
     let handle = insert(cx, group)?;
-    cx.memory().write_i32(at, handle)
+    cx.memory().write_i32(address, handle)
 }
 
 pub fn size(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let size = cx.rank().group(args.i32(0))?.size();
-    cx.memory().write_i32(out(args.ptr(1))?, size.cast_signed())
+    cx.memory().write_i32(non_null(args.ptr(1))?, size.cast_signed())
 }
 
 pub fn rank(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let world_rank = cx.rank().endpoint.rank();
     let rank = cx.rank().group(args.i32(0))?.rank_of(world_rank);
     let rank = rank.map_or(c::MPI_UNDEFINED, u32::cast_signed);
-    cx.memory().write_i32(out(args.ptr(1))?, rank)
+    cx.memory().write_i32(non_null(args.ptr(1))?, rank)
 }
 
 pub fn translate_ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (from, to) = (cx.rank().group(args.i32(0))?, cx.rank().group(args.i32(3))?);
-    let count = count(args.int(1), usize::MAX, c::MPI_ERR_ARG, "ranks")?;
+    let count = checked_count(args.int(1), usize::MAX, c::MPI_ERR_ARG, "ranks")?;
     if count == 0 {
         return Ok(());
     }
-    let (ranks, results) = (out(args.ptr(2))?, out(args.ptr(4))?);
+    let (ranks, results) = (non_null(args.ptr(2))?, non_null(args.ptr(4))?);
     let translated = |rank: i64| {
         if rank == i64::from(c::MPI_PROC_NULL) {
             return Ok(rank);
@@ -52,12 +52,12 @@ pub fn translate_ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
             None => error(c::MPI_ERR_RANK, format!("invalid rank {rank} in the first group")),
         }
     };
-    for start in (0..count).step_by(PIECE) {
+    for start in (0..count).step_by(TRANSLATE_BATCH) {
         let offset = u32::try_from(start * 4).unwrap_or(u32::MAX);
         let at = |base: u32| base.saturating_add(offset);
-        let piece = cx.memory().read_array(at(ranks), PIECE.min(count - start), false)?;
-        let piece = piece.into_iter().map(translated).collect::<Result<Vec<_>>>()?;
-        cx.memory().write_array(at(results), &piece, false)?;
+        let batch = cx.memory().read_array(at(ranks), TRANSLATE_BATCH.min(count - start), false)?;
+        let batch = batch.into_iter().map(translated).collect::<Result<Vec<_>>>()?;
+        cx.memory().write_array(at(results), &batch, false)?;
     }
     Ok(())
 }
@@ -65,20 +65,20 @@ pub fn translate_ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
 pub fn compare(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (one, other) = (cx.rank().group(args.i32(0))?, cx.rank().group(args.i32(1))?);
     let result = match one.compare(&other) {
-        GroupComparison::Same => c::MPI_IDENT,
+        GroupComparison::Identical => c::MPI_IDENT,
         GroupComparison::Similar => c::MPI_SIMILAR,
         GroupComparison::Unequal => c::MPI_UNEQUAL,
     };
-    cx.memory().write_i32(out(args.ptr(2))?, result)
+    cx.memory().write_i32(non_null(args.ptr(2))?, result)
 }
 
 fn combine(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    with: fn(&ProcessGroup, &ProcessGroup) -> ProcessGroup,
+    set_operation: fn(&ProcessGroup, &ProcessGroup) -> ProcessGroup,
 ) -> Result<()> {
     let (one, other) = (cx.rank().group(args.i32(0))?, cx.rank().group(args.i32(1))?);
-    give(cx, args.ptr(2), with(&one, &other))
+    write_group(cx, args.ptr(2), set_operation(&one, &other))
 }
 
 pub fn union(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -95,86 +95,89 @@ pub fn difference(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
 
 /// Parses a group and an array of ranks. The ranks must be distinct, so the group's size bounds
 /// their number.
-fn ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(ProcessGroup, Vec<i64>)> {
+fn parse_ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(ProcessGroup, Vec<i64>)> {
     let group = cx.rank().group(args.i32(0))?;
-    let most = group.members().len();
+    let max = group.members().len();
     let class = if args.int(1) < 0 { c::MPI_ERR_ARG } else { c::MPI_ERR_RANK };
-    let count = count(args.int(1), most, class, "ranks")?;
+    let count = checked_count(args.int(1), max, class, "ranks")?;
     let ranks = match count {
         0 => Vec::new(),
-        _ => cx.memory().read_array(out(args.ptr(2))?, count, false)?,
+        _ => cx.memory().read_array(non_null(args.ptr(2))?, count, false)?,
     };
     Ok((group, ranks))
 }
 
 pub fn incl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = ranks(cx, args)?;
-    let made = group.incl(&ranks)?;
-    give(cx, args.ptr(3), made)
+    let (group, ranks) = parse_ranks(cx, args)?;
+    let new_group = group.incl(&ranks)?;
+    write_group(cx, args.ptr(3), new_group)
 }
 
 pub fn excl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = ranks(cx, args)?;
-    let made = group.excl(&ranks)?;
-    give(cx, args.ptr(3), made)
+    let (group, ranks) = parse_ranks(cx, args)?;
+    let new_group = group.excl(&ranks)?;
+    write_group(cx, args.ptr(3), new_group)
 }
 
-fn ranges(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(ProcessGroup, Vec<i64>)> {
+fn parse_ranges(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+) -> Result<(ProcessGroup, Vec<i64>)> {
     let group = cx.rank().group(args.i32(0))?;
-    let most = group.members().len();
+    let max = group.members().len();
     let class = if args.int(1) < 0 { c::MPI_ERR_ARG } else { c::MPI_ERR_RANK };
-    let count = count(args.int(1), most, class, "ranges")?;
+    let count = checked_count(args.int(1), max, class, "ranges")?;
     let numbers = match count {
         0 => Vec::new(),
-        _ => cx.memory().read_array(out(args.ptr(2))?, count * 3, false)?,
+        _ => cx.memory().read_array(non_null(args.ptr(2))?, count * 3, false)?,
     };
     let ranges: Vec<[i64; 3]> = numbers.as_chunks::<3>().0.to_vec();
-    let ranks = group.ranks_of(&ranges)?;
+    let ranks = group.expand_ranges(&ranges)?;
     Ok((group, ranks))
 }
 
 pub fn range_incl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = ranges(cx, args)?;
-    let made = group.incl(&ranks)?;
-    give(cx, args.ptr(3), made)
+    let (group, ranks) = parse_ranges(cx, args)?;
+    let new_group = group.incl(&ranks)?;
+    write_group(cx, args.ptr(3), new_group)
 }
 
 pub fn range_excl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = ranges(cx, args)?;
-    let made = group.excl(&ranks)?;
-    give(cx, args.ptr(3), made)
+    let (group, ranks) = parse_ranges(cx, args)?;
+    let new_group = group.excl(&ranks)?;
+    write_group(cx, args.ptr(3), new_group)
 }
 
 /// Freeing `MPI_GROUP_EMPTY` is allowed, and only resets the program's handle.
 pub fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let at = out(args.ptr(0))?;
-    let handle = cx.memory().read_i32(at)?;
+    let address = non_null(args.ptr(0))?;
+    let handle = cx.memory().read_i32(address)?;
     cx.rank().group(handle)?;
     cx.rank().groups.remove(handle);
-    cx.memory().write_i32(at, c::MPI_GROUP_NULL)
+    cx.memory().write_i32(address, c::MPI_GROUP_NULL)
 }
 
 pub fn of_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let group = match comm.session == comm.group.session() {
         true => comm.group.clone(),
-        false => ProcessGroup::of_session(comm.group.members().to_vec(), comm.session),
+        false => ProcessGroup::in_session(comm.group.members().to_vec(), comm.session),
     };
-    give(cx, args.ptr(1), group)
+    write_group(cx, args.ptr(1), group)
 }
 
 pub fn remote_of_comm(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     match &cx.rank().comm(args.i32(0))?.remote {
-        Some(remote) => give(cx, args.ptr(1), remote.clone()),
+        Some(remote) => write_group(cx, args.ptr(1), remote.clone()),
         None => error(c::MPI_ERR_COMM, "the communicator is not an intercommunicator"),
     }
 }
 
 pub fn from_session_pset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let most = c::MPI_MAX_PSET_NAME_LEN.cast_unsigned() as usize;
-    let Some(name) = cx.memory().read_string(out(args.ptr(1))?, most)? else {
+    let max = c::MPI_MAX_PSET_NAME_LEN.cast_unsigned() as usize;
+    let Some(name) = cx.memory().read_string(non_null(args.ptr(1))?, max)? else {
         return error(c::MPI_ERR_ARG, "the process set name is too long");
     };
-    let group = session::group_of(cx, args.i32(0), &name)?;
-    give(cx, args.ptr(2), group)
+    let group = session::process_set_group(cx, args.i32(0), &name)?;
+    write_group(cx, args.ptr(2), group)
 }

@@ -2,23 +2,25 @@
 
 mod attributes;
 mod basics;
+pub mod construct;
 mod create;
 mod duplicate;
 mod groups;
-mod hooks;
 mod inter;
 mod keys;
-pub mod make;
 mod names;
 mod predefined;
 mod split;
+mod support;
 
 use std::collections::BTreeMap;
 
 pub use attributes::{copy_type_attributes, delete_type_attributes};
-pub(in crate::mpi::api) use hooks::hints;
-pub use make::{CommPlan, ParentComm, begin, give, insert, intra, round};
-pub use split::parted;
+pub use construct::{
+    CommPlan, ParentComm, clear_handle, exchange_plans, insert, intracomm, write_comm,
+};
+pub use split::split_by_color;
+pub(in crate::mpi::api) use support::hints;
 
 use crate::mpi::attributes::{AttributeKeys, AttributeValues};
 use crate::mpi::constants as c;
@@ -89,9 +91,9 @@ pub const TABLE: HandlerTable = &[
 
 /// A rank's context allocator and attribute state.
 #[derive(Debug, Default)]
-pub struct CommCalls {
+pub struct CommApiState {
     /// The number of contexts that this rank has allocated.
-    drawn: u64,
+    allocated_contexts: u64,
     keys: AttributeKeys,
     /// Attributes of datatypes, by datatype handle.
     types: BTreeMap<i32, AttributeValues>,
@@ -99,12 +101,12 @@ pub struct CommCalls {
     predefined: Option<u32>,
 }
 
-impl CommCalls {
+impl CommApiState {
     /// Allocates a context id. It contains the world rank, so it is unique in the job without any
     /// communication.
-    pub fn draw(&mut self, world_rank: u32) -> u64 {
-        self.drawn += 1;
-        ((u64::from(world_rank) + 1) << 40) | (self.drawn << 1)
+    pub fn allocate_context(&mut self, world_rank: u32) -> u64 {
+        self.allocated_contexts += 1;
+        ((u64::from(world_rank) + 1) << 40) | (self.allocated_contexts << 1)
     }
 }
 
@@ -112,28 +114,33 @@ impl CommCalls {
 /// requires. Then deletes those of `MPI_COMM_WORLD`, which the standard does not require but
 /// programs rely on.
 pub async fn finalize(cx: &mut CallContext<'_>) -> Result<()> {
-    let (itself, world) = (cx.rank().itself.clone(), cx.rank().world.clone());
+    let (itself, world) = (cx.rank().comm_self.clone(), cx.rank().world.clone());
     attributes::delete_all(cx, &attributes::AttributeHolder::Comm(itself, c::MPI_COMM_SELF))
         .await?;
     attributes::delete_all(cx, &attributes::AttributeHolder::Comm(world, c::MPI_COMM_WORLD)).await
 }
 
-pub(in crate::mpi::api) fn out(at: u32) -> Result<u32> {
-    match at {
+pub(in crate::mpi::api) fn non_null(address: u32) -> Result<u32> {
+    match address {
         0 => error(c::MPI_ERR_ARG, "a pointer argument is null"),
-        at => Ok(at),
+        address => Ok(address),
     }
 }
 
 /// Checks that `value` is in `0..=max`. An error has the given class, and `what` is a plural noun.
-pub(in crate::mpi::api) fn count(value: i64, most: usize, class: i32, what: &str) -> Result<usize> {
+pub(in crate::mpi::api) fn checked_count(
+    value: i64,
+    max: usize,
+    class: i32,
+    what: &str,
+) -> Result<usize> {
     match usize::try_from(value) {
-        Ok(count) if count <= most => Ok(count),
-        Ok(count) => error(class, format!("too many {what}: {count} (the maximum is {most})")),
+        Ok(count) if count <= max => Ok(count),
+        Ok(count) => error(class, format!("too many {what}: {count} (the maximum is {max})")),
         Err(_) => error(class, format!("invalid number of {what}: {value}")),
     }
 }
 
-fn too_many() -> MpiError {
+fn too_many_handles() -> MpiError {
     MpiError::new(c::MPI_ERR_NO_MEM, "too many communicators or groups; free those that are unused")
 }

@@ -1,6 +1,6 @@
 //! Names and info hints of communicators.
 
-use super::{hooks, out};
+use super::{non_null, support};
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::Result;
@@ -8,11 +8,11 @@ use crate::mpi::error::Result;
 /// A name that is too long is truncated.
 pub fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
-    let at = out(args.ptr(1))?;
-    let most = c::MPI_MAX_OBJECT_NAME.cast_unsigned() as usize - 1;
-    let name = match cx.memory().read_string(at, most)? {
+    let address = non_null(args.ptr(1))?;
+    let max = c::MPI_MAX_OBJECT_NAME.cast_unsigned() as usize - 1;
+    let name = match cx.memory().read_string(address, max)? {
         Some(name) => name,
-        None => cx.memory().read_vec(u64::from(at), most)?,
+        None => cx.memory().read_vec(u64::from(address), max)?,
     };
     comm.state.lock().name = name;
     Ok(())
@@ -23,23 +23,23 @@ pub fn get_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         c::MPI_COMM_NULL => b"MPI_COMM_NULL".to_vec(),
         handle => cx.rank().comm(handle)?.state.lock().name.clone(),
     };
-    let (at, len_at) = (out(args.ptr(1))?, out(args.ptr(2))?);
-    let room = c::MPI_MAX_OBJECT_NAME.cast_unsigned() as usize;
-    cx.memory().write_string(at, &name, room)?;
-    cx.memory().write_i32(len_at, i32::try_from(name.len().min(room - 1)).unwrap_or(0))
+    let (address, len_address) = (non_null(args.ptr(1))?, non_null(args.ptr(2))?);
+    let capacity = c::MPI_MAX_OBJECT_NAME.cast_unsigned() as usize;
+    cx.memory().write_string(address, &name, capacity)?;
+    cx.memory().write_i32(len_address, i32::try_from(name.len().min(capacity - 1)).unwrap_or(0))
 }
 
 /// Merges the given hints into the existing ones.
 pub fn set_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
-    let info = hooks::hints(cx, args.i32(1))?;
+    let info = support::hints(cx, args.i32(1))?;
     comm.state.lock().info.extend(info);
     Ok(())
 }
 
 pub fn get_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let info = cx.rank().comm(args.i32(0))?.state.lock().info.clone();
-    let at = out(args.ptr(1))?;
-    let handle = hooks::insert_hints(cx, info)?;
-    cx.memory().write_i32(at, handle)
+    let address = non_null(args.ptr(1))?;
+    let handle = support::insert_hints(cx, info)?;
+    cx.memory().write_i32(address, handle)
 }

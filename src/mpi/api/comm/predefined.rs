@@ -1,7 +1,7 @@
 //! The predefined attributes of communicators. As the standard requires, the program receives a
 //! pointer to each value.
 
-use super::out;
+use super::non_null;
 use crate::mpi::api::p2p::TAG_UB;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -35,7 +35,7 @@ pub fn value(cx: &mut CallContext<'_>, key: i32) -> Option<i32> {
 
 /// Stores the value in guest memory, and writes its address to the output argument.
 pub async fn get(cx: &mut CallContext<'_>, args: &CallArguments, value: i32) -> Result<()> {
-    let (at, flag) = (out(args.ptr(2))?, out(args.ptr(3))?);
+    let (output, flag) = (non_null(args.ptr(2))?, non_null(args.ptr(3))?);
     let block = match cx.rank().comm.predefined {
         Some(block) => block,
         None => {
@@ -49,8 +49,8 @@ pub async fn get(cx: &mut CallContext<'_>, args: &CallArguments, value: i32) -> 
     };
     let index = KEYS.iter().position(|key| *key == args.i32(1));
     let index = index.expect("only predefined keys have a predefined value");
-    let place = block + u32::try_from(index * 4).unwrap_or(0);
-    cx.memory().write_i32(place, value)?;
-    cx.memory().write_i32(at, place.cast_signed())?;
+    let value_address = block + u32::try_from(index * 4).unwrap_or(0);
+    cx.memory().write_i32(value_address, value)?;
+    cx.memory().write_i32(output, value_address.cast_signed())?;
     cx.memory().write_i32(flag, 1)
 }

@@ -46,7 +46,7 @@ impl ErrorClasses {
     }
 
     pub fn add_class(&mut self) -> Result<i32> {
-        let code = self.next()?;
+        let code = self.next_code()?;
         self.added.insert(code, code);
         Ok(code)
     }
@@ -55,7 +55,7 @@ impl ErrorClasses {
         if self.class(class)? != class {
             return error(c::MPI_ERR_ARG, format!("{class} is an error code, not an error class"));
         }
-        let code = self.next()?;
+        let code = self.next_code()?;
         self.added.insert(code, class);
         Ok(code)
     }
@@ -109,10 +109,11 @@ impl ErrorClasses {
         }
     }
 
-    fn next(&self) -> Result<i32> {
+    fn next_code(&self) -> Result<i32> {
         if self.added.len() >= MAX_USER_CODES {
-            let why = format!("too many error classes and codes (the maximum is {MAX_USER_CODES})");
-            return error(c::MPI_ERR_NO_MEM, why);
+            let reason =
+                format!("too many error classes and codes (the maximum is {MAX_USER_CODES})");
+            return error(c::MPI_ERR_NO_MEM, reason);
         }
         Ok(self.last_used() + 1)
     }

@@ -32,7 +32,7 @@ fn class(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 fn string(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let text = cx.rank().env.classes.text(args.i32(0))?;
-    cx.write_text(args.ptr(1), args.ptr(2), &text, c::MPI_MAX_ERROR_STRING)
+    cx.write_string_with_len(args.ptr(1), args.ptr(2), &text, c::MPI_MAX_ERROR_STRING)
 }
 
 fn add_class(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -46,9 +46,9 @@ fn add_code(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 fn add_string(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let most = c::MPI_MAX_ERROR_STRING.cast_unsigned() as usize - 1;
-    match cx.memory().read_string(args.ptr(1), most)? {
+    let max = c::MPI_MAX_ERROR_STRING.cast_unsigned() as usize - 1;
+    match cx.memory().read_string(args.ptr(1), max)? {
         Some(text) => cx.rank().env.classes.set_text(args.i32(0), text),
-        None => error(c::MPI_ERR_ARG, format!("the error string is longer than {most} bytes")),
+        None => error(c::MPI_ERR_ARG, format!("the error string is longer than {max} bytes")),
     }
 }

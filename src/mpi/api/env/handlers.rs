@@ -5,7 +5,7 @@ use wasmtime::Val;
 use crate::mpi::abi::{AbiFunction, HandleKind};
 use crate::mpi::comm::Errhandler;
 use crate::mpi::constants as c;
-use crate::mpi::context::{CallArguments, CallContext, end};
+use crate::mpi::context::{CallArguments, CallContext, terminate_rank};
 use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::mpi::error::{MpiError, Result, error};
 use crate::mpi::handles::HandleTable;
@@ -36,13 +36,13 @@ struct UserErrhandler {
     function: u32,
     kind: HandleKind,
     /// The number of times that the program has obtained the handle and not yet freed it.
-    uses: u32,
+    references: u32,
 }
 
 /// The user-defined error handlers of a rank.
 #[derive(Debug)]
 pub struct Errhandlers {
-    made: HandleTable<UserErrhandler>,
+    user_defined: HandleTable<UserErrhandler>,
     /// The handler of `MPI_FILE_NULL`. It receives all file errors, because no file can be opened.
     file: Errhandler,
     /// Guest memory for a handler's arguments, which is reused. `None` while it is in use.
@@ -51,7 +51,7 @@ pub struct Errhandlers {
 
 impl Default for Errhandlers {
     fn default() -> Self {
-        Self { made: HandleTable::new(7), file: Errhandler::Return, scratch: None }
+        Self { user_defined: HandleTable::new(7), file: Errhandler::Return, scratch: None }
     }
 }
 
@@ -74,18 +74,18 @@ pub async fn raise(
     args: &CallArguments,
     error: MpiError,
 ) -> wasmtime::Result<i32> {
-    let (code, why) = match error {
-        MpiError::Mpi(class, why) => (class, why),
+    let (code, reason) = match error {
+        MpiError::Mpi(class, reason) => (class, reason),
         MpiError::Code(code) => (code, "a user callback returned this error code".to_owned()),
-        MpiError::End(error) => return Err(error),
+        MpiError::Terminate(error) => return Err(error),
     };
     if function.name.starts_with("MPI_T_") {
         // The functions of the tool interface do not invoke error handlers.
         return Ok(code);
     }
-    let blamed = cx.rank().p2p.blame.take();
-    let about = about(cx.rank(), function, args);
-    let handler = match (&blamed, about) {
+    let error_comm = cx.rank().p2p.error_comm.take();
+    let subject = error_subject(cx.rank(), function, args);
+    let handler = match (&error_comm, subject) {
         (Some(comm), _) => comm.state.lock().errhandler,
         (None, ErrorSubject::Comm(handle)) => match cx.rank().comm(handle) {
             Ok(comm) => comm.state.lock().errhandler,
@@ -100,16 +100,16 @@ pub async fn raise(
         Some((name, _)) => name.as_bytes().to_vec(),
         None => cx.rank().env.classes.text(code).unwrap_or_default(),
     };
-    let text = format!("{}: {}: {why}", function.name, String::from_utf8_lossy(&label));
-    let handle = match (&blamed, about) {
+    let text = format!("{}: {}: {reason}", function.name, String::from_utf8_lossy(&label));
+    let handle = match (&error_comm, subject) {
         (Some(comm), _) => cx.rank().handle_of(comm),
         (None, ErrorSubject::Comm(handle) | ErrorSubject::Session(handle)) => handle,
         (None, ErrorSubject::File) => c::MPI_FILE_NULL,
         (None, ErrorSubject::Nothing) => c::MPI_COMM_NULL,
     };
-    match handle_with(cx, handler, handle, code, &text).await {
+    match invoke_handler(cx, handler, handle, code, &text).await {
         Ok(()) => Ok(code),
-        Err(MpiError::End(error)) => Err(error),
+        Err(MpiError::Terminate(error)) => Err(error),
         Err(_) => Ok(code),
     }
 }
@@ -117,9 +117,9 @@ pub async fn raise(
 /// Selects the call's session argument if it is valid, `MPI_FILE_NULL` for a file function, or the
 /// first communicator argument if it is valid. The fallback is `MPI_COMM_SELF`, or a session if MPI
 /// is not initialised.
-fn about(rank: &MpiRank, function: &AbiFunction, args: &CallArguments) -> ErrorSubject {
-    if let Some(at) = function.first(HandleKind::Session)
-        && rank.env.sessions.has(args.i32(at))
+fn error_subject(rank: &MpiRank, function: &AbiFunction, args: &CallArguments) -> ErrorSubject {
+    if let Some(at) = function.first_handle_index(HandleKind::Session)
+        && rank.env.sessions.contains(args.i32(at))
     {
         return ErrorSubject::Session(args.i32(at));
     }
@@ -127,54 +127,61 @@ fn about(rank: &MpiRank, function: &AbiFunction, args: &CallArguments) -> ErrorS
     if active && function.name.starts_with("MPI_File_") {
         return ErrorSubject::File;
     }
-    let comm = function.first(HandleKind::Comm).map(|at| args.i32(at));
+    let comm = function.first_handle_index(HandleKind::Comm).map(|at| args.i32(at));
     match comm {
         Some(c::MPI_COMM_WORLD | c::MPI_COMM_SELF) if !active => {}
         Some(handle) if rank.comm(handle).is_ok() => return ErrorSubject::Comm(handle),
         _ => {}
     }
-    let untold = rank.itself.state.lock().errhandler == Errhandler::Fatal;
+    let self_has_default = rank.comm_self.state.lock().errhandler == Errhandler::Fatal;
     match active {
         // Before MPI 4, these errors were raised on `MPI_COMM_WORLD`, so older programs set a
         // handler only there.
-        true if untold => ErrorSubject::Comm(c::MPI_COMM_WORLD),
+        true if self_has_default => ErrorSubject::Comm(c::MPI_COMM_WORLD),
         true => ErrorSubject::Comm(c::MPI_COMM_SELF),
-        false => rank.env.sessions.only().map_or(ErrorSubject::Nothing, ErrorSubject::Session),
+        false => rank.env.sessions.first().map_or(ErrorSubject::Nothing, ErrorSubject::Session),
     }
 }
 
-async fn handle_with(
+async fn invoke_handler(
     cx: &mut CallContext<'_>,
     handler: Errhandler,
-    about: i32,
+    object: i32,
     code: i32,
     text: &str,
 ) -> Result<()> {
     match handler {
         Errhandler::Return => Ok(()),
         // Another rank caused the error, so the job keeps that rank's reason for aborting.
-        Errhandler::Fatal | Errhandler::Abort if is_borne(code) => {
+        Errhandler::Fatal | Errhandler::Abort if is_peer_failure(code) => {
             let endpoint = cx.rank().endpoint.clone();
             endpoint.abort(c::MPIX_ERR_PROC_FAILED, text);
-            Err(end(&endpoint.aborted().map_or_else(String::new, |(_, why)| why)))
+            Err(terminate_rank(
+                &endpoint.abort_status().map_or_else(String::new, |(_, reason)| reason),
+            ))
         }
         Errhandler::Fatal | Errhandler::Abort => {
             let rank = cx.rank().endpoint.rank();
             let text = format!("rank {rank}: {text}");
             Err(cx.abort(code.clamp(1, 255), &text))
         }
-        Errhandler::Guest(function, _) => call(cx, function, about, code).await,
+        Errhandler::Guest(function, _) => call_user_handler(cx, function, object, code).await,
     }
 }
 
 /// Whether an error code means that another rank failed or aborted the job.
-fn is_borne(code: i32) -> bool {
+fn is_peer_failure(code: i32) -> bool {
     [c::MPI_ERR_PROC_ABORTED, c::MPIX_ERR_PROC_FAILED, c::MPIX_ERR_PROC_FAILED_PENDING]
         .contains(&code)
 }
 
 /// Calls a user-defined handler with pointers to the object's handle and the error code.
-async fn call(cx: &mut CallContext<'_>, function: u32, about: i32, code: i32) -> Result<()> {
+async fn call_user_handler(
+    cx: &mut CallContext<'_>,
+    function: u32,
+    object: i32,
+    code: i32,
+) -> Result<()> {
     let scratch = match cx.rank().env.handlers.scratch.take() {
         Some(scratch) => scratch,
         None => match cx.malloc(8).await? {
@@ -184,10 +191,10 @@ async fn call(cx: &mut CallContext<'_>, function: u32, about: i32, code: i32) ->
             }
         },
     };
-    cx.memory().write_i32(scratch, about)?;
+    cx.memory().write_i32(scratch, object)?;
     cx.memory().write_i32(scratch + 4, code)?;
     let args = [Val::I32(scratch.cast_signed()), Val::I32((scratch + 4).cast_signed())];
-    cx.call(function, &args, false).await?;
+    cx.call_guest(function, &args, false).await?;
     // A nested handler call may have left its own scratch memory.
     match cx.rank().env.handlers.scratch.replace(scratch) {
         Some(other) => cx.free(other).await,
@@ -199,8 +206,8 @@ fn create(cx: &mut CallContext<'_>, args: &CallArguments, kind: HandleKind) -> R
     if args.ptr(0) == 0 {
         return Err(MpiError::arg("the error handler function is a null pointer"));
     }
-    let made = UserErrhandler { function: args.ptr(0), kind, uses: 1 };
-    match cx.rank().env.handlers.made.insert(made) {
+    let handler = UserErrhandler { function: args.ptr(0), kind, references: 1 };
+    match cx.rank().env.handlers.user_defined.insert(handler) {
         Some(handle) => cx.memory().write_i32(args.ptr(1), handle),
         None => error(c::MPI_ERR_NO_MEM, "too many error handlers"),
     }
@@ -210,66 +217,71 @@ fn create(cx: &mut CallContext<'_>, args: &CallArguments, kind: HandleKind) -> R
 fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = cx.memory().read_i32(args.ptr(0))?;
     if !(c::MPI_ERRORS_ARE_FATAL..=c::MPI_ERRORS_RETURN).contains(&handle) {
-        let made = &mut cx.rank().env.handlers.made;
-        let Some(found) = made.get_mut(handle) else { return none(handle) };
-        found.uses -= 1;
-        if found.uses == 0 {
-            made.remove(handle);
+        let handlers = &mut cx.rank().env.handlers.user_defined;
+        let Some(found) = handlers.get_mut(handle) else { return invalid_errhandler(handle) };
+        found.references -= 1;
+        if found.references == 0 {
+            handlers.remove(handle);
         }
     }
     cx.memory().write_i32(args.ptr(0), c::MPI_ERRHANDLER_NULL)
 }
 
-fn none<T>(handle: i32) -> Result<T> {
+fn invalid_errhandler<T>(handle: i32) -> Result<T> {
     error(c::MPI_ERR_ERRHANDLER, format!("invalid error handler {handle:#x} for this call"))
 }
 
 /// Resolves the handle of an error handler for objects of the given kind.
-pub fn of(rank: &MpiRank, handle: i32, kind: HandleKind) -> Result<Errhandler> {
+pub fn resolve(rank: &MpiRank, handle: i32, kind: HandleKind) -> Result<Errhandler> {
     match handle {
         c::MPI_ERRORS_ARE_FATAL => Ok(Errhandler::Fatal),
         c::MPI_ERRORS_ABORT => Ok(Errhandler::Abort),
         c::MPI_ERRORS_RETURN => Ok(Errhandler::Return),
-        _ => match rank.env.handlers.made.get(handle) {
-            Some(made) if made.kind == kind => Ok(Errhandler::Guest(made.function, handle)),
-            _ => none(handle),
+        _ => match rank.env.handlers.user_defined.get(handle) {
+            Some(user) if user.kind == kind => Ok(Errhandler::Guest(user.function, handle)),
+            _ => invalid_errhandler(handle),
         },
     }
 }
 
 /// Returns a handle for an object's error handler. The program must free it.
-fn handle(rank: &mut MpiRank, handler: Errhandler, kind: HandleKind) -> Result<i32> {
+fn acquire_handle(rank: &mut MpiRank, handler: Errhandler, kind: HandleKind) -> Result<i32> {
     let (function, set_by) = match handler {
         Errhandler::Fatal => return Ok(c::MPI_ERRORS_ARE_FATAL),
         Errhandler::Abort => return Ok(c::MPI_ERRORS_ABORT),
         Errhandler::Return => return Ok(c::MPI_ERRORS_RETURN),
         Errhandler::Guest(function, handle) => (function, handle),
     };
-    let made = &mut rank.env.handlers.made;
-    let same = |made: &UserErrhandler| made.function == function && made.kind == kind;
-    let known = match made.get(set_by) {
+    let user_defined = &mut rank.env.handlers.user_defined;
+    let same = |user_defined: &UserErrhandler| {
+        user_defined.function == function && user_defined.kind == kind
+    };
+    let known = match user_defined.get(set_by) {
         Some(found) if same(found) => Some(set_by),
-        _ => made.iter().find(|(_, made)| same(made)).map(|(handle, _)| handle),
+        _ => user_defined
+            .iter()
+            .find(|(_, user_defined)| same(user_defined))
+            .map(|(handle, _)| handle),
     };
     if let Some(handle) = known {
-        if let Some(found) = made.get_mut(handle) {
-            found.uses += 1;
+        if let Some(found) = user_defined.get_mut(handle) {
+            found.references += 1;
         }
         return Ok(handle);
     }
-    let inserted = made.insert(UserErrhandler { function, kind, uses: 1 });
+    let inserted = user_defined.insert(UserErrhandler { function, kind, references: 1 });
     inserted.ok_or_else(|| MpiError::new(c::MPI_ERR_NO_MEM, "too many error handlers"))
 }
 
 fn comm_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
-    let handler = of(cx.rank(), args.i32(1), HandleKind::Comm)?;
+    let handler = resolve(cx.rank(), args.i32(1), HandleKind::Comm)?;
     if !matches!(handler, Errhandler::Fatal | Errhandler::Abort) {
-        cx.state().host.rank_news(crate::instance::RankNews::Tolerates);
+        cx.state().host.on_rank_event(crate::instance::RankEvent::ToleratesFailures);
     }
     comm.state.lock().errhandler = handler;
     if !matches!(handler, Errhandler::Fatal | Errhandler::Abort) {
-        cx.rank().endpoint.survives_failures(true);
+        cx.rank().endpoint.set_fault_tolerant(true);
     }
     Ok(())
 }
@@ -277,37 +289,37 @@ fn comm_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 fn comm_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let handler = comm.state.lock().errhandler;
-    let handle = handle(cx.rank(), handler, HandleKind::Comm)?;
+    let handle = acquire_handle(cx.rank(), handler, HandleKind::Comm)?;
     cx.memory().write_i32(args.ptr(1), handle)
 }
 
 async fn comm_call(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let handler = comm.state.lock().errhandler;
-    let why = "the program called MPI_Comm_call_errhandler";
-    handle_with(cx, handler, args.i32(0), args.i32(1), why).await
+    let reason = "the program called MPI_Comm_call_errhandler";
+    invoke_handler(cx, handler, args.i32(0), args.i32(1), reason).await
 }
 
 fn session_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handler = of(cx.rank(), args.i32(1), HandleKind::Session)?;
+    let handler = resolve(cx.rank(), args.i32(1), HandleKind::Session)?;
     cx.rank().env.sessions.get(args.i32(0))?.errhandler = handler;
     Ok(())
 }
 
 fn session_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handler = cx.rank().env.sessions.get(args.i32(0))?.errhandler;
-    let handle = handle(cx.rank(), handler, HandleKind::Session)?;
+    let handle = acquire_handle(cx.rank(), handler, HandleKind::Session)?;
     cx.memory().write_i32(args.ptr(1), handle)
 }
 
 async fn session_call(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handler = cx.rank().env.sessions.get(args.i32(0))?.errhandler;
-    let why = "the program called MPI_Session_call_errhandler";
-    handle_with(cx, handler, args.i32(0), args.i32(1), why).await
+    let reason = "the program called MPI_Session_call_errhandler";
+    invoke_handler(cx, handler, args.i32(0), args.i32(1), reason).await
 }
 
 /// Accepts only `MPI_FILE_NULL`, the only file handle that has an error handler.
-fn no_file(args: &CallArguments) -> Result<()> {
+fn check_null_file(args: &CallArguments) -> Result<()> {
     match args.i32(0) {
         c::MPI_FILE_NULL => Ok(()),
         handle => error(c::MPI_ERR_FILE, format!("invalid file handle {handle:#x}")),
@@ -315,21 +327,21 @@ fn no_file(args: &CallArguments) -> Result<()> {
 }
 
 fn file_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    no_file(args)?;
-    cx.rank().env.handlers.file = of(cx.rank(), args.i32(1), HandleKind::File)?;
+    check_null_file(args)?;
+    cx.rank().env.handlers.file = resolve(cx.rank(), args.i32(1), HandleKind::File)?;
     Ok(())
 }
 
 fn file_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    no_file(args)?;
+    check_null_file(args)?;
     let handler = cx.rank().env.handlers.file;
-    let handle = handle(cx.rank(), handler, HandleKind::File)?;
+    let handle = acquire_handle(cx.rank(), handler, HandleKind::File)?;
     cx.memory().write_i32(args.ptr(1), handle)
 }
 
 async fn file_call(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    no_file(args)?;
+    check_null_file(args)?;
     let handler = cx.rank().env.handlers.file;
-    let why = "the program called MPI_File_call_errhandler";
-    handle_with(cx, handler, args.i32(0), args.i32(1), why).await
+    let reason = "the program called MPI_File_call_errhandler";
+    invoke_handler(cx, handler, args.i32(0), args.i32(1), reason).await
 }

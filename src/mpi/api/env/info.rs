@@ -23,7 +23,7 @@ pub const TABLE: HandlerTable = &[
 ];
 
 /// The maximum number of keys in one info object.
-const MOST_KEYS: usize = 1024;
+const MAX_KEYS: usize = 1024;
 
 #[derive(Debug)]
 pub struct InfoObjects(HandleTable<InfoHints>);
@@ -38,7 +38,7 @@ impl Default for InfoObjects {
 pub fn hints(cx: &mut CallContext<'_>, handle: i32) -> Result<InfoHints> {
     match handle {
         c::MPI_INFO_NULL => Ok(InfoHints::new()),
-        c::MPI_INFO_ENV => Ok(environment(cx)),
+        c::MPI_INFO_ENV => Ok(environment_hints(cx)),
         _ => find(cx.rank(), handle).cloned(),
     }
 }
@@ -52,9 +52,9 @@ pub fn insert(rank: &mut MpiRank, hints: InfoHints) -> Result<i32> {
 }
 
 /// Returns the hints of `MPI_INFO_ENV`, which describe how the job was started.
-fn environment(cx: &mut CallContext<'_>) -> InfoHints {
+fn environment_hints(cx: &mut CallContext<'_>) -> InfoHints {
     let size = cx.rank().endpoint.size().to_string();
-    let threads = match cx.rank().env.threads {
+    let threads = match cx.rank().env.thread_level {
         c::MPI_THREAD_FUNNELED => "MPI_THREAD_FUNNELED",
         c::MPI_THREAD_SERIALIZED => "MPI_THREAD_SERIALIZED",
         c::MPI_THREAD_MULTIPLE => "MPI_THREAD_MULTIPLE",
@@ -74,7 +74,7 @@ fn environment(cx: &mut CallContext<'_>) -> InfoHints {
 }
 
 /// Sets a hint in an info object that the program passed. Does nothing for a predefined handle.
-pub fn tell(rank: &mut MpiRank, handle: i32, key: &[u8], value: &[u8]) {
+pub fn set_hint(rank: &mut MpiRank, handle: i32, key: &[u8], value: &[u8]) {
     if let Some(hints) = rank.env.infos.0.get_mut(handle) {
         hints.insert(key.to_vec(), value.to_vec());
     }
@@ -87,11 +87,11 @@ fn find(rank: &mut MpiRank, handle: i32) -> Result<&mut InfoHints> {
     }
 }
 
-fn key(cx: &CallContext<'_>, at: u32) -> Result<Vec<u8>> {
-    let most = c::MPI_MAX_INFO_KEY.cast_unsigned() as usize - 1;
-    match cx.memory().read_string(at, most)? {
+fn read_key(cx: &CallContext<'_>, address: u32) -> Result<Vec<u8>> {
+    let max = c::MPI_MAX_INFO_KEY.cast_unsigned() as usize - 1;
+    match cx.memory().read_string(address, max)? {
         Some(key) if !key.is_empty() => Ok(key),
-        _ => error(c::MPI_ERR_INFO_KEY, format!("an info key must be 1 to {most} bytes long")),
+        _ => error(c::MPI_ERR_INFO_KEY, format!("an info key must be 1 to {max} bytes long")),
     }
 }
 
@@ -101,7 +101,7 @@ fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 fn create_env(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let hints = environment(cx);
+    let hints = environment_hints(cx);
     let handle = insert(cx.rank(), hints)?;
     cx.memory().write_i32(args.ptr(2), handle)
 }
@@ -124,18 +124,18 @@ fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 fn set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     find(cx.rank(), args.i32(0))?;
-    let key = key(cx, args.ptr(1))?;
-    let most = c::MPI_MAX_INFO_VAL.cast_unsigned() as usize - 1;
+    let key = read_key(cx, args.ptr(1))?;
+    let max = c::MPI_MAX_INFO_VAL.cast_unsigned() as usize - 1;
     let value = match args.ptr(2) {
         0 => return error(c::MPI_ERR_INFO_VALUE, "`value` is a null pointer"),
-        at => cx.memory().read_string(at, most)?,
+        address => cx.memory().read_string(address, max)?,
     };
     let Some(value) = value else {
-        return error(c::MPI_ERR_INFO_VALUE, format!("the info value is longer than {most} bytes"));
+        return error(c::MPI_ERR_INFO_VALUE, format!("the info value is longer than {max} bytes"));
     };
     let hints = find(cx.rank(), args.i32(0))?;
-    if hints.len() >= MOST_KEYS && !hints.contains_key(&key) {
-        return error(c::MPI_ERR_NO_MEM, format!("too many keys (the maximum is {MOST_KEYS})"));
+    if hints.len() >= MAX_KEYS && !hints.contains_key(&key) {
+        return error(c::MPI_ERR_NO_MEM, format!("too many keys (the maximum is {MAX_KEYS})"));
     }
     hints.insert(key, value);
     Ok(())
@@ -143,7 +143,7 @@ fn set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 fn delete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     find(cx.rank(), args.i32(0))?;
-    let key = key(cx, args.ptr(1))?;
+    let key = read_key(cx, args.ptr(1))?;
     match find(cx.rank(), args.i32(0))?.shift_remove(&key) {
         Some(_) => Ok(()),
         None => error(c::MPI_ERR_INFO_NOKEY, "the info object has no such key"),
@@ -151,13 +151,13 @@ fn delete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 /// Looks up the key in the second argument in the info object in the first.
-fn value(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Option<Vec<u8>>> {
-    let hints = object(cx, args)?;
-    let key = key(cx, args.ptr(1))?;
+fn lookup_value(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Option<Vec<u8>>> {
+    let hints = info_arg(cx, args)?;
+    let key = read_key(cx, args.ptr(1))?;
     Ok(hints.get(&key).cloned())
 }
 
-fn object(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<InfoHints> {
+fn info_arg(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<InfoHints> {
     match args.i32(0) {
         c::MPI_INFO_NULL => error(c::MPI_ERR_INFO, "MPI_INFO_NULL has no keys"),
         handle => hints(cx, handle),
@@ -166,25 +166,25 @@ fn object(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<InfoHints> {
 
 /// `valuelen` excludes the terminating NUL, which is also written.
 fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let value = value(cx, args)?;
-    let Ok(room) = usize::try_from(args.int(2)) else {
+    let value = lookup_value(cx, args)?;
+    let Ok(capacity) = usize::try_from(args.int(2)) else {
         return error(c::MPI_ERR_ARG, "`valuelen` is negative");
     };
     if let Some(value) = &value {
-        cx.memory().write_string(args.ptr(3), value, room + 1)?;
+        cx.memory().write_string(args.ptr(3), value, capacity + 1)?;
     }
     cx.memory().write_i32(args.ptr(4), i32::from(value.is_some()))
 }
 
 /// `*buflen` includes the terminating NUL. If it is 0, only the required length is returned.
 fn get_string(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let value = value(cx, args)?;
-    let Ok(room) = usize::try_from(cx.memory().read_i32(args.ptr(2))?) else {
+    let value = lookup_value(cx, args)?;
+    let Ok(capacity) = usize::try_from(cx.memory().read_i32(args.ptr(2))?) else {
         return error(c::MPI_ERR_ARG, "`buflen` is negative");
     };
     if let Some(value) = &value {
-        if room > 0 {
-            cx.memory().write_string(args.ptr(3), value, room)?;
+        if capacity > 0 {
+            cx.memory().write_string(args.ptr(3), value, capacity)?;
         }
         let needed = i32::try_from(value.len() + 1).unwrap_or(i32::MAX);
         cx.memory().write_i32(args.ptr(2), needed)?;
@@ -193,7 +193,7 @@ fn get_string(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 fn get_valuelen(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let value = value(cx, args)?;
+    let value = lookup_value(cx, args)?;
     if let Some(value) = &value {
         let len = i32::try_from(value.len()).unwrap_or(i32::MAX);
         cx.memory().write_i32(args.ptr(2), len)?;
@@ -202,17 +202,17 @@ fn get_valuelen(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 fn get_nkeys(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let keys = object(cx, args)?.len();
+    let keys = info_arg(cx, args)?.len();
     cx.memory().write_i32(args.ptr(1), i32::try_from(keys).unwrap_or(i32::MAX))
 }
 
 fn get_nthkey(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let hints = object(cx, args)?;
+    let hints = info_arg(cx, args)?;
     let found = usize::try_from(args.int(1)).ok().and_then(|n| hints.keys().nth(n));
     match found {
         Some(key) => {
-            let room = c::MPI_MAX_INFO_KEY.cast_unsigned() as usize;
-            cx.memory().write_string(args.ptr(2), key, room)
+            let capacity = c::MPI_MAX_INFO_KEY.cast_unsigned() as usize;
+            cx.memory().write_string(args.ptr(2), key, capacity)
         }
         None => error(c::MPI_ERR_ARG, format!("invalid key index {}", args.int(1))),
     }

@@ -10,37 +10,38 @@ use super::info::InfoHints;
 pub const TABLE: HandlerTable = &[("MPI_Alloc_mem", waits!(alloc)), ("MPI_Free_mem", waits!(free))];
 
 /// The alignment that the program's `malloc` guarantees.
-const ALIGNED: u32 = 16;
+const DEFAULT_ALIGNMENT: u32 = 16;
 /// The largest alignment that a hint may request.
-const MOST_ALIGNED: u32 = 1 << 20;
+const MAX_ALIGNMENT: u32 = 1 << 20;
 
 async fn alloc(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let none = |size: i64| error(c::MPI_ERR_NO_MEM, format!("failed to allocate {size} bytes"));
+    let out_of_memory =
+        |size: i64| error(c::MPI_ERR_NO_MEM, format!("failed to allocate {size} bytes"));
     if args.int(0) < 0 {
         return error(c::MPI_ERR_ARG, "`size` is negative");
     }
     let align = alignment(&super::info::hints(cx, args.i32(1))?);
-    let more = if align > ALIGNED { align } else { 0 };
-    let size = u32::try_from(args.int(0)).ok().and_then(|size| size.max(1).checked_add(more));
-    let Some(size) = size else { return none(args.int(0)) };
-    let Some(pointer) = cx.malloc(size).await? else { return none(args.int(0)) };
-    let given = if more == 0 { pointer } else { pointer.next_multiple_of(align) };
-    if given != pointer {
-        cx.rank().env.aligned.insert(given, pointer);
+    let padding = if align > DEFAULT_ALIGNMENT { align } else { 0 };
+    let size = u32::try_from(args.int(0)).ok().and_then(|size| size.max(1).checked_add(padding));
+    let Some(size) = size else { return out_of_memory(args.int(0)) };
+    let Some(pointer) = cx.malloc(size).await? else { return out_of_memory(args.int(0)) };
+    let aligned = if padding == 0 { pointer } else { pointer.next_multiple_of(align) };
+    if aligned != pointer {
+        cx.rank().env.aligned_allocations.insert(aligned, pointer);
     }
-    cx.memory().write_i32(args.ptr(2), given.cast_signed())
+    cx.memory().write_i32(args.ptr(2), aligned.cast_signed())
 }
 
 /// Returns the alignment that the hints request. An invalid value is ignored.
 fn alignment(hints: &InfoHints) -> u32 {
     let hint = hints.get(&b"mpi_minimum_memory_alignment"[..]);
     let number = hint.and_then(|hint| std::str::from_utf8(hint).ok()?.trim().parse::<u32>().ok());
-    number.filter(|n| n.is_power_of_two() && *n <= MOST_ALIGNED).unwrap_or(ALIGNED)
+    number.filter(|n| n.is_power_of_two() && *n <= MAX_ALIGNMENT).unwrap_or(DEFAULT_ALIGNMENT)
 }
 
 async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let given = args.ptr(0);
-    let pointer = cx.rank().env.aligned.remove(&given).unwrap_or(given);
+    let aligned = args.ptr(0);
+    let pointer = cx.rank().env.aligned_allocations.remove(&aligned).unwrap_or(aligned);
     cx.free(pointer).await
 }
 
@@ -56,6 +57,6 @@ mod tests {
             let key = b"mpi_minimum_memory_alignment".to_vec();
             assert_eq!(alignment(&[(key, hint.into())].into()), expected, "{hint}");
         }
-        assert_eq!(alignment(&InfoHints::new()), ALIGNED);
+        assert_eq!(alignment(&InfoHints::new()), DEFAULT_ALIGNMENT);
     }
 }

@@ -6,13 +6,13 @@ mod errors;
 mod failures;
 pub mod handlers;
 pub mod info;
+mod lifecycle;
 mod memory;
 mod names;
 pub mod session;
-mod start;
 
 pub use handlers::{Errhandlers, raise};
-pub use start::may_call;
+pub use lifecycle::check_callable;
 
 use crate::mpi::dispatch::HandlerTable;
 
@@ -24,21 +24,21 @@ pub const TABLES: &[HandlerTable] = &[
     memory::TABLE,
     names::TABLE,
     session::TABLE,
-    start::TABLE,
+    lifecycle::TABLE,
 ];
 
 /// A rank's state for the functions of this section.
 #[derive(Debug, Default)]
-pub struct EnvironmentCalls {
+pub struct EnvironmentApiState {
     /// User-defined error classes and codes.
     pub classes: classes::ErrorClasses,
     pub handlers: Errhandlers,
     pub infos: info::InfoObjects,
     pub sessions: session::MpiSessions,
     /// Maps each aligned address from `MPI_Alloc_mem` to the start of its allocation.
-    pub aligned: std::collections::BTreeMap<u32, u32>,
+    pub aligned_allocations: std::collections::BTreeMap<u32, u32>,
     /// The provided level of thread support.
-    pub threads: i32,
+    pub thread_level: i32,
     /// The thread that called `MPI_Init`, in a program with threads.
     pub main_thread: Option<u32>,
     /// The failed world ranks that the program has acknowledged, by communicator context.

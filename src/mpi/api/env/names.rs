@@ -27,12 +27,17 @@ fn version(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 fn library_version(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let text = format!("faasm {}, MPI 5.0", env!("CARGO_PKG_VERSION"));
-    cx.write_text(args.ptr(0), args.ptr(1), text.as_bytes(), c::MPI_MAX_LIBRARY_VERSION_STRING)
+    cx.write_string_with_len(
+        args.ptr(0),
+        args.ptr(1),
+        text.as_bytes(),
+        c::MPI_MAX_LIBRARY_VERSION_STRING,
+    )
 }
 
 fn processor_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let name = cx.rank().endpoint.node_name();
-    cx.write_text(args.ptr(0), args.ptr(1), name.as_bytes(), c::MPI_MAX_PROCESSOR_NAME)
+    cx.write_string_with_len(args.ptr(0), args.ptr(1), name.as_bytes(), c::MPI_MAX_PROCESSOR_NAME)
 }
 
 /// Ranks are not bound to hardware resources, so the info object is empty.

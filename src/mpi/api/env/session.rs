@@ -20,7 +20,7 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Session_get_pset_info", MpiHandler::Now(pset_info)),
 ];
 
-const SETS: [&str; 2] = ["mpi://WORLD", "mpi://SELF"];
+const PROCESS_SETS: [&str; 2] = ["mpi://WORLD", "mpi://SELF"];
 
 #[derive(Debug)]
 pub struct MpiSession {
@@ -39,15 +39,15 @@ impl Default for MpiSessions {
 }
 
 impl MpiSessions {
-    pub fn any(&self) -> bool {
+    pub fn has_any(&self) -> bool {
         self.0.iter().next().is_some()
     }
 
-    pub fn has(&self, handle: i32) -> bool {
+    pub fn contains(&self, handle: i32) -> bool {
         self.0.get(handle).is_some()
     }
 
-    pub fn only(&self) -> Option<i32> {
+    pub fn first(&self) -> Option<i32> {
         self.0.iter().next().map(|(handle, _)| handle)
     }
 
@@ -65,19 +65,23 @@ impl MpiSessions {
 }
 
 /// Returns the group of the process set with this name.
-pub fn group_of(cx: &mut CallContext<'_>, session: i32, name: &[u8]) -> Result<ProcessGroup> {
+pub fn process_set_group(
+    cx: &mut CallContext<'_>,
+    session: i32,
+    name: &[u8],
+) -> Result<ProcessGroup> {
     cx.rank().env.sessions.get(session)?;
     let (rank, size) = (cx.rank().endpoint.rank(), cx.rank().endpoint.size());
-    match SETS.iter().position(|set| set.as_bytes().eq_ignore_ascii_case(name)) {
-        Some(0) => Ok(ProcessGroup::of_session((0..size).collect(), session)),
-        Some(_) => Ok(ProcessGroup::of_session(vec![rank], session)),
+    match PROCESS_SETS.iter().position(|set| set.as_bytes().eq_ignore_ascii_case(name)) {
+        Some(0) => Ok(ProcessGroup::in_session((0..size).collect(), session)),
+        Some(_) => Ok(ProcessGroup::in_session(vec![rank], session)),
         None => error(c::MPI_ERR_ARG, "unknown process set name"),
     }
 }
 
 fn init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let hints = info::hints(cx, args.i32(0))?;
-    let errhandler = super::handlers::of(cx.rank(), args.i32(1), HandleKind::Session)?;
+    let errhandler = super::handlers::resolve(cx.rank(), args.i32(1), HandleKind::Session)?;
     match cx.rank().env.sessions.0.insert(MpiSession { errhandler, hints }) {
         Some(handle) => cx.memory().write_i32(args.ptr(2), handle),
         None => error(c::MPI_ERR_NO_MEM, "too many sessions"),
@@ -88,7 +92,7 @@ fn finalize(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = cx.memory().read_i32(args.ptr(0))?;
     cx.rank().env.sessions.get(handle)?;
     cx.rank().env.sessions.0.remove(handle);
-    cx.rank().p2p.release(BufferOwner::Session(handle));
+    cx.rank().p2p.release_buffer(BufferOwner::Session(handle));
     cx.memory().write_i32(args.ptr(0), c::MPI_SESSION_NULL)
 }
 
@@ -102,30 +106,30 @@ fn get_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 fn num_psets(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.rank().env.sessions.get(args.i32(0))?;
-    let count = i32::try_from(SETS.len()).unwrap_or(0);
+    let count = i32::try_from(PROCESS_SETS.len()).unwrap_or(0);
     cx.memory().write_i32(args.ptr(2), count)
 }
 
 /// `*pset_len` includes the terminating NUL. If it is 0, only the required length is returned.
 fn nth_pset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.rank().env.sessions.get(args.i32(0))?;
-    let name = usize::try_from(args.int(2)).ok().and_then(|n| SETS.get(n));
+    let name = usize::try_from(args.int(2)).ok().and_then(|n| PROCESS_SETS.get(n));
     let Some(name) = name else {
         return error(c::MPI_ERR_ARG, format!("invalid process set index {}", args.int(2)));
     };
-    let room = usize::try_from(cx.memory().read_i32(args.ptr(3))?).unwrap_or(0);
-    if room > 0 {
-        cx.memory().write_string(args.ptr(4), name.as_bytes(), room)?;
+    let capacity = usize::try_from(cx.memory().read_i32(args.ptr(3))?).unwrap_or(0);
+    if capacity > 0 {
+        cx.memory().write_string(args.ptr(4), name.as_bytes(), capacity)?;
     }
     cx.memory().write_i32(args.ptr(3), i32::try_from(name.len() + 1).unwrap_or(0))
 }
 
 fn pset_info(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let most = c::MPI_MAX_PSET_NAME_LEN.cast_unsigned() as usize;
-    let Some(name) = cx.memory().read_string(args.ptr(1), most)? else {
+    let max = c::MPI_MAX_PSET_NAME_LEN.cast_unsigned() as usize;
+    let Some(name) = cx.memory().read_string(args.ptr(1), max)? else {
         return error(c::MPI_ERR_ARG, "the process set name is too long");
     };
-    let size = group_of(cx, args.i32(0), &name)?.size().to_string();
+    let size = process_set_group(cx, args.i32(0), &name)?.size().to_string();
     let hints = [(b"mpi_size".to_vec(), size.into_bytes())].into();
     let handle = info::insert(cx.rank(), hints)?;
     cx.memory().write_i32(args.ptr(2), handle)

@@ -16,13 +16,13 @@ use crate::mpi::engine::{RankRequest, RequestStatus, SendCompletion, SendPayload
 use crate::mpi::error::{MpiError, Result, error};
 
 use super::RequestEntry;
-use super::both::aside;
-use super::check::{CheckedSend, out};
+use super::check::{CheckedSend, check_non_null};
+use super::sendrecv::copy_to_host;
 
 /// The maximum number of buffers that a rank may have attached.
 const MAX_BUFFERS: usize = 4096;
 /// The capacity in bytes of `MPI_BUFFER_AUTOMATIC`.
-const MAX_AUTOMATIC: u64 = 256 << 20;
+const AUTOMATIC_CAPACITY: u64 = 256 << 20;
 /// The bytes that each message uses in addition to its data.
 const OVERHEAD: u64 = c::MPI_BSEND_OVERHEAD as u64;
 
@@ -43,7 +43,7 @@ pub struct AttachedBuffers {
 
 #[derive(Debug)]
 struct AttachedBuffer {
-    at: u32,
+    address: u32,
     size: u64,
     /// Pending messages, with the number of bytes that each uses.
     messages: Vec<(u64, Arc<RankRequest>)>,
@@ -51,24 +51,24 @@ struct AttachedBuffer {
 
 impl AttachedBuffer {
     fn is_automatic(&self) -> bool {
-        self.at.cast_signed() == c::MPI_BUFFER_AUTOMATIC
+        self.address.cast_signed() == c::MPI_BUFFER_AUTOMATIC
     }
 
     /// Removes completed messages, and returns the remaining capacity.
-    fn room(&mut self) -> u64 {
+    fn free_bytes(&mut self) -> u64 {
         self.messages.retain(|(_, request)| !request.is_done());
         let used: u64 = self.messages.iter().map(|(bytes, _)| bytes).sum();
-        let size = if self.is_automatic() { MAX_AUTOMATIC } else { self.size };
+        let size = if self.is_automatic() { AUTOMATIC_CAPACITY } else { self.size };
         size.saturating_sub(used)
     }
 
-    fn overlaps(&self, at: u32, size: u64) -> bool {
-        let (one, other) = (u64::from(self.at), u64::from(at));
+    fn overlaps(&self, address: u32, size: u64) -> bool {
+        let (one, other) = (u64::from(self.address), u64::from(address));
         !self.is_automatic() && one < other + size && other < one + self.size
     }
 
-    fn under_way(&mut self) -> Vec<Arc<RankRequest>> {
-        self.room();
+    fn pending_requests(&mut self) -> Vec<Arc<RankRequest>> {
+        self.free_bytes();
         self.messages.iter().map(|(_, request)| request.clone()).collect()
     }
 }
@@ -76,7 +76,7 @@ impl AttachedBuffer {
 impl AttachedBuffers {
     /// Selects the buffer for a send: that of the communicator, or else of its session, or else of
     /// the process.
-    fn of(&mut self, comm: &Communicator) -> Option<&mut AttachedBuffer> {
+    fn select(&mut self, comm: &Communicator) -> Option<&mut AttachedBuffer> {
         let mut owners = [
             BufferOwner::Comm(comm.context),
             BufferOwner::Session(comm.session),
@@ -87,50 +87,53 @@ impl AttachedBuffers {
         self.by_owner.get_mut(&owner)
     }
 
-    fn attach(&mut self, owner: BufferOwner, at: u32, size: u64) -> Result<()> {
+    fn attach(&mut self, owner: BufferOwner, address: u32, size: u64) -> Result<()> {
         if self.by_owner.contains_key(&owner) {
             return error(c::MPI_ERR_BUFFER, "a buffer is already attached; detach it first");
         }
         if self.by_owner.len() >= MAX_BUFFERS {
-            let why = format!("too many attached buffers (the maximum is {MAX_BUFFERS})");
-            return error(c::MPI_ERR_BUFFER, why);
+            let reason = format!("too many attached buffers (the maximum is {MAX_BUFFERS})");
+            return error(c::MPI_ERR_BUFFER, reason);
         }
-        let automatic = at.cast_signed() == c::MPI_BUFFER_AUTOMATIC;
-        if !automatic && self.by_owner.values().any(|other| other.overlaps(at, size)) {
+        let automatic = address.cast_signed() == c::MPI_BUFFER_AUTOMATIC;
+        if !automatic && self.by_owner.values().any(|other| other.overlaps(address, size)) {
             return error(c::MPI_ERR_BUFFER, "the buffer overlaps another attached buffer");
         }
-        self.by_owner.insert(owner, AttachedBuffer { at, size, messages: Vec::new() });
+        self.by_owner.insert(owner, AttachedBuffer { address, size, messages: Vec::new() });
         Ok(())
     }
 
     /// Removes a buffer, and returns its pending messages.
     pub fn release(&mut self, owner: BufferOwner) -> Vec<Arc<RankRequest>> {
-        self.by_owner.remove(&owner).map_or_else(Vec::new, |mut buffer| buffer.under_way())
+        self.by_owner.remove(&owner).map_or_else(Vec::new, |mut buffer| buffer.pending_requests())
     }
 
     fn get(&mut self, owner: BufferOwner) -> Result<&mut AttachedBuffer> {
-        let none = || MpiError::new(c::MPI_ERR_BUFFER, "no buffer is attached");
-        self.by_owner.get_mut(&owner).ok_or_else(none)
+        let not_attached = || MpiError::new(c::MPI_ERR_BUFFER, "no buffer is attached");
+        self.by_owner.get_mut(&owner).ok_or_else(not_attached)
     }
 }
 
 /// Starts a buffered send. The returned request is already complete.
-pub fn begin(cx: &mut CallContext<'_>, message: CheckedSend) -> Result<Arc<RankRequest>> {
-    let Some(to) = message.to else { return Ok(RankRequest::completed(RequestStatus::EMPTY)) };
-    let takes = message.span.bytes().saturating_add(OVERHEAD);
-    let Some(buffer) = cx.rank().p2p.buffers.of(&message.comm) else {
+pub fn start_send(cx: &mut CallContext<'_>, message: CheckedSend) -> Result<Arc<RankRequest>> {
+    let Some(destination) = message.destination else {
+        return Ok(RankRequest::completed(RequestStatus::EMPTY));
+    };
+    let needed = message.span.bytes().saturating_add(OVERHEAD);
+    let Some(buffer) = cx.rank().p2p.buffers.select(&message.comm) else {
         return error(c::MPI_ERR_BUFFER, "no buffer is attached; call MPI_Buffer_attach first");
     };
-    let room = buffer.room();
-    if takes > room {
-        let why =
-            format!("the message needs {takes} bytes, but the attached buffer has {room} free");
-        return error(c::MPI_ERR_BUFFER, why);
+    let free = buffer.free_bytes();
+    if needed > free {
+        let reason =
+            format!("the message needs {needed} bytes, but the attached buffer has {free} free");
+        return error(c::MPI_ERR_BUFFER, reason);
     }
-    let payload = SendPayload::Host(aside(&message)?);
-    let request = cx.rank().endpoint.send(to, message.envelope, payload, SendCompletion::Standard);
-    if let Some(buffer) = cx.rank().p2p.buffers.of(&message.comm) {
-        buffer.messages.push((takes, request));
+    let payload = SendPayload::Host(copy_to_host(&message)?);
+    let request =
+        cx.rank().endpoint.send(destination, message.envelope, payload, SendCompletion::Standard);
+    if let Some(buffer) = cx.rank().p2p.buffers.select(&message.comm) {
+        buffer.messages.push((needed, request));
     }
     Ok(RankRequest::completed(RequestStatus::EMPTY))
 }
@@ -139,24 +142,24 @@ pub fn begin(cx: &mut CallContext<'_>, message: CheckedSend) -> Result<Arc<RankR
 /// requests were freed, and sends that completed locally but have not left the node. `MPI_Finalize`
 /// calls it.
 pub async fn drain(cx: &mut CallContext<'_>) {
-    let kept = cx.rank().endpoint.kept();
+    let kept = cx.rank().endpoint.buffered_sends();
     let p2p = &mut cx.rank().p2p;
-    let mut open = std::mem::take(&mut p2p.orphans);
-    open.extend(kept);
+    let mut pending = std::mem::take(&mut p2p.orphans);
+    pending.extend(kept);
     for buffer in p2p.buffers.by_owner.values_mut() {
-        open.extend(buffer.under_way());
+        pending.extend(buffer.pending_requests());
     }
-    wait(cx, open).await;
+    wait_all(cx, pending).await;
 }
 
-async fn wait(cx: &mut CallContext<'_>, open: Vec<Arc<RankRequest>>) {
-    for request in open {
+async fn wait_all(cx: &mut CallContext<'_>, pending: Vec<Arc<RankRequest>>) {
+    for request in pending {
         cx.wait(request.done()).await;
     }
 }
 
 /// Returns the owner of the buffer that a call refers to, and the index of the next argument.
-fn owner(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(BufferOwner, usize)> {
+fn owner_arg(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(BufferOwner, usize)> {
     if args.name.starts_with("MPI_Comm_") {
         let comm = cx.rank().comm(args.i32(0))?;
         return Ok((BufferOwner::Comm(comm.context), 1));
@@ -170,31 +173,31 @@ fn owner(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(BufferOwner,
 
 /// `MPI_Buffer_attach` and its communicator and session variants.
 pub fn attach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (owner, first) = owner(cx, args)?;
-    let (at, size) = (args.ptr(first), args.int(first + 1));
+    let (owner, first) = owner_arg(cx, args)?;
+    let (address, size) = (args.ptr(first), args.int(first + 1));
     let Ok(size) = u64::try_from(size) else {
         return error(c::MPI_ERR_ARG, format!("invalid buffer size {size}"));
     };
-    if at.cast_signed() != c::MPI_BUFFER_AUTOMATIC {
-        if at == 0 && size > 0 {
+    if address.cast_signed() != c::MPI_BUFFER_AUTOMATIC {
+        if address == 0 && size > 0 {
             return error(c::MPI_ERR_BUFFER, "the buffer is a null pointer");
         }
         // The buffer must lie in guest memory, which bounds how much the host stores for it.
-        let end = u64::from(at).saturating_add(size);
+        let end = u64::from(address).saturating_add(size);
         cx.memory().read_vec(end, 0)?;
     }
-    cx.rank().p2p.buffers.attach(owner, at, size)
+    cx.rank().p2p.buffers.attach(owner, address, size)
 }
 
 /// `MPI_Buffer_detach` and its communicator and session variants.
 pub async fn detach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (owner, first) = owner(cx, args)?;
-    out(args.ptr(first), "buffer_addr")?;
-    out(args.ptr(first + 1), "size")?;
-    let open = cx.rank().p2p.buffers.get(owner)?.under_way();
-    wait(cx, open).await;
+    let (owner, first) = owner_arg(cx, args)?;
+    check_non_null(args.ptr(first), "buffer_addr")?;
+    check_non_null(args.ptr(first + 1), "size")?;
+    let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
+    wait_all(cx, pending).await;
     let Some(buffer) = cx.rank().p2p.buffers.by_owner.remove(&owner) else { return Ok(()) };
-    cx.memory().write_i32(args.ptr(first), buffer.at.cast_signed())?;
+    cx.memory().write_i32(args.ptr(first), buffer.address.cast_signed())?;
     // The size that was passed with `MPI_BUFFER_AUTOMATIC` is ignored.
     let size = if buffer.is_automatic() { 0 } else { buffer.size };
     let size = i64::try_from(size).unwrap_or(i64::MAX);
@@ -209,25 +212,25 @@ pub async fn detach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
 
 /// `MPI_Buffer_flush` and its communicator and session variants.
 pub async fn flush(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (owner, _) = owner(cx, args)?;
-    let open = cx.rank().p2p.buffers.get(owner)?.under_way();
-    wait(cx, open).await;
+    let (owner, _) = owner_arg(cx, args)?;
+    let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
+    wait_all(cx, pending).await;
     Ok(())
 }
 
 /// `MPI_Buffer_iflush` and its communicator and session variants.
-pub fn flush_later(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (owner, first) = owner(cx, args)?;
-    out(args.ptr(first), "request")?;
-    let open = cx.rank().p2p.buffers.get(owner)?.under_way();
-    cx.rank().p2p.has_room()?;
+pub fn iflush(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let (owner, first) = owner_arg(cx, args)?;
+    check_non_null(args.ptr(first), "request")?;
+    let pending = cx.rank().p2p.buffers.get(owner)?.pending_requests();
+    cx.rank().p2p.check_capacity()?;
     let request = RankRequest::pending();
-    if open.is_empty() {
+    if pending.is_empty() {
         request.complete(RequestStatus::EMPTY, None);
     } else {
         let request = request.clone();
         RankTasks::spawn(cx, async move {
-            for message in open {
+            for message in pending {
                 message.done().await;
             }
             request.complete(RequestStatus::EMPTY, None);

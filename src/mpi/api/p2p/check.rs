@@ -8,17 +8,17 @@ use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::{
-    Envelope, MatchPattern, MemorySpan, RankRequest, RequestStatus, SendCompletion, SendPayload,
-    SendTarget,
+    Envelope, MatchPattern, MemorySpan, RankRequest, ReceiveTarget, RequestStatus, SendCompletion,
+    SendPayload,
 };
 use crate::mpi::error::{Result, error};
 
 use super::{TAG_UB, status};
 
 /// The handles of predefined objects are below this value.
-const FIRST_MADE: i32 = 0x1000;
+const FIRST_USER_HANDLE: i32 = 0x1000;
 /// The maximum size of a message in bytes, which is that of a 32-bit memory.
-const MAX_MESSAGE: u64 = 1 << 32;
+const MAX_MESSAGE_BYTES: u64 = 1 << 32;
 
 /// The index of each argument in a function's signature.
 #[derive(Debug, Clone, Copy)]
@@ -32,14 +32,14 @@ pub struct ArgumentPositions {
 }
 
 /// The positions in `MPI_Send`, `MPI_Recv` and most of their variants.
-pub const USUAL: ArgumentPositions =
+pub const STANDARD_POSITIONS: ArgumentPositions =
     ArgumentPositions { buffer: 0, count: 1, datatype: 2, peer: 3, tag: 4, comm: 5 };
 
 /// A validated send. The destination is a world rank, or `None` for `MPI_PROC_NULL`.
 #[derive(Debug, Clone)]
 pub struct CheckedSend {
     pub comm: Arc<Communicator>,
-    pub to: Option<u32>,
+    pub destination: Option<u32>,
     pub envelope: Envelope,
     pub span: MemorySpan,
 }
@@ -52,58 +52,63 @@ pub struct CheckedReceive {
     pub span: MemorySpan,
 }
 
-pub fn out(at: u32, name: &str) -> Result<()> {
-    match at {
+pub fn check_non_null(address: u32, name: &str) -> Result<()> {
+    match address {
         0 => error(c::MPI_ERR_ARG, format!("`{name}` is a null pointer")),
         _ => Ok(()),
     }
 }
 
-pub fn outgoing(
+pub fn check_send(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    at: ArgumentPositions,
+    positions: ArgumentPositions,
 ) -> Result<CheckedSend> {
-    let comm = cx.rank().comm(args.i32(at.comm))?;
-    let span = elements(cx, args, at)?;
-    let to = destination(&comm, args.i32(at.peer))?;
-    let tag = args.i32(at.tag);
+    let comm = cx.rank().comm(args.i32(positions.comm))?;
+    let span = span_arg(cx, args, positions)?;
+    let destination = world_rank_of(&comm, args.i32(positions.peer))?;
+    let tag = args.i32(positions.tag);
     if !(0..=TAG_UB).contains(&tag) {
         return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
-    buffer(&span, args.i32(at.datatype), true)?;
+    check_buffer(&span, args.i32(positions.datatype), true)?;
     let envelope = Envelope { context: comm.context, source: comm.rank, tag };
-    Ok(CheckedSend { comm, to, envelope, span })
+    Ok(CheckedSend { comm, destination, envelope, span })
 }
 
-pub fn incoming(
+pub fn check_receive(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    at: ArgumentPositions,
+    positions: ArgumentPositions,
 ) -> Result<CheckedReceive> {
-    let comm = cx.rank().comm(args.i32(at.comm))?;
-    let span = elements(cx, args, at)?;
-    let pattern = pattern(&comm, args.i32(at.peer), args.i32(at.tag))?;
-    buffer(&span, args.i32(at.datatype), false)?;
+    let comm = cx.rank().comm(args.i32(positions.comm))?;
+    let span = span_arg(cx, args, positions)?;
+    let pattern = match_pattern(&comm, args.i32(positions.peer), args.i32(positions.tag))?;
+    check_buffer(&span, args.i32(positions.datatype), false)?;
     Ok(CheckedReceive { comm, pattern, span })
 }
 
 /// Builds the match pattern of a receive or probe. Returns `None` if the source is `MPI_PROC_NULL`.
-pub fn pattern(comm: &Communicator, source: i32, tag: i32) -> Result<Option<MatchPattern>> {
-    let from = match source {
+pub fn match_pattern(comm: &Communicator, source: i32, tag: i32) -> Result<Option<MatchPattern>> {
+    let world_source_filter = match source {
         c::MPI_ANY_SOURCE => Some(None),
-        _ => destination(comm, source)?.map(Some),
+        _ => world_rank_of(comm, source)?.map(Some),
     };
     if tag != c::MPI_ANY_TAG && !(0..=TAG_UB).contains(&tag) {
         return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
     let tag = Some(tag).filter(|tag| *tag != c::MPI_ANY_TAG);
     let source = u32::try_from(source).ok();
-    Ok(from.map(|world_source| MatchPattern { context: comm.context, source, world_source, tag }))
+    Ok(world_source_filter.map(|world_source| MatchPattern {
+        context: comm.context,
+        source,
+        world_source,
+        tag,
+    }))
 }
 
 /// Translates a rank of a communicator to a world rank. Returns `None` for `MPI_PROC_NULL`.
-pub fn destination(comm: &Communicator, rank: i32) -> Result<Option<u32>> {
+pub fn world_rank_of(comm: &Communicator, rank: i32) -> Result<Option<u32>> {
     if rank == c::MPI_PROC_NULL {
         return Ok(None);
     }
@@ -117,7 +122,7 @@ pub fn destination(comm: &Communicator, rank: i32) -> Result<Option<u32>> {
 }
 
 /// Parses the buffer, count and datatype arguments, without validating the address.
-pub fn elements(
+pub fn span_arg(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     at: ArgumentPositions,
@@ -126,38 +131,41 @@ pub fn elements(
     let Ok(count) = u64::try_from(count) else {
         return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
     };
-    let datatype = types::of(cx, args.i32(at.datatype))?;
+    let datatype = types::committed_datatype(cx, args.i32(at.datatype))?;
     let (memory, at) = (cx.memory().clone(), u64::from(args.ptr(at.buffer)));
-    Ok(MemorySpan { memory, at, count, datatype })
+    Ok(MemorySpan { memory, address: at, count, datatype })
 }
 
 /// Validates the address of a buffer. With a predefined datatype, it must not be a sentinel value
 /// such as `MPI_BOTTOM`, and a send buffer must lie in guest memory. All other buffers are checked
 /// when they are copied.
-pub fn buffer(span: &MemorySpan, datatype: i32, sent: bool) -> Result<()> {
+pub fn check_buffer(span: &MemorySpan, datatype: i32, is_send: bool) -> Result<()> {
     let bytes = span.bytes();
     if bytes == 0 {
         return Ok(());
     }
-    if sent && bytes > MAX_MESSAGE {
+    if is_send && bytes > MAX_MESSAGE_BYTES {
         return error(c::MPI_ERR_COUNT, format!("a message of {bytes} bytes is too large"));
     }
-    let predefined = datatype < FIRST_MADE;
-    if predefined && span.at <= u64::from(c::MPI_BUFFER_AUTOMATIC.cast_unsigned()) {
-        return error(c::MPI_ERR_BUFFER, format!("invalid buffer address {:#x}", span.at));
+    let predefined = datatype < FIRST_USER_HANDLE;
+    if predefined && span.address <= u64::from(c::MPI_BUFFER_AUTOMATIC.cast_unsigned()) {
+        return error(c::MPI_ERR_BUFFER, format!("invalid buffer address {:#x}", span.address));
     }
-    match predefined && sent {
-        true => span.memory.read_vec(span.at + bytes, 0).map(drop),
+    match predefined && is_send {
+        true => span.memory.read_vec(span.address + bytes, 0).map(drop),
         false => Ok(()),
     }
 }
 
 impl CheckedSend {
-    pub fn begin(self, cx: &mut CallContext<'_>, mode: SendCompletion) -> Arc<RankRequest> {
-        match self.to {
-            Some(to) => {
-                cx.rank().endpoint.send(to, self.envelope, SendPayload::Guest(self.span), mode)
-            }
+    pub fn start(self, cx: &mut CallContext<'_>, mode: SendCompletion) -> Arc<RankRequest> {
+        match self.destination {
+            Some(destination) => cx.rank().endpoint.send(
+                destination,
+                self.envelope,
+                SendPayload::Guest(self.span),
+                mode,
+            ),
             None => RankRequest::completed(RequestStatus::EMPTY),
         }
     }
@@ -165,31 +173,31 @@ impl CheckedSend {
 
 impl CheckedReceive {
     /// Posts the receive.
-    pub fn begin(self, cx: &mut CallContext<'_>) -> Arc<RankRequest> {
+    pub fn start(self, cx: &mut CallContext<'_>) -> Arc<RankRequest> {
         match self.pattern {
-            Some(pattern) => cx.rank().endpoint.receive(pattern, SendTarget::Guest(self.span)),
-            None => RankRequest::completed(status::OF_NOBODY),
+            Some(pattern) => cx.rank().endpoint.receive(pattern, ReceiveTarget::Guest(self.span)),
+            None => RankRequest::completed(status::PROC_NULL_STATUS),
         }
     }
 
     /// Posts the receive of a blocking call, which may busy-poll for the message from the start.
-    pub fn expect(self, cx: &mut CallContext<'_>) -> Arc<RankRequest> {
+    pub fn start_blocking(self, cx: &mut CallContext<'_>) -> Arc<RankRequest> {
         match self.pattern {
-            Some(pattern) => cx.expect(pattern, SendTarget::Guest(self.span)),
-            None => RankRequest::completed(status::OF_NOBODY),
+            Some(pattern) => cx.receive_polling(pattern, ReceiveTarget::Guest(self.span)),
+            None => RankRequest::completed(status::PROC_NULL_STATUS),
         }
     }
 }
 
 /// Converts the status of a blocking operation to the result of its call.
-pub fn went_well(status: &RequestStatus) -> Result<()> {
+pub fn status_result(status: &RequestStatus) -> Result<()> {
     match status.error {
         c::MPI_SUCCESS => Ok(()),
-        class => error(class, what_failed(class)),
+        class => error(class, describe_error(class)),
     }
 }
 
-pub fn what_failed(class: i32) -> &'static str {
+pub fn describe_error(class: i32) -> &'static str {
     match class {
         c::MPI_ERR_TRUNCATE => "the message is larger than the receive buffer",
         c::MPI_ERR_BUFFER => "the message buffer is outside the program's memory",

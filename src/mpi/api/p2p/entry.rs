@@ -9,7 +9,7 @@ use crate::mpi::engine::{RankRequest, RequestStatus};
 use crate::mpi::error::Result;
 
 use super::generalized::GeneralizedRequest;
-use super::partitioned::StartedParts;
+use super::partitioned::PartitionedOperation;
 
 #[derive(Debug)]
 pub enum RequestEntry {
@@ -23,7 +23,7 @@ pub enum RequestEntry {
     },
     /// A persistent request, which can be started repeatedly.
     Persistent {
-        again: Arc<dyn Restartable>,
+        operation: Arc<dyn PersistentOperation>,
         /// The request of the latest start, until a wait or test reports its completion.
         active: Option<Arc<RankRequest>>,
     },
@@ -32,18 +32,18 @@ pub enum RequestEntry {
 }
 
 /// The operation of a persistent request.
-pub trait Restartable: std::fmt::Debug + Send + Sync {
+pub trait PersistentOperation: std::fmt::Debug + Send + Sync {
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>>;
 
     /// Returns the partitions if this is a partitioned operation.
-    fn parts(&self) -> Option<&dyn StartedParts> {
+    fn partitions(&self) -> Option<&dyn PartitionedOperation> {
         None
     }
 }
 
 /// An entry of a rank's request table.
 #[derive(Debug)]
-pub struct HeldRequest {
+pub struct RegisteredRequest {
     pub entry: RequestEntry,
     /// The communicator whose error handler receives the request's errors.
     pub comm: Option<Arc<Communicator>>,
@@ -64,40 +64,42 @@ pub enum RequestKind {
 #[derive(Debug, Clone)]
 pub enum RequestProgress {
     /// The handle is `MPI_REQUEST_NULL` or an inactive persistent request.
-    Idle,
-    One(Arc<RankRequest>),
+    Inactive,
+    Single(Arc<RankRequest>),
     /// A send and a receive.
-    Two(Arc<RankRequest>, Arc<RankRequest>),
+    Pair(Arc<RankRequest>, Arc<RankRequest>),
 }
 
-impl HeldRequest {
+impl RegisteredRequest {
     pub fn progress(&self) -> RequestProgress {
         match &self.entry {
-            RequestEntry::Once(request) => RequestProgress::One(request.clone()),
+            RequestEntry::Once(request) => RequestProgress::Single(request.clone()),
             RequestEntry::Pair { send, receive } => {
-                RequestProgress::Two(send.clone(), receive.clone())
+                RequestProgress::Pair(send.clone(), receive.clone())
             }
             RequestEntry::Persistent { active: Some(request), .. } => {
-                RequestProgress::One(request.clone())
+                RequestProgress::Single(request.clone())
             }
-            RequestEntry::Persistent { active: None, .. } => RequestProgress::Idle,
-            RequestEntry::Generalized(own) => RequestProgress::One(own.done.clone()),
+            RequestEntry::Persistent { active: None, .. } => RequestProgress::Inactive,
+            RequestEntry::Generalized(generalized) => {
+                RequestProgress::Single(generalized.done.clone())
+            }
         }
     }
 }
 
 impl RequestProgress {
-    pub fn is_idle(&self) -> bool {
-        matches!(self, Self::Idle)
+    pub fn is_inactive(&self) -> bool {
+        matches!(self, Self::Inactive)
     }
 
     /// Whether a wait would return now: the request is complete, in doubt or inactive.
     pub fn is_done(&self) -> bool {
         match self {
-            Self::Idle => true,
-            Self::One(request) => request.is_done() || request.is_in_doubt(),
-            Self::Two(send, receive) => {
-                send.is_done() && receive.is_done() || receive.is_in_doubt()
+            Self::Inactive => true,
+            Self::Single(request) => request.is_done() || request.has_pending_failure(),
+            Self::Pair(send, receive) => {
+                send.is_done() && receive.is_done() || receive.has_pending_failure()
             }
         }
     }
@@ -106,8 +108,8 @@ impl RequestProgress {
     /// reports `MPIX_ERR_PROC_FAILED_PENDING`.
     pub fn is_in_doubt(&self) -> bool {
         match self {
-            Self::Idle => false,
-            Self::One(request) | Self::Two(_, request) => request.is_in_doubt(),
+            Self::Inactive => false,
+            Self::Single(request) | Self::Pair(_, request) => request.has_pending_failure(),
         }
     }
 
@@ -115,24 +117,24 @@ impl RequestProgress {
     /// request has the empty status.
     pub fn status(&self) -> Option<RequestStatus> {
         if self.is_in_doubt() {
-            return Some(RequestStatus::in_doubt());
+            return Some(RequestStatus::failure_pending());
         }
         match self {
-            Self::Idle => Some(RequestStatus::EMPTY),
-            Self::One(request) => request.status(),
-            Self::Two(send, receive) => Some(both(&send.status()?, receive.status()?)),
+            Self::Inactive => Some(RequestStatus::EMPTY),
+            Self::Single(request) => request.status(),
+            Self::Pair(send, receive) => Some(combine_statuses(&send.status()?, receive.status()?)),
         }
     }
 
     /// Like [`is_done`](Self::is_done), but registers `waker` if the request is still pending.
     pub fn poll(&self, waker: &Waker) -> Poll<()> {
         let done = match self {
-            Self::Idle => true,
-            Self::One(request) => request.poll_settled(waker).is_some(),
-            Self::Two(send, receive) => {
+            Self::Inactive => true,
+            Self::Single(request) => request.poll_interruptible(waker).is_some(),
+            Self::Pair(send, receive) => {
                 // Poll both, so that both register the waker.
-                let (sent, came) = (send.poll(waker), receive.poll_settled(waker));
-                came.is_some() && (sent.is_some() || receive.is_in_doubt())
+                let (sent, received) = (send.poll(waker), receive.poll_interruptible(waker));
+                received.is_some() && (sent.is_some() || receive.has_pending_failure())
             }
         };
         if done { Poll::Ready(()) } else { Poll::Pending }
@@ -143,8 +145,9 @@ impl RequestProgress {
     pub async fn done(&self) {
         std::future::poll_fn(|task| {
             let polled = self.poll(task.waker());
-            if let (Poll::Pending, Self::One(request) | Self::Two(_, request)) = (polled, self) {
-                request.fail_if_in_vain();
+            if let (Poll::Pending, Self::Single(request) | Self::Pair(_, request)) = (polled, self)
+            {
+                request.fail_if_source_finalized();
             }
             if polled.is_pending() && self.is_done() { Poll::Ready(()) } else { polled }
         })
@@ -153,7 +156,7 @@ impl RequestProgress {
 }
 
 /// Returns the status of the receive, with the error of the send if the receive has none.
-pub fn both(send: &RequestStatus, receive: RequestStatus) -> RequestStatus {
+pub fn combine_statuses(send: &RequestStatus, receive: RequestStatus) -> RequestStatus {
     let error = if receive.error == 0 { send.error } else { receive.error };
     RequestStatus { error, ..receive }
 }

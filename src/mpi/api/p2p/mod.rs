@@ -8,28 +8,28 @@
 //! | [`status`] | The layout of `MPI_Status`, and its accessors |
 //! | [`entry`] | The request behind a handle, and its progress |
 //! | `check` | Validates the arguments of sends and receives |
-//! | `send`, `receive`, `both`, `persistent` | Start requests |
-//! | `short` | The fast path for small messages within a node |
-//! | `wait`, `test`, `finish`, `free`, `look` | Complete, free, cancel and query requests |
+//! | `send`, `receive`, `sendrecv`, `persistent` | Start requests |
+//! | `fast_path` | The fast path for small messages within a node |
+//! | `wait`, `test`, `completion`, `free`, `get_status` | Complete, free, cancel and query requests |
 //! | `probe` | Probes and matched receives |
 //! | `tasks` | Background tasks that advance requests |
 //! | `buffer` | Buffered sends |
 //! | `generalized`, `partitioned` | Generalized requests; partitioned communication |
 
-mod both;
 mod buffer;
 mod check;
+mod completion;
 pub mod entry;
-mod finish;
+mod fast_path;
 mod free;
 mod generalized;
-mod look;
+mod get_status;
 mod partitioned;
 mod persistent;
 mod probe;
 mod receive;
 mod send;
-mod short;
+mod sendrecv;
 pub mod status;
 mod table;
 mod tasks;
@@ -39,8 +39,8 @@ mod wait;
 use std::sync::Arc;
 
 pub use buffer::{BufferOwner, drain};
-pub use entry::{HeldRequest, RequestEntry, RequestKind, Restartable};
-pub use short::{ShortPath, short_path};
+pub use entry::{PersistentOperation, RegisteredRequest, RequestEntry, RequestKind};
+pub use fast_path::{FastPath, find_fast_path};
 pub use table::TABLE;
 
 use super::super::comm::Communicator;
@@ -58,9 +58,9 @@ pub const MAX_REQUESTS: usize = 100_000;
 
 /// A rank's requests, matched messages and attached buffers.
 #[derive(Debug)]
-pub struct PointToPointCalls {
-    requests: HandleTable<HeldRequest>,
-    live: usize,
+pub struct PointToPointApiState {
+    requests: HandleTable<RegisteredRequest>,
+    request_count: usize,
     /// Messages that a matching probe has removed from the queue.
     messages: HandleTable<probe::MatchedMessage>,
     buffers: buffer::AttachedBuffers,
@@ -72,33 +72,37 @@ pub struct PointToPointCalls {
     /// The communicator whose error handler receives the error of the current call, if that error
     /// belongs to a request. It is set just before the error is returned, and cleared when it is
     /// read.
-    pub blame: Option<Arc<Communicator>>,
+    pub error_comm: Option<Arc<Communicator>>,
 }
 
-impl Default for PointToPointCalls {
+impl Default for PointToPointApiState {
     fn default() -> Self {
         Self {
             requests: HandleTable::new(3),
-            live: 0,
+            request_count: 0,
             messages: HandleTable::new(4),
             buffers: buffer::AttachedBuffers::default(),
             orphans: Vec::new(),
             tasks: tasks::RankTasks::default(),
             channels: 0,
-            blame: None,
+            error_comm: None,
         }
     }
 }
 
-impl PointToPointCalls {
+impl PointToPointApiState {
     /// Registers a request that belongs to no communicator, and returns its handle.
     pub fn insert(&mut self, entry: RequestEntry) -> Result<i32> {
-        self.hold(HeldRequest { entry, comm: None, kind: RequestKind::Other })
+        self.register(RegisteredRequest { entry, comm: None, kind: RequestKind::Other })
     }
 
     /// Registers a request whose errors go to the handler of `comm`, and returns its handle.
     pub fn insert_on(&mut self, comm: &Arc<Communicator>, entry: RequestEntry) -> Result<i32> {
-        self.hold(HeldRequest { entry, comm: Some(comm.clone()), kind: RequestKind::Other })
+        self.register(RegisteredRequest {
+            entry,
+            comm: Some(comm.clone()),
+            kind: RequestKind::Other,
+        })
     }
 
     /// Registers a send or a receive, which can be cancelled.
@@ -108,49 +112,49 @@ impl PointToPointCalls {
         entry: RequestEntry,
         kind: RequestKind,
     ) -> Result<i32> {
-        self.hold(HeldRequest { entry, comm: Some(comm.clone()), kind })
+        self.register(RegisteredRequest { entry, comm: Some(comm.clone()), kind })
     }
 
     /// Fails if the rank is at its request limit. Call it before starting an operation, which
     /// cannot be undone.
-    pub fn has_room(&self) -> Result<()> {
-        match self.live < MAX_REQUESTS {
+    pub fn check_capacity(&self) -> Result<()> {
+        match self.request_count < MAX_REQUESTS {
             true => Ok(()),
             false => Err(too_many_requests()),
         }
     }
 
-    fn hold(&mut self, held: HeldRequest) -> Result<i32> {
-        self.has_room()?;
-        let handle = self.requests.insert(held).ok_or_else(too_many_requests)?;
-        self.live += 1;
+    fn register(&mut self, registered: RegisteredRequest) -> Result<i32> {
+        self.check_capacity()?;
+        let handle = self.requests.insert(registered).ok_or_else(too_many_requests)?;
+        self.request_count += 1;
         Ok(handle)
     }
 
-    pub fn request(&self, handle: i32) -> Result<&HeldRequest> {
-        self.requests.get(handle).ok_or_else(|| no_request(handle))
+    pub fn request(&self, handle: i32) -> Result<&RegisteredRequest> {
+        self.requests.get(handle).ok_or_else(|| invalid_request(handle))
     }
 
-    fn request_mut(&mut self, handle: i32) -> Result<&mut HeldRequest> {
-        self.requests.get_mut(handle).ok_or_else(|| no_request(handle))
+    fn request_mut(&mut self, handle: i32) -> Result<&mut RegisteredRequest> {
+        self.requests.get_mut(handle).ok_or_else(|| invalid_request(handle))
     }
 
-    fn remove(&mut self, handle: i32) -> Option<HeldRequest> {
-        let held = self.requests.remove(handle)?;
-        self.live -= 1;
-        Some(held)
+    fn remove(&mut self, handle: i32) -> Option<RegisteredRequest> {
+        let registered = self.requests.remove(handle)?;
+        self.request_count -= 1;
+        Some(registered)
     }
 
     /// Detaches the buffer of a communicator or session that is freed. Its pending messages are
     /// still delivered.
-    pub fn release(&mut self, owner: BufferOwner) {
+    pub fn release_buffer(&mut self, owner: BufferOwner) {
         for message in self.buffers.release(owner) {
-            self.orphan(message);
+            self.track_orphan(message);
         }
     }
 
     /// Tracks a send that no longer has a handle, so that `MPI_Finalize` can wait for it.
-    fn orphan(&mut self, request: Arc<RankRequest>) {
+    fn track_orphan(&mut self, request: Arc<RankRequest>) {
         if self.orphans.len() >= 64 && self.orphans.len().is_power_of_two() {
             self.orphans.retain(|orphan| !orphan.is_done());
         }
@@ -162,6 +166,6 @@ fn too_many_requests() -> MpiError {
     MpiError::new(c::MPI_ERR_OTHER, format!("too many requests (the maximum is {MAX_REQUESTS})"))
 }
 
-fn no_request(handle: i32) -> MpiError {
+fn invalid_request(handle: i32) -> MpiError {
     MpiError::new(c::MPI_ERR_REQUEST, format!("invalid request {handle:#x}"))
 }

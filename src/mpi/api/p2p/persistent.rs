@@ -7,15 +7,17 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::RankRequest;
 use crate::mpi::error::{MpiError, Result, error};
 
-use super::check::{CheckedReceive, CheckedSend, USUAL, incoming, out, outgoing};
-use super::finish::{RequestSlot, array};
-use super::send::{SendMode, begin};
-use super::{RequestEntry, RequestKind, Restartable};
+use super::check::{
+    CheckedReceive, CheckedSend, STANDARD_POSITIONS, check_non_null, check_receive, check_send,
+};
+use super::completion::{RequestRef, read_handles};
+use super::send::{SendMode, start_send};
+use super::{PersistentOperation, RequestEntry, RequestKind};
 
 #[derive(Debug)]
 struct PersistentSend {
     message: CheckedSend,
-    how: SendMode,
+    mode: SendMode,
 }
 
 #[derive(Debug)]
@@ -23,57 +25,60 @@ struct PersistentReceive {
     message: CheckedReceive,
 }
 
-impl Restartable for PersistentSend {
+impl PersistentOperation for PersistentSend {
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
-        begin(cx, self.message.clone(), self.how)
+        start_send(cx, self.message.clone(), self.mode)
     }
 }
 
-impl Restartable for PersistentReceive {
+impl PersistentOperation for PersistentReceive {
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
-        Ok(self.message.clone().begin(cx))
+        Ok(self.message.clone().start(cx))
     }
 }
 
 /// `MPI_Send_init` and its variants for the other send modes.
-pub fn send(cx: &mut CallContext<'_>, args: &CallArguments, how: SendMode) -> Result<()> {
-    let message = outgoing(cx, args, USUAL)?;
-    out(args.ptr(6), "request")?;
+pub fn send_init(cx: &mut CallContext<'_>, args: &CallArguments, mode: SendMode) -> Result<()> {
+    let message = check_send(cx, args, STANDARD_POSITIONS)?;
+    check_non_null(args.ptr(6), "request")?;
     let comm = message.comm.clone();
-    let again = Arc::new(PersistentSend { message, how });
-    let entry = RequestEntry::Persistent { again, active: None };
+    let operation = Arc::new(PersistentSend { message, mode });
+    let entry = RequestEntry::Persistent { operation, active: None };
     let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Send)?;
     cx.memory().write_i32(args.ptr(6), handle)
 }
 
 /// `MPI_Recv_init`
-pub fn receive(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let message = incoming(cx, args, USUAL)?;
-    out(args.ptr(6), "request")?;
+pub fn receive_init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let message = check_receive(cx, args, STANDARD_POSITIONS)?;
+    check_non_null(args.ptr(6), "request")?;
     let comm = message.comm.clone();
-    let again = Arc::new(PersistentReceive { message });
-    let entry = RequestEntry::Persistent { again, active: None };
+    let operation = Arc::new(PersistentReceive { message });
+    let entry = RequestEntry::Persistent { operation, active: None };
     let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Receive)?;
     cx.memory().write_i32(args.ptr(6), handle)
 }
 
 /// `MPI_Start`
 pub fn start(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let place = RequestSlot::read(cx, args.ptr(0))?;
-    start_one(cx, place.handle)
+    let reference = RequestRef::read(cx, args.ptr(0))?;
+    start_one(cx, reference.handle)
 }
 
 /// `MPI_Startall`
 pub fn start_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handles = array(cx, args.int(0), args.ptr(1))?;
+    let handles = read_handles(cx, args.int(0), args.ptr(1))?;
     // Validate all requests before starting any.
-    handles.iter().try_for_each(|handle| startable(cx, *handle).map(drop))?;
+    handles.iter().try_for_each(|handle| inactive_operation(cx, *handle).map(drop))?;
     handles.iter().try_for_each(|handle| start_one(cx, *handle))
 }
 
-fn startable(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<dyn Restartable>> {
+fn inactive_operation(
+    cx: &mut CallContext<'_>,
+    handle: i32,
+) -> Result<Arc<dyn PersistentOperation>> {
     match &cx.rank().p2p.request(handle)?.entry {
-        RequestEntry::Persistent { again, active: None } => Ok(again.clone()),
+        RequestEntry::Persistent { operation, active: None } => Ok(operation.clone()),
         RequestEntry::Persistent { .. } => {
             error(c::MPI_ERR_REQUEST, "the request is already active")
         }
@@ -82,11 +87,11 @@ fn startable(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<dyn Restartabl
 }
 
 fn start_one(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
-    let again = match startable(cx, handle) {
-        Ok(again) => again,
-        Err(error) => return Err(blamed(cx, handle, error)),
+    let operation = match inactive_operation(cx, handle) {
+        Ok(operation) => operation,
+        Err(error) => return Err(attribute_error(cx, handle, error)),
     };
-    match again.start(cx) {
+    match operation.start(cx) {
         Ok(request) => {
             if let RequestEntry::Persistent { active, .. } =
                 &mut cx.rank().p2p.request_mut(handle)?.entry
@@ -95,13 +100,13 @@ fn start_one(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
             }
             Ok(())
         }
-        Err(error) => Err(blamed(cx, handle, error)),
+        Err(error) => Err(attribute_error(cx, handle, error)),
     }
 }
 
 /// Directs an error to the handler of the request's communicator.
-fn blamed(cx: &mut CallContext<'_>, handle: i32, error: MpiError) -> MpiError {
+fn attribute_error(cx: &mut CallContext<'_>, handle: i32, error: MpiError) -> MpiError {
     let p2p = &mut cx.rank().p2p;
-    p2p.blame = p2p.requests.get(handle).and_then(|held| held.comm.clone());
+    p2p.error_comm = p2p.requests.get(handle).and_then(|registered| registered.comm.clone());
     error
 }

@@ -6,32 +6,32 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::{RankRequest, RequestStatus};
 use crate::mpi::error::Result;
 
-use super::check::{USUAL, incoming, out, went_well};
+use super::check::{STANDARD_POSITIONS, check_non_null, check_receive, status_result};
 use super::status::write_status;
 use super::{RequestEntry, RequestKind};
 
 /// Starts `MPI_Recv`. The dispatcher waits for the returned request.
-pub fn blocking(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Arc<RankRequest>> {
-    Ok(incoming(cx, args, USUAL)?.expect(cx))
+pub fn start_blocking(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<Arc<RankRequest>> {
+    Ok(check_receive(cx, args, STANDARD_POSITIONS)?.start_blocking(cx))
 }
 
 /// Finishes `MPI_Recv` once its request is complete.
-pub fn received(
+pub fn finish_blocking(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     status: &RequestStatus,
 ) -> Result<()> {
     write_status(cx.memory(), args.ptr(6), status, false)?;
-    went_well(status)
+    status_result(status)
 }
 
 /// `MPI_Irecv`
-pub fn started(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let message = incoming(cx, args, USUAL)?;
-    out(args.ptr(6), "request")?;
-    cx.rank().p2p.has_room()?;
+pub fn nonblocking(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let message = check_receive(cx, args, STANDARD_POSITIONS)?;
+    check_non_null(args.ptr(6), "request")?;
+    cx.rank().p2p.check_capacity()?;
     let comm = message.comm.clone();
-    let request = message.begin(cx);
+    let request = message.start(cx);
     let handle =
         cx.rank().p2p.insert_message(&comm, RequestEntry::Once(request), RequestKind::Receive)?;
     cx.memory().write_i32(args.ptr(6), handle)

@@ -6,54 +6,58 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::{RankRequest, RequestStatus, SendCompletion};
 use crate::mpi::error::Result;
 
-use super::check::{CheckedSend, USUAL, out, outgoing, went_well};
+use super::check::{CheckedSend, STANDARD_POSITIONS, check_non_null, check_send, status_result};
 use super::{RequestEntry, RequestKind, buffer};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SendMode {
     /// A standard, synchronous or ready send, which the engine implements.
-    As(SendCompletion),
+    Direct(SendCompletion),
     Buffered,
 }
 
 /// Starts a send. The request of a buffered send is already complete.
-pub fn begin(
+pub fn start_send(
     cx: &mut CallContext<'_>,
     message: CheckedSend,
-    how: SendMode,
+    send_mode: SendMode,
 ) -> Result<Arc<RankRequest>> {
-    match how {
-        SendMode::As(mode) => Ok(message.begin(cx, mode)),
-        SendMode::Buffered => buffer::begin(cx, message),
+    match send_mode {
+        SendMode::Direct(completion) => Ok(message.start(cx, completion)),
+        SendMode::Buffered => buffer::start_send(cx, message),
     }
 }
 
 /// Starts `MPI_Send` or a variant. The dispatcher waits for the returned request.
-pub fn blocking(
+pub fn start_blocking(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    how: SendMode,
+    send_mode: SendMode,
 ) -> Result<Arc<RankRequest>> {
-    let message = outgoing(cx, args, USUAL)?;
-    begin(cx, message, how)
+    let message = check_send(cx, args, STANDARD_POSITIONS)?;
+    start_send(cx, message, send_mode)
 }
 
 /// Finishes a blocking send once its request is complete.
-pub fn sent(
+pub fn finish_blocking(
     _cx: &mut CallContext<'_>,
     _args: &CallArguments,
     status: &RequestStatus,
 ) -> Result<()> {
-    went_well(status)
+    status_result(status)
 }
 
 /// `MPI_Isend` and its variants.
-pub fn started(cx: &mut CallContext<'_>, args: &CallArguments, how: SendMode) -> Result<()> {
-    let message = outgoing(cx, args, USUAL)?;
-    out(args.ptr(6), "request")?;
-    cx.rank().p2p.has_room()?;
+pub fn nonblocking(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    send_mode: SendMode,
+) -> Result<()> {
+    let message = check_send(cx, args, STANDARD_POSITIONS)?;
+    check_non_null(args.ptr(6), "request")?;
+    cx.rank().p2p.check_capacity()?;
     let comm = message.comm.clone();
-    let request = begin(cx, message, how)?;
+    let request = start_send(cx, message, send_mode)?;
     let handle =
         cx.rank().p2p.insert_message(&comm, RequestEntry::Once(request), RequestKind::Send)?;
     cx.memory().write_i32(args.ptr(6), handle)

@@ -11,41 +11,42 @@ use crate::mpi::error::{Result, error};
 use crate::mpi::memory::RankMemory;
 use crate::mpi::types::Datatype;
 
-use super::check::out;
+use super::check::check_non_null;
 
-pub const SIZE: u32 = 32;
+pub const STATUS_SIZE: u32 = 32;
 
 /// The status of a receive from `MPI_PROC_NULL`.
-pub const OF_NOBODY: RequestStatus =
+pub const PROC_NULL_STATUS: RequestStatus =
     RequestStatus { source: c::MPI_PROC_NULL, ..RequestStatus::EMPTY };
 
-const ERROR: u64 = 8;
-const OURS: u64 = 12;
+const ERROR_OFFSET: u64 = 8;
+const PRIVATE_OFFSET: u64 = 12;
 /// The byte ranges of all fields except the error.
-pub const WITHOUT_ERROR: [Range<usize>; 2] = [0..ERROR as usize, OURS as usize..SIZE as usize];
+pub const WITHOUT_ERROR: [Range<usize>; 2] =
+    [0..ERROR_OFFSET as usize, PRIVATE_OFFSET as usize..STATUS_SIZE as usize];
 
 /// Writes a status, unless the address is `MPI_STATUS_IGNORE`. The error field is written only if
 /// `with_error` is set, because a call that completes a single request must leave it unchanged.
 pub fn write_status(
     memory: &RankMemory,
-    at: u32,
+    address: u32,
     status: &RequestStatus,
     with_error: bool,
 ) -> Result<()> {
-    if at.cast_signed() == c::MPI_STATUS_IGNORE {
+    if address.cast_signed() == c::MPI_STATUS_IGNORE {
         return Ok(());
     }
-    let (at, bytes) = (u64::from(at), encode_status(status));
+    let (address, bytes) = (u64::from(address), encode_status(status));
     if with_error {
-        return memory.write(at, &bytes);
+        return memory.write(address, &bytes);
     }
     WITHOUT_ERROR
         .into_iter()
-        .try_for_each(|part| memory.write(at + part.start as u64, &bytes[part]))
+        .try_for_each(|range| memory.write(address + range.start as u64, &bytes[range]))
 }
 
-pub fn encode_status(status: &RequestStatus) -> [u8; SIZE as usize] {
-    let mut bytes = [0; SIZE as usize];
+pub fn encode_status(status: &RequestStatus) -> [u8; STATUS_SIZE as usize] {
+    let mut bytes = [0; STATUS_SIZE as usize];
     bytes[..4].copy_from_slice(&status.source.to_le_bytes());
     bytes[4..8].copy_from_slice(&status.tag.to_le_bytes());
     bytes[8..12].copy_from_slice(&status.error.to_le_bytes());
@@ -58,7 +59,7 @@ pub fn read_status(memory: &RankMemory, at: u32) -> Result<RequestStatus> {
     if at.cast_signed() == c::MPI_STATUS_IGNORE {
         return error(c::MPI_ERR_ARG, "MPI_STATUS_IGNORE is not allowed here");
     }
-    let mut bytes = [0; SIZE as usize];
+    let mut bytes = [0; STATUS_SIZE as usize];
     memory.read(u64::from(at), &mut bytes)?;
     let word = |at: usize| {
         let word = bytes.get(at..at + 4).and_then(|word| <[u8; 4]>::try_from(word).ok());
@@ -75,39 +76,42 @@ pub fn read_status(memory: &RankMemory, at: u32) -> Result<RequestStatus> {
 }
 
 /// Writes a count, or `MPI_UNDEFINED` if it is `None` or does not fit the output type.
-fn give_count(cx: &CallContext<'_>, at: u32, count: Option<u64>, wide: bool) -> Result<()> {
+fn write_count(cx: &CallContext<'_>, address: u32, count: Option<u64>, wide: bool) -> Result<()> {
     let undefined = i64::from(c::MPI_UNDEFINED);
     let count = count.and_then(|count| i64::try_from(count).ok()).unwrap_or(undefined);
     match wide {
-        true => cx.memory().write_i64(at, count),
-        false => cx.memory().write_i32(at, i32::try_from(count).unwrap_or(c::MPI_UNDEFINED)),
+        true => cx.memory().write_i64(address, count),
+        false => cx.memory().write_i32(address, i32::try_from(count).unwrap_or(c::MPI_UNDEFINED)),
     }
 }
 
-fn of_data(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(RequestStatus, Datatype)> {
+fn status_and_datatype(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+) -> Result<(RequestStatus, Datatype)> {
     let status = read_status(cx.memory(), args.ptr(0))?;
-    let datatype = types::any(cx, args.i32(1))?;
-    out(args.ptr(2), "count")?;
+    let datatype = types::any_datatype(cx, args.i32(1))?;
+    check_non_null(args.ptr(2), "count")?;
     Ok((status, datatype))
 }
 
 /// `MPI_Get_count`
-pub(super) fn count(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (status, datatype) = of_data(cx, args)?;
-    give_count(cx, args.ptr(2), datatype.count_in(status.bytes), args.large)
+pub(super) fn get_count(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let (status, datatype) = status_and_datatype(cx, args)?;
+    write_count(cx, args.ptr(2), datatype.count_in(status.bytes), args.large)
 }
 
 /// `MPI_Get_elements`
-pub(super) fn elements(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (status, datatype) = of_data(cx, args)?;
+pub(super) fn get_elements(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let (status, datatype) = status_and_datatype(cx, args)?;
     let wide = args.large || args.name.ends_with("_x");
-    give_count(cx, args.ptr(2), datatype.elements_in(status.bytes), wide)
+    write_count(cx, args.ptr(2), datatype.elements_in(status.bytes), wide)
 }
 
 /// `MPI_Status_set_elements`
 pub(super) fn set_elements(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let mut status = read_status(cx.memory(), args.ptr(0))?;
-    let datatype = types::any(cx, args.i32(1))?;
+    let datatype = types::any_datatype(cx, args.i32(1))?;
     let count = args.int(2);
     let Ok(count) = u64::try_from(count) else {
         return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
@@ -127,25 +131,25 @@ pub(super) fn set_cancelled(cx: &mut CallContext<'_>, args: &CallArguments) -> R
 }
 
 /// `MPI_Test_cancelled`
-pub(super) fn cancelled(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+pub(super) fn test_cancelled(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let status = read_status(cx.memory(), args.ptr(0))?;
-    out(args.ptr(1), "flag")?;
+    check_non_null(args.ptr(1), "flag")?;
     cx.memory().write_i32(args.ptr(1), i32::from(status.cancelled))
 }
 
-fn field(name: &str) -> u64 {
+fn field_offset(name: &str) -> u64 {
     match name.rsplit('_').next() {
         Some("source") => 0,
         Some("tag") => 4,
-        _ => ERROR,
+        _ => ERROR_OFFSET,
     }
 }
 
 /// `MPI_Status_get_source`, `_tag` and `_error`
 pub(super) fn get_field(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let status = read_status(cx.memory(), args.ptr(0))?;
-    out(args.ptr(1), "result")?;
-    let value = match field(args.name) {
+    check_non_null(args.ptr(1), "result")?;
+    let value = match field_offset(args.name) {
         0 => status.source,
         4 => status.tag,
         _ => status.error,
@@ -156,6 +160,6 @@ pub(super) fn get_field(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
 /// `MPI_Status_set_source`, `_tag` and `_error`
 pub(super) fn set_field(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     read_status(cx.memory(), args.ptr(0))?;
-    let at = u64::from(args.ptr(0)) + field(args.name);
-    cx.memory().write(at, &args.i32(1).to_le_bytes())
+    let address = u64::from(args.ptr(0)) + field_offset(args.name);
+    cx.memory().write(address, &args.i32(1).to_le_bytes())
 }

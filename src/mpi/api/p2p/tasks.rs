@@ -9,25 +9,25 @@ use crate::mpi::context::CallContext;
 /// The tasks of one rank, which are aborted when it terminates.
 #[derive(Debug, Default)]
 pub struct RankTasks {
-    all: Vec<AbortHandle>,
+    handles: Vec<AbortHandle>,
     /// Finished tasks are removed when the list reaches this length.
-    crowd: usize,
+    prune_at: usize,
 }
 
 impl RankTasks {
     pub fn spawn(cx: &mut CallContext<'_>, task: impl Future<Output = ()> + Send + 'static) {
         let task = cx.rank().endpoint.spawn(task);
         let tasks = &mut cx.rank().p2p.tasks;
-        if tasks.all.len() >= tasks.crowd {
-            tasks.all.retain(|task| !task.is_finished());
-            tasks.crowd = (tasks.all.len() * 2).max(64);
+        if tasks.handles.len() >= tasks.prune_at {
+            tasks.handles.retain(|task| !task.is_finished());
+            tasks.prune_at = (tasks.handles.len() * 2).max(64);
         }
-        tasks.all.push(task);
+        tasks.handles.push(task);
     }
 }
 
 impl Drop for RankTasks {
     fn drop(&mut self) {
-        self.all.iter().for_each(AbortHandle::abort);
+        self.handles.iter().for_each(AbortHandle::abort);
     }
 }

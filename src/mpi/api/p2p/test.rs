@@ -6,51 +6,53 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::RequestStatus;
 use crate::mpi::error::Result;
 
-use super::check::out;
-use super::finish::{ArrayItem, RequestSlot, finish_all, finish_one, finish_some, items};
+use super::check::check_non_null;
+use super::completion::{
+    RequestRef, ResolvedRequest, complete_all, complete_one, complete_some, read_requests,
+};
 use super::status::write_status;
-use super::wait::{all_idle, first_done, gives_up, lists};
+use super::wait::{all_inactive, completion_outputs, first_done, reports_failure};
 
 /// Writes 0 to `flag`, applies queued user-defined operations, and yields.
-pub async fn in_vain(cx: &mut CallContext<'_>, flag: u32) -> Result<()> {
+pub async fn report_pending(cx: &mut CallContext<'_>, flag: u32) -> Result<()> {
     cx.memory().write_i32(flag, 0)?;
-    super::super::coll::serve(cx).await;
-    cx.tested_in_vain().await;
+    super::super::coll::apply_queued_ops(cx).await;
+    cx.yield_after_miss().await;
     Ok(())
 }
 
 /// `MPI_Test`
 pub async fn one(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let item = RequestSlot::read(cx, args.ptr(0))?.look(cx)?;
-    out(args.ptr(1), "flag")?;
-    if !item.progress.is_done() {
-        return in_vain(cx, args.ptr(1)).await;
+    let request = RequestRef::read(cx, args.ptr(0))?.resolve(cx)?;
+    check_non_null(args.ptr(1), "flag")?;
+    if !request.progress.is_done() {
+        return report_pending(cx, args.ptr(1)).await;
     }
-    cx.memory().write_i32(args.ptr(1), i32::from(!item.progress.is_in_doubt()))?;
-    if item.progress.is_idle() {
+    cx.memory().write_i32(args.ptr(1), i32::from(!request.progress.is_in_doubt()))?;
+    if request.progress.is_inactive() {
         return write_status(cx.memory(), args.ptr(2), &RequestStatus::EMPTY, true);
     }
-    finish_one(cx, item.place, args.ptr(2)).await
+    complete_one(cx, request.reference, args.ptr(2)).await
 }
 
 /// `MPI_Testany`
 pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    match done_one(cx, args).await? {
-        Some(item) => finish_one(cx, item.place, args.ptr(4)).await,
+    match select_done(cx, args).await? {
+        Some(request) => complete_one(cx, request.reference, args.ptr(4)).await,
         None => Ok(()),
     }
 }
 
 /// Writes the index and the flag of `MPI_Testany`. Returns the request that is done, if any, whose
 /// status the caller must write.
-pub(super) async fn done_one(
+pub(super) async fn select_done(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-) -> Result<Option<ArrayItem>> {
-    let mut items = items(cx, args.int(0), args.ptr(1))?;
-    out(args.ptr(2), "index")?;
-    out(args.ptr(3), "flag")?;
-    if all_idle(&items) {
+) -> Result<Option<ResolvedRequest>> {
+    let mut items = read_requests(cx, args.int(0), args.ptr(1))?;
+    check_non_null(args.ptr(2), "index")?;
+    check_non_null(args.ptr(3), "flag")?;
+    if all_inactive(&items) {
         cx.memory().write_i32(args.ptr(2), c::MPI_UNDEFINED)?;
         cx.memory().write_i32(args.ptr(3), 1)?;
         write_status(cx.memory(), args.ptr(4), &RequestStatus::EMPTY, true)?;
@@ -58,7 +60,7 @@ pub(super) async fn done_one(
     }
     let Some((index, _)) = first_done(&items) else {
         cx.memory().write_i32(args.ptr(2), c::MPI_UNDEFINED)?;
-        in_vain(cx, args.ptr(3)).await?;
+        report_pending(cx, args.ptr(3)).await?;
         return Ok(None);
     };
     cx.memory().write_i32(args.ptr(2), index)?;
@@ -68,27 +70,27 @@ pub(super) async fn done_one(
 
 /// `MPI_Testsome`
 pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = items(cx, args.int(0), args.ptr(1))?;
-    let into = lists(args);
-    out(into.count, "outcount")?;
-    if all_idle(&items) {
-        return cx.memory().write_i32(into.count, c::MPI_UNDEFINED);
+    let items = read_requests(cx, args.int(0), args.ptr(1))?;
+    let outputs = completion_outputs(args);
+    check_non_null(outputs.count, "outcount")?;
+    if all_inactive(&items) {
+        return cx.memory().write_i32(outputs.count, c::MPI_UNDEFINED);
     }
-    out(into.indices, "array_of_indices")?;
+    check_non_null(outputs.indices, "array_of_indices")?;
     if first_done(&items).is_none() {
-        return in_vain(cx, into.count).await;
+        return report_pending(cx, outputs.count).await;
     }
-    finish_some(cx, &items, into).await
+    complete_some(cx, &items, outputs).await
 }
 
 /// `MPI_Testall`
 pub async fn all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = items(cx, args.int(0), args.ptr(1))?;
-    out(args.ptr(2), "flag")?;
-    let done = items.iter().all(|item| item.progress.is_done());
-    if !done && !items.iter().any(gives_up) {
-        return in_vain(cx, args.ptr(2)).await;
+    let items = read_requests(cx, args.int(0), args.ptr(1))?;
+    check_non_null(args.ptr(2), "flag")?;
+    let done = items.iter().all(|request| request.progress.is_done());
+    if !done && !items.iter().any(reports_failure) {
+        return report_pending(cx, args.ptr(2)).await;
     }
     cx.memory().write_i32(args.ptr(2), i32::from(done))?;
-    finish_all(cx, &items, args.ptr(3)).await
+    complete_all(cx, &items, args.ptr(3)).await
 }

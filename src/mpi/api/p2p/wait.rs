@@ -10,33 +10,34 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::RequestStatus;
 use crate::mpi::error::Result;
 
-use super::check::out;
-use super::finish::{
-    ArrayItem, CompletionLists, RequestSlot, finish_all, finish_one, finish_some, items,
+use super::check::check_non_null;
+use super::completion::{
+    CompletionOutputs, RequestRef, ResolvedRequest, complete_all, complete_one, complete_some,
+    read_requests,
 };
 use super::status::write_status;
 
 /// `MPI_Wait`
 pub async fn one(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let item = RequestSlot::read(cx, args.ptr(0))?.look(cx)?;
-    if item.progress.is_idle() {
+    let request = RequestRef::read(cx, args.ptr(0))?.resolve(cx)?;
+    if request.progress.is_inactive() {
         return write_status(cx.memory(), args.ptr(1), &RequestStatus::EMPTY, true);
     }
-    if !item.progress.is_done() {
-        cx.wait(item.progress.done()).await;
+    if !request.progress.is_done() {
+        cx.wait(request.progress.done()).await;
     }
-    finish_one(cx, item.place, args.ptr(1)).await
+    complete_one(cx, request.reference, args.ptr(1)).await
 }
 
 /// `MPI_Waitany`
 pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = items(cx, args.int(0), args.ptr(1))?;
-    out(args.ptr(2), "index")?;
-    if all_idle(&items) {
+    let items = read_requests(cx, args.int(0), args.ptr(1))?;
+    check_non_null(args.ptr(2), "index")?;
+    if all_inactive(&items) {
         cx.memory().write_i32(args.ptr(2), c::MPI_UNDEFINED)?;
         return write_status(cx.memory(), args.ptr(3), &RequestStatus::EMPTY, true);
     }
-    let (index, item) = loop {
+    let (index, request) = loop {
         cx.wait(any_done(&items)).await;
         // Another thread may have acknowledged the failure that ended the wait.
         if let Some(done) = first_done(&items) {
@@ -44,56 +45,57 @@ pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         }
     };
     cx.memory().write_i32(args.ptr(2), index)?;
-    finish_one(cx, item.place, args.ptr(3)).await
+    complete_one(cx, request.reference, args.ptr(3)).await
 }
 
 /// `MPI_Waitsome`
 pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = items(cx, args.int(0), args.ptr(1))?;
-    let into = lists(args);
-    out(into.count, "outcount")?;
-    if all_idle(&items) {
-        return cx.memory().write_i32(into.count, c::MPI_UNDEFINED);
+    let items = read_requests(cx, args.int(0), args.ptr(1))?;
+    let outputs = completion_outputs(args);
+    check_non_null(outputs.count, "outcount")?;
+    if all_inactive(&items) {
+        return cx.memory().write_i32(outputs.count, c::MPI_UNDEFINED);
     }
-    out(into.indices, "array_of_indices")?;
+    check_non_null(outputs.indices, "array_of_indices")?;
     // As in `any`, the condition that ended a wait may no longer hold.
     while first_done(&items).is_none() {
         cx.wait(any_done(&items)).await;
     }
-    finish_some(cx, &items, into).await
+    complete_some(cx, &items, outputs).await
 }
 
 /// `MPI_Waitall`
 pub async fn all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = items(cx, args.int(0), args.ptr(1))?;
-    if !items.iter().all(|item| item.progress.is_done()) {
+    let items = read_requests(cx, args.int(0), args.ptr(1))?;
+    if !items.iter().all(|request| request.progress.is_done()) {
         cx.wait(all_done(&items)).await;
     }
-    finish_all(cx, &items, args.ptr(2)).await
+    complete_all(cx, &items, args.ptr(2)).await
 }
 
 /// Returns the output arguments of the `some` calls.
-pub fn lists(args: &CallArguments) -> CompletionLists {
-    CompletionLists { count: args.ptr(2), indices: args.ptr(3), statuses: args.ptr(4) }
+pub fn completion_outputs(args: &CallArguments) -> CompletionOutputs {
+    CompletionOutputs { count: args.ptr(2), indices: args.ptr(3), statuses: args.ptr(4) }
 }
 
-pub fn all_idle(items: &[ArrayItem]) -> bool {
-    items.iter().all(|item| item.progress.is_idle())
+pub fn all_inactive(items: &[ResolvedRequest]) -> bool {
+    items.iter().all(|request| request.progress.is_inactive())
 }
 
 /// Returns the first active request that is done, with its index.
-pub fn first_done(items: &[ArrayItem]) -> Option<(i32, &ArrayItem)> {
-    let done = |item: &ArrayItem| !item.progress.is_idle() && item.progress.is_done();
+pub fn first_done(items: &[ResolvedRequest]) -> Option<(i32, &ResolvedRequest)> {
+    let done =
+        |request: &ResolvedRequest| !request.progress.is_inactive() && request.progress.is_done();
     let index = items.iter().position(done)?;
     Some((i32::try_from(index).ok()?, items.get(index)?))
 }
 
 /// Waits until an active request is done.
-async fn any_done(items: &[ArrayItem]) {
+async fn any_done(items: &[ResolvedRequest]) {
     std::future::poll_fn(|task| {
-        let under_way = items.iter().filter(|item| !item.progress.is_idle());
+        let active = items.iter().filter(|request| !request.progress.is_inactive());
         // Do not short-circuit, so that every request registers the waker.
-        let done = under_way.filter(|item| item.progress.poll(task.waker()).is_ready()).count();
+        let done = active.filter(|request| request.progress.poll(task.waker()).is_ready()).count();
         if done > 0 { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
@@ -101,18 +103,18 @@ async fn any_done(items: &[ArrayItem]) {
 
 /// Waits until all requests are done, or until one reports a failure after which the others may
 /// never complete.
-async fn all_done(items: &[ArrayItem]) {
-    if items.iter().any(gives_up) {
+async fn all_done(items: &[ResolvedRequest]) {
+    if items.iter().any(reports_failure) {
         return;
     }
-    let open = items.iter().filter(|item| !item.progress.is_done());
-    let mut open: FuturesUnordered<_> = open
-        .map(|item| async move {
-            item.progress.done().await;
-            gives_up(item)
+    let pending = items.iter().filter(|request| !request.progress.is_done());
+    let mut pending: FuturesUnordered<_> = pending
+        .map(|request| async move {
+            request.progress.done().await;
+            reports_failure(request)
         })
         .collect();
-    while let Some(failed) = open.next().await {
+    while let Some(failed) = pending.next().await {
         if failed {
             return;
         }
@@ -120,8 +122,8 @@ async fn all_done(items: &[ArrayItem]) {
 }
 
 /// Whether a request reports a failed process or a revoked communicator.
-pub fn gives_up(item: &ArrayItem) -> bool {
-    let error = item.progress.status().map_or(c::MPI_SUCCESS, |status| status.error);
+pub fn reports_failure(request: &ResolvedRequest) -> bool {
+    let error = request.progress.status().map_or(c::MPI_SUCCESS, |status| status.error);
     let failures = [c::MPIX_ERR_PROC_FAILED, c::MPIX_ERR_PROC_FAILED_PENDING, c::MPIX_ERR_REVOKED];
     failures.contains(&error)
 }

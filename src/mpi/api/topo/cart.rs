@@ -2,38 +2,42 @@
 
 use std::sync::Arc;
 
-use super::{begin, count, give, intra, ints, laid_out, other_topology, out, rank_in, write_ints};
-use crate::mpi::api::comm::parted;
+use super::{
+    checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
+    non_null, read_ints, write_comm, write_ints,
+};
+use crate::mpi::api::comm::split_by_color;
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{MpiError, Result, error};
-use crate::mpi::topology::{CartesianGrid, MOST_DIMS, Topology, balanced};
+use crate::mpi::topology::{CartesianGrid, MAX_DIMS, Topology, balanced_factors};
 
-fn of(cx: &mut CallContext<'_>, handle: i32) -> Result<(Arc<Communicator>, CartesianGrid)> {
+fn grid_of(cx: &mut CallContext<'_>, handle: i32) -> Result<(Arc<Communicator>, CartesianGrid)> {
     let comm = cx.rank().comm(handle)?;
     match comm.topology.as_deref() {
         Some(Topology::Cart(cart)) => {
             let cart = cart.clone();
             Ok((comm, cart))
         }
-        _ => other_topology("Cartesian"),
+        _ => missing_topology("Cartesian"),
     }
 }
 
 /// Parses the grid arguments, and returns the grid and its size.
-fn asked(
+fn parse_grid(
     cx: &CallContext<'_>,
     args: &CallArguments,
     comm: &Communicator,
 ) -> Result<(CartesianGrid, u32)> {
-    let len = count(args.int(1), MOST_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
-    let (dims, periods) = (ints(cx, args.ptr(2), len)?, ints(cx, args.ptr(3), len)?);
+    let len = checked_count(args.int(1), MAX_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
+    let (dims, periods) = (read_ints(cx, args.ptr(2), len)?, read_ints(cx, args.ptr(3), len)?);
     let positive = |dim: &i64| u32::try_from(*dim).ok().filter(|dim| *dim > 0);
     let Some(dims) = dims.iter().map(positive).collect::<Option<Vec<u32>>>() else {
         return error(c::MPI_ERR_DIMS, "all grid dimensions must be positive");
     };
-    let cart = CartesianGrid { dims, periods: periods.iter().map(|ring| *ring != 0).collect() };
+    let cart =
+        CartesianGrid { dims, periods: periods.iter().map(|periodic| *periodic != 0).collect() };
     match cart.size().filter(|size| *size <= comm.group.size()) {
         Some(size) => Ok((cart, size)),
         None => error(
@@ -44,98 +48,102 @@ fn asked(
 }
 
 pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intra(cx, args.i32(0))?;
-    begin(cx, args.ptr(5))?;
-    let (cart, size) = asked(cx, args, &comm)?;
-    let made = laid_out(cx, comm, size, Topology::Cart(cart)).await?;
-    give(cx, args.ptr(5), made)
+    let comm = intracomm(cx, args.i32(0))?;
+    clear_handle(cx, args.ptr(5))?;
+    let (cart, size) = parse_grid(cx, args, &comm)?;
+    let new_comm = create_with_topology(cx, comm, size, Topology::Cart(cart)).await?;
+    write_comm(cx, args.ptr(5), new_comm)
 }
 
 pub fn map(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intra(cx, args.i32(0))?;
-    let (_, size) = asked(cx, args, &comm)?;
+    let comm = intracomm(cx, args.i32(0))?;
+    let (_, size) = parse_grid(cx, args, &comm)?;
     let rank = if comm.rank < size { comm.rank.cast_signed() } else { c::MPI_UNDEFINED };
-    cx.memory().write_i32(out(args.ptr(4))?, rank)
+    cx.memory().write_i32(non_null(args.ptr(4))?, rank)
 }
 
 pub async fn sub(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, cart) = of(cx, args.i32(0))?;
-    let remain = ints(cx, args.ptr(1), cart.dims.len())?;
-    begin(cx, args.ptr(2))?;
+    let (comm, cart) = grid_of(cx, args.i32(0))?;
+    let remain = read_ints(cx, args.ptr(1), cart.dims.len())?;
+    clear_handle(cx, args.ptr(2))?;
     let remain: Vec<bool> = remain.iter().map(|remains| *remains != 0).collect();
-    let (sub, which, place) = cart.sub(&remain, comm.rank);
-    let made = parted(cx, comm, which.cast_signed(), place.cast_signed()).await?;
-    give(cx, args.ptr(2), made.map(|made| made.laid_out(Topology::Cart(sub))))
+    let (sub, color, key) = cart.subgrid(&remain, comm.rank);
+    let new_comm = split_by_color(cx, comm, color.cast_signed(), key.cast_signed()).await?;
+    write_comm(
+        cx,
+        args.ptr(2),
+        new_comm.map(|new_comm| new_comm.with_topology(Topology::Cart(sub))),
+    )
 }
 
 pub fn dim_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, cart) = of(cx, args.i32(0))?;
+    let (_, cart) = grid_of(cx, args.i32(0))?;
     let dims = i32::try_from(cart.dims.len()).unwrap_or(i32::MAX);
-    cx.memory().write_i32(out(args.ptr(1))?, dims)
+    cx.memory().write_i32(non_null(args.ptr(1))?, dims)
 }
 
 /// Checks that the program's output arrays have an element for each dimension.
-fn room(given: i64, cart: &CartesianGrid) -> Result<()> {
-    match usize::try_from(given).is_ok_and(|given| given >= cart.dims.len()) {
+fn check_maxdims(maxdims: i64, cart: &CartesianGrid) -> Result<()> {
+    match usize::try_from(maxdims).is_ok_and(|maxdims| maxdims >= cart.dims.len()) {
         true => Ok(()),
         false => Err(MpiError::arg(format!(
-            "`maxdims` is {given}, but the grid needs {}",
+            "`maxdims` is {maxdims}, but the grid needs {}",
             cart.dims.len()
         ))),
     }
 }
 
 pub fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, cart) = of(cx, args.i32(0))?;
-    room(args.int(1), &cart)?;
+    let (comm, cart) = grid_of(cx, args.i32(0))?;
+    check_maxdims(args.int(1), &cart)?;
     let coords = cart.coords(comm.rank);
     write_ints(cx, args.ptr(2), cart.dims.iter().map(|dim| dim.cast_signed()))?;
-    write_ints(cx, args.ptr(3), cart.periods.iter().map(|ring| i32::from(*ring)))?;
+    write_ints(cx, args.ptr(3), cart.periods.iter().map(|periodic| i32::from(*periodic)))?;
     write_ints(cx, args.ptr(4), coords.iter().map(|coord| coord.cast_signed()))
 }
 
 pub fn rank(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, cart) = of(cx, args.i32(0))?;
-    let coords = ints(cx, args.ptr(1), cart.dims.len())?;
+    let (_, cart) = grid_of(cx, args.i32(0))?;
+    let coords = read_ints(cx, args.ptr(1), cart.dims.len())?;
     match cart.rank(&coords) {
-        Some(rank) => cx.memory().write_i32(out(args.ptr(2))?, rank.cast_signed()),
+        Some(rank) => cx.memory().write_i32(non_null(args.ptr(2))?, rank.cast_signed()),
         None => {
-            let why = format!("coordinates {coords:?} are outside the grid {:?}", cart.dims);
-            Err(MpiError::arg(why))
+            let reason = format!("coordinates {coords:?} are outside the grid {:?}", cart.dims);
+            Err(MpiError::arg(reason))
         }
     }
 }
 
 pub fn coords(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, cart) = of(cx, args.i32(0))?;
-    let rank = rank_in(&comm, args.int(1))?;
-    room(args.int(2), &cart)?;
+    let (comm, cart) = grid_of(cx, args.i32(0))?;
+    let rank = checked_rank(&comm, args.int(1))?;
+    check_maxdims(args.int(2), &cart)?;
     let coords = cart.coords(rank);
     write_ints(cx, args.ptr(3), coords.iter().map(|coord| coord.cast_signed()))
 }
 
 pub fn shift(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, cart) = of(cx, args.i32(0))?;
+    let (comm, cart) = grid_of(cx, args.i32(0))?;
     let direction = usize::try_from(args.int(1)).ok().filter(|at| *at < cart.dims.len());
     let Some(direction) = direction else {
-        let why =
+        let reason =
             format!("invalid direction {} for a {}-dimensional grid", args.int(1), cart.dims.len());
-        return error(c::MPI_ERR_DIMS, why);
+        return error(c::MPI_ERR_DIMS, reason);
     };
-    let step = |steps| cart.step(comm.rank, direction, steps);
+    let step = |steps| cart.shift(comm.rank, direction, steps);
     let (source, destination) = (step(-args.int(2)), step(args.int(2)));
-    cx.memory().write_i32(out(args.ptr(3))?, source)?;
-    cx.memory().write_i32(out(args.ptr(4))?, destination)
+    cx.memory().write_i32(non_null(args.ptr(3))?, source)?;
+    cx.memory().write_i32(non_null(args.ptr(4))?, destination)
 }
 
 /// Fills in the dimensions that are 0, and keeps the others.
 pub fn dims_create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let len = count(args.int(1), MOST_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
+    let len = checked_count(args.int(1), MAX_DIMS, c::MPI_ERR_DIMS, "dimensions")?;
     let nodes = u32::try_from(args.int(0)).ok().filter(|nodes| *nodes > 0);
     let Some(nodes) = nodes else {
         return error(c::MPI_ERR_DIMS, format!("invalid number of ranks: {}", args.int(0)));
     };
-    let mut dims = ints(cx, args.ptr(2), len)?;
+    let mut dims = read_ints(cx, args.ptr(2), len)?;
     if dims.iter().any(|dim| *dim < 0) {
         return error(c::MPI_ERR_DIMS, "a dimension is negative");
     }
@@ -146,13 +154,13 @@ pub fn dims_create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     let free = dims.iter().filter(|dim| **dim == 0).count();
     let rest = rest.and_then(|rest| u32::try_from(rest).ok());
     let Some(rest) = rest.filter(|rest| free > 0 || *rest == 1 || len == 0) else {
-        let why = format!("dimensions {dims:?} are incompatible with a grid of size {nodes}");
-        return error(c::MPI_ERR_DIMS, why);
+        let reason = format!("dimensions {dims:?} are incompatible with a grid of size {nodes}");
+        return error(c::MPI_ERR_DIMS, reason);
     };
     if free == 0 {
         return Ok(());
     }
-    let mut found = balanced(rest, free).into_iter();
+    let mut found = balanced_factors(rest, free).into_iter();
     for dim in dims.iter_mut().filter(|dim| **dim == 0) {
         *dim = found.next().map_or(1, i64::from);
     }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use super::{begin, count, give, intra, ints, laid_out, other_topology, out, rank_in, write_ints};
+use super::{
+    checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
+    non_null, read_ints, write_comm, write_ints,
+};
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -10,37 +13,44 @@ use crate::mpi::error::{MpiError, Result};
 use crate::mpi::topology::{GraphTopology, Topology};
 
 /// The maximum number of edges that one rank may specify.
-pub const MOST_EDGES: usize = 1 << 24;
+pub const MAX_EDGES: usize = 1 << 24;
 
 /// Returns a communicator and its topology, which must be a graph.
-fn of(cx: &mut CallContext<'_>, handle: i32) -> Result<(Arc<Communicator>, Arc<Topology>)> {
+fn graph_topology_of(
+    cx: &mut CallContext<'_>,
+    handle: i32,
+) -> Result<(Arc<Communicator>, Arc<Topology>)> {
     let comm = cx.rank().comm(handle)?;
     match &comm.topology {
         Some(topology) if matches!(**topology, Topology::Graph(_)) => {
             let topology = topology.clone();
             Ok((comm, topology))
         }
-        _ => other_topology("graph"),
+        _ => missing_topology("graph"),
     }
 }
 
-fn graph(topology: &Topology) -> Result<&GraphTopology> {
+fn as_graph(topology: &Topology) -> Result<&GraphTopology> {
     match topology {
         Topology::Graph(graph) => Ok(graph),
-        _ => other_topology("graph"),
+        _ => missing_topology("graph"),
     }
 }
 
-fn asked(cx: &CallContext<'_>, args: &CallArguments, comm: &Communicator) -> Result<GraphTopology> {
+fn parse_graph(
+    cx: &CallContext<'_>,
+    args: &CallArguments,
+    comm: &Communicator,
+) -> Result<GraphTopology> {
     let size = comm.group.members().len();
-    let nodes = count(args.int(1), size, c::MPI_ERR_ARG, "graph nodes")?;
-    let (mut index, mut before) = (Vec::with_capacity(nodes), 0);
-    for end in ints(cx, args.ptr(2), nodes)? {
-        if end < before {
-            return Err(MpiError::arg(format!("`index` decreases from {before} to {end}")));
+    let nodes = checked_count(args.int(1), size, c::MPI_ERR_ARG, "graph nodes")?;
+    let (mut index, mut previous) = (Vec::with_capacity(nodes), 0);
+    for end in read_ints(cx, args.ptr(2), nodes)? {
+        if end < previous {
+            return Err(MpiError::arg(format!("`index` decreases from {previous} to {end}")));
         }
-        before = end;
-        let end = count(end, MOST_EDGES, c::MPI_ERR_ARG, "graph edges")?;
+        previous = end;
+        let end = checked_count(end, MAX_EDGES, c::MPI_ERR_ARG, "graph edges")?;
         index.push(u32::try_from(end).unwrap_or(0));
     }
     let edges = index.last().copied().unwrap_or(0) as usize;
@@ -48,55 +58,59 @@ fn asked(cx: &CallContext<'_>, args: &CallArguments, comm: &Communicator) -> Res
         Ok(node) if usize::try_from(node).is_ok_and(|node| node < nodes) => Ok(node),
         _ => Err(MpiError::arg(format!("invalid edge to node {edge} (the node count is {nodes})"))),
     };
-    let edges = ints(cx, args.ptr(3), edges)?.into_iter().map(node).collect::<Result<_>>()?;
+    let edges = read_ints(cx, args.ptr(3), edges)?.into_iter().map(node).collect::<Result<_>>()?;
     Ok(GraphTopology { index, edges })
 }
 
 pub async fn create(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intra(cx, args.i32(0))?;
-    begin(cx, args.ptr(5))?;
-    let graph = asked(cx, args, &comm)?;
+    let comm = intracomm(cx, args.i32(0))?;
+    clear_handle(cx, args.ptr(5))?;
+    let graph = parse_graph(cx, args, &comm)?;
     let size = u32::try_from(graph.index.len()).unwrap_or(0);
-    let made = laid_out(cx, comm, size, Topology::Graph(graph)).await?;
-    give(cx, args.ptr(5), made)
+    let new_comm = create_with_topology(cx, comm, size, Topology::Graph(graph)).await?;
+    write_comm(cx, args.ptr(5), new_comm)
 }
 
 pub fn map(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = intra(cx, args.i32(0))?;
-    let nodes = asked(cx, args, &comm)?.index.len();
+    let comm = intracomm(cx, args.i32(0))?;
+    let nodes = parse_graph(cx, args, &comm)?.index.len();
     let rank =
         if (comm.rank as usize) < nodes { comm.rank.cast_signed() } else { c::MPI_UNDEFINED };
-    cx.memory().write_i32(out(args.ptr(4))?, rank)
+    cx.memory().write_i32(non_null(args.ptr(4))?, rank)
 }
 
 pub fn dims_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, topology) = of(cx, args.i32(0))?;
-    let graph = graph(&topology)?;
+    let (_, topology) = graph_topology_of(cx, args.i32(0))?;
+    let graph = as_graph(&topology)?;
     let len = |len: usize| i32::try_from(len).unwrap_or(i32::MAX);
-    cx.memory().write_i32(out(args.ptr(1))?, len(graph.index.len()))?;
-    cx.memory().write_i32(out(args.ptr(2))?, len(graph.edges.len()))
+    cx.memory().write_i32(non_null(args.ptr(1))?, len(graph.index.len()))?;
+    cx.memory().write_i32(non_null(args.ptr(2))?, len(graph.edges.len()))
 }
 
 /// Writes no more entries than the program's arrays can hold.
 pub fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, topology) = of(cx, args.i32(0))?;
-    let graph = graph(&topology)?;
-    let nodes = count(args.int(1), usize::MAX, c::MPI_ERR_ARG, "nodes")?;
-    let edges = count(args.int(2), usize::MAX, c::MPI_ERR_ARG, "edges")?;
+    let (_, topology) = graph_topology_of(cx, args.i32(0))?;
+    let graph = as_graph(&topology)?;
+    let nodes = checked_count(args.int(1), usize::MAX, c::MPI_ERR_ARG, "nodes")?;
+    let edges = checked_count(args.int(2), usize::MAX, c::MPI_ERR_ARG, "edges")?;
     write_ints(cx, args.ptr(3), graph.index.iter().take(nodes).map(|end| end.cast_signed()))?;
     write_ints(cx, args.ptr(4), graph.edges.iter().take(edges).copied())
 }
 
 pub fn neighbours_count(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, topology) = of(cx, args.i32(0))?;
-    let rank = rank_in(&comm, args.int(1))?;
-    let count = graph(&topology)?.neighbours(rank).len();
-    cx.memory().write_i32(out(args.ptr(2))?, i32::try_from(count).unwrap_or(i32::MAX))
+    let (comm, topology) = graph_topology_of(cx, args.i32(0))?;
+    let rank = checked_rank(&comm, args.int(1))?;
+    let count = as_graph(&topology)?.neighbours(rank).len();
+    cx.memory().write_i32(non_null(args.ptr(2))?, i32::try_from(count).unwrap_or(i32::MAX))
 }
 
 pub fn neighbours(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, topology) = of(cx, args.i32(0))?;
-    let rank = rank_in(&comm, args.int(1))?;
-    let room = count(args.int(2), usize::MAX, c::MPI_ERR_ARG, "neighbours")?;
-    write_ints(cx, args.ptr(3), graph(&topology)?.neighbours(rank).iter().take(room).copied())
+    let (comm, topology) = graph_topology_of(cx, args.i32(0))?;
+    let rank = checked_rank(&comm, args.int(1))?;
+    let capacity = checked_count(args.int(2), usize::MAX, c::MPI_ERR_ARG, "neighbours")?;
+    write_ints(
+        cx,
+        args.ptr(3),
+        as_graph(&topology)?.neighbours(rank).iter().take(capacity).copied(),
+    )
 }

@@ -6,17 +6,19 @@ mod graph;
 
 use std::sync::Arc;
 
-use crate::mpi::api::comm::{CommPlan, ParentComm, begin, give, intra, round};
+use crate::mpi::api::comm::{
+    CommPlan, ParentComm, clear_handle, exchange_plans, intracomm, write_comm,
+};
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::mpi::error::{Result, error};
-use crate::mpi::exchange::strange;
+use crate::mpi::exchange::mismatched_calls;
 use crate::mpi::group::ProcessGroup;
 use crate::mpi::topology::Topology;
 
-use super::comm::{count, hints, out};
+use super::comm::{checked_count, hints, non_null};
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Topo_test", MpiHandler::Now(test)),
@@ -44,54 +46,58 @@ pub const TABLE: HandlerTable = &[
 fn test(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let topology = cx.rank().comm(args.i32(0))?.topology.clone();
     let kind = topology.map_or(c::MPI_UNDEFINED, |topology| topology.kind());
-    cx.memory().write_i32(out(args.ptr(1))?, kind)
+    cx.memory().write_i32(non_null(args.ptr(1))?, kind)
 }
 
 /// Creates a communicator with a topology from the first `size` ranks of `comm`. Ranks are never
 /// reordered, because no better order is known. Returns `None` on the remaining ranks.
-async fn laid_out(
+async fn create_with_topology(
     cx: &mut CallContext<'_>,
     comm: Arc<Communicator>,
     size: u32,
     topology: Topology,
 ) -> Result<Option<Communicator>> {
-    let plan = CommPlan::draw(cx);
-    let plans = round(cx, &comm, Ok(plan)).await?;
-    let context = plans.local.first().ok_or_else(strange)?.context;
+    let plan = CommPlan::with_new_context(cx);
+    let plans = exchange_plans(cx, &comm, Ok(plan)).await?;
+    let context = plans.local.first().ok_or_else(mismatched_calls)?.context;
     let members = comm.group.members().iter().take(size as usize);
     let group = ProcessGroup::new(members.copied().collect());
-    let made = ParentComm(comm).child(cx, context, group, None);
-    Ok(made.map(|made| made.laid_out(topology)))
+    let new_comm = ParentComm(comm).create_child(cx, context, group, None);
+    Ok(new_comm.map(|new_comm| new_comm.with_topology(topology)))
 }
 
 /// Reads an array of `int`. The pointer may be null if the array is empty.
-fn ints(cx: &CallContext<'_>, at: u32, len: usize) -> Result<Vec<i64>> {
+fn read_ints(cx: &CallContext<'_>, address: u32, len: usize) -> Result<Vec<i64>> {
     match len {
         0 => Ok(Vec::new()),
-        _ => cx.memory().read_array(out(at)?, len, false),
+        _ => cx.memory().read_array(non_null(address)?, len, false),
     }
 }
 
 /// Writes an array of `int`. The pointer may be null if the array is empty.
-fn write_ints(cx: &CallContext<'_>, at: u32, values: impl IntoIterator<Item = i32>) -> Result<()> {
+fn write_ints(
+    cx: &CallContext<'_>,
+    address: u32,
+    values: impl IntoIterator<Item = i32>,
+) -> Result<()> {
     let values: Vec<i64> = values.into_iter().map(i64::from).collect();
     match values.len() {
         0 => Ok(()),
-        _ => cx.memory().write_array(out(at)?, &values, false),
+        _ => cx.memory().write_array(non_null(address)?, &values, false),
     }
 }
 
-fn rank_in(comm: &Communicator, rank: i64) -> Result<u32> {
+fn checked_rank(comm: &Communicator, rank: i64) -> Result<u32> {
     match u32::try_from(rank).ok().filter(|rank| *rank < comm.group.size()) {
         Some(rank) => Ok(rank),
         None => {
-            let why =
+            let reason =
                 format!("invalid rank {rank} for a communicator of size {}", comm.group.size());
-            error(c::MPI_ERR_RANK, why)
+            error(c::MPI_ERR_RANK, reason)
         }
     }
 }
 
-fn other_topology<T>(what: &str) -> Result<T> {
+fn missing_topology<T>(what: &str) -> Result<T> {
     error(c::MPI_ERR_TOPOLOGY, format!("the communicator has no {what} topology"))
 }

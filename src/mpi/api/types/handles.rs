@@ -1,6 +1,6 @@
 //! Commits, duplicates, frees and names datatypes.
 
-use super::{TypeEntry, no_type, put};
+use super::{TypeEntry, invalid_datatype, write_output};
 use crate::mpi::api::comm::{copy_type_attributes, delete_type_attributes};
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -24,16 +24,16 @@ pub(super) async fn dup(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
         return error(c::MPI_ERR_ARG, "`newtype` is a null pointer");
     }
     let types = &mut cx.rank().types;
-    let part = types.any(old)?;
-    let committed = types.committed(old).is_ok();
-    let datatype = Datatype::make(TypeRecipe::Dup, vec![part], false, &types.budget)?;
+    let component = types.get(old)?;
+    let committed = types.get_committed(old).is_ok();
+    let datatype = Datatype::derive(TypeRecipe::Dup, vec![component], false, &types.budget)?;
     let handle = types.insert(TypeEntry::new(datatype, committed))?;
     if let Err(error) = copy_type_attributes(cx, old, handle).await {
-        cx.rank().types.made.remove(handle);
-        put(cx, args.ptr(1), i64::from(c::MPI_DATATYPE_NULL), false)?;
+        cx.rank().types.derived.remove(handle);
+        write_output(cx, args.ptr(1), i64::from(c::MPI_DATATYPE_NULL), false)?;
         return Err(error);
     }
-    put(cx, args.ptr(1), i64::from(handle), false)
+    write_output(cx, args.ptr(1), i64::from(handle), false)
 }
 
 pub(super) async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -41,25 +41,25 @@ pub(super) async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
     let types = &mut cx.rank().types;
     let permanent = match types.entry(handle) {
         Some(entry) => entry.permanent,
-        None => BasicType::of(handle).is_some(),
+        None => BasicType::from_handle(handle).is_some(),
     };
     if permanent {
         return error(c::MPI_ERR_TYPE, "a predefined datatype cannot be freed");
     }
-    types.any(handle)?;
+    types.get(handle)?;
     delete_type_attributes(cx, handle).await?;
-    cx.rank().types.made.remove(handle).ok_or_else(|| no_type(handle))?;
-    put(cx, args.ptr(0), i64::from(c::MPI_DATATYPE_NULL), false)
+    cx.rank().types.derived.remove(handle).ok_or_else(|| invalid_datatype(handle))?;
+    write_output(cx, args.ptr(0), i64::from(c::MPI_DATATYPE_NULL), false)
 }
 
 pub(super) fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let at = args.ptr(1);
-    if at == 0 {
+    let address = args.ptr(1);
+    if address == 0 {
         return error(c::MPI_ERR_ARG, "`type_name` is a null pointer");
     }
-    let name = match cx.memory().read_string(at, MAX_NAME)? {
+    let name = match cx.memory().read_string(address, MAX_NAME)? {
         Some(name) => name,
-        None => cx.memory().read_vec(u64::from(at), MAX_NAME)?,
+        None => cx.memory().read_vec(u64::from(address), MAX_NAME)?,
     };
     cx.rank().types.entry_mut(args.i32(0))?.name = name;
     Ok(())
@@ -67,12 +67,12 @@ pub(super) fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
 
 pub(super) fn get_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = args.i32(0);
-    let name = match (cx.rank().types.entry(handle), BasicType::of(handle)) {
+    let name = match (cx.rank().types.entry(handle), BasicType::from_handle(handle)) {
         (Some(entry), _) => entry.name.clone(),
         (None, Some(basic)) => basic.name().as_bytes().to_vec(),
         (None, None) if handle == c::MPI_DATATYPE_NULL => b"MPI_DATATYPE_NULL".to_vec(),
-        (None, None) => return Err(no_type(handle)),
+        (None, None) => return Err(invalid_datatype(handle)),
     };
     cx.memory().write_string(args.ptr(1), &name, MAX_NAME + 1)?;
-    put(cx, args.ptr(2), i64::try_from(name.len()).unwrap_or(0), false)
+    write_output(cx, args.ptr(2), i64::try_from(name.len()).unwrap_or(0), false)
 }

@@ -11,13 +11,13 @@ use crate::id::{CallId, ClusterId, Incarnation, NodeId};
 use crate::instance::CallControl;
 use crate::mpi::constants as c;
 use crate::mpi::engine::{
-    Envelope, MatchPattern, RankEndpoint, RankRequest, RequestStatus, SendCompletion, SendPayload,
-    SendTarget, Worlds,
+    Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, RequestStatus,
+    SendCompletion, SendPayload, Worlds,
 };
 use crate::net::{CertificateAuthority, Net, NetSetup, PeerSpec};
-use crate::wire::mpi::RankSeat;
+use crate::wire::mpi::RankAssignment;
 
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct EngineNode {
     pub id: NodeId,
@@ -27,16 +27,16 @@ pub struct EngineNode {
 
 /// Starts this many nodes and connects them.
 pub async fn nodes(count: u64) -> Vec<EngineNode> {
-    let authority = CertificateAuthority::create(ClusterId::random()).unwrap();
+    let ca = CertificateAuthority::create(ClusterId::random()).unwrap();
     let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
     let node = |id: u64| {
         let net = Net::start(NetSetup {
             me: NodeId(id),
             incarnation: Incarnation(1),
-            cluster: authority.cluster(),
+            cluster: ca.cluster(),
             listen: nowhere,
             peers: (1..=count).map(|peer| PeerSpec::new(NodeId(peer), nowhere)).collect(),
-            identity: authority.issue(NodeId(id), &[]).unwrap(),
+            identity: ca.issue(NodeId(id), &[]).unwrap(),
             options: NetOptions::default(),
         });
         let net = net.unwrap();
@@ -53,7 +53,7 @@ pub async fn nodes(count: u64) -> Vec<EngineNode> {
     for one in &all {
         let mut peers = one.net.peers();
         let up = peers.wait_for(|table| table.values().all(|status| status.up.is_some()));
-        tokio::time::timeout(PATIENCE, up).await.expect("nodes should connect").unwrap();
+        tokio::time::timeout(TIMEOUT, up).await.expect("nodes should connect").unwrap();
     }
     all
 }
@@ -65,22 +65,22 @@ pub struct EngineRank {
 }
 
 /// Returns the assignment of a rank, in a job whose ranks are on these nodes.
-pub fn seat(world: u128, epoch: u32, rank: u32, on: &[u64]) -> RankSeat {
+pub fn assignment(world: u128, attempt: u32, rank: u32, on: &[u64]) -> RankAssignment {
     let nodes = on.iter().map(|node| NodeId(*node)).collect();
-    RankSeat { world: CallId(world), epoch, rank, nodes }
+    RankAssignment { world: CallId(world), attempt, rank, nodes }
 }
 
 /// Starts a rank.
-pub fn sit(nodes: &[EngineNode], seat: &RankSeat) -> EngineRank {
+pub fn start_rank(nodes: &[EngineNode], assigned: &RankAssignment) -> EngineRank {
     let control = CallControl::new();
-    let node = nodes.iter().find(|node| node.id == seat.nodes[seat.rank as usize]).unwrap();
-    let endpoint = node.worlds.endpoint(seat, &control).unwrap();
+    let node = nodes.iter().find(|node| node.id == assigned.nodes[assigned.rank as usize]).unwrap();
+    let endpoint = node.worlds.endpoint(assigned, &control).unwrap();
     EngineRank { endpoint, control }
 }
 
 /// Starts all ranks of a job.
-pub fn sit_all(nodes: &[EngineNode], on: &[u64]) -> Vec<EngineRank> {
-    (0..on.len() as u32).map(|rank| sit(nodes, &seat(7, 1, rank, on))).collect()
+pub fn start_all(nodes: &[EngineNode], on: &[u64]) -> Vec<EngineRank> {
+    (0..on.len() as u32).map(|rank| start_rank(nodes, &assignment(7, 1, rank, on))).collect()
 }
 
 /// Starts a send in context 0.
@@ -101,30 +101,30 @@ pub fn pattern(source: Option<u32>, tag: Option<i32>) -> MatchPattern {
 }
 
 pub fn receive(at: &RankEndpoint, source: Option<u32>, tag: Option<i32>) -> Arc<RankRequest> {
-    at.receive(pattern(source, tag), SendTarget::Host(1 << 24))
+    at.receive(pattern(source, tag), ReceiveTarget::Host(1 << 24))
 }
 
 /// Waits for a request to complete.
-pub async fn end(request: &RankRequest) -> RequestStatus {
-    tokio::time::timeout(PATIENCE, request.done()).await.expect("request should complete")
+pub async fn wait_for_status(request: &RankRequest) -> RequestStatus {
+    tokio::time::timeout(TIMEOUT, request.done()).await.expect("request should complete")
 }
 
 /// Waits for a receive to succeed, and returns its payload.
-pub async fn got(request: &RankRequest) -> Bytes {
-    let status = end(request).await;
+pub async fn wait_for_payload(request: &RankRequest) -> Bytes {
+    let status = wait_for_status(request).await;
     assert_eq!((status.error, status.cancelled), (c::MPI_SUCCESS, false));
     request.take_bytes().unwrap_or_default()
 }
 
 /// Waits until a receive reports a pending failure.
-pub async fn doubted(request: &RankRequest) {
-    let settled = std::future::poll_fn(|cx| match request.poll_settled(cx.waker()) {
+pub async fn wait_for_pending_failure(request: &RankRequest) {
+    let settled = std::future::poll_fn(|cx| match request.poll_interruptible(cx.waker()) {
         Some(status) => std::task::Poll::Ready(status),
         None => std::task::Poll::Pending,
     });
-    let status = tokio::time::timeout(PATIENCE, settled)
+    let status = tokio::time::timeout(TIMEOUT, settled)
         .await
         .expect("receive should report a pending failure");
     assert_eq!(status.error, c::MPIX_ERR_PROC_FAILED_PENDING);
-    assert!(request.is_in_doubt() && !request.is_done());
+    assert!(request.has_pending_failure() && !request.is_done());
 }

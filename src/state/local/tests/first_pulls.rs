@@ -16,13 +16,13 @@ use crate::state::access::{MissingValue, PushContent, ValuePart};
 use crate::state::global::{Destination, GlobalTier, StateError};
 use crate::wire::shards::StateKey;
 use crate::wire::state::{
-    CHUNK, OwnerAnswer, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome, chunk_hash,
+    CHUNK, OwnerResponse, PullOp, ValueOp, ValueVersion, WriteOp, WriteOutcome, chunk_hash,
 };
 
 const LEN: usize = (5 << 20) + 77;
 
 /// The global tier as seen by a node that has a replica and an unreliable connection.
-struct OwnerFromNode {
+struct TierWithLocalReplica {
     owner: Arc<Memory>,
     stored: Mutex<Option<(ValueVersion, Vec<u8>)>>,
     /// Chunks from this one on cannot be read here.
@@ -31,7 +31,7 @@ struct OwnerFromNode {
     breaks: AtomicUsize,
 }
 
-impl GlobalTier for OwnerFromNode {
+impl GlobalTier for TierWithLocalReplica {
     fn runtime(&self) -> tokio::runtime::Handle {
         tokio::runtime::Handle::current()
     }
@@ -40,7 +40,7 @@ impl GlobalTier for OwnerFromNode {
         &self,
         to: Destination,
         op: ValueOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, Bytes), StateError>> {
+    ) -> BoxFuture<'_, Result<(OwnerResponse, Bytes), StateError>> {
         self.owner.read(to, op)
     }
 
@@ -57,13 +57,13 @@ impl GlobalTier for OwnerFromNode {
         &self,
         to: Destination,
         op: PullOp,
-    ) -> BoxFuture<'_, Result<(OwnerAnswer, ReplyBody), StateError>> {
+    ) -> BoxFuture<'_, Result<(OwnerResponse, ReplyBody), StateError>> {
         Box::pin(async move {
             let (answer, bytes) = self.read(to, ValueOp::Pull(op)).await?;
             let less = |left: usize| left.checked_sub(1);
             Ok(match self.breaks.try_update(Ordering::SeqCst, Ordering::SeqCst, less) {
                 Ok(_) => {
-                    (answer, ReplyBody::broken_off(bytes.slice(..bytes.len() / 2), bytes.len()))
+                    (answer, ReplyBody::truncated(bytes.slice(..bytes.len() / 2), bytes.len()))
                 }
                 Err(_) => (answer, bytes.into()),
             })
@@ -92,7 +92,7 @@ impl GlobalTier for OwnerFromNode {
 
 struct PullFixture {
     world: TierFixture,
-    view: Arc<OwnerFromNode>,
+    view: Arc<TierWithLocalReplica>,
 }
 
 impl PullFixture {
@@ -101,7 +101,7 @@ impl PullFixture {
         let world = TierFixture::new();
         let bytes: Vec<u8> = (0..LEN).map(|at| (at * 31 / 7) as u8).collect();
         world.memory.put(&key("k"), &bytes);
-        let view = Arc::new(OwnerFromNode {
+        let view = Arc::new(TierWithLocalReplica {
             owner: world.memory.clone(),
             stored: Mutex::new(Some((ValueVersion { generation: 1, seq: 1 }, bytes))),
             readable: AtomicUsize::new(usize::MAX),
@@ -116,19 +116,19 @@ impl PullFixture {
         self.world.memory.moved();
         let host = call(&self.world.node_over(self.view.clone(), (1 << 40, 1 << 40), 16));
         let all = ValuePart { off: 0, len: u64::MAX };
-        let value = host.value("k", MissingValue::Fail, Some(all)).await?;
+        let value = host.open_value("k", MissingValue::Fail, Some(all)).await?;
         let (sent, _) = self.world.memory.moved();
         let mapped =
             MappedValue::part(value.clone(), ValuePart { len: value.size(), ..all }).await?;
         assert!(Some(mapped.peek()) == self.world.memory.bytes(&key("k")), "other bytes");
-        host.push("k", PushContent::Chunks).await?;
+        host.push("k", PushContent::ChangedChunks).await?;
         assert_eq!(self.world.memory.moved(), (0, 0), "something was left to move");
         Ok(sent)
     }
 }
 
 #[tokio::test]
-async fn the_owner_sends_only_what_the_nodes_own_disk_lacks() {
+async fn the_primary_sends_only_what_the_local_replica_lacks() {
     let fixture = PullFixture::new();
     assert_eq!(fixture.first_pull().await, Ok(0));
 
@@ -138,7 +138,7 @@ async fn the_owner_sends_only_what_the_nodes_own_disk_lacks() {
 
     let elsewhere = call(&fixture.world.node());
     set_part(&elsewhere, "k", 100, b"newer").await.unwrap();
-    elsewhere.push("k", PushContent::Chunks).await.unwrap();
+    elsewhere.push("k", PushContent::ChangedChunks).await.unwrap();
     assert_eq!(fixture.first_pull().await, Ok(CHUNK));
 
     for len in [LEN + 100_000, 70_000] {
@@ -148,7 +148,7 @@ async fn the_owner_sends_only_what_the_nodes_own_disk_lacks() {
 }
 
 #[tokio::test]
-async fn what_is_on_the_disk_is_not_used_when_it_is_ahead_deleted_or_of_another_value() {
+async fn the_local_replica_is_ignored_if_it_is_ahead_deleted_or_of_another_generation() {
     let fixture = PullFixture::new();
     let stored = |version| *fixture.view.stored.lock() = Some((version, vec![9; LEN]));
     stored(ValueVersion { generation: 1, seq: 2 });
@@ -162,7 +162,7 @@ async fn what_is_on_the_disk_is_not_used_when_it_is_ahead_deleted_or_of_another_
 }
 
 #[tokio::test]
-async fn a_pull_goes_on_where_answers_broke_off() {
+async fn a_pull_resumes_after_interrupted_replies() {
     let fixture = PullFixture::new();
     *fixture.view.stored.lock() = None;
     for breaks in 1..=2 {

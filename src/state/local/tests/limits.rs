@@ -7,10 +7,10 @@ use futures_util::FutureExt;
 use super::{MappedValue, TierFixture, call, key, set, set_part};
 use crate::errno::Errno;
 use crate::memfd::PAGE;
-use crate::state::access::{FetchRequest, MissingValue, PushContent, ValuePart};
+use crate::state::access::{MissingValue, PullScope, PushContent, ValuePart};
 
 #[tokio::test]
-async fn clean_copies_that_nobody_uses_make_room_and_others_do_not() {
+async fn only_clean_unused_values_are_evicted() {
     let world = TierFixture::new();
     for name in ["old", "new", "dirty", "mapped", "next", "last"] {
         world.memory.put(&key(name), &[1; PAGE as usize]);
@@ -25,24 +25,24 @@ async fn clean_copies_that_nobody_uses_make_room_and_others_do_not() {
             map.poke(5, b"unpushed");
         }
     }
-    assert_eq!((node.copies(), node.memory_used()), (4, 4 * PAGE));
+    assert_eq!((node.value_count(), node.memory_used()), (4, 4 * PAGE));
     let host = call(&node);
     let next = MappedValue::get(&host, "next").await.unwrap();
-    assert_eq!(node.copy(&key("old")), None, "the one used longest ago goes first");
+    assert_eq!(node.residency(&key("old")), None, "the one used longest ago goes first");
     let last = MappedValue::get(&host, "last").await.unwrap();
-    assert_eq!((node.copy(&key("new")), node.copies()), (None, 4));
+    assert_eq!((node.residency(&key("new")), node.value_count()), (None, 4));
     // What is left is mapped, or has something unpushed.
     assert_eq!(MappedValue::get(&host, "old").await.err(), Some(Errno::NoMem));
-    assert_eq!(node.copy(&key("dirty")), Some((PAGE, false)));
+    assert_eq!(node.residency(&key("dirty")), Some((PAGE, false)));
     assert_eq!(&MappedValue::get(&host, "dirty").await.unwrap().peek()[5..13], b"unpushed");
-    host.push("dirty", PushContent::Chunks).await.unwrap();
+    host.push("dirty", PushContent::ChangedChunks).await.unwrap();
     drop((mapped, next, last, host, keeps));
     let host = call(&node);
     MappedValue::get(&host, "old").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn idle_copies_are_dropped_unless_they_are_mapped_or_have_unpushed_changes() {
+async fn idle_values_are_evicted_unless_mapped_or_dirty() {
     let world = TierFixture::new();
     let node = world.node();
     for name in ["idle", "dirty", "mapped", "recent"] {
@@ -58,10 +58,10 @@ async fn idle_copies_are_dropped_unless_they_are_mapped_or_have_unpushed_changes
     };
     tokio::select! {
         biased;
-        () = node.clone().evict_idle_copies() => unreachable!("it never returns"),
+        () = node.clone().evict_idle_values() => unreachable!("it never returns"),
         () = use_one => {}
     }
-    assert_eq!((node.copy(&key("idle")), node.memory_used()), (None, 3 * PAGE));
+    assert_eq!((node.residency(&key("idle")), node.memory_used()), (None, 3 * PAGE));
     assert_eq!(&MappedValue::get(&call(&node), "dirty").await.unwrap().peek()[5..13], b"unpushed");
 }
 
@@ -73,14 +73,14 @@ async fn a_user_has_a_share_of_the_memory() {
     let host = call(&node);
     assert_eq!(MappedValue::get(&host, "k").await.err(), Some(Errno::Quota));
     assert_eq!(set(&host, "own", &[0; 3 * PAGE as usize]).await, Err(Errno::Quota));
-    let made = host.value("made", MissingValue::Create(3 * PAGE), None).await;
+    let made = host.open_value("made", MissingValue::Create(3 * PAGE), None).await;
     assert_eq!((made.err(), world.memory.bytes(&key("made"))), (Some(Errno::Quota), None));
-    let value = host.value("k", MissingValue::Fail, None).await.unwrap();
+    let value = host.open_value("k", MissingValue::Fail, None).await.unwrap();
     MappedValue::part(value, ValuePart { off: PAGE, len: 10 }).await.unwrap();
 }
 
 #[tokio::test]
-async fn many_values_have_a_copy_each_and_calls_leave_nothing_else() {
+async fn deleted_values_and_terminated_calls_leak_nothing() {
     let world = TierFixture::new();
     let node = world.node();
     for n in 0..2_000 {
@@ -88,16 +88,16 @@ async fn many_values_have_a_copy_each_and_calls_leave_nothing_else() {
         let name = format!("k{n}");
         host.create(&name, 10).await.unwrap();
         set_part(&host, &name, 3, b"x").await.unwrap();
-        host.push(&name, PushContent::Chunks).await.unwrap();
+        host.push(&name, PushContent::ChangedChunks).await.unwrap();
         host.delete(&name).await.unwrap();
-        assert_eq!(host.try_lock(&name, crate::wire::locks::LockMode::Write), Some(Ok(())));
+        assert_eq!(host.try_lock_local(&name, crate::wire::locks::LockMode::Write), Some(Ok(())));
     }
-    assert_eq!((node.copies(), node.memory_used()), (0, 0));
+    assert_eq!((node.value_count(), node.memory_used()), (0, 0));
     assert_eq!(node.shared.table.slots(), 0, "slots were leaked");
 }
 
 #[tokio::test]
-async fn an_operation_that_is_given_up_leaves_the_copy_as_it_was() {
+async fn a_cancelled_operation_leaves_the_cached_value_unchanged() {
     let world = TierFixture::new();
     world.memory.put(&key("k"), &[1; 10_000]);
     let node = world.node();
@@ -106,15 +106,15 @@ async fn an_operation_that_is_given_up_leaves_the_copy_as_it_was() {
     map.poke(0, b"changed");
     set_part(&host, "k", 5_000, b"flagged").await.unwrap();
     world.memory.stopped.store(true, Ordering::SeqCst);
-    assert!(host.push("k", PushContent::Chunks).now_or_never().is_none());
+    assert!(host.push("k", PushContent::ChangedChunks).now_or_never().is_none());
     assert!(host.push("k", PushContent::Flagged).now_or_never().is_none());
-    assert!(host.pull("k", FetchRequest::All).now_or_never().is_none());
+    assert!(host.pull("k", PullScope::All).now_or_never().is_none());
     world.memory.go_on();
     world.memory.moved();
     host.push("k", PushContent::Flagged).await.unwrap();
     assert_eq!(world.memory.moved().1, 7, "what was flagged is forgotten");
     drop(map);
-    host.push("k", PushContent::Chunks).await.unwrap();
+    host.push("k", PushContent::ChangedChunks).await.unwrap();
     let global = world.memory.bytes(&key("k")).unwrap();
     assert_eq!((&global[..7], &global[5_000..5_007]), (&b"changed"[..], &b"flagged"[..]));
 }

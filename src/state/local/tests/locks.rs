@@ -8,63 +8,65 @@ use futures_util::FutureExt;
 use super::{MappedValue, TierFixture, call, key};
 use crate::errno::Errno;
 use crate::id::{CallId, Name};
-use crate::state::access::{FetchRequest, LockMode, LockReach, PushContent, StateHost, StateSpace};
+use crate::state::access::{
+    LockMode, PullScope, PushContent, StateHost, StateLockScope, StateProvider,
+};
 
 const SOON: Option<Duration> = Some(Duration::from_millis(5));
 
 async fn take(host: &Arc<dyn StateHost>, mode: LockMode) -> Result<(), Errno> {
-    host.lock("k", LockReach::Node, mode, SOON).await
+    host.lock("k", StateLockScope::Node, mode, SOON).await
 }
 
 #[tokio::test]
-async fn readers_share_writers_do_not_and_nobody_takes_a_lock_twice() {
+async fn locks_are_shared_by_readers_and_not_reentrant() {
     let world = TierFixture::new();
     let node = world.node();
     let [a, b, c] = [call(&node), call(&node), call(&node)];
-    assert_eq!(a.unlock_here("k", LockMode::Read), Err(Errno::Perm));
+    assert_eq!(a.unlock_local("k", LockMode::Read), Err(Errno::Perm));
     assert_eq!(take(&a, LockMode::Read).await, Ok(()));
     assert_eq!(take(&b, LockMode::Read).await, Ok(()));
     assert_eq!(take(&a, LockMode::Read).await, Err(Errno::DeadLk));
     assert_eq!(take(&a, LockMode::Write).await, Err(Errno::DeadLk), "no upgrade");
     assert_eq!(take(&c, LockMode::Write).await, Err(Errno::TimedOut));
-    assert_eq!(a.unlock_here("k", LockMode::Write), Err(Errno::Perm), "held, but not so");
-    assert_eq!(a.unlock_here("k", LockMode::Read), Ok(()));
+    assert_eq!(a.unlock_local("k", LockMode::Write), Err(Errno::Perm), "held, but not so");
+    assert_eq!(a.unlock_local("k", LockMode::Read), Ok(()));
     drop(b);
     assert_eq!(take(&c, LockMode::Write).await, Ok(()), "a call that ended kept its lock");
     assert_eq!(take(&a, LockMode::Read).await, Err(Errno::TimedOut));
-    assert_eq!(c.unlock_here("k", LockMode::Write), Ok(()));
-    assert_eq!(a.try_lock("k", LockMode::Read), Some(Ok(())));
+    assert_eq!(c.unlock_local("k", LockMode::Write), Ok(()));
+    assert_eq!(a.try_lock_local("k", LockMode::Read), Some(Ok(())));
 }
 
 #[tokio::test]
-async fn locks_are_given_in_order_also_past_those_who_gave_up() {
+async fn locks_are_granted_in_order_and_skip_cancelled_waiters() {
     let world = TierFixture::new();
     let node = world.node();
     let hosts: Vec<_> = (0..5).map(|_| call(&node)).collect();
     take(&hosts[0], LockMode::Read).await.unwrap();
-    let mut writer = hosts[1].lock("k", LockReach::Node, LockMode::Write, None);
+    let mut writer = hosts[1].lock("k", StateLockScope::Node, LockMode::Write, None);
     assert!((&mut writer).now_or_never().is_none());
     // A reader that comes after a writer waits behind it.
-    let mut reader = hosts[2].lock("k", LockReach::Node, LockMode::Read, None);
+    let mut reader = hosts[2].lock("k", StateLockScope::Node, LockMode::Read, None);
     assert!((&mut reader).now_or_never().is_none());
-    let mut last = hosts[3].lock("k", LockReach::Node, LockMode::Write, None);
+    let mut last = hosts[3].lock("k", StateLockScope::Node, LockMode::Write, None);
     assert!((&mut last).now_or_never().is_none());
-    assert_eq!(hosts[4].try_lock("k", LockMode::Read), None);
-    hosts[0].unlock_here("k", LockMode::Read).unwrap();
+    assert_eq!(hosts[4].try_lock_local("k", LockMode::Read), None);
+    hosts[0].unlock_local("k", LockMode::Read).unwrap();
     assert_eq!((&mut writer).now_or_never(), Some(Ok(())));
     assert!((&mut reader).now_or_never().is_none());
     drop(writer);
-    hosts[1].unlock_here("k", LockMode::Write).unwrap();
+    hosts[1].unlock_local("k", LockMode::Write).unwrap();
     // The reader was told, and gives up before it hears: the next in line has it.
     drop(reader);
     assert_eq!((&mut last).now_or_never(), Some(Ok(())));
     drop(last);
-    hosts[3].unlock_here("k", LockMode::Write).unwrap();
-    assert_eq!(hosts[4].try_lock("k", LockMode::Write), Some(Ok(())));
+    hosts[3].unlock_local("k", LockMode::Write).unwrap();
+    assert_eq!(hosts[4].try_lock_local("k", LockMode::Write), Some(Ok(())));
 }
 
 #[tokio::test]
-async fn waits_that_would_never_end_fail_at_once() {
+async fn deadlocks_fail_immediately() {
     let world = TierFixture::new();
     let node = world.node();
     let user = Name::new("tester").unwrap();
@@ -72,7 +74,7 @@ async fn waits_that_would_never_end_fail_at_once() {
     let [a, b, c] = [0, 1, 2].map(|at| node.open(ids[at], &user));
     let lock = |host: &Arc<dyn StateHost>, key: &'static str| {
         let host = host.clone();
-        async move { host.lock(key, LockReach::Node, LockMode::Write, None).await }
+        async move { host.lock(key, StateLockScope::Node, LockMode::Write, None).await }
     };
     lock(&a, "a").await.unwrap();
     lock(&b, "b").await.unwrap();
@@ -85,18 +87,18 @@ async fn waits_that_would_never_end_fail_at_once() {
     drop((first, second));
 
     // A parent that awaits its child counts as waiting for it.
-    a.awaits(Some(ids[1]));
+    a.set_awaited_child(Some(ids[1]));
     assert_eq!(lock(&b, "a").now_or_never(), Some(Err(Errno::DeadLk)));
-    a.awaits(None);
+    a.set_awaited_child(None);
     let mut child = Box::pin(lock(&b, "a"));
     assert!((&mut child).now_or_never().is_none());
-    a.awaits(Some(ids[1]));
+    a.set_awaited_child(Some(ids[1]));
     assert_eq!((&mut child).now_or_never(), Some(Err(Errno::DeadLk)), "awaited after it asked");
-    a.awaits(None);
+    a.set_awaited_child(None);
     // Over one in between that holds nothing.
     let between = node.open(CallId(7), &user);
-    between.awaits(Some(ids[1]));
-    a.awaits(Some(CallId(7)));
+    between.set_awaited_child(Some(ids[1]));
+    a.set_awaited_child(Some(CallId(7)));
     assert_eq!(lock(&b, "a").now_or_never(), Some(Err(Errno::DeadLk)));
 }
 
@@ -110,12 +112,12 @@ async fn many_calls_count_under_a_lock() {
             let host = call(&node);
             tokio::spawn(async move {
                 for _ in 0..50 {
-                    host.lock("k", LockReach::Node, LockMode::Write, None).await.unwrap();
+                    host.lock("k", StateLockScope::Node, LockMode::Write, None).await.unwrap();
                     let map = MappedValue::get(&host, "k").await.unwrap();
                     let count = u64::from_le_bytes(map.peek().try_into().unwrap());
                     tokio::task::yield_now().await;
                     map.poke(0, &(count + 1).to_le_bytes());
-                    host.unlock_here("k", LockMode::Write).unwrap();
+                    host.unlock_local("k", LockMode::Write).unwrap();
                 }
             })
         })
@@ -128,41 +130,44 @@ async fn many_calls_count_under_a_lock() {
 }
 
 #[tokio::test]
-async fn a_lost_lock_of_the_cluster_is_lost_until_the_call_ends() {
+async fn a_lost_global_lock_stays_lost_for_the_rest_of_the_call() {
     let world = TierFixture::new();
     world.memory.put(&key("k"), b"shared");
     let node = world.node();
     let host = call(&node);
-    host.lock("k", LockReach::Cluster, LockMode::Write, None).await.unwrap();
-    assert_eq!(host.lock("k", LockReach::Cluster, LockMode::Read, None).await, Err(Errno::DeadLk));
+    host.lock("k", StateLockScope::Cluster, LockMode::Write, None).await.unwrap();
+    assert_eq!(
+        host.lock("k", StateLockScope::Cluster, LockMode::Read, None).await,
+        Err(Errno::DeadLk)
+    );
     let map = MappedValue::get(&host, "k").await.unwrap();
     map.poke(0, b"SHARED");
     // The owner has seen a later holder.
     world.memory.fence(&key("k"), 100);
-    assert_eq!(host.push("k", PushContent::Chunks).await, Err(Errno::LockLost));
+    assert_eq!(host.push("k", PushContent::ChangedChunks).await, Err(Errno::LockLost));
     assert_eq!(world.memory.bytes(&key("k")).unwrap(), b"shared");
     world.memory.fence(&key("k"), 0);
     for result in [
-        host.pull("k", FetchRequest::All).await,
+        host.pull("k", PullScope::All).await,
         host.append("k", bytes::Bytes::new()).await,
-        host.unlock("k", LockMode::Write).await,
-        host.lock("k", LockReach::Cluster, LockMode::Write, None).await,
+        host.unlock_global("k", LockMode::Write).await,
+        host.lock("k", StateLockScope::Cluster, LockMode::Write, None).await,
     ] {
         assert_eq!(result, Err(Errno::LockLost));
     }
-    assert!(!host.is_plain(), "a pointer is given without a look at the lock");
+    assert!(!host.has_no_global_locks(), "a pointer is given without a look at the lock");
     // Others go on, and see nothing of it.
     let other = call(&node);
-    other.push("k", PushContent::Chunks).await.unwrap();
+    other.push("k", PushContent::ChangedChunks).await.unwrap();
     assert_eq!(world.memory.bytes(&key("k")).unwrap(), b"shared");
     assert_eq!(map.peek(), b"shared");
 
     let second = call(&node);
     world.locks.lose(&key("k"));
-    second.lock("k", LockReach::Cluster, LockMode::Write, None).await.unwrap();
+    second.lock("k", StateLockScope::Cluster, LockMode::Write, None).await.unwrap();
     world.locks.lose(&key("k"));
     // Nobody took it yet, but its session is over.
-    assert_eq!(second.push("k", PushContent::Chunks).await, Err(Errno::LockLost));
+    assert_eq!(second.push("k", PushContent::ChangedChunks).await, Err(Errno::LockLost));
 }
 
 #[tokio::test]
@@ -171,13 +176,13 @@ async fn a_read_lock_allows_no_writes() {
     world.memory.put(&key("k"), b"shared");
     let node = world.node();
     let host = call(&node);
-    host.lock("k", LockReach::Cluster, LockMode::Read, None).await.unwrap();
-    host.pull("k", FetchRequest::All).await.unwrap();
-    assert_eq!(host.push("k", PushContent::Chunks).await, Err(Errno::Perm));
+    host.lock("k", StateLockScope::Cluster, LockMode::Read, None).await.unwrap();
+    host.pull("k", PullScope::All).await.unwrap();
+    assert_eq!(host.push("k", PushContent::ChangedChunks).await, Err(Errno::Perm));
     assert_eq!(host.delete("k").await, Err(Errno::Perm));
     assert_eq!(host.append("k", bytes::Bytes::new()).await, Err(Errno::Perm));
-    assert_eq!(host.unlock("k", LockMode::Write).await, Err(Errno::Perm));
-    host.unlock("k", LockMode::Read).await.unwrap();
-    assert_eq!(host.unlock("k", LockMode::Read).await, Err(Errno::Perm));
-    host.push("k", PushContent::Chunks).await.unwrap();
+    assert_eq!(host.unlock_global("k", LockMode::Write).await, Err(Errno::Perm));
+    host.unlock_global("k", LockMode::Read).await.unwrap();
+    assert_eq!(host.unlock_global("k", LockMode::Read).await, Err(Errno::Perm));
+    host.push("k", PushContent::ChangedChunks).await.unwrap();
 }

@@ -1,12 +1,12 @@
 //! Tests of the local tier over an in-memory global tier.
 
+mod concurrent_changes;
 mod first_pulls;
 mod limits;
 mod locks;
 #[path = "../../../../tests/common/global.rs"]
 mod memory;
 mod model;
-mod others;
 mod transfers;
 
 use std::any::Any;
@@ -20,7 +20,7 @@ use crate::errno::Errno;
 use crate::id::{CallId, Name};
 use crate::memfd::PAGE;
 use crate::state::access::{
-    MissingValue, StateHost, StateSpace, UpcomingWrite, ValueCopy, ValuePart,
+    CachedValueHandle, MissingValue, StateHost, StateProvider, ValuePart, ValueWriteScope,
 };
 use crate::state::global::GlobalTier;
 use crate::wire::shards::StateKey;
@@ -59,9 +59,9 @@ impl TierFixture {
             locks: self.locks.clone(),
             memory,
             user_memory,
-            copies,
+            max_values: copies,
             threads: 2,
-            patience: Duration::from_secs(10),
+            timeout: Duration::from_secs(10),
             runtime: tokio::runtime::Handle::current(),
         })
     }
@@ -77,17 +77,17 @@ fn call(node: &LocalTier) -> Arc<dyn StateHost> {
 
 /// A value that is mapped as it would be in an instance.
 struct MappedValue {
-    value: Arc<dyn ValueCopy>,
+    value: Arc<dyn CachedValueHandle>,
     _window: Box<dyn Any + Send + Sync>,
 }
 
 impl MappedValue {
     async fn get(host: &Arc<dyn StateHost>, key: &str) -> Result<Self, Errno> {
-        let value = host.value(key, MissingValue::Fail, None).await?;
+        let value = host.open_value(key, MissingValue::Fail, None).await?;
         Self::part(value.clone(), ValuePart { off: 0, len: value.size() }).await
     }
 
-    async fn part(value: Arc<dyn ValueCopy>, part: ValuePart) -> Result<Self, Errno> {
+    async fn part(value: Arc<dyn CachedValueHandle>, part: ValuePart) -> Result<Self, Errno> {
         let off = part.off / PAGE * PAGE;
         let len = (part.off + part.len).max(1).next_multiple_of(PAGE) - off;
         let window = value.map(ValuePart { off, len }).await?;
@@ -108,7 +108,7 @@ impl MappedValue {
 }
 
 async fn set(host: &Arc<dyn StateHost>, key: &str, bytes: &[u8]) -> Result<(), Errno> {
-    let mut writer = host.begin_write(key, UpcomingWrite::All(bytes.len() as u64)).await?;
+    let mut writer = host.begin_write(key, ValueWriteScope::All(bytes.len() as u64)).await?;
     writer.write(0, bytes)?;
     writer.finish();
     Ok(())
@@ -121,7 +121,7 @@ async fn set_part(
     bytes: &[u8],
 ) -> Result<(), Errno> {
     let part = ValuePart { off, len: bytes.len() as u64 };
-    let mut writer = host.begin_write(key, UpcomingWrite::Part(part, MissingValue::Fail)).await?;
+    let mut writer = host.begin_write(key, ValueWriteScope::Part(part, MissingValue::Fail)).await?;
     writer.write(off, bytes)?;
     writer.finish();
     Ok(())

@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::super::budget::CopyBudget;
+use super::super::budget::ValueCacheBudget;
+use super::super::cached_value::CachedValue;
 use super::super::chunks::LocalChunks;
-use super::super::copy::LocalCopy;
 use super::super::metrics::LocalTierMetrics;
-use super::super::scan::changed;
+use super::super::scan::for_each_modified;
 use super::{MappedValue, TierFixture, call, key, set, set_part};
 use crate::memfd::Memfd;
 use crate::quota::MappingQuota;
-use crate::state::access::{FetchRequest, PushContent, ValuePart};
+use crate::state::access::{PullScope, PushContent, ValuePart};
 use crate::wire::state::{CHUNK, chunk_hash};
 
 const SIZE: usize = CHUNK as usize;
@@ -90,8 +90,8 @@ async fn run(seed: u64) {
         let end = (start + random.random_range(1..=2 * SIZE)).min(LEN);
         let part = ValuePart { off: start as u64, len: (end - start) as u64 };
         let bytes: Vec<u8> = (start..end).map(|_| random.random()).collect();
-        let did = random.random_range(0..8);
-        match did {
+        let action = random.random_range(0..8);
+        match action {
             0 | 1 => {
                 map.poke(part.off, &bytes);
                 model.local[start..end].copy_from_slice(&bytes);
@@ -102,7 +102,7 @@ async fn run(seed: u64) {
                 model.flagged[start..end].fill(true);
             }
             3 => {
-                host.push("k", PushContent::Chunks).await.unwrap();
+                host.push("k", PushContent::ChangedChunks).await.unwrap();
                 model.push(&mut global);
             }
             4 => {
@@ -115,24 +115,24 @@ async fn run(seed: u64) {
                 model.push_bytes(&mut global, |at| flagged[at]);
             }
             6 => {
-                host.pull("k", FetchRequest::All).await.unwrap();
+                host.pull("k", PullScope::All).await.unwrap();
                 model.pull(&global, 0..LEN);
             }
             _ => {
-                host.pull("k", FetchRequest::Part(part)).await.unwrap();
+                host.pull("k", PullScope::Part(part)).await.unwrap();
                 model.pull(&global, start..end);
             }
         }
-        let said = format!("seed {seed}, step {step}, node {at} did {did} on {start}..{end}");
-        assert!(world.memory.bytes(&key("k")).unwrap() == global, "the owner's differs: {said}");
+        let context = format!("seed {seed}, step {step}, node {at} did {action} on {start}..{end}");
+        assert!(world.memory.bytes(&key("k")).unwrap() == global, "the owner's differs: {context}");
         for (map, model) in maps.iter().zip(&models) {
-            assert!(map.peek() == model.local, "a copy differs: {said}");
+            assert!(map.peek() == model.local, "a copy differs: {context}");
         }
     }
 }
 
 #[tokio::test]
-async fn two_nodes_push_and_pull_as_the_model_says() {
+async fn pushes_and_pulls_on_two_nodes_match_the_model() {
     for seed in 0..150 {
         run(seed).await;
     }
@@ -150,18 +150,18 @@ fn scribble(file: Arc<Memfd>, stop: Arc<AtomicBool>) -> std::thread::JoinHandle<
 }
 
 #[tokio::test]
-async fn what_is_hashed_is_what_is_sent_while_somebody_writes() {
-    let (budget, meters) =
-        (Arc::new(CopyBudget::new(1 << 30, 1 << 30)), Arc::new(LocalTierMetrics::register()));
+async fn the_hash_matches_the_sent_bytes_under_concurrent_writes() {
+    let (budget, metrics) =
+        (Arc::new(ValueCacheBudget::new(1 << 30, 1 << 30)), Arc::new(LocalTierMetrics::register()));
     let chunks = LocalChunks::zeros(None, CHUNK);
-    let place = MappingQuota::new(2).take("tester").unwrap();
+    let permit = MappingQuota::new(2).try_acquire("tester").unwrap();
     let file = Memfd::new(crate::wire::state::MAX_VALUE).unwrap();
-    let copy = LocalCopy::new(Arc::new(key("k")), (chunks, file), place, budget, meters);
+    let cached = CachedValue::new(Arc::new(key("k")), (chunks, file), permit, budget, metrics);
     let stop = Arc::new(AtomicBool::new(false));
-    let writer = scribble(copy.file.clone(), stop.clone());
+    let writer = scribble(cached.file.clone(), stop.clone());
     let whole = 0..CHUNK;
     for _ in 0..20_000 {
-        changed(&copy, std::slice::from_ref(&whole), |_, hash, bytes| {
+        for_each_modified(&cached, std::slice::from_ref(&whole), |_, hash, bytes| {
             assert_eq!(hash, chunk_hash(bytes), "bytes and hash are of different moments");
             true
         })
@@ -181,10 +181,10 @@ async fn a_torn_chunk_never_counts_as_sent() {
     let stop = Arc::new(AtomicBool::new(false));
     let writer = scribble(map.value.file().clone(), stop.clone());
     for _ in 0..300 {
-        host.push("k", PushContent::Chunks).await.unwrap();
+        host.push("k", PushContent::ChangedChunks).await.unwrap();
     }
     stop.store(true, Ordering::SeqCst);
     writer.join().unwrap();
-    host.push("k", PushContent::Chunks).await.unwrap();
+    host.push("k", PushContent::ChangedChunks).await.unwrap();
     assert!(world.memory.bytes(&key("k")).unwrap() == map.peek());
 }

@@ -4,13 +4,13 @@
 use crate::state::sim::world::StateSimWorld;
 
 /// Allows for a session to expire and for a takeover, with a margin.
-pub const SERVES: u64 = 12_000_000;
-pub const WHOLE: u64 = 60_000_000;
+pub const AVAILABILITY_TIMEOUT: u64 = 12_000_000;
+pub const CONVERGENCE_TIMEOUT: u64 = 60_000_000;
 
 /// Checks that every shard has served a request that started after `since`.
-pub fn serves(world: &StateSimWorld, since: u64) -> Result<(), String> {
+pub fn check_available(world: &StateSimWorld, since: u64) -> Result<(), String> {
     for shard in world.table.shards.keys() {
-        if world.checks.answers.get(shard).is_none_or(|began| *began < since) {
+        if world.checks.last_success.get(shard).is_none_or(|began| *began < since) {
             let table = world.table.shards.get(shard);
             let roles: Vec<_> = world
                 .nodes
@@ -26,8 +26,8 @@ pub fn serves(world: &StateSimWorld, since: u64) -> Result<(), String> {
     Ok(())
 }
 
-pub fn whole(world: &StateSimWorld) -> Result<(), String> {
-    if let Some(open) = world.clients.iter().find_map(|client| client.open()) {
+pub fn check_converged(world: &StateSimWorld) -> Result<(), String> {
+    if let Some(open) = world.clients.iter().find_map(|client| client.pending()) {
         return Err(format!("{open:?} is never answered"));
     }
     for (shard, table) in &world.table.shards {
@@ -44,7 +44,7 @@ pub fn whole(world: &StateSimWorld) -> Result<(), String> {
             let Some(store) = store else {
                 return Err(format!("a member has no replica of {shard}: {table:?}"));
             };
-            world.checks.kept.check(*shard, &store.live.values)?;
+            world.checks.acknowledged.check(*shard, &store.live.values)?;
             values.push(&store.live.values);
         }
         if values.windows(2).any(|pair| pair.first() != pair.last()) {

@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use crate::id::NodeId;
 use crate::state::replica::ReplicaRecord;
-use crate::wire::replicas::ReplicaTerm;
+use crate::wire::replicas::ReplicaEpoch;
 use crate::wire::shards::ShardId;
 
 /// The first record that any replica applied at each position.
 #[derive(Default)]
 pub struct AppliedLogs {
-    records: BTreeMap<(ShardId, u64), (ReplicaTerm, Bytes)>,
+    records: BTreeMap<(ShardId, u64), (ReplicaEpoch, Bytes)>,
 }
 
 impl AppliedLogs {
@@ -22,14 +22,14 @@ impl AppliedLogs {
         shard: ShardId,
         record: &ReplicaRecord,
     ) -> Result<(), String> {
-        let this = (record.term, record.body.clone());
+        let this = (record.epoch, record.body.clone());
         let first = self.records.entry((shard, record.seq)).or_insert_with(|| this.clone());
         if *first == this {
             return Ok(());
         }
-        let (seq, other, term) = (record.seq, first.0, record.term);
+        let (seq, other, epoch) = (record.seq, first.0, record.epoch);
         Err(format!(
-            "{id} applied record {seq} of {shard} from {term:?}, but others from {other:?}"
+            "{id} applied record {seq} of {shard} from {epoch:?}, but others from {other:?}"
         ))
     }
 }

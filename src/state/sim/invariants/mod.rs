@@ -1,12 +1,12 @@
 //! The invariants of shard replication, one per file.
 
-mod acknowledged_is_kept;
 mod appends_once;
+mod durability;
 pub mod healed;
 mod logs_agree;
-mod one_owner;
 mod quorum;
 mod reads_are_fresh;
+mod single_primary;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,53 +24,58 @@ pub struct StateInvariants {
     /// Replicas that lost data and may not have recovered it yet.
     pub damaged: BTreeSet<(NodeId, ShardId)>,
     pub order: appends_once::LongestList,
-    pub kept: acknowledged_is_kept::AcknowledgedAppends,
+    pub acknowledged: durability::AcknowledgedAppends,
     fresh: reads_are_fresh::ReadFreshness,
     logs: logs_agree::AppliedLogs,
-    owners: one_owner::LastOwners,
+    primaries: single_primary::LatestPrimaries,
     /// For each shard, the latest start time of a request that succeeded.
-    pub answers: BTreeMap<ShardId, u64>,
-    broken: Option<String>,
+    pub last_success: BTreeMap<ShardId, u64>,
+    first_violation: Option<String>,
 }
 
 impl StateInvariants {
     /// Returns the first violation, if any.
-    pub fn broken(&self) -> Result<(), String> {
-        self.broken.clone().map_or(Ok(()), Err)
+    pub fn first_violation(&self) -> Result<(), String> {
+        self.first_violation.clone().map_or(Ok(()), Err)
     }
 
     /// Records the result of a check.
-    pub fn note(&mut self, checked: Result<(), String>) {
-        if let Err(why) = checked {
-            self.broken.get_or_insert(why);
+    pub fn record(&mut self, checked: Result<(), String>) {
+        if let Err(reason) = checked {
+            self.first_violation.get_or_insert(reason);
         }
     }
 
-    pub fn begins(&mut self, request: SimRequest) {
-        self.fresh.begins(&request);
+    pub fn on_request(&mut self, request: SimRequest) {
+        self.fresh.on_request(&request);
     }
 
     /// Checks a response: all of a shard's elements, or those up to the client's append.
-    pub fn ends(
+    pub fn on_response(
         &mut self,
         _now: u64,
         request: &SimRequest,
         list: &[SimAppend],
     ) -> Result<(), String> {
-        let answered = self.answers.entry(request.shard).or_default();
+        let answered = self.last_success.entry(request.shard).or_default();
         *answered = request.began.max(*answered);
         self.order.seen(request.shard, list)?;
-        self.fresh.ends(request, list)?;
-        self.kept.ends(request);
+        self.fresh.on_response(request, list)?;
+        self.acknowledged.on_response(request);
         Ok(())
     }
 
     /// Checks that a node may respond as the primary in this epoch.
-    pub fn answered(&mut self, shard: ShardId, epoch: u64, node: NodeId) -> Result<(), String> {
-        self.owners.answered(shard, epoch, node)
+    pub fn check_primary(
+        &mut self,
+        shard: ShardId,
+        epoch: u64,
+        node: NodeId,
+    ) -> Result<(), String> {
+        self.primaries.check(shard, epoch, node)
     }
 
-    pub fn applied(
+    pub fn check_applied(
         &mut self,
         id: NodeId,
         shard: ShardId,
@@ -80,28 +85,33 @@ impl StateInvariants {
     }
 
     /// Checks a primary's claim that a record is committed.
-    pub fn committed(
+    pub fn check_committed(
         &mut self,
         nodes: &BTreeMap<NodeId, SimStateNode>,
         table: &SimShardTable,
-        owner: NodeId,
+        primary: NodeId,
         shard: ShardId,
         seq: u64,
     ) -> Result<(), String> {
-        quorum::check(nodes, table, &self.damaged, (owner, shard, seq))
+        quorum::check(nodes, table, &self.damaged, (primary, shard, seq))
     }
 
     /// Stops treating a replica as damaged once it has as many records as any other, and thus all
     /// that it had acknowledged.
-    pub fn forgive(&mut self, nodes: &BTreeMap<NodeId, SimStateNode>, table: &SimShardTable) {
+    pub fn clear_recovered(
+        &mut self,
+        nodes: &BTreeMap<NodeId, SimStateNode>,
+        table: &SimShardTable,
+    ) {
         self.damaged.retain(|(node, shard)| {
             let stores = nodes.values().filter_map(|node| node.stores.get(shard));
-            let most = stores.map(|store| store.live.last()).max().unwrap_or(0);
+            let max = stores.map(|store| store.live.last()).max().unwrap_or(0);
             let store = nodes.get(node).and_then(|node| node.stores.get(shard));
-            let image = store.map(|store| &store.durable);
-            let whole = image.is_some_and(|image| !image.blank && image.last() >= most);
+            let durable = store.map(|store| &store.durable);
+            let is_complete =
+                durable.is_some_and(|durable| !durable.blank && durable.last() >= max);
             let member = table.shards.get(shard).is_some_and(|t| t.in_sync.contains(node));
-            member && !whole
+            member && !is_complete
         });
     }
 }

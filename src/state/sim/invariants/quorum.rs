@@ -13,29 +13,30 @@ pub fn check(
     nodes: &BTreeMap<NodeId, SimStateNode>,
     table: &SimShardTable,
     damaged: &BTreeSet<(NodeId, ShardId)>,
-    (owner, shard, seq): (NodeId, ShardId, u64),
+    (primary, shard, seq): (NodeId, ShardId, u64),
 ) -> Result<(), String> {
-    let process = nodes.get(&owner).and_then(|node| node.process.as_ref());
+    let process = nodes.get(&primary).and_then(|node| node.process.as_ref());
     let view = process.and_then(|process| process.replicas.get(&shard)?.table());
     let (Some(view), Some(truth)) = (view, table.shards.get(&shard)) else { return Ok(()) };
     if view.in_sync.len() < view.quorum() {
-        return Err(format!("{owner} commits for {shard} below the quorum: {view:?}"));
+        return Err(format!("{primary} commits for {shard} below the quorum: {view:?}"));
     }
     let record = |node: &NodeId| {
-        let image = &nodes.get(node)?.stores.get(&shard)?.durable;
-        Some((image.before.seq >= seq, image.record(seq).cloned()))
+        let durable = &nodes.get(node)?.stores.get(&shard)?.durable;
+        Some((durable.base.seq >= seq, durable.record(seq).cloned()))
     };
-    let own = record(&owner).and_then(|(_, record)| record);
+    let own = record(&primary).and_then(|(_, record)| record);
     // An admitted member must have the record even if the primary has not learned of the admission.
     for member in &truth.in_sync {
         if damaged.contains(&(*member, shard)) || truth.epoch != view.epoch {
             continue;
         }
-        let has = record(member)
-            .is_some_and(|(gone, record)| gone || (record.is_some() && record == own));
+        let has = record(member).is_some_and(|(is_compacted, record)| {
+            is_compacted || (record.is_some() && record == own)
+        });
         if !has {
             return Err(format!(
-                "record {seq} of {shard} is committed by {owner}, and is not durable on {member}"
+                "record {seq} of {shard} is committed by {primary}, and is not durable on {member}"
             ));
         }
     }

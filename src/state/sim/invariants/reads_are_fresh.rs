@@ -15,14 +15,14 @@ pub struct ReadFreshness {
 }
 
 impl ReadFreshness {
-    pub fn begins(&mut self, request: &SimRequest) {
+    pub fn on_request(&mut self, request: &SimRequest) {
         let seen = self.seen.get(&request.shard).copied().unwrap_or(0);
         self.began.insert(request.op(), seen);
     }
 
-    pub fn ends(&mut self, request: &SimRequest, list: &[SimAppend]) -> Result<(), String> {
+    pub fn on_response(&mut self, request: &SimRequest, list: &[SimAppend]) -> Result<(), String> {
         let before = self.began.remove(&request.op()).unwrap_or(0);
-        let least = before + usize::from(!request.reads);
+        let least = before + usize::from(!request.is_read);
         if list.len() < least {
             let has = list.len();
             return Err(format!("stale read: {request:?} sees {has} elements of at least {least}"));

@@ -15,7 +15,7 @@ fn newest_log_file(dir: &Path) -> PathBuf {
 
 /// A closed store whose value `k` is `abc`, written by three commits.
 fn three_appends() -> tempfile::TempDir {
-    let dir = folder();
+    let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     for byte in b"abc" {
         node.append("k", &[*byte]).unwrap();
@@ -27,7 +27,7 @@ fn three_appends() -> tempfile::TempDir {
 fn read_without_peers(dir: &Path) -> Result<Vec<u8>, StoreError> {
     let store =
         ShardStore::open(StoreOptions { has_peers: false, ..StoreFixture::options(dir) }, 0)?;
-    store.apply(SHARD, store.opened(SHARD)?.last, 0)?;
+    store.apply(SHARD, store.shard_status(SHARD)?.last, 0)?;
     let mut node = StoreFixture::of(store, dir);
     Ok(stat(&mut node, "k").map_or_else(Vec::new, |_| node.bytes("k")))
 }
@@ -38,7 +38,7 @@ fn no_flipped_bit_in_the_newest_log_file_drops_a_write_without_an_error() {
     let log = fs::read(newest_log_file(intact.path())).unwrap();
     let mut detected = 0;
     for at in (0..log.len()).step_by(23).chain([log.len() - 1]) {
-        let (dir, mut log) = (folder(), log.clone());
+        let (dir, mut log) = (temp_dir(), log.clone());
         copy_tree(intact.path(), dir.path(), &mut |_, bytes| Some(bytes));
         log[at] ^= 1 << (at % 8);
         fs::write(newest_log_file(dir.path()), log).unwrap();
@@ -69,7 +69,7 @@ fn the_error_for_a_truncated_log_says_how_to_start_without_the_lost_writes() {
 fn a_write_that_a_crash_tore_before_its_sync_is_dropped_without_an_error() {
     let before = three_appends();
     let durable = fs::read(newest_log_file(before.path())).unwrap().len();
-    let after = folder();
+    let after = temp_dir();
     copy_tree(before.path(), after.path(), &mut |_, bytes| Some(bytes));
     let mut node = StoreFixture::open(after.path());
     node.number = 3;
@@ -77,7 +77,7 @@ fn a_write_that_a_crash_tore_before_its_sync_is_dropped_without_an_error() {
     drop(node);
     let log = fs::read(newest_log_file(after.path())).unwrap();
     for written in (durable..log.len() - 8).step_by(29) {
-        let dir = folder();
+        let dir = temp_dir();
         copy_tree(before.path(), dir.path(), &mut |_, bytes| Some(bytes));
         fs::write(newest_log_file(dir.path()), [&log[..written], &[0; 4096]].concat()).unwrap();
         assert_eq!(read_without_peers(dir.path()).unwrap(), b"abc", "{written} bytes");
@@ -94,7 +94,7 @@ fn a_checkpoint_fails_after_a_write_back_error_that_another_process_saw_first() 
     if let Ok(dir) = std::env::var(FAILING_DISK) {
         return fail_write_back(Path::new(&dir));
     }
-    let dir = folder();
+    let dir = temp_dir();
     let script = "cd \"$1\" && mkdir backing disk && mount -t tmpfs -o size=16m none backing \
                   && truncate -s 256m backing/image && mkfs.ext4 -q -O ^has_journal backing/image \
                   && mount -o loop,errors=continue backing/image disk || exit 77; \

@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 use super::model::{copy_tree, seeds};
 use super::support::*;
 use super::*;
-use crate::state::values::SNAPSHOT_MS;
+use crate::state::values::SNAPSHOT_PIN_MS;
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut all = Vec::new();
@@ -39,17 +39,17 @@ fn find(node: &StoreFixture, kind: char) -> PathBuf {
     all.into_iter().find(of_kind).unwrap()
 }
 
-fn is_damaged<T: std::fmt::Debug>(node: &StoreFixture, result: Result<T, StoreError>) {
-    assert!(matches!(result, Err(StoreError::Copy { shard: SHARD, .. })), "{result:?}");
-    let opened = node.store.opened(SHARD).unwrap();
+fn assert_damaged<T: std::fmt::Debug>(node: &StoreFixture, result: Result<T, StoreError>) {
+    assert!(matches!(result, Err(StoreError::Replica { shard: SHARD, .. })), "{result:?}");
+    let opened = node.store.shard_status(SHARD).unwrap();
     assert!(opened.blank && opened.damage.is_some());
-    assert!(!node.store.opened(ShardId(4)).unwrap().blank, "the others are as they were");
+    assert!(!node.store.shard_status(ShardId(4)).unwrap().blank, "the others are as they were");
 }
 
 fn try_read(
     node: &mut StoreFixture,
     name: &str,
-) -> Result<(OwnerAnswer, bytes::Bytes), StoreError> {
+) -> Result<(OwnerResponse, bytes::Bytes), StoreError> {
     match node.decide(name, ValueOp::Pull(range(0, 1 << 40)), &bytes::Bytes::new()) {
         OpDecision::Read(plan) => node.store.read(SHARD, &plan),
         other => panic!("{other:?}"),
@@ -57,56 +57,56 @@ fn try_read(
 }
 
 #[test]
-fn records_that_were_removed_and_are_there_again_leave_no_gap() {
-    let dir = folder();
+fn compacted_records_that_reappear_leave_no_gap() {
+    let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     for _ in 0..9 {
         node.append("k", b"a").unwrap();
     }
     let last = node.last();
-    node.store.compact(SHARD, last).unwrap();
+    node.store.allow_compaction(SHARD, last).unwrap();
     node.store.checkpoint(0).unwrap();
     assert_eq!(node.store.log.span(SHARD), None);
     // The engine leaves this state if it rewrites the records and then loses the compaction
     // command.
     let old: Vec<ShardRecord> =
-        (1..=3).map(|seq| ShardRecord { term: 1 << 24, seq, body: bytes::Bytes::new() }).collect();
+        (1..=3).map(|seq| ShardRecord { epoch: 1 << 24, seq, body: bytes::Bytes::new() }).collect();
     node.store.log.commit(&[super::log::LogStep::Entries(SHARD, &old)]).unwrap();
-    let mut node = node.again();
+    let mut node = node.restart();
     assert_eq!(node.last(), last);
     node.append("k", b"b").unwrap();
-    assert_eq!(node.again().bytes("k"), b"aaaaaaaaab");
+    assert_eq!(node.restart().bytes("k"), b"aaaaaaaaab");
 }
 
 #[test]
-fn a_value_of_which_a_bit_or_the_end_or_all_is_lost_is_never_served() {
+fn a_corrupt_truncated_or_missing_value_is_never_served() {
     let losses: [fn(&Path); 3] = [
         |path| flip(path, 4_100),
         |path| std::fs::File::options().write(true).open(path).unwrap().set_len(4_099).unwrap(),
         |path| std::fs::remove_file(path).unwrap(),
     ];
     for lose in losses {
-        let dir = folder();
+        let dir = temp_dir();
         let mut node = StoreFixture::open(dir.path());
         node.write("a", push(&[(0, &[1; 5_000])])).unwrap();
         node.store.checkpoint(0).unwrap();
-        node = node.again();
+        node = node.restart();
         lose(&find(&node, 'v'));
         let read = try_read(&mut node, "a");
-        is_damaged(&node, read);
+        assert_damaged(&node, read);
         let opened = node.store.wipe(SHARD, true).unwrap();
         assert!(opened.blank && opened.damage.is_none());
-        assert!(node.again().store.opened(SHARD).unwrap().blank, "also after a start");
+        assert!(node.restart().store.shard_status(SHARD).unwrap().blank, "also after a start");
     }
 }
 
 #[test]
-fn what_lies_beside_a_damaged_chunk_is_not_hashed_anew() {
-    let dir = folder();
+fn a_partial_write_detects_a_corrupt_chunk() {
+    let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     node.write("a", push(&[(0, &[1; 5_000])])).unwrap();
     flip(&find(&node, 'v'), 100);
-    let BulkPush(write, bytes) = push(&[(7, b"x")]);
+    let WriteWithPayload(write, bytes) = push(&[(7, b"x")]);
     let id = node.id();
     let OpDecision::Append(body) = node.decide("a", ValueOp::Write { id, write }, &bytes.into())
     else {
@@ -114,13 +114,13 @@ fn what_lies_beside_a_damaged_chunk_is_not_hashed_anew() {
     };
     let seq = node.log(body);
     let applied = node.store.apply(SHARD, seq, 0);
-    is_damaged(&node, applied);
+    assert_damaged(&node, applied);
 }
 
 /// A rebuilt replica finds stale files, and a crashed one finds files with later records.
 #[test]
-fn what_a_file_holds_where_nothing_was_written_does_not_count() {
-    let dir = folder();
+fn stale_file_contents_in_unwritten_chunks_are_ignored() {
+    let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     node.write("a", with(PushOp { len: Some(20_000), ..plain() }, &[(0, b"x")])).unwrap();
     let file = std::fs::File::options().write(true).open(find(&node, 'v')).unwrap();
@@ -133,21 +133,21 @@ fn what_a_file_holds_where_nothing_was_written_does_not_count() {
 
 #[test]
 fn damaged_bounds_staged_bytes_and_checkpoints_are_found() {
-    let dir = folder();
+    let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     node.append("a", b"one").unwrap();
     flip(&find(&node, 'b'), 9);
-    let op = ValueOp::Appended { most: 1, off: 0, at: None };
+    let op = ValueOp::Appended { limit: 1, off: 0, at: None };
     let OpDecision::Read(plan) = node.decide("a", op, &bytes::Bytes::new()) else { panic!() };
     let read = node.store.read(SHARD, &plan);
-    is_damaged(&node, read);
+    assert_damaged(&node, read);
     node.store.wipe(SHARD, false).unwrap();
 
     // Packed fragments are verified when the push is applied, and in-place ones when they are read.
     for (off, kind) in [(1, 'p'), (0, 's')] {
         let id = node.id();
         let (extents, bytes) = split(&[(off, b"staged")]);
-        let stage = BulkPush(WriteOp::Stage { push: id.number, extents }, bytes);
+        let stage = WriteWithPayload(WriteOp::Stage { push: id.number, extents }, bytes);
         node.write_as("a", id, stage).unwrap();
         flip(&find(&node, kind), 2);
         let (staged, write) = (Some(id.number), node.id());
@@ -156,10 +156,10 @@ fn damaged_bounds_staged_bytes_and_checkpoints_are_found() {
         let seq = node.log(body);
         let applied = node.store.apply(SHARD, seq, 0);
         if kind == 'p' {
-            is_damaged(&node, applied);
+            assert_damaged(&node, applied);
         } else {
             let read = try_read(&mut node, "a");
-            is_damaged(&node, read);
+            assert_damaged(&node, read);
         }
         node.store.wipe(SHARD, false).unwrap();
     }
@@ -172,8 +172,8 @@ fn damaged_bounds_staged_bytes_and_checkpoints_are_found() {
             true => std::fs::File::options().write(true).open(path).unwrap().set_len(30).unwrap(),
             false => flip(&path, 30),
         }
-        node = node.again();
-        let opened = node.store.opened(SHARD).unwrap();
+        node = node.restart();
+        let opened = node.store.shard_status(SHARD).unwrap();
         assert!(opened.blank && opened.damage.is_some(), "{opened:?}");
         node.store.wipe(SHARD, false).unwrap();
     }
@@ -184,7 +184,7 @@ fn damaged_bounds_staged_bytes_and_checkpoints_are_found() {
 #[test]
 fn no_single_damage_makes_a_store_serve_what_was_never_written() {
     let mut rng = StdRng::seed_from_u64(0);
-    let dir = folder();
+    let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     let mut states = vec![None];
     for step in 0..12_u8 {
@@ -199,7 +199,7 @@ fn no_single_damage_makes_a_store_serve_what_was_never_written() {
     node.store.checkpoint(0).unwrap();
     drop(node.store);
     for seed in seeds(60) {
-        let (mut rng, broken) = (StdRng::seed_from_u64(seed), folder());
+        let (mut rng, broken) = (StdRng::seed_from_u64(seed), temp_dir());
         copy_tree(dir.path(), broken.path(), &mut |_, bytes| Some(bytes));
         let all: Vec<_> = files(broken.path());
         let sized: Vec<_> = all.iter().filter(|path| path.metadata().unwrap().len() > 0).collect();
@@ -213,7 +213,7 @@ fn no_single_damage_makes_a_store_serve_what_was_never_written() {
         }
         let in_log = path.starts_with(broken.path().join("log"));
         let Ok(store) = ShardStore::open(StoreFixture::options(broken.path()), 0) else { continue };
-        let opened = store.opened(SHARD).unwrap();
+        let opened = store.shard_status(SHARD).unwrap();
         if opened.blank || store.apply(SHARD, opened.last, 0).is_err() {
             continue;
         }
@@ -242,21 +242,21 @@ fn no_single_damage_makes_a_store_serve_what_was_never_written() {
 }
 
 #[test]
-fn a_full_disk_refuses_writes_before_they_are_logged() {
-    let dir = folder();
+fn a_full_disk_rejects_writes_before_they_are_logged() {
+    let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     node.write("a", push(&[(0, b"x")])).unwrap();
-    let reserve = node.store.free() + (1 << 30);
+    let reserve = node.store.free_bytes() + (1 << 30);
     node.store.options.reserve = reserve;
     let last = node.last();
-    assert_eq!(node.write("a", push(&[(0, b"y")])).unwrap_err(), OpRefusal::NoSpace);
-    assert_eq!(node.append("a", b"y").unwrap_err(), OpRefusal::NoSpace);
+    assert_eq!(node.write("a", push(&[(0, b"y")])).unwrap_err(), OpRejection::NoSpace);
+    assert_eq!(node.append("a", b"y").unwrap_err(), OpRejection::NoSpace);
     assert_eq!(node.last(), last);
     assert_eq!(node.bytes("a"), b"x");
-    node.write("a", WriteOp::Delete { only: WriteCondition::Any }).unwrap();
+    node.write("a", WriteOp::Delete { condition: WriteCondition::Any }).unwrap();
     node.store.options.reserve = 4 * reserve;
-    let (term, seq) = (node.term, node.last() + 1);
-    let with = |body| [LogWrite::Append(SHARD, vec![ShardRecord { term, seq, body }])];
+    let (term, seq) = (node.epoch, node.last() + 1);
+    let with = |body| [LogWrite::Append(SHARD, vec![ShardRecord { epoch: term, seq, body }])];
     let some = bytes::Bytes::from_static(b"z");
     assert_eq!(node.store.write(&with(some)), Err(StoreError::Full));
     // A primary needs an empty record to start, so that it can report the full disk.
@@ -271,7 +271,7 @@ fn a_really_full_disk_loses_nothing() {
     if let Ok(dir) = std::env::var(SMALL_DISK) {
         return fill(Path::new(&dir));
     }
-    let dir = folder();
+    let dir = temp_dir();
     let script = "mount -t tmpfs -o size=40m none \"$1\" || exit 77; \
                   exec \"$2\" --exact state::store::tests::faults::a_really_full_disk_loses_nothing";
     let test = std::env::current_exe().unwrap();
@@ -297,14 +297,14 @@ fn a_really_full_disk_loses_nothing() {
 }
 
 /// Another process fills the disk while records are logged and applied.
-fn fill_beside(dir: &Path) {
+fn fill_from_outside(dir: &Path) {
     let dir = dir.join("beside");
     let mut node = StoreFixture::open(&dir);
     node.write("a", push(&[(0, &[1; 1 << 18])])).unwrap();
     node.append("list", b"held back").unwrap();
     node.store.checkpoint(0).unwrap();
     node.write("a", push(&[(0, &[2; 1 << 18])])).unwrap();
-    let BulkPush(write, bytes) = push(&[(1 << 17, &[3; 1 << 18])]);
+    let WriteWithPayload(write, bytes) = push(&[(1 << 17, &[3; 1 << 18])]);
     let op = ValueOp::Write { id: node.id(), write };
     let OpDecision::Append(body) = node.decide("a", op, &bytes.into()) else { panic!() };
     let seq = node.log(body);
@@ -312,11 +312,11 @@ fn fill_beside(dir: &Path) {
     let other = dir.join("other");
     std::fs::write(&other, vec![1; 64 << 20]).unwrap_err();
     assert_eq!(node.store.apply(SHARD, seq, 0).unwrap_err(), StoreError::Full);
-    let opened = node.store.opened(SHARD).unwrap();
+    let opened = node.store.shard_status(SHARD).unwrap();
     assert!(!opened.blank && opened.last == seq, "it is as good as before: {opened:?}");
     // What was free a moment ago is not any more.
-    *node.store.room.lock() = (Some(Instant::now()), u64::MAX);
-    let record = |seq| ShardRecord { term: node.term, seq, body: vec![4; 1 << 20].into() };
+    *node.store.free_space.lock() = (Some(Instant::now()), u64::MAX);
+    let record = |seq| ShardRecord { epoch: node.epoch, seq, body: vec![4; 1 << 20].into() };
     let long = [LogWrite::Append(ShardId(SHARD.0 + 1), (1..9).map(record).collect())];
     assert_eq!(node.store.write(&long), Err(StoreError::Full));
 
@@ -327,26 +327,26 @@ fn fill_beside(dir: &Path) {
     assert!(bytes[..1 << 17].iter().all(|b| *b == 2) && bytes[1 << 17..].iter().all(|b| *b == 3));
     assert_eq!(node.bytes("list"), b"held back");
     node.store.checkpoint(0).unwrap();
-    let mut node = node.again();
+    let mut node = node.restart();
     assert_eq!(node.bytes("a"), bytes);
     drop(node);
     std::fs::remove_dir_all(&dir).unwrap();
 }
 
 fn fill(dir: &Path) {
-    fill_beside(dir);
+    fill_from_outside(dir);
     for reserve in [8 << 20, 0] {
         let dir = dir.join(reserve.to_string());
         let mut node = StoreFixture::open(&dir);
         node.store.options.reserve = reserve;
         let mut done = 0_u64;
         let full = loop {
-            let BulkPush(write, bytes) = push(&[(done << 18, &[done as u8 + 1; 1 << 18])]);
+            let WriteWithPayload(write, bytes) = push(&[(done << 18, &[done as u8 + 1; 1 << 18])]);
             let op = ValueOp::Write { id: node.id(), write };
             match node.decide("a", op, &bytes.into()) {
                 OpDecision::Append(body) => {
-                    let record = ShardRecord { term: node.term, seq: node.last() + 1, body };
-                    node.store.note(SHARD, &record).unwrap();
+                    let record = ShardRecord { epoch: node.epoch, seq: node.last() + 1, body };
+                    node.store.track_logged(SHARD, &record).unwrap();
                     let seq = record.seq;
                     let logged = node.store.write(&[LogWrite::Append(SHARD, vec![record])]);
                     match logged.and_then(|()| node.store.apply(SHARD, seq, 0)) {
@@ -354,7 +354,7 @@ fn fill(dir: &Path) {
                         Err(error) => break Some(error),
                     }
                 }
-                OpDecision::Answer(OwnerAnswer::Refused(OpRefusal::NoSpace)) => break None,
+                OpDecision::Respond(OwnerResponse::Rejected(OpRejection::NoSpace)) => break None,
                 other => panic!("{other:?}"),
             }
         };
@@ -367,14 +367,14 @@ fn fill(dir: &Path) {
                     .iter()
                     .all(|b| *b == done as u8)
             );
-            node.write("a", WriteOp::Delete { only: WriteCondition::Any }).unwrap();
+            node.write("a", WriteOp::Delete { condition: WriteCondition::Any }).unwrap();
             let last = node.last();
-            node.store.compact(SHARD, last).unwrap();
+            node.store.allow_compaction(SHARD, last).unwrap();
             // Nobody reads it any more.
-            node.store.checkpoint(SNAPSHOT_MS).unwrap();
+            node.store.checkpoint(SNAPSHOT_PIN_MS).unwrap();
             node.write("b", push(&[(0, &[1; 1 << 18])])).unwrap();
         }
-        node = node.again();
+        node = node.restart();
         let name = if reserve > 0 { "b" } else { "a" };
         let value = stat(&mut node, name).unwrap();
         assert!(reserve > 0 || value.len >= done << 18, "{} of {done}", value.len);

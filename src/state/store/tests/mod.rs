@@ -1,25 +1,25 @@
 //! Tests of the store on real files.
 
-mod copies;
 mod durability;
 mod faults;
-mod meaning;
+mod large_pushes;
+mod local_read;
 mod model;
-mod nearby;
+mod rebuild;
 mod rows;
+mod semantics;
 mod support;
-mod turns;
 
 use super::*;
 use crate::state::values::OpDecision;
 use crate::wire::state::{
-    ByteExtent, OpRefusal, OwnerAnswer, PullOp, PushOp, ValueOp, WriteCondition, WriteOp,
+    ByteExtent, OpRejection, OwnerResponse, PullOp, PushOp, ValueOp, WriteCondition, WriteOp,
 };
-use support::{StoreFixture, folder, push, stat};
+use support::{StoreFixture, push, stat, temp_dir};
 
 #[test]
-fn what_was_written_is_read_also_after_a_start() {
-    let dir = folder();
+fn writes_survive_a_restart() {
+    let dir = temp_dir();
     let mut node = StoreFixture::open(dir.path());
     let written = node.write("a", push(&[(10, b"hello"), (5_000, b"there")]));
     assert_eq!(written.map(|w| w.len), Ok(5_005));
@@ -30,9 +30,9 @@ fn what_was_written_is_read_also_after_a_start() {
         if checkpoint {
             node.store.checkpoint(0).unwrap();
         }
-        node = node.again();
+        node = node.restart();
     }
-    assert_eq!(node.write("a", WriteOp::Create { len: 1 }).unwrap_err(), OpRefusal::Exists);
-    node.write("a", WriteOp::Delete { only: WriteCondition::Any }).unwrap();
+    assert_eq!(node.write("a", WriteOp::Create { len: 1 }).unwrap_err(), OpRejection::Exists);
+    node.write("a", WriteOp::Delete { condition: WriteCondition::Any }).unwrap();
     assert_eq!(stat(&mut node, "a"), None);
 }

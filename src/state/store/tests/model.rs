@@ -29,17 +29,17 @@ pub struct StoreModelWorld {
     pub models: BTreeMap<String, StoreModel>,
     /// Versions that a reader has pinned.
     held: Vec<(String, ValueVersion, Vec<u8>)>,
-    done: Vec<(String, WriteId, BulkPush, WriteOutcome)>,
+    done: Vec<(String, WriteId, WriteWithPayload, WriteOutcome)>,
 }
 
-fn clone(bulk: &BulkPush) -> BulkPush {
-    BulkPush(bulk.0.clone(), bulk.1.clone())
+fn clone(bulk: &WriteWithPayload) -> WriteWithPayload {
+    WriteWithPayload(bulk.0.clone(), bulk.1.clone())
 }
 
 /// Transforms or drops each file that is copied.
-type FileFate<'a> = &'a mut dyn FnMut(&Path, Vec<u8>) -> Option<Vec<u8>>;
+type FileTransform<'a> = &'a mut dyn FnMut(&Path, Vec<u8>) -> Option<Vec<u8>>;
 
-pub fn copy_tree(from: &Path, to: &Path, each: FileFate<'_>) {
+pub fn copy_tree(from: &Path, to: &Path, each: FileTransform<'_>) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().flatten() {
         let (path, to) = (entry.path(), to.join(entry.file_name()));
@@ -53,7 +53,7 @@ pub fn copy_tree(from: &Path, to: &Path, each: FileFate<'_>) {
 
 impl StoreModelWorld {
     pub fn new(seed: u64) -> Self {
-        let (dir, synced) = (folder(), folder());
+        let (dir, synced) = (temp_dir(), temp_dir());
         let node = StoreFixture::open(&dir.path().join("0"));
         let rng = StdRng::seed_from_u64(seed);
         let (models, held, done) = (BTreeMap::new(), Vec::new(), Vec::new());
@@ -64,22 +64,22 @@ impl StoreModelWorld {
         format!("k{}", self.rng.random_range(0..4))
     }
 
-    fn blob(&mut self, most: usize) -> Vec<u8> {
-        let len = self.rng.random_range(0..most);
+    fn blob(&mut self, max: usize) -> Vec<u8> {
+        let len = self.rng.random_range(0..max);
         (0..len).map(|_| self.rng.random()).collect()
     }
 
     fn parts(&mut self) -> Vec<(u64, Vec<u8>)> {
         let count = self.rng.random_range(0..4);
-        let most = if self.rng.random_bool(0.3) { 20_000 } else { 300 };
-        (0..count).map(|_| (self.rng.random_range(0..30_000), self.blob(most))).collect()
+        let max = if self.rng.random_bool(0.3) { 20_000 } else { 300 };
+        (0..count).map(|_| (self.rng.random_range(0..30_000), self.blob(max))).collect()
     }
 
     fn write(
         &mut self,
         name: &str,
-        bulk: BulkPush,
-        change: impl FnOnce(&mut StoreModel) -> Result<(), OpRefusal>,
+        bulk: WriteWithPayload,
+        change: impl FnOnce(&mut StoreModel) -> Result<(), OpRejection>,
     ) {
         let mut model = self.models.get(name).cloned().unwrap_or_default();
         let expected = change(&mut model);
@@ -88,7 +88,7 @@ impl StoreModelWorld {
         match (expected, got) {
             (Ok(()), Ok(written)) => {
                 assert_eq!(written.len, model.bytes.len() as u64);
-                for (chunk, hash) in &written.parts {
+                for (chunk, hash) in &written.partial_chunks {
                     let from = (*chunk * 4096) as usize;
                     let to = model.bytes.len().min(from + 4096);
                     assert_eq!(*hash, crate::wire::state::chunk_hash(&model.bytes[from..to]));
@@ -124,14 +124,14 @@ impl StoreModelWorld {
             let id = self.node.id();
             let (extents, bytes) = refer(&staged);
             let stage = WriteOp::Stage { push: id.number, extents };
-            self.node.write_as(&name, id, BulkPush(stage, bytes)).unwrap();
+            self.node.write_as(&name, id, WriteWithPayload(stage, bytes)).unwrap();
             push.staged = Some(id.number);
         }
         push.create = self.rng.random_bool(0.7);
         push.replace = self.rng.random_bool(0.1);
         push.len = self.rng.random_bool(0.3).then(|| self.rng.random_range(0..50_000));
         let model = self.models.get(&name).cloned().unwrap_or_default();
-        push.only = match self.rng.random_range(0..8) {
+        push.condition = match self.rng.random_range(0..8) {
             0 => WriteCondition::Exists,
             1 => WriteCondition::Missing,
             2 => WriteCondition::Generation(model.version.map_or(9, |version| version.generation)),
@@ -145,14 +145,14 @@ impl StoreModelWorld {
         let mut writes = if push.staged.is_some() { staged } else { vec![] };
         writes.extend(parts);
         let wanted = push.clone();
-        self.write(&name, BulkPush(WriteOp::Push(push), bytes), |model| {
+        self.write(&name, WriteWithPayload(WriteOp::Push(push), bytes), |model| {
             pushed(model, &wanted, &writes)
         });
     }
 
     fn append(&mut self) {
         let (name, bytes) = (self.name(), self.blob(300));
-        self.write(&name, BulkPush(WriteOp::Append, bytes.clone()), |model| {
+        self.write(&name, WriteWithPayload(WriteOp::Append, bytes.clone()), |model| {
             let start = model.bytes.len();
             model.bytes.extend(&bytes);
             model.end = model.bytes.len();
@@ -163,13 +163,17 @@ impl StoreModelWorld {
 
     fn other(&mut self) {
         let name = self.name();
-        let there = |model: &StoreModel| model.version.ok_or(OpRefusal::Missing).map(drop);
+        let there = |model: &StoreModel| model.version.ok_or(OpRejection::Missing).map(drop);
         match self.rng.random_range(0..4) {
-            0 => self.write(&name, WriteOp::Delete { only: WriteCondition::Any }.into(), |model| {
-                there(model)?;
-                *model = StoreModel::default();
-                Ok(())
-            }),
+            0 => self.write(
+                &name,
+                WriteOp::Delete { condition: WriteCondition::Any }.into(),
+                |model| {
+                    there(model)?;
+                    *model = StoreModel::default();
+                    Ok(())
+                },
+            ),
             1 => self.write(&name, WriteOp::ClearAppended.into(), |model| {
                 there(model)?;
                 *model = StoreModel { version: model.version, ..StoreModel::default() };
@@ -179,14 +183,14 @@ impl StoreModelWorld {
                 let len = self.rng.random_range(0..9_000);
                 self.write(&name, WriteOp::Create { len }.into(), |model| {
                     if model.version.is_some() {
-                        return Err(OpRefusal::Exists);
+                        return Err(OpRejection::Exists);
                     }
                     *model = StoreModel { bytes: vec![0; len as usize], ..StoreModel::default() };
                     Ok(())
                 });
             }
             _ => {
-                self.node.term += 1 << 24;
+                self.node.epoch += 1 << 24;
             }
         }
     }
@@ -200,8 +204,8 @@ impl StoreModelWorld {
         let (name, id, bulk, written) = &self.done[at];
         let again = self.node.write_as(name, *id, clone(bulk)).unwrap();
         assert_eq!(
-            (again.version, again.len, again.at),
-            (written.version, written.len, written.at)
+            (again.version, again.len, again.offset),
+            (written.version, written.len, written.offset)
         );
     }
 
@@ -209,7 +213,7 @@ impl StoreModelWorld {
         let name = self.name();
         let model = self.models.get(&name).cloned().unwrap_or_default();
         let Some(version) = model.version else {
-            assert_eq!(self.node.read(&name, 0, 10).unwrap_err(), OpRefusal::Missing);
+            assert_eq!(self.node.read(&name, 0, 10).unwrap_err(), OpRejection::Missing);
             return;
         };
         let at = self.rng.random_range(0..model.bytes.len() as u64 + 1);
@@ -261,10 +265,10 @@ impl StoreModelWorld {
             let Some(stat) = stat else { continue };
             assert_eq!(stat.appended, model.elements.len() as u64);
             assert!(self.node.bytes(&name) == model.bytes, "{name}");
-            let most = self.rng.random_range(0..4);
-            let op = ValueOp::Appended { most, off: 0, at: None };
-            let (_, bytes) = self.node.ask(&name, op, vec![]);
-            let some = model.elements.iter().take(most as usize);
+            let max = self.rng.random_range(0..4);
+            let op = ValueOp::Appended { limit: max, off: 0, at: None };
+            let (_, bytes) = self.node.execute(&name, op, vec![]);
+            let some = model.elements.iter().take(max as usize);
             let some = some.flat_map(|range| model.bytes[range.clone()].to_vec());
             assert_eq!(bytes, some.collect::<Vec<u8>>());
         }
@@ -272,13 +276,13 @@ impl StoreModelWorld {
 
     pub fn checkpoint(&mut self) {
         let through = self.node.last() - self.rng.random_range(0..3).min(self.node.last());
-        self.node.store.compact(SHARD, through).unwrap();
+        self.node.store.allow_compaction(SHARD, through).unwrap();
         self.node.store.checkpoint(self.node.now).unwrap();
         self.note_synced();
     }
 
     fn note_synced(&mut self) {
-        self.synced = folder();
+        self.synced = temp_dir();
         let values = self.node.dir.join("values").join(SHARD.0.to_string());
         copy_tree(&values, self.synced.path(), &mut |_, bytes| Some(bytes));
     }
@@ -288,8 +292,8 @@ impl StoreModelWorld {
         let at = self.rng.random_range(0..4);
         let store = &self.node.store;
         let through = self.node.last() - self.rng.random_range(0..3).min(self.node.last());
-        store.compact(SHARD, through).unwrap();
-        let written = store.write_meta(SHARD, self.node.now).unwrap();
+        store.allow_compaction(SHARD, through).unwrap();
+        let written = store.write_checkpoint(SHARD, self.node.now).unwrap();
         if at > 0 {
             store.sync_values().unwrap();
             self.note_synced();
@@ -297,10 +301,10 @@ impl StoreModelWorld {
         let written: Vec<_> = written.into_iter().collect();
         let store = &self.node.store;
         if at > 1 {
-            store.note_metas(&written).unwrap();
+            store.commit_checkpoints(&written).unwrap();
         }
         if at > 2 {
-            written.iter().for_each(|one| store.remove_doomed(one).unwrap());
+            written.iter().for_each(|one| store.remove_obsolete_files(one).unwrap());
         }
         self.crash(number);
     }
@@ -314,9 +318,9 @@ impl StoreModelWorld {
     }
 
     fn start(&mut self, dir: &Path) {
-        let (number, term) = (self.node.number, self.node.term);
+        let (number, epoch) = (self.node.number, self.node.epoch);
         self.node = StoreFixture::open(dir);
-        (self.node.number, self.node.term) = (number, term);
+        (self.node.number, self.node.epoch) = (number, epoch);
         self.held.clear();
         self.note_synced();
     }
@@ -350,17 +354,17 @@ fn pushed(
     model: &mut StoreModel,
     push: &PushOp,
     writes: &[(u64, Vec<u8>)],
-) -> Result<(), OpRefusal> {
-    let mismatch = Err(OpRefusal::Mismatch(model.version));
-    match push.only {
+) -> Result<(), OpRejection> {
+    let mismatch = Err(OpRejection::Mismatch(model.version));
+    match push.condition {
         WriteCondition::Exists if model.version.is_none() => return mismatch,
         WriteCondition::Missing if model.version.is_some() => return mismatch,
-        WriteCondition::Generation(_) if model.version.is_none() => return Err(OpRefusal::Stale),
+        WriteCondition::Generation(_) if model.version.is_none() => return Err(OpRejection::Stale),
         WriteCondition::Version(version) if model.version != Some(version) => return mismatch,
         _ => {}
     }
     if model.version.is_none() && !push.create {
-        return Err(OpRefusal::Missing);
+        return Err(OpRejection::Missing);
     }
     let fresh = push.replace || model.version.is_none();
     let ends = writes.iter().map(|(off, bytes)| *off as usize + bytes.len());
@@ -369,7 +373,7 @@ fn pushed(
     let least = if push.create { was } else { 0 };
     let len = push.len.map_or(was.max(end), |len| least.max(len as usize));
     if end > len {
-        return Err(OpRefusal::Invalid("the write extends past the end of the value".into()));
+        return Err(OpRejection::Invalid("the write extends past the end of the value".into()));
     }
     if fresh {
         model.bytes.clear();
@@ -387,12 +391,12 @@ fn pushed(
 
 /// The seeds to run. Prints each one.
 pub fn seeds(usual: u64) -> impl Iterator<Item = u64> {
-    let told = std::env::var("FAASM_STORE_SEEDS").ok().and_then(|n| n.parse().ok());
-    (0..told.unwrap_or(usual)).inspect(|seed| eprintln!("seed {seed}"))
+    let configured = std::env::var("FAASM_STORE_SEEDS").ok().and_then(|n| n.parse().ok());
+    (0..configured.unwrap_or(usual)).inspect(|seed| eprintln!("seed {seed}"))
 }
 
 #[test]
-fn random_operations_are_those_of_the_model_through_crashes() {
+fn random_operations_match_the_model_across_crashes() {
     for seed in seeds(4) {
         let mut world = StoreModelWorld::new(seed);
         for step in 1..250 {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::*;
 use crate::id::{Incarnation, NodeId};
-use crate::state::values::NextRecord;
+use crate::state::values::DecisionContext;
 use crate::wire::consensus::SessionId;
 use crate::wire::locks::LockProof;
 use crate::wire::shards::StateKey;
@@ -12,16 +12,16 @@ use crate::wire::state::{OwnerRequest, PulledBytes, ValueStat, WriteId, WriteOut
 use bytes::Bytes;
 
 /// Prefers tmpfs, where `syncfs` does not wait for other processes' writes.
-pub fn folder() -> tempfile::TempDir {
+pub fn temp_dir() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
 pub const SHARD: ShardId = ShardId(3);
 
 /// A write with its payload.
-pub struct BulkPush(pub WriteOp, pub Vec<u8>);
+pub struct WriteWithPayload(pub WriteOp, pub Vec<u8>);
 
-impl From<WriteOp> for BulkPush {
+impl From<WriteOp> for WriteWithPayload {
     fn from(write: WriteOp) -> Self {
         Self(write, Vec::new())
     }
@@ -34,17 +34,17 @@ pub fn plain() -> PushOp {
         len: None,
         create: true,
         replace: false,
-        only: WriteCondition::Any,
+        condition: WriteCondition::Any,
     }
 }
 
-pub fn push(parts: &[(u64, &[u8])]) -> BulkPush {
+pub fn push(parts: &[(u64, &[u8])]) -> WriteWithPayload {
     with(plain(), parts)
 }
 
-pub fn with(push: PushOp, parts: &[(u64, &[u8])]) -> BulkPush {
+pub fn with(push: PushOp, parts: &[(u64, &[u8])]) -> WriteWithPayload {
     let (extents, bytes) = split(parts);
-    BulkPush(WriteOp::Push(PushOp { extents, ..push }), bytes)
+    WriteWithPayload(WriteOp::Push(PushOp { extents, ..push }), bytes)
 }
 
 pub fn split(parts: &[(u64, &[u8])]) -> (Vec<ByteExtent>, Vec<u8>) {
@@ -64,10 +64,10 @@ pub struct StoreFixture {
     pub store: ShardStore,
     pub dir: PathBuf,
     pub number: u64,
-    pub settled: u64,
+    pub acknowledged_below: u64,
     pub now: u64,
-    pub room: u64,
-    pub term: u64,
+    pub quota_left: u64,
+    pub epoch: u64,
     pub proof: Option<LockProof>,
 }
 
@@ -83,80 +83,94 @@ impl StoreFixture {
     }
 
     pub fn of(store: ShardStore, dir: &Path) -> Self {
-        let (number, settled, now, room) = (0, 0, 0, u64::MAX);
-        Self { store, dir: dir.into(), number, settled, now, room, term: 1 << 24, proof: None }
+        let (number, acknowledged_below, now, quota_left) = (0, 0, 0, u64::MAX);
+        Self {
+            store,
+            dir: dir.into(),
+            number,
+            acknowledged_below,
+            now,
+            quota_left,
+            epoch: 1 << 24,
+            proof: None,
+        }
     }
 
     fn replay(&mut self) {
-        let opened = self.store.opened(SHARD).unwrap();
+        let opened = self.store.shard_status(SHARD).unwrap();
         if opened.damage.is_none() && !opened.blank {
             self.store.apply(SHARD, opened.last, self.now).unwrap();
         }
     }
 
     /// Closes the store, opens it again, and replays the log.
-    pub fn again(self) -> Self {
-        let Self { store, dir, number, settled, now, room, term, proof } = self;
+    pub fn restart(self) -> Self {
+        let Self { store, dir, number, acknowledged_below, now, quota_left, epoch, proof } = self;
         drop(store);
         let store = ShardStore::open(Self::options(&dir), now).unwrap();
-        let mut node = Self { store, dir, number, settled, now, room, term, proof };
+        let mut node =
+            Self { store, dir, number, acknowledged_below, now, quota_left, epoch, proof };
         node.replay();
         node
     }
 
     pub fn id(&mut self) -> WriteId {
         self.number += 1;
-        WriteId { session: session(1), number: self.number, settled: self.settled }
+        WriteId {
+            session: session(1),
+            number: self.number,
+            acknowledged_below: self.acknowledged_below,
+        }
     }
 
     pub fn last(&self) -> u64 {
-        self.store.opened(SHARD).unwrap().last
+        self.store.shard_status(SHARD).unwrap().last
     }
 
     pub fn log(&mut self, body: Bytes) -> u64 {
-        let record = ShardRecord { term: self.term, seq: self.last() + 1, body };
-        self.store.note(SHARD, &record).unwrap();
+        let record = ShardRecord { epoch: self.epoch, seq: self.last() + 1, body };
+        self.store.track_logged(SHARD, &record).unwrap();
         let seq = record.seq;
         self.store.write(&[LogWrite::Append(SHARD, vec![record])]).unwrap();
         seq
     }
 
     pub fn decide(&mut self, name: &str, op: ValueOp, body: &Bytes) -> OpDecision {
-        let ask = OwnerRequest { key: key(name), proof: self.proof, op, wait_ms: 0 };
-        let (room, seq) = (self.room, self.last() + 1);
-        let next = NextRecord {
-            epoch: self.term >> 24,
+        let request = OwnerRequest { key: key(name), proof: self.proof, op, wait_ms: 0 };
+        let (quota_left, seq) = (self.quota_left, self.last() + 1);
+        let context = DecisionContext {
+            epoch: self.epoch >> 24,
             seq,
             now: self.now,
-            room: &|_| room,
-            staging: room,
-            space: &|bytes| self.store.has_space(bytes),
+            quota_left: &|_| quota_left,
+            staging_left: quota_left,
+            has_space: &|bytes| self.store.has_space(bytes),
         };
-        self.store.decide(SHARD, &ask, body, &next).unwrap()
+        self.store.decide(SHARD, &request, body, &context).unwrap()
     }
 
-    pub fn ask(&mut self, name: &str, op: ValueOp, body: Vec<u8>) -> (OwnerAnswer, Bytes) {
+    pub fn execute(&mut self, name: &str, op: ValueOp, body: Vec<u8>) -> (OwnerResponse, Bytes) {
         let body = Bytes::from(body);
         loop {
             match self.decide(name, op.clone(), &body) {
-                OpDecision::Answer(answer) => return (answer, Bytes::new()),
+                OpDecision::Respond(answer) => return (answer, Bytes::new()),
                 OpDecision::Append(record) => {
                     let seq = self.log(record);
                     let all = self.store.apply(SHARD, seq, self.now).unwrap();
-                    let (_, written) = all.last().unwrap().1.written.clone().unwrap();
-                    return (OwnerAnswer::Written(written), Bytes::new());
+                    let (_, written) = all.last().unwrap().1.outcome.clone().unwrap();
+                    return (OwnerResponse::Written(written), Bytes::new());
                 }
-                OpDecision::Fence(record) => {
+                OpDecision::AppendAndRetry(record) => {
                     let seq = self.log(record);
                     self.store.apply(SHARD, seq, self.now).unwrap();
                 }
-                OpDecision::After(seq) => {
+                OpDecision::WaitFor(seq) => {
                     self.store.apply(SHARD, seq, self.now).unwrap();
                 }
                 OpDecision::Read(plan) => return self.store.read(SHARD, &plan).unwrap(),
-                OpDecision::Row(answer, places, skip) => {
-                    let bytes = self.store.read_rows(SHARD, &places, skip).unwrap();
-                    return (OwnerAnswer::Row(Box::new(answer)), bytes);
+                OpDecision::Row(answer, fragments, skip) => {
+                    let bytes = self.store.read_rows(SHARD, &fragments, skip).unwrap();
+                    return (OwnerResponse::Row(Box::new(answer)), bytes);
                 }
             }
         }
@@ -166,11 +180,11 @@ impl StoreFixture {
         &mut self,
         name: &str,
         id: WriteId,
-        bulk: BulkPush,
-    ) -> Result<WriteOutcome, OpRefusal> {
-        match self.ask(name, ValueOp::Write { id, write: bulk.0 }, bulk.1).0 {
-            OwnerAnswer::Written(written) => Ok(written),
-            OwnerAnswer::Refused(refusal) => Err(refusal),
+        bulk: WriteWithPayload,
+    ) -> Result<WriteOutcome, OpRejection> {
+        match self.execute(name, ValueOp::Write { id, write: bulk.0 }, bulk.1).0 {
+            OwnerResponse::Written(written) => Ok(written),
+            OwnerResponse::Rejected(rejection) => Err(rejection),
             other => panic!("{other:?}"),
         }
     }
@@ -178,22 +192,22 @@ impl StoreFixture {
     pub fn write(
         &mut self,
         name: &str,
-        bulk: impl Into<BulkPush>,
-    ) -> Result<WriteOutcome, OpRefusal> {
+        bulk: impl Into<WriteWithPayload>,
+    ) -> Result<WriteOutcome, OpRejection> {
         let id = self.id();
         let result = self.write_as(name, id, bulk.into());
-        self.settled = self.number;
+        self.acknowledged_below = self.number;
         result
     }
 
-    pub fn append(&mut self, name: &str, bytes: &[u8]) -> Result<WriteOutcome, OpRefusal> {
-        self.write(name, BulkPush(WriteOp::Append, bytes.to_vec()))
+    pub fn append(&mut self, name: &str, bytes: &[u8]) -> Result<WriteOutcome, OpRejection> {
+        self.write(name, WriteWithPayload(WriteOp::Append, bytes.to_vec()))
     }
 
-    pub fn pull(&mut self, name: &str, pull: PullOp) -> Result<(PulledBytes, Bytes), OpRefusal> {
-        match self.ask(name, ValueOp::Pull(pull), vec![]) {
-            (OwnerAnswer::Pulled(pulled), bytes) => Ok((pulled, bytes)),
-            (OwnerAnswer::Refused(refusal), _) => Err(refusal),
+    pub fn pull(&mut self, name: &str, pull: PullOp) -> Result<(PulledBytes, Bytes), OpRejection> {
+        match self.execute(name, ValueOp::Pull(pull), vec![]) {
+            (OwnerResponse::Pulled(pulled), bytes) => Ok((pulled, bytes)),
+            (OwnerResponse::Rejected(rejection), _) => Err(rejection),
             other => panic!("{other:?}"),
         }
     }
@@ -203,25 +217,25 @@ impl StoreFixture {
         name: &str,
         off: u64,
         len: u64,
-    ) -> Result<(PulledBytes, Bytes), OpRefusal> {
+    ) -> Result<(PulledBytes, Bytes), OpRejection> {
         self.pull(name, range(off, len))
     }
 
     /// All of a small value.
     pub fn bytes(&mut self, name: &str) -> Vec<u8> {
         let (pulled, bytes) = self.read(name, 0, 1 << 40).unwrap();
-        assert!(pulled.done >= pulled.len, "it is not small");
+        assert!(pulled.next_offset >= pulled.len, "it is not small");
         bytes.to_vec()
     }
 }
 
 pub fn range(off: u64, len: u64) -> PullOp {
-    PullOp { range: ByteExtent { off, len }, since: None, also: vec![], at: None }
+    PullOp { range: ByteExtent { off, len }, since: None, extra_chunks: vec![], at: None }
 }
 
 pub fn stat(node: &mut StoreFixture, name: &str) -> Option<ValueStat> {
-    match node.ask(name, ValueOp::Stat, vec![]).0 {
-        OwnerAnswer::Stat(stat) => Some(stat),
+    match node.execute(name, ValueOp::Stat, vec![]).0 {
+        OwnerResponse::Stat(stat) => Some(stat),
         _ => None,
     }
 }

@@ -11,46 +11,46 @@ use parking_lot::Mutex;
 use crate::mpi::api::p2p::tasks::RankTasks;
 use crate::mpi::constants as c;
 use crate::mpi::context::CallContext;
-use crate::mpi::contexts::{OPENINGS, PARTS};
+use crate::mpi::context_ids::{PARTITIONED_SETUP, PARTITIONS};
 use crate::mpi::engine::{
-    MatchPattern, MemorySpan, RankEndpoint, RankRequest, RequestStatus, SendTarget,
+    MatchPattern, MemorySpan, RankEndpoint, RankRequest, ReceiveTarget, RequestStatus,
 };
 use crate::mpi::error::{Result, error};
 use crate::mpi::types::Datatype;
 
-use super::super::{Restartable, check, status};
-use super::{MAX_PARTS, StartedParts};
+use super::super::{PersistentOperation, check, status};
+use super::{MAX_PARTITIONS, PartitionedOperation};
 
 #[derive(Debug)]
 pub struct PartitionedReceive {
-    link: Option<Arc<RoundLink>>,
-    parts: u64,
+    channel: Option<Arc<ReceiveChannel>>,
+    partitions: u64,
     round: Mutex<Option<Arc<ReceiveRound>>>,
 }
 
 /// The state of a channel, which the background task of each start shares.
 #[derive(Debug)]
-struct RoundLink {
+struct ReceiveChannel {
     endpoint: Arc<RankEndpoint>,
     /// The first partition.
     first: MemorySpan,
-    parts: u64,
+    partitions: u64,
     /// Whether the datatype is contiguous, so that bytes can be received without unpacking.
-    direct: bool,
+    is_contiguous: bool,
     /// The sender's rank in the communicator.
     source: u32,
     tag: i32,
     world_source: u32,
     /// The receive of the sender's setup message.
-    opening: Arc<RankRequest>,
+    setup: Arc<RankRequest>,
     /// The decoded setup message; `None` inside if it was malformed.
-    cut: OnceLock<Option<SenderPartitions>>,
+    sender_partitions: OnceLock<Option<SenderPartitions>>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct SenderPartitions {
     channel: u64,
-    parts: u64,
+    partitions: u64,
     /// The size of each partition.
     bytes: u64,
 }
@@ -60,48 +60,48 @@ struct SenderPartitions {
 struct ReceiveRound {
     request: Arc<RankRequest>,
     /// Which of the sender's partitions have arrived. Initialised once the setup message is known.
-    come: OnceLock<Vec<AtomicBool>>,
+    arrived: OnceLock<Vec<AtomicBool>>,
 }
 
 impl PartitionedReceive {
     /// Opens a channel by posting the receive for its setup message.
-    pub fn open(cx: &mut CallContext<'_>, message: check::CheckedReceive, parts: u64) -> Self {
+    pub fn open(cx: &mut CallContext<'_>, message: check::CheckedReceive, partitions: u64) -> Self {
         let endpoint = cx.rank().endpoint.clone();
-        let link = message.pattern.and_then(|pattern| {
+        let channel = message.pattern.and_then(|pattern| {
             let (source, world_source) = (pattern.source?, pattern.world_source?);
             let tag = pattern.tag?;
-            let pattern = MatchPattern { context: pattern.context | OPENINGS, ..pattern };
-            let opening = endpoint.receive(pattern, SendTarget::Host(24));
-            let (first, cut) = (message.span, OnceLock::new());
-            let direct = first.datatype.is_contiguous();
-            let link = RoundLink {
+            let pattern = MatchPattern { context: pattern.context | PARTITIONED_SETUP, ..pattern };
+            let setup = endpoint.receive(pattern, ReceiveTarget::Host(24));
+            let (first, sender_partitions) = (message.span, OnceLock::new());
+            let is_contiguous = first.datatype.is_contiguous();
+            let channel = ReceiveChannel {
                 endpoint,
                 first,
-                parts,
-                direct,
+                partitions,
+                is_contiguous,
                 source,
                 tag,
                 world_source,
-                opening,
-                cut,
+                setup,
+                sender_partitions,
             };
-            Some(Arc::new(link))
+            Some(Arc::new(channel))
         });
-        Self { link, parts, round: Mutex::default() }
+        Self { channel, partitions, round: Mutex::default() }
     }
 }
 
-impl Restartable for PartitionedReceive {
+impl PersistentOperation for PartitionedReceive {
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         let request = RankRequest::pending();
-        let round = Arc::new(ReceiveRound { request: request.clone(), come: OnceLock::new() });
+        let round = Arc::new(ReceiveRound { request: request.clone(), arrived: OnceLock::new() });
         *self.round.lock() = Some(round.clone());
-        match &self.link {
-            None => request.complete(status::OF_NOBODY, None),
-            Some(link) => {
-                let link = link.clone();
+        match &self.channel {
+            None => request.complete(status::PROC_NULL_STATUS, None),
+            Some(channel) => {
+                let channel = channel.clone();
                 RankTasks::spawn(cx, async move {
-                    let status = link.run(&round).await;
+                    let status = channel.receive_all(&round).await;
                     round.request.complete(status, None);
                 });
             }
@@ -109,92 +109,102 @@ impl Restartable for PartitionedReceive {
         Ok(request)
     }
 
-    fn parts(&self) -> Option<&dyn StartedParts> {
+    fn partitions(&self) -> Option<&dyn PartitionedOperation> {
         Some(self)
     }
 }
 
-impl StartedParts for PartitionedReceive {
-    fn ready(&self, _cx: &mut CallContext<'_>, _part: u64) -> Result<()> {
+impl PartitionedOperation for PartitionedReceive {
+    fn mark_ready(&self, _cx: &mut CallContext<'_>, _part: u64) -> Result<()> {
         error(c::MPI_ERR_REQUEST, "the request is not a partitioned send")
     }
 
-    fn arrived(&self, part: u64) -> Result<bool> {
+    fn has_arrived(&self, partition: u64) -> Result<bool> {
         let Some(round) = self.round.lock().clone() else { return Ok(true) };
         if round.request.is_done() {
             return Ok(true);
         }
-        let Some(link) = &self.link else { return Ok(true) };
-        let (Some(Some(cut)), Some(come)) = (link.cut.get(), round.come.get()) else {
+        let Some(channel) = &self.channel else { return Ok(true) };
+        let (Some(Some(sender_partitions)), Some(arrived)) =
+            (channel.sender_partitions.get(), round.arrived.get())
+        else {
             return Ok(false);
         };
-        let mine = link.first.bytes();
-        if mine == 0 || cut.bytes == 0 {
+        let partition_bytes = channel.first.bytes();
+        if partition_bytes == 0 || sender_partitions.bytes == 0 {
             // An empty partition counts as arrived only when the whole request completes.
             return Ok(false);
         }
-        let at = |bytes: u64| usize::try_from(bytes / cut.bytes).unwrap_or(usize::MAX);
-        let (first, last) = (at(mine * part), at(mine * (part + 1) - 1));
-        let of_sender = come.get(first..=last).unwrap_or_default();
-        let all = first < come.len() && last < come.len();
-        Ok(all && of_sender.iter().all(|come| come.load(Ordering::Acquire)))
+        let at =
+            |bytes: u64| usize::try_from(bytes / sender_partitions.bytes).unwrap_or(usize::MAX);
+        let (first, last) =
+            (at(partition_bytes * partition), at(partition_bytes * (partition + 1) - 1));
+        let overlapping = arrived.get(first..=last).unwrap_or_default();
+        let all = first < arrived.len() && last < arrived.len();
+        Ok(all && overlapping.iter().all(|arrived| arrived.load(Ordering::Acquire)))
     }
 
     fn count(&self) -> u64 {
-        self.parts
+        self.partitions
     }
 }
 
-impl RoundLink {
+impl ReceiveChannel {
     /// Receives all partitions of one start.
-    async fn run(&self, round: &ReceiveRound) -> RequestStatus {
-        let opened = self.opening.done().await;
-        if opened.error != c::MPI_SUCCESS {
-            return RequestStatus::failed(opened.error);
+    async fn receive_all(&self, round: &ReceiveRound) -> RequestStatus {
+        let setup_status = self.setup.done().await;
+        if setup_status.error != c::MPI_SUCCESS {
+            return RequestStatus::failed(setup_status.error);
         }
-        let cut = *self.cut.get_or_init(|| self.opening.take_bytes().and_then(|b| read(&b)));
-        let Some(cut) = cut.filter(|cut| cut.parts <= MAX_PARTS) else {
+        let sender_partitions = *self
+            .sender_partitions
+            .get_or_init(|| self.setup.take_bytes().and_then(|b| decode_setup(&b)));
+        let Some(sender_partitions) = sender_partitions
+            .filter(|sender_partitions| sender_partitions.partitions <= MAX_PARTITIONS)
+        else {
             return RequestStatus::failed(c::MPI_ERR_OTHER);
         };
-        let total = self.first.bytes().saturating_mul(self.parts);
-        let sent = cut.bytes.saturating_mul(cut.parts);
+        let total = self.first.bytes().saturating_mul(self.partitions);
+        let sent = sender_partitions.bytes.saturating_mul(sender_partitions.partitions);
         if sent > total {
             return RequestStatus::failed(c::MPI_ERR_TRUNCATE);
         }
-        let come = round.come.get_or_init(|| (0..cut.parts).map(|_| false.into()).collect());
-        let parts = come.iter().enumerate().map(|(part, come)| async move {
-            let error = self.part(&cut, part as u64).await;
-            come.store(true, Ordering::Release);
+        let arrived = round
+            .arrived
+            .get_or_init(|| (0..sender_partitions.partitions).map(|_| false.into()).collect());
+        let partitions = arrived.iter().enumerate().map(|(partition, arrived)| async move {
+            let error = self.receive_partition(&sender_partitions, partition as u64).await;
+            arrived.store(true, Ordering::Release);
             error
         });
-        let mut parts: FuturesUnordered<_> = parts.collect();
+        let mut partitions: FuturesUnordered<_> = partitions.collect();
         let mut error = c::MPI_SUCCESS;
-        while let Some(one) = parts.next().await {
-            error = if error == c::MPI_SUCCESS { one } else { error };
+        while let Some(partition_error) = partitions.next().await {
+            error = if error == c::MPI_SUCCESS { partition_error } else { error };
         }
         let source = self.source.cast_signed();
         RequestStatus { source, tag: self.tag, error, bytes: sent, cancelled: false }
     }
 
     /// Receives one of the sender's partitions, and returns its error class.
-    async fn part(&self, cut: &SenderPartitions, part: u64) -> i32 {
+    async fn receive_partition(&self, sender_partitions: &SenderPartitions, partition: u64) -> i32 {
         let pattern = MatchPattern {
-            context: PARTS | cut.channel,
+            context: PARTITIONS | sender_partitions.channel,
             source: Some(self.world_source),
             world_source: Some(self.world_source),
-            tag: i32::try_from(part).ok(),
+            tag: i32::try_from(partition).ok(),
         };
-        let skip = part * cut.bytes;
-        if let Some(span) = self.span_of(cut, part) {
-            return self.endpoint.receive(pattern, SendTarget::Guest(span)).done().await.error;
+        let skip = partition * sender_partitions.bytes;
+        if let Some(span) = self.span_of(sender_partitions, partition) {
+            return self.endpoint.receive(pattern, ReceiveTarget::Guest(span)).done().await.error;
         }
-        let request = self.endpoint.receive(pattern, SendTarget::Host(cut.bytes));
+        let request = self.endpoint.receive(pattern, ReceiveTarget::Host(sender_partitions.bytes));
         let status = request.done().await;
         let Some(bytes) = request.take_bytes().filter(|_| status.error == c::MPI_SUCCESS) else {
             return status.error;
         };
-        let MemorySpan { memory, at, count, datatype } = &self.first;
-        match datatype.unpack(memory, *at, count * self.parts, skip, &bytes) {
+        let MemorySpan { memory, address: at, count, datatype } = &self.first;
+        match datatype.unpack(memory, *at, count * self.partitions, skip, &bytes) {
             Ok(()) => c::MPI_SUCCESS,
             Err(error) => error.class().unwrap_or(c::MPI_ERR_OTHER),
         }
@@ -202,20 +212,28 @@ impl RoundLink {
 
     /// Returns the destination of one of the sender's partitions, if it can be received directly:
     /// either both sides partition alike, or the datatype is contiguous.
-    fn span_of(&self, cut: &SenderPartitions, part: u64) -> Option<MemorySpan> {
-        let MemorySpan { memory, at, count, datatype } = &self.first;
-        if cut.parts == self.parts && cut.bytes == self.first.bytes() {
-            let offset = i128::from(datatype.extent()) * i128::from(*count) * i128::from(part);
+    fn span_of(&self, sender_partitions: &SenderPartitions, partition: u64) -> Option<MemorySpan> {
+        let MemorySpan { memory, address: at, count, datatype } = &self.first;
+        if sender_partitions.partitions == self.partitions
+            && sender_partitions.bytes == self.first.bytes()
+        {
+            let offset = i128::from(datatype.extent()) * i128::from(*count) * i128::from(partition);
             let at = u64::try_from(i128::from(*at) + offset).ok()?;
-            return Some(MemorySpan { at, ..self.first.clone() });
+            return Some(MemorySpan { address: at, ..self.first.clone() });
         }
-        let (at, count) = (at.checked_add(part * cut.bytes)?, cut.bytes);
+        let (at, count) =
+            (at.checked_add(partition * sender_partitions.bytes)?, sender_partitions.bytes);
         let memory = memory.clone();
-        self.direct.then(|| MemorySpan { memory, at, count, datatype: Datatype::byte() })
+        self.is_contiguous.then(|| MemorySpan {
+            memory,
+            address: at,
+            count,
+            datatype: Datatype::byte(),
+        })
     }
 }
 
-fn read(bytes: &[u8]) -> Option<SenderPartitions> {
+fn decode_setup(bytes: &[u8]) -> Option<SenderPartitions> {
     let word = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
-    Some(SenderPartitions { channel: word(0)?, parts: word(8)?, bytes: word(16)? })
+    Some(SenderPartitions { channel: word(0)?, partitions: word(8)?, bytes: word(16)? })
 }

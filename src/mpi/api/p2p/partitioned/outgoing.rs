@@ -8,22 +8,22 @@ use parking_lot::Mutex;
 use crate::mpi::api::p2p::tasks::RankTasks;
 use crate::mpi::constants as c;
 use crate::mpi::context::CallContext;
-use crate::mpi::contexts::{OPENINGS, PARTS};
+use crate::mpi::context_ids::{PARTITIONED_SETUP, PARTITIONS};
 use crate::mpi::engine::{
     Envelope, MemorySpan, RankRequest, RequestStatus, SendCompletion, SendPayload,
 };
 use crate::mpi::error::{Result, error};
 
-use super::super::Restartable;
+use super::super::PersistentOperation;
 use super::super::check;
-use super::StartedParts;
+use super::PartitionedOperation;
 
 #[derive(Debug)]
 pub struct PartitionedSend {
-    to: Option<u32>,
+    destination: Option<u32>,
     /// The first partition.
     first: MemorySpan,
-    parts: u64,
+    partitions: u64,
     /// The envelope of the partitions' messages. The tag of each is its partition number.
     envelope: Envelope,
     round: Mutex<Option<SendRound>>,
@@ -36,78 +36,87 @@ struct SendRound {
     /// The send of each partition that has been marked ready.
     sent: Vec<Option<Arc<RankRequest>>>,
     /// The number of partitions that have not been marked ready.
-    left: u64,
+    remaining: u64,
 }
 
 impl PartitionedSend {
     /// Opens a channel, and sends the setup message to the receiver.
-    pub fn open(cx: &mut CallContext<'_>, message: check::CheckedSend, parts: u64) -> Self {
+    pub fn open(cx: &mut CallContext<'_>, message: check::CheckedSend, partitions: u64) -> Self {
         let rank = cx.rank();
         let channel = rank.p2p.channels;
         rank.p2p.channels = channel.wrapping_add(1);
-        let envelope =
-            Envelope { context: PARTS | u64::from(channel), source: rank.endpoint.rank(), tag: 0 };
-        if let Some(to) = message.to {
-            let opening = [u64::from(channel), parts, message.span.bytes()];
-            let opening: Vec<u8> = opening.iter().flat_map(|word| word.to_le_bytes()).collect();
-            let context = message.envelope.context | OPENINGS;
+        let envelope = Envelope {
+            context: PARTITIONS | u64::from(channel),
+            source: rank.endpoint.rank(),
+            tag: 0,
+        };
+        if let Some(destination) = message.destination {
+            let setup = [u64::from(channel), partitions, message.span.bytes()];
+            let setup: Vec<u8> = setup.iter().flat_map(|word| word.to_le_bytes()).collect();
+            let context = message.envelope.context | PARTITIONED_SETUP;
             let envelope = Envelope { context, ..message.envelope };
             rank.endpoint.send(
-                to,
+                destination,
                 envelope,
-                SendPayload::Host(Bytes::from(opening)),
+                SendPayload::Host(Bytes::from(setup)),
                 SendCompletion::Standard,
             );
         }
-        Self { to: message.to, first: message.span, parts, envelope, round: Mutex::default() }
+        Self {
+            destination: message.destination,
+            first: message.span,
+            partitions,
+            envelope,
+            round: Mutex::default(),
+        }
     }
 }
 
-impl Restartable for PartitionedSend {
+impl PersistentOperation for PartitionedSend {
     fn start(&self, _cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         let request = RankRequest::pending();
-        if self.parts == 0 || self.to.is_none() {
+        if self.partitions == 0 || self.destination.is_none() {
             request.complete(RequestStatus::EMPTY, None);
         }
-        let sent = (0..self.parts).map(|_| None).collect();
-        let round = SendRound { request: request.clone(), sent, left: self.parts };
+        let sent = (0..self.partitions).map(|_| None).collect();
+        let round = SendRound { request: request.clone(), sent, remaining: self.partitions };
         *self.round.lock() = Some(round);
         Ok(request)
     }
 
-    fn parts(&self) -> Option<&dyn StartedParts> {
+    fn partitions(&self) -> Option<&dyn PartitionedOperation> {
         Some(self)
     }
 }
 
-impl StartedParts for PartitionedSend {
-    fn ready(&self, cx: &mut CallContext<'_>, part: u64) -> Result<()> {
-        let Some(to) = self.to else { return Ok(()) };
+impl PartitionedOperation for PartitionedSend {
+    fn mark_ready(&self, cx: &mut CallContext<'_>, partition: u64) -> Result<()> {
+        let Some(destination) = self.destination else { return Ok(()) };
         let mut round = self.round.lock();
         let slot = round.as_mut().and_then(|round| {
-            let at = usize::try_from(part).ok()?;
-            Some((round.sent.get_mut(at)?, &mut round.left))
+            let at = usize::try_from(partition).ok()?;
+            Some((round.sent.get_mut(at)?, &mut round.remaining))
         });
-        let Some((slot @ None, left)) = slot else {
-            return error(c::MPI_ERR_ARG, format!("partition {part} is already marked ready"));
+        let Some((slot @ None, remaining)) = slot else {
+            return error(c::MPI_ERR_ARG, format!("partition {partition} is already marked ready"));
         };
         let offset = i128::from(self.first.datatype.extent())
             * i128::from(self.first.count)
-            * i128::from(part);
-        let Ok(at) = u64::try_from(i128::from(self.first.at) + offset) else {
-            return error(c::MPI_ERR_BUFFER, format!("partition {part} is out of bounds"));
+            * i128::from(partition);
+        let Ok(at) = u64::try_from(i128::from(self.first.address) + offset) else {
+            return error(c::MPI_ERR_BUFFER, format!("partition {partition} is out of bounds"));
         };
-        let span = MemorySpan { at, ..self.first.clone() };
-        let tag = i32::try_from(part).unwrap_or(i32::MAX);
+        let span = MemorySpan { address: at, ..self.first.clone() };
+        let tag = i32::try_from(partition).unwrap_or(i32::MAX);
         let envelope = Envelope { tag, ..self.envelope };
         *slot = Some(cx.rank().endpoint.send(
-            to,
+            destination,
             envelope,
             SendPayload::Guest(span),
             SendCompletion::Standard,
         ));
-        *left -= 1;
-        if *left == 0
+        *remaining -= 1;
+        if *remaining == 0
             && let Some(round) = round.take()
         {
             complete(cx, round);
@@ -115,12 +124,12 @@ impl StartedParts for PartitionedSend {
         Ok(())
     }
 
-    fn arrived(&self, _part: u64) -> Result<bool> {
+    fn has_arrived(&self, _part: u64) -> Result<bool> {
         error(c::MPI_ERR_REQUEST, "the request is not a partitioned receive")
     }
 
     fn count(&self) -> u64 {
-        self.parts
+        self.partitions
     }
 }
 

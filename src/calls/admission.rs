@@ -1,0 +1,188 @@
+//! Admission of calls that other nodes send here, and the responses to calls sent from here.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Calls;
+use super::accounts::CallPermit;
+use super::live::{AttemptId, LiveCall};
+use super::pinned_outputs::StoredPayload;
+use super::role::CallRole;
+use super::spec::CallSpec;
+use super::tree::{CancelScope, TreeEvent};
+use crate::clock;
+use crate::errno::{CallError, Errno};
+use crate::id::{FunctionKey, NodeId};
+use crate::instance::TerminationReason;
+use crate::net::Peer;
+use crate::scheduler::RunPermit;
+use crate::wire::MalformedMessage;
+use crate::wire::calls::{CallBulk, CallMessage, CapacityReport, INLINE_MAX, StartCall};
+
+/// The largest input that another node may send, in bytes.
+const MAX_INPUT_BYTES: u64 = 1 << 30;
+const INPUT_FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Calls {
+    /// Admits or rejects a call that another node sent. A large input is fetched only after the
+    /// permit and the memory are acquired, so that it never waits in the connection's buffers.
+    pub fn on_start(
+        self: &Arc<Self>,
+        from: Peer,
+        start: StartCall,
+        input: Bytes,
+    ) -> Result<(), MalformedMessage> {
+        let key = validate_start(&start, &input);
+        let key = key.map_err(|reason| MalformedMessage { what: "call start", reason })?;
+        let StartCall { call, attempt, may_queue, input_len, .. } = start;
+        self.clock.observe(start.tree.clock);
+        let admitted = self.accounts.begin_admission().and_then(|admission| {
+            let spec = CallSpec::from_wire(&self.accounts, key, start, input)?;
+            let (permit, run_permit) = self.acquire_permits(from.node, &spec, may_queue)?;
+            Ok((admission, spec, permit, run_permit))
+        });
+        match admitted {
+            Err(error) => self.send_rejection(from.node, (call, attempt), error),
+            Ok((_admission, spec, permit, run_permit)) if input_len <= INLINE_MAX as u64 => {
+                let live =
+                    LiveCall::new(Arc::new(spec), attempt, Some(from), Some(permit), run_permit);
+                self.admit(from, live, may_queue);
+            }
+            // Release the run permit while the input is being fetched.
+            Ok((admission, mut spec, permit, _)) => {
+                let calls = self.clone();
+                self.node.spawn(async move {
+                    let _admission = admission;
+                    let head = CallBulk::Input(call, attempt);
+                    let deadline = clock::now() + INPUT_FETCH_TIMEOUT;
+                    let fetch = calls.node.net.fetch(from.node, head, input_len, deadline);
+                    match crate::actor::catch_panic(fetch).await.flatten() {
+                        Ok(input) => Arc::make_mut(&mut spec.description).input = input,
+                        Err(reason) => {
+                            let detail = format!("failed to fetch the call's input: {reason}");
+                            let error = CallError::new(Errno::HostLost, detail);
+                            return calls.send_rejection(from.node, (call, attempt), error);
+                        }
+                    }
+                    let run_permit = calls.node.scheduler.try_run_permit(&spec.user.run_permits);
+                    let live = LiveCall::new(
+                        Arc::new(spec),
+                        attempt,
+                        Some(from),
+                        Some(permit),
+                        run_permit,
+                    );
+                    calls.admit(from, live, true);
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn acquire_permits(
+        &self,
+        from: NodeId,
+        spec: &CallSpec,
+        may_queue: bool,
+    ) -> Result<(CallPermit, Option<RunPermit>), CallError> {
+        if !self.node.scheduler.accepts_remote_calls() {
+            return Err(CallError::new(Errno::Unavailable, "the node is draining"));
+        }
+        let permit = match &spec.role {
+            CallRole::Rank(assignment, ticket) => {
+                self.jobs()?.take_reserved_permit(from, assignment, *ticket)?
+            }
+            _ if !may_queue && spec.is_at_instance_limit() => {
+                let detail = "the node has reached the function's instance limit";
+                return Err(CallError::new(Errno::Limit, detail));
+            }
+            _ => self.accounts.try_local_permit(&spec.user).ok_or_else(|| {
+                CallError::new(Errno::Full, "the node has no capacity for another call")
+            })?,
+        };
+        let run_permit = self.node.scheduler.try_run_permit(&spec.user.run_permits);
+        match run_permit {
+            None if !may_queue => {
+                return Err(CallError::new(Errno::Full, "no run permit is free"));
+            }
+            None if !spec.role.is_rank() => self.accounts.check_queue(&spec.user)?,
+            _ => {}
+        }
+        Ok((permit, run_permit))
+    }
+
+    fn admit(self: &Arc<Self>, from: Peer, live: Arc<LiveCall>, confirm_now: bool) {
+        let id = live.id();
+        self.handle(TreeEvent::Admitted(live, confirm_now));
+        // If the connection closed during admission, the origin has already abandoned this attempt.
+        let link = self.node.peers().get(&from.node).map(|now| now.up.map(|peer| peer.link));
+        if link.is_some_and(|link| link != Some(from.link)) {
+            self.handle(TreeEvent::Cancel(
+                CancelScope::Attempts(id),
+                TerminationReason::ParentLost,
+            ));
+        }
+    }
+
+    pub(super) fn send_rejection(&self, to: NodeId, (call, attempt): AttemptId, error: CallError) {
+        self.node.notify(
+            to,
+            &CallMessage::Rejected(call, attempt, error, self.node.scheduler.capacity()),
+        );
+    }
+
+    /// Handles another node's confirmation or rejection of a call that was sent to it.
+    pub fn on_start_response(
+        self: &Arc<Self>,
+        node: NodeId,
+        id: AttemptId,
+        response: Result<(), CallError>,
+        capacity: CapacityReport,
+    ) {
+        self.node.scheduler.record_capacity(node, capacity);
+        match response {
+            Ok(()) => self.handle(TreeEvent::Confirmed(node, id)),
+            Err(error) => {
+                // The capacity report does not reflect these causes, so without this the call would
+                // be sent straight back to the same node.
+                if matches!(error.code, Errno::Limit | Errno::NoMem)
+                    && let Some(usage) =
+                        self.read(|tree| Some(tree.originated(id.0)?.0.usage.clone()))
+                {
+                    usage.mark_full(node, clock::now());
+                }
+                self.handle(TreeEvent::Rejected(node, id, error));
+            }
+        }
+        self.node.scheduler.offload_queued();
+    }
+
+    /// Returns the input, output or log that another node requests, if it is here.
+    pub fn bulk_payload(&self, head: CallBulk) -> Option<StoredPayload> {
+        match head {
+            CallBulk::Input(call, attempt) => self.read(|tree| {
+                let (spec, current, _) = tree.originated(call)?;
+                (current == attempt).then(|| StoredPayload::Memory(spec.input.clone()))
+            }),
+            CallBulk::Payload(key) => self.payloads.get_local(key),
+        }
+    }
+}
+
+/// Validates a start message and returns its function.
+fn validate_start(start: &StartCall, input: &[u8]) -> Result<FunctionKey, String> {
+    let inline_len = if start.input_len <= INLINE_MAX as u64 { start.input_len } else { 0 };
+    if input.len() as u64 != inline_len || start.input_len > MAX_INPUT_BYTES {
+        return Err("the input is too large or does not match its declared length".to_owned());
+    }
+    if start
+        .rank_assignment
+        .as_ref()
+        .is_some_and(|(assignment, _)| assignment.rank as usize >= assignment.nodes.len())
+    {
+        return Err("the rank is outside its world".to_owned());
+    }
+    FunctionKey::new(&start.user, &start.name).map_err(|error| error.to_string())
+}

@@ -1,0 +1,232 @@
+//! Dispatches a call: it runs here at once, waits here for a run permit, or goes to another node.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::Calls;
+use super::accounts::CallPermit;
+use super::completion::{CallOutcome, Completion, PendingCall};
+use super::guest_host::GuestHost;
+use super::live::LiveCall;
+use super::ports::no_session_error;
+use super::role::CallRole;
+use super::spec::CallSpec;
+use super::tree::{CallOrigin, CallRoute, TreeEvent, UnplacedCall};
+use crate::clock;
+use crate::errno::{CallError, Errno};
+use crate::id::{Attempt, NodeId};
+use crate::instance::{CallTask, TerminationReason};
+use crate::scheduler::{QueuedStart, RemotePermit, RunPermit, StartTarget};
+use crate::wire::calls::{CallMessage, INLINE_MAX};
+
+impl Calls {
+    /// Creates a call. `permit` is the result of
+    /// [`acquire_permit`](super::accounts::CallAccounts::acquire_permit).
+    pub fn create(
+        self: &Arc<Self>,
+        spec: Arc<CallSpec>,
+        attempt: Attempt,
+        permit: Option<CallPermit>,
+        parent: Option<Arc<LiveCall>>,
+    ) -> PendingCall {
+        let completion = Arc::new(Completion::default());
+        let (reject, rejection) = permit.is_none().then(oneshot::channel).unzip();
+        let origin = CallOrigin { parent, completion: completion.clone(), rejection: reject };
+        let call = UnplacedCall { spec, attempt, permit, rejected_by: Vec::new() };
+        self.handle(TreeEvent::Created(call, origin));
+        PendingCall { completion, rejection }
+    }
+
+    pub(super) fn place(self: &Arc<Self>, mut call: UnplacedCall) {
+        let run_permit = match self.choose_placement(&mut call) {
+            Ok(Some(StartTarget::Local(run_permit))) => Some(run_permit),
+            Ok(None) => None,
+            Ok(Some(StartTarget::Remote(remote))) => return self.route(call, remote),
+            Err(error) => {
+                return self
+                    .handle(TreeEvent::PlacementFailed((call.spec.call, call.attempt), error));
+            }
+        };
+        let live = LiveCall::new(call.spec, call.attempt, None, call.permit, run_permit);
+        self.handle(TreeEvent::Admitted(live, false));
+    }
+
+    #[cold]
+    pub(super) fn record_retry(self: &Arc<Self>, call: UnplacedCall) {
+        let calls = self.clone();
+        self.node.spawn(async move {
+            if call.spec.record_retry(call.attempt).await {
+                return calls.place(call);
+            }
+            let error = TerminationReason::SessionLapsed.error();
+            calls.handle(TreeEvent::PlacementFailed((call.spec.call, call.attempt), error));
+        });
+    }
+
+    /// Chooses where a call starts. Returns `None` if it stays here without a run permit.
+    fn choose_placement(&self, call: &mut UnplacedCall) -> Result<Option<StartTarget>, CallError> {
+        let spec = &call.spec;
+        let scheduler = &self.node.scheduler;
+        let remote_start = |node| Some(StartTarget::Remote(scheduler.remote_permit(node)));
+        match &spec.role {
+            CallRole::Job(_) => Ok(None),
+            CallRole::Rank(assignment, ticket) => {
+                match assignment.nodes[assignment.rank as usize] {
+                    node if node != self.node.me => Ok(remote_start(node)),
+                    me => {
+                        call.permit =
+                            Some(self.jobs()?.take_reserved_permit(me, assignment, *ticket)?);
+                        Ok(scheduler.try_run_permit(&spec.user.run_permits).map(StartTarget::Local))
+                    }
+                }
+            }
+            CallRole::Plain => {
+                if call.permit.is_none() {
+                    call.permit = self.accounts.acquire_permit(spec)?;
+                }
+                if call.permit.is_none() {
+                    let mut others = scheduler.nodes_with_instance_permits(&spec.needs).into_iter();
+                    let next = others.find(|node| !call.rejected_by.contains(node));
+                    return next
+                        .map(remote_start)
+                        .ok_or_else(|| self.accounts.no_capacity_error(&spec.user));
+                }
+                let mut excluded = spec.usage.full(clock::now());
+                excluded.extend(spec.is_at_instance_limit().then_some(self.node.me));
+                excluded.extend(&call.rejected_by);
+                Ok(scheduler.place(&spec.needs, &spec.user.run_permits, &excluded))
+            }
+        }
+    }
+
+    #[inline(never)]
+    fn route(self: &Arc<Self>, call: UnplacedCall, remote: RemotePermit) {
+        let node = remote.node();
+        let link = self.node.peers().get(&node).and_then(|status| status.up).map(|peer| peer.link);
+        let route = CallRoute { node, link, session: self.node.consensus.session_of(node) };
+        self.handle(TreeEvent::Routed(call, route, remote));
+    }
+
+    /// Sends an attempt to a node. A large input stays here until that node fetches it.
+    #[inline(never)]
+    pub(super) fn send(
+        self: &Arc<Self>,
+        node: NodeId,
+        spec: &CallSpec,
+        attempt: Attempt,
+        may_queue: bool,
+    ) {
+        tracing::debug!(call = %spec.call, root = %spec.tree.root, to = %node, "sending call");
+        let start = CallMessage::Start(spec.to_wire(attempt, self.clock.timestamp(), may_queue));
+        let input = if spec.input.len() <= INLINE_MAX { spec.input.clone() } else { Bytes::new() };
+        if let Err(error) = self.node.net.send(node, &start, input) {
+            self.node.scheduler.mark_unreachable(node);
+            let error = CallError::new(Errno::HostLost, error.to_string());
+            self.handle(TreeEvent::Rejected(node, (spec.call, attempt), error));
+        }
+    }
+
+    pub(super) fn start(self: &Arc<Self>, live: Arc<LiveCall>) {
+        match (live.spec.role.job().cloned(), live.take_run_permit()) {
+            (Some(job), _) => job.launch(live),
+            (None, Some(run_permit)) => self.run(live, run_permit),
+            (None, None) => self.enqueue(&live),
+        }
+    }
+
+    fn enqueue(self: &Arc<Self>, live: &Arc<LiveCall>) {
+        let spec = &live.spec;
+        let is_rank = spec.role.is_rank();
+        let calls = self.clone();
+        let queued = live.clone();
+        let waiting = QueuedStart {
+            call: spec.call,
+            user: spec.key.user.clone(),
+            user_permits: spec.user.run_permits.clone(),
+            constraints: spec.needs.clone(),
+            movable: live.caller.is_none() && !is_rank,
+            reserved: is_rank,
+            function: spec.usage.clone(),
+            on_placed: Box::new(move |placement| match placement {
+                StartTarget::Local(run_permit) => calls.run(queued, run_permit),
+                StartTarget::Remote(remote) => {
+                    let call = UnplacedCall {
+                        spec: queued.spec.clone(),
+                        attempt: queued.attempt,
+                        permit: queued.take_permit(),
+                        rejected_by: Vec::new(),
+                    };
+                    calls.route(call, remote);
+                }
+            }),
+        };
+        // A rank's reserved permit already counts as an instance of its function.
+        let instances = if is_rank { u32::MAX } else { spec.entry.limits.instances };
+        live.set_enqueued();
+        if !self.node.scheduler.enqueue(waiting, instances) {
+            self.finish_unstarted(live, self.accounts.queue_full_error());
+        } else if let Some(reason) = live.control.termination_reason() {
+            // The call was aborted before it entered the queue.
+            self.dequeue(live, reason.error());
+        }
+    }
+
+    /// Fails a call with `error` if it is still queued.
+    pub(super) fn dequeue(self: &Arc<Self>, live: &Arc<LiveCall>, error: CallError) {
+        if live.is_queued() && self.node.scheduler.take_queued(live.spec.call).is_some() {
+            self.finish_unstarted(live, error);
+        }
+    }
+
+    fn run(self: &Arc<Self>, live: Arc<LiveCall>, run_permit: RunPermit) {
+        if let Some(reason) = live.control.termination_reason() {
+            return self.finish_unstarted(&live, reason.error());
+        }
+        if !self.node.consensus.session_is_live() {
+            return self.finish_unstarted(&live, no_session_error());
+        }
+        if !live.try_start(run_permit) {
+            return self.enqueue(&live);
+        }
+        let spec = &live.spec;
+        let span = tracing::debug_span!(
+            "call",
+            call = %spec.call,
+            root = %spec.tree.root,
+            trace = %format_args!("{:032x}", spec.tree.trace),
+            function = %spec.key,
+            attempt = live.attempt.0,
+        );
+        span.in_scope(|| tracing::debug!("starting call"));
+        let calls = self.clone();
+        let finished = live.clone();
+        let mut task = CallTask {
+            call: spec.description.clone(),
+            control: live.control.clone(),
+            host: GuestHost::new(self.clone(), live.clone()),
+            state: self.node.state.clone(),
+            files: self.node.files.clone(),
+            job_tree: None,
+            rank: None,
+            span,
+            done: Box::new(move |outcome| calls.finish(&finished, outcome)),
+        };
+        if let CallRole::Rank(assignment, _) = &spec.role {
+            let launcher = live.caller.map_or(self.node.me, |peer| peer.node);
+            match self.jobs().and_then(|jobs| jobs.attach_rank(launcher, assignment, &mut task)) {
+                Ok(rank) => _ = live.rank.set(rank),
+                Err(error) => return self.finish_unstarted(&live, error),
+            }
+        }
+        self.node.instances.run(task);
+    }
+
+    fn finish_unstarted(self: &Arc<Self>, live: &Arc<LiveCall>, error: CallError) {
+        let mut outcome =
+            CallOutcome::unstarted(self.node.me, live.attempt, error).with_timestamps();
+        outcome.times.accepted_us = live.accepted_us;
+        self.release(live, outcome);
+    }
+}

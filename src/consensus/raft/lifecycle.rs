@@ -1,0 +1,46 @@
+//! Bootstrapping of the Raft group and the cluster, and the condition for a graceful exit.
+
+use super::fatal_error::FatalError;
+use super::log::RaftDisk;
+use crate::consensus::core::ConsensusCore;
+use crate::consensus::membership::voters;
+use crate::wire::consensus::{ConsensusCommand, LogProposal};
+
+impl<D: RaftDisk> ConsensusCore<D> {
+    /// Bootstraps the Raft log once admission allows it.
+    pub(in crate::consensus) fn bootstrap_group(&mut self) -> Result<(), FatalError> {
+        if self.admission.can_bootstrap()
+            && let Some(conf) = self.initial_config.take()
+        {
+            self.raft.bootstrap(conf)?;
+            self.admission.on_bootstrapped();
+        }
+        Ok(())
+    }
+
+    /// On an established leader, proposes the command that creates the member table. All initial
+    /// members have the same command, and the state machine rejects a second one.
+    pub(in crate::consensus) fn bootstrap_cluster(&mut self) {
+        if self.established_term.is_none() || self.bootstrap_command.is_none() {
+            return;
+        }
+        if self.machine().members().is_bootstrapped() {
+            self.bootstrap_command = None;
+        } else if let Some(command) = self.bootstrap_command.clone() {
+            let id = self.proposals.next_id();
+            if self.append(&LogProposal { id, command: ConsensusCommand::Member(command) }) {
+                self.bootstrap_command = None;
+            }
+        }
+    }
+
+    /// Whether a stopping node can exit: its session is closed, and it is not a leader that could
+    /// still transfer leadership.
+    pub fn can_exit(&self) -> bool {
+        let conf = self.machine().conf();
+        let nodes = self.machine().node_health();
+        let should_transfer =
+            self.raft.is_leader() && voters::successor(self.me, conf, &nodes).is_some();
+        self.is_session_closed() && !should_transfer
+    }
+}

@@ -1,0 +1,221 @@
+//! The encoding of state machine snapshots: a format version byte followed by an rkyv archive.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::entry::{prepend_version, strip_version};
+use super::locks::table::{LockTable, LockTableSnapshot};
+use super::machine::{LiveSession, NodeRecord, StateMachine, registry_bytes};
+use super::membership::members::MemberTable;
+use super::membership::users::UserTable;
+use super::raft::dedup::RecentResponses;
+use super::raft::group_config::GroupConfig;
+use super::shards::table::ShardTable;
+use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
+use crate::wire::consensus::{CommandResponse, SessionId};
+use crate::wire::function::{FunctionEntry, FunctionSettings};
+use crate::wire::shards::{ShardEntry, ShardId};
+use crate::wire::users::UserEntry;
+use crate::wire::{MalformedMessage, decode, encode};
+
+/// The newest snapshot format.
+const SNAPSHOT_VERSION: u8 = 3;
+/// The format used while no function or user has settings, so that older builds can read it.
+const VERSION_WITHOUT_SETTINGS: u8 = 2;
+/// The format of builds without shards and locks. It is read but no longer written.
+const VERSION_WITHOUT_SHARDS: u8 = 1;
+
+#[derive(Archive, Serialize, Deserialize)]
+struct MachineSnapshotV1 {
+    applied: u64,
+    functions: Vec<(String, String, FunctionEntry)>,
+    artifacts: Vec<(BlobHash, u64, u64, BlobHash)>,
+    nodes: Vec<NodeRecordSnapshot>,
+    members: MemberTable,
+    users: Vec<(String, UserEntry)>,
+    conf: GroupConfig,
+}
+
+#[derive(Archive, Serialize, Deserialize)]
+struct MachineSnapshotV2 {
+    base: MachineSnapshotV1,
+    shards: Vec<(ShardId, ShardEntry)>,
+    locks: LockTableSnapshot,
+}
+
+/// Adds `(user, function name, JSON)` settings. A user's own settings have an empty function name.
+#[derive(Archive, Serialize, Deserialize)]
+struct MachineSnapshotV3 {
+    base: MachineSnapshotV2,
+    settings: Vec<(String, String, String)>,
+}
+
+#[derive(Archive, Serialize, Deserialize)]
+struct NodeRecordSnapshot {
+    node: NodeId,
+    incarnation: Incarnation,
+    highest_number: u64,
+    responses: Vec<(u64, u64, CommandResponse)>,
+    session: Option<(SessionId, String)>,
+    log_id: Option<u64>,
+}
+
+/// Whether a newer build wrote this snapshot.
+pub fn is_newer_format(snapshot: &[u8]) -> bool {
+    snapshot.first().is_some_and(|version| *version > SNAPSHOT_VERSION)
+}
+
+impl StateMachine {
+    /// Serializes the entire state.
+    pub fn snapshot(&self) -> Vec<u8> {
+        let (shards, locks) = (self.shards.snapshot(), self.locks.snapshot());
+        let base = MachineSnapshotV2 { base: self.snapshot_v1(), shards, locks };
+        let defaults = FunctionSettings::default();
+        let customized = self.functions.iter().filter(|(_, entry)| *entry.settings != defaults);
+        let mut settings: Vec<_> = customized
+            .map(|(key, entry)| {
+                (key.user.to_string(), key.name.to_string(), entry.settings.to_json())
+            })
+            .collect();
+        let of_users = self.users.settings();
+        settings.extend(of_users.map(|(user, text)| (user, String::new(), text)));
+        match settings.is_empty() {
+            true => prepend_version(VERSION_WITHOUT_SETTINGS, &encode(&base)),
+            false => {
+                prepend_version(SNAPSHOT_VERSION, &encode(&MachineSnapshotV3 { base, settings }))
+            }
+        }
+    }
+
+    fn snapshot_v1(&self) -> MachineSnapshotV1 {
+        let functions = self.functions.iter().map(|(key, entry)| {
+            (key.user.to_string(), key.name.to_string(), FunctionEntry::clone(entry))
+        });
+        let artifacts = self.artifacts.iter();
+        let nodes = self.nodes.iter().map(|(node, record)| NodeRecordSnapshot {
+            node: *node,
+            incarnation: record.responses.incarnation(),
+            highest_number: record.responses.highest_number(),
+            responses: record.responses.list().collect(),
+            session: record.session.as_ref().map(|s| (s.id, s.http.clone())),
+            log_id: record.log_id,
+        });
+        MachineSnapshotV1 {
+            applied: self.applied,
+            functions: functions.collect(),
+            artifacts: artifacts
+                .map(|(key, (index, hash))| (key.0, key.1, *index, *hash))
+                .collect(),
+            nodes: nodes.collect(),
+            members: MemberTable::clone(&self.members),
+            users: self.users.snapshot(),
+            conf: self.conf.clone(),
+        }
+    }
+
+    /// Deserializes the output of [`StateMachine::snapshot`].
+    pub fn restore(bytes: &[u8]) -> Result<Self, MalformedMessage> {
+        let what = "state machine snapshot";
+        let (snapshot, settings) = match bytes.split_first() {
+            Some((&VERSION_WITHOUT_SHARDS, rest)) => {
+                let (shards, locks) = (Vec::new(), LockTableSnapshot::default());
+                (MachineSnapshotV2 { base: decode(what, rest)?, shards, locks }, Vec::new())
+            }
+            Some((&VERSION_WITHOUT_SETTINGS, rest)) => (decode(what, rest)?, Vec::new()),
+            _ => {
+                let snapshot: MachineSnapshotV3 =
+                    decode(what, strip_version(what, SNAPSHOT_VERSION, bytes)?)?;
+                (snapshot.base, snapshot.settings)
+            }
+        };
+        let MachineSnapshotV2 { base: v1, shards, locks } = snapshot;
+        let mut settings: HashMap<(String, String), String> =
+            settings.into_iter().map(|(user, name, text)| ((user, name), text)).collect();
+        let shards = Arc::new(ShardTable::restore(shards)?);
+        let of_user = |user: &str| settings.remove(&(user.to_owned(), String::new()));
+        let users = UserTable::restore(v1.users, of_user)
+            .map_err(|reason| MalformedMessage { what, reason })?;
+        let mut machine = StateMachine {
+            applied: v1.applied,
+            members: Arc::new(v1.members),
+            users: Arc::new(users),
+            conf: v1.conf,
+            shards,
+            locks: LockTable::restore(locks),
+            ..StateMachine::default()
+        };
+        for (user, name, mut entry) in v1.functions {
+            let key = FunctionKey::new(&user, &name)
+                .map_err(|error| MalformedMessage { what, reason: error.to_string() })?;
+            if let Some(text) = settings.remove(&(user, name)) {
+                let read = FunctionSettings::from_json(&text);
+                entry.settings =
+                    Arc::new(read.map_err(|reason| MalformedMessage { what, reason })?);
+            }
+            machine.registry_bytes += registry_bytes(&key, &entry);
+            machine.functions.insert(key, Arc::new(entry));
+        }
+        for (wasm, engine, index, artifact) in v1.artifacts {
+            machine.artifacts.insert((wasm, engine), (index, artifact));
+        }
+        for node in v1.nodes {
+            let responses =
+                RecentResponses::restore(node.incarnation, node.highest_number, node.responses);
+            let session = node.session.map(|(id, http)| LiveSession { id, http });
+            machine.nodes.insert(node.node, NodeRecord { responses, session, log_id: node.log_id });
+        }
+        Ok(machine)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::users::{UserCommand, UserSettings, UserSettingsPut};
+
+    #[test]
+    fn an_unknown_version_is_rejected_with_both_numbers() {
+        let mut bytes = StateMachine::default().snapshot();
+        bytes[0] = 9;
+        let error = StateMachine::restore(&bytes).unwrap_err().to_string();
+        assert!(error.contains("version 9") && error.contains("reads version 3"), "{error}");
+    }
+
+    #[test]
+    fn a_snapshot_of_a_build_without_shards_is_read() {
+        let machine = StateMachine { applied: 7, ..StateMachine::default() };
+        let bytes = prepend_version(VERSION_WITHOUT_SHARDS, &encode(&machine.snapshot_v1()));
+        assert_eq!(StateMachine::restore(&bytes).unwrap(), machine);
+    }
+
+    #[test]
+    fn settings_of_users_are_in_snapshots_that_have_some() {
+        let mut machine = StateMachine::default();
+        assert_eq!(machine.snapshot()[0], VERSION_WITHOUT_SETTINGS);
+        let users = Arc::make_mut(&mut machine.users);
+        users.bootstrap(None, 1);
+        let network = Some(vec!["*:443".to_owned()]);
+        let settings = UserSettings { network }.to_json();
+        let put = |name: &str| {
+            let (name, settings) = (name.to_owned(), settings.clone());
+            UserCommand::PutSettings(Box::new(UserSettingsPut { name, settings }))
+        };
+        assert_eq!(users.apply(put("nobody")), CommandResponse::NotFound);
+        assert_eq!(users.apply(put("admin")), CommandResponse::Done);
+        let bytes = machine.snapshot();
+        assert_eq!(bytes[0], SNAPSHOT_VERSION);
+        let restored = StateMachine::restore(&bytes).unwrap();
+        assert_eq!(restored, machine);
+        assert_eq!(restored.users.get("admin").unwrap().settings.to_json(), settings);
+    }
+
+    #[test]
+    fn truncated_snapshots_are_rejected() {
+        let bytes = StateMachine::default().snapshot();
+        for len in 0..bytes.len() {
+            assert!(StateMachine::restore(&bytes[..len]).is_err(), "{len} bytes were taken");
+        }
+    }
+}

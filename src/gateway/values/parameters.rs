@@ -1,0 +1,135 @@
+//! Parses the paths and query strings of the state routes.
+
+use axum::extract::{FromRequestParts, RawPathParams};
+use http::request::Parts;
+
+use crate::config::units::parse_size;
+use crate::gateway::access::RequestPrincipal;
+use crate::gateway::error::ApiError;
+use crate::gateway::query;
+use crate::id::Name;
+use crate::wire::shards::{MAX_KEY, StateKey};
+use crate::wire::state::{MAX_LISTED, MAX_VALUE};
+
+/// Longest user name quoted in an error.
+const MAX_QUOTED: usize = 80;
+
+/// The `{user}/{*key}` of a value that the caller may access.
+#[derive(Debug)]
+pub struct ValuePath(pub StateKey);
+
+/// A `{user}` whose resources the caller may access.
+#[derive(Debug)]
+pub struct ValuesPath(pub Name);
+
+impl<S: Send + Sync> FromRequestParts<S> for ValuesPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let params = params(parts, state).await?;
+        let user: String = param(&params, "user").chars().take(MAX_QUOTED).collect();
+        let user = Name::new(&user)?;
+        RequestPrincipal::from_request_parts(parts, state).await?.authorize(&user)?;
+        Ok(Self(user))
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for ValuePath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let ValuesPath(user) = ValuesPath::from_request_parts(parts, state).await?;
+        let params = params(parts, state).await?;
+        let key = StateKey { user: user.to_string(), key: param(&params, "key").to_owned() };
+        match key.is_valid() {
+            true => Ok(Self(key)),
+            false => Err(ApiError::invalid(format!(
+                "a key must have 1 to {MAX_KEY} bytes and no NUL byte; this key has length {}",
+                key.key.len()
+            ))),
+        }
+    }
+}
+
+async fn params<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<RawPathParams, ApiError> {
+    RawPathParams::from_request_parts(parts, state)
+        .await
+        .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))
+}
+
+fn param<'a>(params: &'a RawPathParams, name: &str) -> &'a str {
+    params.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
+}
+
+/// Parses `?offset` of a PUT. Without it, the PUT replaces the whole value.
+pub fn parse_offset(query: Option<&str>) -> Result<Option<u64>, ApiError> {
+    let mut offset = None;
+    for (name, value) in query::parse(query)? {
+        match name.as_str() {
+            "offset" => {
+                let number = parse_size(&value).ok().filter(|offset| *offset < MAX_VALUE);
+                let reason = format!("must be between 0 and {}", MAX_VALUE - 1);
+                offset = Some(number.ok_or_else(|| query::invalid_parameter(&name, reason))?);
+            }
+            _ => return Err(query::unknown_parameter(&name, "offset")),
+        }
+    }
+    Ok(offset)
+}
+
+/// The query of `GET /v1/state/{user}`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ValuesFilter {
+    pub prefix: String,
+    /// The pagination cursor: only later keys are listed.
+    pub after: Option<String>,
+    /// Defaults to the maximum page size.
+    pub limit: u32,
+}
+
+pub fn parse_filter(query: Option<&str>) -> Result<ValuesFilter, ApiError> {
+    let mut filter = ValuesFilter { prefix: String::new(), after: None, limit: MAX_LISTED };
+    for (name, value) in query::parse(query)? {
+        match name.as_str() {
+            "prefix" | "after" if value.len() > MAX_KEY => {
+                return Err(query::invalid_parameter(
+                    &name,
+                    format!("must be at most {MAX_KEY} bytes long"),
+                ));
+            }
+            "prefix" => filter.prefix = value,
+            "after" => filter.after = Some(value).filter(|after| !after.is_empty()),
+            "limit" => filter.limit = value.parse().unwrap_or(0),
+            _ => return Err(query::unknown_parameter(&name, "prefix, after, limit")),
+        }
+    }
+    match (1..=MAX_LISTED).contains(&filter.limit) {
+        true => Ok(filter),
+        false => {
+            Err(query::invalid_parameter("limit", format!("must be between 1 and {MAX_LISTED}")))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queries_are_parsed_and_validated() {
+        assert_eq!(parse_offset(None), Ok(None));
+        assert_eq!(parse_offset(Some("offset=4096")), Ok(Some(4096)));
+        let all = ValuesFilter { prefix: String::new(), after: None, limit: MAX_LISTED };
+        assert_eq!(parse_filter(None), Ok(all));
+        let some = ValuesFilter { prefix: "a/".into(), after: Some("a/b".into()), limit: 5 };
+        assert_eq!(parse_filter(Some("prefix=a%2F&after=a%2fb&limit=5")), Ok(some));
+        let far = format!("offset={MAX_VALUE}");
+        for query in ["offset=", "offset=-1", "offset=x", "off=1", "info=1", &far] {
+            assert_eq!(parse_offset(Some(query)).unwrap_err().status(), 400, "{query}");
+        }
+        let long = format!("prefix={}", "x".repeat(MAX_KEY + 1));
+        for query in ["limit=0", "limit=1001", "limit=x", "user=bob", &long] {
+            assert_eq!(parse_filter(Some(query)).unwrap_err().status(), 400, "{query}");
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! The interface between this component and its callers: the inputs needed to run one call, and its
+//! outcome. It knows nothing about the cluster; chaining goes through [`CallHost`].
+
+use std::any::Any;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+
+use super::guest_clock::UserClock;
+use super::network::NetworkPolicy;
+use super::ranks::RankEvent;
+use crate::errno::{CallError, Errno};
+use crate::files::{FileTrees, TreeMount};
+use crate::id::{CallId, FunctionKey};
+use crate::state::access::StateProvider;
+use crate::wire::calls::{CallEntry, CallTimes};
+use crate::wire::function::FunctionEntry;
+
+/// What a call runs. It is created once per node and shared by everything that handles the call.
+#[derive(Debug, Clone)]
+pub struct CallDescription {
+    pub call: CallId,
+    pub key: FunctionKey,
+    /// The function's registry entry: module hash and limits.
+    pub entry: Arc<FunctionEntry>,
+    /// The entry point in the module.
+    pub start: CallEntry,
+    /// Arguments of `main`, after the function's name.
+    pub args: Vec<String>,
+    pub input: Bytes,
+}
+
+/// A call to run, and the services that it may use.
+pub struct CallTask {
+    pub call: Arc<CallDescription>,
+    /// Shared with everything that may terminate the call.
+    pub control: Arc<CallControl>,
+    /// Chaining and run permit accounting.
+    pub host: Arc<dyn CallHost>,
+    /// Without it, the state API is unavailable.
+    pub state: Option<Arc<dyn StateProvider>>,
+    /// The file trees of the user and the job. Without them, the call's files are in memory.
+    pub files: Option<Arc<dyn FileTrees>>,
+    /// The files shared with the other ranks of the job.
+    pub job_tree: Option<Arc<TreeMount>>,
+    /// Set if the call is a rank of an MPI job.
+    pub rank: Option<Box<dyn Any + Send + Sync>>,
+    /// Entered on every poll, so that log lines include the call's id.
+    pub span: tracing::Span,
+    /// Receives the outcome. It is called exactly once, on any thread, and must not block.
+    pub done: Box<dyn FnOnce(TaskOutcome) + Send>,
+}
+
+/// The outcome of running a call on this node.
+#[derive(Debug, Clone)]
+pub struct TaskOutcome {
+    /// The function's exit code, or the error that terminated it.
+    pub result: Result<u8, CallError>,
+    /// The last output that the function wrote, or empty.
+    pub output: Bytes,
+    /// Interleaved stdout and stderr.
+    pub log: Bytes,
+    /// The start and end times; `accepted_us` is 0.
+    pub times: CallTimes,
+}
+
+/// What to chain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChainTarget<'a> {
+    /// A function of the same user.
+    Name(&'a str),
+    /// A function of the same user, as an MPI job with this many ranks.
+    Ranks(&'a str, u32),
+    /// A function table entry of the same module.
+    Table(u32),
+}
+
+/// The node's services for a running call. A child call is identified by a small handle that is
+/// valid only in the instance that chained it. Dropping a returned future abandons the wait but
+/// does not cancel the child.
+pub trait CallHost: Send + Sync {
+    /// Chains a call and returns its handle. Waits only if this node has no capacity for it.
+    fn chain(&self, target: ChainTarget<'_>, input: Bytes)
+    -> BoxFuture<'_, Result<u32, CallError>>;
+    /// Waits for a child's exit code or error. Without a timeout, it waits until the tree's
+    /// deadline. The run permit is released during the wait.
+    fn wait(&self, child: u32, timeout: Option<Duration>) -> BoxFuture<'_, Result<u8, Errno>>;
+    /// Waits for the first of `children` to complete and returns its handle. Fails with
+    /// `FAASM_EINVAL` if the list is empty.
+    fn wait_any(
+        &self,
+        children: Vec<u32>,
+        timeout: Option<Duration>,
+    ) -> BoxFuture<'_, Result<u32, Errno>>;
+    /// Waits for a child and returns its output, or its error if it failed.
+    fn output(&self, child: u32) -> BoxFuture<'_, Result<Bytes, Errno>>;
+    /// Cancels a child and its descendants. Succeeds if the child has already completed.
+    fn cancel(&self, child: u32) -> Result<(), Errno>;
+    /// A child's error message, which is empty unless the child has failed.
+    fn error_text(&self, child: u32) -> Result<String, Errno>;
+    /// The id of the call behind a handle, if it is known.
+    fn child_id(&self, _child: u32) -> Option<CallId> {
+        None
+    }
+    /// The call blocks on something other than a child, such as a sleep. `on_resumed` follows.
+    fn on_blocked(&self);
+    /// The wait reported by `on_blocked` is over.
+    fn on_resumed(&self);
+    /// The call uses threads. From now on only `on_blocked` means that the call is blocked, because
+    /// a wait for a child blocks just one thread.
+    fn on_threaded(&self) {}
+    /// Called once, when the call has run for 20 ms without blocking. It then no longer counts as
+    /// starting.
+    fn on_long_running(&self);
+    /// The module is loaded and the call starts to execute.
+    fn on_started(&self);
+    /// Receives log text as the call writes it.
+    fn on_log_write(&self, _text: &[u8]) {}
+    /// Waits for the job's stdin from a byte offset onwards. Returns no bytes at end of file.
+    fn read_stdin(&self, _offset: u64) -> BoxFuture<'_, Bytes> {
+        Box::pin(std::future::ready(Bytes::new()))
+    }
+    /// The cluster's network policy for this user.
+    fn network_policy(&self) -> NetworkPolicy {
+        NetworkPolicy::default()
+    }
+    /// The clocks that this user's functions read.
+    fn clock(&self) -> UserClock {
+        UserClock::default()
+    }
+    /// Reports an MPI rank's progress.
+    fn on_rank_event(&self, _event: RankEvent) {}
+}
+
+/// Why a call is terminated before it completes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum TerminationReason {
+    Cancelled = 1,
+    /// The deadline of the call or of its tree expired.
+    TimedOut = 2,
+    /// The call exceeded its run-time limit.
+    RunLimit = 3,
+    /// The node of its parent or root was lost.
+    ParentLost = 4,
+    /// This node is shutting down.
+    Stopping = 5,
+    /// This node's session expired.
+    SessionLapsed = 6,
+    /// The call is a rank of an MPI job that was aborted.
+    JobAborted = 7,
+}
+
+impl TerminationReason {
+    /// The error to store in the call's record.
+    pub fn error(self) -> CallError {
+        let (code, detail) = match self {
+            Self::Cancelled => (Errno::Cancelled, "the call was cancelled"),
+            Self::TimedOut => {
+                (Errno::TimedOut, "the call's deadline passed; extend it with --timeout")
+            }
+            Self::RunLimit => (
+                Errno::Limit,
+                "the function exceeded its run-time limit; raise it with --run-time when \
+                 uploading",
+            ),
+            Self::ParentLost => (Errno::Cancelled, "the node running the call's parent was lost"),
+            Self::Stopping => (Errno::HostLost, "the node running the call is stopping"),
+            Self::SessionLapsed => {
+                (Errno::HostLost, "the node running the call lost its session with the cluster")
+            }
+            Self::JobAborted => (Errno::Failed, "the MPI job was aborted"),
+        };
+        CallError::new(code, detail)
+    }
+
+    /// Whether a user requested the termination, directly or with a deadline, and so wants to know
+    /// what the call did.
+    pub fn is_user_requested(self) -> bool {
+        matches!(self, Self::Cancelled | Self::TimedOut)
+    }
+
+    fn from_u8(value: u8) -> Option<Self> {
+        [
+            Self::Cancelled,
+            Self::TimedOut,
+            Self::RunLimit,
+            Self::ParentLost,
+            Self::Stopping,
+            Self::SessionLapsed,
+            Self::JobAborted,
+        ]
+        .into_iter()
+        .find(|reason| *reason as u8 == value)
+    }
+}
+
+/// The state that a running call shares with its owner. The termination reason is checked on every
+/// poll of the call's fiber, and setting it wakes the fiber.
+#[derive(Debug, Default)]
+pub struct CallControl {
+    reason: AtomicU8,
+    message: OnceLock<String>,
+    waker: AtomicWaker,
+    started_us: AtomicU64,
+    /// Run time before the current poll.
+    run_time_ns: AtomicU64,
+    /// When the current poll started, in [`monotonic_ns`]; 0 between polls.
+    polled_at: AtomicU64,
+    /// The call's log, until the call completes.
+    pub(super) log_text: Mutex<Vec<u8>>,
+}
+
+/// Nanoseconds since an arbitrary instant in this process; never 0.
+pub(super) fn monotonic_ns() -> u64 {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(1)
+}
+
+impl CallControl {
+    pub fn new() -> Arc<Self> {
+        Arc::new(Self::default())
+    }
+
+    /// Terminates the call. Only the first reason is kept.
+    pub fn terminate(&self, reason: TerminationReason) {
+        let first =
+            self.reason.compare_exchange(0, reason as u8, Ordering::AcqRel, Ordering::Acquire);
+        if first.is_ok() {
+            self.waker.wake();
+        }
+    }
+
+    /// Like [`CallControl::terminate`], with a message for [`CallControl::error`].
+    pub fn terminate_with_message(&self, reason: TerminationReason, message: &str) {
+        if self.termination_reason().is_none() {
+            self.message.get_or_init(|| message.to_owned());
+        }
+        self.terminate(reason);
+    }
+
+    /// The error to store in the call's record when it is terminated for `reason`.
+    pub fn error(&self, reason: TerminationReason) -> CallError {
+        match (reason, self.message.get()) {
+            (
+                TerminationReason::JobAborted
+                | TerminationReason::TimedOut
+                | TerminationReason::Cancelled,
+                Some(message),
+            ) => CallError::new(reason.error().code, message),
+            _ => reason.error(),
+        }
+    }
+
+    pub fn termination_reason(&self) -> Option<TerminationReason> {
+        TerminationReason::from_u8(self.reason.load(Ordering::Acquire))
+    }
+
+    /// Checks for termination, and registers the task to be woken by it. Call this on every poll.
+    pub fn poll_terminated(&self, cx: &std::task::Context<'_>) -> Option<TerminationReason> {
+        if let Some(reason) = self.termination_reason() {
+            return Some(reason);
+        }
+        self.waker.register(cx.waker());
+        self.termination_reason()
+    }
+
+    /// Reads up to `max_len` bytes of the log, starting at `offset`. The log is empty once the call
+    /// has completed.
+    pub fn log_text(&self, offset: usize, max_len: usize) -> Bytes {
+        let printed = self.log_text.lock();
+        let rest = printed.get(offset..).unwrap_or_default();
+        Bytes::copy_from_slice(&rest[..rest.len().min(max_len)])
+    }
+
+    /// Runs `poll` and counts its duration as run time.
+    pub fn time_poll<T>(&self, poll: impl FnOnce() -> T) -> T {
+        let start = monotonic_ns();
+        self.polled_at.store(start, Ordering::Relaxed);
+        let done = poll();
+        self.polled_at.store(0, Ordering::Relaxed);
+        self.add_run_time(monotonic_ns().saturating_sub(start));
+        done
+    }
+
+    /// Adds run time of the call or of one of its threads.
+    pub(super) fn add_run_time(&self, ns: u64) {
+        self.run_time_ns.fetch_add(ns, Ordering::Relaxed);
+    }
+
+    /// The total run time, excluding waits.
+    pub fn run_time(&self) -> Duration {
+        let now = match self.polled_at.load(Ordering::Relaxed) {
+            0 => 0,
+            start => monotonic_ns().saturating_sub(start),
+        };
+        Duration::from_nanos(self.run_time_ns.load(Ordering::Relaxed).saturating_add(now))
+    }
+
+    /// Records when the call started, in microseconds since the Unix epoch.
+    pub fn set_started_us(&self, us: u64) {
+        self.started_us.store(us, Ordering::Relaxed);
+    }
+
+    /// When the call started, in microseconds since the Unix epoch; 0 if it has not.
+    pub fn started_us(&self) -> u64 {
+        self.started_us.load(Ordering::Relaxed)
+    }
+}

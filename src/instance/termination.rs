@@ -1,0 +1,142 @@
+//! Converts the way in which a guest terminated into the result of its call. Pure.
+
+use wasmtime::{Trap, UnknownImportError, WasmBacktrace};
+
+use super::memory::budget::MemoryDenial;
+use crate::errno::{CallError, Errno};
+use crate::wire::function::FunctionLimits;
+
+/// The number of stack frames included in a trap's message.
+const MAX_FRAMES: usize = 5;
+
+/// The error with which a host function terminates its guest.
+#[derive(Debug, thiserror::Error)]
+pub enum GuestStop {
+    /// The guest called `exit` with this code.
+    #[error("exited with code {0}")]
+    Exit(i32),
+    /// The call fails with this error.
+    #[error("{0}")]
+    Fail(#[from] CallError),
+}
+
+/// Terminates one thread while the rest of its call continues.
+#[derive(Debug, thiserror::Error)]
+#[error("the thread exited")]
+pub struct ThreadExit;
+
+/// Converts an exit code into a call's result. Codes outside 0 to 255 are errors.
+pub fn result_from_exit_code(code: i32) -> Result<u8, CallError> {
+    u8::try_from(code).map_err(|_| {
+        let detail =
+            format!("the function exited with code {code}, which is outside the range 0 to 255");
+        CallError::new(Errno::Failed, detail)
+    })
+}
+
+/// The result of a call whose guest stopped with `error`. `denial` is its last denied request for
+/// memory, if any.
+pub fn result_from_error(
+    error: &wasmtime::Error,
+    denial: Option<MemoryDenial>,
+) -> Result<u8, CallError> {
+    if let Some(stop) = error.downcast_ref::<GuestStop>() {
+        return match stop {
+            GuestStop::Exit(code) => result_from_exit_code(*code),
+            GuestStop::Fail(error) => Err(error.clone()),
+        };
+    }
+    if let Some(unknown) = error.downcast_ref::<UnknownImportError>() {
+        return Err(unknown_import(unknown.module(), unknown.name()));
+    }
+    if let Some(full) = error.downcast_ref::<wasmtime::PoolConcurrencyLimitError>() {
+        return Err(CallError::new(Errno::Full, format!("this node is at capacity: {full}")));
+    }
+    if let Some(Trap::StackOverflow) = error.downcast_ref::<Trap>() {
+        return Err(stack_overflow(error));
+    }
+    // A guest that is denied memory usually traps by itself, as in abort(), and an instance that is
+    // denied its initial memory never starts. Report the denial in both cases.
+    if let Some(denial) = denial {
+        return Err(denial.error());
+    }
+    Err(CallError::new(Errno::Failed, describe(error)))
+}
+
+/// The error for a call that uses an import that the host does not provide.
+pub fn unknown_import(module: &str, name: &str) -> CallError {
+    let detail = format!("the host does not provide the import `{module}::{name}`");
+    CallError::new(Errno::NoSys, detail)
+}
+
+/// The error for an overflow of the C stack, which is in guest memory.
+pub fn c_stack_overflow() -> CallError {
+    let text = "the function's C stack overflowed; check for infinite recursion, or link with a \
+                larger stack: -Wl,-z,stack-size=BYTES";
+    CallError::new(Errno::Limit, text)
+}
+
+fn stack_overflow(error: &wasmtime::Error) -> CallError {
+    let text = format!(
+        "the function's stack of {} bytes overflowed{}; check for infinite recursion",
+        FunctionLimits::MAX_STACK,
+        format_backtrace(error)
+    );
+    CallError::new(Errno::Limit, text)
+}
+
+fn describe(error: &wasmtime::Error) -> String {
+    match error.downcast_ref::<Trap>() {
+        Some(trap) => format!("{trap}{}", format_backtrace(error)),
+        None => format!("{}{}", error.root_cause(), format_backtrace(error)),
+    }
+}
+
+/// Formats the innermost frames, with function names where the module has them.
+fn format_backtrace(error: &wasmtime::Error) -> String {
+    let Some(trace) = error.downcast_ref::<WasmBacktrace>() else {
+        return String::new();
+    };
+    let mut text = String::new();
+    for frame in trace.frames().iter().take(MAX_FRAMES) {
+        text.push_str(if text.is_empty() { " in " } else { " < " });
+        match frame.func_name() {
+            Some(name) => text.push_str(name),
+            None => text.push_str(&format!("function {}", frame.func_index())),
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_are_a_byte() {
+        assert_eq!(result_from_exit_code(0), Ok(0));
+        assert_eq!(result_from_exit_code(255), Ok(255));
+        for code in [-1, 256] {
+            let error = result_from_exit_code(code).unwrap_err();
+            assert_eq!(error.code, Errno::Failed);
+            assert!(error.detail.contains(&code.to_string()));
+        }
+    }
+
+    #[test]
+    fn errors_get_the_code_of_their_cause() {
+        let code =
+            |error: wasmtime::Error, denial| result_from_error(&error, denial).unwrap_err().code;
+        let denial = Some(MemoryDenial::Function(1));
+        assert_eq!(code(Trap::UnreachableCodeReached.into(), None), Errno::Failed);
+        assert_eq!(code(Trap::UnreachableCodeReached.into(), denial), Errno::Limit);
+        assert_eq!(
+            code(Trap::UnreachableCodeReached.into(), Some(MemoryDenial::Node(1))),
+            Errno::NoMem
+        );
+        assert_eq!(code(Trap::StackOverflow.into(), None), Errno::Limit);
+        let quota = CallError::new(Errno::Quota, "x");
+        assert_eq!(code(wasmtime::Error::new(GuestStop::Fail(quota)), denial), Errno::Quota);
+        assert_eq!(result_from_error(&wasmtime::Error::new(GuestStop::Exit(3)), denial), Ok(3));
+    }
+}

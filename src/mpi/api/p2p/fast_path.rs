@@ -1,0 +1,93 @@
+//! The fast path of `MPI_Send` and `MPI_Recv`, for small messages of predefined datatypes between
+//! ranks on one node. It creates no request and no [context](crate::mpi::context::CallContext),
+//! which would dominate the latency.
+//!
+//! A fast path either performs the whole call and returns `true`, or has no effect and returns
+//! `false`. The regular handler then runs, and reports any error.
+
+use wasmtime::Caller;
+
+use super::check::{match_pattern, world_rank_of};
+use super::status::{self, WITHOUT_ERROR, encode_status};
+use crate::instance::InstanceState;
+use crate::instance::host::guest;
+use crate::mpi::constants as c;
+use crate::mpi::engine::{Envelope, MAX_SHORT_MESSAGE};
+use crate::mpi::handoff;
+use crate::mpi::rank::{InitPhase, MpiRank};
+use crate::mpi::types::Datatype;
+
+pub type FastPath = fn(&mut Caller<'_, InstanceState>, &[i32]) -> bool;
+
+/// Returns the fast path of an MPI function, if it has one.
+pub fn find_fast_path(function: &str) -> Option<FastPath> {
+    match function {
+        "MPI_Send" => Some(|caller, args| send(caller, args).is_some()),
+        "MPI_Recv" => Some(|caller, args| receive(caller, args).is_some()),
+        _ => None,
+    }
+}
+
+fn send(caller: &mut Caller<'_, InstanceState>, args: &[i32]) -> Option<()> {
+    let &[address, count, datatype, to, tag @ (0..), comm] = args else { return None };
+    let mut storage = [0; MAX_SHORT_MESSAGE];
+    let bytes = &mut storage[..small_message_len(address, count, datatype)?];
+    guest::read_into(caller, address.cast_unsigned(), bytes).ok()?;
+    with_rank(caller, |rank, _| {
+        let comm = rank.borrow_comm(comm)?;
+        let envelope = Envelope { context: comm.context, source: comm.rank, tag };
+        rank.endpoint.send_short(world_rank_of(comm, to).ok()??, envelope, bytes).then_some(())
+    })
+}
+
+fn receive(caller: &mut Caller<'_, InstanceState>, args: &[i32]) -> Option<()> {
+    let &[address, count, datatype, source, tag, comm, status_address] = args else { return None };
+    let capacity = small_message_len(address, count, datatype)?;
+    let (address, status_address) = (address.cast_unsigned(), status_address.cast_unsigned());
+    // Check the bounds first, because nothing may fail after the message has been dequeued.
+    let size = guest::memory(caller).ok()?.size;
+    if address as usize + capacity > size
+        || status_address as usize + status::STATUS_SIZE as usize > size
+    {
+        return None;
+    }
+    let message = with_rank(caller, |rank, workers| {
+        let pattern = match_pattern(rank.borrow_comm(comm)?, source, tag).ok()??;
+        rank.endpoint.receive_short(&pattern, capacity, || handoff::offer_woken_rank(workers))
+    })?;
+    guest::write(caller, address, message.bytes()).ok()?;
+    if status_address.cast_signed() != c::MPI_STATUS_IGNORE {
+        let status = encode_status(&message.status());
+        for range in WITHOUT_ERROR {
+            guest::write(caller, status_address + range.start as u32, &status[range]).ok()?;
+        }
+    }
+    Some(())
+}
+
+/// Returns the size in bytes of a message, if it is contiguous and small enough for the fast path.
+fn small_message_len(address: i32, count: i32, datatype: i32) -> Option<usize> {
+    let (0, len) = Datatype::predefined(datatype)?.contiguous_range(u64::try_from(count).ok()?)?
+    else {
+        return None;
+    };
+    let is_address = len == 0 || address.cast_unsigned() > c::MPI_BUFFER_AUTOMATIC.cast_unsigned();
+    usize::try_from(len).ok().filter(|len| is_address && *len <= MAX_SHORT_MESSAGE)
+}
+
+/// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
+/// nor user-defined operations.
+fn with_rank<T>(
+    caller: &mut Caller<'_, InstanceState>,
+    call: impl FnOnce(&MpiRank, &tokio::runtime::Handle) -> Option<T>,
+) -> Option<T> {
+    let (rank, workers) = caller.data_mut().single_threaded_rank()?;
+    let rank = rank.downcast_mut::<MpiRank>()?;
+    if rank.phase != InitPhase::Active || rank.coll.queue.is_used() {
+        return None;
+    }
+    rank.handoff.on_call_start();
+    let result = call(rank, workers)?;
+    rank.handoff.on_call_end(workers);
+    Some(result)
+}

@@ -1,0 +1,26 @@
+//! The command with which the first leader bootstraps a cluster.
+
+use std::path::Path;
+
+use crate::clock::now_ms;
+use crate::config::ClusterConfig;
+use crate::consensus::membership::members::configured_members;
+use crate::net::CertificateAuthority;
+use crate::wire::members::{ClusterCa, MemberCommand, TokenHash};
+
+/// Builds the command from the configured nodes, the first admin and, if its key is in `certs`, the
+/// CA.
+pub(super) fn command(cluster: &ClusterConfig, certs: &Path) -> MemberCommand {
+    let authority = CertificateAuthority::load(certs).ok().map(|ca| ClusterCa {
+        generation: 1,
+        cert_pem: ca.cert_pem().to_owned(),
+        key_pem: ca.key_pem(),
+        previous: None,
+    });
+    MemberCommand::Bootstrap {
+        members: configured_members(cluster),
+        ca: authority,
+        admin: cluster.admin_token_hash.as_deref().and_then(TokenHash::parse),
+        now_ms: now_ms(),
+    }
+}

@@ -1,0 +1,216 @@
+//! A durable call on its coordinator. One task writes the row, runs the call and writes the
+//! outcome. It gives up only when this node's session ends, after which another node adopts the
+//! call.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::Records;
+use super::call_store::{CallStoreError, EncodedOutcome, deadline_for};
+use super::retries::{self, ScheduledRetry};
+use super::root::{RootCall, RunningRoot};
+use crate::actor::catch_panic;
+use crate::backoff::Backoff;
+use crate::calls::accounts::{AdmissionGuard, CallPermit};
+use crate::calls::completion::{CallOutcome, CallPayload};
+use crate::clock;
+use crate::errno::{CallError, Errno};
+use crate::id::Attempt;
+use crate::instance::TerminationReason;
+use crate::wire::calls::PayloadKind;
+use crate::wire::records::{CallRow, RowOp, RowResponse};
+
+/// The initial and maximum pause before a request to the call store is repeated.
+const STORE_BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+
+/// `None` if this request created the call, or else the row of an earlier request.
+pub(super) type CreateResult = Result<Option<CallRow>, CallStoreError>;
+
+/// A durable call that has passed admission control. Admission precedes the row, so that an
+/// acknowledged call is not rejected later.
+pub(super) struct AdmittedCall {
+    pub records: Arc<Records>,
+    pub root: Arc<RootCall>,
+    pub permit: Option<CallPermit>,
+    pub admission: AdmissionGuard,
+    /// Whether the call can be retried at all. A job with streamed stdin cannot.
+    pub is_retryable: bool,
+}
+
+impl AdmittedCall {
+    /// Writes the row of a new call, replies to the client, and runs the call.
+    pub async fn create(self, stored_spec: Bytes, client: oneshot::Sender<CreateResult>) {
+        let add = || self.records.rows.add(&self.root.row, &stored_spec);
+        let first = add().await;
+        let mut client = Some(client);
+        if first != Ok(None) {
+            let is_indeterminate = matches!(first, Err(CallStoreError::Unavailable(_)));
+            send_reply(client.take(), first);
+            // The write may have committed, and a repeated request may already have been
+            // acknowledged.
+            if !is_indeterminate
+                || retry_while_coordinator(&self.records, &self.root.row, add).await
+                    != Some(Ok(None))
+            {
+                return;
+            }
+        }
+        drop(stored_spec);
+        let running = self.start();
+        send_reply(client, Ok(None));
+        running.await;
+    }
+
+    /// Makes this node the coordinator of an existing row under the next token, and starts the
+    /// call.
+    pub async fn take_over(self) {
+        let row = &self.root.row;
+        let CallRow { coordinator, session, prior_attempts, .. } = *row;
+        let op = RowOp::TakeOver {
+            fencing_token: row.fencing_token - 1,
+            coordinator,
+            session,
+            prior_attempts,
+        };
+        let taken = retry_while_coordinator(&self.records, row, || {
+            self.records.rows.change(row, op.clone())
+        })
+        .await;
+        if let Some(Ok(RowResponse::Done(_))) = taken {
+            self.records.calls.node.clone().spawn(self.start());
+        }
+    }
+
+    /// Starts the call. The returned future waits for its outcome and records it.
+    fn start(self) -> impl Future<Output = ()> {
+        let Self { records, root, permit, admission, is_retryable } = self;
+        let running = RunningRoot::start(records, root, permit);
+        drop(admission);
+        async move {
+            let outcome = running.wait_for_outcome().await;
+            // Boxed, to keep the future small while it waits.
+            let recorded =
+                catch_panic(Box::pin(record_outcome(&running, &outcome, is_retryable))).await;
+            if let Err(panic) = &recorded {
+                Box::pin(fail_after_panic(&running, panic)).await;
+            }
+            running.settle(recorded.unwrap_or(None));
+        }
+    }
+}
+
+/// Fails a call whose result could not be recorded. Its row would otherwise say "running" for as
+/// long as this node has its session.
+async fn fail_after_panic(running: &RunningRoot, panic: &str) {
+    let (records, row) = (&running.records, &running.root.row);
+    let error = CallError::new(Errno::Failed, format!("internal runtime error: {panic}"));
+    retry_while_coordinator(records, row, || records.rows.fail(row, error.clone())).await;
+}
+
+fn send_reply(client: Option<oneshot::Sender<CreateResult>>, response: CreateResult) {
+    if let Some(client) = client {
+        // The call continues if the client has disconnected.
+        let _ = client.send(response);
+    }
+}
+
+/// Records an attempt's outcome in the row, or schedules a retry. Returns the outcome if this node
+/// has made it final.
+async fn record_outcome(
+    running: &RunningRoot,
+    outcome: &CallOutcome,
+    is_retryable: bool,
+) -> Option<Arc<CallOutcome>> {
+    let RunningRoot { records, root, .. } = running;
+    let RootCall { spec, row, .. } = &**root;
+    let (mut outcome, [output, log]) = fetch_payloads(running, outcome).await;
+    root.begin_writing_outcome();
+    // A job's launcher counts its own retries.
+    let job_attempt = spec.role.job().map_or(0, |job| job.record().attempt);
+    let prior_attempts = outcome.attempt.max(Attempt(job_attempt)).tries();
+    let next = retries::next_retry(
+        &outcome,
+        prior_attempts,
+        spec.entry.options.retries,
+        &spec.entry.settings,
+    );
+    if let Some(ScheduledRetry { delay_ms: pause_ms, prior_attempts }) =
+        next.filter(|_| is_retryable && !root.is_cancelled())
+    {
+        let op = RowOp::Reschedule {
+            fencing_token: row.fencing_token,
+            due_ms: clock::now_ms() + pause_ms,
+            prior_attempts,
+        };
+        let response =
+            retry_while_coordinator(records, row, || records.rows.change(row, op.clone())).await;
+        running.settle(None);
+        if let (Some(Ok(RowResponse::Done(waiting_row))), true) = (response, root.is_cancelled()) {
+            retry_while_coordinator(records, row, || {
+                records.rows.fail(&waiting_row, TerminationReason::Cancelled.error())
+            })
+            .await;
+            records.calls.cancel_tree(row.call);
+        }
+        return None;
+    }
+    let mut row_outcome =
+        EncodedOutcome::new(root.final_record(&records.calls, &outcome), &output, &log);
+    let mut response =
+        retry_while_coordinator(records, row, || records.rows.write_outcome(row, &row_outcome))
+            .await?;
+    if let Err(CallStoreError::Full(reason)) = response {
+        // An outcome without output and log is exempt from the quota.
+        outcome = outcome.with_error(CallError::new(Errno::Quota, reason));
+        row_outcome = EncodedOutcome::new(
+            root.final_record(&records.calls, &outcome),
+            &Bytes::new(),
+            &Bytes::new(),
+        );
+        response =
+            retry_while_coordinator(records, row, || records.rows.write_outcome(row, &row_outcome))
+                .await?;
+    }
+    // The row is missing if its user was removed.
+    matches!(response, Ok(RowResponse::Done(_) | RowResponse::Missing)).then(|| Arc::new(outcome))
+}
+
+/// Fetches the output and log of an attempt. If the output is unavailable, the outcome becomes that
+/// error. An unavailable log is left empty.
+async fn fetch_payloads(running: &RunningRoot, outcome: &CallOutcome) -> (CallOutcome, [Bytes; 2]) {
+    let fetch = |kind| {
+        let payload = outcome.payload(kind);
+        let deadline = deadline_for(payload.to_wire().0.len());
+        running.records.calls.payloads.get(running.root.spec.call, kind, payload, deadline)
+    };
+    let log = fetch(PayloadKind::Log).await.unwrap_or_default();
+    match fetch(PayloadKind::Output).await {
+        Ok(bytes) => (
+            CallOutcome { output: CallPayload::InMemory(bytes.clone()), ..outcome.clone() },
+            [bytes, log],
+        ),
+        Err(error) => (outcome.clone().with_error(error), [Bytes::new(), log]),
+    }
+}
+
+/// Repeats a request until the call store responds. Returns `None` if the row's session ends first.
+pub(super) async fn retry_while_coordinator<T, F: Future<Output = Result<T, CallStoreError>>>(
+    records: &Records,
+    row: &CallRow,
+    operation: impl Fn() -> F,
+) -> Option<Result<T, CallStoreError>> {
+    let mut backoff = Backoff::new(STORE_BACKOFF.0, STORE_BACKOFF.1);
+    while records.has_coordinator(row) {
+        match operation().await {
+            Err(CallStoreError::Unavailable(reason)) => {
+                tracing::debug!(call = %row.call, reason, "failed to write a call's row; retrying");
+            }
+            response => return Some(response),
+        }
+        tokio::time::sleep(backoff.next_delay()).await;
+    }
+    None
+}

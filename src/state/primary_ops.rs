@@ -1,0 +1,398 @@
+//! Handles operations at the primary of a shard: admission and fencing, decisions, and retries of
+//! operations that must wait. Also runs the driver's periodic maintenance.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::driver::{ShardDriver, ShardInput};
+use super::hosted_replica::HostedReplica;
+use super::metrics::StateGaugeValues;
+use super::pending_ops::{AfterCommit, PendingOp};
+use super::store::StoreError;
+use super::values::{DecisionContext, OpDecision, ReadPlan};
+use crate::id::NodeId;
+use crate::wire::consensus::SessionId;
+use crate::wire::locks::LockMode;
+use crate::wire::shards::{ShardEntry, ShardId};
+use crate::wire::state::{OpRejection, OwnerResponse, ValueOp};
+
+/// How long to wait for this node to apply the Raft entry that granted a lock.
+const LOCK_GRANT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a write waits for a lock to be released before it is rejected. The caller may learn of
+/// the release before this node does.
+const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_millis(300);
+
+impl ShardDriver {
+    /// Admits, decides and executes an operation. Operations that had to wait return here.
+    pub(super) fn handle_op(&mut self, op: PendingOp, now: Instant) {
+        let shard = op.request.key.shard();
+        let Some(epoch) = self.serving_epoch(shard) else {
+            let is_out_of_space =
+                self.replicas.get(&shard).is_some_and(HostedReplica::is_out_of_space);
+            return op.reject(if is_out_of_space {
+                OpRejection::NoSpace
+            } else {
+                OpRejection::NotOwner
+            });
+        };
+        match self.admit(&op, epoch) {
+            Ok(true) => {}
+            Ok(false) => return self.retry_after_grant(op),
+            Err(OpRejection::Locked) if op.unlock_deadline.is_none_or(|until| now < until) => {
+                return self.retry_after_unlock(op, now);
+            }
+            Err(rejection) => return op.reject(rejection),
+        }
+        if let Some(hosted) = self.replicas.get_mut(&shard)
+            && hosted.ops.is_blocked()
+            && is_write(&op.request.op)
+        {
+            return hosted.ops.block(op);
+        }
+        match self.decide(shard, &op, epoch, now) {
+            Ok(decision) => self.execute(shard, op, decision, now),
+            Err(error) => {
+                op.reject(OpRejection::NotOwner);
+                self.fail_replica(shard, &error, now);
+            }
+        }
+    }
+
+    /// The epoch in which this node may reply for a shard. It also checks consensus, because the
+    /// replica may not know yet that another node took over before this node's session was opened.
+    pub(super) fn serving_epoch(&self, shard: ShardId) -> Option<u64> {
+        let epoch = self.replicas.get(&shard)?.replica.serving_epoch()?;
+        self.consensus.is_primary(shard, epoch).then_some(epoch)
+    }
+
+    /// Checks the operation's session and fencing token. Returns `false` if this node has not yet
+    /// applied the grant of its lock.
+    fn admit(&self, op: &PendingOp, epoch: u64) -> Result<bool, OpRejection> {
+        if let ValueOp::Write { id, .. } = &op.request.op
+            && self.is_session_expired(id.session)
+        {
+            if op.request.proof.is_some() {
+                return Err(OpRejection::LockLost);
+            }
+            // The write is already logged or applied, so its reply is available.
+            if self.store.has_write(op.request.key.shard(), id) {
+                return Ok(true);
+            }
+            let reason = "the writing node's session has expired";
+            return Err(OpRejection::Unavailable(reason.into()));
+        }
+        if let Some(proof) = op.request.proof {
+            if proof.epoch > epoch {
+                return Err(OpRejection::NotOwner);
+            }
+            if proof.token > self.consensus.applied_index() {
+                return Ok(false);
+            }
+        }
+        let holder_token = self.consensus.write_lock_token(&op.request.key);
+        let token = op.request.proof.map(|proof| proof.token);
+        // Reject this even if the lock is now free: a delayed write from a terminated call must not
+        // overwrite what others have written without a lock.
+        let write_proof = op.request.proof.filter(|proof| proof.mode == LockMode::Write);
+        if write_proof.is_some_and(|proof| holder_token != Some(proof.token)) {
+            return Err(OpRejection::LockLost);
+        }
+        match holder_token {
+            Some(holder_token) if token.is_some_and(|token| token < holder_token) => {
+                Err(OpRejection::LockLost)
+            }
+            Some(holder_token)
+                if token != Some(holder_token)
+                    && matches!(op.request.op, ValueOp::Write { .. }) =>
+            {
+                Err(OpRejection::Locked)
+            }
+            _ => Ok(true),
+        }
+    }
+
+    /// Whether a session has expired, as far as this node knows.
+    pub(super) fn is_session_expired(&self, session: SessionId) -> bool {
+        self.has_session_ended(session.node, session.opened)
+    }
+
+    /// Whether the node's session that was opened at this Raft index has ended, as far as this node
+    /// knows.
+    pub(super) fn has_session_ended(&self, node: NodeId, opened: u64) -> bool {
+        match self.consensus.session_of(node) {
+            Some(newest) => newest > opened,
+            None => self.consensus.applied_index() >= opened,
+        }
+    }
+
+    /// Retries the operation once this node has applied the entry that granted its lock.
+    fn retry_after_grant(&self, op: PendingOp) {
+        let Some(proof) = op.request.proof else { return op.reject(OpRejection::NotOwner) };
+        let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
+        self.runtime.spawn(async move {
+            let until = op.deadline.min(Instant::now() + LOCK_GRANT_TIMEOUT);
+            if !consensus.wait_applied(proof.token, until).await {
+                let reason = "the primary has not yet applied the lock grant";
+                return op.reject(OpRejection::Unavailable(reason.into()));
+            }
+            if let Err(ShardInput::Op(op)) = shared.try_enqueue(ShardInput::Op(Box::new(op))) {
+                op.reject(OpRejection::Unavailable("the primary is overloaded".into()));
+            }
+        });
+    }
+
+    /// Retries the operation once its key is unlocked, or after [`LOCK_RELEASE_TIMEOUT`].
+    fn retry_after_unlock(&self, mut op: PendingOp, now: Instant) {
+        let until = *op.unlock_deadline.get_or_insert(now + LOCK_RELEASE_TIMEOUT);
+        let (consensus, shared) = (self.consensus.clone(), self.shared.clone());
+        self.runtime.spawn(async move {
+            let mut applied = consensus.watch_applied();
+            let released = async {
+                while consensus.write_lock_token(&op.request.key).is_some()
+                    && applied.changed().await.is_ok()
+                {}
+            };
+            // The retry checks the lock again, whether or not this times out.
+            let _ = tokio::time::timeout_at(until.into(), released).await;
+            if let Err(ShardInput::Op(op)) = shared.try_enqueue(ShardInput::Op(Box::new(op))) {
+                op.reject(OpRejection::Unavailable("the primary is overloaded".into()));
+            }
+        });
+    }
+
+    fn decide(
+        &mut self,
+        shard: ShardId,
+        op: &PendingOp,
+        epoch: u64,
+        now: Instant,
+    ) -> Result<OpDecision, StoreError> {
+        let hosted = self.replicas.get(&shard).expect("a served shard should have a replica");
+        let seq = hosted.replica.next_seq();
+        let (remaining, staging) = match op.request.op {
+            ValueOp::Write { .. } => self.remaining_quota(&op.request.key.user, now),
+            ValueOp::Row(ref request) if !request.op.is_read_only() => {
+                self.remaining_quota(&request.user, now)
+            }
+            _ => (0, 0),
+        };
+        let next = DecisionContext {
+            epoch,
+            seq,
+            now: self.elapsed_ms(now),
+            quota_left: &|_| remaining,
+            staging_left: staging,
+            has_space: &|bytes| self.store.has_space(bytes),
+        };
+        self.store.decide(shard, &op.request, &op.body, &next)
+    }
+
+    fn execute(&mut self, shard: ShardId, op: PendingOp, decision: OpDecision, now: Instant) {
+        match decision {
+            // Logging the record anyway would fail the replica, and reads with it.
+            OpDecision::Append(_) | OpDecision::AppendAndRetry(_)
+                if !self.store.has_log_space(op.body.len() as u64) =>
+            {
+                op.reject(OpRejection::NoSpace);
+            }
+            OpDecision::Respond(reply) => {
+                // The primary may have changed since the first check.
+                match self.serving_epoch(shard) {
+                    Some(_) => self.reply(op, reply, now),
+                    None => op.reject(OpRejection::NotOwner),
+                }
+            }
+            OpDecision::Append(body) => {
+                self.charge_quota(&op.request, op.body.len());
+                self.append(shard, body, AfterCommit::Reply(op), now);
+            }
+            OpDecision::AppendAndRetry(body) => {
+                self.append(shard, body, AfterCommit::Retry(op), now)
+            }
+            OpDecision::WaitFor(seq) => {
+                if let Some(hosted) = self.replicas.get_mut(&shard) {
+                    hosted.ops.wait_for(seq, op);
+                }
+            }
+            OpDecision::Read(plan) => self.read(shard, op, plan),
+            OpDecision::Row(reply, locations, skip) => {
+                self.reply_with_row(shard, op, reply, (&locations, skip), now);
+            }
+        }
+    }
+
+    /// Sends the reply, unless it would reveal a new version during a read lease. In that case the
+    /// operation is retried when the lease expires. A watch is granted a lease.
+    pub(super) fn reply(&mut self, op: PendingOp, reply: OwnerResponse, now: Instant) {
+        let (version, node) = match (&reply, &op.request.op) {
+            (OwnerResponse::Written(written), ValueOp::Write { id, .. }) => {
+                (written.version, Some(id.session.node))
+            }
+            (OwnerResponse::Stat(stat), ValueOp::LeasedStat { node }) => {
+                (stat.version, Some(*node))
+            }
+            (OwnerResponse::Stat(stat), _) => (stat.version, None),
+            _ => return op.reply(reply, Bytes::new()),
+        };
+        if let Some(until) = self.leases.withhold_until(&op.request.key, version, node, now) {
+            return self.retry_at(until, op);
+        }
+        match (reply, &op.request.op) {
+            (OwnerResponse::Stat(stat), ValueOp::LeasedStat { node }) => {
+                self.leases.grant(&op.request.key, stat.version, *node, now);
+                op.reply(OwnerResponse::LeasedStat(stat), Bytes::new());
+            }
+            (reply, _) => op.reply(reply, Bytes::new()),
+        }
+    }
+
+    fn retry_at(&self, at: Instant, op: PendingOp) {
+        let shared = self.shared.clone();
+        self.runtime.spawn(async move {
+            tokio::time::sleep_until(at.into()).await;
+            if let Err(ShardInput::Op(op)) = shared.try_enqueue(ShardInput::Op(Box::new(op))) {
+                op.reject(OpRejection::Unavailable("the primary is overloaded".into()));
+            }
+        });
+    }
+
+    fn append(&mut self, shard: ShardId, body: Bytes, logged: AfterCommit, now: Instant) {
+        let rejected = self.write_record(shard, body, logged, now);
+        let (Some(op), Some(hosted)) = (rejected, self.replicas.get_mut(&shard)) else { return };
+        hosted.ops.block(op);
+    }
+
+    /// Reads on a blocking thread, and then checks that this node is still the primary.
+    fn read(&self, shard: ShardId, op: PendingOp, plan: ReadPlan) {
+        let (store, shared) = (self.store.clone(), self.shared.clone());
+        let consensus = self.consensus.clone();
+        let epoch = shared.serving(shard);
+        self.runtime.spawn_blocking(move || {
+            let read = store.read(shard, &plan);
+            let is_serving = shared.serving(shard) == epoch && consensus.is_primary(shard, epoch);
+            match read {
+                Ok((reply, bytes)) if is_serving => op.reply(reply, bytes),
+                Ok(_) => op.reject(OpRejection::NotOwner),
+                Err(error) => {
+                    op.reject(OpRejection::NotOwner);
+                    let _ = shared.try_enqueue(ShardInput::Corrupt(shard, error));
+                }
+            }
+        });
+    }
+
+    /// Expires rows and staged bytes, retries replicas that ran out of space, and starts
+    /// checkpoints.
+    pub(super) fn run_maintenance(&mut self, now: Instant) {
+        self.expire_rows(now);
+        let served: Vec<ShardId> =
+            self.replicas.keys().copied().filter(|shard| self.shared.serving(*shard) > 0).collect();
+        for shard in served {
+            let overdue = self.store.cleanup_record(shard, self.elapsed_ms(now), &|session| {
+                self.is_session_expired(session)
+            });
+            match overdue {
+                Ok(Some(body)) => {
+                    let _ = self.write_record(shard, body, AfterCommit::Nothing, now);
+                }
+                Ok(None) => {}
+                Err(error) => self.fail_replica(shard, &error, now),
+            }
+        }
+        let due: Vec<ShardId> = self
+            .replicas
+            .iter_mut()
+            .filter(|(_, hosted)| hosted.retry_at.is_some_and(|at| now >= at))
+            .map(|(shard, hosted)| {
+                hosted.retry_at = None;
+                *shard
+            })
+            .collect();
+        for shard in due {
+            self.resume(shard, now);
+        }
+        self.store.release_idle_resources();
+        self.update_gauges();
+        self.checkpoint_if_due(now);
+    }
+
+    fn update_gauges(&self) {
+        let owned: Vec<_> = self
+            .replicas
+            .keys()
+            .filter_map(|id| self.table.get(*id))
+            .filter(|s| s.owner == self.me)
+            .collect();
+        let is_under_replicated = |shard: &&&std::sync::Arc<ShardEntry>| {
+            !shard.targets.iter().all(|node| shard.in_sync.contains(node))
+        };
+        let failed = self.replicas.values().filter(|hosted| hosted.retry_at.is_some()).count();
+        self.gauges.set(&StateGaugeValues {
+            free: self.store.free_bytes(),
+            owned: owned.len(),
+            under_replicated: owned.iter().filter(is_under_replicated).count(),
+            failed: if self.failed.is_some() { self.replicas.len() } else { failed },
+        });
+    }
+
+    fn checkpoint_if_due(&mut self, now: Instant) {
+        let due = now.saturating_duration_since(self.last_checkpoint)
+            >= super::driver::CHECKPOINT_INTERVAL;
+        // A checkpoint frees the space of deleted values.
+        let is_needed = due || self.store.needs_checkpoint() || !self.store.has_space(0);
+        if self.failed.is_some() || self.checkpointing || !is_needed {
+            return;
+        }
+        (self.last_checkpoint, self.checkpointing) = (now, true);
+        let (store, shared, ms) = (self.store.clone(), self.shared.clone(), self.elapsed_ms(now));
+        let generation = self.generation;
+        let result = self.runtime.spawn_blocking(move || store.checkpoint(ms));
+        self.runtime.spawn(async move {
+            let result =
+                result.await.unwrap_or_else(|error| Err(StoreError::Log(error.to_string())));
+            shared.enqueue(ShardInput::Checkpoint(generation, result)).await;
+        });
+    }
+
+    pub(super) fn on_checkpoint(&mut self, result: super::driver::CheckpointOutcome, now: Instant) {
+        debug_assert!(self.checkpointing, "finished a checkpoint that was not started");
+        self.checkpointing = false;
+        match result {
+            Ok((compacted, failed)) => {
+                for (shard, through) in compacted {
+                    if let Some(hosted) = self.replicas.get_mut(&shard) {
+                        hosted.replica.on_compacted(through);
+                    }
+                }
+                for error in failed {
+                    if let StoreError::Replica { shard, .. } = &error {
+                        self.fail_replica(*shard, &error, now);
+                    }
+                }
+            }
+            // Nothing is lost: the log has every record, and the checkpoint is retried soon.
+            Err(StoreError::Full) => {
+                tracing::warn!("failed to write a checkpoint: the disk is full; the log is kept")
+            }
+            Err(error) => self.fail_replica(ShardId(0), &error, now),
+        }
+    }
+
+    /// Handles corruption that a read has found.
+    pub(super) fn on_corruption(&mut self, shard: ShardId, error: &StoreError, now: Instant) {
+        // The replica may have been rebuilt since the read.
+        if self.store.shard_status(shard).is_ok_and(|opened| opened.damage.is_some()) {
+            self.fail_replica(shard, error, now);
+        }
+    }
+}
+
+/// Whether an operation may append to the log.
+fn is_write(op: &ValueOp) -> bool {
+    match op {
+        ValueOp::Write { .. } => true,
+        ValueOp::Row(request) => !request.op.is_read_only(),
+        _ => false,
+    }
+}

@@ -1,0 +1,29 @@
+//! Durability: at the end, every member of the in-sync set has every acknowledged append.
+
+use std::collections::BTreeSet;
+
+use crate::state::sim::clients::SimRequest;
+use crate::state::sim::disk::{SimAppend, SimValues};
+use crate::wire::shards::ShardId;
+
+#[derive(Default)]
+pub struct AcknowledgedAppends {
+    appended: BTreeSet<(ShardId, SimAppend)>,
+}
+
+impl AcknowledgedAppends {
+    pub fn on_response(&mut self, request: &SimRequest) {
+        if !request.is_read {
+            self.appended.insert((request.shard, request.op()));
+        }
+    }
+
+    pub fn check(&self, shard: ShardId, values: &SimValues) -> Result<(), String> {
+        let has: BTreeSet<SimAppend> = values.list().into_iter().collect();
+        let mut expected = self.appended.iter().filter(|(of, _)| *of == shard);
+        match expected.find(|(_, op)| !has.contains(op)) {
+            Some((_, op)) => Err(format!("{op:?} was acknowledged, and {shard} lost it")),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,403 @@
+//! The file format of checkpoints: a shard's metadata as a sequence of checksummed items.
+//! Incremental checkpoints append to the file, and the log records how much of it is valid.
+
+use std::fs::{File, OpenOptions};
+use std::io::{BufReader, BufWriter, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+
+use rkyv::{Archive, Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::id::CallId;
+use crate::state::values::{
+    AppendedElements, KeyEntry, RowFragment, ShardValues, StageId, StagedBytes, StoredChunk,
+    StoredChunks, StoredRow, StoredValue, WriterSession,
+};
+use crate::wire;
+use crate::wire::consensus::SessionId;
+use crate::wire::records::CallRow;
+use crate::wire::shards::StateKey;
+use crate::wire::state::{ByteExtent, ValueVersion, WriteOutcome};
+
+/// The most chunks in one item.
+const MAX_ITEM_CHUNKS: usize = 4_096;
+/// Limits the allocation for an item whose length is corrupt.
+const MAX_ITEM_BYTES: usize = 64 << 20;
+/// Each item starts with its length and its hash.
+const ITEM_HEADER_BYTES: usize = 12;
+
+/// A chunk's index, last record and hash.
+pub type ChunkMetadata = (u64, u64, u128);
+
+/// The serialised metadata of a value, without its chunks.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct ValueMetadata {
+    pub version: ValueVersion,
+    pub len: u64,
+    pub file: u64,
+    /// The fields of [`AppendedElements`]: file, count, bytes and end.
+    pub elements: (u64, u64, u64, u64),
+    pub truncations: Vec<(u64, u64)>,
+}
+
+/// A serialised [`KeyEntry`], without its chunks.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct KeyMetadata {
+    pub key: StateKey,
+    pub seq: u64,
+    pub token: u64,
+    pub value: Option<ValueMetadata>,
+}
+
+/// The serialised metadata of a push's staged data.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct StageMetadata {
+    pub id: StageId,
+    pub key: StateKey,
+    pub file: u64,
+    pub fragments: Vec<(Vec<ByteExtent>, u128)>,
+}
+
+/// A serialised [`WriterSession`].
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct WriterSessionMetadata {
+    pub session: SessionId,
+    pub acknowledged_below: u64,
+    pub outcomes: Vec<(u64, WriteOutcome)>,
+}
+
+/// One item of a checkpoint. Later items supersede earlier ones.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub enum CheckpointItem {
+    /// A key with its first chunks.
+    Key(KeyMetadata, Vec<ChunkMetadata>),
+    /// More chunks of the preceding key.
+    MoreChunks(Vec<ChunkMetadata>),
+    /// A key that has neither a value nor a fencing token any more.
+    KeyRemoved(StateKey),
+    Session(WriterSessionMetadata),
+    SessionRemoved(SessionId),
+    /// Replaces all staged data.
+    Staged(Vec<StageMetadata>),
+    /// Ends a checkpoint, with the last applied record, its epoch, and
+    /// [`ShardValues::replay_through`].
+    Done(u64, u64, u64),
+    Row(Box<StoredRowItem>),
+    RowRemoved(CallId),
+}
+
+/// A serialised [`StoredRow`].
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub struct StoredRowItem {
+    pub row: CallRow,
+    pub seq: u64,
+    /// The file, offset, length and hash of each fragment.
+    pub spec: Vec<(u64, u64, u64, u64)>,
+    pub outcome: Vec<(u64, u64, u64, u64)>,
+}
+
+impl StoredRowItem {
+    pub fn new(stored: &StoredRow) -> Self {
+        let fragments =
+            |all: &[RowFragment]| all.iter().map(|p| (p.file, p.off, p.len, p.hash)).collect();
+        let (spec, end) = (fragments(&stored.spec), fragments(&stored.outcome));
+        Self { row: stored.row.clone(), seq: stored.seq, spec, outcome: end }
+    }
+
+    pub fn into_row(self) -> StoredRow {
+        let fragments = |all: Vec<(u64, u64, u64, u64)>| {
+            let fragment = |(file, off, len, hash)| RowFragment { file, off, len, hash };
+            all.into_iter().map(fragment).collect()
+        };
+        StoredRow {
+            row: self.row,
+            seq: self.seq,
+            spec: fragments(self.spec),
+            outcome: fragments(self.outcome),
+        }
+    }
+}
+
+impl KeyMetadata {
+    pub fn new(key: &StateKey, entry: &KeyEntry) -> Self {
+        let value = entry.value.as_ref().map(|value| ValueMetadata {
+            version: value.version,
+            len: value.len,
+            file: value.file,
+            elements: {
+                let elements = &value.elements;
+                (elements.file, elements.count, elements.bytes, elements.end)
+            },
+            truncations: value.chunks.truncations().to_vec(),
+        });
+        Self { key: key.clone(), seq: entry.seq, token: entry.token, value }
+    }
+
+    /// Converts to an entry without chunks.
+    pub fn into_entry(self) -> (StateKey, KeyEntry) {
+        let value = self.value.map(|row| {
+            let (file, count, bytes, end) = row.elements;
+            StoredValue {
+                version: row.version,
+                len: row.len,
+                file: row.file,
+                elements: AppendedElements { file, count, bytes, end },
+                chunks: StoredChunks::with_truncations(row.truncations),
+            }
+        });
+        (self.key, KeyEntry { seq: self.seq, token: self.token, value })
+    }
+}
+
+impl StageMetadata {
+    pub fn new(id: StageId, staged: &StagedBytes) -> Self {
+        let fragments =
+            staged.fragments().iter().map(|fragment| (fragment.extents.clone(), fragment.hash));
+        Self { id, key: staged.key.clone(), file: staged.file, fragments: fragments.collect() }
+    }
+
+    pub fn into_staged(self, now: u64) -> (StageId, StagedBytes) {
+        let mut staged = StagedBytes::new(self.key, self.file, now);
+        for (extents, hash) in self.fragments {
+            staged.register(extents, hash);
+        }
+        (self.id, staged)
+    }
+}
+
+impl WriterSessionMetadata {
+    pub fn new(id: SessionId, session: &WriterSession) -> Self {
+        let outcomes = session.outcomes.iter().map(|(number, outcome)| (*number, outcome.clone()));
+        Self {
+            session: id,
+            acknowledged_below: session.acknowledged_below,
+            outcomes: outcomes.collect(),
+        }
+    }
+
+    pub fn into_session(self) -> (SessionId, WriterSession) {
+        let outcomes = self.outcomes.into_iter().collect();
+        (self.session, WriterSession { acknowledged_below: self.acknowledged_below, outcomes })
+    }
+}
+
+pub fn path(dir: &Path, number: u64) -> PathBuf {
+    dir.join(format!("meta-{number}"))
+}
+
+/// Parses the number from a file name that [`path`] produced.
+pub fn parse_number(name: &str) -> Option<u64> {
+    name.strip_prefix("meta-")?.parse().ok()
+}
+
+struct CheckpointWriter(BufWriter<File>, u64);
+
+impl CheckpointWriter {
+    fn write_item(&mut self, item: &CheckpointItem) -> std::io::Result<()> {
+        let bytes = wire::encode(item);
+        let len = u32::try_from(bytes.len()).map_err(std::io::Error::other)?;
+        self.0.write_all(&len.to_le_bytes())?;
+        self.0.write_all(&xxh3_64(&bytes).to_le_bytes())?;
+        self.0.write_all(&bytes)?;
+        self.1 += (ITEM_HEADER_BYTES + bytes.len()) as u64;
+        Ok(())
+    }
+
+    fn write_key(&mut self, values: &ShardValues, key: &StateKey) -> std::io::Result<()> {
+        let Some(entry) = values.keys.get(key) else {
+            return self.write_item(&CheckpointItem::KeyRemoved(key.clone()));
+        };
+        let mut rows = chunk_metadata(entry, 0);
+        let mut next = || rows.by_ref().take(MAX_ITEM_CHUNKS).collect::<Vec<_>>();
+        self.write_item(&CheckpointItem::Key(KeyMetadata::new(key, entry), next()))?;
+        loop {
+            let more = next();
+            if more.is_empty() {
+                return Ok(());
+            }
+            self.write_item(&CheckpointItem::MoreChunks(more))?;
+        }
+    }
+}
+
+/// The metadata of an entry's chunks, starting at index `from`.
+pub fn chunk_metadata(entry: &KeyEntry, from: u64) -> impl Iterator<Item = ChunkMetadata> + '_ {
+    let value = entry.value.as_ref();
+    let rows = move |value: &'_ StoredValue| {
+        value
+            .chunks
+            .iter_from(from)
+            .map(|(at, chunk)| (at, chunk.seq, chunk.hash))
+            .collect::<Vec<_>>()
+    };
+    value.map(rows).unwrap_or_default().into_iter()
+}
+
+/// Writes a checkpoint at `at`, a file number and offset: either everything, or the changes since
+/// the last one. Returns the file's new length. Does not sync.
+pub fn write(
+    dir: &Path,
+    at: (u64, u64),
+    values: &mut ShardValues,
+    is_full: bool,
+) -> std::io::Result<u64> {
+    let (number, len) = at;
+    let mut file =
+        OpenOptions::new().write(true).create(true).truncate(false).open(path(dir, number))?;
+    file.set_len(len)?;
+    file.seek(SeekFrom::Start(len))?;
+    let mut out = CheckpointWriter(BufWriter::with_capacity(1 << 18, file), len);
+    if is_full {
+        for key in values.keys.keys() {
+            out.write_key(values, key)?;
+        }
+        for (id, session) in &values.sessions.all {
+            out.write_item(&CheckpointItem::Session(WriterSessionMetadata::new(*id, session)))?;
+        }
+        for stored in values.rows.iter_after(None) {
+            out.write_item(&CheckpointItem::Row(Box::new(StoredRowItem::new(stored))))?;
+        }
+    } else {
+        for call in &values.rows.dirty {
+            out.write_item(&match values.rows.get(*call) {
+                Some(stored) => CheckpointItem::Row(Box::new(StoredRowItem::new(stored))),
+                None => CheckpointItem::RowRemoved(*call),
+            })?;
+        }
+        for key in &values.dirty {
+            out.write_key(values, key)?;
+        }
+        for id in &values.sessions.dirty {
+            out.write_item(&match values.sessions.all.get(id) {
+                Some(session) => CheckpointItem::Session(WriterSessionMetadata::new(*id, session)),
+                None => CheckpointItem::SessionRemoved(*id),
+            })?;
+        }
+    }
+    let staged = values.staged.iter().map(|(id, staged)| StageMetadata::new(*id, staged));
+    out.write_item(&CheckpointItem::Staged(staged.collect()))?;
+    out.write_item(&CheckpointItem::Done(values.applied, values.epoch, values.replay_through))?;
+    out.0.flush()?;
+    values.dirty.clear();
+    values.sessions.dirty.clear();
+    values.rows.dirty.clear();
+    Ok(out.1)
+}
+
+/// Loads a checkpoint from `at`, a file number and valid length.
+pub fn read(dir: &Path, at: (u64, u64), now: u64) -> Result<ShardValues, String> {
+    let (number, len) = at;
+    let path = path(dir, number);
+    let file =
+        File::open(&path).map_err(|error| format!("failed to open {}: {error}", path.display()))?;
+    let corrupt = |reason: &str| format!("{} is corrupt: {reason}", path.display());
+    if file.metadata().map_err(|error| corrupt(&error.to_string()))?.len() < len {
+        return Err(corrupt("the file is truncated"));
+    }
+    let mut reader = BufReader::with_capacity(1 << 18, file.take(len));
+    let mut values = ShardValues::default();
+    let mut last: Option<StateKey> = None;
+    let mut done = false;
+    while let Some(item) = read_item(&mut reader).map_err(|reason| corrupt(&reason))? {
+        done = matches!(item, CheckpointItem::Done(..));
+        load_item(&mut values, &mut last, item, now);
+    }
+    if !done {
+        return Err(corrupt("the end marker is missing"));
+    }
+    values.dirty.clear();
+    values.sessions.dirty.clear();
+    values.rows.finish_loading();
+    Ok(values)
+}
+
+/// The last applied record of any checkpoint file in `dir`, even one that was never committed. The
+/// log must have contained that record.
+pub fn newest_applied(dir: &Path) -> u64 {
+    let mut newest = 0;
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        if entry.file_name().to_str().and_then(parse_number).is_none() {
+            continue;
+        }
+        let Ok(file) = File::open(entry.path()) else { continue };
+        let mut reader = BufReader::with_capacity(1 << 18, file);
+        while let Ok(Some(found)) = read_item(&mut reader) {
+            if let CheckpointItem::Done(applied, ..) = found {
+                newest = newest.max(applied);
+            }
+        }
+    }
+    newest
+}
+
+fn read_item(reader: &mut impl Read) -> Result<Option<CheckpointItem>, String> {
+    let mut header = [0; ITEM_HEADER_BYTES];
+    let mut filled = 0;
+    while let Some(rest) = header.get_mut(filled..).filter(|rest| !rest.is_empty()) {
+        match reader.read(rest).map_err(|error| error.to_string())? {
+            0 if filled == 0 => return Ok(None),
+            0 => return Err("the file is truncated".into()),
+            read => filled += read,
+        }
+    }
+    let [a, b, c, d, hash @ ..] = header;
+    let len = u32::from_le_bytes([a, b, c, d]) as usize;
+    if len > MAX_ITEM_BYTES {
+        return Err("an item exceeds the size limit".into());
+    }
+    let mut bytes = vec![0; len];
+    reader.read_exact(&mut bytes).map_err(|error| error.to_string())?;
+    if xxh3_64(&bytes) != u64::from_le_bytes(hash) {
+        return Err("checksum mismatch".into());
+    }
+    wire::decode("checkpoint item", &bytes).map(Some).map_err(|error| error.to_string())
+}
+
+fn load_item(
+    values: &mut ShardValues,
+    last: &mut Option<StateKey>,
+    item: CheckpointItem,
+    now: u64,
+) {
+    match item {
+        CheckpointItem::Key(row, chunks) => {
+            let (key, mut entry) = row.into_entry();
+            add_chunks(&mut entry, &chunks);
+            values.put(&key, entry);
+            *last = Some(key);
+        }
+        CheckpointItem::MoreChunks(chunks) => {
+            if let Some(key) = last {
+                let mut entry = values.take(key);
+                add_chunks(&mut entry, &chunks);
+                values.put(key, entry);
+            }
+        }
+        CheckpointItem::KeyRemoved(key) => values.put(&key, KeyEntry::default()),
+        CheckpointItem::Session(row) => {
+            let (id, session) = row.into_session();
+            values.sessions.all.insert(id, session);
+        }
+        CheckpointItem::SessionRemoved(id) => {
+            values.sessions.all.remove(&id);
+        }
+        CheckpointItem::Staged(rows) => {
+            values.staged = rows.into_iter().map(|row| row.into_staged(now)).collect();
+        }
+        CheckpointItem::Done(applied, epoch, replay_through) => {
+            (values.applied, values.epoch, values.replay_through) =
+                (applied, epoch, replay_through);
+        }
+        // The caller removes unused files after loading.
+        CheckpointItem::Row(item) => values.rows.put(item.into_row()),
+        CheckpointItem::RowRemoved(call) => values.rows.remove(call),
+    }
+}
+
+pub fn add_chunks(entry: &mut KeyEntry, chunks: &[ChunkMetadata]) {
+    if let Some(value) = &mut entry.value {
+        for (at, seq, hash) in chunks {
+            value.chunks.set(*at, StoredChunk { seq: *seq, hash: *hash });
+        }
+    }
+}
