@@ -45,7 +45,8 @@ pub struct UsageView {
     /// The number of files. A file with several hard links counts once.
     pub files: u64,
     /// The number of directories, including the top one.
-    pub folders: u64,
+    #[serde(rename = "folders")]
+    pub directories: u64,
     /// The number of symbolic links.
     pub links: u64,
     /// The total size of the files in bytes.

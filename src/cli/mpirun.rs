@@ -73,8 +73,8 @@ pub struct MpirunArgs {
     #[arg(long = "file", value_name = "PATH")]
     files: Vec<PathBuf>,
     /// Make the whole working directory visible to the ranks, except for hidden directories.
-    #[arg(long)]
-    folder: bool,
+    #[arg(long = "folder")]
+    include_workdir: bool,
     /// Set an environment variable for all ranks; NAME alone forwards its local value, if set. Can
     /// be repeated.
     #[arg(short = 'x', value_name = "NAME[=VALUE]")]
@@ -167,7 +167,8 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
     let function = program::function(&client, program)?;
     let mut workdir = JobWorkdir::current(program_args, &args.files)?;
     let returns_files = args.in_place || args.save.is_some();
-    let paths = InputSelection { named: &args.files, include_workdir: args.folder, returns_files };
+    let paths =
+        InputSelection { named: &args.files, include_workdir: args.include_workdir, returns_files };
     let packing = Progress::step("collecting input files");
     let input = bundle::pack_input(&args.variables(), (&paths, &mut workdir), stdin.initial)?;
     drop(packing);

@@ -475,7 +475,7 @@ mod content;
 #[path = "tree_orphans.rs"]
 mod orphans;
 
-#[path = "tree_image.rs"]
+#[path = "tree_snapshot.rs"]
 mod image;
 
 #[path = "tree_patch.rs"]

@@ -27,8 +27,26 @@ const RETIRED: &[(&[&str], &str)] = &[
     (&["warmth"], "pool selection"),
 ];
 
-/// Standard terms and released names that contain a retired word, split as [`words`] splits them.
-const ALLOWED: &[&str] = &["connection refused", "so linger"];
+/// Released names, standard terms and names in libraries that contain a retired word.
+const ALLOWED: &[&str] = &[
+    "--folder",
+    "?folder",
+    "&folder",
+    "`folder`",
+    "\"folder\"",
+    "\"folders\"",
+    "folder, link, unpack",
+    "RootFolder",
+    "_refused_total",
+    "faasm_http_requests_under_way",
+    "sqlite/ledger.c",
+    "Accepted(",
+    "onnection refused",
+    "ConnectionRefused",
+    "incoming.refuse()",
+    "socket_linger",
+    "SO_LINGER",
+];
 
 /// The words of a line in lower case, with a space before and after each. Identifiers are split at
 /// underscores and at changes of case.
@@ -50,12 +68,8 @@ fn words(line: &str) -> String {
 
 /// One message for each retired word in a line.
 fn retired_words(line: &str) -> Vec<String> {
-    let mut words = words(line);
-    for allowed in ALLOWED {
-        if words.contains(allowed) {
-            words = words.replace(allowed, "");
-        }
-    }
+    let without = |line: String, allowed: &&str| line.replace(allowed, "");
+    let words = words(&ALLOWED.iter().fold(line.to_owned(), without));
     let is_used = |form: &&&str| {
         let is_whole =
             |(at, _)| words[..at].ends_with(' ') && words[at + form.len()..].starts_with(' ');

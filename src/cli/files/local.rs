@@ -112,7 +112,7 @@ impl LocalFiles {
         let links = self.files.iter().filter(is_link).count() as u64;
         UsageView {
             files: self.files.len() as u64 - links,
-            folders: self.directories.len() as u64,
+            directories: self.directories.len() as u64,
             links,
             bytes: self.files.iter().map(|file| file.member.size).sum(),
         }
@@ -165,7 +165,7 @@ mod tests {
         let mut files = LocalFiles::default();
         files.add(dir.path(), "").unwrap();
         let usage =
-            UsageView { files: 6, folders: 3, links: 1, bytes: 6 * MAX_BATCHED_FILE_BYTES + 1 };
+            UsageView { files: 6, directories: 3, links: 1, bytes: 6 * MAX_BATCHED_FILE_BYTES + 1 };
         assert_eq!(files.usage(), usage);
         let (first, last) = files.into_batches();
         let paths = |batch: &UploadBatch| -> Vec<String> {

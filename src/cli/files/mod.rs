@@ -211,7 +211,7 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
         }
         FilesCliCommand::Du { path } => {
             let usage = client.file_usage(&path)?;
-            let UsageView { bytes, files, folders: directories, links } = usage;
+            let UsageView { bytes, files, directories, links } = usage;
             let text = format!(
                 "{} in {}, {} and {}",
                 size(bytes),

@@ -26,7 +26,7 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
         && stdin == "-"
     {
         let file = client.upload_file(&to, BodySource::Stdin, None)?;
-        return Ok(UsageView { files: 1, folders: 0, links: 0, bytes: file.size });
+        return Ok(UsageView { files: 1, directories: 0, links: 0, bytes: file.size });
     }
     let is_one_directory = matches!(from, [one] if Path::new(one).is_dir());
     let into = to.is_directory() || !is_one_directory && is_remote_directory(client, &to)?;

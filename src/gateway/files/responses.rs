@@ -60,13 +60,13 @@ pub fn list_directory(
 
 /// Sums the usage of an entry and everything below it.
 pub async fn usage(mount: Arc<TreeMount>, first: FileMetadata) -> Result<UsageView, FileError> {
-    let mut usage = UsageView { files: 0, folders: 0, links: 0, bytes: 0 };
+    let mut usage = UsageView { files: 0, directories: 0, links: 0, bytes: 0 };
     let (mut walk, mut next) = (TreeWalk::new(mount, first.inode), Some(first));
     // A file with several hard links counts once.
     let mut linked = HashSet::new();
     while let Some(metadata) = next {
         match metadata.kind {
-            FileKind::Directory => usage.folders += 1,
+            FileKind::Directory => usage.directories += 1,
             FileKind::Link => usage.links += 1,
             FileKind::File if metadata.attributes.links > 1 && !linked.insert(metadata.inode) => {}
             FileKind::File => {

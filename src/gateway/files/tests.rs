@@ -210,7 +210,7 @@ async fn names_are_made_moved_copied_and_removed() {
     assert_eq!(files.status("GET alice/to", "").await, 404);
     assert_eq!(&files.request("GET alice/e/d/f", "").await.body[..], b"text");
     let usage: UsageView = files.request("GET alice?usage", "").await.json();
-    assert_eq!(usage, UsageView { files: 2, folders: 4, links: 1, bytes: 8 });
+    assert_eq!(usage, UsageView { files: 2, directories: 4, links: 1, bytes: 8 });
     assert_eq!(files.status("DELETE alice/e", "").await, 409, "it is not empty");
     assert_eq!(files.status("DELETE alice/e?recursive", "").await, 200);
     assert_eq!(files.status("DELETE alice/to", "").await, 200);
@@ -233,7 +233,7 @@ async fn a_directory_round_trips_through_an_archive() {
     let packed = files.request("GET alice/in?pack", "").await;
     assert_eq!((packed.status, packed.header("content-type")), (200, "application/x-tar"));
     let back = files.request_with("PUT alice/out/a?unpack&parents", &[], packed.body.clone()).await;
-    let usage = UsageView { files: 3, folders: 2, links: 1, bytes: long.len() as u64 + 2 };
+    let usage = UsageView { files: 3, directories: 2, links: 1, bytes: long.len() as u64 + 2 };
     assert_eq!((back.status, back.json::<UsageView>()), (200, usage));
     assert!(files.request("GET alice/out/a/long", "").await.body == long);
     let run: FileView = files.request("GET alice/out/a/sub/run?info", "").await.json();

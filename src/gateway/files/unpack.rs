@@ -49,7 +49,7 @@ pub async fn unpack(
     let mut archive = ArchiveBody::new(BodyChunks::new(body, &budget));
     let mut staging = FileStaging::new(mount.clone());
     let mut share = budget.reserve(0)?;
-    let mut usage = UsageView { files: 0, folders: 0, links: 0, bytes: 0 };
+    let mut usage = UsageView { files: 0, directories: 0, links: 0, bytes: 0 };
     while let TarEvent::Member(member) = archive.next().await? {
         let failed = |error| rejected(error, path, &member);
         check_member(&member)?;
@@ -72,7 +72,7 @@ pub async fn unpack(
         let added = mount.with_tree(|tree| add(&mut plan, tree, (root, &member), content));
         added.map_err(failed)?;
         match member.kind {
-            TarKind::Directory => usage.folders += 1,
+            TarKind::Directory => usage.directories += 1,
             TarKind::Link(_) => usage.links += 1,
             _ => usage.files += 1,
         }

@@ -73,8 +73,8 @@ pub struct TreeWalk {
 
 impl TreeWalk {
     /// Starts below an entry. There is nothing below a file or a link.
-    pub fn new(mount: Arc<TreeMount>, folder: Inode) -> Self {
-        let levels = vec![WalkLevel { directory: folder, last_name: "".into(), path_len: 0 }];
+    pub fn new(mount: Arc<TreeMount>, directory: Inode) -> Self {
+        let levels = vec![WalkLevel { directory, last_name: "".into(), path_len: 0 }];
         Self { mount, levels, ready: VecDeque::new(), slice: TimeSlice::default() }
     }
 
