@@ -100,8 +100,8 @@ def need_wrk():
 
 
 def table(rows):
-    """Prints what was measured, and the goals."""
-    rows = [("what", "measured", "goal"), *rows]
-    widths = [max(len(row[i]) for row in rows) for i in range(3)]
+    """Prints what was measured."""
+    rows = [("what", "measured"), *rows]
+    widths = [max(len(row[i]) for row in rows) for i in range(2)]
     for row in rows:
         print("  ".join(cell.ljust(width) for cell, width in zip(row, widths)).rstrip())
