@@ -1,6 +1,6 @@
 //! Parses and normalises the node addresses that users enter.
 
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 
 /// Returns a non-empty environment variable, trimmed of the spaces or carriage return that the file
 /// which set it may have left.
@@ -11,7 +11,7 @@ pub fn env_var(name: &str) -> Option<String> {
 
 /// Converts a URL or `HOST:PORT` to a node's base URL. Without a scheme, loopback addresses use
 /// HTTP and all others HTTPS, as nodes do.
-pub fn base_url(address: &str) -> Result<String, CliError> {
+pub fn base_url(address: &str) -> CliResult<String> {
     let address = address.trim();
     if address.contains("://") {
         return check_url(address);
@@ -23,7 +23,7 @@ pub fn base_url(address: &str) -> Result<String, CliError> {
 }
 
 /// Validates a URL, removes trailing slashes, and converts the scheme and host to lower case.
-pub fn check_url(url: &str) -> Result<String, CliError> {
+pub fn check_url(url: &str) -> CliResult<String> {
     let url = url.trim();
     let (origin, path) =
         url.split_at(url.match_indices('/').nth(2).map_or(url.len(), |(at, _)| at));
@@ -31,11 +31,10 @@ pub fn check_url(url: &str) -> Result<String, CliError> {
     let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
     let rest = rest.unwrap_or_default();
     if rest.is_empty() || rest.starts_with('/') || rest.contains(char::is_whitespace) {
-        let message = format!(
+        return Err(CliError::usage(format!(
             "invalid cluster address `{url}`: expected http://HOST:PORT or https://HOST:PORT of \
              one of its nodes"
-        );
-        return Err(CliError::new(ExitCodes::Usage, message));
+        )));
     }
     Ok(url.trim_end_matches('/').to_owned())
 }

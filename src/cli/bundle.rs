@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::input_files::InputFileCollector;
 use super::lazy_upload::LazyUploadSet;
 use super::out;
@@ -36,7 +36,7 @@ pub fn pack_input(
     environment: &[String],
     (paths, workdir): (&InputSelection<'_>, &mut JobWorkdir),
     stdin: Vec<u8>,
-) -> Result<PackedJobInput, CliError> {
+) -> CliResult<PackedJobInput> {
     let environment = encode_environment(environment)?;
     let InputSelection { named, include_workdir, returns_files } = *paths;
     if named.is_empty() && environment.is_empty() && !returns_files && !include_workdir {
@@ -63,14 +63,14 @@ pub fn pack_input(
     Ok(PackedJobInput { bytes: archive, lazy_files })
 }
 
-/// Encodes `-x` options: `NAME=value`, or `FINGERPRINT_BYTES` to forward the local value.
-fn encode_environment(variables: &[String]) -> Result<Vec<u8>, CliError> {
-    let usage_error = |message: String| Err(CliError::new(ExitCodes::Usage, message));
+/// Encodes `-x` options: `NAME=value`, or `NAME` to forward the local value.
+fn encode_environment(variables: &[String]) -> CliResult<Vec<u8>> {
     let mut entries = Vec::new();
     for variable in variables {
         let text = match (variable.find('='), std::env::var(variable)) {
             (Some(0), _) => {
-                return usage_error(format!("-x {variable}: missing variable name before `=`"));
+                let message = format!("-x {variable}: missing variable name before `=`");
+                return Err(CliError::usage(message));
             }
             (Some(_), _) => variable.clone(),
             (None, Ok(value)) => format!("{variable}={value}"),
@@ -79,22 +79,22 @@ fn encode_environment(variables: &[String]) -> Result<Vec<u8>, CliError> {
                 out::note(format_args!("faasm: warning: -x {variable}: the variable is not set"));
                 continue;
             }
-            (None, Err(error)) => return usage_error(format!("-x {variable}: {error}")),
+            (None, Err(error)) => return Err(CliError::usage(format!("-x {variable}: {error}"))),
         };
         entries.extend_from_slice(text.as_bytes());
         entries.push(0);
     }
-    match entries.len() > bundle::MAX_ENVIRONMENT {
-        true => usage_error(format!(
-            "-x: the environment exceeds the limit of {} bytes",
-            bundle::MAX_ENVIRONMENT
-        )),
-        false => Ok(entries),
+    let max = bundle::MAX_ENVIRONMENT;
+    if entries.len() > max {
+        return Err(CliError::usage(format!(
+            "-x: the environment exceeds the limit of {max} bytes"
+        )));
     }
+    Ok(entries)
 }
 
 /// Parses a job's output bundle. Output that is not a bundle has no members.
-pub fn parse_output(output: Vec<u8>) -> Result<Vec<BundleMember>, CliError> {
+pub fn parse_output(output: Vec<u8>) -> CliResult<Vec<BundleMember>> {
     if !output.starts_with(bundle::MAGIC) {
         return Ok(Vec::new());
     }
@@ -126,8 +126,8 @@ pub fn missing_files_message(names: &[String]) -> String {
 pub fn save(
     output: Vec<u8>,
     directory: &Path,
-    fetch: &dyn Fn(&str, &Path) -> Result<(), CliError>,
-) -> Result<usize, CliError> {
+    fetch: &dyn Fn(&str, &Path) -> CliResult<()>,
+) -> CliResult<usize> {
     // Names never contain `..`, so the result is inside the directory.
     let local_path =
         |name: &str| directory.join(name.strip_prefix(bundle::OUTSIDE_PREFIX).unwrap_or(name));
@@ -164,14 +164,11 @@ pub fn save(
             Err(error) => missing.push(format!("{}: {error}", path.display())),
         }
     }
-    match missing.is_empty() {
-        true => Ok(count),
-        false => {
-            let prefix =
-                format!("saved {} to {}, but ", counted(count, "file"), directory.display());
-            Err(CliError::local(prefix + &missing_files_message(&missing)))
-        }
+    if missing.is_empty() {
+        return Ok(count);
     }
+    let prefix = format!("saved {} to {}, but ", counted(count, "file"), directory.display());
+    Err(CliError::local(prefix + &missing_files_message(&missing)))
 }
 
 #[cfg(test)]

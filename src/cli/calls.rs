@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 
 use super::client::{CallQuery, ClusterClient, TIMEOUT_MARGIN};
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, ExitCodes, file_error};
 use super::follow::{self, MAX_POLL_WAIT, PrintOutcome};
 use super::table::{TextTable, micros, or_dash, size};
 use super::{GlobalArgs, job_output, jobs, out};
@@ -37,7 +37,7 @@ impl std::str::FromStr for CallSelector {
 }
 
 impl CallSelector {
-    fn id(&self, client: &ClusterClient) -> Result<String, CliError> {
+    fn id(&self, client: &ClusterClient) -> CliResult<String> {
         let function = match self {
             Self::Id(call) => return Ok(call.to_string()),
             Self::Newest(function) => function,
@@ -142,7 +142,7 @@ pub struct PsArgs {
     limit: u32,
 }
 
-pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
+pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
     let deadline = Instant::now() + args.wait.unwrap_or_default();
@@ -159,7 +159,7 @@ pub fn status(globals: &GlobalArgs, args: &StatusArgs) -> Result<(), CliError> {
     out::report(globals, &record, describe(&record))
 }
 
-pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> Result<(), CliError> {
+pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
     if let Some(directory) = &args.save {
@@ -168,11 +168,11 @@ pub fn output(globals: &GlobalArgs, args: &OutputArgs) -> Result<(), CliError> {
     let output = client.call_output(&call, false)?;
     match &args.output {
         None => out::bytes(&output),
-        Some(file) => std::fs::write(file, &output).map_err(|error| CliError::file(file, &error)),
+        Some(file) => std::fs::write(file, &output).map_err(file_error(file)),
     }
 }
 
-pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
+pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let call = args.call.id(&client)?;
     if args.follow {
@@ -194,7 +194,7 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> Result<(), CliError> {
     out::bytes(&client.call_log(&call)?)
 }
 
-pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
+pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> CliResult<()> {
     let cancelled = ClusterClient::find(globals)?.cancel_call(&args.call.to_string())?;
     if globals.json {
         return out::json(&cancelled);
@@ -209,12 +209,12 @@ pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> Result<(), CliError> {
     out::line(format!("Call {} has already completed with {outcome}", args.call))
 }
 
-pub fn retry(globals: &GlobalArgs, args: &RetryArgs) -> Result<(), CliError> {
+pub fn retry(globals: &GlobalArgs, args: &RetryArgs) -> CliResult<()> {
     let submitted = ClusterClient::find(globals)?.retry_call(args.call)?;
     out::report(globals, &submitted, &submitted.call)
 }
 
-pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
+pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> CliResult<()> {
     let continues_recorded = args.after.as_ref().is_some_and(|at| !at.starts_with(LIVE_CURSOR));
     let recorded = args.all || args.failed || args.function.is_some() || continues_recorded;
     let phase = if args.failed { "failed" } else { "all" };
@@ -225,16 +225,15 @@ pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> Result<(), CliError> {
     if globals.json {
         return out::json(&calls);
     }
-    out::line(match recorded {
+    let text = match recorded {
         true => history_table(&calls, now_us()).to_string(),
-        false => jobs::append_section(
-            live_table(&calls, now_us()).to_string(),
-            jobs::format_running(&calls),
-        ),
-    })?;
-    calls.next.iter().for_each(|next| {
-        out::note(format_args!("More calls are available; continue with --after {next}"))
-    });
+        false => live_table(&calls, now_us()).to_string(),
+    };
+    let running_jobs = if recorded { String::new() } else { jobs::format_running(&calls) };
+    out::line(jobs::append_section(text, running_jobs))?;
+    if let Some(next) = &calls.next {
+        out::note(format_args!("More calls are available; continue with --after {next}"));
+    }
     Ok(())
 }
 
@@ -244,7 +243,7 @@ fn fetch_pages(
     query: CallQuery<'_>,
     after: Option<String>,
     max: usize,
-) -> Result<CallsView, CliError> {
+) -> CliResult<CallsView> {
     let mut all = CallsView { calls: Vec::new(), next: after };
     let mut seen = HashSet::new();
     loop {
@@ -263,15 +262,8 @@ fn live_table(view: &CallsView, now_us: u64) -> TextTable {
     let mut table = TextTable::new(&["CALL", "FUNCTION", "NODE", "PHASE", "FOR", "DEPTH", "ROOT"]);
     // Ranks are listed with their job.
     for call in view.calls.iter().filter(|call| call.rank.is_none()) {
-        table.row([
-            call.call.clone(),
-            call.function.clone(),
-            call.node.clone(),
-            call.phase.clone(),
-            micros(now_us.saturating_sub(call.since_us)),
-            call.depth.to_string(),
-            call.root.clone(),
-        ]);
+        let (id, age) = (&call.call, micros(now_us.saturating_sub(call.since_us)));
+        table.row(&[id, &call.function, &call.node, &call.phase, &age, &call.depth, &call.root]);
     }
     table
 }
@@ -279,28 +271,19 @@ fn live_table(view: &CallsView, now_us: u64) -> TextTable {
 fn history_table(view: &CallsView, now_us: u64) -> TextTable {
     let mut table = TextTable::new(&["CALL", "FUNCTION", "NODE", "PHASE", "RESULT", "AGE", "TOOK"]);
     for call in &view.calls {
-        let result =
-            call.result.map(|result| match Errno::ALL.iter().find(|e| e.code() == result) {
-                Some(error) => error.to_string(),
-                None => result.to_string(),
-            });
-        let took = call.ended_ms.map(|at| micros((at * 1000).saturating_sub(call.since_us)));
-        table.row([
-            call.call.clone(),
-            call.function.clone(),
-            call.node.clone(),
-            call.phase.clone(),
-            or_dash(result),
-            micros(now_us.saturating_sub(call.since_us)),
-            or_dash(took),
-        ]);
+        let error = Errno::ALL.iter().find(|errno| Some(errno.code()) == call.result);
+        let result = error.map_or_else(|| or_dash(call.result), |errno| errno.to_string());
+        let age = micros(now_us.saturating_sub(call.since_us));
+        let took =
+            or_dash(call.ended_ms.map(|ms| micros((ms * 1000).saturating_sub(call.since_us))));
+        table.row(&[&call.call, &call.function, &call.node, &call.phase, &result, &age, &took]);
     }
     table
 }
 
 fn describe(call: &CallView) -> String {
     let mut table = TextTable::without_headings();
-    let mut add = |name: &str, value: String| table.row([name.to_owned(), value]);
+    let mut add = |name: &str, value: String| table.row(&[&name, &value]);
     add("call", call.call.clone());
     add("function", call.function.clone());
     add("phase", call.phase.clone());
@@ -330,8 +313,7 @@ fn describe(call: &CallView) -> String {
     }
     let mut work = TextTable::new(&["NODE", "FUNCTION", "CALLS", "BUSY"]);
     for row in &call.work {
-        let busy = micros(row.busy_us);
-        work.row([row.node.clone(), row.function.clone(), row.calls.to_string(), busy]);
+        work.row(&[&row.node, &row.function, &row.calls, &micros(row.busy_us)]);
     }
     jobs::append_section(format!("{table}\n\n{work}"), traffic)
 }

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::client::ClusterClient;
 use super::cluster::interrupt::InterruptSignal;
-use super::exit::CliError;
+use super::exit::{CliError, CliResult};
 use super::local_ca;
 use super::progress::Progress;
 use super::table::{TextTable, or_dash, yes_no};
@@ -19,7 +19,7 @@ use crate::api::certs::{CertView, CertsView};
 use crate::api::times::format_timestamp;
 use crate::config::units::{UnitError, parse_duration};
 use crate::id::{ClusterId, NodeId};
-use crate::net::{CertificateAuthority, IdentityError};
+use crate::net::CertificateAuthority;
 use crate::wire::members::TokenHash;
 use crate::wire::token;
 
@@ -120,16 +120,15 @@ struct IssueView {
 }
 
 fn seconds_or_duration(text: &str) -> Result<Duration, UnitError> {
-    text.parse::<u32>()
-        .map(|seconds| Duration::from_secs(seconds.into()))
-        .or_else(|_| parse_duration(text))
+    let seconds = text.parse::<u32>().map(|seconds| Duration::from_secs(seconds.into()));
+    seconds.or_else(|_| parse_duration(text))
 }
 
 fn ip(text: &str) -> Result<IpAddr, std::net::AddrParseError> {
     text.trim().trim_matches(['[', ']']).parse()
 }
 
-pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &CertArgs) -> CliResult<()> {
     match &args.command {
         CertCommand::Init { dir } => init(globals, dir),
         CertCommand::Issue { dir, node, ip, out } => {
@@ -152,7 +151,7 @@ pub fn run(globals: &GlobalArgs, args: &CertArgs) -> Result<(), CliError> {
     }
 }
 
-fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
+fn init(globals: &GlobalArgs, dir: &Path) -> CliResult<()> {
     let cluster = ClusterId::random();
     create_authority(cluster, dir)?;
     let token = token::generate();
@@ -173,12 +172,7 @@ fn init(globals: &GlobalArgs, dir: &Path) -> Result<(), CliError> {
 /// How often to check the progress of a rotation.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-fn rotate(
-    globals: &GlobalArgs,
-    new_ca: bool,
-    finish: bool,
-    timeout: Duration,
-) -> Result<(), CliError> {
+fn rotate(globals: &GlobalArgs, new_ca: bool, finish: bool, timeout: Duration) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let rotated = client.rotate_certs(new_ca, finish)?;
     // Save the certificate first, because the wait below may be interrupted.
@@ -193,10 +187,8 @@ fn rotate(
             let ca_message = local_ca::save_certificate_and_key(globals, &client)?;
             let mut text = done_text(&view, rotated.generation);
             if new_ca {
-                text += &format!(
-                    "\nUnused join tokens are no longer valid\n{}",
-                    super::hint::complete_commands(&ca_message)
-                );
+                text += "\nUnused join tokens are no longer valid\n";
+                text += &super::hint::complete_commands(&ca_message);
             }
             return out::report(globals, &view, text);
         }
@@ -236,17 +228,12 @@ fn done_text(view: &CertsView, generation: u64) -> String {
 }
 
 fn listing(view: &CertsView) -> String {
-    let headings = ["NODE", "LIVE", "GENERATION", "ISSUED", "KEY", "REGISTERED"];
-    let mut table = TextTable::new(&headings);
+    let mut table = TextTable::new(&["NODE", "LIVE", "GENERATION", "ISSUED", "KEY", "REGISTERED"]);
     for node in &view.nodes {
-        table.row([
-            node.node.clone(),
-            yes_no(node.live),
-            or_dash(node.generation),
-            or_dash(node.issued_ms.filter(|ms| *ms > 0).map(|ms| format_time(ms / 1000))),
-            or_dash(node.key.as_ref()),
-            node.registered.join(" "),
-        ]);
+        let (live, generation) = (yes_no(node.live), or_dash(node.generation));
+        let issued = or_dash(node.issued_ms.filter(|ms| *ms > 0).map(|ms| format_time(ms / 1000)));
+        let key = or_dash(node.key.as_ref());
+        table.row(&[&node.node, &live, &generation, &issued, &key, &node.registered.join(" ")]);
     }
     let authority = match (view.generation, view.replacing) {
         (0, _) => "The cluster does not hold the key of its CA".to_owned(),
@@ -264,18 +251,14 @@ fn format_time(seconds: u64) -> String {
 }
 
 /// Creates a cluster's CA in `dir`, which must not contain one.
-pub fn create_authority(cluster: ClusterId, dir: &Path) -> Result<(), CliError> {
-    CertificateAuthority::create(cluster).and_then(|ca| ca.save(dir)).map_err(identity_error)
+pub fn create_authority(cluster: ClusterId, dir: &Path) -> CliResult<()> {
+    CertificateAuthority::create(cluster).and_then(|ca| ca.save(dir)).map_err(CliError::local)
 }
 
 /// Issues a node certificate into `out`, signed by the CA in `dir`.
-pub fn issue(dir: &Path, node: NodeId, ips: &[IpAddr], out: &Path) -> Result<(), CliError> {
-    let authority = CertificateAuthority::load(dir).map_err(identity_error)?;
-    authority.issue(node, ips).and_then(|identity| identity.save(out)).map_err(identity_error)
-}
-
-fn identity_error(error: IdentityError) -> CliError {
-    CliError::local(error.to_string())
+pub fn issue(dir: &Path, node: NodeId, ips: &[IpAddr], out: &Path) -> CliResult<()> {
+    let authority = CertificateAuthority::load(dir).map_err(CliError::local)?;
+    authority.issue(node, ips).and_then(|identity| identity.save(out)).map_err(CliError::local)
 }
 
 #[cfg(test)]

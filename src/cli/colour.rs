@@ -12,9 +12,8 @@ static ON_STDOUT: OnceLock<bool> = OnceLock::new();
 /// Enables or disables colours for stdout and stderr. By default, `console` would let
 /// `CLICOLOR_FORCE` override `NO_COLOR`, and would treat an empty `NO_COLOR` as set.
 pub fn init() {
-    console::set_colors_enabled(
-        *ON_STDOUT.get_or_init(|| wants_colour(io::stdout().is_terminal())),
-    );
+    let on_stdout = *ON_STDOUT.get_or_init(|| wants_colour(io::stdout().is_terminal()));
+    console::set_colors_enabled(on_stdout);
     console::set_colors_enabled_stderr(wants_colour(io::stderr().is_terminal()));
 }
 

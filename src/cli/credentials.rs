@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use ureq::tls::TlsConfig;
 
 use super::cluster::layout::ClusterDirectory;
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, file_error};
 use super::tls::{self, TlsTrust};
 use super::{GlobalArgs, address, token};
 use crate::config::{certs_dir, pem};
@@ -47,7 +47,7 @@ impl ClientCredentials {
 
     /// Fills in missing credentials from the local cluster's directory. Its admin token must never
     /// be sent to a cluster that was specified by address.
-    pub fn or_local(mut self, layout: &ClusterDirectory) -> Result<Self, CliError> {
+    pub fn or_local(mut self, layout: &ClusterDirectory) -> CliResult<Self> {
         if self.token.is_none() && layout.admin_token().exists() {
             self.token = Some(token::read(&layout.admin_token())?);
         }
@@ -66,19 +66,18 @@ impl ClientCredentials {
     }
 
     /// Fails if the token would be sent unencrypted to another machine.
-    pub fn check(&self, base: &str) -> Result<(), CliError> {
+    pub fn check(&self, base: &str) -> CliResult<()> {
         let host = base.strip_prefix("http://").map(host_of);
         if self.token.is_some() && host.is_some_and(|host| !is_loopback_host(host)) {
-            let message = format!(
+            return Err(CliError::usage(format!(
                 "cannot send a token to {base} over an unencrypted connection; use https://"
-            );
-            return Err(CliError::new(ExitCodes::Usage, message));
+            )));
         }
         Ok(())
     }
 
     /// Returns the TLS configuration that verifies nodes.
-    pub fn tls(&self) -> Result<TlsConfig, CliError> {
+    pub fn tls(&self) -> CliResult<TlsConfig> {
         let Some(path) = &self.ca else {
             return tls::config(TlsTrust::RejectAll).map_err(CliError::local);
         };
@@ -88,8 +87,8 @@ impl ClientCredentials {
     }
 }
 
-fn read(path: &Path) -> Result<String, CliError> {
-    pem::read(path).map_err(|error| CliError::file(path, &error))
+fn read(path: &Path) -> CliResult<String> {
+    pem::read(path).map_err(file_error(path))
 }
 
 /// Returns the host in `HOST:PORT/…`, without IPv6 brackets.
@@ -109,6 +108,7 @@ fn is_loopback_host(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::exit::ExitCodes;
 
     #[test]
     fn remote_hosts_get_a_token_only_over_tls() {

@@ -2,17 +2,16 @@
 
 use std::path::Path;
 
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, file_error};
 use crate::config::text;
 
 /// Maximum file size in bytes, far above the limit on a function's environment.
 const MAX_FILE: u64 = 1 << 20;
 
-/// Returns the variables in file order. `FINGERPRINT_BYTES` without a value forwards the local value.
-pub fn read(path: &Path) -> Result<Vec<(String, String)>, CliError> {
-    let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
-    parse(&text)
-        .map_err(|reason| CliError::new(ExitCodes::Usage, format!("{}, {reason}", path.display())))
+/// Returns the variables in file order. `NAME` without a value forwards the local value.
+pub fn read(path: &Path) -> CliResult<Vec<(String, String)>> {
+    let text = text::read(path, MAX_FILE).map_err(file_error(path))?;
+    parse(&text).map_err(|reason| CliError::usage(format!("{}, {reason}", path.display())))
 }
 
 fn parse(text: &str) -> Result<Vec<(String, String)>, String> {

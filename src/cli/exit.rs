@@ -58,12 +58,17 @@ pub struct CliError {
 }
 
 impl CliError {
-    pub fn new(exit: ExitCodes, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into(), response: None }
+    pub fn new(exit: ExitCodes, message: impl fmt::Display) -> Self {
+        Self { exit, message: message.to_string(), response: None }
+    }
+
+    /// Creates an error for an invalid command line.
+    pub fn usage(message: impl fmt::Display) -> Self {
+        Self::new(ExitCodes::Usage, message)
     }
 
     /// Creates an error for a failure on this machine.
-    pub fn local(message: impl Into<String>) -> Self {
+    pub fn local(message: impl fmt::Display) -> Self {
         Self::new(ExitCodes::Local, message)
     }
 
@@ -88,6 +93,11 @@ impl CliError {
         };
         Self { response: Some(Box::new(error.clone())), ..Self::new(exit, message) }
     }
+}
+
+/// Returns [`CliError::file`] for `path`, as an argument for `map_err`.
+pub fn file_error(path: &Path) -> impl Fn(std::io::Error) -> CliError + Copy {
+    move |error| CliError::file(path, &error)
 }
 
 impl fmt::Display for CliError {

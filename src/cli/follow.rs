@@ -4,7 +4,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use super::client::{ClusterClient, TIMEOUT_MARGIN};
-use super::exit::CliError;
+use super::exit::CliResult;
 use super::input;
 use super::progress::Progress;
 use crate::api::calls::CallView;
@@ -31,8 +31,8 @@ pub enum PrintOutcome {
 /// stdout is closed.
 pub fn print(
     body: impl Read + Send + 'static,
-    mut write: impl FnMut(&[u8]) -> Result<bool, CliError>,
-) -> Result<PrintOutcome, CliError> {
+    mut write: impl FnMut(&[u8]) -> CliResult<bool>,
+) -> CliResult<PrintOutcome> {
     for read in input::read_ahead(body, CHUNK_SIZE, MAX_BUFFERED_CHUNKS) {
         match read {
             Ok(chunk) if chunk.is_empty() => return Ok(PrintOutcome::Complete),
@@ -56,6 +56,6 @@ pub fn show_progress(client: &ClusterClient, call: &str) -> Progress {
 }
 
 /// Waits for the final record of a call whose output stream has ended.
-pub fn final_record(client: &ClusterClient, call: &str) -> Result<CallView, CliError> {
+pub fn final_record(client: &ClusterClient, call: &str) -> CliResult<CallView> {
     client.await_call(call, MAX_POLL_WAIT, MAX_POLL_WAIT + TIMEOUT_MARGIN)
 }

@@ -3,10 +3,10 @@
 use clap::Args;
 
 use super::client::ClusterClient;
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::table::{TextTable, size};
 use super::{GlobalArgs, out};
-use crate::api::calls::FunctionsView;
+use crate::api::calls::{FunctionView, FunctionsView};
 use crate::config::units::{format_millis, format_size};
 use crate::id::{FunctionKey, Name};
 
@@ -31,22 +31,21 @@ pub struct DeleteArgs {
     function: FunctionKey,
 }
 
-pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> Result<(), CliError> {
+pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
     let user = args.user.as_deref().map(Name::new).transpose();
-    let user = user.map_err(|error| CliError::new(ExitCodes::Usage, error.to_string()))?;
+    let user = user.map_err(CliError::usage)?;
     let functions = ClusterClient::find(globals)?.functions(user.as_ref())?;
     out::report(globals, &functions, table(&functions))
 }
 
-pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> Result<(), CliError> {
+pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> CliResult<()> {
     let deleted = ClusterClient::find(globals)?.delete_function(&args.function)?;
     out::report(globals, &deleted, format!("Deleted {}", deleted.deleted))
 }
 
-/// Parses `NAME=value`, or `FINGERPRINT_BYTES` to forward the local value.
-pub fn parse_variable(option: &str, text: &str) -> Result<(String, String), CliError> {
-    let usage_error =
-        |reason: String| CliError::new(ExitCodes::Usage, format!("{option}: {reason}"));
+/// Parses `NAME=value`, or `NAME` to forward the local value.
+pub fn parse_variable(option: &str, text: &str) -> CliResult<(String, String)> {
+    let usage_error = |reason: String| CliError::usage(format!("{option}: {reason}"));
     match text.split_once('=') {
         Some(("", _)) => Err(usage_error("missing variable name before `=`".into())),
         Some((name, value)) => Ok((name.trim().to_owned(), value.to_owned())),
@@ -57,23 +56,17 @@ pub fn parse_variable(option: &str, text: &str) -> Result<(String, String), CliE
     }
 }
 
-fn table(view: &FunctionsView) -> TextTable {
+fn table(list: &FunctionsView) -> TextTable {
     let headings =
         ["FUNCTION", "VERSION", "SIZE", "MEMORY", "RUN TIME", "POLICY", "RETRIES", "PIN", "HASH"];
     let mut table = TextTable::new(&headings);
-    for function in &view.functions {
-        let pin = function.pin.join(",");
-        table.row([
-            function.function.clone(),
-            function.version.to_string(),
-            size(function.size),
-            format_size(function.limits.memory),
-            format_millis(function.limits.run_ms),
-            function.policy.clone(),
-            function.retries.to_string(),
-            if pin.is_empty() { "-".to_owned() } else { pin },
-            function.hash.chars().take(12).collect(),
-        ]);
+    for view in &list.functions {
+        let pin = view.pin.join(",");
+        let pin = if pin.is_empty() { "-" } else { pin.as_str() };
+        let (memory, time) = (format_size(view.limits.memory), format_millis(view.limits.run_ms));
+        let (size, hash) = (size(view.size), format!("{:.12}", view.hash));
+        let FunctionView { function, version, policy, retries, .. } = view;
+        table.row(&[function, version, &size, &memory, &time, policy, retries, &pin, &hash]);
     }
     table
 }
@@ -81,7 +74,6 @@ fn table(view: &FunctionsView) -> TextTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::calls::FunctionView;
     use crate::wire::function::{FunctionLimits, FunctionSettings};
 
     #[test]

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::str::FromStr;
 
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, file_error};
 use super::out;
 use crate::config::text;
 use crate::id::NodeId;
@@ -38,16 +38,16 @@ impl FromStr for HostEntry {
 
 /// Returns the nodes of a job with their slot counts. If both the command line and the file list
 /// nodes, the file only supplies missing slot counts.
-pub fn resolve(named: &[HostEntry], file: Option<&Path>) -> Result<Vec<HostSpec>, CliError> {
+pub fn resolve(named: &[HostEntry], file: Option<&Path>) -> CliResult<Vec<HostSpec>> {
     let listed = match file {
         Some(path) => {
-            let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
+            let text = text::read(path, MAX_FILE).map_err(file_error(path))?;
             parse_hostfile(&text, path)?
         }
         None => Vec::new(),
     };
-    let all = if named.is_empty() { merge_entries(&listed) } else { merge_entries(named) };
     let from_file = merge_entries(&listed);
+    let all = if named.is_empty() { from_file.clone() } else { merge_entries(named) };
     let with_slots = |host: HostSpec| match host.slots {
         Some(_) => host,
         None => from_file.iter().find(|listed| listed.node == host.node).copied().unwrap_or(host),
@@ -55,12 +55,10 @@ pub fn resolve(named: &[HostEntry], file: Option<&Path>) -> Result<Vec<HostSpec>
     let hosts: Vec<HostSpec> =
         all.iter().copied().map(with_slots).filter(|host| host.slots != Some(0)).collect();
     if hosts.is_empty() && !all.is_empty() {
-        let all: Vec<_> = all.iter().map(HostSpec::to_string).collect();
-        let message = format!(
-            "the host list {} has no slots; specify a node with at least one",
-            all.join(",")
-        );
-        return Err(CliError::new(ExitCodes::Usage, message));
+        let list = all.iter().map(HostSpec::to_string).collect::<Vec<_>>().join(",");
+        let message =
+            format!("the host list {list} has no slots; specify a node with at least one");
+        return Err(CliError::usage(message));
     }
     Ok(hosts)
 }
@@ -83,15 +81,12 @@ fn merge_entries(named: &[HostEntry]) -> Vec<HostSpec> {
 
 /// Parses a hostfile, whose lines have the form `n2`, `n2:4` or `n2 slots=4`. A file that lists no
 /// faasm node was written for another cluster and is ignored.
-fn parse_hostfile(text: &str, path: &Path) -> Result<Vec<HostEntry>, CliError> {
+fn parse_hostfile(text: &str, path: &Path) -> CliResult<Vec<HostEntry>> {
     let (mut hosts, mut unknown) = (Vec::new(), None);
+    let path = path.display();
     for (line_number, line) in (1..).zip(text.lines()) {
-        let entries = parse_line(line.split('#').next().unwrap_or_default()).map_err(|reason| {
-            CliError::new(
-                ExitCodes::Usage,
-                format!("{}, line {line_number}: {reason}", path.display()),
-            )
-        })?;
+        let entries = parse_line(line.split('#').next().unwrap_or_default())
+            .map_err(|reason| CliError::usage(format!("{path}, line {line_number}: {reason}")))?;
         for (name, slots) in entries {
             match name.parse() {
                 Ok(node) => hosts.push(HostEntry { node, slots }),
@@ -99,25 +94,18 @@ fn parse_hostfile(text: &str, path: &Path) -> Result<Vec<HostEntry>, CliError> {
             }
         }
     }
-    match unknown {
-        Some((line_number, name)) if !hosts.is_empty() => {
-            let message = format!(
-                "{}, line {line_number}: unknown node `{name}`; `faasm nodes` lists the nodes of this \
-                 cluster",
-                path.display()
-            );
-            Err(CliError::new(ExitCodes::Usage, message))
-        }
-        _ if hosts.is_empty() => {
-            out::note(format_args!(
-                "faasm: {} lists no faasm nodes (n1, n2, ...); placing ranks on any node with \
-                 capacity",
-                path.display()
-            ));
-            Ok(hosts)
-        }
-        _ => Ok(hosts),
+    if hosts.is_empty() {
+        out::note(format_args!(
+            "faasm: {path} lists no faasm nodes (n1, n2, ...); placing ranks on any node with \
+             capacity"
+        ));
+    } else if let Some((line_number, name)) = unknown {
+        return Err(CliError::usage(format!(
+            "{path}, line {line_number}: unknown node `{name}`; `faasm nodes` lists the nodes of \
+             this cluster"
+        )));
     }
+    Ok(hosts)
 }
 
 /// Parses the names and slot counts on one line: `n1:4`, `n1 4`, `n1 slots=4` or `n1, n2`.

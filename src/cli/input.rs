@@ -7,23 +7,23 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver};
 
-use super::exit::CliError;
+use super::exit::{CliError, CliResult, file_error};
 use super::table::size;
 use crate::blobs::MAX_BLOB;
 use crate::config::units::format_size;
 
 /// Returns `text`, or else the contents of `file`, where `-` means stdin. Without either, the input
 /// is empty.
-pub fn from_args(text: Option<&str>, file: Option<&Path>) -> Result<Vec<u8>, CliError> {
+pub fn from_args(text: Option<&str>, file: Option<&Path>) -> CliResult<Vec<u8>> {
     match (text, file) {
         (Some(text), _) => Ok(text.into()),
         (None, None) => Ok(Vec::new()),
         (None, Some(path)) if path.as_os_str() == "-" => {
             stdin().and_then(|stdin| read(&stdin)).map_err(stdin_error)
         }
-        (None, Some(path)) => File::open(path)
-            .and_then(|file| read(&file))
-            .map_err(|error| CliError::file(path, &error)),
+        (None, Some(path)) => {
+            File::open(path).and_then(|file| read(&file)).map_err(file_error(path))
+        }
     }
 }
 

@@ -6,15 +6,13 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use super::exit::CliError;
+use super::exit::{CliError, CliResult, file_error};
 use super::lazy_upload::{LazyUploadFile, LazyUploadSet};
 use super::out;
 use super::workdir::JobWorkdir;
 use crate::wire::bundle::{self, LazyBundleFile};
 use crate::wire::lazy_upload::MAX_PACKED_FILE_BYTES;
 
-/// Maximum size of a file that is included in the bundle.
-const MAX_BUNDLED_FILE_BYTES: u64 = MAX_PACKED_FILE_BYTES;
 /// Once the bundle exceeds this size, all further files are uploaded lazily.
 const MAX_BUNDLE_BYTES: usize = 8 << 20;
 
@@ -36,18 +34,15 @@ impl<'a> InputFileCollector<'a> {
         let sources = LazyUploadSet::new(self.sources, &self.lazy_files);
         if !self.lazy_files.is_empty() {
             self.lazy_files.push(bundle::packing_marker());
-            bundle::append(
-                &mut self.archive,
-                bundle::LAZY_FILES,
-                &bundle::encode_lazy_files(&self.lazy_files),
-            );
+            let list = bundle::encode_lazy_files(&self.lazy_files);
+            bundle::append(&mut self.archive, bundle::LAZY_FILES, &list);
         }
         (self.archive, sources)
     }
 
     /// Adds a file or directory from the command line, following a symbolic link.
-    pub fn add_named(&mut self, path: &Path) -> Result<(), CliError> {
-        let metadata = fs::metadata(path).map_err(|error| CliError::file(path, &error))?;
+    pub fn add_named(&mut self, path: &Path) -> CliResult<()> {
+        let metadata = fs::metadata(path).map_err(file_error(path))?;
         match metadata.is_dir() {
             true => self.add_tree(path, &metadata, false),
             false => self.add(path, &metadata),
@@ -55,18 +50,13 @@ impl<'a> InputFileCollector<'a> {
     }
 
     /// Adds the working directory in breadth-first order, except for hidden directories.
-    pub fn add_workdir(&mut self) -> Result<(), CliError> {
+    pub fn add_workdir(&mut self) -> CliResult<()> {
         let root = self.workdir.root().to_owned();
-        let metadata = fs::metadata(&root).map_err(|error| CliError::file(&root, &error))?;
+        let metadata = fs::metadata(&root).map_err(file_error(&root))?;
         self.add_tree(&root, &metadata, true)
     }
 
-    fn add_tree(
-        &mut self,
-        top: &Path,
-        metadata: &Metadata,
-        is_workdir: bool,
-    ) -> Result<(), CliError> {
+    fn add_tree(&mut self, top: &Path, metadata: &Metadata, is_workdir: bool) -> CliResult<()> {
         if !is_workdir {
             self.add(top, metadata)?;
         }
@@ -78,10 +68,8 @@ impl<'a> InputFileCollector<'a> {
                 Err(_) if is_workdir && directory != top => continue,
                 entries => entries.map_err(failed)?,
             };
-            let mut paths: Vec<PathBuf> = Vec::new();
-            for entry in entries {
-                paths.push(entry.map_err(failed)?.path());
-            }
+            let paths = entries.map(|entry| entry.map(|entry| entry.path()));
+            let mut paths = paths.collect::<Result<Vec<PathBuf>, _>>().map_err(failed)?;
             paths.sort();
             for path in paths {
                 // The file may have just been removed.
@@ -109,7 +97,7 @@ impl<'a> InputFileCollector<'a> {
     }
 
     /// Adds one entry. A link is sent as a link, provided that its target is visible to the job.
-    fn add(&mut self, path: &Path, metadata: &Metadata) -> Result<(), CliError> {
+    fn add(&mut self, path: &Path, metadata: &Metadata) -> CliResult<()> {
         if metadata.is_symlink() {
             let Some(target) = self.workdir.link_target(path) else {
                 out::note(format_args!(
@@ -131,11 +119,11 @@ impl<'a> InputFileCollector<'a> {
         let mode = metadata.permissions().mode() & 0o777;
         if metadata.is_dir() {
             bundle::append(&mut self.archive, &format!("{name}/"), b"");
-        } else if metadata.len() > MAX_BUNDLED_FILE_BYTES || self.archive.len() > MAX_BUNDLE_BYTES {
+        } else if metadata.len() > MAX_PACKED_FILE_BYTES || self.archive.len() > MAX_BUNDLE_BYTES {
             self.lazy_files.push(LazyBundleFile { path: name, size: metadata.len(), mode });
             self.sources.push(LazyUploadFile { path: path.to_owned(), size: metadata.len() });
         } else {
-            let bytes = fs::read(path).map_err(|error| CliError::file(path, &error))?;
+            let bytes = fs::read(path).map_err(file_error(path))?;
             bundle::append_with_mode(&mut self.archive, &name, &bytes, mode);
         }
         Ok(())

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::client::ClusterClient;
-use super::exit::CliError;
+use super::exit::{CliResult, file_error};
 use super::{bundle, out, transfer};
 use crate::api::calls::CallView;
 use crate::plural::counted;
@@ -24,23 +24,19 @@ pub fn print_download_hint(record: &CallView) {
 }
 
 /// Downloads one file of a job. `from` is its absolute path in the job.
-pub fn download(
-    client: &ClusterClient,
-    call: &str,
-    (from, to): (&Path, &Path),
-) -> Result<(), CliError> {
+pub fn download(client: &ClusterClient, call: &str, from: &Path, to: &Path) -> CliResult<()> {
     transfer::save(client.download_job_file(call, from)?, Some(to))
 }
 
 /// Downloads all files that a job wrote into `directory`.
-pub fn save(client: &ClusterClient, call: &str, directory: &Path) -> Result<(), CliError> {
+pub fn save(client: &ClusterClient, call: &str, directory: &Path) -> CliResult<()> {
     let output = client.call_output(call, true)?;
     let cwd = std::env::current_dir().unwrap_or_default();
     let count = if output.starts_with(MAGIC) {
         // The ranks ran in the directory in which the job was started, or in the root.
         let fetch = |name: &str, to: &Path| {
-            download(client, call, (&cwd.join(name), to))
-                .or_else(|_| download(client, call, (&Path::new("/").join(name), to)))
+            download(client, call, &cwd.join(name), to)
+                .or_else(|_| download(client, call, &Path::new("/").join(name), to))
         };
         bundle::save(output, directory, &fetch)?
     } else {
@@ -50,8 +46,8 @@ pub fn save(client: &ClusterClient, call: &str, directory: &Path) -> Result<(), 
             let name = from.strip_prefix(&cwd).or_else(|_| from.strip_prefix("/"));
             let to = directory.join(name.unwrap_or(from));
             let parent = to.parent().unwrap_or(directory);
-            std::fs::create_dir_all(parent).map_err(|error| CliError::file(parent, &error))?;
-            download(client, call, (from, &to))?;
+            std::fs::create_dir_all(parent).map_err(file_error(parent))?;
+            download(client, call, from, &to)?;
         }
         written.files.len()
     };

@@ -16,12 +16,12 @@ pub fn append_section(text: String, more: String) -> String {
 /// Adds the job's rows to `table`, and returns its formatted traffic.
 pub fn add_job_rows(table: &mut TextTable, job: &JobView) -> String {
     let nodes: Vec<_> = job.nodes.iter().map(|on| format!("{}:{}", on.node, on.ranks)).collect();
-    table.row(["ranks".to_owned(), format!("{} ({})", job.ranks, nodes.join(" "))]);
+    table.row(&[&"ranks", &format!("{} ({})", job.ranks, nodes.join(" "))]);
     if job.epoch > 0 {
-        table.row(["try".to_owned(), (job.epoch + 1).to_string()]);
+        table.row(&[&"try", &(job.epoch + 1)]);
     }
     if !job.note.is_empty() {
-        table.row(["job".to_owned(), job.note.clone()]);
+        table.row(&[&"job", &job.note]);
     }
     format_traffic(job)
 }
@@ -36,8 +36,7 @@ fn format_traffic(job: &JobView) -> String {
     if names.len() > MAX_MATRIX_SIZE {
         let mut table = TextTable::new(&["FROM", "TO", "MESSAGES", "BYTES"]);
         for row in &job.traffic {
-            let (messages, bytes) = (row.messages.to_string(), size(row.bytes));
-            table.row([row.from.clone(), row.to.clone(), messages, bytes]);
+            table.row(&[&row.from, &row.to, &row.messages, &size(row.bytes)]);
         }
         return table.to_string();
     }
@@ -49,8 +48,7 @@ fn format_traffic(job: &JobView) -> String {
             let row = job.traffic.iter().find(|row| row.from == **from && row.to == **to);
             row.map_or_else(|| "-".to_owned(), |r| format!("{}/{}", r.messages, size(r.bytes)))
         };
-        let cells = names.iter().map(cell);
-        table.cells(std::iter::once((*from).clone()).chain(cells).collect());
+        table.row_from(std::iter::once((*from).clone()).chain(names.iter().map(cell)));
     }
     format!("messages/bytes\n{table}")
 }
@@ -58,24 +56,19 @@ fn format_traffic(job: &JobView) -> String {
 /// Formats the running jobs, with one row per job and node.
 pub fn format_running(view: &CallsView) -> String {
     let mut table = TextTable::new(&["JOB", "NODE", "RANKS", "MESSAGES", "BYTES"]);
-    let mut any = false;
     let mut nodes: BTreeMap<(&str, &str), (u64, u64, u64)> = BTreeMap::new();
     for call in &view.calls {
         let Some(rank) = call.rank else { continue };
         let row = nodes.entry((&call.root, &call.node)).or_default();
         *row = (row.0 + 1, row.1 + rank.messages, row.2 + rank.bytes);
     }
-    for ((job, node), (ranks, messages, bytes)) in nodes {
-        any = true;
-        let (ranks, messages) = (ranks.to_string(), messages.to_string());
-        table.row([job.to_owned(), node.to_owned(), ranks, messages, size(bytes)]);
+    for ((job, node), (ranks, messages, bytes)) in &nodes {
+        table.row(&[job, node, ranks, messages, &size(*bytes)]);
     }
     let notes = view.calls.iter().filter(|call| !call.note.is_empty());
     let notes: Vec<String> = notes.map(|call| format!("{}: {}", call.call, call.note)).collect();
-    match any {
-        true => append_section(table.to_string(), notes.join("\n")),
-        false => notes.join("\n"),
-    }
+    let notes = notes.join("\n");
+    if nodes.is_empty() { notes } else { append_section(table.to_string(), notes) }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::client::ClusterClient;
-use super::exit::CliError;
+use super::exit::{CliError, CliResult};
 use super::out;
 use crate::id::BlobHash;
 use crate::wire::bundle::LazyBundleFile;
@@ -77,7 +77,7 @@ impl LazyUploadSet {
         files.filter_map(|file| self.files.get(*file)).collect()
     }
 
-    fn read(&self, part: LazyPartId) -> Result<Vec<u8>, CliError> {
+    fn read(&self, part: LazyPartId) -> CliResult<Vec<u8>> {
         let mut bytes = Vec::new();
         for file in self.files_of(part.file) {
             let read = read(file, part.part).map_err(|error| {
@@ -148,7 +148,7 @@ struct LazyUploader {
 }
 
 impl LazyUploader {
-    fn step(&mut self) -> Result<(), CliError> {
+    fn step(&mut self) -> CliResult<()> {
         let requested = self.client.requested_parts(&self.call, POLL_WAIT)?.wanted;
         let requested: Vec<LazyPartId> =
             requested.iter().filter_map(|part| part.parse().ok()).collect();
@@ -177,7 +177,7 @@ impl LazyUploader {
     }
 
     /// Uploads parts in parallel. Returns whether all of them were already cached.
-    fn send_all(&self, parts: &[LazyPartId]) -> Result<bool, CliError> {
+    fn send_all(&self, parts: &[LazyPartId]) -> CliResult<bool> {
         std::thread::scope(|scope| {
             let portions = parts.chunks(parts.len().div_ceil(UPLOAD_THREADS).max(1));
             let send = |portion: &[LazyPartId]| {
@@ -191,7 +191,7 @@ impl LazyUploader {
     }
 
     /// Uploads a part unless the cluster has it cached. Returns whether it was cached.
-    fn send(&self, part: LazyPartId) -> Result<bool, CliError> {
+    fn send(&self, part: LazyPartId) -> CliResult<bool> {
         let bytes = self.files.read(part)?;
         let put = |keep| self.client.put_part(&self.call, part, &bytes, keep).map(|_| false);
         if bytes.len() < MIN_OFFER_BYTES || !self.use_offers.load(Ordering::Relaxed) {

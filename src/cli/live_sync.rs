@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::client::ClusterClient;
-use super::exit::CliError;
+use super::exit::CliResult;
 use super::signals::TerminationSignal;
 use super::workdir::{FileStamp, JobWorkdir, stamp};
 
@@ -82,7 +82,7 @@ struct WorkdirSyncState {
 }
 
 impl WorkdirSyncState {
-    fn step(&mut self) -> Result<(), CliError> {
+    fn step(&mut self) -> CliResult<()> {
         let written = self.client.job_files(&self.call, Some(self.since))?;
         let mut conflicts = HashSet::new();
         for file in written.files.iter().filter(|file| file.size <= MAX_SYNCED_FILE_BYTES) {
@@ -107,30 +107,20 @@ impl WorkdirSyncState {
 
     /// Uploads the local changes since the last scan, except for `conflicts`, which the ranks
     /// changed too. The ranks' version of those is saved under another name when the job completes.
-    fn upload_changes(&mut self, conflicts: &HashSet<PathBuf>) -> Result<(), CliError> {
+    fn upload_changes(&mut self, conflicts: &HashSet<PathBuf>) -> CliResult<()> {
         let now = scan(&self.root);
         if self.signal.exit_code().is_some() {
             return Ok(());
         }
         let changed = now.iter().filter(|(path, stamp)| self.seen.get(*path) != Some(*stamp));
-        let changed: Vec<PathBuf> = changed
-            .map(|(path, _)| path.clone())
-            .filter(|path| !conflicts.contains(path))
-            .collect();
-        for path in changed {
-            let Ok(content) = fs::read(&path) else { continue };
-            self.client.put_job_file(&self.call, &path, &content)?;
-            self.workdir.lock().record_upload(&path, &content);
+        for (path, _) in changed.filter(|(path, _)| !conflicts.contains(*path)) {
+            let Ok(content) = fs::read(path) else { continue };
+            self.client.put_job_file(&self.call, path, &content)?;
+            self.workdir.lock().record_upload(path, &content);
         }
-        let removed: Vec<PathBuf> = self
-            .seen
-            .keys()
-            .filter(|path| !now.contains_key(*path) && !path.exists())
-            .cloned()
-            .collect();
-        for path in removed {
+        for path in self.seen.keys().filter(|path| !now.contains_key(*path) && !path.exists()) {
             // The ranks may not have it, or have removed it too.
-            let _gone = self.client.delete_job_file(&self.call, &path);
+            let _gone = self.client.delete_job_file(&self.call, path);
         }
         self.seen = now;
         Ok(())
@@ -149,17 +139,14 @@ fn scan(root: &Path) -> HashMap<PathBuf, FileStamp> {
             let Ok(metadata) = entry.metadata() else { continue };
             let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
             let stamp = stamp(&metadata);
-            let is_redirected =
-                redirected.iter().flatten().any(|redirected| redirected.is_same_file(&stamp));
+            let is_redirected = redirected.iter().flatten().any(|file| file.is_same_file(&stamp));
+            let is_small_file = metadata.is_file() && metadata.len() <= MAX_SYNCED_FILE_BYTES;
             if is_hidden || found.len() >= MAX_SCANNED_FILES {
                 continue;
             }
             if metadata.is_dir() && depth < MAX_DEPTH {
                 pending.push((entry.path(), depth + 1));
-            } else if metadata.is_file()
-                && metadata.len() <= MAX_SYNCED_FILE_BYTES
-                && !is_redirected
-            {
+            } else if is_small_file && !is_redirected {
                 found.insert(entry.path(), stamp);
             }
         }

@@ -6,15 +6,14 @@ use super::GlobalArgs;
 use super::client::{self, ClusterClient};
 use super::cluster::create::write_atomically;
 use super::cluster::layout::ClusterDirectory;
-use super::exit::CliError;
-use super::named;
-use super::secret;
+use super::exit::{CliError, CliResult, file_error};
+use super::{named, secret};
 use crate::config::pem;
 use crate::net::{CertificateAuthority, ca_hash};
 
 /// Returns the local cluster's directory, if the command targets that cluster and the directory has
 /// CA files. A node that bootstrapped or joined updates its own copies.
-fn layout(globals: &GlobalArgs) -> Result<Option<ClusterDirectory>, CliError> {
+fn layout(globals: &GlobalArgs) -> CliResult<Option<ClusterDirectory>> {
     let globals = &named::resolve(globals)?;
     if globals.cluster.is_some() {
         return Ok(None);
@@ -24,7 +23,7 @@ fn layout(globals: &GlobalArgs) -> Result<Option<ClusterDirectory>, CliError> {
 }
 
 /// Saves the CA certificates that the cluster currently trusts.
-pub fn save_certificate(globals: &GlobalArgs, client: &ClusterClient) -> Result<(), CliError> {
+pub fn save_certificate(globals: &GlobalArgs, client: &ClusterClient) -> CliResult<()> {
     if let Some(layout) = layout(globals)? {
         write_atomically(&layout.ca().join("ca.pem"), fetch_trusted(client)?.as_bytes())?;
     }
@@ -33,10 +32,7 @@ pub fn save_certificate(globals: &GlobalArgs, client: &ClusterClient) -> Result<
 
 /// Saves the CA certificates and the CA key, once the nodes have it. Returns a message that says
 /// what was done and what the user still has to do.
-pub fn save_certificate_and_key(
-    globals: &GlobalArgs,
-    client: &ClusterClient,
-) -> Result<String, CliError> {
+pub fn save_certificate_and_key(globals: &GlobalArgs, client: &ClusterClient) -> CliResult<String> {
     save_certificate(globals, client)?;
     let Some(layout) = layout(globals)? else {
         let text = "Clients need the new CA certificate, which `faasm cert ca` prints";
@@ -61,16 +57,16 @@ pub fn save_certificate_and_key(
     })
 }
 
-fn fetch_trusted(client: &ClusterClient) -> Result<String, CliError> {
+fn fetch_trusted(client: &ClusterClient) -> CliResult<String> {
     let pem = String::from_utf8_lossy(&client.ca_certs()?).into_owned();
     // Validate the response before it replaces what clients trust.
-    ca_hash(&pem).map_err(|error| CliError::local(error.to_string()))?;
+    ca_hash(&pem).map_err(CliError::local)?;
     Ok(pem)
 }
 
 /// Updates the CA key to match the saved certificate, by copying it from a founding node on this
 /// machine. If no such node has the key, removes the stale key and returns `false`.
-fn update_key(layout: &ClusterDirectory) -> Result<bool, CliError> {
+fn update_key(layout: &ClusterDirectory) -> CliResult<bool> {
     let (ca, key) = (layout.ca(), layout.ca().join("ca-key.pem"));
     if !key.exists() || CertificateAuthority::load(&ca).is_ok() {
         return Ok(true);
@@ -80,7 +76,7 @@ fn update_key(layout: &ClusterDirectory) -> Result<bool, CliError> {
         founders.into_iter().find_map(|founder| load_matching_ca(&ca, &layout.certs(founder)));
     match found {
         Some(authority) => secret::write(&key, authority.key_pem().trim_end())?,
-        None => std::fs::remove_file(&key).map_err(|error| CliError::file(&key, &error))?,
+        None => std::fs::remove_file(&key).map_err(file_error(&key))?,
     }
     Ok(key.exists())
 }

@@ -7,7 +7,7 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, file_error};
 use super::out;
 
 /// Arguments of `faasm completion`.
@@ -37,26 +37,23 @@ pub struct ManArgs {
     dir: Option<PathBuf>,
 }
 
-pub fn completion(mut root: Command, args: &CompletionArgs) -> Result<(), CliError> {
+pub fn completion(mut root: Command, args: &CompletionArgs) -> CliResult<()> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut root, "faasm", &mut script);
     out::bytes(&script)
 }
 
 /// Prints one man page, or writes a page per command to a directory.
-pub fn man(root: Command, args: &ManArgs) -> Result<(), CliError> {
+pub fn man(root: Command, args: &ManArgs) -> CliResult<()> {
     let mut root = root.disable_help_subcommand(true);
     root.build();
     let command = args.command.iter().try_fold(&root, |parent, name| parent.find_subcommand(name));
     let command = command.ok_or_else(|| {
-        let message = format!("unknown command `{}`; see `faasm help`", args.command.join(" "));
-        CliError::new(ExitCodes::Usage, message)
+        CliError::usage(format!("unknown command `{}`; see `faasm help`", args.command.join(" ")))
     })?;
     match &args.dir {
-        Some(directory) => {
-            write_pages(command, directory).map_err(|error| CliError::file(directory, &error))
-        }
-        None => out::bytes(&page(command).map_err(|error| CliError::local(error.to_string()))?),
+        Some(directory) => write_pages(command, directory).map_err(file_error(directory)),
+        None => out::bytes(&page(command).map_err(CliError::local)?),
     }
 }
 

@@ -60,7 +60,7 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use self::exit::{CliError, ExitCodes};
+use self::exit::{CliResult, ExitCodes};
 use crate::api::calls::ErrorBody;
 
 /// Run WebAssembly functions on a cluster of peer nodes.
@@ -216,7 +216,7 @@ fn parse(line: Vec<OsString>) -> Result<Cli, clap::Error> {
     }
 }
 
-fn run(cli: Cli) -> Result<u8, CliError> {
+fn run(cli: Cli) -> CliResult<u8> {
     let globals = &cli.globals;
     match cli.command {
         Command::Invoke(args) => return invoke::run(globals, &args),

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::bundle::InputSelection;
 use super::client::{CallStream, ClusterClient, MpiOptions};
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, ExitCodes};
 use super::follow::{self, PrintOutcome};
 use super::hosts::{self, HostEntry};
 use super::invoke::timeout;
@@ -135,20 +135,16 @@ impl MpirunArgs {
     }
 
     /// Returns the program and its arguments.
-    fn program(&self) -> Result<(&str, &[String]), CliError> {
+    fn program(&self) -> CliResult<(&str, &[String])> {
         let command = match &self.command[..] {
             [dashes, rest @ ..] if dashes == "--" => rest,
             all => all,
         };
-        let Some((program, args)) = command.split_first() else {
-            return Err(CliError::new(
-                ExitCodes::Usage,
-                "missing program: expected USER/NAME or a module file",
-            ));
-        };
+        let missing = || CliError::usage("missing program: expected USER/NAME or a module file");
+        let (program, args) = command.split_first().ok_or_else(missing)?;
         if program.starts_with('-') {
             let message = format!("unknown mpirun option {program}; see faasm mpirun --help");
-            return Err(CliError::new(ExitCodes::Usage, message));
+            return Err(CliError::usage(message));
         }
         match args {
             [dashes, rest @ ..] if dashes == "--" => Ok((program, rest)),
@@ -158,7 +154,7 @@ impl MpirunArgs {
 }
 
 /// Runs a job and returns its exit code.
-pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> Result<u8, CliError> {
+pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let (program, program_args) = args.program()?;
     let hosts = hosts::resolve(&args.hosts, args.hostfile.as_deref())?;
     program::check(program)?;
@@ -249,12 +245,12 @@ fn retrieve_files(
     record: &CallView,
     args: &MpirunArgs,
     workdir: &JobWorkdir,
-) -> Result<(), CliError> {
+) -> CliResult<()> {
     if !(args.in_place || args.save.is_some()) {
         job_output::print_download_hint(record);
         return Ok(());
     }
-    let download = |from: &Path, to: &Path| job_output::download(client, &record.call, (from, to));
+    let download = |from: &Path, to: &Path| job_output::download(client, &record.call, from, to);
     if record.output_bytes == 0 {
         // If the job failed, its files may have been lost, so keep those already downloaded.
         let is_unchanged = args.save.is_none() && record.result.is_some();

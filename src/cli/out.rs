@@ -31,12 +31,12 @@ impl Write for FilteredStdout {
 }
 
 /// Writes bytes to stdout.
-pub fn bytes(bytes: &[u8]) -> Result<(), CliError> {
+pub fn bytes(bytes: &[u8]) -> CliResult<()> {
     try_write(bytes).map(drop)
 }
 
 /// Writes bytes to stdout. Returns `false` if the reader has closed the pipe.
-pub fn try_write(bytes: &[u8]) -> Result<bool, CliError> {
+pub fn try_write(bytes: &[u8]) -> CliResult<bool> {
     match FilteredStdout.write_all(bytes) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
@@ -93,15 +93,13 @@ fn write(
     progress::suspend(shown.as_bytes(), || write(shown.as_bytes()))
 }
 
-pub fn line(text: impl Display) -> Result<(), CliError> {
+pub fn line(text: impl Display) -> CliResult<()> {
     bytes(format!("{text}\n").as_bytes())
 }
 
-pub fn json<T: Serialize>(value: &T) -> Result<(), CliError> {
-    let text = serde_json::to_string_pretty(value).map_err(|error| {
-        CliError::local(format!("failed to encode the output as JSON: {error}"))
-    })?;
-    line(text)
+pub fn json<T: Serialize>(value: &T) -> CliResult<()> {
+    let failed = |error| CliError::local(format!("failed to encode the output as JSON: {error}"));
+    line(serde_json::to_string_pretty(value).map_err(failed)?)
 }
 
 /// Writes the result of a command: `value` with `--json`, otherwise `text`.

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::str::FromStr;
 
 use super::client::ClusterClient;
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::upload::request::{UploadRequest, read_module};
 use crate::api::calls::FunctionView;
 use crate::id::{BlobHash, FunctionKey, MAX_NAME_LEN};
 
 /// Rejects a program that is neither a file nor a valid function name, without contacting a
 /// cluster.
-pub fn check(program: &str) -> Result<(), CliError> {
+pub fn check(program: &str) -> CliResult<()> {
     match Path::new(program).is_file() || FunctionKey::from_str(program).is_ok() {
         true => Ok(()),
         false => Err(not_found_error(program)),
@@ -21,7 +21,7 @@ pub fn check(program: &str) -> Result<(), CliError> {
 
 /// Returns the function that `program` names. An existing file is a module; anything else must be
 /// `USER/NAME`.
-pub fn function(client: &ClusterClient, program: &str) -> Result<FunctionKey, CliError> {
+pub fn function(client: &ClusterClient, program: &str) -> CliResult<FunctionKey> {
     let path = Path::new(program);
     if path.is_file() {
         return register(client, path);
@@ -29,12 +29,10 @@ pub fn function(client: &ClusterClient, program: &str) -> Result<FunctionKey, Cl
     let key = FunctionKey::from_str(program).map_err(|_| not_found_error(program))?;
     // `build/solver` could be a path or a function, so report both failures.
     if program.ends_with(".wasm") || path.parent().is_some_and(Path::is_dir) {
-        client.function(&key).map_err(|error| CliError {
-            message: format!(
-                "{}; looking it up as a function also failed: {error}",
-                not_found_error(program)
-            ),
-            ..error
+        client.function(&key).map_err(|error| {
+            let not_found = not_found_error(program);
+            let message = format!("{not_found}; looking it up as a function also failed: {error}");
+            CliError { message, ..error }
         })?;
     }
     Ok(key)
@@ -52,13 +50,13 @@ fn not_found_error(program: &str) -> CliError {
         Err(_) if program.contains(['/', '.']) => format!("file {program} not found"),
         Err(_) => format!("file {program} not found; to run a function, specify it as USER/NAME"),
     };
-    CliError::new(ExitCodes::Usage, message)
+    CliError::usage(message)
 }
 
-fn register(client: &ClusterClient, path: &Path) -> Result<FunctionKey, CliError> {
+fn register(client: &ClusterClient, path: &Path) -> CliResult<FunctionKey> {
     let module = read_module(path).map_err(|error| CliError::local(error.message))?;
     let key = FunctionKey::new(&client.whoami()?.user, &function_name(path));
-    let key = key.map_err(|error| CliError::local(error.to_string()))?;
+    let key = key.map_err(CliError::local)?;
     let known = client.functions(Some(&key.user))?;
     let hash = BlobHash::of(&module).to_string();
     let is_current =

@@ -53,11 +53,8 @@ impl Progress {
 
     /// Starts a bar for a transfer of `total` bytes, which is 0 if unknown.
     pub fn bytes(text: impl Into<String>, total: u64) -> Self {
-        let progress = Self::start(
-            text.into(),
-            if total > 0 { TRANSFER_TEMPLATE } else { STREAM_TEMPLATE },
-            || None,
-        );
+        let template = if total > 0 { TRANSFER_TEMPLATE } else { STREAM_TEMPLATE };
+        let progress = Self::start(text.into(), template, || None);
         progress.0.bar.set_length(total);
         progress
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::client::{ClusterClient, NewSchedule};
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::invoke::timeout;
 use super::table::{TextTable, micros};
 use super::{GlobalArgs, input, out};
@@ -42,7 +42,7 @@ Examples:
   faasm schedule add workdays @daily alice/report --zone Europe/Berlin -- --short")]
 struct AddArgs {
     /// Name of the schedule.
-    #[arg(value_name = "NAME", value_parser = name)]
+    #[arg(value_name = "NAME", value_parser = Name::new)]
     name: Name,
     /// Cron expression (minute, hour, day of month, month, weekday) such as "*/5 * * * *", or
     /// @hourly, @daily or @weekly. With six fields, the first is the second; a seventh is the year.
@@ -75,7 +75,7 @@ Example:
   faasm schedule ls")]
 struct LsArgs {
     /// List only this user's schedules.
-    #[arg(value_name = "USER", value_parser = name)]
+    #[arg(value_name = "USER", value_parser = Name::new)]
     user: Option<Name>,
 }
 
@@ -89,11 +89,7 @@ struct RmArgs {
     schedule: FunctionKey,
 }
 
-fn name(text: &str) -> Result<Name, String> {
-    Name::new(text).map_err(|error| error.to_string())
-}
-
-pub fn run(globals: &GlobalArgs, args: ScheduleArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: ScheduleArgs) -> CliResult<()> {
     match args.command {
         ScheduleCommand::Add(args) => add(globals, &args),
         ScheduleCommand::Ls(args) => list(globals, &args),
@@ -101,7 +97,7 @@ pub fn run(globals: &GlobalArgs, args: ScheduleArgs) -> Result<(), CliError> {
     }
 }
 
-fn add(globals: &GlobalArgs, args: &AddArgs) -> Result<(), CliError> {
+fn add(globals: &GlobalArgs, args: &AddArgs) -> CliResult<()> {
     let input = input::from_args(args.input.as_deref(), args.input_file.as_deref())?;
     let AddArgs { name, cron, zone, function, timeout, args, .. } = args;
     let schedule = NewSchedule { name, cron, zone, function, timeout: *timeout, args };
@@ -112,12 +108,8 @@ fn add(globals: &GlobalArgs, args: &AddArgs) -> Result<(), CliError> {
 /// Formats a new schedule with its next run times, in its time zone if this machine knows it.
 fn describe(added: &ScheduleView) -> String {
     let zone = jiff::tz::TimeZone::get(&added.zone).unwrap_or(jiff::tz::TimeZone::UTC);
-    let mut text = format!(
-        "Schedule {} calls {}, next {}",
-        added.schedule,
-        added.function,
-        time_until_next(added)
-    );
+    let next = time_until_next(added);
+    let mut text = format!("Schedule {} calls {}, next {next}", added.schedule, added.function);
     for at in &added.upcoming_ms {
         let at = i64::try_from(*at).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
         if let Some(at) = at.map(|at| at.to_zoned_datetime(zone.clone())) {
@@ -127,7 +119,7 @@ fn describe(added: &ScheduleView) -> String {
     text
 }
 
-fn list(globals: &GlobalArgs, args: &LsArgs) -> Result<(), CliError> {
+fn list(globals: &GlobalArgs, args: &LsArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let mut found = SchedulesView { schedules: Vec::new(), next: None };
     loop {
@@ -143,19 +135,19 @@ fn list(globals: &GlobalArgs, args: &LsArgs) -> Result<(), CliError> {
         return out::json(&found);
     }
     let mut table = TextTable::new(&["SCHEDULE", "WHEN", "ZONE", "FUNCTION", "NEXT"]);
-    for schedule in &found.schedules {
-        table.row([
-            schedule.schedule.clone(),
-            schedule.cron.clone(),
-            schedule.zone.clone(),
-            schedule.function.clone(),
-            time_until_next(schedule),
+    for view in &found.schedules {
+        table.row(&[
+            &view.schedule,
+            &view.cron,
+            &view.zone,
+            &view.function,
+            &time_until_next(view),
         ]);
     }
     out::line(table)
 }
 
-fn remove(globals: &GlobalArgs, args: &RmArgs) -> Result<(), CliError> {
+fn remove(globals: &GlobalArgs, args: &RmArgs) -> CliResult<()> {
     let deleted = ClusterClient::find(globals)?.delete_schedule(&args.schedule)?;
     out::report(globals, &deleted, format!("Deleted {}", deleted.deleted))
 }
@@ -165,8 +157,7 @@ fn time_until_next(schedule: &ScheduleView) -> String {
 }
 
 /// Converts the value of `--at` to an RFC 3339 timestamp.
-pub fn parse_start_time(text: &str) -> Result<String, CliError> {
-    let usage_error = |reason: String| CliError::new(ExitCodes::Usage, format!("--at: {reason}"));
+pub fn parse_start_time(text: &str) -> CliResult<String> {
     let upper = text.trim().to_ascii_uppercase();
     // Accept time zones as `date` and git print them.
     let text = upper.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
@@ -175,11 +166,10 @@ pub fn parse_start_time(text: &str) -> Result<String, CliError> {
         civil.to_zoned_datetime(jiff::tz::TimeZone::system()).ok().map(|at| at.timestamp())
     };
     let at = text.parse::<jiff::Timestamp>().ok().or_else(local);
-    let at = at.ok_or_else(|| {
-        usage_error(format!(
-            "invalid time `{text}`: expected a format such as 2030-01-31T18:00 or \
+    at.map(|at| at.to_string()).ok_or_else(|| {
+        CliError::usage(format!(
+            "--at: invalid time `{text}`: expected a format such as 2030-01-31T18:00 or \
              2030-01-31T18:00:00Z"
         ))
-    })?;
-    Ok(at.to_string())
+    })
 }

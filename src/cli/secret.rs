@@ -5,10 +5,10 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use super::exit::CliError;
+use super::exit::{CliError, CliResult};
 
 /// Atomically writes a secret to a file that only its owner can read.
-pub fn write(path: &Path, secret: &str) -> Result<(), CliError> {
+pub fn write(path: &Path, secret: &str) -> CliResult<()> {
     let failed = |error: std::io::Error| CliError::file(path, &error);
     let fresh = path.with_extension("new");
     match std::fs::remove_file(&fresh) {

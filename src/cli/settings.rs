@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::exit::CliError;
+use super::exit::CliResult;
 use super::{GlobalArgs, out};
 use crate::config::reference::{self, SettingReference};
 
@@ -18,7 +18,7 @@ pub struct SettingsArgs {
 }
 
 /// Prints all settings as an options file in which every line is a comment.
-pub fn run(globals: &GlobalArgs, args: &SettingsArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &SettingsArgs) -> CliResult<()> {
     let settings = reference::settings();
     if globals.json {
         return out::json(&settings);

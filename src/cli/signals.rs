@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::client::ClusterClient;
-use super::exit::CliError;
+use super::exit::{CliError, CliResult};
 use super::out;
 
 /// Shells report termination by a signal as this value plus the signal number.
@@ -20,7 +20,7 @@ pub struct TerminationSignal(Arc<AtomicI32>);
 impl TerminationSignal {
     /// Handles SIGINT, SIGTERM and SIGHUP on a background thread. The first signal cancels `call`,
     /// and the second exits the process immediately.
-    pub fn watch(client: Arc<ClusterClient>, call: String) -> Result<Self, CliError> {
+    pub fn watch(client: Arc<ClusterClient>, call: String) -> CliResult<Self> {
         let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(failed)?;

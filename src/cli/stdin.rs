@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use super::client::{ClusterClient, RESPONSE_TIMEOUT};
-use super::exit::CliError;
+use super::exit::CliResult;
 use super::{input, out};
 use crate::blobs::MAX_BLOB;
 use crate::wire::calls::INLINE_MAX;
@@ -31,7 +31,7 @@ pub struct StdinRemainder(Receiver<io::Result<Vec<u8>>>);
 
 impl MpirunStdin {
     /// Reads `file` completely, where `-` means stdin. Without a file, streams stdin.
-    pub fn open(file: Option<&Path>) -> Result<Self, CliError> {
+    pub fn open(file: Option<&Path>) -> CliResult<Self> {
         let all = |initial| Self { initial, rest: None };
         match file {
             Some(_) => input::from_args(None, file).map(all),
@@ -43,7 +43,7 @@ impl MpirunStdin {
         }
     }
 
-    fn from_chunks(chunks: Receiver<io::Result<Vec<u8>>>) -> Result<Self, CliError> {
+    fn from_chunks(chunks: Receiver<io::Result<Vec<u8>>>) -> CliResult<Self> {
         let (mut initial, deadline) = (Vec::new(), Instant::now() + INITIAL_READ_TIMEOUT);
         while (initial.len() as u64) < MAX_BLOB / 2 {
             match chunks.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
@@ -73,7 +73,7 @@ impl StdinRemainder {
         });
     }
 
-    fn send(self, client: &ClusterClient, call: &str) -> Result<(), CliError> {
+    fn send(self, client: &ClusterClient, call: &str) -> CliResult<()> {
         let mut offset = 0;
         for chunk in self.0 {
             let mut remaining = &chunk.map_err(input::stdin_error)?[..];

@@ -15,10 +15,8 @@ pub struct TextTable {
 
 impl TextTable {
     pub fn new(headings: &[&str]) -> Self {
-        Self {
-            rows: vec![headings.iter().map(|&heading| heading.to_owned()).collect()],
-            has_headings: true,
-        }
+        let headings = headings.iter().map(|&heading| heading.to_owned()).collect();
+        Self { rows: vec![headings], has_headings: true }
     }
 
     /// Creates a table of names and values, without headings.
@@ -26,14 +24,15 @@ impl TextTable {
         Self::default()
     }
 
-    /// Adds a row whose length is not known at compile time.
-    pub fn cells(&mut self, cells: Vec<String>) {
-        // Control characters in a node's response must not reach the terminal.
-        self.rows.push(cells.iter().map(|cell| cell.replace(char::is_control, " ")).collect());
+    pub fn row(&mut self, cells: &[&dyn fmt::Display]) {
+        self.row_from(cells);
     }
 
-    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
-        self.cells(cells.into());
+    /// Adds a row whose cells all have the same type.
+    pub fn row_from(&mut self, cells: impl IntoIterator<Item = impl fmt::Display>) {
+        // Control characters in a node's response must not reach the terminal.
+        let cells = cells.into_iter().map(|cell| cell.to_string().replace(char::is_control, " "));
+        self.rows.push(cells.collect());
     }
 
     fn style(&self, row: usize, column: usize) -> Style {
@@ -104,8 +103,8 @@ mod tests {
     #[test]
     fn columns_are_aligned_without_trailing_spaces() {
         let mut table = TextTable::new(&["NODE", "STATE"]);
-        table.row(["n1".into(), "up".into()]);
-        table.row(["n1000".into(), "ä\x1b[0m".into()]);
+        table.row(&[&"n1", &"up"]);
+        table.row(&[&"n1000", &"ä\x1b[0m"]);
         assert_eq!(table.to_string(), "NODE   STATE\nn1     up\nn1000  ä [0m");
         assert_eq!(TextTable::without_headings().to_string(), "");
     }

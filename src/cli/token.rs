@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, file_error};
 use crate::config::text;
 use crate::wire::token::PREFIX;
 
@@ -10,18 +10,17 @@ use crate::wire::token::PREFIX;
 const MAX_FILE: u64 = 64 << 10;
 
 /// Resolves an argument that is a token or the path of a token file. Errors never quote a token.
-pub fn resolve(given: &str) -> Result<String, CliError> {
+pub fn resolve(given: &str) -> CliResult<String> {
     let path = Path::new(given);
     let is_path = ["/", "./", "../"].iter().any(|start| given.starts_with(start));
     if is_path || given.ends_with(".token") || path.is_file() {
         return read(path);
     }
-    find(given)
-        .map_err(|reason| CliError::new(ExitCodes::Usage, format!("invalid token: {reason}")))
+    find(given).map_err(|reason| CliError::usage(format!("invalid token: {reason}")))
 }
 
-pub fn read(path: &Path) -> Result<String, CliError> {
-    let text = text::read(path, MAX_FILE).map_err(|error| CliError::file(path, &error))?;
+pub fn read(path: &Path) -> CliResult<String> {
+    let text = text::read(path, MAX_FILE).map_err(file_error(path))?;
     find(&text).map_err(|reason| CliError::local(format!("{}: {reason}", path.display())))
 }
 

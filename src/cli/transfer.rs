@@ -5,27 +5,21 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
 use super::client::IncomingReply;
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, ExitCodes};
 use super::progress::Progress;
 
 /// Writes a response body to a file, or to stdout. An existing file is replaced only once the whole
 /// body has arrived.
-pub fn save(response: IncomingReply, to: Option<&Path>) -> Result<(), CliError> {
-    let interrupted = |error: io::Error| {
-        let message = format!("the download was interrupted: {error}; try again");
-        CliError::new(ExitCodes::Unreachable, message)
-    };
+pub fn save(response: IncomingReply, to: Option<&Path>) -> CliResult<()> {
     let length = response.body().content_length().unwrap_or(0);
     let mut body = response.into_body().into_reader();
     let Some(path) = to.filter(|path| path.as_os_str() != "-") else {
-        return match copy(&mut body, &mut super::out::FilteredStdout) {
-            CopyOutcome::Done => Ok(()),
-            CopyOutcome::ReadFailed(error) => Err(interrupted(error)),
-            // The reader closed the pipe.
-            CopyOutcome::WriteFailed(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            CopyOutcome::WriteFailed(error) => {
+        return match copy(&mut body, &mut super::out::FilteredStdout)? {
+            // A broken pipe means that the reader has seen enough.
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
                 Err(CliError::local(format!("failed to write to stdout: {error}")))
             }
+            _ => Ok(()),
         };
     };
     let mut body = Progress::bytes(format!("receiving {}", path.display()), length).reader(body);
@@ -36,19 +30,11 @@ pub fn save(response: IncomingReply, to: Option<&Path>) -> Result<(), CliError> 
     if existing.as_ref().is_some_and(|existing| !existing.is_file()) {
         // Write directly to a device or a pipe.
         let mut file = File::options().write(true).open(path).map_err(failed)?;
-        return match copy(&mut body, &mut file) {
-            CopyOutcome::Done => Ok(()),
-            CopyOutcome::ReadFailed(error) => Err(interrupted(error)),
-            CopyOutcome::WriteFailed(error) => Err(failed(error)),
-        };
+        return copy(&mut body, &mut file)?.map_err(failed);
     }
     let partial = TempSiblingFile::next_to(path);
     let mut file = File::create_new(&partial.0).map_err(failed)?;
-    match copy(&mut body, &mut file) {
-        CopyOutcome::Done => {}
-        CopyOutcome::ReadFailed(error) => return Err(interrupted(error)),
-        CopyOutcome::WriteFailed(error) => return Err(failed(error)),
-    }
+    copy(&mut body, &mut file)?.map_err(failed)?;
     if let Some(existing) = existing {
         file.set_permissions(existing.permissions()).map_err(failed)?;
     }
@@ -75,26 +61,23 @@ impl Drop for TempSiblingFile {
     }
 }
 
-enum CopyOutcome {
-    Done,
-    ReadFailed(io::Error),
-    WriteFailed(io::Error),
-}
-
-fn copy(from: &mut dyn Read, to: &mut dyn Write) -> CopyOutcome {
+/// The outer error is a failure to read; the inner one is a failure to write.
+fn copy(from: &mut dyn Read, to: &mut dyn Write) -> CliResult<io::Result<()>> {
     let mut buffer = vec![0; 1 << 16];
     loop {
         let count = match from.read(&mut buffer) {
-            Ok(0) => break,
+            Ok(0) => return Ok(to.flush()),
             Ok(count) => count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return CopyOutcome::ReadFailed(error),
+            Err(error) => {
+                let message = format!("the download was interrupted: {error}; try again");
+                return Err(CliError::new(ExitCodes::Unreachable, message));
+            }
         };
         if let Err(error) = to.write_all(&buffer[..count]) {
-            return CopyOutcome::WriteFailed(error);
+            return Ok(Err(error));
         }
     }
-    to.flush().map_or_else(CopyOutcome::WriteFailed, |()| CopyOutcome::Done)
 }
 
 #[cfg(test)]

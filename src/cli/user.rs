@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::client::{ClusterClient, UserOptions};
-use super::exit::CliError;
-use super::table::{TextTable, size};
+use super::exit::CliResult;
+use super::table::{TextTable, or_dash, size};
 use super::{GlobalArgs, out};
 use crate::api::calls::DeletedView;
 use crate::api::users::{NewTokenView, UserView, WhoamiView};
@@ -117,7 +117,7 @@ struct TokenArgs {
     all: bool,
 }
 
-pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: UserArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     match args.command {
         UserCliCommand::Add(args) => {
@@ -142,7 +142,7 @@ pub fn run(globals: &GlobalArgs, args: UserArgs) -> Result<(), CliError> {
     }
 }
 
-fn token(globals: &GlobalArgs, client: &ClusterClient, args: &TokenArgs) -> Result<(), CliError> {
+fn token(globals: &GlobalArgs, client: &ClusterClient, args: &TokenArgs) -> CliResult<()> {
     if let Some(id) = &args.revoke {
         return print_deleted(globals, client.revoke_token(&args.name, id)?, "Revoked token");
     }
@@ -153,12 +153,12 @@ fn token(globals: &GlobalArgs, client: &ClusterClient, args: &TokenArgs) -> Resu
     print_new_token(globals, client.create_token(&args.name, label, args.expires)?)
 }
 
-fn print_deleted(globals: &GlobalArgs, view: DeletedView, done: &str) -> Result<(), CliError> {
-    out::report(globals, &view, format!("{done}: {}", view.deleted))
+fn print_deleted(globals: &GlobalArgs, view: DeletedView, done: &str) -> CliResult<()> {
+    out::report(globals, &view, format!("{done} {}", view.deleted))
 }
 
 /// Prints a new token. Only the token goes to stdout, so that scripts can capture it.
-fn print_new_token(globals: &GlobalArgs, created: NewTokenView) -> Result<(), CliError> {
+fn print_new_token(globals: &GlobalArgs, created: NewTokenView) -> CliResult<()> {
     if globals.json {
         return out::json(&created);
     }
@@ -176,14 +176,9 @@ fn limits(args: &PutArgs) -> UserOptions<'_> {
 }
 
 fn quotas(quotas: &UserQuotas) -> [String; 4] {
-    let or_none = |shown: String, limit: u64| if limit == 0 { "-".to_owned() } else { shown };
-    let count = |limit: u32| or_none(limit.to_string(), u64::from(limit));
-    [
-        count(quotas.functions),
-        or_none(size(quotas.bytes), quotas.bytes),
-        count(quotas.running),
-        count(quotas.requests),
-    ]
+    let count = |limit: u32| or_dash((limit > 0).then_some(limit));
+    let bytes = or_dash((quotas.bytes > 0).then(|| size(quotas.bytes)));
+    [count(quotas.functions), bytes, count(quotas.running), count(quotas.requests)]
 }
 
 fn table(users: &[UserView]) -> TextTable {
@@ -192,14 +187,13 @@ fn table(users: &[UserView]) -> TextTable {
     let mut table = TextTable::new(&headings);
     for user in users {
         let [functions, bytes, running, requests] = quotas(&user.quotas);
-        let tokens = user.tokens.len().to_string();
-        let (name, role) = (user.user.clone(), user.role.clone());
+        let (name, role, tokens) = (&user.user, &user.role, user.tokens.len());
         let network = match &user.network {
             None => "-".to_owned(),
             Some(rules) if rules.is_empty() => "none".to_owned(),
             Some(rules) => rules.join(","),
         };
-        table.row([name, role, functions, bytes, running, requests, tokens, network]);
+        table.row(&[name, role, &functions, &bytes, &running, &requests, &tokens, &network]);
     }
     table
 }
@@ -209,7 +203,7 @@ fn listing(users: &[UserView]) -> String {
     for user in users {
         for token in &user.tokens {
             let expiry = format_expiry(token.expires_ms, now_ms());
-            tokens.row([token.id.clone(), user.user.clone(), expiry, token.label.clone()]);
+            tokens.row(&[&token.id, &user.user, &expiry, &token.label]);
         }
     }
     format!("{}\n\n{tokens}", table(users))

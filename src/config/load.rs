@@ -66,11 +66,9 @@ impl ClusterConfig {
             return Err(ConfigProblem::new("name", "must be 1 to 64 printable characters"));
         }
         if self.id.is_some() && self.cluster_id().is_none() {
-            return Err(ConfigProblem::new(
-                "id",
-                "must be 32 hexadecimal digits; omit it if the cluster has not been created \
-                 yet",
-            ));
+            let reason =
+                "must be 32 hexadecimal digits; omit it if the cluster has not been created yet";
+            return Err(ConfigProblem::new("id", reason));
         }
         let is_hash =
             |text: &String| text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit());
@@ -141,21 +139,17 @@ impl NodeOptions {
     /// Checks the constraints that the types cannot express.
     pub fn validate(&self) -> Result<(), ConfigProblem> {
         if self.net.keep_alive.is_zero() || self.net.keep_alive * 3 >= self.net.silence {
-            return Err(ConfigProblem::new(
-                "net.keep_alive",
-                "must be greater than 0 and less than a third of net.silence, so that one lost \
-                 packet does not mark a peer as down",
-            ));
+            let reason = "must be greater than 0 and less than a third of net.silence, so that one \
+                          lost packet does not mark a peer as down";
+            return Err(ConfigProblem::new("net.keep_alive", reason));
         }
         if self.consensus.tick < MIN_TICK {
             return Err(ConfigProblem::new("consensus.tick", "must be at least 10 ms"));
         }
         if self.consensus.session < self.consensus.tick * 10 {
-            return Err(ConfigProblem::new(
-                "consensus.session",
-                "must be at least ten times consensus.tick, because sessions are renewed on \
-                 ticks",
-            ));
+            let reason =
+                "must be at least ten times consensus.tick, because sessions are renewed on ticks";
+            return Err(ConfigProblem::new("consensus.session", reason));
         }
         let percent = self.function.memory_percent;
         if !(1..=100).contains(&percent) {
@@ -177,9 +171,7 @@ impl NodeOptions {
                 format!("`{wrong}` is not a host name or address; omit the scheme and port");
             return Err(ConfigProblem::new("gateway.allowed_hosts", reason));
         }
-        if let Some(s3) = &self.blobs.s3 {
-            s3.validate()?;
-        }
+        self.blobs.s3.as_ref().map_or(Ok(()), S3Options::validate)?;
         for (field, value) in self.nonzero_settings() {
             if value == 0 {
                 return Err(ConfigProblem::new(field, "must be greater than 0"));

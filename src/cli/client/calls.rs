@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use ureq::BodyReader;
 
 use super::ClusterClient;
 use super::request::{RESPONSE_TIMEOUT, request};
@@ -27,9 +28,8 @@ impl ClusterClient {
     pub fn calls(&self, query: CallQuery<'_>) -> CliResult<CallsView> {
         let req = request("GET", "/v1/calls").list("phase", query.phases);
         let req = req.param("limit", query.limit).list("function", query.function);
-        self.json(
-            req.param("after", query.after).timeout(query.timeout.unwrap_or(RESPONSE_TIMEOUT)),
-        )
+        let timeout = query.timeout.unwrap_or(RESPONSE_TIMEOUT);
+        self.json(req.param("after", query.after).timeout(timeout))
     }
 
     pub fn call(&self, call: &str) -> CliResult<CallView> {
@@ -61,11 +61,7 @@ impl ClusterClient {
     }
 
     /// Streams the log until the call completes. Reading fails after `timeout`.
-    pub fn follow_log(
-        &self,
-        call: &str,
-        timeout: Duration,
-    ) -> CliResult<ureq::BodyReader<'static>> {
+    pub fn follow_log(&self, call: &str, timeout: Duration) -> CliResult<BodyReader<'static>> {
         let req = request("GET", format!("/v1/calls/{call}/logs?follow")).timeout(timeout);
         Ok(self.execute_streaming(req)?.into_body().into_reader())
     }

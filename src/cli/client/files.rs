@@ -51,26 +51,19 @@ impl ClusterClient {
     ) -> CliResult<FileView> {
         let req = request("PUT", path.url()).query("parents");
         let req = req.param("mode", metadata.map(|member| format!("{:o}", member.mode)));
-        self.transfer_json(
-            req.list("modified", metadata.map(|file| format_timestamp(file.modified))),
-            source,
-        )
+        let req = req.list("modified", metadata.map(|member| format_timestamp(member.modified)));
+        self.transfer_json(req, source)
     }
 
     /// Unpacks a tar archive into a directory, which is created if necessary.
     pub fn upload_archive(&self, path: &FileName, archive: &[u8]) -> CliResult<UsageView> {
-        self.json(
-            request("PUT", path.url()).query("unpack&parents").body(archive).timeout(BULK_TIMEOUT),
-        )
+        let req = request("PUT", path.url()).query("unpack&parents");
+        self.json(req.body(archive).timeout(BULK_TIMEOUT))
     }
 
     pub fn create_directory(&self, path: &FileName, parents: bool) -> CliResult<FileView> {
-        self.json(
-            request("PUT", path.url())
-                .query("folder")
-                .flag("parents", parents)
-                .timeout(BULK_TIMEOUT),
-        )
+        let req = request("PUT", path.url()).query("folder").flag("parents", parents);
+        self.json(req.timeout(BULK_TIMEOUT))
     }
 
     /// `to` is a path among the files of the same user.

@@ -30,10 +30,9 @@ impl ClusterClient {
         settings: &FunctionSettings,
     ) -> CliResult<FunctionView> {
         let settings = (*settings != FunctionSettings::default()).then(|| settings.to_json());
-        let req = request("PUT", format!("/v1/functions/{function}"))
-            .body(module)
-            .timeout(UPLOAD_TIMEOUT);
-        self.json(req.query(&upload_query(parameters)).header(SETTINGS_HEADER, settings))
+        let req = request("PUT", format!("/v1/functions/{function}"));
+        let req = req.query(&upload_query(parameters)).header(SETTINGS_HEADER, settings);
+        self.json(req.body(module).timeout(UPLOAD_TIMEOUT))
     }
 
     pub fn delete_function(&self, function: &FunctionKey) -> CliResult<DeletedView> {

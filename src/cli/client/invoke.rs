@@ -62,14 +62,10 @@ impl ClusterClient {
     ) -> CliResult<CallReply> {
         let reply =
             self.execute(options.request(function).body(input).timeout(deadline + TIMEOUT_MARGIN))?;
-        Ok(CallReply {
-            call: header(&reply, CALL_HEADER).to_owned(),
-            node: header(&reply, NODE_HEADER).to_owned(),
-            result: header(&reply, RESULT_HEADER)
-                .parse()
-                .map_err(|_| missing_header(RESULT_HEADER))?,
-            output: reply.into_body(),
-        })
+        let [call, node] = [CALL_HEADER, NODE_HEADER].map(|name| header(&reply, name).to_owned());
+        let result: u8 =
+            header(&reply, RESULT_HEADER).parse().map_err(|_| missing_header(RESULT_HEADER))?;
+        Ok(CallReply { call, node, result, output: reply.into_body() })
     }
 
     /// Like [`Self::invoke`], but returns as soon as the call has an id.

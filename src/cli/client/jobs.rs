@@ -54,13 +54,8 @@ impl ClusterClient {
     }
 
     /// Offers a part by its hash. The response lists the part unless the cluster has it cached.
-    pub fn offer_part(
-        &self,
-        call: &str,
-        part: LazyPartId,
-        hash: BlobHash,
-    ) -> CliResult<WantedView> {
-        self.json(request("POST", format!("/v1/calls/{call}/wanted/{part}?hash={hash}")))
+    pub fn offer_part(&self, call: &str, id: LazyPartId, hash: BlobHash) -> CliResult<WantedView> {
+        self.json(request("POST", format!("/v1/calls/{call}/wanted/{id}?hash={hash}")))
     }
 
     /// Uploads a part. With `keep`, the cluster caches it for later jobs.

@@ -108,16 +108,8 @@ impl ClusterClient {
 
     fn with_agent(agent: Agent, bases: Vec<String>, hint: String) -> Self {
         let (verified, first_responsive) = (Arc::default(), OnceLock::new());
-        Self {
-            agent,
-            bases,
-            hint,
-            token: None,
-            ca: None,
-            cluster: None,
-            verified,
-            first_responsive,
-        }
+        let (token, ca, cluster) = (None, None, None);
+        Self { agent, bases, hint, token, ca, cluster, verified, first_responsive }
     }
 
     /// Restricts the client to the nodes of `cluster`, if given.
@@ -140,8 +132,7 @@ impl ClusterClient {
             });
             return Err(CliError::new(ExitCodes::Unreachable, message));
         }
-        let config =
-            ClusterConfig::load(&file).map_err(|error| CliError::local(error.to_string()))?;
+        let config = ClusterConfig::load(&file).map_err(CliError::local)?;
         let bases = config.nodes.iter().map(|node| layout.base_url(node)).collect();
         let hint = match config.nodes.iter().all(|node| node.http.ip().is_loopback()) {
             _ if crate::node::has_started(dir) => {
@@ -162,12 +153,8 @@ impl ClusterClient {
 /// Returns the data directory of the local cluster.
 pub fn data_dir(globals: &GlobalArgs) -> CliResult<PathBuf> {
     let from = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-    layout::data_dir(globals.data_dir.clone(), from("FAASM_DATA_DIR"), from("HOME")).ok_or_else(
-        || {
-            CliError::new(
-                ExitCodes::Usage,
-                "HOME is not set; specify the data directory with --data-dir",
-            )
-        },
-    )
+    let dir = layout::data_dir(globals.data_dir.clone(), from("FAASM_DATA_DIR"), from("HOME"));
+    dir.ok_or_else(|| {
+        CliError::usage("HOME is not set; specify the data directory with --data-dir")
+    })
 }

@@ -83,5 +83,5 @@ impl ClusterClient {
 }
 
 fn to_json(body: &impl Serialize) -> CliResult<Vec<u8>> {
-    serde_json::to_vec(body).map_err(|error| CliError::local(error.to_string()))
+    serde_json::to_vec(body).map_err(CliError::local)
 }

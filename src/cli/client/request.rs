@@ -24,13 +24,8 @@ pub struct ClientRequest<'a> {
 
 /// Creates a request with an empty body and the default timeout.
 pub fn request<'a>(method: &'static str, path: impl Into<String>) -> ClientRequest<'a> {
-    ClientRequest {
-        method,
-        path: path.into(),
-        body: &[],
-        timeout: RESPONSE_TIMEOUT,
-        headers: Vec::new(),
-    }
+    let (path, headers) = (path.into(), Vec::new());
+    ClientRequest { method, path, body: &[], timeout: RESPONSE_TIMEOUT, headers }
 }
 
 impl<'a> ClientRequest<'a> {

@@ -82,26 +82,23 @@ impl ClusterClient {
         base: &str,
         req: &ClientRequest<'_>,
         source: &BodySource,
-    ) -> CliResult<Result<IncomingReply, CliError>> {
+    ) -> CliResult<CliResult<IncomingReply>> {
         if let Err(error) = self.verify_cluster(base, STREAM_RESPONSE_TIMEOUT) {
             return Ok(Err(error));
         }
         let mut request = self.head(base, req);
-        let is_range_from_start = req
-            .headers
-            .iter()
-            .any(|(name, value)| *name == "range" && value.starts_with("bytes=0-"));
+        let range = req.headers.iter().find(|(name, _)| *name == "range");
+        let is_range_from_start = range.is_some_and(|(_, value)| value.starts_with("bytes=0-"));
         let mut repeatable = true;
         let body = match source {
             BodySource::Empty => SendBody::none(),
             BodySource::Stdin => {
                 repeatable = false;
                 // A progress bar would overwrite what the user types.
-                match io::stdin().is_terminal() {
-                    true => SendBody::from_owned_reader(io::stdin()),
-                    false => SendBody::from_owned_reader(
-                        Progress::bytes("sending", 0).reader(io::stdin()),
-                    ),
+                if io::stdin().is_terminal() {
+                    SendBody::from_owned_reader(io::stdin())
+                } else {
+                    SendBody::from_owned_reader(Progress::bytes("sending", 0).reader(io::stdin()))
                 }
             }
             BodySource::File(path) | BodySource::TrackedFile(path, _) => {
@@ -127,7 +124,7 @@ impl ClusterClient {
                 SendBody::from_owned_reader(progress.reader(file))
             }
         };
-        let request = request.body(body).map_err(|error| CliError::local(error.to_string()))?;
+        let request = request.body(body).map_err(CliError::local)?;
         let request = self
             .agent
             .configure_request(request)
@@ -146,9 +143,9 @@ impl ClusterClient {
                 Ok(Ok(http::Response::new(ureq::Body::builder().data(Vec::new()))))
             }
             Ok(response) => {
+                let is_retryable = response.status().as_u16() == 503 && repeatable;
                 let error = response_error(response);
-                let is_retryable = error.1 == 503 && repeatable;
-                if is_retryable { Ok(Err(error.0)) } else { Err(error.0) }
+                if is_retryable { Ok(Err(error)) } else { Err(error) }
             }
             Err(error) => {
                 let failure = transport_error(base, &error);
@@ -159,15 +156,14 @@ impl ClusterClient {
     }
 }
 
-/// Converts an unsuccessful response to an error, and returns it with the status code.
-fn response_error(mut response: IncomingReply) -> (CliError, u16) {
+fn response_error(mut response: IncomingReply) -> CliError {
     let status = response.status().as_u16();
     if status == 304 {
         let message = "not modified: the value still matches --if-none-match";
-        return (CliError::new(ExitCodes::Rejected, message), status);
+        return CliError::new(ExitCodes::Rejected, message);
     }
     let mut body = Vec::new();
     // If the body cannot be read, the status code is still reported.
     let _read = response.body_mut().as_reader().take(MAX_ERROR_BYTES).read_to_end(&mut body);
-    (CliError::from_response(&parse_error_body(status, &body)), status)
+    CliError::from_response(&parse_error_body(status, &body))
 }

@@ -48,7 +48,7 @@ pub type IncomingReply = http::Response<ureq::Body>;
 
 /// The outer error is a transport failure; the inner one is the status and body of an error
 /// response.
-type NodeExchangeResult<T> = Result<Result<T, (u16, Vec<u8>)>, ureq::Error>;
+type ExchangeResult<T> = Result<Result<T, (u16, Vec<u8>)>, ureq::Error>;
 
 /// The outcome of a request to one node.
 enum NodeAttempt<T> {
@@ -114,11 +114,7 @@ impl ClusterClient {
         })
     }
 
-    fn send_buffered(
-        &self,
-        base: &str,
-        req: &ClientRequest<'_>,
-    ) -> NodeExchangeResult<ClientReply> {
+    fn send_buffered(&self, base: &str, req: &ClientRequest<'_>) -> ExchangeResult<ClientReply> {
         let reply = self.send(base, req)?;
         let status = reply.status();
         Ok(if status.is_success() { Ok(reply) } else { Err((status.as_u16(), reply.into_body())) })
@@ -127,7 +123,7 @@ impl ClusterClient {
     fn with_failover<T>(
         &self,
         req: &ClientRequest<'_>,
-        send: impl Fn(&str) -> NodeExchangeResult<T>,
+        send: impl Fn(&str) -> ExchangeResult<T>,
     ) -> CliResult<T> {
         check_length(req)?;
         let (mut last, mut rejection) = (None, None);
@@ -166,7 +162,7 @@ impl ClusterClient {
         &self,
         base: &str,
         req: &ClientRequest<'_>,
-        send: impl Fn(&str) -> NodeExchangeResult<T>,
+        send: impl Fn(&str) -> ExchangeResult<T>,
     ) -> CliResult<NodeAttempt<T>> {
         if let Err(error) = self.verify_cluster(base, RESPONSE_TIMEOUT) {
             return Ok(NodeAttempt::Retryable(error));
@@ -218,9 +214,8 @@ impl ClusterClient {
     pub(super) fn head(&self, base: &str, req: &ClientRequest<'_>) -> http::request::Builder {
         let mut head =
             http::Request::builder().method(req.method).uri(format!("{base}{}", req.path));
-        if let Some(token) =
-            self.token.as_ref().filter(|_| !PUBLIC_PATHS.contains(&req.path.as_str()))
-        {
+        let is_public = PUBLIC_PATHS.contains(&req.path.as_str());
+        if let Some(token) = self.token.as_ref().filter(|_| !is_public) {
             head = head.header("authorization", format!("Bearer {token}"));
         }
         req.headers.iter().fold(head, |head, (name, value)| head.header(*name, value.as_bytes()))
@@ -285,12 +280,11 @@ fn check_length(req: &ClientRequest<'_>) -> CliResult<()> {
     if req.path.len() < MAX_URI {
         return Ok(());
     }
-    let message = format!(
+    Err(CliError::usage(format!(
         "the names, options and arguments total {} bytes, but must be less than {MAX_URI}; pass \
          larger data with --input",
         req.path.len()
-    );
-    Err(CliError::new(ExitCodes::Usage, message))
+    )))
 }
 
 /// Creates the HTTP agent. It ignores proxy settings, since a cluster on loopback is never behind a
@@ -329,9 +323,7 @@ pub fn transport_error(base: &str, error: &ureq::Error) -> CliError {
 pub fn is_unsent(error: &ureq::Error) -> bool {
     match error {
         ureq::Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,
-        ureq::Error::Timeout(timeout) => {
-            matches!(timeout, ureq::Timeout::Resolve | ureq::Timeout::Connect)
-        }
+        ureq::Error::Timeout(ureq::Timeout::Resolve | ureq::Timeout::Connect) => true,
         ureq::Error::HostNotFound | ureq::Error::ConnectionFailed => true,
         _ => false,
     }
@@ -341,8 +333,7 @@ pub fn is_unsent(error: &ureq::Error) -> bool {
 /// body.
 pub fn parse_error_body(status: u16, body: &[u8]) -> ErrorView {
     serde_json::from_slice::<ErrorBody>(body).map(|body| body.error).unwrap_or_else(|_| {
-        let text = String::from_utf8_lossy(body);
-        let text: String = text.chars().take(200).collect();
-        ErrorView { code: format!("HTTP {status}"), detail: text, call: None }
+        let detail = String::from_utf8_lossy(body).chars().take(200).collect();
+        ErrorView { code: format!("HTTP {status}"), detail, call: None }
     })
 }

@@ -5,9 +5,8 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::layout::ClusterDirectory;
-use crate::cli::cert;
-use crate::cli::exit::{CliError, ExitCodes};
-use crate::cli::secret;
+use crate::cli::exit::{CliError, CliResult, file_error};
+use crate::cli::{cert, secret};
 use crate::config::{ClusterConfig, NodeAddress, NodeOptions, OtlpEndpoint, pem};
 use crate::id::{ClusterId, NodeId};
 use crate::wire::members::TokenHash;
@@ -32,7 +31,7 @@ pub struct NewClusterSpec<'a> {
 pub fn create_cluster(
     layout: &ClusterDirectory,
     spec: &NewClusterSpec<'_>,
-) -> Result<ClusterConfig, CliError> {
+) -> CliResult<ClusterConfig> {
     if layout.has_unrelated_files()? {
         let dir = layout.root().display();
         let message =
@@ -40,7 +39,7 @@ pub fn create_cluster(
         return Err(CliError::local(message));
     }
     let mut config = match spec.config {
-        Some(file) => ClusterConfig::load(file).map_err(|e| usage(e.to_string()))?,
+        Some(file) => ClusterConfig::load(file).map_err(CliError::usage)?,
         None => config_with_free_ports(spec.name, spec.nodes)?,
     };
     let id = config.cluster_id().unwrap_or_else(ClusterId::random);
@@ -52,7 +51,7 @@ pub fn create_cluster(
     }
     let ca = layout.ca();
     if ca.exists() {
-        std::fs::remove_dir_all(&ca).map_err(|error| CliError::file(&ca, &error))?;
+        std::fs::remove_dir_all(&ca).map_err(file_error(&ca))?;
     }
     cert::create_authority(id, &ca)?;
     let text = toml::to_string(&config).map_err(|error| {
@@ -64,10 +63,7 @@ pub fn create_cluster(
 }
 
 /// Issues the node certificates that are missing.
-pub fn issue_certificates(
-    layout: &ClusterDirectory,
-    config: &ClusterConfig,
-) -> Result<(), CliError> {
+pub fn issue_certificates(layout: &ClusterDirectory, config: &ClusterConfig) -> CliResult<()> {
     for node in &config.nodes {
         let certs = layout.certs(NodeId(node.id));
         if !certs.join("node.pem").exists() {
@@ -81,8 +77,8 @@ pub fn issue_certificates(
 
 /// Copies the CA key into a founder's certificate directory, provided that the founder uses this
 /// CA.
-fn copy_ca_key(layout: &ClusterDirectory, certs: &Path) -> Result<(), CliError> {
-    let read = |path: &Path| pem::read(path).map_err(|error| CliError::file(path, &error));
+fn copy_ca_key(layout: &ClusterDirectory, certs: &Path) -> CliResult<()> {
+    let read = |path: &Path| pem::read(path).map_err(file_error(path));
     let (ours, theirs) = (layout.ca().join("ca.pem"), certs.join("ca.pem"));
     let key = certs.join("ca-key.pem");
     if key.exists() || !ours.exists() || read(&ours)? != read(&theirs)? {
@@ -93,23 +89,22 @@ fn copy_ca_key(layout: &ClusterDirectory, certs: &Path) -> Result<(), CliError> 
 }
 
 /// Validates an options file and saves a copy for this and later starts.
-pub fn save_options(layout: &ClusterDirectory, file: &Path) -> Result<(), CliError> {
-    let (_, text) = NodeOptions::load_with_text(file).map_err(|error| usage(error.to_string()))?;
+pub fn save_options(layout: &ClusterDirectory, file: &Path) -> CliResult<()> {
+    let (_, text) = NodeOptions::load_with_text(file).map_err(CliError::usage)?;
     write_atomically(&layout.options(), text.as_bytes())
 }
 
 /// Sets `monitor.otlp` in the saved options.
-pub fn save_collector(layout: &ClusterDirectory, collector: &OtlpEndpoint) -> Result<(), CliError> {
+pub fn save_collector(layout: &ClusterDirectory, collector: &OtlpEndpoint) -> CliResult<()> {
     let path = layout.options();
     let text = match path.exists() {
-        true => NodeOptions::load_with_text(&path).map_err(|error| usage(error.to_string()))?.1,
+        true => NodeOptions::load_with_text(&path).map_err(CliError::usage)?.1,
         false => String::new(),
     };
     let mut options: toml::Table =
-        text.parse().map_err(|error| usage(format!("{}: {error}", path.display())))?;
-    if let toml::Value::Table(monitor) =
-        options.entry("monitor").or_insert(toml::Table::new().into())
-    {
+        text.parse().map_err(|error| CliError::usage(format!("{}: {error}", path.display())))?;
+    let monitor = options.entry("monitor").or_insert(toml::Table::new().into());
+    if let toml::Value::Table(monitor) = monitor {
         monitor.insert("otlp".to_owned(), collector.url().as_str().into());
     }
     write_atomically(&path, options.to_string().as_bytes())
@@ -121,19 +116,19 @@ pub fn check_matches(
     config: &ClusterConfig,
     nodes: Option<usize>,
     file: Option<&Path>,
-) -> Result<(), CliError> {
+) -> CliResult<()> {
     let dir = layout.root().display();
     if let Some(nodes) = nodes.filter(|nodes| *nodes != config.nodes.len()) {
-        return Err(usage(format!(
+        return Err(CliError::usage(format!(
             "the cluster in {dir} has {}, not {nodes}; omit --nodes, or create another cluster \
              with --data-dir",
             crate::plural::counted(config.nodes.len(), "node")
         )));
     }
     if let Some(file) = file {
-        let requested = ClusterConfig::load(file).map_err(|error| usage(error.to_string()))?;
+        let requested = ClusterConfig::load(file).map_err(CliError::usage)?;
         if requested.nodes != config.nodes {
-            return Err(usage(format!(
+            return Err(CliError::usage(format!(
                 "the nodes of the cluster in {dir} differ from those in {}; omit --config, or \
                  create another cluster with --data-dir",
                 file.display()
@@ -144,7 +139,7 @@ pub fn check_matches(
 }
 
 /// Defines a cluster of `nodes` nodes on free loopback ports.
-fn config_with_free_ports(name: &str, nodes: usize) -> Result<ClusterConfig, CliError> {
+fn config_with_free_ports(name: &str, nodes: usize) -> CliResult<ClusterConfig> {
     // The sockets stay bound until the end, so that no port is picked twice.
     let mut held = Vec::with_capacity(nodes);
     let mut addresses = Vec::with_capacity(nodes);
@@ -163,24 +158,19 @@ fn config_with_free_ports(name: &str, nodes: usize) -> Result<ClusterConfig, Cli
     })
 }
 
-fn bind_free_port<T>(
-    bind: fn(SocketAddr) -> std::io::Result<T>,
-) -> Result<(SocketAddr, T), CliError> {
+fn bind_free_port<T>(bind: fn(SocketAddr) -> std::io::Result<T>) -> CliResult<(SocketAddr, T)> {
     for _ in 0..MAX_PORT_ATTEMPTS {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, rand::random_range(PORT_RANGE)));
         if let Ok(bound) = bind(address) {
             return Ok((address, bound));
         }
     }
-    let message = format!(
-        "no free port found on 127.0.0.1 between {} and {}",
-        PORT_RANGE.start, PORT_RANGE.end
-    );
-    Err(CliError::local(message))
+    let Range { start, end } = PORT_RANGE;
+    Err(CliError::local(format!("no free port found on 127.0.0.1 between {start} and {end}")))
 }
 
 /// Writes a file atomically, by renaming a synced temporary file.
-pub fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
+pub fn write_atomically(path: &Path, bytes: &[u8]) -> CliResult<()> {
     let failed = |error| CliError::file(path, &error);
     let part = path.with_extension("part");
     let mut file = std::fs::File::create(&part).map_err(failed)?;
@@ -189,15 +179,12 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
     std::fs::rename(&part, path).map_err(failed)
 }
 
-fn usage(message: String) -> CliError {
-    CliError::new(ExitCodes::Usage, message)
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+    use crate::cli::exit::ExitCodes;
 
     const THREE: NewClusterSpec<'_> = NewClusterSpec { name: "test", nodes: 3, config: None };
 

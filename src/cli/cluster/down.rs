@@ -1,5 +1,6 @@
 //! `faasm cluster down`.
 
+use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
@@ -7,7 +8,7 @@ use serde::Serialize;
 use super::layout::ClusterDirectory;
 use super::process::{ProcessIdentity, RunningProcess};
 use super::status;
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::node::{STOP_GRACE, STOP_MARGIN};
 use crate::cli::progress::Progress;
 use crate::cli::table::{TextTable, or_dash};
@@ -56,16 +57,12 @@ struct DownView {
 }
 
 /// Stops all nodes and keeps their data.
-pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     let config = layout.load()?;
     let _lock = layout.lock()?;
     let ids: Vec<NodeId> = config.nodes.iter().map(|node| NodeId(node.id)).collect();
-    let running: Vec<Option<RunningProcess>> = ids
-        .iter()
-        .map(|id| {
-            ProcessIdentity::read(&layout.pid_file(*id)).and_then(|process| process.running())
-        })
-        .collect();
+    let find = |id: &NodeId| ProcessIdentity::read(&layout.pid_file(*id))?.running();
+    let running: Vec<Option<RunningProcess>> = ids.iter().map(find).collect();
     let progress = Progress::step("stopping the nodes; running calls have 10 s to complete");
     let mut outcomes = stop(&running, STOP_TIMEOUT);
     for (node, end) in config.nodes.iter().zip(&mut outcomes) {
@@ -91,12 +88,10 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliErr
             view.node
         )));
     }
-    match views.iter().find(|view| view.end == NodeStopOutcome::Stuck) {
-        None => Ok(()),
-        Some(view) => {
-            Err(CliError::local(format!("node {} did not exit after SIGKILL", view.node)))
-        }
+    if let Some(view) = views.iter().find(|view| view.end == NodeStopOutcome::Stuck) {
+        return Err(CliError::local(format!("node {} did not exit after SIGKILL", view.node)));
     }
+    Ok(())
 }
 
 /// Sends SIGTERM to all processes, then SIGKILL to those that are still running after `grace`.
@@ -124,13 +119,10 @@ pub fn stop(running: &[Option<RunningProcess>], grace: Duration) -> Vec<NodeStop
     outcomes
 }
 
-/// Removes a node's pid file.
-pub fn remove_pid_file(layout: &ClusterDirectory, id: NodeId) -> Result<(), CliError> {
+pub fn remove_pid_file(layout: &ClusterDirectory, id: NodeId) -> CliResult<()> {
     let path = layout.pid_file(id);
     match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(CliError::file(&path, &error))
-        }
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(CliError::file(&path, &error)),
         _ => Ok(()),
     }
 }
@@ -138,7 +130,7 @@ pub fn remove_pid_file(layout: &ClusterDirectory, id: NodeId) -> Result<(), CliE
 fn table(views: &[DownView]) -> TextTable {
     let mut table = TextTable::new(&["NODE", "PID", "RESULT"]);
     for view in views {
-        table.row([view.node.clone(), or_dash(view.pid), view.end.label().to_owned()]);
+        table.row(&[&view.node, &or_dash(view.pid), &view.end.label()]);
     }
     table
 }

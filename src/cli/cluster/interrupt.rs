@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult};
 
 /// Receives the signals that arrive after its creation.
 pub struct InterruptSignal {
@@ -14,7 +14,7 @@ pub struct InterruptSignal {
 
 impl InterruptSignal {
     /// Installs the handlers. The listening thread is never joined.
-    pub fn watch() -> Result<Self, CliError> {
+    pub fn watch() -> CliResult<Self> {
         let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;

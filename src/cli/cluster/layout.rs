@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::hint::quote;
 use crate::cli::node::REMOVED_MARKER;
 use crate::config::{ClusterConfig, NodeAddress, NodeOptions, certs_dir};
@@ -106,7 +106,7 @@ impl ClusterDirectory {
     }
 
     /// Reads and validates the cluster file.
-    pub fn load(&self) -> Result<ClusterConfig, CliError> {
+    pub fn load(&self) -> CliResult<ClusterConfig> {
         if !self.config().exists() {
             let dir = self.root.display();
             return Err(CliError::local(format!(
@@ -114,14 +114,14 @@ impl ClusterDirectory {
                 quote(&self.root)
             )));
         }
-        ClusterConfig::load(&self.config()).map_err(|error| CliError::local(error.to_string()))
+        ClusterConfig::load(&self.config()).map_err(CliError::local)
     }
 
     /// Locks the cluster against other modifying commands until the returned file is dropped.
-    pub fn lock(&self) -> Result<File, CliError> {
+    pub fn lock(&self) -> CliResult<File> {
         let path = self.root.join("lock");
         let file = File::options().create(true).append(true).open(&path);
-        let file = file.map_err(|error| CliError::file(&path, &error))?;
+        let file = file.map_err(file_error(&path))?;
         flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
             let dir = self.root.display();
             CliError::local(format!(
@@ -133,7 +133,7 @@ impl ClusterDirectory {
 
     /// Whether the directory holds anything other than the leftovers of an interrupted
     /// `cluster up`.
-    pub fn has_unrelated_files(&self) -> Result<bool, CliError> {
+    pub fn has_unrelated_files(&self) -> CliResult<bool> {
         let failed = |error| CliError::file(&self.root, &error);
         for entry in std::fs::read_dir(&self.root).map_err(failed)? {
             let name = entry.map_err(failed)?.file_name();

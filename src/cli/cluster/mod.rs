@@ -21,7 +21,7 @@ mod up;
 
 use clap::{Args, Subcommand};
 
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::{GlobalArgs, client, named, out};
 
 /// Arguments of `faasm cluster`.
@@ -54,17 +54,16 @@ The exit code is 0 if all nodes are ready, and 121 otherwise.")]
     Status,
 }
 
-pub fn run(globals: &GlobalArgs, args: ClusterArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: ClusterArgs) -> CliResult<()> {
     let named = named::resolve(globals)?;
     let layout = layout::ClusterDirectory::new(&client::data_dir(&named)?);
     if let (Some(url), None) = (&named.cluster, &named.data_dir) {
         let local = layout.root().display();
         if globals.cluster.as_ref().is_some_and(|typed| typed != url) {
-            let message = format!(
+            return Err(CliError::usage(format!(
                 "`faasm cluster` only manages clusters on this machine; use `faasm nodes` for \
                  {url}"
-            );
-            return Err(CliError::new(ExitCodes::Usage, message));
+            )));
         }
         out::note(format_args!(
             "faasm: warning: this command applies to the cluster in {local}; other commands use \

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::node::listen::wait_until_free;
 use crate::config::NodeAddress;
 use crate::id::NodeId;
@@ -14,7 +14,7 @@ use crate::id::NodeId;
 const TCP_LISTEN: &str = "0A";
 
 /// Fails if one of the node's addresses is in use, naming the process that uses it.
-pub fn check_free(node: &NodeAddress) -> Result<(), CliError> {
+pub fn check_free(node: &NodeAddress) -> CliResult<()> {
     wait_until_free(node.http, node.quic);
     let bound = [
         (node.http, "tcp", TcpListener::bind(node.http).map(drop)),
@@ -24,12 +24,11 @@ pub fn check_free(node: &NodeAddress) -> Result<(), CliError> {
         if bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
             let who =
                 describe_holder(address, table).unwrap_or_else(|| "another program".to_owned());
-            let message = format!(
+            return Err(CliError::local(format!(
                 "failed to start {}: {address} is in use by {who}; stop it, or create a cluster \
                  with other addresses in another --data-dir",
                 NodeId(node.id)
-            );
-            return Err(CliError::local(message));
+            )));
         }
     }
     Ok(())
@@ -55,10 +54,8 @@ fn describe_holder(address: SocketAddr, table: &str) -> Option<String> {
     let line = std::fs::read(process.join("cmdline")).ok()?;
     let words: Vec<String> =
         line.split(|byte| *byte == 0).map(|word| String::from_utf8_lossy(word).into()).collect();
-    Some(
-        describe_node(&words)
-            .unwrap_or_else(|| format!("process {pid} ({})", words.join(" ").trim())),
-    )
+    let command_line = || format!("process {pid} ({})", words.join(" ").trim());
+    Some(describe_node(&words).unwrap_or_else(command_line))
 }
 
 /// The link targets in `/proc/PID/fd` of the sockets that are bound to `port`.

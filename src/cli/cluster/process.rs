@@ -9,7 +9,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::create::write_atomically;
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 
 /// The identity of a process, which may have exited since.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,8 +44,7 @@ impl ProcessIdentity {
         Some(Self { pid, start, boot: words.next()?.to_owned() })
     }
 
-    /// Writes a pid file.
-    pub fn write(&self, path: &Path) -> Result<(), CliError> {
+    pub fn write(&self, path: &Path) -> CliResult<()> {
         let line = format!("{} {} {}\n", self.pid, self.start, self.boot);
         write_atomically(path, line.as_bytes())
     }
@@ -89,12 +88,10 @@ impl RunningProcess {
         })
     }
 
-    /// Sends SIGTERM.
     pub fn terminate(&self) {
         self.send(Signal::TERM);
     }
 
-    /// Sends SIGKILL.
     pub fn kill(&self) {
         self.send(Signal::KILL);
     }
@@ -108,20 +105,14 @@ impl RunningProcess {
     pub fn wait_until(&self, deadline: Instant) -> bool {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
+            let left = Timespec::try_from(left).expect("a wait should be far shorter than 2^63 s");
             let mut fds = [PollFd::new(&self.fd, PollFlags::IN)];
-            match poll(&mut fds, Some(&timespec(left))) {
+            match poll(&mut fds, Some(&left)) {
                 Ok(0) => return false,
                 Err(rustix::io::Errno::INTR) => {}
                 Ok(_) | Err(_) => return true,
             }
         }
-    }
-}
-
-fn timespec(time: Duration) -> Timespec {
-    Timespec {
-        tv_sec: i64::try_from(time.as_secs()).unwrap_or(i64::MAX),
-        tv_nsec: i64::from(time.subsec_nanos()),
     }
 }
 

@@ -5,7 +5,7 @@
 use super::layout::ClusterDirectory;
 use super::process::RunningProcess;
 use super::status;
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::hint::quote;
 use crate::cli::node::directory::NodeDirectory;
 use crate::cli::{GlobalArgs, out};
@@ -22,7 +22,7 @@ pub struct StandaloneNode<'a> {
 
 impl<'a> StandaloneNode<'a> {
     /// Returns `None` if this is not the data directory of a node.
-    pub fn find(layout: &'a ClusterDirectory) -> Result<Option<Self>, CliError> {
+    pub fn find(layout: &'a ClusterDirectory) -> CliResult<Option<Self>> {
         let member = NodeDirectory::new(layout.root()).load()?;
         if member.is_none() && !crate::node::has_started(layout.root()) {
             return Ok(None);
@@ -32,7 +32,7 @@ impl<'a> StandaloneNode<'a> {
     }
 
     /// Prints the node's status, and fails unless it is ready.
-    pub fn status(&self, globals: &GlobalArgs) -> Result<(), CliError> {
+    pub fn status(&self, globals: &GlobalArgs) -> CliResult<()> {
         let known = self.member.as_ref().and_then(|(config, id)| Some((config, config.node(*id)?)));
         let Some((config, address)) = known else { return Err(CliError::local(self.describe())) };
         let node = status::inspect_node(self.layout, config, address, self.pid);
@@ -49,10 +49,8 @@ impl<'a> StandaloneNode<'a> {
     pub fn describe(&self) -> String {
         let root = self.layout.root();
         let parent =
-            root.canonicalize().ok().and_then(|root| root.parent().map(ClusterDirectory::new));
-        if let Some(parent) =
-            parent.filter(|parent| self.member.is_none() && parent.is_local_cluster())
-        {
+            root.canonicalize().ok().and_then(|dir| dir.parent().map(ClusterDirectory::new));
+        if let Some(parent) = parent.filter(|dir| self.member.is_none() && dir.is_local_cluster()) {
             return format!(
                 "{} belongs to one node of a local cluster; run `faasm cluster status \
                  --data-dir {}`",

@@ -9,7 +9,7 @@ use super::process::ProcessIdentity;
 use crate::api::calls::ReadyView;
 use crate::cli::client::ClusterClient;
 use crate::cli::credentials::ClientCredentials;
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::table::{TextTable, or_dash, yes_no};
 use crate::cli::{GlobalArgs, hint, out};
 use crate::config::{ClusterConfig, NodeAddress};
@@ -51,7 +51,7 @@ impl LocalNodeStatus {
 }
 
 /// Prints the status of each node, and fails unless all are ready.
-pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory) -> CliResult<()> {
     let config = layout.load()?;
     let nodes = inspect_all(layout, &config);
     print(globals, layout, &config, &nodes)?;
@@ -83,7 +83,7 @@ pub fn print(
     layout: &ClusterDirectory,
     config: &ClusterConfig,
     nodes: &[LocalNodeStatus],
-) -> Result<(), CliError> {
+) -> CliResult<()> {
     if globals.json {
         let data_dir = layout.root().display().to_string();
         let view = StatusView { name: &config.name, id: config.id.as_deref(), data_dir, nodes };
@@ -100,8 +100,7 @@ pub fn inspect_node(
     pid: Option<i32>,
 ) -> LocalNodeStatus {
     let id = NodeId(node.id);
-    let readiness =
-        probe(layout, config, node).filter(|readiness| readiness.node == id.to_string());
+    let readiness = probe(layout, config, node).filter(|view| view.node == id.to_string());
     LocalNodeStatus {
         node: id.to_string(),
         pid,
@@ -116,14 +115,10 @@ pub fn inspect_node(
 }
 
 /// Requests a node's readiness; `None` if it does not respond or belongs to another cluster.
-fn probe(
-    layout: &ClusterDirectory,
-    config: &ClusterConfig,
-    node: &NodeAddress,
-) -> Option<ReadyView> {
-    let base = layout.base_url(node);
+fn probe(dir: &ClusterDirectory, config: &ClusterConfig, node: &NodeAddress) -> Option<ReadyView> {
+    let base = dir.base_url(node);
     // Readiness needs no token.
-    let known = ClientCredentials::default().or_local(layout).ok()?;
+    let known = ClientCredentials::default().or_local(dir).ok()?;
     let client = ClusterClient::from_url(&base, ClientCredentials { token: None, ..known }).ok()?;
     let client = client.restrict_to(config.cluster_id());
     client.verify_cluster(&base, PROBE_TIMEOUT).ok()?;
@@ -133,20 +128,13 @@ fn probe(
 fn table(nodes: &[LocalNodeStatus]) -> TextTable {
     let mut table = TextTable::new(&["NODE", "STATE", "PID", "READY", "LEADER", "HTTP", "QUIC"]);
     for node in nodes {
-        table.row([
-            node.node.clone(),
-            match (node.removed, node.up) {
-                (true, _) => "removed",
-                (_, true) => "up",
-                (_, false) => "down",
-            }
-            .to_owned(),
-            or_dash(node.pid),
-            yes_no(node.ready),
-            yes_no(node.leader),
-            node.url.clone(),
-            node.quic.clone(),
-        ]);
+        let state = match (node.removed, node.up) {
+            (true, _) => "removed",
+            (_, true) => "up",
+            (_, false) => "down",
+        };
+        let (pid, ready, leader) = (or_dash(node.pid), yes_no(node.ready), yes_no(node.leader));
+        table.row(&[&node.node, &state, &pid, &ready, &leader, &node.url, &node.quic]);
     }
     table
 }

@@ -14,7 +14,7 @@ use super::interrupt::InterruptSignal;
 use super::layout::ClusterDirectory;
 use super::process::{ProcessIdentity, RunningProcess};
 use super::{port_conflict, status};
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
 use crate::cli::{GlobalArgs, hint, out};
 use crate::config::{ClusterConfig, MAX_NODES, OtlpEndpoint};
@@ -66,9 +66,9 @@ pub struct UpArgs {
 }
 
 /// Starts the nodes that are not running, and waits until all nodes are ready.
-pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> CliResult<()> {
     let root = layout.root();
-    std::fs::create_dir_all(root).map_err(|error| CliError::file(root, &error))?;
+    std::fs::create_dir_all(root).map_err(file_error(root))?;
     let _lock = layout.lock()?;
     let config = prepare(layout, args)?;
     if let Err(error) = crate::node::make_private(root) {
@@ -88,21 +88,14 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Re
     }
     let interrupt = InterruptSignal::watch()?;
     let mut started = Vec::new();
-    let ready = wait_ready(layout, &config, args.log, &mut started, &interrupt);
-    match ready {
-        Ok(nodes) => {
-            status::print(globals, layout, &config, &nodes)?;
-            if globals.json { Ok(()) } else { out::line(next_steps()) }
-        }
-        Err(error) => {
-            stop_started(layout, started);
-            Err(error)
-        }
-    }
+    let nodes = wait_ready(layout, &config, args.log, &mut started, &interrupt);
+    let nodes = nodes.inspect_err(|_| stop_started(layout, started))?;
+    status::print(globals, layout, &config, &nodes)?;
+    if globals.json { Ok(()) } else { out::line(next_steps()) }
 }
 
 /// Loads the cluster, or creates it if there is none.
-fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> Result<ClusterConfig, CliError> {
+fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> CliResult<ClusterConfig> {
     let (nodes, file) = (args.nodes.map(usize::from), args.config.as_deref());
     if let Some(options) = &args.options {
         create::save_options(layout, options)?;
@@ -137,7 +130,7 @@ fn start_missing(
     config: &ClusterConfig,
     log: LogFormat,
     started: &mut Vec<StartedNode>,
-) -> Result<(), CliError> {
+) -> CliResult<()> {
     for node in &config.nodes {
         let id = NodeId(node.id);
         if started.iter().any(|started| started.id == id) || layout.is_removed(id) {
@@ -163,13 +156,9 @@ fn start_missing(
 }
 
 /// Starts one node in its own process session.
-fn start(
-    layout: &ClusterDirectory,
-    id: NodeId,
-    format: LogFormat,
-) -> Result<StartedNode, CliError> {
+fn start(layout: &ClusterDirectory, id: NodeId, format: LogFormat) -> CliResult<StartedNode> {
     let dir = layout.node(id);
-    std::fs::create_dir_all(&dir).map_err(|error| CliError::file(&dir, &error))?;
+    std::fs::create_dir_all(&dir).map_err(file_error(&dir))?;
     let path = layout.log(id);
     let failed = |error| CliError::file(&path, &error);
     let log = File::options().create(true).append(true).open(&path).map_err(failed)?;
@@ -184,12 +173,12 @@ fn start(
         command.arg("--options").arg(layout.options());
     }
     command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
-    let child = command.spawn().map_err(|error| CliError::file(&binary, &error))?;
+    let child = command.spawn().map_err(file_error(&binary))?;
     let process = ProcessIdentity::from_pid(child.id());
     Ok(StartedNode { id, child, process, log_offset })
 }
 
-fn write_pid_file(layout: &ClusterDirectory, node: &StartedNode) -> Result<(), CliError> {
+fn write_pid_file(layout: &ClusterDirectory, node: &StartedNode) -> CliResult<()> {
     match &node.process {
         Some(process) => process.write(&layout.pid_file(node.id)),
         None => Err(startup_error(layout, node)),
@@ -205,7 +194,7 @@ fn wait_ready(
     log: LogFormat,
     started: &mut Vec<StartedNode>,
     interrupt: &InterruptSignal,
-) -> Result<Vec<status::LocalNodeStatus>, CliError> {
+) -> CliResult<Vec<status::LocalNodeStatus>> {
     let deadline = Instant::now() + READY_TIMEOUT;
     let progress = Progress::step("starting the nodes");
     loop {
@@ -225,9 +214,8 @@ fn wait_ready(
             return Err(not_ready_error(layout, config, &nodes));
         }
         if interrupt.wait(POLL_INTERVAL) {
-            return Err(CliError::local(
-                "interrupted; stopped the nodes that this command had started",
-            ));
+            let message = "interrupted; stopped the nodes that this command had started";
+            return Err(CliError::local(message));
         }
     }
 }
@@ -244,10 +232,8 @@ fn progress_message(nodes: &[status::LocalNodeStatus]) -> String {
 
 /// Stops the nodes that this command started.
 fn stop_started(layout: &ClusterDirectory, started: Vec<StartedNode>) {
-    let running: Vec<Option<RunningProcess>> = started
-        .iter()
-        .map(|node| node.process.as_ref().and_then(ProcessIdentity::running))
-        .collect();
+    let find = |node: &StartedNode| node.process.as_ref()?.running();
+    let running: Vec<Option<RunningProcess>> = started.iter().map(find).collect();
     down::stop(&running, ABORT_GRACE);
     for mut node in started {
         // Both can fail only if the node is already gone.
@@ -257,14 +243,10 @@ fn stop_started(layout: &ClusterDirectory, started: Vec<StartedNode>) {
 }
 
 fn startup_error(layout: &ClusterDirectory, node: &StartedNode) -> CliError {
-    let path = layout.log(node.id);
-    let tail = tail(&path, node.log_offset);
+    let (id, path) = (node.id, layout.log(node.id));
+    let (path, tail) = (path.display(), tail(&path, node.log_offset));
     let full = disk_full_hint(layout.root());
-    CliError::local(format!(
-        "node {} exited during startup{full}; last lines of {}:\n{tail}",
-        node.id,
-        path.display()
-    ))
+    CliError::local(format!("node {id} exited during startup{full}; last lines of {path}:\n{tail}"))
 }
 
 /// A suffix for an error message if the disk is full, in which case the log may be empty.
@@ -283,11 +265,8 @@ fn not_ready_error(
     nodes: &[status::LocalNodeStatus],
 ) -> CliError {
     let missing = config.nodes.iter().zip(nodes).filter(|(_, node)| !node.is_settled());
-    let mut message = format!(
-        "nodes not ready within {} s{}:",
-        READY_TIMEOUT.as_secs(),
-        disk_full_hint(layout.root())
-    );
+    let full = disk_full_hint(layout.root());
+    let mut message = format!("nodes not ready within {} s{full}:", READY_TIMEOUT.as_secs());
     for (address, _) in missing {
         let id = NodeId(address.id);
         let path = layout.log(id);

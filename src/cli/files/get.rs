@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::{is_a_directory_error, print_file};
 use crate::cli::client::{ClusterClient, FileName};
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
 use crate::cli::progress::FilesProgress;
 use crate::cli::transfer::{TempSiblingFile, save};
 use crate::wire::tar::{TarEvent, TarKind, TarMember, TarReader, relative};
@@ -22,8 +22,9 @@ const READ_BUFFER_BYTES: usize = 256 << 10;
 pub fn get(
     client: &ClusterClient,
     path: &FileName,
-    (to, recursive): (Option<&Path>, bool),
-) -> Result<(), CliError> {
+    to: Option<&Path>,
+    recursive: bool,
+) -> CliResult<()> {
     if to.is_some_and(|to| to.as_os_str() == "-") {
         return print_file(client, path);
     }
@@ -75,12 +76,10 @@ pub fn get(
                         }
                         if extractor.is_empty && member.kind == TarKind::File {
                             // The archive holds a single file.
-                            let destination = if to.is_dir() {
-                                to.join(&base_name)
-                            } else {
-                                extractor.root.clone()
-                            };
-                            current = Some(PartialDownload::new(destination, &member)?);
+                            let is_dir = to.is_dir();
+                            let target =
+                                if is_dir { to.join(&base_name) } else { extractor.root.clone() };
+                            current = Some(PartialDownload::new(target, &member)?);
                             continue;
                         }
                         current = extractor.extract(member)?;
@@ -110,11 +109,6 @@ struct DirectoryExtractor {
     directories: Vec<(PathBuf, TarMember)>,
 }
 
-fn file_error(path: &Path) -> impl Fn(io::Error) -> CliError {
-    let path = path.to_owned();
-    move |error| CliError::file(&path, &error)
-}
-
 impl DirectoryExtractor {
     fn new(root: PathBuf) -> Self {
         let (links, directories) = (Vec::new(), Vec::new());
@@ -122,7 +116,7 @@ impl DirectoryExtractor {
     }
 
     /// Extracts a member. For a regular file, returns the file to write its contents to.
-    fn extract(&mut self, member: TarMember) -> Result<Option<PartialDownload>, CliError> {
+    fn extract(&mut self, member: TarMember) -> CliResult<Option<PartialDownload>> {
         self.is_empty = false;
         if member.kind == TarKind::Directory {
             self.create_directory(&member.path)?;
@@ -141,7 +135,7 @@ impl DirectoryExtractor {
 
     /// Creates a directory and its parents. Symbolic links are not followed, so that an archive
     /// cannot write outside of the root.
-    fn create_directory(&mut self, path: &str) -> Result<(), CliError> {
+    fn create_directory(&mut self, path: &str) -> CliResult<()> {
         if self.verified.contains(path) {
             return Ok(());
         }
@@ -153,11 +147,10 @@ impl DirectoryExtractor {
             match destination.symlink_metadata() {
                 Ok(existing) if existing.is_dir() => {}
                 Ok(_) => {
-                    let message = format!(
-                        "{} exists and is not a directory; move or remove it",
-                        destination.display()
-                    );
-                    return Err(CliError::local(message));
+                    let path = destination.display();
+                    return Err(CliError::local(format!(
+                        "{path} exists and is not a directory; move or remove it"
+                    )));
                 }
                 Err(_) => fs::create_dir(&destination).map_err(file_error(&destination))?,
             }
@@ -167,7 +160,7 @@ impl DirectoryExtractor {
     }
 
     /// Creates the links, and sets the modes and times of the directories.
-    fn finish(self) -> Result<(), CliError> {
+    fn finish(self) -> CliResult<()> {
         for (destination, target) in &self.links {
             // Like files, links replace existing entries.
             let _mostly_missing = fs::remove_file(destination);
@@ -198,17 +191,17 @@ struct PartialDownload {
 }
 
 impl PartialDownload {
-    fn new(destination: PathBuf, member: &TarMember) -> Result<Self, CliError> {
+    fn new(destination: PathBuf, member: &TarMember) -> CliResult<Self> {
         let temporary = TempSiblingFile::next_to(&destination);
         let file = File::create_new(&temporary.0).map_err(file_error(&destination))?;
         Ok(Self { destination, temporary, file, times: times(member), mode: member.mode })
     }
 
-    fn write(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+    fn write(&mut self, bytes: &[u8]) -> CliResult<()> {
         self.file.write_all(bytes).map_err(file_error(&self.destination))
     }
 
-    fn finish(self) -> Result<(), CliError> {
+    fn finish(self) -> CliResult<()> {
         let Self { destination, temporary, file, times, mode } = self;
         let done = file
             .set_permissions(Permissions::from_mode(mode))

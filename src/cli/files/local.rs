@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::api::files::UsageView;
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::out;
 use crate::wire::tar::{TarKind, TarMember};
 
@@ -39,11 +39,6 @@ pub struct LocalFiles {
     directories: Vec<LocalFile>,
 }
 
-fn file_error(path: &Path) -> impl Fn(std::io::Error) -> CliError {
-    let path = path.to_owned();
-    move |error| CliError::file(&path, &error)
-}
-
 fn tar_member(path: String, kind: TarKind, metadata: &Metadata) -> TarMember {
     let seconds = u64::try_from(metadata.mtime()).unwrap_or(0);
     let modified = seconds * 1_000_000_000 + u64::try_from(metadata.mtime_nsec()).unwrap_or(0);
@@ -54,17 +49,12 @@ fn tar_member(path: String, kind: TarKind, metadata: &Metadata) -> TarMember {
 impl LocalFiles {
     /// Adds a file or a directory tree with the destination `path`. A symbolic link is followed
     /// only if it is `from` itself.
-    pub fn add(&mut self, from: &Path, path: &str) -> Result<(), CliError> {
+    pub fn add(&mut self, from: &Path, path: &str) -> CliResult<()> {
         let metadata = from.metadata().map_err(file_error(from))?;
         self.add_entry(from.to_owned(), path.to_owned(), &metadata)
     }
 
-    fn add_entry(
-        &mut self,
-        from: PathBuf,
-        path: String,
-        metadata: &Metadata,
-    ) -> Result<(), CliError> {
+    fn add_entry(&mut self, from: PathBuf, path: String, metadata: &Metadata) -> CliResult<()> {
         if metadata.is_dir() {
             let entries = from.read_dir().map_err(file_error(&from))?;
             let entries: Result<Vec<_>, _> = entries.collect();
@@ -74,11 +64,10 @@ impl LocalFiles {
                 let child = entry.path();
                 let name = entry.file_name();
                 let name = name.to_str().ok_or_else(|| {
-                    let message = format!(
-                        "{}: the file name is not valid UTF-8; rename the file",
-                        child.display()
-                    );
-                    CliError::local(message)
+                    let path = child.display();
+                    CliError::local(format!(
+                        "{path}: the file name is not valid UTF-8; rename the file"
+                    ))
                 })?;
                 let slash = if path.is_empty() { "" } else { "/" };
                 let metadata = child.symlink_metadata().map_err(file_error(&child))?;
@@ -138,13 +127,8 @@ impl LocalFiles {
         if !batch.is_empty() {
             batches.push(UploadBatch::Archive(batch));
         }
-        let mut directories = self.directories;
-        let mut last = Vec::new();
-        while !directories.is_empty() {
-            let rest = directories.split_off(directories.len().min(MAX_BATCH_FILES));
-            last.push(UploadBatch::Archive(std::mem::replace(&mut directories, rest)));
-        }
-        (batches, last)
+        let directories = self.directories.chunks(MAX_BATCH_FILES);
+        (batches, directories.map(|chunk| UploadBatch::Archive(chunk.to_vec())).collect())
     }
 }
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::client::{ClusterClient, FileName};
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::table::{TextTable, size};
 use super::transfer::save;
 use super::{GlobalArgs, hint, out};
@@ -158,12 +158,12 @@ Example:
     },
 }
 
-pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: FilesArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     match args.command {
         FilesCliCommand::Ls { path } => list(globals, &client, &path),
         FilesCliCommand::Get { path, to, recursive } => {
-            get::get(&client, &path, (to.as_deref(), recursive))
+            get::get(&client, &path, to.as_deref(), recursive)
         }
         FilesCliCommand::Put { paths } => {
             let sent = put::put(&client, &paths)?;
@@ -198,14 +198,14 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
                 return out::json(&metadata);
             }
             let mut table = TextTable::without_headings();
-            table.row(["path".into(), path.to_string()]);
-            table.row(["kind".into(), metadata.kind]);
-            table.row(["size".into(), format!("{} ({})", metadata.size, size(metadata.size))]);
-            table.row(["mode".into(), metadata.mode]);
-            table.row(["modified".into(), metadata.modified]);
+            table.row(&[&"path", &path]);
+            table.row(&[&"kind", &metadata.kind]);
+            table.row(&[&"size", &format!("{} ({})", metadata.size, size(metadata.size))]);
+            table.row(&[&"mode", &metadata.mode]);
+            table.row(&[&"modified", &metadata.modified]);
             let more = [("target", metadata.target), ("version", metadata.etag)];
             for (name, value) in more.into_iter().filter_map(|(name, v)| Some((name, v?))) {
-                table.row([name.into(), value.trim_matches('"').to_owned()]);
+                table.row(&[&name, &value.trim_matches('"')]);
             }
             out::line(table)
         }
@@ -231,23 +231,19 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> Result<(), CliError> {
 }
 
 fn has_error_code(error: &CliError, code: &str) -> bool {
-    error.response.as_ref().is_some_and(|answer| answer.code == code)
+    error.response.as_ref().is_some_and(|response| response.code == code)
 }
 
 fn is_a_directory_error(path: &FileName) -> CliError {
-    let message = format!("{path} is a directory; use -r to include its contents");
-    CliError::new(ExitCodes::Usage, message)
+    CliError::usage(format!("{path} is a directory; use -r to include its contents"))
 }
 
 /// Whether the path is a directory or a symbolic link to one.
-fn is_remote_directory(client: &ClusterClient, path: &FileName) -> Result<bool, CliError> {
+fn is_remote_directory(client: &ClusterClient, path: &FileName) -> CliResult<bool> {
     match client.file_info(&path.as_directory()) {
         Ok(metadata) => Ok(metadata.is_directory()),
-        Err(error)
-            if has_error_code(&error, "FAASM_ENOENT") || has_error_code(&error, "FAASM_EEXIST") =>
-        {
-            Ok(false)
-        }
+        Err(error) if has_error_code(&error, "FAASM_ENOENT") => Ok(false),
+        Err(error) if has_error_code(&error, "FAASM_EEXIST") => Ok(false),
         Err(error) => Err(error),
     }
 }
@@ -257,20 +253,19 @@ fn is_remote_directory(client: &ClusterClient, path: &FileName) -> Result<bool, 
 fn move_or_copy(
     client: &ClusterClient,
     paths: &[FileName],
-    operation: impl Fn(&ClusterClient, &FileName, &str) -> Result<FileView, CliError>,
-) -> Result<(), CliError> {
+    operation: impl Fn(&ClusterClient, &FileName, &str) -> CliResult<FileView>,
+) -> CliResult<()> {
     let Some((to, from)) = paths.split_last() else { return Ok(()) };
     let into = to.is_directory() || is_remote_directory(client, to)?;
     if from.len() > 1 && !into {
         let message = format!("{to} is not a directory, which multiple sources require");
-        return Err(CliError::new(ExitCodes::Usage, message));
+        return Err(CliError::usage(message));
     }
     for path in from {
         if path.user != to.user {
-            let message = format!(
+            return Err(CliError::usage(format!(
                 "{path} and {to} belong to different users; download the file and upload it again"
-            );
-            return Err(CliError::new(ExitCodes::Usage, message));
+            )));
         }
         let to = if into { to.join(path.name()) } else { to.clone() };
         operation(client, path, &to.path)?;
@@ -278,19 +273,17 @@ fn move_or_copy(
     Ok(())
 }
 
-fn print_file(client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
+fn print_file(client: &ClusterClient, path: &FileName) -> CliResult<()> {
     if is_remote_directory(client, path)? {
-        let message = format!(
-            "{path} is a directory; list it with `faasm files ls {}`",
-            hint::quote(path.to_string())
-        );
-        return Err(CliError::new(ExitCodes::Usage, message));
+        let quoted = hint::quote(path.to_string());
+        let message = format!("{path} is a directory; list it with `faasm files ls {quoted}`");
+        return Err(CliError::usage(message));
     }
     save(client.download_file(path)?, None)
 }
 
 /// Lists a directory page by page, or shows a single file.
-fn list(globals: &GlobalArgs, client: &ClusterClient, path: &FileName) -> Result<(), CliError> {
+fn list(globals: &GlobalArgs, client: &ClusterClient, path: &FileName) -> CliResult<()> {
     let entry = client.file_info(path)?;
     if !entry.is_directory() {
         let entry = FilesView { files: vec![entry], next: None };
@@ -330,7 +323,7 @@ fn table(files: &[FileView]) -> TextTable {
             None => file.name.clone(),
         };
         let size = if file.is_directory() { "-".to_owned() } else { size(file.size) };
-        table.row([mode, size, modified, name]);
+        table.row(&[&mode, &size, &modified, &name]);
     }
     table
 }

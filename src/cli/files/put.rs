@@ -10,18 +10,18 @@ use super::is_remote_directory;
 use super::local::{LocalFile, LocalFiles, UploadBatch};
 use crate::api::files::UsageView;
 use crate::cli::client::{BodySource, ClusterClient, FileName};
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::progress::FilesProgress;
 use crate::wire::tar::{END, TarKind, padding};
 
 const MAX_CONCURRENT_REQUESTS: usize = 4;
 
 /// Uploads to the last of `paths` from all the others.
-pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliError> {
+pub fn put(client: &ClusterClient, paths: &[String]) -> CliResult<UsageView> {
     let Some((to, from)) = paths.split_last() else { return Ok(LocalFiles::default().usage()) };
-    let to: FileName = to.parse().map_err(|reason: String| {
-        CliError::new(ExitCodes::Usage, format!("invalid destination {to}: {reason}"))
-    })?;
+    let to: FileName = to
+        .parse()
+        .map_err(|reason: String| CliError::usage(format!("invalid destination {to}: {reason}")))?;
     if let [stdin] = from
         && stdin == "-"
     {
@@ -32,7 +32,7 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
     let into = to.is_directory() || !is_one_directory && is_remote_directory(client, &to)?;
     if from.len() > 1 && !into {
         let message = format!("{to} is not a directory; append a slash to create it");
-        return Err(CliError::new(ExitCodes::Usage, message));
+        return Err(CliError::usage(message));
     }
     let mut files = LocalFiles::default();
     for path in from.iter().map(Path::new) {
@@ -40,7 +40,7 @@ pub fn put(client: &ClusterClient, paths: &[String]) -> Result<UsageView, CliErr
             Some(name) if into => name.to_string_lossy().into_owned(),
             None if into => {
                 let message = format!("cannot derive a destination name from {}", path.display());
-                return Err(CliError::new(ExitCodes::Usage, message));
+                return Err(CliError::usage(message));
             }
             _ => String::new(),
         };
@@ -62,7 +62,7 @@ struct FileSender<'a> {
 
 impl FileSender<'_> {
     /// Sends batches concurrently. No further batch is started after an error.
-    fn send_all(&self, batches: Vec<UploadBatch>) -> Result<(), CliError> {
+    fn send_all(&self, batches: Vec<UploadBatch>) -> CliResult<()> {
         let threads = batches.len().min(MAX_CONCURRENT_REQUESTS);
         let (remaining, failed) = (Mutex::new(batches.into_iter()), Mutex::new(None));
         std::thread::scope(|scope| {
@@ -81,7 +81,7 @@ impl FileSender<'_> {
         failed.into_inner().map_or(Ok(()), Err)
     }
 
-    fn send(&self, batch: UploadBatch) -> Result<(), CliError> {
+    fn send(&self, batch: UploadBatch) -> CliResult<()> {
         match batch {
             UploadBatch::Single(file) => self.send_one(&file),
             // A file that is uploaded as the destination itself has no name within an archive.
@@ -92,7 +92,7 @@ impl FileSender<'_> {
         }
     }
 
-    fn send_one(&self, file: &LocalFile) -> Result<(), CliError> {
+    fn send_one(&self, file: &LocalFile) -> CliResult<()> {
         let LocalFile { from, member } = file;
         let to = match member.path.is_empty() {
             true => self.to.clone(),
@@ -104,7 +104,7 @@ impl FileSender<'_> {
         Ok(())
     }
 
-    fn send_archive(&self, files: &[LocalFile]) -> Result<(), CliError> {
+    fn send_archive(&self, files: &[LocalFile]) -> CliResult<()> {
         let mut archive = Vec::new();
         for LocalFile { from, member } in files {
             let mut member = member.clone();

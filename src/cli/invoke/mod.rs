@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::client::{CallReply, ClusterClient, InvokeOptions};
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, ExitCodes};
 use super::functions::parse_variable;
 use super::schedule::parse_start_time;
 use super::{GlobalArgs, input, out, progress};
@@ -81,7 +81,7 @@ pub struct CallArgs {
 }
 
 /// Runs a function and returns its result, which becomes the exit code.
-pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> Result<u8, CliError> {
+pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> CliResult<u8> {
     let client = ClusterClient::find(globals)?;
     let (detached, delay) = (args.detached, args.later);
     let at = args.at.as_deref().map(parse_start_time).transpose()?;
@@ -104,7 +104,7 @@ pub fn call(
     function: &FunctionKey,
     args: &CallArgs,
     json: bool,
-) -> Result<u8, CliError> {
+) -> CliResult<u8> {
     if args.quiet {
         progress::silence();
     }
@@ -129,7 +129,7 @@ fn deadline(
     client: &ClusterClient,
     function: &FunctionKey,
     args: &CallArgs,
-) -> Result<Duration, CliError> {
+) -> CliResult<Duration> {
     if let Some(timeout) = args.timeout {
         return Ok(timeout);
     }
@@ -149,7 +149,7 @@ pub(super) fn timeout(text: &str) -> Result<Duration, String> {
     }
 }
 
-fn read_input(args: &CallArgs) -> Result<Vec<u8>, CliError> {
+fn read_input(args: &CallArgs) -> CliResult<Vec<u8>> {
     if args.input.is_some() || args.input_file.is_some() {
         return input::from_args(args.input.as_deref(), args.input_file.as_deref());
     }
@@ -165,7 +165,7 @@ fn read_input(args: &CallArgs) -> Result<Vec<u8>, CliError> {
     Ok(piped.unwrap_or_default())
 }
 
-fn options(args: &CallArgs) -> Result<InvokeOptions<'_>, CliError> {
+fn options(args: &CallArgs) -> CliResult<InvokeOptions<'_>> {
     let variables = args.environment.iter().map(|text| parse_variable("-e", text));
     let environment = variables.collect::<Result<_, _>>()?;
     let (timeout, policy, node) = (args.timeout, args.policy, args.node);

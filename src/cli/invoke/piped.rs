@@ -71,9 +71,8 @@ fn wait(pipe: &File, events: PollFlags, time: Duration) -> io::Result<bool> {
 fn wait_until_closed_or_full(pipe: &File) -> io::Result<bool> {
     let deadline = Instant::now() + INHERITED_EOF_TIMEOUT;
     while Instant::now() < deadline {
-        if wait(pipe, PollFlags::RDHUP, POLL_INTERVAL)?
-            || ioctl_fionread(pipe)? >= PIPE_CAPACITY as u64 / 2
-        {
+        let is_closed = wait(pipe, PollFlags::RDHUP, POLL_INTERVAL)?;
+        if is_closed || ioctl_fionread(pipe)? >= PIPE_CAPACITY as u64 / 2 {
             return Ok(true);
         }
     }

@@ -4,13 +4,13 @@ use std::io::{self, IsTerminal};
 
 use crate::api::calls::{CallView, ErrorView};
 use crate::cli::client::{CallStream, ClusterClient};
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::follow::{self, PrintOutcome};
 use crate::cli::out;
 use crate::cli::table::{micros, or_dash};
 
 /// Follows a running call; prints its output and returns its result.
-pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Result<u8, CliError> {
+pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> CliResult<u8> {
     let mut waiting = Some(follow::show_progress(client, &call));
     let mut last_printed = None;
     let end = follow::print(body, |chunk| {
@@ -52,7 +52,7 @@ pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Re
     Ok(result)
 }
 
-fn result(record: &CallView) -> Result<u8, CliError> {
+fn result(record: &CallView) -> CliResult<u8> {
     let call = record.call.clone();
     match (record.result, record.error.clone()) {
         (Some(result), _) => Ok(result),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::{hint, secret};
 use crate::config::text;
 
@@ -45,14 +45,14 @@ pub struct ClustersFile {
 
 impl ClustersFile {
     /// Reads the file; a missing one is empty.
-    pub fn load() -> Result<Self, CliError> {
+    pub fn load() -> CliResult<Self> {
         let directory = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
         let directory =
             directory.filter(|path| path.is_absolute()).unwrap_or(home().join(".config"));
         let path = directory.join("faasm/config.toml");
         let text = match text::read(&path, MAX_FILE_BYTES) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-            text => text.map_err(|error| CliError::file(&path, &error))?,
+            text => text.map_err(file_error(&path))?,
         };
         // The parser's own message quotes the line, which may hold a token.
         let named = text::parse_toml(&text).map_err(|error| {
@@ -79,7 +79,7 @@ impl ClustersFile {
         known.map_or(name, |known| known).to_owned()
     }
 
-    pub fn get(&self, name: &str) -> Result<NamedCluster, CliError> {
+    pub fn get(&self, name: &str) -> CliResult<NamedCluster> {
         let path = self.path.display();
         let message = match self.named.clusters.get(&self.canonical_name(name)) {
             Some(named) if named.url.is_some() != named.data_dir.is_some() => {
@@ -96,7 +96,7 @@ impl ClustersFile {
                 hint::quote(name)
             ),
         };
-        Err(CliError::new(ExitCodes::Usage, message))
+        Err(CliError::usage(message))
     }
 
     /// Resolves a path from the file, relative to `~` or to the file's directory.
@@ -108,7 +108,7 @@ impl ClustersFile {
     }
 
     /// Saves a cluster under this name, and makes it the current one.
-    pub fn select(&mut self, name: &str, cluster: NamedCluster) -> Result<(), CliError> {
+    pub fn select(&mut self, name: &str, cluster: NamedCluster) -> CliResult<()> {
         if self.get(name).ok().as_ref() != Some(&cluster) {
             self.drop_table(name);
             let added = NamedClusters { current: None, clusters: [(name.into(), cluster)].into() };
@@ -123,26 +123,26 @@ impl ClustersFile {
     }
 
     /// Removes a name. If it was the current one, the local cluster becomes current.
-    pub fn remove(&mut self, name: &str) -> Result<(), CliError> {
+    pub fn remove(&mut self, name: &str) -> CliResult<()> {
         if self.canonical_name(self.current()) == name {
             self.set_current(LOCAL);
         }
         self.drop_table(name);
         match self.named.clusters.remove(name) {
             Some(_) => Ok(()),
-            None => Err(CliError::new(ExitCodes::Usage, format!("no saved cluster named {name}"))),
+            None => Err(CliError::usage(format!("no saved cluster named {name}"))),
         }
     }
 
     /// Writes the file, readable only by its owner. If the line-based edits do not yield the
     /// intended contents, for example with inline tables, the file is regenerated.
-    pub fn save(&self) -> Result<(), CliError> {
+    pub fn save(&self) -> CliResult<()> {
         let edited = self.lines.join("\n");
         let is_equivalent =
             text::parse_toml(&edited).is_ok_and(|read: NamedClusters| read == self.named);
         let text = if is_equivalent { edited } else { as_toml(&self.named)? };
         let directory = self.path.with_file_name("");
-        std::fs::create_dir_all(&directory).map_err(|error| CliError::file(&directory, &error))?;
+        std::fs::create_dir_all(&directory).map_err(file_error(&directory))?;
         // Preserve a symbolic link, such as one into a dotfiles repository.
         secret::write(&self.path.canonicalize().unwrap_or(self.path.clone()), text.trim_end())
     }
@@ -168,8 +168,8 @@ impl ClustersFile {
     }
 }
 
-fn as_toml(named: &NamedClusters) -> Result<String, CliError> {
-    toml::to_string(named).map_err(|error| CliError::local(error.to_string()))
+fn as_toml(named: &NamedClusters) -> CliResult<String> {
+    toml::to_string(named).map_err(CliError::local)
 }
 
 fn home() -> PathBuf {

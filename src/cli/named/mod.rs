@@ -12,7 +12,7 @@ use serde::Serialize;
 use self::file::{ClustersFile, NamedCluster};
 use super::address::{base_url, env_var};
 use super::credentials::ClientCredentials;
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult, file_error};
 use super::table::TextTable;
 use super::{GlobalArgs, out, token};
 use crate::id::Name;
@@ -47,14 +47,14 @@ struct NamedView<'a> {
 }
 
 /// Whether an option, the environment or `faasm use` names a cluster.
-pub fn is_named(globals: &GlobalArgs) -> Result<bool, CliError> {
+pub fn is_named(globals: &GlobalArgs) -> CliResult<bool> {
     let named = resolve(globals)?;
     Ok(named.cluster.is_some() || named.data_dir.is_some() || env_var("FAASM_DATA_DIR").is_some())
 }
 
 /// Completes the flags from the environment and the configuration file. In the result, `cluster` is
 /// an address, or `None` if a data directory is used.
-pub fn resolve(globals: &GlobalArgs) -> Result<GlobalArgs, CliError> {
+pub fn resolve(globals: &GlobalArgs) -> CliResult<GlobalArgs> {
     let ClientCredentials { token, ca } = ClientCredentials::from_options(globals);
     let inherited = env_var("FAASM_CLUSTER");
     let cluster =
@@ -87,7 +87,7 @@ pub fn resolve(globals: &GlobalArgs) -> Result<GlobalArgs, CliError> {
 }
 
 /// Lists, saves, selects or removes a name.
-pub fn run(globals: &GlobalArgs, args: &UseArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &UseArgs) -> CliResult<()> {
     let mut file = ClustersFile::load()?;
     if let Some(name) = &args.name {
         let name = file.canonical_name(name.as_str());
@@ -111,19 +111,13 @@ pub fn run(globals: &GlobalArgs, args: &UseArgs) -> Result<(), CliError> {
 
 /// Applies the flags to a saved cluster. A cluster whose location changes does not inherit the
 /// token.
-fn apply_flags(
-    globals: &GlobalArgs,
-    saved: Result<NamedCluster, CliError>,
-) -> Result<NamedCluster, CliError> {
-    let absolute = |path: &Path| path::absolute(path).map_err(|error| CliError::file(path, &error));
+fn apply_flags(globals: &GlobalArgs, saved: CliResult<NamedCluster>) -> CliResult<NamedCluster> {
+    let absolute = |path: &Path| path::absolute(path).map_err(file_error(path));
     let url = globals.cluster.as_deref().map(base_url).transpose()?;
     let data_dir = globals.data_dir.as_deref().map(absolute).transpose()?;
     let mut cluster = match (saved, &url, &data_dir) {
         (_, Some(_), Some(_)) => {
-            return Err(CliError::new(
-                ExitCodes::Usage,
-                "--cluster and --data-dir cannot be used together",
-            ));
+            return Err(CliError::usage("--cluster and --data-dir cannot be used together"));
         }
         (saved, None, None) => saved?,
         (Ok(saved), ..) if saved.url == url && saved.data_dir == data_dir => saved,
@@ -142,7 +136,7 @@ fn apply_flags(
     Ok(cluster)
 }
 
-fn list(globals: &GlobalArgs, file: &ClustersFile) -> Result<(), CliError> {
+fn list(globals: &GlobalArgs, file: &ClustersFile) -> CliResult<()> {
     let current = file.canonical_name(file.current());
     let mut views = Vec::new();
     for name in file.names() {
@@ -156,11 +150,7 @@ fn list(globals: &GlobalArgs, file: &ClustersFile) -> Result<(), CliError> {
     }
     let mut table = TextTable::new(&["IN USE", "NAME", "CLUSTER"]);
     for view in views {
-        table.row([
-            if view.current { "*" } else { "" }.to_owned(),
-            view.name.to_owned(),
-            view.place,
-        ]);
+        table.row(&[&if view.current { "*" } else { "" }, &view.name, &view.place]);
     }
     out::line(table)
 }

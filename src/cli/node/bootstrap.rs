@@ -2,7 +2,7 @@
 
 use super::directory::NodeDirectory;
 use super::listen::ListenAddresses;
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::secret;
 use crate::config::{ClusterConfig, NodeAddress};
 use crate::id::{ClusterId, NodeId};
@@ -17,18 +17,17 @@ pub fn create_cluster(
     node_dir: &NodeDirectory,
     name: &str,
     listen: &ListenAddresses,
-) -> Result<(ClusterConfig, NodeId), CliError> {
+) -> CliResult<(ClusterConfig, NodeId)> {
     let (http, quic) = listen.resolve()?;
-    let failed = |error: crate::net::IdentityError| CliError::local(error.to_string());
     let cluster = ClusterId::random();
     let certs = node_dir.certs();
     // Certificates left by an interrupted bootstrap were never used.
     let _gone = std::fs::remove_dir_all(&certs);
-    let ca = CertificateAuthority::create(cluster).map_err(failed)?;
+    let ca = CertificateAuthority::create(cluster).map_err(CliError::local)?;
     let mut addrs = vec![http.ip(), quic.ip()];
     addrs.dedup();
-    ca.save(&certs).map_err(failed)?;
-    ca.issue(FIRST_NODE, &addrs).and_then(|id| id.save(&certs)).map_err(failed)?;
+    ca.save(&certs).map_err(CliError::local)?;
+    ca.issue(FIRST_NODE, &addrs).and_then(|id| id.save(&certs)).map_err(CliError::local)?;
     let token = token::generate();
     secret::write(&node_dir.admin_token(), &token)?;
     let config = ClusterConfig {

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::cli::cluster::create::write_atomically;
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult};
 use crate::config::{ClusterConfig, read_toml};
 use crate::id::NodeId;
 
@@ -55,22 +55,21 @@ impl NodeDirectory {
 
     /// Loads the cluster definition and the node's id; `None` if the node has not bootstrapped or
     /// joined.
-    pub fn load(&self) -> Result<Option<(ClusterConfig, NodeId)>, CliError> {
+    pub fn load(&self) -> CliResult<Option<(ClusterConfig, NodeId)>> {
         let path = self.node_file();
         if !path.exists() {
             return Ok(None);
         }
         let state: DirectoryState = read_toml(&path)
             .map_err(|error| CliError::local(format!("{error}; restore it from a backup")))?;
-        let cluster = ClusterConfig::load(&self.cluster_file())
-            .map_err(|error| CliError::local(error.to_string()))?;
+        let cluster = ClusterConfig::load(&self.cluster_file()).map_err(CliError::local)?;
         Ok(Some((cluster, NodeId(state.id))))
     }
 
-    pub fn save(&self, cluster: &ClusterConfig, node: NodeId) -> Result<(), CliError> {
-        let text = |error: toml::ser::Error| CliError::local(error.to_string());
-        write_atomically(&self.cluster_file(), toml::to_string(cluster).map_err(text)?.as_bytes())?;
-        let state = toml::to_string(&DirectoryState { id: node.0 }).map_err(text)?;
+    pub fn save(&self, cluster: &ClusterConfig, node: NodeId) -> CliResult<()> {
+        let text = toml::to_string(cluster).map_err(CliError::local)?;
+        write_atomically(&self.cluster_file(), text.as_bytes())?;
+        let state = toml::to_string(&DirectoryState { id: node.0 }).map_err(CliError::local)?;
         write_atomically(&self.node_file(), state.as_bytes())
     }
 }

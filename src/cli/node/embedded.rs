@@ -11,7 +11,7 @@ use super::listen::ListenAddresses;
 use super::{bootstrap, control_runtime, raise_file_limit};
 use crate::cli::GlobalArgs;
 use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
 use crate::cli::sdk::cache::ScratchDirectory;
 use crate::config::{NodeConfig, NodeOptions};
@@ -31,7 +31,7 @@ pub struct EmbeddedNode {
 
 impl EmbeddedNode {
     /// Starts the node and waits until it accepts calls.
-    pub fn start() -> Result<Self, CliError> {
+    pub fn start() -> CliResult<Self> {
         let _progress = Progress::step("starting a node");
         let directory = ScratchDirectory::new()?;
         let free = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
@@ -51,9 +51,8 @@ impl EmbeddedNode {
         let deadline = Instant::now() + READY_TIMEOUT;
         while let Err(error) = client.check_ready() {
             if Instant::now() > deadline {
-                return Err(CliError::local(format!(
-                    "the temporary node did not become ready: {error}"
-                )));
+                let message = format!("the temporary node did not become ready: {error}");
+                return Err(CliError::local(message));
             }
             runtime.block_on(async { tokio::time::sleep(POLL_INTERVAL).await });
         }
@@ -66,16 +65,16 @@ impl EmbeddedNode {
     }
 
     /// The global flags that direct a command to this node.
-    pub fn globals(&self) -> Result<GlobalArgs, CliError> {
+    pub fn globals(&self) -> CliResult<GlobalArgs> {
         globals(self.data_dir())
     }
 }
 
 /// Also sets the token and the CA, because those in the environment belong to another cluster.
-fn globals(data_dir: &Path) -> Result<GlobalArgs, CliError> {
+fn globals(data_dir: &Path) -> CliResult<GlobalArgs> {
     let node_dir = NodeDirectory::new(data_dir);
     let file = node_dir.admin_token();
-    let token = std::fs::read_to_string(&file).map_err(|error| CliError::file(&file, &error))?;
+    let token = std::fs::read_to_string(&file).map_err(file_error(&file))?;
     Ok(GlobalArgs {
         data_dir: Some(data_dir.to_owned()),
         token: Some(token.trim().to_owned()),

@@ -8,7 +8,7 @@ use super::listen::ListenAddresses;
 use crate::api::nodes::{JoinAnswer, JoinRequest, MemberPlaceView};
 use crate::cli::client::ClusterClient;
 use crate::cli::credentials::ClientCredentials;
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
 use crate::cli::tls::TlsTrust;
 use crate::cli::{address, secret, token};
 use crate::config::{ClusterConfig, NodeAddress};
@@ -28,7 +28,7 @@ pub struct JoinArguments<'a> {
 pub fn join(
     node_dir: &NodeDirectory,
     args: &JoinArguments<'_>,
-) -> Result<(ClusterConfig, NodeId), CliError> {
+) -> CliResult<(ClusterConfig, NodeId)> {
     let (http, quic) = args.listen.resolve()?;
     let token = read_token(args.token)?;
     let key = load_or_create_key(node_dir)?;
@@ -52,15 +52,13 @@ pub fn join(
 
 /// The key is saved before the request, because a retry with the same key receives the same node
 /// id.
-fn load_or_create_key(node_dir: &NodeDirectory) -> Result<NewKey, CliError> {
-    let failed = |error: crate::net::IdentityError| CliError::local(error.to_string());
+fn load_or_create_key(node_dir: &NodeDirectory) -> CliResult<NewKey> {
     let path = node_dir.root().join("join-key.pem");
     if let Ok(pem) = std::fs::read_to_string(&path) {
-        return NewKey::from_pem(&pem).map_err(failed);
+        return NewKey::from_pem(&pem).map_err(CliError::local);
     }
-    std::fs::create_dir_all(node_dir.root())
-        .map_err(|error| CliError::file(node_dir.root(), &error))?;
-    let key = NewKey::generate().map_err(failed)?;
+    std::fs::create_dir_all(node_dir.root()).map_err(file_error(node_dir.root()))?;
+    let key = NewKey::generate().map_err(CliError::local)?;
     secret::write(&path, &key.key_pem)?;
     Ok(key)
 }
@@ -69,15 +67,15 @@ fn save_membership(
     node_dir: &NodeDirectory,
     key: NewKey,
     response: JoinAnswer,
-) -> Result<(ClusterConfig, NodeId), CliError> {
+) -> CliResult<(ClusterConfig, NodeId)> {
     let node: NodeId = response.node.parse().map_err(|_| invalid_response(&response.node))?;
     let identity =
         NodeIdentity { ca_pem: response.ca_pem, cert_pem: response.cert_pem, key_pem: key.key_pem };
-    let name = identity.name().map_err(|error| CliError::local(error.to_string()))?;
+    let name = identity.name().map_err(CliError::local)?;
     if name.node != node || name.cluster.to_string() != response.cluster {
         return Err(invalid_response(&name.to_string()));
     }
-    identity.save(&node_dir.certs()).map_err(|error| CliError::local(error.to_string()))?;
+    identity.save(&node_dir.certs()).map_err(CliError::local)?;
     let nodes = response.members.iter().map(parse_member).collect::<Result<Vec<_>, _>>()?;
     let config = ClusterConfig {
         name: response.name,
@@ -92,7 +90,7 @@ fn save_membership(
     Ok((config, node))
 }
 
-fn parse_member(view: &MemberPlaceView) -> Result<NodeAddress, CliError> {
+fn parse_member(view: &MemberPlaceView) -> CliResult<NodeAddress> {
     let address = |text: &str| text.parse().map_err(|_| invalid_response(text));
     Ok(NodeAddress { id: view.id, quic: address(&view.quic)?, http: address(&view.http)? })
 }
@@ -104,22 +102,21 @@ fn invalid_response(what: &str) -> CliError {
 }
 
 /// Accepts a join token, or the path of a file that contains one.
-fn read_token(given: &str) -> Result<String, CliError> {
+fn read_token(given: &str) -> CliResult<String> {
     let reason = match token::resolve(given) {
         Ok(token) if token.starts_with("faasm_join_") => return Ok(token),
         Ok(_) => "it does not start with faasm_join_".to_owned(),
         Err(error) => error.message,
     };
-    let message = format!(
+    Err(CliError::usage(format!(
         "--token is neither a join token (see `faasm nodes token`) nor a file that contains \
          one: {reason}"
-    );
-    Err(CliError::new(ExitCodes::Usage, message))
+    )))
 }
 
 /// Downloads the member's CA certificate and checks it against the hash in the token. This happens
 /// before the member is trusted and before the token is sent.
-fn fetch_verified_ca(base: &str, token: &str) -> Result<String, CliError> {
+fn fetch_verified_ca(base: &str, token: &str) -> CliResult<String> {
     let pem = ClusterClient::over_tls(base, TlsTrust::AcceptAll)?.ca_certs()?;
     let pem = String::from_utf8(pem).map_err(|_| invalid_response("CA certificate"))?;
     let expected_hash = token.rsplit('_').next().unwrap_or_default();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult};
 
 const DEFAULT_HTTP_PORT: u16 = 7001;
 const DEFAULT_QUIC_PORT: u16 = 7101;
@@ -45,25 +45,22 @@ pub struct ListenAddresses {
 
 impl ListenAddresses {
     /// Returns the HTTP and QUIC addresses, with port 0 replaced by a free port.
-    pub fn resolve(&self) -> Result<(SocketAddr, SocketAddr), CliError> {
+    pub fn resolve(&self) -> CliResult<(SocketAddr, SocketAddr)> {
         let ip = self.listen.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let http = self.http.unwrap_or(SocketAddr::new(ip, DEFAULT_HTTP_PORT));
         let quic = self.quic.unwrap_or(SocketAddr::new(ip, DEFAULT_QUIC_PORT));
         for (option, address) in [("--http", http), ("--quic", quic)] {
             if address.ip().is_unspecified() {
-                let message = format!(
+                return Err(CliError::usage(format!(
                     "{option} {address}: a wildcard address cannot be advertised to other \
                      nodes; use the address at which they reach this node"
-                );
-                return Err(CliError::new(ExitCodes::Usage, message));
+                )));
             }
         }
         wait_until_free(http, quic);
         let free = |address: SocketAddr, bound: std::io::Result<SocketAddr>| {
-            bound.map_err(|error| {
-                let message = format!("failed to listen on {address}: {error}");
-                CliError::local(message)
-            })
+            bound
+                .map_err(|error| CliError::local(format!("failed to listen on {address}: {error}")))
         };
         let tcp = || TcpListener::bind(http).and_then(|bound| bound.local_addr());
         let udp = || UdpSocket::bind(quic).and_then(|bound| bound.local_addr());

@@ -14,13 +14,12 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::cluster::layout::ClusterDirectory;
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::{GlobalArgs, address, hint};
 use crate::config::{ClusterConfig, NodeConfig, NodeOptions, OtlpEndpoint};
 use crate::id::NodeId;
 use crate::node::{Node, NodeExitReason};
-use crate::telemetry::allocator;
-use crate::telemetry::{self, LogFormat};
+use crate::telemetry::{self, LogFormat, allocator};
 
 /// The initial size of the file descriptor table, at 8 bytes per entry.
 const RESERVED_DESCRIPTORS: i32 = 1 << 14;
@@ -85,15 +84,14 @@ pub struct NodeArgs {
     detach: bool,
 }
 
-pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
     if args.detach {
         rustix::process::setsid().map_err(|error| {
             CliError::local(format!("failed to create a process session: {error}"))
         })?;
     }
     let config = config(globals, args)?;
-    telemetry::init_log(config.node, args.log)
-        .map_err(|reason| CliError::new(ExitCodes::Usage, reason))?;
+    telemetry::init_log(config.node, args.log).map_err(CliError::usage)?;
     raise_file_limit();
     reserve_descriptors();
     if let Some(address) = config.cluster.node(config.node) {
@@ -107,7 +105,7 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> Result<(), CliError> {
     result
 }
 
-fn control_runtime() -> Result<tokio::runtime::Runtime, CliError> {
+fn control_runtime() -> CliResult<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(control_workers())
         .thread_name("control")
@@ -123,10 +121,9 @@ fn control_workers() -> usize {
 }
 
 /// Loads and validates the node's configuration.
-fn config(globals: &GlobalArgs, args: &NodeArgs) -> Result<NodeConfig, CliError> {
-    let usage = |message: String| CliError::new(ExitCodes::Usage, message);
+fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
     let data_dir = globals.data_dir.clone().ok_or_else(|| {
-        usage("missing --data-dir, the directory in which the node stores its data".to_owned())
+        CliError::usage("missing --data-dir, the directory in which the node stores its data")
     })?;
     let (cluster, node) = match (&args.config, args.id) {
         (Some(file), Some(id)) => (load_cluster_file(file, id)?, id),
@@ -134,20 +131,21 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> Result<NodeConfig, CliError>
     };
     let mut options = match &args.options {
         None => NodeOptions::default(),
-        Some(file) => NodeOptions::load(file).map_err(|error| usage(error.to_string()))?,
+        Some(file) => NodeOptions::load(file).map_err(CliError::usage)?,
     };
     options.monitor.otlp = args.otlp.clone().or(options.monitor.otlp);
     Ok(NodeConfig { cluster, node, data_dir, options })
 }
 
 /// Loads a cluster file and checks that it lists this node.
-fn load_cluster_file(file: &Path, id: NodeId) -> Result<ClusterConfig, CliError> {
-    let usage = |message: String| CliError::new(ExitCodes::Usage, message);
-    let cluster = ClusterConfig::load(file).map_err(|error| usage(error.to_string()))?;
+fn load_cluster_file(file: &Path, id: NodeId) -> CliResult<ClusterConfig> {
+    let cluster = ClusterConfig::load(file).map_err(CliError::usage)?;
     if cluster.node(id).is_none() {
         let ids: Vec<String> = cluster.nodes.iter().map(|n| NodeId(n.id).to_string()).collect();
         let (file, ids) = (file.display(), ids.join(", "));
-        return Err(usage(format!("{file} does not list node {id}; its nodes are {ids}")));
+        return Err(CliError::usage(format!(
+            "{file} does not list node {id}; its nodes are {ids}"
+        )));
     }
     Ok(cluster)
 }
@@ -157,27 +155,25 @@ fn load_or_create_membership(
     globals: &GlobalArgs,
     args: &NodeArgs,
     node_dir: &directory::NodeDirectory,
-) -> Result<(ClusterConfig, NodeId), CliError> {
+) -> CliResult<(ClusterConfig, NodeId)> {
     if let Some(saved) = node_dir.load()? {
         return Ok(saved);
     }
     if ClusterDirectory::new(node_dir.root()).is_local_cluster() {
-        let message = format!(
+        return Err(CliError::usage(format!(
             "{} contains a local cluster; start it with `faasm cluster up --data-dir {}`, or \
              use an empty directory for a new node",
             node_dir.root().display(),
             hint::quote(node_dir.root())
-        );
-        return Err(CliError::new(ExitCodes::Usage, message));
+        )));
     }
     // Check this before joining, so that the cluster does not gain a member that cannot start.
     if (args.bootstrap || args.join.is_some()) && crate::node::has_started(node_dir.root()) {
-        let message = format!(
+        return Err(CliError::local(format!(
             "{} contains the data of a node that was started with --config; restart it with \
              --config, or use an empty directory for a new node",
             node_dir.root().display()
-        );
-        return Err(CliError::local(message));
+        )));
     }
     if args.bootstrap {
         return bootstrap::create_cluster(node_dir, &args.name, &args.listen);
@@ -187,25 +183,24 @@ fn load_or_create_membership(
         let token = globals.token.clone().or(from).ok_or_else(|| {
             let message =
                 "missing join token; create one with `faasm nodes token` and pass it with --token";
-            CliError::new(ExitCodes::Usage, message)
+            CliError::usage(message)
         })?;
         let token = token.as_str();
         let (replaces, listen) = (args.replace, &args.listen);
         return join::join(node_dir, &join::JoinArguments { member, token, replaces, listen });
     }
-    let message = format!(
+    Err(CliError::usage(format!(
         "{} does not belong to a node yet; create a cluster with --bootstrap, join one with \
          --join ADDR --token TOKEN, or use a cluster file with --config and --id",
         node_dir.root().display()
-    );
-    Err(CliError::new(ExitCodes::Usage, message))
+    )))
 }
 
 /// The marker file in a node's data directory that records its removal from the cluster.
 pub const REMOVED_MARKER: &str = "removed";
 
 /// Starts the node, runs it until it is signaled, removed or fails, and stops it.
-async fn run_until_stopped(config: NodeConfig) -> Result<(), CliError> {
+async fn run_until_stopped(config: NodeConfig) -> CliResult<()> {
     // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = StopSignals::new()?;
     let id = config.node;
@@ -254,7 +249,7 @@ struct StopSignals {
 }
 
 impl StopSignals {
-    fn new() -> Result<Self, CliError> {
+    fn new() -> CliResult<Self> {
         let failed = |error| CliError::local(format!("failed to install signal handlers: {error}"));
         Ok(Self {
             terminate: signal(SignalKind::terminate()).map_err(failed)?,
@@ -293,6 +288,7 @@ fn reserve_descriptors() {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::exit::ExitCodes;
 
     fn args(config: &Path, id: u64) -> NodeArgs {
         NodeArgs {

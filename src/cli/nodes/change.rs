@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::api::nodes::{ChangedView, SelfView};
 use crate::cli::client::ClusterClient;
 use crate::cli::cluster::interrupt::InterruptSignal;
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::progress::Progress;
 use crate::cli::{GlobalArgs, out};
 use crate::id::NodeId;
@@ -14,25 +14,20 @@ use crate::plural::counted;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Drains a node, and waits until nothing in the cluster depends on it.
-pub fn drain(globals: &GlobalArgs, node: NodeId, timeout: Duration) -> Result<(), CliError> {
+pub fn drain(globals: &GlobalArgs, node: NodeId, timeout: Duration) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     drain_and_wait(&client, node, timeout)?;
     report_state(globals, node, "drained")
 }
 
 /// Returns a drained node to service.
-pub fn undrain(globals: &GlobalArgs, node: NodeId) -> Result<(), CliError> {
+pub fn undrain(globals: &GlobalArgs, node: NodeId) -> CliResult<()> {
     let view = ClusterClient::find(globals)?.set_draining(node, false)?;
     report_state(globals, node, &view.state)
 }
 
 /// Drains a node if it is up, and removes it.
-pub fn remove(
-    globals: &GlobalArgs,
-    node: NodeId,
-    timeout: Duration,
-    force: bool,
-) -> Result<(), CliError> {
+pub fn remove(globals: &GlobalArgs, node: NodeId, timeout: Duration, force: bool) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let nodes = client.nodes()?;
     let up = nodes.nodes.iter().any(|n| n.node == node.to_string() && n.session.is_some());
@@ -42,7 +37,7 @@ pub fn remove(
     report_state(globals, node, &client.remove_node(node, force)?.state)
 }
 
-fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Result<(), CliError> {
+fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> CliResult<()> {
     let deadline = Instant::now() + timeout;
     let interrupt = InterruptSignal::watch()?;
     client.set_draining(node, true)?;
@@ -50,12 +45,8 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Re
     let mut idle = false;
     loop {
         let nodes = client.nodes()?;
-        let Some(view) = nodes.nodes.iter().find(|view| view.node == node.to_string()) else {
-            return Ok(());
-        };
-        if view.session.is_none() {
-            return Ok(());
-        }
+        let view = nodes.nodes.iter().find(|view| view.node == node.to_string());
+        let Some(view) = view.filter(|view| view.session.is_some()) else { return Ok(()) };
         let state = client.drain_status(&view.http)?;
         progress.set_text(format!("draining {node}: waiting for {}", remaining_work(&state)));
         // Require two idle polls: a request that arrived before the node started draining may not
@@ -76,10 +67,9 @@ fn drain_and_wait(client: &ClusterClient, node: NodeId, timeout: Duration) -> Re
             return Err(CliError::new(ExitCodes::TimedOut, message));
         }
         if interrupt.wait(POLL_INTERVAL) {
-            let message = format!(
+            return Err(CliError::local(format!(
                 "interrupted; node {node} continues to drain until `faasm nodes undrain {node}`"
-            );
-            return Err(CliError::local(message));
+            )));
         }
     }
 }
@@ -109,7 +99,7 @@ fn is_idle(state: &SelfView) -> bool {
     state.draining && !state.voter && remaining == 0
 }
 
-fn report_state(globals: &GlobalArgs, node: NodeId, state: &str) -> Result<(), CliError> {
+fn report_state(globals: &GlobalArgs, node: NodeId, state: &str) -> CliResult<()> {
     let view = ChangedView { node: node.to_string(), state: state.to_owned() };
     out::report(globals, &view, format!("Node {node} is {state}"))
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::client::ClusterClient;
-use super::exit::CliError;
+use super::exit::CliResult;
 use super::table::{TextTable, micros, or_dash, yes_no};
 use super::{GlobalArgs, out};
 use crate::api::calls::NodesView;
@@ -93,7 +93,7 @@ join with an empty data directory.")]
     },
 }
 
-pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> CliResult<()> {
     match &args.command {
         None => list(globals),
         Some(NodesCommand::Token { revoke: Some(name), .. }) => token::revoke(globals, name),
@@ -108,7 +108,7 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> Result<(), CliError> {
 }
 
 /// Lists the nodes as seen by the first node that responds.
-fn list(globals: &GlobalArgs) -> Result<(), CliError> {
+fn list(globals: &GlobalArgs) -> CliResult<()> {
     let nodes = ClusterClient::find(globals)?.nodes()?;
     let leader = or_dash(nodes.leader.as_ref());
     let seen = format!(
@@ -128,16 +128,11 @@ fn table(view: &NodesView) -> TextTable {
             (false, true, _) => "voter",
             (false, false, _) => "follower",
         };
-        table.row([
-            node.node.clone(),
-            or_dash(node.session.as_ref()),
-            role.to_owned(),
-            yes_no(node.connected),
-            or_dash(node.rtt_us.map(micros)),
-            or_dash(Some(&node.http).filter(|http| !http.is_empty())),
-            node.quic.clone(),
-            node.error.clone().unwrap_or_default(),
-        ]);
+        let (session, connected) = (or_dash(node.session.as_ref()), yes_no(node.connected));
+        let rtt = or_dash(node.rtt_us.map(micros));
+        let http = or_dash(Some(&node.http).filter(|http| !http.is_empty()));
+        let error = node.error.as_deref().unwrap_or_default();
+        table.row(&[&node.node, &session, &role, &connected, &rtt, &http, &node.quic, &error]);
     }
     table
 }

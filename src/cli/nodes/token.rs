@@ -4,39 +4,32 @@ use std::time::Duration;
 
 use crate::api::nodes::TokenRequest;
 use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 use crate::cli::table::TextTable;
 use crate::cli::{GlobalArgs, out};
 
 /// Creates a join token and prints it.
-pub fn create(globals: &GlobalArgs, expires: Duration, uses: u32) -> Result<(), CliError> {
+pub fn create(globals: &GlobalArgs, expires: Duration, uses: u32) -> CliResult<()> {
     let request = TokenRequest { expires_s: expires.as_secs(), uses };
     let view = ClusterClient::find(globals)?.create_join_token(&request)?;
     out::report(globals, &view, &view.token)
 }
 
 /// Lists the join tokens that are still valid.
-pub fn list(globals: &GlobalArgs) -> Result<(), CliError> {
+pub fn list(globals: &GlobalArgs) -> CliResult<()> {
     let view = ClusterClient::find(globals)?.join_tokens()?;
     if globals.json {
         return out::json(&view);
     }
     let mut table = TextTable::new(&["TOKEN", "USES", "EXPIRES"]);
     for token in &view.tokens {
-        table.row([
-            token.name.clone(),
-            token.uses.to_string(),
-            format!("in {} s", seconds_until(token.expires_ms)),
-        ]);
+        let seconds = token.expires_ms.saturating_sub(crate::clock::now_ms()) / 1000;
+        table.row(&[&token.name, &token.uses, &format!("in {seconds} s")]);
     }
     out::line(table)
 }
 
-pub fn revoke(globals: &GlobalArgs, name: &str) -> Result<(), CliError> {
+pub fn revoke(globals: &GlobalArgs, name: &str) -> CliResult<()> {
     let revoked = ClusterClient::find(globals)?.revoke_join_token(name)?;
     if globals.json { out::json(&revoked) } else { Ok(()) }
-}
-
-fn seconds_until(expires_ms: u64) -> u64 {
-    expires_ms.saturating_sub(crate::clock::now_ms()) / 1000
 }

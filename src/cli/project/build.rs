@@ -8,7 +8,7 @@ use clap::Args;
 use serde::Deserialize;
 
 use super::manifest::{BuildRecipe, MANIFEST, Project};
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
 use crate::cli::sdk::cache::ScratchDirectory;
 use crate::cli::table::size;
@@ -33,13 +33,13 @@ pub struct BuildArgs {
 }
 
 /// Builds a project and prints the path of its module.
-pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> CliResult<()> {
     let project = Project::find(args.path.as_deref())?;
     let started = Instant::now();
     let module = build_module(&project)?;
     let working_dir = std::env::current_dir().unwrap_or_default();
     let path = args.output.as_ref().unwrap_or(&project.module);
-    std::fs::write(path, &module).map_err(|error| CliError::file(path, &error))?;
+    std::fs::write(path, &module).map_err(file_error(path))?;
     let path = path.strip_prefix(working_dir).unwrap_or(path).to_string_lossy();
     let seconds = started.elapsed().as_secs_f64();
     let text = format!("Built {path} ({}) in {seconds:.1}s", size(module.len() as u64));
@@ -47,7 +47,7 @@ pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> Result<(), CliError> {
 }
 
 /// Builds a project and returns its module. The output of the build tools goes to stderr.
-pub fn build_module(project: &Project) -> Result<Vec<u8>, CliError> {
+pub fn build_module(project: &Project) -> CliResult<Vec<u8>> {
     match &project.recipe {
         BuildRecipe::Prebuilt => read_module(&project.module),
         BuildRecipe::Clang(sources) => build_with_clang(project, sources),
@@ -56,7 +56,7 @@ pub fn build_module(project: &Project) -> Result<Vec<u8>, CliError> {
     }
 }
 
-fn build_with_clang(project: &Project, sources: &[PathBuf]) -> Result<Vec<u8>, CliError> {
+fn build_with_clang(project: &Project, sources: &[PathBuf]) -> CliResult<Vec<u8>> {
     let scratch = ScratchDirectory::new()?;
     let module = scratch.path().join(format!("{}.wasm", project.name.name));
     let wrapper = if project.ranks.is_some() { "sdk/c/faasm-mpicc" } else { "sdk/c/faasm-cc" };
@@ -77,7 +77,7 @@ struct CargoArtifact {
     executable: PathBuf,
 }
 
-fn build_with_cargo(project: &Project) -> Result<Vec<u8>, CliError> {
+fn build_with_cargo(project: &Project) -> CliResult<Vec<u8>> {
     let mut command = sdk::script("sdk/faasm-cargo")?;
     command.args(["build", "--release", "--message-format", "json-render-diagnostics"]);
     let messages = run_tool(project, command.args(&project.flags).stderr(Stdio::inherit()))?;
@@ -95,7 +95,7 @@ fn build_with_cargo(project: &Project) -> Result<Vec<u8>, CliError> {
     }
 }
 
-fn build_with_shell(project: &Project, line: &str) -> Result<Vec<u8>, CliError> {
+fn build_with_shell(project: &Project, line: &str) -> CliResult<Vec<u8>> {
     let sdk = sdk::files::ensure_unpacked()?.join("sdk/c");
     let mpi = if project.ranks.is_some() { "mpi" } else { "" };
     let mut command = Command::new("sh");
@@ -115,7 +115,7 @@ fn build_with_shell(project: &Project, line: &str) -> Result<Vec<u8>, CliError> 
 
 /// Runs a build tool and returns its stdout. The tool does not get stdin, which is reserved for the
 /// function.
-fn run_tool(project: &Project, command: &mut Command) -> Result<Vec<u8>, CliError> {
+fn run_tool(project: &Project, command: &mut Command) -> CliResult<Vec<u8>> {
     let output = command.current_dir(&project.root).stdin(Stdio::null()).output();
     let Output { status, stdout, stderr } =
         output.map_err(|error| sdk::spawn_error(command, &error))?;

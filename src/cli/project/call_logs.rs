@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::api::calls::CallView;
 use crate::calls::MAX_DEADLINE;
 use crate::cli::client::{CallQuery, ClusterClient, RESPONSE_TIMEOUT};
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 use crate::cli::out;
 use crate::id::FunctionKey;
 
@@ -82,13 +82,8 @@ impl CallLogs {
     /// The ids of the newest root calls, oldest first.
     fn list(&self) -> Option<Vec<String>> {
         let (function, limit) = (Some(self.function.as_ref()?), Some(MAX_LISTED_CALLS));
-        let query = CallQuery {
-            phases: &["all"],
-            function,
-            limit,
-            after: None,
-            timeout: Some(LIST_TIMEOUT),
-        };
+        let timeout = Some(LIST_TIMEOUT);
+        let query = CallQuery { phases: &["all"], function, limit, after: None, timeout };
         let calls = self.client.calls(query).ok()?.calls.into_iter().rev();
         Some(calls.filter(|call| call.call == call.root).map(|call| call.call).collect())
     }
@@ -108,15 +103,10 @@ fn show(client: &ClusterClient, call: &str) {
 }
 
 /// Prints a call's log until it ends, and returns the call's record.
-fn print_log(client: &ClusterClient, call: &str, tag: &str) -> Result<CallView, CliError> {
+fn print_log(client: &ClusterClient, call: &str, tag: &str) -> CliResult<CallView> {
     let mut log = BufReader::new(client.follow_log(call, MAX_DEADLINE)?);
     let mut line = Vec::new();
-    while log
-        .by_ref()
-        .take(MAX_LINE_BYTES)
-        .read_until(b'\n', &mut line)
-        .is_ok_and(|count| count > 0)
-    {
+    while matches!(log.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line), Ok(1..)) {
         out::note(format_args!("{tag} {}", String::from_utf8_lossy(&line).trim_end()));
         line.clear();
     }

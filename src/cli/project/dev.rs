@@ -14,7 +14,7 @@ use super::sources::SourceWatch;
 use super::target::TargetCluster;
 use crate::cli::client::ClusterClient;
 use crate::cli::cluster::interrupt::InterruptSignal;
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 use crate::cli::{GlobalArgs, hint, out, sdk};
 use crate::id::FunctionKey;
 
@@ -38,7 +38,7 @@ pub struct DevArgs {
 }
 
 /// Watches a project until SIGINT or SIGTERM.
-pub fn run(globals: &GlobalArgs, args: &DevArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &DevArgs) -> CliResult<()> {
     let project = args.run.project()?;
     let interrupt = InterruptSignal::watch()?;
     let target = TargetCluster::choose(globals, args.run.temporary)?;
@@ -75,12 +75,10 @@ struct DevSession<'a> {
 }
 
 impl DevSession<'_> {
-    fn announce(&self) -> Result<(), CliError> {
+    fn announce(&self) -> CliResult<()> {
         let function = self.project.function(&self.target.client)?;
-        out::note(format_args!(
-            "faasm: watching {}; press Ctrl-C to stop",
-            self.project.root.display()
-        ));
+        let root = self.project.root.display();
+        out::note(format_args!("faasm: watching {root}; press Ctrl-C to stop"));
         let invoke = match self.project.ranks {
             Some(ranks) => format!("mpirun -n {ranks} {function}"),
             None => format!("invoke {function}"),
@@ -110,7 +108,7 @@ impl DevSession<'_> {
         files
     }
 
-    fn rebuild(&mut self) -> Result<(), CliError> {
+    fn rebuild(&mut self) -> CliResult<()> {
         let started = Instant::now();
         self.call = None;
         self.project = self.args.run.project()?;
@@ -122,9 +120,9 @@ impl DevSession<'_> {
         if self.args.no_call { Ok(()) } else { self.start_call(&function) }
     }
 
-    fn start_call(&mut self, function: &FunctionKey) -> Result<(), CliError> {
+    fn start_call(&mut self, function: &FunctionKey) -> CliResult<()> {
         let mut command = self.target.command();
-        command.args(self.args.run.call_arguments(&self.project, function)).stdin(Stdio::null());
+        command.args(self.args.run.call_args(&self.project, function)).stdin(Stdio::null());
         let child = command.spawn().map_err(|error| sdk::spawn_error(&command, &error))?;
         self.call = Some(CallProcess(child));
         self.logs.skip_next();

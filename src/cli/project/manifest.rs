@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::sources;
 use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::program;
 use crate::cli::upload::flags::UploadFlags;
 use crate::cli::upload::request::{FunctionName, UploadRequest};
@@ -66,15 +66,14 @@ pub struct Project {
 
 impl Project {
     /// Loads the project at `path`, or else the project that contains the working directory.
-    pub fn find(path: Option<&Path>) -> Result<Self, CliError> {
+    pub fn find(path: Option<&Path>) -> CliResult<Self> {
         let given = path.unwrap_or(Path::new("."));
         let failed = |error| CliError::file(given, &error);
         if given.metadata().map_err(failed)?.is_dir() {
             let directory = given.canonicalize().map_err(failed)?;
             let mut ancestors = directory.ancestors().filter(|_| path.is_none());
-            return Self::from_directory(
-                ancestors.find(|up| up.join(MANIFEST).exists()).unwrap_or(&directory),
-            );
+            let root = ancestors.find(|dir| dir.join(MANIFEST).exists()).unwrap_or(&directory);
+            return Self::from_directory(root);
         }
         let file = std::path::absolute(given).map_err(failed)?;
         let root = file.parent().unwrap_or(&file);
@@ -84,11 +83,11 @@ impl Project {
         }
     }
 
-    fn from_file(root: &Path, file: &Path) -> Result<Self, CliError> {
+    fn from_file(root: &Path, file: &Path) -> CliResult<Self> {
         if file.extension().is_some_and(|extension| extension == "rs") {
             let message = "Rust functions are built with cargo; pass the directory that contains \
                  Cargo.toml, or create a project with `faasm new hello --lang rust`";
-            return Err(CliError::new(ExitCodes::Usage, message));
+            return Err(CliError::usage(message));
         }
         let (recipe, module) = match file.file_name().filter(|_| sources::is_source(file)) {
             Some(name) => (BuildRecipe::Clang(vec![name.into()]), file.with_extension("wasm")),
@@ -105,11 +104,10 @@ impl Project {
         })
     }
 
-    fn from_directory(root: &Path) -> Result<Self, CliError> {
+    fn from_directory(root: &Path) -> CliResult<Self> {
         let path = root.join(MANIFEST);
-        let invalid = |reason: String| {
-            CliError::new(ExitCodes::Usage, format!("{}: {}", path.display(), reason.trim_end()))
-        };
+        let invalid =
+            |reason: String| CliError::usage(format!("{}: {}", path.display(), reason.trim_end()));
         let Manifest { name, ranks, build, upload } = match text::read(&path, MAX_MANIFEST_BYTES) {
             Ok(text) => toml::from_str(&text).map_err(|error| invalid(error.to_string()))?,
             Err(_) if !path.exists() => Manifest::default(),
@@ -119,9 +117,8 @@ impl Project {
             name.unwrap_or_else(|| program::function_name(root)).parse().map_err(invalid)?;
         let recipe = match build.command {
             Some(_) if !(build.sources.is_empty() && build.flags.is_empty()) => {
-                return Err(invalid(
-                    "[build] cannot combine `command` with `sources` or `flags`".into(),
-                ));
+                let reason = "[build] cannot combine `command` with `sources` or `flags`";
+                return Err(invalid(reason.into()));
             }
             Some(line) => BuildRecipe::Shell(line),
             None if build.sources.is_empty() && root.join("Cargo.toml").exists() => {
@@ -142,11 +139,11 @@ impl Project {
     }
 
     /// The full name of the project's function on this cluster.
-    pub fn function(&self, client: &ClusterClient) -> Result<FunctionKey, CliError> {
+    pub fn function(&self, client: &ClusterClient) -> CliResult<FunctionKey> {
         self.name.key(client)
     }
 
-    pub fn upload_request(&self) -> Result<UploadRequest, CliError> {
+    pub fn upload_request(&self) -> CliResult<UploadRequest> {
         let mut request = match self.ranks {
             Some(_) => UploadRequest::for_mpi_program(),
             None => UploadRequest::default(),

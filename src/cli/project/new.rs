@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::sdk::{Language, files};
 use crate::cli::{GlobalArgs, hint, out, program};
 
@@ -27,10 +27,10 @@ pub struct NewArgs {
     lang: Language,
 }
 
-pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &NewArgs) -> CliResult<()> {
     let directory = &args.directory;
     let created = fs::create_dir_all(directory).and_then(|()| directory.canonicalize());
-    let name = program::function_name(&created.map_err(|error| CliError::file(directory, &error))?);
+    let name = program::function_name(&created.map_err(file_error(directory))?);
     let (template, main) = match args.lang {
         Language::C => ("sdk/templates/c", "main.c"),
         Language::Cxx => ("sdk/templates/c++", "main.cpp"),
@@ -54,9 +54,8 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
         write(&directory.join(".gitignore"), "/*.wasm\n/target\n")?;
     }
     if globals.json {
-        return out::json(
-            &serde_json::json!({ "name": name, "folder": directory.to_string_lossy() }),
-        );
+        let view = serde_json::json!({ "name": name, "folder": directory.to_string_lossy() });
+        return out::json(&view);
     }
     out::line(format_args!(
         "Created {}. Next:\n  cd {}\n  faasm run      # build and run it once\n  \
@@ -67,9 +66,9 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> Result<(), CliError> {
     ))
 }
 
-fn write(path: &Path, text: &str) -> Result<(), CliError> {
+fn write(path: &Path, text: &str) -> CliResult<()> {
     let directory = path.parent().map_or(Ok(()), fs::create_dir_all);
-    directory.and_then(|()| fs::write(path, text)).map_err(|error| CliError::file(path, &error))
+    directory.and_then(|()| fs::write(path, text)).map_err(file_error(path))
 }
 
 fn crate_name(function: &str) -> String {

@@ -8,7 +8,7 @@ use clap::{Args, Parser};
 use super::build;
 use super::manifest::{MANIFEST, Project};
 use super::target::TargetCluster;
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::invoke::{self, CallArgs};
 use crate::cli::mpirun::{self, MpirunArgs};
 use crate::cli::upload::flags::FunctionFlags;
@@ -50,7 +50,7 @@ struct JobLine {
 }
 
 /// Runs a project and returns its result, which becomes the exit code.
-pub fn run(globals: &GlobalArgs, args: &RunArgs) -> Result<u8, CliError> {
+pub fn run(globals: &GlobalArgs, args: &RunArgs) -> CliResult<u8> {
     let project = args.project()?;
     let module = build::build_module(&project)?;
     let target = TargetCluster::choose(globals, args.temporary)?;
@@ -63,20 +63,20 @@ pub fn run(globals: &GlobalArgs, args: &RunArgs) -> Result<u8, CliError> {
     if project.ranks.is_none() {
         return invoke::call(&target.client, &function, &args.call, globals.json);
     }
-    let line = JobLine::try_parse_from(args.call_arguments(&project, &function));
-    let line = line.map_err(|error| CliError::new(ExitCodes::Usage, error.to_string()))?;
+    let line = JobLine::try_parse_from(args.call_args(&project, &function));
+    let line = line.map_err(CliError::usage)?;
     mpirun::run(&target.globals, &line.args)
 }
 
 impl RunArgs {
     /// Loads the project from disk and applies the flags.
-    pub(super) fn project(&self) -> Result<Project, CliError> {
+    pub(super) fn project(&self) -> CliResult<Project> {
         let mut project = Project::find(self.path.as_deref())?;
         project.ranks = self.ranks.or(project.ranks);
         if project.ranks.is_some() && (self.call.input.is_some() || self.call.policy.is_some()) {
             let message = "--input and --policy do not apply to an MPI job: rank 0 reads stdin or \
                  --input-file, and `faasm mpirun` has options for placing ranks";
-            return Err(CliError::new(ExitCodes::Usage, message));
+            return Err(CliError::usage(message));
         }
         Ok(project)
     }
@@ -87,7 +87,7 @@ impl RunArgs {
         project: &Project,
         module: &[u8],
         target: &TargetCluster,
-    ) -> Result<FunctionKey, CliError> {
+    ) -> CliResult<FunctionKey> {
         let mut request = project.upload_request()?;
         self.function.apply(&mut request)?;
         let function = project.function(&target.client)?;
@@ -96,11 +96,7 @@ impl RunArgs {
     }
 
     /// The arguments of the `invoke` or `mpirun` command that makes the call.
-    pub(super) fn call_arguments(
-        &self,
-        project: &Project,
-        function: &FunctionKey,
-    ) -> Vec<OsString> {
+    pub(super) fn call_args(&self, project: &Project, function: &FunctionKey) -> Vec<OsString> {
         let call = &self.call;
         let [command, file, node, variable] = match project.ranks {
             Some(_) => ["mpirun", "--stdin", "--hosts", "-x"],

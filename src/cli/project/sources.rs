@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult, file_error};
 
 const SOURCE_EXTENSIONS: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
 /// Extensions of other build inputs. The remaining files are not watched, because builds and calls
@@ -44,7 +44,7 @@ pub fn includes_mpi(source: &Path) -> bool {
 
 /// The source files among `named` and in its directories, relative to `root`. If `named` is empty,
 /// those directly in `root` and anywhere under `root/src`.
-pub fn find_sources(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliError> {
+pub fn find_sources(root: &Path, named: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
     let mut found = Vec::new();
     if named.is_empty() {
         found.extend(list_files(root, false)?);
@@ -52,27 +52,25 @@ pub fn find_sources(root: &Path, named: &[PathBuf]) -> Result<Vec<PathBuf>, CliE
         found.retain(|file| is_source(file));
     }
     for path in named.iter().map(|path| root.join(path)) {
-        match path.metadata().map_err(|error| CliError::file(&path, &error))?.is_dir() {
-            true => {
-                found.extend(list_files(&path, true)?.into_iter().filter(|file| is_source(file)))
-            }
-            false => found.push(path),
+        if path.metadata().map_err(file_error(&path))?.is_dir() {
+            found.extend(list_files(&path, true)?.into_iter().filter(|file| is_source(file)));
+        } else {
+            found.push(path);
         }
     }
     if found.is_empty() {
-        let message = format!(
+        return Err(CliError::usage(format!(
             "{} contains no C or C++ sources, no Cargo.toml and no faasm.toml with a build \
              command; specify a project or a file, or create a project with `faasm new hello`",
             root.display()
-        );
-        return Err(CliError::new(ExitCodes::Usage, message));
+        )));
     }
     Ok(found.iter().map(|file| file.strip_prefix(root).unwrap_or(file).to_owned()).collect())
 }
 
 /// The files in a directory, sorted. Links to directories are not followed, because they may form
 /// cycles.
-fn list_files(directory: &Path, is_recursive: bool) -> Result<Vec<PathBuf>, CliError> {
+fn list_files(directory: &Path, is_recursive: bool) -> CliResult<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut pending = vec![directory.to_owned()];
     let mut seen = 0;
@@ -124,18 +122,16 @@ impl SourceWatch {
         root: &Path,
         is_recursive: bool,
         extra: &[PathBuf],
-    ) -> Result<bool, CliError> {
+    ) -> CliResult<bool> {
         let mut watched = list_files(root, is_recursive)?;
         watched.retain(|file| {
             is_source(file)
                 || has_extension(file, WATCHED_EXTENSIONS)
                 || WATCHED_NAMES.iter().any(|name| file.ends_with(name))
         });
-        let versions = watched
-            .iter()
-            .chain(extra)
-            .filter_map(|file| Some((file.clone(), self.version(file)?)));
-        let now: BTreeMap<_, _> = versions.collect();
+        let files = watched.iter().chain(extra);
+        let now: BTreeMap<_, _> =
+            files.filter_map(|file| Some((file.clone(), self.version(file)?))).collect();
         let is_same = now.keys().eq(self.known.keys())
             && now.values().zip(self.known.values()).all(|(new, old)| new.content == old.content);
         self.known = now;

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 use crate::cli::node::embedded::EmbeddedNode;
 use crate::cli::{GlobalArgs, named};
 
@@ -18,7 +18,7 @@ pub struct TargetCluster {
 impl TargetCluster {
     /// Chooses the selected cluster, else the local cluster if it is running, else a temporary
     /// node.
-    pub fn choose(globals: &GlobalArgs, is_temporary: bool) -> Result<Self, CliError> {
+    pub fn choose(globals: &GlobalArgs, is_temporary: bool) -> CliResult<Self> {
         if !is_temporary {
             let client = ClusterClient::find(globals);
             let is_healthy = |client: &ClusterClient| client.check_health().is_ok();

@@ -5,10 +5,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult, file_error};
 
 /// The cache directory, chosen in the same way as by the SDK's scripts.
-pub fn cache_dir() -> Result<PathBuf, CliError> {
+pub fn cache_dir() -> CliResult<PathBuf> {
     let from_env = |name| std::env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let directory = from_env("FAASM_CACHE")
         .or_else(|| Some(from_env("XDG_CACHE_HOME")?.join("faasm")))
@@ -16,7 +16,7 @@ pub fn cache_dir() -> Result<PathBuf, CliError> {
         .ok_or_else(|| {
             CliError::local("HOME is not set; set HOME or FAASM_CACHE to a directory")
         })?;
-    std::path::absolute(&directory).map_err(|error| CliError::file(&directory, &error))
+    std::path::absolute(&directory).map_err(file_error(&directory))
 }
 
 pub fn write_error(path: &Path, error: &io::Error) -> CliError {
@@ -34,7 +34,7 @@ pub struct ScratchDirectory {
 }
 
 impl ScratchDirectory {
-    pub fn new() -> Result<Self, CliError> {
+    pub fn new() -> CliResult<Self> {
         let parent = cache_dir()?.join("scratch");
         Self::create_in(&parent).map_err(|error| write_error(&parent, &error))
     }
@@ -46,9 +46,7 @@ impl ScratchDirectory {
         parent_lock.lock()?;
         for entry in fs::read_dir(parent)?.flatten() {
             let is_ours = entry.file_name().to_string_lossy().starts_with("faasm-");
-            if is_ours
-                && File::open(entry.path()).is_ok_and(|directory| directory.try_lock().is_ok())
-            {
+            if is_ours && File::open(entry.path()).is_ok_and(|dir| dir.try_lock().is_ok()) {
                 let _best_effort = fs::remove_dir_all(entry.path());
             }
         }

@@ -6,7 +6,7 @@ use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::cache::{self, ScratchDirectory};
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 
 // `FILES` and `LINKS`, by their paths in the repository: see `scripts/package.d/embed_sdk.rs`.
 include!(concat!(env!("OUT_DIR"), "/sdk.rs"));
@@ -20,7 +20,7 @@ pub fn files_under(directory: &str) -> impl Iterator<Item = (&'static str, &'sta
 
 /// Unpacks any missing files and returns their root directory. Its name is a hash of the contents,
 /// so that different versions of faasm do not conflict.
-pub fn ensure_unpacked() -> Result<PathBuf, CliError> {
+pub fn ensure_unpacked() -> CliResult<PathBuf> {
     let root = cache::cache_dir()?.join(format!("sdk-{:016x}", fingerprint()));
     let is_missing = |path: &str| fs::symlink_metadata(root.join(path)).is_err();
     let files: Vec<_> = FILES.iter().filter(|(path, _)| is_missing(path)).collect();

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use clap::{Args, ValueEnum};
 
-use super::exit::CliError;
+use super::exit::{CliError, CliResult};
 use super::out;
 
 /// The language of a function.
@@ -77,7 +77,7 @@ Examples:
 pub struct SdkArgs {}
 
 /// A command that runs an embedded script, given its path in the repository.
-pub fn script(path: &str) -> Result<Command, CliError> {
+pub fn script(path: &str) -> CliResult<Command> {
     let mut command = Command::new(files::ensure_unpacked()?.join(path));
     command.env("FAASM_CACHE", cache::cache_dir()?);
     Ok(command)
@@ -88,12 +88,12 @@ pub fn spawn_error(command: &Command, error: &std::io::Error) -> CliError {
 }
 
 /// Replaces this process with a compiler wrapper from `sdk/c`; returns only on failure.
-pub fn compile(wrapper: &str, args: &CompilerArgs) -> Result<(), CliError> {
+pub fn compile(wrapper: &str, args: &CompilerArgs) -> CliResult<()> {
     replace_process(script(&format!("sdk/c/{wrapper}"))?.args(&args.args))
 }
 
 /// Replaces this process with the toolchain installer; returns only on failure.
-pub fn setup(args: &SetupArgs) -> Result<(), CliError> {
+pub fn setup(args: &SetupArgs) -> CliResult<()> {
     let mut command = script("scripts/setup.d/toolchains")?;
     command.args(["--toolchain", &args.toolchain]).args(args.check.then_some("--check"));
     for language in &args.lang {
@@ -103,11 +103,11 @@ pub fn setup(args: &SetupArgs) -> Result<(), CliError> {
 }
 
 /// Prints the directory of the C and C++ SDK.
-pub fn locate(_: &SdkArgs) -> Result<(), CliError> {
+pub fn locate(_: &SdkArgs) -> CliResult<()> {
     out::line(files::ensure_unpacked()?.join("sdk/c").display())
 }
 
-fn replace_process(command: &mut Command) -> Result<(), CliError> {
+fn replace_process(command: &mut Command) -> CliResult<()> {
     let error = command.exec();
     Err(spawn_error(command, &error))
 }

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use clap::{Args, Subcommand};
 
 use super::client::{BodySource, ClusterClient, VersionConditions};
-use super::exit::CliError;
+use super::exit::{CliError, CliResult};
 use super::table::size;
 use super::transfer::save;
 use super::{GlobalArgs, out};
@@ -149,16 +149,13 @@ impl FromStr for ValueName {
         let (_, key) = text.split_once('/').ok_or("expected USER/KEY")?;
         let user = Name::parse_user_prefix(text).map_err(|error| error.to_string())?;
         let key = StateKey { user: user.to_string(), key: key.to_owned() };
-        match key.is_valid() {
-            true => Ok(Self(key)),
-            false => {
-                Err(format!("a key must be 1 to {MAX_KEY} bytes long and must not contain NUL"))
-            }
-        }
+        let invalid =
+            || format!("a key must be 1 to {MAX_KEY} bytes long and must not contain NUL");
+        key.is_valid().then_some(Self(key)).ok_or_else(invalid)
     }
 }
 
-pub fn run(globals: &GlobalArgs, args: StateArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: StateArgs) -> CliResult<()> {
     let client = || ClusterClient::find(globals);
     match args.command {
         StateCliCommand::Ls { of, after, limit } => list(globals, &of, after, limit),
@@ -189,10 +186,9 @@ fn list(
     user_and_prefix: &str,
     mut after: Option<String>,
     limit: usize,
-) -> Result<(), CliError> {
+) -> CliResult<()> {
     let (user, prefix) = user_and_prefix.split_once('/').unwrap_or((user_and_prefix, ""));
-    let user = Name::new(user)
-        .map_err(|error| CliError::new(super::ExitCodes::Usage, error.to_string()))?;
+    let user = Name::new(user).map_err(CliError::usage)?;
     let client = ClusterClient::find(globals)?;
     let mut all = ValuesView { values: Vec::new(), next: None };
     while all.values.len() < limit {

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::api::values::{HolderView, InfoView, LockView, ShardView, ValuesView};
 use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 use crate::cli::table::{TextTable, or_dash, size, yes_no};
 use crate::cli::{GlobalArgs, out};
 use crate::plural::counted;
@@ -34,12 +34,12 @@ pub struct ShardsArgs {
     all: bool,
 }
 
-pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> Result<(), CliError> {
+pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> CliResult<()> {
     let locks = ClusterClient::find(globals)?.locks(args.user.as_deref())?;
     out::report(globals, &locks, lock_table(&locks.locks))
 }
 
-pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> Result<(), CliError> {
+pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> CliResult<()> {
     let shards = ClusterClient::find(globals)?.shards()?;
     match (globals.json, args.all) {
         (true, _) => out::json(&shards),
@@ -53,7 +53,7 @@ pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> Result<(), CliError> {
 /// The table of `faasm state info`.
 pub fn info(info: &InfoView) -> TextTable {
     let mut table = TextTable::without_headings();
-    let mut line = |name: &str, value: String| table.row([name.to_owned(), value]);
+    let mut line = |name: &str, value: String| table.row(&[&name, &value]);
     line("value", format!("{}/{}", info.user, info.key));
     line("size", format!("{} ({})", size(info.size), counted(info.size, "byte")));
     line("version", info.etag.trim_matches('"').to_owned());
@@ -85,10 +85,10 @@ pub fn values(view: &ValuesView) -> TextTable {
     let mut table = TextTable::new(&["VALUE", "SIZE", "VERSION"]);
     for value in &view.values {
         let name = format!("{}/{}", value.user, value.key);
-        table.row([name, size(value.size), value.etag.trim_matches('"').to_owned()]);
+        table.row(&[&name, &size(value.size), &value.etag.trim_matches('"')]);
     }
     if let Some(next) = &view.next {
-        table.row([format!("... more: --after {next}"), String::new(), String::new()]);
+        table.row(&[&format!("... more: --after {next}"), &"", &""]);
     }
     table
 }
@@ -102,14 +102,11 @@ fn lock_table(locks: &[LockView]) -> TextTable {
     for lock in locks {
         let name = format!("{}/{}", lock.user, lock.key);
         for holder in &lock.holders {
-            let token = holder.token.to_string();
-            let (call, node) = (holder.call.clone(), holder.node.clone());
-            table.row([name.clone(), lock.mode.clone(), call, node, token]);
+            table.row(&[&name, &lock.mode, &holder.call, &holder.node, &holder.token]);
         }
         for waiter in &lock.waiters {
             let mode = format!("waiting: {}", waiter.mode);
-            let (call, node) = (waiter.call.clone(), waiter.node.clone());
-            table.row([name.clone(), mode, call, node, "-".to_owned()]);
+            table.row(&[&name, &mode, &waiter.call, &waiter.node, &"-"]);
         }
     }
     table
@@ -118,14 +115,9 @@ fn lock_table(locks: &[LockView]) -> TextTable {
 fn shard_table(shards: &[ShardView]) -> TextTable {
     let mut table = TextTable::new(&["SHARD", "OWNER", "EPOCH", "IN SYNC", "TARGETS", "BALANCED"]);
     for shard in shards {
-        table.row([
-            shard.shard.to_string(),
-            shard.owner.clone(),
-            shard.epoch.to_string(),
-            shard.in_sync.join(" "),
-            shard.targets.join(" "),
-            yes_no(is_balanced(shard)),
-        ]);
+        let (in_sync, targets) = (shard.in_sync.join(" "), shard.targets.join(" "));
+        let balanced = yes_no(is_balanced(shard));
+        table.row(&[&shard.shard, &shard.owner, &shard.epoch, &in_sync, &targets, &balanced]);
     }
     table
 }
@@ -141,7 +133,7 @@ fn by_node(shards: &[ShardView]) -> TextTable {
     }
     let mut table = TextTable::new(&["NODE", "OWNS", "IN SYNC"]);
     for (node, (owns, copies)) in nodes {
-        table.row([node.to_owned(), owns.to_string(), copies.to_string()]);
+        table.row(&[&node, &owns, &copies]);
     }
     table
 }

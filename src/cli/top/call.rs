@@ -9,7 +9,7 @@ use super::frame::LineStyle::{Failed, Heading, Plain};
 use super::frame::{TopFrame, span_end, span_status};
 use crate::api::monitor::{MatrixView, SpanView, SpansView};
 use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 use crate::cli::table::{micros, size};
 use crate::id::CallId;
 use crate::plural::counted;
@@ -35,17 +35,16 @@ pub fn tree(
     client: &ClusterClient,
     call: CallId,
     width: usize,
-) -> Result<(), CliError> {
+) -> CliResult<()> {
     let view: SpansView = client.call_tree(call)?;
-    frame
-        .line(Heading, &format!("{call}: {} of {}", view.spans.len(), counted(view.total, "call")));
+    let title = format!("{call}: {} of {}", view.spans.len(), counted(view.total, "call"));
+    frame.line(Heading, &title);
     if !view.silent.is_empty() {
         frame.line(Failed, &format!("No response from {}.", view.silent.join(", ")));
     }
     let id = call.to_string();
-    if let Some(error) =
-        view.spans.iter().rfind(|span| span.call == id).and_then(|span| span.error.as_ref())
-    {
+    let span = view.spans.iter().rfind(|span| span.call == id);
+    if let Some(error) = span.and_then(|span| span.error.as_ref()) {
         frame.line(Failed, &error.detail);
     }
     frame.line(Plain, "");
@@ -62,11 +61,11 @@ fn timeline(frame: &mut TopFrame, view: &SpansView, width: usize) {
     let names = view.spans.iter().map(|span| name(span).len()).max().unwrap_or(0);
     let columns = width.saturating_sub(names + FIXED_COLUMNS).max(10);
     let rows = depth_first(&view.spans).into_iter().map(|span| {
-        let (status, tone) = span_status(span);
+        let (status, style) = span_status(span);
         let time = span.times.accepted_us..span_end(span, view.now_us);
         let duration = micros(time.end - time.start);
         let cells = [name(span), span.node.clone(), status, duration, bar(time, from..to, columns)];
-        (cells, tone, span.call.as_str())
+        (cells, style, span.call.as_str())
     });
     let axis = format!("0{:>rest$}", micros(to - from), rest = columns - 1);
     frame.table(["CALL", "NODE", "STATUS", "TIME", &axis], rows, "No spans.");
@@ -128,7 +127,7 @@ fn matrix(frame: &mut TopFrame, traffic: &MatrixView, width: usize) {
 }
 
 /// Renders the tail of a call's log.
-pub fn log(frame: &mut TopFrame, client: &ClusterClient, call: CallId) -> Result<(), CliError> {
+pub fn log(frame: &mut TopFrame, client: &ClusterClient, call: CallId) -> CliResult<()> {
     let log = client.follow_log(&call.to_string(), LOG_READ_TIMEOUT)?;
     let mut bytes = Vec::new();
     // The log of a running call has no end, so the read times out; the data received until then is

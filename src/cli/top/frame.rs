@@ -44,10 +44,10 @@ impl TopFrame {
         empty: &str,
     ) {
         let mut table = TextTable::without_headings();
-        table.row(headings.map(str::to_owned));
+        table.row_from(headings);
         let mut marks = vec![(LineStyle::Heading, None)];
         for (cells, style, call) in rows {
-            table.row(cells);
+            table.row_from(cells);
             marks.push((style, call.parse().ok()));
         }
         if marks.len() == 1 {

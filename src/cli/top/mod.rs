@@ -15,7 +15,7 @@ use clap::Args;
 
 use self::views::{TABS, TopView};
 use super::client::ClusterClient;
-use super::exit::CliError;
+use super::exit::CliResult;
 use super::{GlobalArgs, out};
 use crate::config::units::parse_duration;
 use crate::id::CallId;
@@ -46,7 +46,7 @@ pub struct TopArgs {
     interval: Duration,
 }
 
-pub fn run(globals: &GlobalArgs, args: &TopArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &TopArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     if globals.json {
         let view: serde_json::Value =

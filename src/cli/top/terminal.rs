@@ -14,7 +14,7 @@ use crossterm::{cursor, execute, queue};
 use super::frame::{LineStyle, TopFrame};
 use super::views::{TABS, TopView};
 use crate::cli::client::ClusterClient;
-use crate::cli::exit::CliError;
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::progress;
 use crate::id::CallId;
 
@@ -22,10 +22,10 @@ use crate::id::CallId;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const KEY_HELP: &str = "↑↓ select  Enter open  l log  Esc back  Space pause  q quit";
 
-type LoadedFrame = (TopView, Result<TopFrame, CliError>);
+type LoadedFrame = (TopView, CliResult<TopFrame>);
 
 /// Shows views until the user quits.
-pub fn watch(client: ClusterClient, first: TopView, interval: Duration) -> Result<(), CliError> {
+pub fn watch(client: ClusterClient, first: TopView, interval: Duration) -> CliResult<()> {
     // Load the first frame before entering raw mode, so that an invalid token or id is reported as
     // usual.
     let frame = first.load(&client, body_size().0)?;
@@ -86,17 +86,8 @@ struct TopScreen {
 
 impl TopScreen {
     fn new(view: TopView, tab: usize) -> Self {
-        let frame = TopFrame::default();
-        Self {
-            view,
-            tab,
-            frame,
-            error: None,
-            cursor: 0,
-            top: 0,
-            paused: false,
-            next_refresh: Instant::now(),
-        }
+        let (frame, next_refresh) = (TopFrame::default(), Instant::now());
+        Self { view, tab, frame, error: None, cursor: 0, top: 0, paused: false, next_refresh }
     }
 
     fn run(

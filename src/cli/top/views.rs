@@ -9,7 +9,7 @@ use crate::api::calls::{FunctionsView, SummaryView};
 use crate::api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
 use crate::api::values::{LocksView, ShardsView};
 use crate::cli::client::{CallQuery, ClusterClient};
-use crate::cli::exit::CliError;
+use crate::cli::exit::CliResult;
 use crate::cli::table::{micros, or_dash, size};
 use crate::id::CallId;
 use crate::plural::counted;
@@ -36,7 +36,7 @@ pub const TABS: [(TopView, &str); 5] = [
 
 impl TopView {
     /// Queries the cluster and renders the view for `width` columns.
-    pub fn load(self, client: &ClusterClient, width: usize) -> Result<TopFrame, CliError> {
+    pub fn load(self, client: &ClusterClient, width: usize) -> CliResult<TopFrame> {
         let mut frame = TopFrame::default();
         match self {
             Self::Overview => overview(&mut frame, client)?,
@@ -51,13 +51,11 @@ impl TopView {
     }
 }
 
-fn overview(frame: &mut TopFrame, client: &ClusterClient) -> Result<(), CliError> {
+fn overview(frame: &mut TopFrame, client: &ClusterClient) -> CliResult<()> {
     let view: ClusterUsageView = client.node_usage()?;
     let up = view.nodes.iter().filter(|node| node.usage.is_some()).count();
-    frame.line(
-        Heading,
-        &format!("{}: {up} of {} up", view.cluster, counted(view.nodes.len(), "node")),
-    );
+    let title = format!("{}: {up} of {} up", view.cluster, counted(view.nodes.len(), "node"));
+    frame.line(Heading, &title);
     frame.line(Plain, "");
     let headings = ["NODE", "STATE", "CPU", "MEMORY", "DISK", "ACTIVE", "QUEUED", "CALLS/S"];
     frame.table(headings, view.nodes.iter().map(node_row), "No nodes are known yet.");

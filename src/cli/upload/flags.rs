@@ -8,7 +8,7 @@ use clap::{Args, Command, FromArgMatches};
 
 use super::request::UploadRequest;
 use crate::cli::env_file;
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::functions::parse_variable;
 use crate::config::units::{parse_duration, parse_size};
 use crate::id::NodeId;
@@ -138,7 +138,7 @@ impl UploadFlags {
     }
 
     /// Overrides the request with the options that are set.
-    pub fn apply(&self, request: &mut UploadRequest) -> Result<(), CliError> {
+    pub fn apply(&self, request: &mut UploadRequest) -> CliResult<()> {
         self.function.apply(request)?;
         request.parameters.extend(self.policy.map(|policy| ("policy", policy.to_string())));
         for text in &self.environment {
@@ -151,7 +151,7 @@ impl UploadFlags {
 impl FunctionFlags {
     /// Overrides the request with the options that are set. Variables and network rules are added
     /// to the existing ones.
-    pub fn apply(&self, request: &mut UploadRequest) -> Result<(), CliError> {
+    pub fn apply(&self, request: &mut UploadRequest) -> CliResult<()> {
         let UploadRequest { parameters, settings } = request;
         let mut limits = self.output.iter().filter_map(|option| match option {
             OutputOption::Limit(bytes) => Some(*bytes),
@@ -159,10 +159,7 @@ impl FunctionFlags {
         });
         // In "1,5MiB", the comma is probably a decimal separator rather than a delimiter.
         let (output, None) = (limits.next(), limits.next()) else {
-            return Err(CliError::new(
-                ExitCodes::Usage,
-                "--output accepts only one size, such as 1.5MiB",
-            ));
+            return Err(CliError::usage("--output accepts only one size, such as 1.5MiB"));
         };
         let numbers = [
             ("memory", self.memory),

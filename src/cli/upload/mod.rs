@@ -11,7 +11,7 @@ use clap::Args;
 use self::flags::UploadFlags;
 use self::request::FunctionName;
 use super::client::ClusterClient;
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::project::build;
 use super::project::manifest::{MANIFEST, Project};
 use super::table::size;
@@ -38,7 +38,7 @@ pub struct UploadArgs {
     flags: UploadFlags,
 }
 
-pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
+pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> CliResult<()> {
     let is_path = |word: &str| {
         Path::new(word).exists() || [".wasm", ".c", ".cpp"].iter().any(|end| word.ends_with(end))
     };
@@ -47,14 +47,13 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> Result<(), CliError> {
         both => both,
     };
     let name = name.map(str::parse::<FunctionName>).transpose();
-    let name =
-        name.map_err(|reason| CliError::new(ExitCodes::Usage, format!("USER/NAME: {reason}")))?;
+    let name = name.map_err(|reason| CliError::usage(format!("USER/NAME: {reason}")))?;
     let project = Project::find(path)?;
     // If the file was omitted by mistake, do not build whatever sources happen to be here.
     if path.is_none() && !project.root.join(MANIFEST).exists() {
         let message =
             format!("no {MANIFEST} found; specify a module, or . to build the working directory");
-        return Err(CliError::new(ExitCodes::Usage, message));
+        return Err(CliError::usage(message));
     }
     let mut request = project.upload_request()?;
     args.flags.apply(&mut request)?;

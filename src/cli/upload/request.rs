@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use crate::api::calls::{ErrorView, FunctionView};
 use crate::cli::client::ClusterClient;
-use crate::cli::exit::{CliError, ExitCodes};
+use crate::cli::exit::{CliError, CliResult};
 use crate::cli::progress::Progress;
 use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
@@ -19,19 +19,17 @@ const HEADER_BYTES: u64 = 8;
 
 /// Reads a module and checks that it can run as a function. A file that is too large or has the
 /// wrong format is rejected without reading all of it.
-pub fn read_module(path: &Path) -> Result<Vec<u8>, CliError> {
+pub fn read_module(path: &Path) -> CliResult<Vec<u8>> {
     let failed = |error| CliError::file(path, &error);
     let invalid = |reason: InvalidModule| {
         let detail = format!("{} {reason}", path.display());
         match reason {
             InvalidModule::TooLarge => CliError::local(detail),
-            // Use the same error as a node would, so that scripts need not care which side detected
-            // it.
-            _ => CliError::from_response(&ErrorView {
-                code: "FAASM_EINVAL".into(),
-                detail,
-                call: None,
-            }),
+            // Use a node's error, so that scripts need not care which side detected the problem.
+            _ => {
+                let code = "FAASM_EINVAL".into();
+                CliError::from_response(&ErrorView { code, detail, call: None })
+            }
         }
     };
     let file = File::open(path).map_err(failed)?;
@@ -52,7 +50,7 @@ pub fn read_module(path: &Path) -> Result<Vec<u8>, CliError> {
     Ok(module)
 }
 
-/// `USER/NAME`, or `FINGERPRINT_BYTES` for a function of the authenticated user.
+/// `USER/NAME`, or `NAME` for a function of the authenticated user.
 #[derive(Debug, Clone)]
 pub struct FunctionName {
     user: Option<Name>,
@@ -73,13 +71,12 @@ impl FromStr for FunctionName {
 
 impl FunctionName {
     /// The full name. If no user was given, the cluster is queried for the authenticated user.
-    pub fn key(&self, client: &ClusterClient) -> Result<FunctionKey, CliError> {
+    pub fn key(&self, client: &ClusterClient) -> CliResult<FunctionKey> {
         let user = match &self.user {
             Some(user) => user.to_string(),
             None => client.whoami()?.user,
         };
-        FunctionKey::new(&user, self.name.as_str())
-            .map_err(|reason| CliError::local(reason.to_string()))
+        FunctionKey::new(&user, self.name.as_str()).map_err(CliError::local)
     }
 }
 
@@ -106,24 +103,23 @@ impl UploadRequest {
         client: &ClusterClient,
         function: &FunctionKey,
         module: &[u8],
-    ) -> Result<FunctionView, CliError> {
+    ) -> CliResult<FunctionView> {
         self.check()?;
         let _progress = Progress::step(format!("uploading and compiling {function}"));
         client.upload_function(function, module, &self.parameters, &self.settings)
     }
 
-    fn check(&self) -> Result<(), CliError> {
+    fn check(&self) -> CliResult<()> {
         let has_retries = self.parameters.get("retries").is_some_and(|count| count != "0");
         if !self.settings.retry_on.is_empty() && !has_retries {
             let message = "--retry-on requires --retries, which sets the number of retries";
-            return Err(CliError::new(ExitCodes::Usage, message));
+            return Err(CliError::usage(message));
         }
         if self.settings.to_json().len() > FunctionSettings::MAX_JSON_BYTES {
-            let message = format!(
+            return Err(CliError::usage(format!(
                 "--env, --secret and --net exceed the combined limit of {} bytes",
                 FunctionSettings::MAX_JSON_BYTES
-            );
-            return Err(CliError::new(ExitCodes::Usage, message));
+            )));
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::bundle::{describe_omitted, missing_files_message, parse_output};
-use super::exit::{CliError, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::out;
 use crate::wire::bundle::{self, BundleMember};
 
@@ -59,7 +59,7 @@ pub fn stamp(metadata: &Metadata) -> FileStamp {
 
 /// Downloads a job file that did not fit in the bundle. Takes its absolute path in the job and the
 /// local destination.
-pub type FetchFile<'a> = &'a dyn Fn(&Path, &Path) -> Result<(), CliError>;
+pub type FetchFile<'a> = &'a dyn Fn(&Path, &Path) -> CliResult<()>;
 
 /// Resolves `path` against `root` lexically, as ranks do: removes `.` and `..` and ignores links.
 fn absolute_path(root: &Path, path: &Path) -> PathBuf {
@@ -77,7 +77,7 @@ fn absolute_path(root: &Path, path: &Path) -> PathBuf {
 
 impl JobWorkdir {
     /// Uses the current directory, for a program with these arguments and input files.
-    pub fn current(args: &[String], files: &[PathBuf]) -> Result<Self, CliError> {
+    pub fn current(args: &[String], files: &[PathBuf]) -> CliResult<Self> {
         let failed =
             |error| CliError::local(format!("failed to get the working directory: {error}"));
         let real = std::env::current_dir().map_err(failed)?;
@@ -89,7 +89,7 @@ impl JobWorkdir {
         Self::at(logical.unwrap_or(real), args, files)
     }
 
-    fn at(root: PathBuf, args: &[String], files: &[PathBuf]) -> Result<Self, CliError> {
+    fn at(root: PathBuf, args: &[String], files: &[PathBuf]) -> CliResult<Self> {
         let (sent, synced, downloaded) = Default::default();
         let mut workdir = Self { root, external_paths: Vec::new(), sent, synced, downloaded };
         let values = args.iter().filter_map(|word| word.split_once('=')).map(|(_, value)| value);
@@ -102,7 +102,7 @@ impl JobWorkdir {
 
     /// Records a path from the command line if it is outside the directory, and exists or could be
     /// created.
-    fn add_external_path(&mut self, path: &Path) -> Result<(), CliError> {
+    fn add_external_path(&mut self, path: &Path) -> CliResult<()> {
         let absolute = absolute_path(&self.root, path);
         let is_plausible = match self.root.join(path).metadata() {
             Ok(metadata) => metadata.is_file() || metadata.is_dir(),
@@ -114,12 +114,11 @@ impl JobWorkdir {
         }
         let ambiguous = self.root.join(absolute.strip_prefix("/").unwrap_or(&absolute));
         if path.is_absolute() && ambiguous.exists() {
-            let message = format!(
+            return Err(CliError::usage(format!(
                 "ranks cannot distinguish {} from {}; use a relative path that starts with ../",
                 absolute.display(),
                 ambiguous.display()
-            );
-            return Err(CliError::new(ExitCodes::Usage, message));
+            )));
         }
         self.external_paths.push(absolute);
         Ok(())
@@ -153,7 +152,7 @@ impl JobWorkdir {
         &mut self,
         path: &Path,
         metadata: &Metadata,
-    ) -> Result<Option<String>, CliError> {
+    ) -> CliResult<Option<String>> {
         let absolute = absolute_path(&self.root, path);
         let name = match absolute.strip_prefix(&self.root) {
             Ok(inside) => inside.to_string_lossy().into_owned(),
@@ -186,7 +185,7 @@ impl JobWorkdir {
     /// removed, but preserves concurrent local changes. An error lists the missing files.
     ///
     /// `output` must describe all of the ranks' changes; if it is empty, they changed nothing.
-    pub fn apply_output(&self, output: Vec<u8>, fetch: FetchFile<'_>) -> Result<(), CliError> {
+    pub fn apply_output(&self, output: Vec<u8>, fetch: FetchFile<'_>) -> CliResult<()> {
         let (mut removed, mut missing) = (Bytes::new(), Vec::new());
         let files = parse_output(output)?;
         let is_replaced = |path: &str| files.iter().any(|file| file.path.starts_with(path));
@@ -210,6 +209,7 @@ impl JobWorkdir {
             missing.extend(removed.into_iter().filter_map(|name| self.remove(name).err()));
             self.remove_transient(&files);
         }
+
         match missing.is_empty() {
             true => Ok(()),
             false => Err(CliError::local(missing_files_message(&missing))),
@@ -265,10 +265,7 @@ impl JobWorkdir {
 
     /// Whether a file that ranks write at this absolute path should be written locally.
     pub fn accepts(&self, path: &Path) -> bool {
-        let text = path.to_string_lossy();
-        path.starts_with(&self.root)
-            || self.external_paths.iter().any(|named| text.starts_with(&*named.to_string_lossy()))
-            || path.ancestors().any(|path| self.sent.contains_key(path))
+        path.starts_with(&self.root) || self.is_named_or_sent(path)
     }
 
     /// Writes a file of the running job locally. Returns `false` on a conflict or a failure.
@@ -317,23 +314,20 @@ impl JobWorkdir {
     /// Returns the local path for a name in the bundle, or `None` if the job may not write there.
     fn local_path(&self, name: &str) -> Option<PathBuf> {
         let path = self.absolute_path(name);
-        if !name.starts_with(bundle::OUTSIDE_PREFIX) {
-            return Some(path);
-        }
+        (!name.starts_with(bundle::OUTSIDE_PREFIX) || self.is_named_or_sent(&path)).then_some(path)
+    }
+
+    /// Whether the command line mentions `path`, or it or one of its ancestors was sent.
+    fn is_named_or_sent(&self, path: &Path) -> bool {
         let text = path.to_string_lossy();
         // Match by prefix, because programs append suffixes to the names that they are given.
-        let is_named =
-            self.external_paths.iter().any(|named| text.starts_with(&*named.to_string_lossy()));
-        let was_sent = path.ancestors().any(|path| self.sent.contains_key(path));
-        (is_named || was_sent).then_some(path)
+        self.external_paths.iter().any(|named| text.starts_with(&*named.to_string_lossy()))
+            || path.ancestors().any(|path| self.sent.contains_key(path))
     }
 
     fn is_unchanged_since_sent(&self, path: &Path) -> bool {
-        let matches = |now: io::Result<Metadata>, sent| now.is_ok_and(|now| stamp(&now) == sent);
-        let sent = self.sent.get(path);
-        sent.is_some_and(|sent| {
-            matches(path.symlink_metadata(), *sent) || self.resolves_to_sent(path)
-        })
+        let now = path.symlink_metadata().map(|metadata| stamp(&metadata));
+        now.is_ok_and(|now| self.sent.get(path) == Some(&now)) || self.resolves_to_sent(path)
     }
 
     /// Whether `path`, following links, is a file that was sent and is unchanged.
@@ -364,8 +358,7 @@ impl JobWorkdir {
         }
         let is_same = self.synced.get(&path) == Some(&xxh3_64(&file.read_content));
         if is_same && path.is_file() && !self.is_behind_link(&path) {
-            set_executable(&path, file.mode).map_err(|error| failed(error, &path))?;
-            return Ok(());
+            return set_executable(&path, file.mode).map_err(|error| failed(error, &path));
         }
         path = self.prepare_destination(path)?;
         write_atomically(&path, &file.read_content)
