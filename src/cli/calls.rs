@@ -196,17 +196,15 @@ pub fn logs(globals: &GlobalArgs, args: &LogsArgs) -> CliResult<()> {
 
 pub fn cancel(globals: &GlobalArgs, args: &CancelArgs) -> CliResult<()> {
     let cancelled = ClusterClient::find(globals)?.cancel_call(&args.call.to_string())?;
-    if globals.json {
-        return out::json(&cancelled);
-    }
-    let Some(ended) = cancelled.ended else {
-        return out::line(format!("Cancelled {}", args.call));
+    let Some(ended) = &cancelled.ended else {
+        return out::report(globals, &cancelled, format!("Cancelled {}", args.call));
     };
-    let outcome = match ended.error {
-        Some(error) => error.code,
+    let outcome = match &ended.error {
+        Some(error) => error.code.clone(),
         None => format!("result {}", or_dash(ended.result)),
     };
-    out::line(format!("Call {} has already completed with {outcome}", args.call))
+    let text = format!("Call {} has already completed with {outcome}", args.call);
+    out::report(globals, &cancelled, text)
 }
 
 pub fn retry(globals: &GlobalArgs, args: &RetryArgs) -> CliResult<()> {

@@ -4,10 +4,10 @@ use std::io::Read;
 use std::time::Duration;
 
 use super::client::{ClusterClient, TIMEOUT_MARGIN};
-use super::exit::CliResult;
+use super::exit::{CliError, CliResult, ExitCodes};
 use super::input;
 use super::progress::Progress;
-use crate::api::calls::CallView;
+use crate::api::calls::{CallView, ErrorView};
 
 /// Maximum duration of one long poll, so that the failure of a node is noticed.
 pub const MAX_POLL_WAIT: Duration = Duration::from_secs(20);
@@ -58,4 +58,13 @@ pub fn show_progress(client: &ClusterClient, call: &str) -> Progress {
 /// Waits for the final record of a call whose output stream has ended.
 pub fn final_record(client: &ClusterClient, call: &str) -> CliResult<CallView> {
     client.await_call(call, MAX_POLL_WAIT, MAX_POLL_WAIT + TIMEOUT_MARGIN)
+}
+
+/// The error for a call that failed or is still running. `kind` is `call` or `job`.
+pub fn no_result_error(kind: &str, call: String, error: Option<ErrorView>) -> CliError {
+    let Some(error) = error else {
+        let message = format!("{kind} {call} has not completed; see `faasm status {call}`");
+        return CliError::new(ExitCodes::TimedOut, message);
+    };
+    CliError::from_response(&ErrorView { call: Some(call), ..error })
 }

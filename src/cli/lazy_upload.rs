@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::client::ClusterClient;
-use super::exit::{CliError, CliResult};
+use super::exit::{CliResult, file_error};
 use super::out;
 use crate::id::BlobHash;
 use crate::wire::bundle::LazyBundleFile;
@@ -80,14 +80,12 @@ impl LazyUploadSet {
     fn read(&self, part: LazyPartId) -> CliResult<Vec<u8>> {
         let mut bytes = Vec::new();
         for file in self.files_of(part.file) {
-            let read = read(file, part.part).map_err(|error| {
-                let error = CliError::file(&file.path, &error);
+            let content = read(file, part.part).map_err(file_error(&file.path));
+            bytes.extend(content.inspect_err(|error| {
                 out::note(format_args!(
                     "faasm: error: failed to read an input file that a rank requested: {error}"
                 ));
-                error
-            })?;
-            bytes.extend(read);
+            })?);
         }
         Ok(bytes)
     }

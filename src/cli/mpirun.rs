@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::bundle::InputSelection;
 use super::client::{CallStream, ClusterClient, MpiOptions};
-use super::exit::{CliError, CliResult, ExitCodes};
+use super::exit::{CliError, CliResult};
 use super::follow::{self, PrintOutcome};
 use super::hosts::{self, HostEntry};
 use super::invoke::timeout;
@@ -21,7 +21,7 @@ use super::stdin::MpirunStdin;
 use super::upload::flags::thread_count_parser;
 use super::workdir::JobWorkdir;
 use super::{GlobalArgs, bundle, job_output, lazy_upload, out, program};
-use crate::api::calls::{CallView, ErrorView};
+use crate::api::calls::CallView;
 use crate::calls::MAX_DEADLINE;
 use crate::jobs::RankMapping;
 use crate::plural::counted;
@@ -218,13 +218,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let result = match (record.result, record.error) {
         (Some(result), _) => Ok(result),
         (None, _) if printed == Ok(PrintOutcome::StdoutClosed) => Ok(0),
-        (None, Some(error)) => {
-            Err(CliError::from_response(&ErrorView { call: Some(call), ..error }))
-        }
-        (None, None) => {
-            let message = format!("job {call} has not completed; see `faasm status {call}`");
-            Err(CliError::new(ExitCodes::TimedOut, message))
-        }
+        (None, error) => Err(follow::no_result_error("job", call, error)),
     };
     let missing = printed.map(|_| ()).and(retrieved);
     match (result, signals.exit_code()) {

@@ -131,20 +131,12 @@ fn list(globals: &GlobalArgs, args: &LsArgs) -> CliResult<()> {
         }
     }
     found.schedules.sort_by(|a, b| a.schedule.split('/').cmp(b.schedule.split('/')));
-    if globals.json {
-        return out::json(&found);
-    }
     let mut table = TextTable::new(&["SCHEDULE", "WHEN", "ZONE", "FUNCTION", "NEXT"]);
     for view in &found.schedules {
-        table.row(&[
-            &view.schedule,
-            &view.cron,
-            &view.zone,
-            &view.function,
-            &time_until_next(view),
-        ]);
+        let next = time_until_next(view);
+        table.row(&[&view.schedule, &view.cron, &view.zone, &view.function, &next]);
     }
-    out::line(table)
+    out::report(globals, &found, table)
 }
 
 fn remove(globals: &GlobalArgs, args: &RmArgs) -> CliResult<()> {

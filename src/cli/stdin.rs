@@ -66,9 +66,7 @@ impl StdinRemainder {
             if let Err(error) = self.send(&client, &call)
                 && !has_completed(&client, &call)
             {
-                out::note(format_args!(
-                    "faasm: error: failed to forward stdin to the job: {error}"
-                ));
+                out::note(format!("faasm: error: failed to forward stdin to the job: {error}"));
             }
         });
     }

@@ -36,8 +36,5 @@ fn certificates(pem: &str) -> Result<Vec<Certificate<'static>>, String> {
             _ => return Err("expected a CA certificate, but found a key".to_owned()),
         }
     }
-    if certificates.is_empty() {
-        return Err("no certificate found".to_owned());
-    }
-    Ok(certificates)
+    if certificates.is_empty() { Err("no certificate found".to_owned()) } else { Ok(certificates) }
 }

@@ -131,11 +131,10 @@ impl ClusterClient {
             // An error from a node is more informative than a later connection failure.
             match self.try_node(base, req, &send)? {
                 NodeAttempt::Done(reply) => return Ok(reply),
-                NodeAttempt::Retryable(error) if error.exit == ExitCodes::Rejected => {
-                    rejection.get_or_insert(error);
+                NodeAttempt::Retryable(error) if error.exit != ExitCodes::Rejected => {
+                    last = Some(error)
                 }
-                NodeAttempt::Retryable(error) => last = Some(error),
-                NodeAttempt::Untrusted(error) => {
+                NodeAttempt::Retryable(error) | NodeAttempt::Untrusted(error) => {
                     rejection.get_or_insert(error);
                 }
             }
@@ -310,7 +309,6 @@ fn is_untrusted(error: &ureq::Error) -> bool {
     matches!(inner, Some(rustls::Error::InvalidCertificate(_)))
 }
 
-/// Converts a transport failure.
 pub fn transport_error(base: &str, error: &ureq::Error) -> CliError {
     let exit = match error {
         ureq::Error::Timeout(ureq::Timeout::RecvResponse) => ExitCodes::TimedOut,

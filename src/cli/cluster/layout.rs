@@ -29,7 +29,6 @@ use crate::id::NodeId;
 const LEFTOVER_ENTRIES: [&str; 7] =
     ["ca", "lock", "options.toml", "options.part", "cluster.part", "admin.token", "admin.new"];
 
-/// The directory of a local cluster.
 #[derive(Debug, Clone)]
 pub struct ClusterDirectory {
     root: PathBuf,

@@ -65,7 +65,7 @@ fn socket_links(table: &str, port: u16, listening_only: bool) -> Vec<String> {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let is_match =
             fields.get(1)?.ends_with(&port) && (!listening_only || *fields.get(3)? == TCP_LISTEN);
-        is_match.then(|| fields.get(9).map(|inode| format!("socket:[{inode}]"))).flatten()
+        fields.get(9).filter(|_| is_match).map(|inode| format!("socket:[{inode}]"))
     };
     table.lines().filter_map(inode).collect()
 }

@@ -77,19 +77,15 @@ pub fn inspect_all(layout: &ClusterDirectory, config: &ClusterConfig) -> Vec<Loc
     config.nodes.iter().map(inspect).collect()
 }
 
-/// Prints a table, or JSON.
 pub fn print(
     globals: &GlobalArgs,
     layout: &ClusterDirectory,
     config: &ClusterConfig,
     nodes: &[LocalNodeStatus],
 ) -> CliResult<()> {
-    if globals.json {
-        let data_dir = layout.root().display().to_string();
-        let view = StatusView { name: &config.name, id: config.id.as_deref(), data_dir, nodes };
-        return out::json(&view);
-    }
-    out::line(table(nodes))
+    let data_dir = layout.root().display().to_string();
+    let view = StatusView { name: &config.name, id: config.id.as_deref(), data_dir, nodes };
+    out::report(globals, &view, table(nodes))
 }
 
 /// Probes a node even if no process is known, because it may have been started by other means.

@@ -286,25 +286,17 @@ fn tail(path: &Path, from: u64) -> String {
         file.take(TAIL_BYTES).read_to_end(&mut bytes)?;
         Ok(bytes)
     };
-    match read() {
-        Err(error) => format!("  ({error})"),
-        Ok(bytes) => {
-            let text = String::from_utf8_lossy(&bytes);
-            let lines: Vec<&str> = text.lines().collect();
-            let skipped = lines.len().saturating_sub(TAIL_LINES);
-            let shown = lines.iter().skip(skipped).map(|line| format!("  {line}"));
-            shown.collect::<Vec<_>>().join("\n")
-        }
-    }
+    let text = match read() {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+        Err(error) => return format!("  ({error})"),
+    };
+    let lines: Vec<String> = text.lines().map(|line| format!("  {line}")).collect();
+    lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
 }
 
 fn next_steps() -> String {
-    let steps = [
-        "upload alice/hello hello.wasm",
-        "invoke alice/hello --input world",
-        "top",
-        "cluster down",
-    ];
+    let (upload, invoke) = ("upload alice/hello hello.wasm", "invoke alice/hello --input world");
+    let steps = [upload, invoke, "top", "cluster down"];
     let lines: Vec<String> =
         path_export_line().into_iter().chain(steps.map(hint::command)).collect();
     format!(

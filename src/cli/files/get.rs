@@ -76,9 +76,8 @@ pub fn get(
                         }
                         if extractor.is_empty && member.kind == TarKind::File {
                             // The archive holds a single file.
-                            let is_dir = to.is_dir();
-                            let target =
-                                if is_dir { to.join(&base_name) } else { extractor.root.clone() };
+                            let root = extractor.root.clone();
+                            let target = if to.is_dir() { to.join(&base_name) } else { root };
                             current = Some(PartialDownload::new(target, &member)?);
                             continue;
                         }
@@ -167,10 +166,10 @@ impl DirectoryExtractor {
             symlink(target, destination).map_err(file_error(destination))?;
         }
         for (destination, member) in self.directories.iter().rev() {
-            let file = File::open(destination).map_err(file_error(destination))?;
-            file.set_times(times(member)).map_err(file_error(destination))?;
+            let failed = file_error(destination);
+            File::open(destination).map_err(failed)?.set_times(times(member)).map_err(failed)?;
             fs::set_permissions(destination, Permissions::from_mode(member.mode))
-                .map_err(file_error(destination))?;
+                .map_err(failed)?;
         }
         Ok(())
     }
@@ -203,11 +202,10 @@ impl PartialDownload {
 
     fn finish(self) -> CliResult<()> {
         let Self { destination, temporary, file, times, mode } = self;
-        let done = file
-            .set_permissions(Permissions::from_mode(mode))
-            .and_then(|()| file.set_times(times))
-            .and_then(|()| fs::rename(&temporary.0, &destination));
-        done.map_err(file_error(&destination))
+        let failed = file_error(&destination);
+        file.set_permissions(Permissions::from_mode(mode)).map_err(failed)?;
+        file.set_times(times).map_err(failed)?;
+        fs::rename(&temporary.0, &destination).map_err(failed)
     }
 }
 

@@ -194,20 +194,18 @@ pub fn run(globals: &GlobalArgs, args: FilesArgs) -> CliResult<()> {
         }
         FilesCliCommand::Stat { path } => {
             let metadata = client.file_info(&path)?;
-            if globals.json {
-                return out::json(&metadata);
-            }
             let mut table = TextTable::without_headings();
             table.row(&[&"path", &path]);
             table.row(&[&"kind", &metadata.kind]);
             table.row(&[&"size", &format!("{} ({})", metadata.size, size(metadata.size))]);
             table.row(&[&"mode", &metadata.mode]);
             table.row(&[&"modified", &metadata.modified]);
-            let more = [("target", metadata.target), ("version", metadata.etag)];
-            for (name, value) in more.into_iter().filter_map(|(name, v)| Some((name, v?))) {
-                table.row(&[&name, &value.trim_matches('"')]);
+            for (name, value) in [("target", &metadata.target), ("version", &metadata.etag)] {
+                if let Some(value) = value {
+                    table.row(&[&name, &value.trim_matches('"')]);
+                }
             }
-            out::line(table)
+            out::report(globals, &metadata, table)
         }
         FilesCliCommand::Du { path } => {
             let usage = client.file_usage(&path)?;

@@ -19,9 +19,8 @@ const MAX_CONCURRENT_REQUESTS: usize = 4;
 /// Uploads to the last of `paths` from all the others.
 pub fn put(client: &ClusterClient, paths: &[String]) -> CliResult<UsageView> {
     let Some((to, from)) = paths.split_last() else { return Ok(LocalFiles::default().usage()) };
-    let to: FileName = to
-        .parse()
-        .map_err(|reason: String| CliError::usage(format!("invalid destination {to}: {reason}")))?;
+    let invalid = |reason: String| CliError::usage(format!("invalid destination {to}: {reason}"));
+    let to: FileName = to.parse().map_err(invalid)?;
     if let [stdin] = from
         && stdin == "-"
     {

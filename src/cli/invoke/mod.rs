@@ -125,15 +125,11 @@ pub fn call(
 }
 
 /// The deadline that the node will give the call.
-fn deadline(
-    client: &ClusterClient,
-    function: &FunctionKey,
-    args: &CallArgs,
-) -> CliResult<Duration> {
+fn deadline(client: &ClusterClient, key: &FunctionKey, args: &CallArgs) -> CliResult<Duration> {
     if let Some(timeout) = args.timeout {
         return Ok(timeout);
     }
-    match client.function(function) {
+    match client.function(key) {
         Ok(view) => Ok(default_deadline(&view.limits)),
         // If the rejection also applies to the call, the call will report it.
         Err(error) if error.exit == ExitCodes::Rejected => Ok(MAX_DEADLINE),

@@ -2,7 +2,6 @@
 
 use std::io::{self, IsTerminal};
 
-use crate::api::calls::{CallView, ErrorView};
 use crate::cli::client::{CallStream, ClusterClient};
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::follow::{self, PrintOutcome};
@@ -33,7 +32,8 @@ pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Cl
         return Err(CliError::new(ExitCodes::Unreachable, message));
     }
     let record = record?;
-    let result = result(&record)?;
+    let failed = || follow::no_result_error("call", record.call.clone(), record.error.clone());
+    let result = record.result.ok_or_else(failed)?;
     let output = match record.output_bytes {
         0 => Vec::new(),
         _ => client.call_output(&call, false)?,
@@ -50,18 +50,4 @@ pub fn call(client: &ClusterClient, CallStream { call, body }: CallStream) -> Cl
     out::bytes(&output)?;
     out::end_line();
     Ok(result)
-}
-
-fn result(record: &CallView) -> CliResult<u8> {
-    let call = record.call.clone();
-    match (record.result, record.error.clone()) {
-        (Some(result), _) => Ok(result),
-        (None, Some(error)) => {
-            Err(CliError::from_response(&ErrorView { call: Some(call), ..error }))
-        }
-        (None, None) => {
-            let message = format!("call {call} has not completed; see `faasm status {call}`");
-            Err(CliError::new(ExitCodes::TimedOut, message))
-        }
-    }
 }

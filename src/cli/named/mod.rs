@@ -145,12 +145,10 @@ fn list(globals: &GlobalArgs, file: &ClustersFile) -> CliResult<()> {
         let place = place.unwrap_or_else(|| "~/.local/share/faasm".to_owned());
         views.push(NamedView { name, current: name == current, place });
     }
-    if globals.json {
-        return out::json(&views);
-    }
     let mut table = TextTable::new(&["IN USE", "NAME", "CLUSTER"]);
-    for view in views {
-        table.row(&[&if view.current { "*" } else { "" }, &view.name, &view.place]);
+    for view in &views {
+        let mark = if view.current { "*" } else { "" };
+        table.row(&[&mark, &view.name, &view.place]);
     }
-    out::line(table)
+    out::report(globals, &views, table)
 }

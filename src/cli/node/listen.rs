@@ -58,13 +58,12 @@ impl ListenAddresses {
             }
         }
         wait_until_free(http, quic);
-        let free = |address: SocketAddr, bound: std::io::Result<SocketAddr>| {
-            bound
-                .map_err(|error| CliError::local(format!("failed to listen on {address}: {error}")))
+        let failed = |address: SocketAddr, error: std::io::Error| {
+            CliError::local(format!("failed to listen on {address}: {error}"))
         };
-        let tcp = || TcpListener::bind(http).and_then(|bound| bound.local_addr());
-        let udp = || UdpSocket::bind(quic).and_then(|bound| bound.local_addr());
-        Ok((free(http, tcp())?, free(quic, udp())?))
+        let tcp = TcpListener::bind(http).and_then(|socket| socket.local_addr());
+        let udp = UdpSocket::bind(quic).and_then(|socket| socket.local_addr());
+        Ok((tcp.map_err(|error| failed(http, error))?, udp.map_err(|error| failed(quic, error))?))
     }
 }
 

@@ -20,7 +20,6 @@ pub fn drain(globals: &GlobalArgs, node: NodeId, timeout: Duration) -> CliResult
     report_state(globals, node, "drained")
 }
 
-/// Returns a drained node to service.
 pub fn undrain(globals: &GlobalArgs, node: NodeId) -> CliResult<()> {
     let view = ClusterClient::find(globals)?.set_draining(node, false)?;
     report_state(globals, node, &view.state)

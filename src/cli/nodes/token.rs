@@ -8,7 +8,6 @@ use crate::cli::exit::CliResult;
 use crate::cli::table::TextTable;
 use crate::cli::{GlobalArgs, out};
 
-/// Creates a join token and prints it.
 pub fn create(globals: &GlobalArgs, expires: Duration, uses: u32) -> CliResult<()> {
     let request = TokenRequest { expires_s: expires.as_secs(), uses };
     let view = ClusterClient::find(globals)?.create_join_token(&request)?;
@@ -18,15 +17,12 @@ pub fn create(globals: &GlobalArgs, expires: Duration, uses: u32) -> CliResult<(
 /// Lists the join tokens that are still valid.
 pub fn list(globals: &GlobalArgs) -> CliResult<()> {
     let view = ClusterClient::find(globals)?.join_tokens()?;
-    if globals.json {
-        return out::json(&view);
-    }
     let mut table = TextTable::new(&["TOKEN", "USES", "EXPIRES"]);
     for token in &view.tokens {
         let seconds = token.expires_ms.saturating_sub(crate::clock::now_ms()) / 1000;
         table.row(&[&token.name, &token.uses, &format!("in {seconds} s")]);
     }
-    out::line(table)
+    out::report(globals, &view, table)
 }
 
 pub fn revoke(globals: &GlobalArgs, name: &str) -> CliResult<()> {

@@ -41,13 +41,11 @@ pub fn locks(globals: &GlobalArgs, args: &LocksArgs) -> CliResult<()> {
 
 pub fn shards(globals: &GlobalArgs, args: &ShardsArgs) -> CliResult<()> {
     let shards = ClusterClient::find(globals)?.shards()?;
-    match (globals.json, args.all) {
-        (true, _) => out::json(&shards),
-        (_, true) => out::line(shard_table(&shards.shards)),
-        _ => {
-            out::line(format!("{}\n\n{}", by_node(&shards.shards), balance_summary(&shards.shards)))
-        }
-    }
+    let text = match args.all {
+        true => shard_table(&shards.shards).to_string(),
+        false => format!("{}\n\n{}", by_node(&shards.shards), balance_summary(&shards.shards)),
+    };
+    out::report(globals, &shards, text)
 }
 
 /// The table of `faasm state info`.

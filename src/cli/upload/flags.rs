@@ -99,7 +99,6 @@ fn parse_output_option(text: &str) -> Result<OutputOption, String> {
     }
 }
 
-/// The parser for `--threads`.
 pub fn thread_count_parser() -> RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(FunctionSettings::MAX_THREADS))
 }

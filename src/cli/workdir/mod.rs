@@ -209,7 +209,6 @@ impl JobWorkdir {
             missing.extend(removed.into_iter().filter_map(|name| self.remove(name).err()));
             self.remove_transient(&files);
         }
-
         match missing.is_empty() {
             true => Ok(()),
             false => Err(CliError::local(missing_files_message(&missing))),
