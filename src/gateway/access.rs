@@ -88,17 +88,16 @@ impl<S: Send + Sync> FromRequestParts<S> for RequestPrincipal {
     }
 }
 
-/// Extracts the caller of an admin route. Repeats the check of [`guard`] as defence in depth.
+/// Rejects callers that are not admins. Repeats the check of [`guard`] as defence in depth.
 #[derive(Debug, Clone)]
-pub struct AdminCaller(pub RequestPrincipal);
+pub struct AdminCaller;
 
 impl<S: Send + Sync> FromRequestParts<S> for AdminCaller {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let principal = RequestPrincipal::from_request_parts(parts, state).await?;
-        require_admin(&principal)?;
-        Ok(Self(principal))
+        require_admin(&principal).map(|()| Self)
     }
 }
 
@@ -230,24 +229,22 @@ pub async fn guard(
     if access == RouteAccess::Open {
         return next.run(request).await;
     }
-    let caller = request.extensions().get::<RequestCaller>().map(|caller| caller.0.clone());
-    let caller = caller.unwrap_or_else(|| Err(unauthorized("the request has no token")));
-    let principal = match caller.and_then(|principal| match access {
-        RouteAccess::Admin => require_admin(&principal).map(|()| principal),
-        RouteAccess::Open | RouteAccess::User => Ok(principal),
-    }) {
-        Ok(principal) => principal,
-        Err(error) => return error.into_response(),
+    let principal = match request.extensions().get::<RequestCaller>() {
+        Some(RequestCaller(Ok(principal))) => principal.clone(),
+        Some(RequestCaller(Err(error))) => return error.clone().into_response(),
+        None => return unauthorized("the request has no token").into_response(),
     };
     if access == RouteAccess::Admin {
-        return next.run(request).await;
+        return match require_admin(&principal) {
+            Ok(()) => next.run(request).await,
+            Err(error) => error.into_response(),
+        };
     }
     tokio::select! {
         // Polled first, so that a request makes no progress after the revocation.
         biased;
         () = directory.wait_for_revocation(&principal) => {
-            unauthorized("the token was revoked or expired during the request")
-                .into_response()
+            unauthorized("the token was revoked or expired during the request").into_response()
         }
         response = next.run(request) => response,
     }
@@ -257,10 +254,8 @@ fn require_admin(principal: &RequestPrincipal) -> Result<(), ApiError> {
     if principal.is_admin() {
         return Ok(());
     }
-    let detail = format!(
-        "this request requires the admin role, which user {} does not have",
-        principal.name
-    );
+    let name = &principal.name;
+    let detail = format!("this request requires the admin role, which user {name} does not have");
     Err(ApiError::new(Errno::Perm, detail))
 }
 
@@ -291,44 +286,27 @@ fn bearer_token_hash(headers: &HeaderMap) -> Result<Option<TokenHash>, ApiError>
     Ok(Some(TokenHash::of(token)))
 }
 
-fn principal_for_token(
-    users: &UserTable,
-    hash: TokenHash,
-    now_ms: u64,
-) -> Option<RequestPrincipal> {
-    let (name, user) = users.authenticate(hash, now_ms)?;
-    let (role, quotas) = (user.role, user.quotas);
-    let since_ms = user.created_ms;
-    Some(RequestPrincipal {
-        name: name.clone(),
-        role,
-        quotas,
-        since_ms,
-        bearer_token_hash: Some(hash),
-    })
+fn principal_for_token(users: &UserTable, hash: TokenHash, now: u64) -> Option<RequestPrincipal> {
+    let (name, user) = users.authenticate(hash, now)?;
+    let (name, role, quotas, since_ms) = (name.clone(), user.role, user.quotas, user.created_ms);
+    Some(RequestPrincipal { name, role, quotas, since_ms, bearer_token_hash: Some(hash) })
 }
 
 /// The principal in open mode. The user table may still be empty.
 fn open_mode_principal(users: &UserTable) -> Result<RequestPrincipal, ApiError> {
-    let name = Name::new(FIRST_ADMIN)?;
+    let (name, role) = (Name::new(FIRST_ADMIN)?, UserRole::Admin);
     let quotas = users.get(FIRST_ADMIN).map(|user| user.quotas).unwrap_or_default();
-    Ok(RequestPrincipal {
-        name,
-        role: UserRole::Admin,
-        quotas,
-        since_ms: 0,
-        bearer_token_hash: None,
-    })
+    Ok(RequestPrincipal { name, role, quotas, since_ms: 0, bearer_token_hash: None })
 }
 
 /// Time until the token expires, capped at [`EXPIRY_CHECK_INTERVAL`]; `None` if no expiry lies ahead.
 fn time_until_expiry(
     users: &UserTable,
-    principal: &RequestPrincipal,
+    caller: &RequestPrincipal,
     now_ms: u64,
 ) -> Option<Duration> {
-    let user = users.get(principal.name.as_str())?;
-    let token = user.tokens.iter().find(|token| Some(token.hash) == principal.bearer_token_hash)?;
+    let user = users.get(caller.name.as_str())?;
+    let token = user.tokens.iter().find(|token| Some(token.hash) == caller.bearer_token_hash)?;
     let remaining_ms = token.expires_ms.checked_sub(now_ms).filter(|_| token.expires_ms > 0)?;
     Some(Duration::from_millis(remaining_ms).min(EXPIRY_CHECK_INTERVAL))
 }

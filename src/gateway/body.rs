@@ -41,15 +41,14 @@ impl BodyBudget {
     /// Scopes the budget to a user. A user may hold at most as much as remains free, so the first
     /// gets at most half, and the next half of the rest.
     pub fn for_user(&self, user: &Name) -> Self {
-        let user_usage = match self.users.get(user) {
-            Some(user_usage) => user_usage.clone(),
+        let usage = match self.users.get(user) {
+            Some(usage) => usage.clone(),
             // The map is bounded: only authenticated users reach this point.
             None => {
-                let user_usage = || ByteBudget::new(u64::MAX);
-                self.users.entry(user.clone()).or_insert_with(user_usage).clone()
+                self.users.entry(user.clone()).or_insert_with(|| ByteBudget::new(u64::MAX)).clone()
             }
         };
-        Self { user_usage: Some(user_usage), ..self.clone() }
+        Self { user_usage: Some(usage), ..self.clone() }
     }
 
     pub fn available(&self) -> usize {
@@ -64,8 +63,7 @@ impl BodyBudget {
     }
 
     fn charge(&self, bytes: usize) -> Result<(), ApiError> {
-        let user_usage =
-            self.user_usage.as_ref().map_or(0, |user_usage| user_usage.used() as usize + bytes);
+        let user_usage = self.user_usage.as_ref().map_or(0, |usage| usage.used() as usize + bytes);
         if bytes > 0 && user_usage > self.available().saturating_sub(bytes) {
             let detail = "this user has reached the per-user memory limit for bodies in flight; \
                  read the pending responses, or retry when some requests have completed";
@@ -225,15 +223,12 @@ impl BodyChunks {
 async fn next_data(body: &mut Body, deadline: Instant) -> Result<Option<Bytes>, ApiError> {
     loop {
         let frame = tokio::time::timeout_at(deadline.into(), body.frame()).await;
-        match frame.map_err(|_| body_too_slow())? {
-            None => return Ok(None),
-            Some(Err(error)) => {
-                return Err(ApiError::invalid(format!("failed to read the request body: {error}")));
-            }
-            Some(Ok(frame)) => match frame.into_data() {
-                Ok(data) if !data.is_empty() => return Ok(Some(data)),
-                _ => {}
-            },
+        let Some(frame) = frame.map_err(|_| body_too_slow())? else { return Ok(None) };
+        let unreadable =
+            |error| ApiError::invalid(format!("failed to read the request body: {error}"));
+        match frame.map_err(unreadable)?.into_data() {
+            Ok(data) if !data.is_empty() => return Ok(Some(data)),
+            _ => {}
         }
     }
 }

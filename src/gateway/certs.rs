@@ -1,16 +1,14 @@
 //! Certificates: `/v1/certs`. Only the CA certificate is public; the other routes require an admin.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::extract::{RawQuery, State};
 use axum::response::IntoResponse;
-use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use http::{StatusCode, Uri};
 
 use super::error::ApiError;
-use super::request;
-use super::state::{self, GatewayState, HandlerResult};
+use super::extract::EmptyQuery;
+use super::state::{self, Gateway, HandlerResult};
 use crate::api::certs::{CertView, CertsView, RotatedView};
 use crate::certs::{self, RotateError, RotationKind};
 use crate::errno::Errno;
@@ -22,13 +20,9 @@ use crate::wire::members::ClusterMember;
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// `GET /v1/certs`
-pub async fn list(
-    State(gateway): State<Arc<GatewayState>>,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
+pub async fn list(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let handles = &gateway.handles;
-    let presented = certs::presented_certificates(&handles.net).map_err(internal_error)?;
+    let presented = certs::presented_certificates(&handles.net).map_err(ApiError::internal)?;
     let membership = handles.consensus.membership();
     let is_live = |member: &ClusterMember| {
         let members = handles.consensus.members();
@@ -44,21 +38,16 @@ pub async fn list(
         replacing: authority.is_some_and(|authority| authority.previous.is_some()),
         nodes: membership.all().values().map(view).collect(),
     };
-    state::json(StatusCode::OK, &view)
+    state::json_ok(&view)
 }
 
 /// `GET /v1/certs/ca`: returns the currently trusted CA certificates in PEM.
-pub async fn ca_certificates(
-    State(gateway): State<Arc<GatewayState>>,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
+pub async fn ca_certificates(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let handles = &gateway.handles;
     let pem = match handles.consensus.membership().ca() {
-        Some(current) => {
-            CaBundle::new(&current.cert_pem, current.previous.as_deref())
-                .map_err(internal_error)?
-                .trusted
+        Some(ca) => {
+            let bundle = CaBundle::new(&ca.cert_pem, ca.previous.as_deref());
+            bundle.map_err(ApiError::internal)?.trusted
         }
         None => handles.net.identity().borrow().ca_pem.clone(),
     };
@@ -67,12 +56,9 @@ pub async fn ca_certificates(
 
 /// `POST /v1/certs/rotate`: rotates the keys and certificates of all nodes. `?authority` also
 /// replaces the CA; `?finish` completes a CA rotation without waiting for nodes that are down.
-pub async fn rotate(
-    State(gateway): State<Arc<GatewayState>>,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
+pub async fn rotate(gateway: Gateway, uri: Uri) -> HandlerResult {
     let mut kind = RotationKind::Keys;
-    for (name, value) in query::parse(query.as_deref())? {
+    for (name, value) in query::parse(uri.query())? {
         let requested = match name.as_str() {
             "authority" => RotationKind::Authority,
             "finish" => RotationKind::Finish,
@@ -91,11 +77,7 @@ pub async fn rotate(
         RotateError::InProgress(_) | RotateError::NotInProgress | RotateError::Rejected(_) => {
             ApiError::invalid(error.to_string()).with_status(StatusCode::CONFLICT)
         }
-        RotateError::Identity(_) | RotateError::Net(_) => internal_error(error),
+        RotateError::Identity(_) | RotateError::Net(_) => ApiError::internal(error),
     })?;
-    state::json(StatusCode::OK, &RotatedView { generation })
-}
-
-fn internal_error(error: impl std::fmt::Display) -> ApiError {
-    ApiError::new(Errno::Failed, error.to_string())
+    state::json_ok(&RotatedView { generation })
 }

@@ -59,23 +59,25 @@ impl ApiError {
         Self::new(Errno::Inval, detail)
     }
 
-    pub fn with_status(mut self, status: StatusCode) -> Self {
-        self.status = status;
-        self
+    /// A 500 error.
+    pub fn internal(cause: impl std::fmt::Display) -> Self {
+        Self::new(Errno::Failed, cause.to_string())
+    }
+
+    pub fn with_status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
     }
 
     /// Attaches the id of the call that the request created.
-    pub fn with_call(mut self, call: CallId) -> Self {
-        self.call = Some(call);
-        self
+    pub fn with_call(self, call: CallId) -> Self {
+        Self { call: Some(call), ..self }
     }
 
     /// A 405 error; `allow` is the value of the `Allow` header.
     pub fn method_not_allowed(allow: &str) -> Self {
         let detail = format!("method not allowed for this path; use {allow}");
-        let mut error = Self::new(Errno::NoSys, detail).with_status(StatusCode::METHOD_NOT_ALLOWED);
-        error.allow = Some(allow.into());
-        error
+        let error = Self::new(Errno::NoSys, detail);
+        Self { status: StatusCode::METHOD_NOT_ALLOWED, allow: Some(allow.into()), ..error }
     }
 
     /// Sets `Retry-After`, rounded up to whole seconds.
@@ -92,9 +94,8 @@ impl ApiError {
     }
 
     /// Closes the connection after the response.
-    pub fn with_connection_close(mut self) -> Self {
-        self.closes_connection = true;
-        self
+    pub fn with_connection_close(self) -> Self {
+        Self { closes_connection: true, ..self }
     }
 
     pub fn status(&self) -> StatusCode {
@@ -142,14 +143,8 @@ fn is_retryable(code: Errno) -> bool {
 
 impl From<CallError> for ApiError {
     fn from(error: CallError) -> Self {
-        Self {
-            status: status_of(error.code),
-            error,
-            call: None,
-            allow: None,
-            retry_after: None,
-            closes_connection: false,
-        }
+        let status = status_of(error.code);
+        Self { status, error, call: None, allow: None, retry_after: None, closes_connection: false }
     }
 }
 

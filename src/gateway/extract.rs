@@ -8,6 +8,7 @@ use http::request::Parts;
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
+use super::query;
 use super::state::GatewayState;
 use crate::id::{CallId, FunctionKey, Name, NodeId};
 
@@ -30,12 +31,24 @@ pub struct UserPath(pub Name);
 #[derive(Debug)]
 pub struct TokenPath(pub String);
 
+/// Rejects a request that has any query parameter.
+#[derive(Debug)]
+pub struct EmptyQuery;
+
+impl<S: Send + Sync> FromRequestParts<S> for EmptyQuery {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
+        query::require_empty(parts.uri.query()).map(|()| Self)
+    }
+}
+
 impl<S: Send + Sync> FromRequestParts<S> for FunctionPath {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let params = params(parts, state).await?;
-        let key = FunctionKey::new(&param(&params, "user"), &param(&params, "name"))?;
+        let (user, name) = (id_param(parts, "user").await?, id_param(parts, "name").await?);
+        let key = FunctionKey::new(&user, &name)?;
         RequestPrincipal::from_request_parts(parts, state).await?.authorize(&key.user)?;
         Ok(Self(key))
     }
@@ -48,9 +61,8 @@ pub struct NodePath(pub NodeId);
 impl<S: Send + Sync> FromRequestParts<S> for NodePath {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let params = params(parts, state).await?;
-        Ok(Self(param(&params, "id").parse()?))
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
+        Ok(Self(id_param(parts, "id").await?.parse()?))
     }
 }
 
@@ -61,7 +73,7 @@ impl FromRequestParts<Arc<GatewayState>> for CallPath {
         parts: &mut Parts,
         gateway: &Arc<GatewayState>,
     ) -> Result<Self, ApiError> {
-        let call = call_id(parts, gateway).await?;
+        let call = call_id(parts).await?;
         let principal = RequestPrincipal::from_request_parts(parts, gateway).await?;
         if let Some(user) = principal.user_filter() {
             gateway.handles.records.check_owner(call, user, principal.since_ms).await?;
@@ -73,35 +85,35 @@ impl FromRequestParts<Arc<GatewayState>> for CallPath {
 impl<S: Send + Sync> FromRequestParts<S> for UserPath {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        Ok(Self(Name::new(&param(&params(parts, state).await?, "user"))?))
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
+        Ok(Self(Name::new(&id_param(parts, "user").await?)?))
     }
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        Ok(Self(param(&params(parts, state).await?, "token")))
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
+        id_param(parts, "token").await.map(Self)
     }
 }
 
 /// Parses the call id without checking ownership. The handler must filter its results by user.
-pub async fn call_id<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<CallId, ApiError> {
-    Ok(param(&params(parts, state).await?, "id").parse()?)
+pub async fn call_id(parts: &mut Parts) -> Result<CallId, ApiError> {
+    Ok(id_param(parts, "id").await?.parse()?)
 }
 
-async fn params<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<RawPathParams, ApiError> {
-    RawPathParams::from_request_parts(parts, state)
-        .await
-        .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))
-}
-
-/// Returns a path parameter, or an empty string (never a valid id) if there is none. An overlong
-/// value is truncated for quoting in an error, and remains invalid.
-fn param(params: &RawPathParams, name: &str) -> String {
+/// Returns a path parameter, or an empty string (never a valid id) if there is none.
+pub async fn path_param(parts: &mut Parts, name: &str) -> Result<String, ApiError> {
+    let params = RawPathParams::from_request_parts(parts, &()).await;
+    let params = params.map_err(|error| ApiError::invalid(format!("invalid path: {error}")))?;
     let value = params.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value);
-    value.chars().take(MAX_QUOTED).collect()
+    Ok(value.to_owned())
+}
+
+/// Like [`path_param`], but truncates an overlong id for quoting in an error. It remains invalid.
+pub async fn id_param(parts: &mut Parts, name: &str) -> Result<String, ApiError> {
+    Ok(path_param(parts, name).await?.chars().take(MAX_QUOTED).collect())
 }
 
 #[cfg(test)]
@@ -124,8 +136,8 @@ mod tests {
     impl<S: Send + Sync> FromRequestParts<S> for AnyCallPath {
         type Rejection = ApiError;
 
-        async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-            call_id(parts, state).await.map(Self)
+        async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
+            call_id(parts).await.map(Self)
         }
     }
 

@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::HttpBody;
-use axum::extract::{RawQuery, Request, State};
+use axum::extract::Request;
 use bytes::Bytes;
-use http::StatusCode;
+use http::{StatusCode, Uri};
+use tokio::runtime::Handle;
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
-use super::extract::FunctionPath;
-use super::state::{self, GatewayState, HandlerResult};
+use super::extract::{EmptyQuery, FunctionPath};
+use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::{body, request, upload};
 use crate::api::calls::{DeletedView, FunctionView, FunctionsView};
 use crate::clock::now_ms;
 use crate::errno::Errno;
+use crate::handles::NodeHandles;
 use crate::id::{BlobHash, FunctionKey};
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
@@ -30,40 +32,31 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Much longer than a leader election.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
-/// unresponsive node is no longer waited for.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// `GET /v1/functions`: lists the caller's functions, or all functions for an admin.
-pub async fn list(
-    State(gateway): State<Arc<GatewayState>>,
-    principal: RequestPrincipal,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    let user = request::parse_user_filter(query.as_deref())?;
+pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> HandlerResult {
+    let user = request::parse_user_filter(uri.query())?;
     user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
     let user = user.or(principal.user_filter().cloned());
     let functions = gateway.handles.consensus.functions(user.as_ref().map(|user| user.as_str()));
     let functions = functions.iter().map(|(key, entry)| FunctionView::new(key, entry)).collect();
-    state::json(StatusCode::OK, &FunctionsView { functions })
+    state::json_ok(&FunctionsView { functions })
 }
 
 /// `GET /v1/functions/{user}/{name}`
 pub async fn show(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     FunctionPath(key): FunctionPath,
-    RawQuery(query): RawQuery,
+    _: EmptyQuery,
 ) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
     let entry = gateway.handles.consensus.function(&key).ok_or_else(|| function_not_found(&key))?;
-    state::json(StatusCode::OK, &FunctionView::new(&key, &entry))
+    state::json_ok(&FunctionView::new(&key, &entry))
 }
 
 /// Returns once this node has been removed from the cluster, and so can no longer store a module.
 /// Nothing has been registered at that point, so the client can safely repeat its upload.
-async fn wait_for_node_removal(gateway: &GatewayState) -> ApiError {
-    let (node, consensus, net) =
-        (gateway.handles.node, &gateway.handles.consensus, &gateway.handles.net);
+async fn wait_for_node_removal(handles: &NodeHandles) -> ApiError {
+    let (node, consensus, net) = (handles.node, &handles.consensus, &handles.net);
     while !consensus.membership().was_removed(node)
         && (consensus.session_is_live() || !net.was_removed())
     {
@@ -76,7 +69,7 @@ async fn wait_for_node_removal(gateway: &GatewayState) -> ApiError {
 /// `PUT /v1/functions/{user}/{name}`: uploads a function. Returns once the module is durable on a
 /// majority of its replicas and every node with a live session has registered the function.
 pub async fn put(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     principal: RequestPrincipal,
     FunctionPath(key): FunctionPath,
     request: Request,
@@ -102,15 +95,14 @@ pub async fn put(
     let hash = validate_and_hash(wasm.clone(), handles.net.runtime()).await?;
     let store = async {
         let compiling = handles.functions.compile(hash, wasm.clone());
-        tokio::time::timeout(COMPILE_TIMEOUT, compiling)
-            .await
-            .map_err(|_| compile_timeout_error())??;
+        let compiled = tokio::time::timeout(COMPILE_TIMEOUT, compiling).await;
+        compiled.map_err(|_| compile_timeout_error())??;
         handles.blobs.put(wasm, Instant::now() + STORE_TIMEOUT).await?;
         Ok::<_, ApiError>(())
     };
     tokio::select! {
         biased;
-        error = wait_for_node_removal(&gateway) => return Err(error),
+        error = wait_for_node_removal(handles) => return Err(error),
         stored = store => stored?,
     }
     let mut entry = FunctionEntry {
@@ -126,31 +118,26 @@ pub async fn put(
     let command = match *entry.settings == FunctionSettings::default() {
         true => ConsensusCommand::PutFunction { user, name, entry: proposed },
         false => {
-            let settings = entry.settings.to_json();
-            ConsensusCommand::PutFunctionWithSettings(Box::new(FunctionPut {
-                user,
-                name,
-                entry: proposed,
-                settings,
-            }))
+            let put =
+                FunctionPut { user, name, entry: proposed, settings: entry.settings.to_json() };
+            ConsensusCommand::PutFunctionWithSettings(Box::new(put))
         }
     };
     entry.version = commit_change(&gateway, &key, command).await?;
     tracing::info!(function = %key, hash = %hash, version = entry.version, "function uploaded");
-    state::json(StatusCode::OK, &FunctionView::new(&key, &entry))
+    state::json_ok(&FunctionView::new(&key, &entry))
 }
 
 /// `DELETE /v1/functions/{user}/{name}`
 pub async fn delete(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     FunctionPath(key): FunctionPath,
-    RawQuery(query): RawQuery,
+    _: EmptyQuery,
 ) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
     let (user, name) = (key.user.to_string(), key.name.to_string());
     commit_change(&gateway, &key, ConsensusCommand::DeleteFunction { user, name }).await?;
     tracing::info!(function = %key, "function deleted");
-    state::json(StatusCode::OK, &DeletedView { deleted: key.to_string() })
+    state::json_ok(&DeletedView { deleted: key.to_string() })
 }
 
 /// Commits a registry change and waits until every live node has applied it. Returns its log index.
@@ -169,27 +156,16 @@ async fn commit_change(
             return Err(ApiError::new(Errno::Quota, reason).with_status(StatusCode::FORBIDDEN));
         }
     }
-    let everywhere =
-        consensus.wait_applied_everywhere(applied.index, Instant::now() + PROPAGATION_TIMEOUT);
-    everywhere.await.map_err(|error| {
-        let detail = format!(
-            "the change to {key} was committed, but not every node has applied it yet: {error}"
-        );
-        ApiError::new(Errno::Unavailable, detail)
-    })?;
+    gateway.wait_for_propagation(applied.index, &format!("the change to {key}")).await?;
     Ok(applied.index)
 }
 
 /// Validates and hashes a module on the blocking pool, so that no control thread is stalled.
-async fn validate_and_hash(
-    bytes: Bytes,
-    control: &tokio::runtime::Handle,
-) -> Result<BlobHash, ApiError> {
+async fn validate_and_hash(bytes: Bytes, control: &Handle) -> Result<BlobHash, ApiError> {
     let work = move || {
         check_program(&bytes).map(|()| BlobHash::of(&bytes)).map_err(upload::invalid_module_error)
     };
-    let failed =
-        |error| ApiError::new(Errno::Failed, format!("failed to validate the module: {error}"));
+    let failed = |error| ApiError::internal(format!("failed to validate the module: {error}"));
     control.spawn_blocking(work).await.map_err(failed)?
 }
 

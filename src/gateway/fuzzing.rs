@@ -108,7 +108,7 @@ fn router(budget: &BodyBudget) -> Router {
         Ok::<_, ApiError>(read_input(r.into_body()).await?.bytes)
     };
     let show = |FunctionPath(_): FunctionPath, RawQuery(q): RawQuery| async move {
-        request::require_empty_query(q.as_deref())
+        super::query::require_empty(q.as_deref())
     };
     let call = |Path(id): Path<String>, RawQuery(query): RawQuery| async move {
         id.parse::<CallId>()?;

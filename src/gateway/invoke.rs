@@ -1,10 +1,7 @@
 //! `POST /v1/functions/{user}/{name}/invoke`. This is the hot path: a successful synchronous call
 //! involves no JSON.
 
-use std::sync::Arc;
-
-use axum::extract::{Request, State};
-use axum::response::{IntoResponse, Response};
+use axum::extract::Request;
 use http::StatusCode;
 use http::header::{HeaderName, HeaderValue};
 use tracing::Instrument;
@@ -13,7 +10,7 @@ use super::access::RequestPrincipal;
 use super::error::ApiError;
 use super::extract::FunctionPath;
 use super::request::InvocationRequest;
-use super::state::{self, GatewayState, HandlerResult};
+use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::upload::check_pins;
 use super::{body, jobs};
 use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
@@ -23,7 +20,7 @@ use crate::records::FinishedCall;
 /// Invokes a function. A synchronous call responds with the output, and the return value in a
 /// header; a durable call responds with 202 and the call id.
 pub async fn invoke(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     principal: RequestPrincipal,
     FunctionPath(key): FunctionPath,
     request: Request,
@@ -37,9 +34,8 @@ pub async fn invoke(
         let hosts: Vec<_> = job.hosts.iter().map(|host| host.node).collect();
         check_pins(&hosts, || gateway.handles.consensus.members())?;
     }
-    let mut buffered =
-        body::read(body, gateway.options.body_bytes, &gateway.budget.for_user(&principal.name))
-            .await?;
+    let budget = gateway.budget.for_user(&principal.name);
+    let mut buffered = body::read(body, gateway.options.body_bytes, &budget).await?;
     invoke.input = std::mem::take(&mut buffered.bytes);
     if invoke.trace == 0 {
         // Generated here, so that the span below carries it too.
@@ -86,12 +82,12 @@ fn check_not_draining(gateway: &GatewayState) -> Result<(), ApiError> {
 
 fn call_response(finished: FinishedCall) -> HandlerResult {
     let result = finished.result.map_err(|error| ApiError::from(error).with_call(finished.call))?;
-    let mut response = state::bytes(finished.output).into_response();
+    let mut response = state::bytes(finished.output);
     let headers = response.headers_mut();
     headers.insert(HeaderName::from_static(CALL_HEADER), state::id_header(finished.call));
     headers.insert(HeaderName::from_static(RESULT_HEADER), HeaderValue::from(u16::from(result)));
     headers.insert(HeaderName::from_static(NODE_HEADER), state::id_header(finished.node));
-    Ok::<Response, _>(response)
+    Ok(response)
 }
 
 #[cfg(test)]

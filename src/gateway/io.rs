@@ -37,13 +37,8 @@ impl<S> WriteDeadline<S> {
         }
         let limit = self.limit;
         let sleep = self.blocked.get_or_insert_with(|| Box::pin(tokio::time::sleep(limit)));
-        match sleep.as_mut().poll(cx) {
-            Poll::Pending => Poll::Pending,
-            Poll::Ready(()) => Poll::Ready(Err(io::Error::new(
-                io::ErrorKind::TimedOut,
-                "the client stopped reading the response",
-            ))),
-        }
+        let reason = "the client stopped reading the response";
+        sleep.as_mut().poll(cx).map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, reason)))
     }
 }
 

@@ -30,28 +30,18 @@ pub struct JobParameters {
 impl JobParameters {
     /// Consumes a query parameter. Returns false if it is not a job parameter.
     pub fn parse_parameter(&mut self, name: &str, value: &str) -> Result<bool, ApiError> {
+        let invalid = |reason: String| query::invalid_parameter(name, reason);
         match name {
             "mpi" => {
-                let ranks = value
-                    .parse()
-                    .map_err(|_| query::invalid_parameter(name, "expected a number of ranks"))?;
-                self.ranks = Some(ranks);
+                let ranks = value.parse().map_err(|_| invalid("expected a number of ranks".into()));
+                self.ranks = Some(ranks?);
             }
-            "map_by" => {
-                let map_by = value
-                    .parse()
-                    .map_err(|reason: String| query::invalid_parameter(name, reason))?;
-                self.map_by = Some(map_by);
-            }
+            "map_by" => self.map_by = Some(value.parse().map_err(invalid)?),
             "hosts" => {
-                let hosts: Result<Vec<HostSpec>, String> =
-                    value.split(',').map(str::parse).collect();
-                self.hosts = hosts.map_err(|reason| query::invalid_parameter(name, reason))?;
+                let hosts: Result<Vec<HostSpec>, _> = value.split(',').map(str::parse).collect();
+                self.hosts = hosts.map_err(invalid)?;
                 if self.hosts.len() > MAX_HOSTS {
-                    return Err(query::invalid_parameter(
-                        name,
-                        format!("at most {MAX_HOSTS} hosts are allowed"),
-                    ));
+                    return Err(invalid(format!("at most {MAX_HOSTS} hosts are allowed")));
                 }
             }
             "tag_output" => self.tag_output = query::parse_bool(name, value)?,
@@ -64,18 +54,15 @@ impl JobParameters {
     /// Builds the job specification; `None` if the invocation is not an MPI job.
     pub fn into_spec(self, invoke: &InvokeRequest) -> Result<Option<JobSpec>, ApiError> {
         let Some(ranks) = self.ranks else {
-            let (has_placement, has_io_options) =
-                (self.map_by.is_some() || !self.hosts.is_empty(), self.tag_output || self.stdin);
-            return match has_placement || has_io_options {
+            let has_placement = self.map_by.is_some() || !self.hosts.is_empty();
+            return match has_placement || self.tag_output || self.stdin {
                 true => Err(ApiError::invalid("map_by, hosts, tag_output and stdin require mpi=N")),
                 false => Ok(None),
             };
         };
         if invoke.policy.is_some() || !invoke.pin.is_empty() {
-            return Err(query::invalid_parameter(
-                "mpi",
-                "use map_by and hosts instead of policy and node",
-            ));
+            let reason = "use map_by and hosts instead of policy and node";
+            return Err(query::invalid_parameter("mpi", reason));
         }
         let Self { hosts, tag_output, stdin, .. } = self;
         let map_by = self.map_by.unwrap_or_default();

@@ -1,28 +1,28 @@
 //! Joining, draining and removing nodes: `/v1/nodes/join`, `/v1/nodes/tokens`, `/v1/nodes/{id}`.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::extract::{RawQuery, Request, State};
-use http::StatusCode;
+use axum::extract::{Path, Request};
+use http::{StatusCode, Uri};
 use serde::de::DeserializeOwned;
 
 use super::error::ApiError;
-use super::extract::NodePath;
-use super::state::{self, GatewayState, HandlerResult};
+use super::extract::{EmptyQuery, NodePath};
+use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::{body, request};
 use crate::api::nodes::{
     ChangedView, JoinAnswer, JoinRequest, MemberPlaceView, NewTokenView, RevokedView, SelfView,
     TokenRequest, TokenView, TokensView,
 };
 use crate::clock::now_ms;
+use crate::consensus::MemberView;
 use crate::consensus::membership::members::MemberTable;
 use crate::errno::Errno;
 use crate::id::NodeId;
 use crate::net::{CertificateAuthority, SigningRequest, ca_hash};
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::members::{ClusterCa, JoinToken, MemberCommand, TokenHash};
+use crate::wire::members::{ClusterCa, ClusterMember, JoinToken, MemberCommand, TokenHash};
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 /// Much longer than a leader election.
@@ -30,15 +30,13 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for the session of a stopped node to expire.
 const SESSION_EXPIRY_TIMEOUT: Duration = Duration::from_secs(8);
 const SESSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Timeout for every live node to apply a change.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for other nodes to report which blobs they hold.
 const BLOB_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 const TOKEN_PREFIX: &str = "faasm_join";
 
 /// `POST /v1/nodes/join`: admits a node. The join token in the body is the only credential.
-pub async fn join(State(gateway): State<Arc<GatewayState>>, request: Request) -> HandlerResult {
+pub async fn join(gateway: Gateway, request: Request) -> HandlerResult {
     let params: JoinRequest = read_json(&gateway, request).await?;
     let admission = SigningRequest::parse(&params.request_pem)
         .map_err(|error| ApiError::invalid(error.to_string()))?;
@@ -66,59 +64,37 @@ pub async fn join(State(gateway): State<Arc<GatewayState>>, request: Request) ->
     let node = match commit_change(&gateway, join).await? {
         CommandResponse::Joined(node) => node,
         other => {
-            return Err(ApiError::new(
-                Errno::Failed,
-                format!("unexpected response to the join command: {other:?}"),
-            ));
+            let detail = format!("unexpected response to the join command: {other:?}");
+            return Err(ApiError::internal(detail));
         }
     };
     let ca = CertificateAuthority::from_pem(authority.cert_pem.clone(), &authority.key_pem)
-        .map_err(|error| ApiError::new(Errno::Failed, error.to_string()))?
+        .map_err(ApiError::internal)?
         .with_generation(authority.generation);
     let mut addrs: Vec<IpAddr> = vec![quic.ip(), http.ip()];
     addrs.dedup();
-    let cert_pem = admission
-        .sign(&ca, node, &addrs)
-        .map_err(|error| ApiError::new(Errno::Failed, error.to_string()))?;
+    let cert_pem = admission.sign(&ca, node, &addrs).map_err(ApiError::internal)?;
     tracing::info!(%node, %quic, %http, "node joined");
-    state::json(StatusCode::OK, &join_response(&gateway, node, &authority, cert_pem, ca.cluster()))
-}
-
-fn join_response(
-    gateway: &GatewayState,
-    node: NodeId,
-    authority: &ClusterCa,
-    cert_pem: String,
-    cluster: crate::id::ClusterId,
-) -> JoinAnswer {
     let membership = gateway.handles.consensus.membership();
-    let member_view = |member: &crate::wire::members::ClusterMember| MemberPlaceView {
+    let member_view = |member: &ClusterMember| MemberPlaceView {
         id: member.node.0,
         quic: member.quic.clone(),
         http: member.http.clone(),
     };
-    JoinAnswer {
+    let previous_ca = authority.previous.as_deref().unwrap_or_default();
+    state::json_ok(&JoinAnswer {
         node: node.to_string(),
-        cluster: cluster.to_string(),
+        cluster: ca.cluster().to_string(),
         name: gateway.handles.cluster.to_string(),
-        ca_pem: trusted_ca_pem(authority),
+        ca_pem: format!("{}{previous_ca}", authority.cert_pem),
         cert_pem,
         founders: membership.initial_members().iter().map(|founder| founder.0).collect(),
         members: membership.all().values().map(member_view).collect(),
-    }
-}
-
-/// The currently trusted CA certificates, in PEM.
-fn trusted_ca_pem(authority: &ClusterCa) -> String {
-    let previous = authority.previous.as_deref().unwrap_or_default();
-    format!("{}{previous}", authority.cert_pem)
+    })
 }
 
 /// `POST /v1/nodes/tokens`: creates a join token.
-pub async fn create_token(
-    State(gateway): State<Arc<GatewayState>>,
-    request: Request,
-) -> HandlerResult {
+pub async fn create_token(gateway: Gateway, request: Request) -> HandlerResult {
     let params: TokenRequest = read_json(&gateway, request).await?;
     let lifetime = Duration::from_secs(params.expires_s);
     if lifetime.is_zero() || lifetime > MAX_TOKEN_LIFETIME {
@@ -126,8 +102,7 @@ pub async fn create_token(
         return Err(ApiError::invalid(format!("expires_s must be between 1 and {max} seconds")));
     }
     let authority = require_ca(&gateway.handles.consensus.membership())?;
-    let ca = ca_hash(&authority.cert_pem)
-        .map_err(|error| ApiError::new(Errno::Failed, error.to_string()))?;
+    let ca = ca_hash(&authority.cert_pem).map_err(ApiError::internal)?;
     let secret: [u8; 32] = rand::random();
     let secret: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
     let token = format!("{TOKEN_PREFIX}_{secret}_{ca}");
@@ -136,15 +111,11 @@ pub async fn create_token(
     let put = MemberCommand::PutJoinToken(JoinToken { hash, expires_ms, uses: params.uses });
     commit_change(&gateway, put).await?;
     let view = NewTokenView { token, name: hash.short_id(), expires_ms, uses: params.uses };
-    state::json(StatusCode::OK, &view)
+    state::json_ok(&view)
 }
 
 /// `GET /v1/nodes/tokens`
-pub async fn list_tokens(
-    State(gateway): State<Arc<GatewayState>>,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
+pub async fn list_tokens(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let now = now_ms();
     let membership = gateway.handles.consensus.membership();
     let unexpired = membership.join_tokens().iter().filter(|token| token.expires_ms > now);
@@ -153,69 +124,48 @@ pub async fn list_tokens(
         expires_ms: token.expires_ms,
         uses: token.uses,
     };
-    state::json(StatusCode::OK, &TokensView { tokens: unexpired.map(view).collect() })
+    state::json_ok(&TokensView { tokens: unexpired.map(view).collect() })
 }
 
 /// `DELETE /v1/nodes/tokens/{name}`: revokes a join token.
-pub async fn revoke_token(
-    State(gateway): State<Arc<GatewayState>>,
-    axum::extract::Path(name): axum::extract::Path<String>,
-) -> HandlerResult {
+pub async fn revoke_token(gateway: Gateway, Path(name): Path<String>) -> HandlerResult {
     commit_change(&gateway, MemberCommand::RemoveJoinToken(name.clone())).await?;
-    state::json(StatusCode::OK, &RevokedView { revoked: name })
+    state::json_ok(&RevokedView { revoked: name })
 }
 
 /// `PUT /v1/nodes/{id}/drain`: the node stops accepting calls, and hands over its vote and blobs.
-pub async fn drain(
-    State(gateway): State<Arc<GatewayState>>,
-    NodePath(node): NodePath,
-) -> HandlerResult {
+pub async fn drain(gateway: Gateway, NodePath(node): NodePath) -> HandlerResult {
     set_draining(&gateway, node, true).await
 }
 
 /// `DELETE /v1/nodes/{id}/drain`: the node accepts calls again.
-pub async fn undrain(
-    State(gateway): State<Arc<GatewayState>>,
-    NodePath(node): NodePath,
-) -> HandlerResult {
+pub async fn undrain(gateway: Gateway, NodePath(node): NodePath) -> HandlerResult {
     set_draining(&gateway, node, false).await
 }
 
 async fn set_draining(gateway: &GatewayState, node: NodeId, draining: bool) -> HandlerResult {
     let members = gateway.handles.consensus.members();
-    let remains_active = |member: &&crate::consensus::MemberView| {
-        member.node != node && !member.draining && member.session.is_some()
-    };
-    if draining && !members.iter().any(|member| remains_active(&member)) {
+    let is_active = |member: &MemberView| !member.draining && member.session.is_some();
+    if draining && !members.iter().any(|member| member.node != node && is_active(member)) {
         let detail = format!("cannot drain node {node}: no other node is up and accepting calls");
         return Err(ApiError::invalid(detail));
     }
     commit_change(gateway, MemberCommand::SetDraining { node, draining }).await?;
     let state = if draining { "draining" } else { "active" };
     tracing::info!(%node, state, "node state changed");
-    let view = ChangedView { node: node.to_string(), state: state.to_owned() };
-    state::json(StatusCode::OK, &view)
+    state::json_ok(&ChangedView { node: node.to_string(), state: state.to_owned() })
 }
 
 /// `DELETE /v1/nodes/{id}`: removes a node permanently. A live node must be drained first, unless
 /// `?force` is given, which terminates its running calls.
-pub async fn remove(
-    State(gateway): State<Arc<GatewayState>>,
-    NodePath(node): NodePath,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    let force = request::parse_flag(query.as_deref(), "force")?;
-    if !force {
-        check_removable(
-            &gateway,
-            node,
-            "or force its removal, which terminates the calls running on it",
-        )?;
+pub async fn remove(gateway: Gateway, NodePath(node): NodePath, uri: Uri) -> HandlerResult {
+    if !request::parse_flag(uri.query(), "force")? {
+        let alternative = "or force its removal, which terminates the calls running on it";
+        check_removable(&gateway, node, alternative)?;
     }
     commit_change(&gateway, MemberCommand::Remove { node }).await?;
     tracing::info!(%node, "node removed");
-    let view = ChangedView { node: node.to_string(), state: "removed".to_owned() };
-    state::json(StatusCode::OK, &view)
+    state::json_ok(&ChangedView { node: node.to_string(), state: "removed".to_owned() })
 }
 
 /// Fails if the node is up and not draining. `alternative` is a second remedy for the message.
@@ -235,11 +185,7 @@ fn check_removable(
 }
 
 /// `GET /v1/nodes/self`
-pub async fn show_self(
-    State(gateway): State<Arc<GatewayState>>,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
+pub async fn show_self(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let handles = &gateway.handles;
     let members = handles.consensus.members();
     let me = members.iter().find(|member| member.node == handles.node);
@@ -248,7 +194,7 @@ pub async fn show_self(
         true => handles.blobs.under_replicated(Instant::now() + BLOB_COUNT_TIMEOUT).await?.blobs,
         false => 0,
     };
-    let view = SelfView {
+    state::json_ok(&SelfView {
         node: handles.node.to_string(),
         draining,
         voter: me.is_some_and(|member| member.voter),
@@ -256,8 +202,7 @@ pub async fn show_self(
         blobs: under_replicated,
         results: 0,
         shards: if draining { handles.consensus.shards().in_sync_count(handles.node) } else { 0 },
-    };
-    state::json(StatusCode::OK, &view)
+    })
 }
 
 /// Commits a membership change and waits until every live node has applied it.
@@ -265,10 +210,9 @@ async fn commit_change(
     gateway: &GatewayState,
     command: MemberCommand,
 ) -> Result<CommandResponse, ApiError> {
-    let consensus = &gateway.handles.consensus;
-    let applied = consensus
-        .propose(ConsensusCommand::Member(command), Instant::now() + PROPOSAL_TIMEOUT)
-        .await?;
+    let (command, deadline) =
+        (ConsensusCommand::Member(command), Instant::now() + PROPOSAL_TIMEOUT);
+    let applied = gateway.handles.consensus.propose(command, deadline).await?;
     match applied.response {
         CommandResponse::NotFound => {
             return Err(ApiError::new(Errno::NoEnt, "no such node or join token"));
@@ -278,13 +222,7 @@ async fn commit_change(
         }
         CommandResponse::Done | CommandResponse::Joined(_) | CommandResponse::Lock(_) => {}
     }
-    let everywhere =
-        consensus.wait_applied_everywhere(applied.index, Instant::now() + PROPAGATION_TIMEOUT);
-    everywhere.await.map_err(|error| {
-        let detail =
-            format!("the change was committed, but not every node has applied it yet: {error}");
-        ApiError::new(Errno::Unavailable, detail)
-    })?;
+    gateway.wait_for_propagation(applied.index, "the change").await?;
     Ok(applied.response)
 }
 

@@ -110,11 +110,6 @@ impl GatewayServer {
         self.server.local_addr()
     }
 
-    /// Replaces the TLS certificate, if TLS is enabled. Open connections are unaffected.
-    pub fn set_identity(&self, identity: &NodeIdentity) -> Result<(), UnusableIdentity> {
-        self.tls.as_ref().map_or(Ok(()), |tls| tls.set_identity(identity))
-    }
-
     /// Returns a handle through which another task can replace the certificate, if TLS is enabled.
     pub fn tls(&self) -> Option<ClientTls> {
         self.tls.clone()
@@ -137,8 +132,8 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let GatewaySetup { address, handles, options, identity } = setup;
     let loopback = address.ip().is_loopback();
     let tls = tls_for_address(address, &options, &identity)?;
-    let listener =
-        TcpListener::bind(address).await.map_err(|error| ServeError::Listen(address, error))?;
+    let listen_error = |error| ServeError::Listen(address, error);
+    let listener = TcpListener::bind(address).await.map_err(listen_error)?;
     let recorder = telemetry::init_metrics();
     metrics::describe();
     let control = handles.net.runtime().clone();
@@ -154,18 +149,13 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
         total: options.connections,
         per_address: options.max_connections_per_address(),
     };
-    let router =
-        routes::router(GatewayState::new(handles, options.clone(), recorder, directory.clone()));
-    let admitted_routes = AdmittedRoutes::new(router, directory, &options);
-    let user_watcher = control.spawn(user_removal::apply_user_changes(
-        users,
-        admitted_routes.clone(),
-        calls,
-        local_tier,
-    ));
+    let state = GatewayState::new(handles, options.clone(), recorder, directory.clone());
+    let routes = AdmittedRoutes::new(routes::router(state), directory, &options);
+    let user_changes = user_removal::apply_user_changes(users, routes.clone(), calls, local_tier);
+    let user_watcher = control.spawn(user_changes);
     let limits = (connection_limits, ConnectionTimeouts::default());
-    let server = HttpServer::start(listener, admitted_routes, limits, tls.clone(), control)
-        .map_err(|error| ServeError::Listen(address, error))?;
+    let server =
+        HttpServer::start(listener, routes, limits, tls.clone(), control).map_err(listen_error)?;
     Ok(GatewayServer { server, tls, tasks: [upkeep, user_watcher] })
 }
 

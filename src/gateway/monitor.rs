@@ -1,16 +1,15 @@
 //! Monitoring routes for the web UI and `faasm top`: call trees, MPI jobs and node resource usage.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use axum::extract::{RawQuery, State};
-use http::StatusCode;
+use http::Uri;
 use http::request::Parts;
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
-use super::state::{self, GatewayState, HandlerResult};
-use super::{extract, nodes, query, request};
+use super::extract::EmptyQuery;
+use super::state::{self, Gateway, GatewayState, HandlerResult};
+use super::{extract, nodes, query};
 use crate::api::monitor::{ClusterUsageView, NodeUsageView, SpansView};
 use crate::clock::now_us;
 use crate::errno::Errno;
@@ -22,14 +21,10 @@ const DEFAULT_SPAN_LIMIT: u32 = 1000;
 const MAX_SPANS: u32 = 5000;
 
 /// `GET /v1/calls/{id}/tree`: returns the call tree that contains a call.
-pub async fn tree(
-    State(gateway): State<Arc<GatewayState>>,
-    principal: RequestPrincipal,
-    mut head: Parts,
-) -> HandlerResult {
-    let call = extract::call_id(&mut head, &()).await?;
-    let view =
-        collect_spans(&gateway, &principal, SpanSubject::Tree(call), head.uri.query()).await?;
+pub async fn tree(gateway: Gateway, principal: RequestPrincipal, mut head: Parts) -> HandlerResult {
+    let call = extract::call_id(&mut head).await?;
+    let subject = SpanSubject::Tree(call);
+    let view = collect_spans(&gateway, &principal, subject, head.uri.query()).await?;
     if view.spans.is_empty() && view.silent.is_empty() {
         let detail = format!(
             "no spans found for call {call}: it has not started, its spans were evicted by \
@@ -37,37 +32,28 @@ pub async fn tree(
         );
         return Err(ApiError::new(Errno::NoEnt, detail));
     }
-    state::json(StatusCode::OK, &view)
+    state::json_ok(&view)
 }
 
 /// `GET /v1/jobs`: lists running and recently completed MPI jobs.
-pub async fn jobs(
-    State(gateway): State<Arc<GatewayState>>,
-    principal: RequestPrincipal,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    let view = collect_spans(&gateway, &principal, SpanSubject::Jobs, query.as_deref()).await?;
-    state::json(StatusCode::OK, &view)
+pub async fn jobs(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> HandlerResult {
+    let view = collect_spans(&gateway, &principal, SpanSubject::Jobs, uri.query()).await?;
+    state::json_ok(&view)
 }
 
 /// `GET /v1/nodes/usage`: the members with their load, memory and disk.
-pub async fn usage(
-    State(gateway): State<Arc<GatewayState>>,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
+pub async fn usage(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
     let replies = gateway.handles.monitor.usage().await.into_iter();
     let mut usage: BTreeMap<_, _> = replies.map(|(node, used)| (node.to_string(), used)).collect();
     let members = nodes::members(&gateway);
     let nodes = members.nodes.into_iter();
     let nodes = nodes.map(|member| NodeUsageView { usage: usage.remove(&member.node), member });
-    let view = ClusterUsageView {
+    state::json_ok(&ClusterUsageView {
         cluster: gateway.handles.cluster.to_string(),
         answered_by: members.answered_by,
         now_us: now_us(),
         nodes: nodes.collect(),
-    };
-    state::json(StatusCode::OK, &view)
+    })
 }
 
 /// Collects the spans of `subject` that the caller may see.
@@ -88,17 +74,6 @@ async fn collect_spans(
 }
 
 fn parse_limit(parameters: Option<&str>) -> Result<u32, ApiError> {
-    let mut max = DEFAULT_SPAN_LIMIT;
-    for (name, value) in query::parse(parameters)? {
-        match name.as_str() {
-            "limit" => max = value.parse().unwrap_or(0),
-            _ => return Err(query::unknown_parameter(&name, "limit")),
-        }
-    }
-    match (1..=MAX_SPANS).contains(&max) {
-        true => Ok(max),
-        false => {
-            Err(query::invalid_parameter("limit", format!("must be between 1 and {MAX_SPANS}")))
-        }
-    }
+    let limit = query::parse_single(parameters, "limit", |value| Ok(value.parse().unwrap_or(0)))?;
+    query::check_limit(limit.unwrap_or(DEFAULT_SPAN_LIMIT), MAX_SPANS)
 }

@@ -1,23 +1,16 @@
 //! Membership and node status: `/v1/nodes`, `/healthz`, `/readyz`, `/metrics`.
 
-use std::sync::Arc;
-
-use axum::extract::{RawQuery, State};
 use axum::response::IntoResponse;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 
-use super::request;
-use super::state::{self, GatewayState, HandlerResult};
+use super::extract::EmptyQuery;
+use super::state::{self, Gateway, GatewayState, HandlerResult};
 use crate::api::calls::{NodesView, ReadyView};
 
 /// `GET /v1/nodes`: the members, as this node sees them.
-pub async fn list(
-    State(gateway): State<Arc<GatewayState>>,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
-    state::json(StatusCode::OK, &members(&gateway))
+pub async fn list(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
+    state::json_ok(&members(&gateway))
 }
 
 /// The members, as this node sees them.
@@ -30,21 +23,21 @@ pub fn members(gateway: &GatewayState) -> NodesView {
 }
 
 /// `GET /healthz`: the liveness probe.
-pub async fn health(State(gateway): State<Arc<GatewayState>>) -> HandlerResult {
-    state::json(StatusCode::OK, &ready_view(&gateway))
+pub async fn health(gateway: Gateway) -> HandlerResult {
+    state::json_ok(&ready_view(&gateway))
 }
 
 /// `GET /readyz`: the readiness probe. Responds with 503 unless the node accepts calls (its session
 /// is live and it is not shutting down) and its replicas have caught up, so that another node can
 /// safely be stopped.
-pub async fn ready(State(gateway): State<Arc<GatewayState>>) -> HandlerResult {
+pub async fn ready(gateway: Gateway) -> HandlerResult {
     let view = ready_view(&gateway);
     let status = if view.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     state::json(status, &view)
 }
 
 /// `GET /metrics`, in the Prometheus text format.
-pub async fn metrics(State(gateway): State<Arc<GatewayState>>) -> HandlerResult {
+pub async fn metrics(gateway: Gateway) -> HandlerResult {
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
     Ok(([(CONTENT_TYPE, content_type)], gateway.recorder.render()).into_response())
 }

@@ -1,5 +1,7 @@
 //! Query string parsing.
 
+use std::fmt::Display;
+
 use percent_encoding::percent_decode_str;
 
 use super::error::ApiError;
@@ -21,14 +23,38 @@ pub fn parse(query: Option<&str>) -> Result<Vec<(String, String)>, ApiError> {
     Ok(parameters)
 }
 
+/// Parses a query whose only allowed parameter is `name`. If it is repeated, the last value wins.
+pub fn parse_single<T>(
+    query: Option<&str>,
+    name: &str,
+    parse_value: impl Fn(&str) -> Result<T, ApiError>,
+) -> Result<Option<T>, ApiError> {
+    parse(query)?.into_iter().try_fold(None, |_, (key, value)| match key == name {
+        true => parse_value(&value).map(Some),
+        false => Err(unknown_parameter(&key, name)),
+    })
+}
+
+/// Rejects any query parameter.
+pub fn require_empty(query: Option<&str>) -> Result<(), ApiError> {
+    parse(query)?.first().map_or(Ok(()), |(name, _)| Err(unknown_parameter(name, "none")))
+}
+
+/// Checks the `limit` parameter of a listing.
+pub fn check_limit<T: PartialOrd + From<u8> + Display>(limit: T, max: T) -> Result<T, ApiError> {
+    match limit >= T::from(1) && limit <= max {
+        true => Ok(limit),
+        false => Err(invalid_parameter("limit", format!("must be between 1 and {max}"))),
+    }
+}
+
 /// The error for a parameter that the route does not accept.
 pub fn unknown_parameter(name: &str, allowed: &str) -> ApiError {
     let name: String = name.chars().take(40).collect();
     ApiError::invalid(format!("unknown query parameter `{name}`; allowed parameters: {allowed}"))
 }
 
-/// The error for an invalid parameter value.
-pub fn invalid_parameter(name: &str, reason: impl std::fmt::Display) -> ApiError {
+pub fn invalid_parameter(name: &str, reason: impl Display) -> ApiError {
     ApiError::invalid(format!("query parameter {name}: {reason}"))
 }
 
@@ -45,9 +71,8 @@ fn decode(text: &str) -> Result<String, ApiError> {
     // `percent_decode_str` would leave a malformed escape in the text instead of rejecting it.
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(ApiError::invalid(
-            "invalid query string: % must be followed by two hexadecimal digits",
-        ));
+        let detail = "invalid query string: % must be followed by two hexadecimal digits";
+        return Err(ApiError::invalid(detail));
     }
     let bytes = percent_decode_str(&text.replace('+', " ")).collect();
     String::from_utf8(bytes).map_err(|_| ApiError::invalid("the query string is not valid UTF-8"))

@@ -51,15 +51,13 @@ impl RequestRateLimiter {
     }
 
     fn wait_time(&self, rate: u32, now: Instant) -> Duration {
-        let replenished_at =
-            self.replenished_at.map_or(now, |replenished_at| replenished_at.max(now));
+        let replenished_at = self.replenished_at.map_or(now, |at| at.max(now));
         let ahead = replenished_at.saturating_duration_since(now) + permit_interval(rate);
         ahead.saturating_sub(Duration::from_secs(1))
     }
 
     fn advance(&mut self, rate: u32, now: Instant) {
-        let replenished_at =
-            self.replenished_at.map_or(now, |replenished_at| replenished_at.max(now));
+        let replenished_at = self.replenished_at.map_or(now, |at| at.max(now));
         self.replenished_at = Some(replenished_at + permit_interval(rate));
     }
 }

@@ -103,16 +103,7 @@ impl InvocationRequest {
 
 /// Parses `?wait` of `GET /v1/calls/{id}`; zero if it is absent.
 pub fn parse_wait(query: Option<&str>) -> Result<Duration, ApiError> {
-    let mut wait = Duration::ZERO;
-    for (name, value) in query::parse(query)? {
-        match name.as_str() {
-            "wait" => {
-                wait = parse_duration(&value)
-                    .map_err(|reason| query::invalid_parameter("wait", reason))?
-            }
-            _ => return Err(query::unknown_parameter(&name, "wait")),
-        }
-    }
+    let wait = parse_unbounded_wait(query)?;
     if wait > MAX_WAIT {
         let reason =
             format!("must be at most {}s; repeat the request to wait longer", MAX_WAIT.as_secs());
@@ -121,16 +112,20 @@ pub fn parse_wait(query: Option<&str>) -> Result<Duration, ApiError> {
     Ok(wait)
 }
 
+/// Parses a query whose only allowed parameter is the duration `wait`; zero if it is absent.
+pub fn parse_unbounded_wait(query: Option<&str>) -> Result<Duration, ApiError> {
+    let invalid = |reason| query::invalid_parameter("wait", reason);
+    let wait = query::parse_single(query, "wait", |value| parse_duration(value).map_err(invalid))?;
+    Ok(wait.unwrap_or_default())
+}
+
 /// Parses the offset of a chunk of a job's stdin, and whether it is the last chunk.
 pub fn parse_stdin_query(query: Option<&str>) -> Result<(u64, bool), ApiError> {
     let (mut offset, mut is_last) = (0, false);
+    let invalid_offset = || query::invalid_parameter("at", "expected a byte offset");
     for (name, value) in query::parse(query)? {
         match name.as_str() {
-            "at" => {
-                offset = value
-                    .parse()
-                    .map_err(|_| query::invalid_parameter("at", "expected a byte offset"))?
-            }
+            "at" => offset = value.parse().map_err(|_| invalid_offset())?,
             "end" => is_last = query::parse_bool(&name, &value)?,
             _ => return Err(query::unknown_parameter(&name, "at, end")),
         }
@@ -143,7 +138,7 @@ pub fn parse_stdin_query(query: Option<&str>) -> Result<(u64, bool), ApiError> {
 pub struct CallsFilter {
     pub limit: usize,
     /// `None` selects all users whose calls the caller may see.
-    pub parse_user_filter: Option<Name>,
+    pub user: Option<Name>,
     /// Set if completed calls are included; `None` lists only queued and running calls.
     pub recorded: Option<RecordedFilter>,
     /// The pagination cursor for queued and running calls.
@@ -156,34 +151,30 @@ pub struct RecordedFilter {
     /// Empty matches every function.
     pub function: String,
     /// Empty matches every phase.
-    pub parse_phases: Vec<RowPhase>,
+    pub phases: Vec<RowPhase>,
     /// The pagination cursor: only older calls are listed.
     pub after: Option<(u64, CallId)>,
 }
 
 pub fn parse_calls_filter(query: Option<&str>) -> Result<CallsFilter, ApiError> {
-    let mut filter = CallsFilter {
-        limit: DEFAULT_LIST_LIMIT,
-        parse_user_filter: None,
-        recorded: None,
-        live_after: None,
-    };
+    let mut filter =
+        CallsFilter { limit: DEFAULT_LIST_LIMIT, user: None, recorded: None, live_after: None };
     for (name, value) in query::parse(query)? {
         let recorded = &mut filter.recorded;
         match name.as_str() {
             "limit" => filter.limit = value.parse().unwrap_or(0),
-            "user" => filter.parse_user_filter = Some(Name::new(&value)?),
+            "user" => filter.user = Some(Name::new(&value)?),
             "function" => {
                 let function = match value.split_once('/') {
                     None => Name::new(&value)?,
                     Some((user, function)) => {
-                        filter.parse_user_filter = Some(Name::new(user)?);
+                        filter.user = Some(Name::new(user)?);
                         Name::new(function)?
                     }
                 };
                 recorded.get_or_insert_default().function = function.to_string();
             }
-            "phase" => recorded.get_or_insert_default().parse_phases = parse_phases(&value)?,
+            "phase" => recorded.get_or_insert_default().phases = parse_phases(&value)?,
             "after" => match value.strip_prefix(LIVE_CURSOR) {
                 Some(position) => filter.live_after = Some(parse_cursor(position)?),
                 None => recorded.get_or_insert_default().after = Some(parse_cursor(&value)?),
@@ -193,17 +184,10 @@ pub fn parse_calls_filter(query: Option<&str>) -> Result<CallsFilter, ApiError> 
             }
         }
     }
-    if !(1..=MAX_LIST_LIMIT).contains(&filter.limit) {
-        return Err(query::invalid_parameter(
-            "limit",
-            format!("must be between 1 and {MAX_LIST_LIMIT}"),
-        ));
-    }
+    query::check_limit(filter.limit, MAX_LIST_LIMIT)?;
     if filter.live_after.is_some() && filter.recorded.is_some() {
-        return Err(query::invalid_parameter(
-            "after",
-            "this cursor cannot be combined with phase or function",
-        ));
+        let reason = "this cursor cannot be combined with phase or function";
+        return Err(query::invalid_parameter("after", reason));
     }
     Ok(filter)
 }
@@ -213,24 +197,22 @@ pub fn parse_calls_filter(query: Option<&str>) -> Result<CallsFilter, ApiError> 
 pub struct SchedulesFilter {
     pub limit: u32,
     /// `None` selects all users whose schedules the caller may see.
-    pub parse_user_filter: Option<Name>,
+    pub user: Option<Name>,
     /// The pagination cursor.
     pub after: Option<(u64, CallId)>,
 }
 
 pub fn parse_schedules_filter(query: Option<&str>) -> Result<SchedulesFilter, ApiError> {
-    let mut filter = SchedulesFilter { limit: MAX_ROWS, parse_user_filter: None, after: None };
+    let mut filter = SchedulesFilter { limit: MAX_ROWS, user: None, after: None };
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "limit" => filter.limit = value.parse().unwrap_or(0),
-            "user" => filter.parse_user_filter = Some(Name::new(&value)?),
+            "user" => filter.user = Some(Name::new(&value)?),
             "after" => filter.after = Some(parse_cursor(&value)?),
             _ => return Err(query::unknown_parameter(&name, "limit, user, after")),
         }
     }
-    if !(1..=MAX_ROWS).contains(&filter.limit) {
-        return Err(query::invalid_parameter("limit", format!("must be between 1 and {MAX_ROWS}")));
-    }
+    query::check_limit(filter.limit, MAX_ROWS)?;
     Ok(filter)
 }
 
@@ -245,8 +227,7 @@ fn parse_phases(value: &str) -> Result<Vec<RowPhase>, ApiError> {
             Err(query::invalid_parameter("phase", "expected queued, running, done, failed or all"))
         }
     };
-    let phases: Result<Vec<_>, _> = value.split(',').map(phase).collect();
-    let phases = phases?;
+    let phases = value.split(',').map(phase).collect::<Result<Vec<_>, _>>()?;
     Ok(if phases.iter().any(Vec::is_empty) { Vec::new() } else { phases.concat() })
 }
 
@@ -286,45 +267,21 @@ fn parse_due_time(name: &str, value: &str) -> Result<u64, ApiError> {
 
 /// Parses a query whose only allowed parameter is the boolean `flag`.
 pub fn parse_flag(query: Option<&str>, flag: &str) -> Result<bool, ApiError> {
-    let mut on = false;
-    for (name, value) in query::parse(query)? {
-        if name != flag {
-            return Err(query::unknown_parameter(&name, flag));
-        }
-        on = query::parse_bool(&name, &value)?;
-    }
-    Ok(on)
+    let is_set = query::parse_single(query, flag, |value| query::parse_bool(flag, value))?;
+    Ok(is_set.unwrap_or(false))
 }
 
 /// Parses a query whose only allowed parameter is `user`.
 pub fn parse_user_filter(query: Option<&str>) -> Result<Option<Name>, ApiError> {
-    let mut user = None;
-    for (name, value) in query::parse(query)? {
-        match name.as_str() {
-            "user" => user = Some(Name::new(&value)?),
-            _ => return Err(query::unknown_parameter(&name, "user")),
-        }
-    }
-    Ok(user)
-}
-
-/// Rejects any query parameter.
-pub fn require_empty_query(query: Option<&str>) -> Result<(), ApiError> {
-    match query::parse(query)?.first() {
-        None => Ok(()),
-        Some((name, _)) => Err(query::unknown_parameter(name, "none")),
-    }
+    query::parse_single(query, "user", |value| Ok(Name::new(value)?))
 }
 
 fn parse_timeout(value: &str) -> Result<Duration, ApiError> {
     let timeout =
         parse_duration(value).map_err(|reason| query::invalid_parameter("timeout", reason))?;
     if timeout.is_zero() || timeout > MAX_DEADLINE {
-        let max_hours = MAX_DEADLINE.as_secs() / 3600;
-        return Err(query::invalid_parameter(
-            "timeout",
-            format!("must be between 1ms and {max_hours}h"),
-        ));
+        let reason = format!("must be between 1ms and {}h", MAX_DEADLINE.as_secs() / 3600);
+        return Err(query::invalid_parameter("timeout", reason));
     }
     Ok(timeout)
 }
@@ -380,10 +337,10 @@ mod tests {
             "phase=failed,running&function=bob/f&after=12-0000000000000000000000000000000f",
         ))
         .unwrap();
-        assert_eq!(filter.parse_user_filter, Some(Name::new("bob").unwrap()));
+        assert_eq!(filter.user, Some(Name::new("bob").unwrap()));
         let phases = vec![RowPhase::Failed, RowPhase::Running];
         let after = Some((12, CallId(15)));
-        let expected = RecordedFilter { function: "f".into(), parse_phases: phases, after };
+        let expected = RecordedFilter { function: "f".into(), phases, after };
         assert_eq!(filter.recorded, Some(expected));
         for wrong in ["phase=ended", "after=12", "function=a/b/c"] {
             assert!(super::parse_calls_filter(Some(wrong)).is_err(), "{wrong}");
@@ -452,14 +409,14 @@ mod tests {
             parse_calls_filter(None),
             Ok(CallsFilter {
                 limit: DEFAULT_LIST_LIMIT,
-                parse_user_filter: None,
+                user: None,
                 recorded: None,
                 live_after: None
             })
         );
         let bobs = CallsFilter {
             limit: 5,
-            parse_user_filter: Some(Name::new("bob").unwrap()),
+            user: Some(Name::new("bob").unwrap()),
             recorded: None,
             live_after: None,
         };
@@ -469,6 +426,6 @@ mod tests {
                 && parse_calls_filter(Some("limit=99999")).is_err()
         );
         assert!(parse_user_filter(Some("user=a/b")).is_err());
-        assert!(require_empty_query(Some("x=1")).is_err() && require_empty_query(None).is_ok());
+        assert!(query::require_empty(Some("x=1")).is_err() && query::require_empty(None).is_ok());
     }
 }

@@ -7,7 +7,7 @@ use axum::handler::Handler;
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, any, on};
-use http::{StatusCode, Uri};
+use http::Uri;
 
 use super::access::{RouteAccess, UserDirectory, guard};
 use super::error::ApiError;
@@ -103,7 +103,7 @@ async fn openapi_document() -> HandlerResult {
     static DOCUMENT: LazyLock<serde_json::Value> = LazyLock::new(|| {
         openapi::document(table().iter().map(|row| (row.method, row.path, row.access)))
     });
-    state::json(StatusCode::OK, &*DOCUMENT)
+    state::json_ok(&*DOCUMENT)
 }
 
 pub(super) fn row<S, T: 'static>(
@@ -171,7 +171,7 @@ async fn not_found(uri: Uri) -> Response {
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
-    use http::Request;
+    use http::{Request, StatusCode};
     use http_body_util::BodyExt;
     use tokio::sync::watch;
     use tower::ServiceExt;

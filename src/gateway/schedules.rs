@@ -1,15 +1,13 @@
 //! Schedules: `/v1/schedules`.
 
-use std::sync::Arc;
-
-use axum::extract::{RawQuery, Request, State};
-use http::StatusCode;
+use axum::extract::Request;
+use http::Uri;
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
-use super::extract::FunctionPath;
+use super::extract::{EmptyQuery, FunctionPath};
 use super::request::{self, InvocationRequest, SchedulesFilter};
-use super::state::{self, GatewayState, HandlerResult};
+use super::state::{self, Gateway, HandlerResult};
 use super::{body, query};
 use crate::api::calls::{DeletedView, ScheduleView, SchedulesView};
 use crate::errno::Errno;
@@ -20,25 +18,20 @@ use crate::records::schedules::{self, ScheduleRule, ScheduleSummary};
 const UPCOMING_TIMES: usize = 3;
 
 /// `GET /v1/schedules`: lists a page of the caller's schedules, or of all schedules for an admin.
-pub async fn list(
-    State(gateway): State<Arc<GatewayState>>,
-    principal: RequestPrincipal,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    let SchedulesFilter { limit, parse_user_filter: user, after } =
-        request::parse_schedules_filter(query.as_deref())?;
+pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> HandlerResult {
+    let SchedulesFilter { limit, user, after } = request::parse_schedules_filter(uri.query())?;
     user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
     let user = user.as_ref().or(principal.user_filter());
     let page = schedules::list(&gateway.handles.records, user, after, limit).await?;
     let schedules = page.schedules.iter().map(schedule_view).collect();
     let next = page.next.map(request::format_cursor);
-    state::json(StatusCode::OK, &SchedulesView { schedules, next })
+    state::json_ok(&SchedulesView { schedules, next })
 }
 
 /// `PUT /v1/schedules/{user}/{name}`: schedules calls of a function by a `cron` rule. The other
 /// query parameters are those of an invocation, and the body is the input.
 pub async fn put(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     principal: RequestPrincipal,
     FunctionPath(schedule): FunctionPath,
     request: Request,
@@ -62,18 +55,13 @@ pub async fn put(
         .filter(|part| !schedule_parameters.contains(&part.split('=').next().unwrap_or_default()));
     let others = others.collect::<Vec<_>>().join("&");
     let key = FunctionKey { user: schedule.user.clone(), name: function };
-    let parsed = InvocationRequest::parse(key, Some(&others), &head.headers)?;
-    if parsed.stream
-        || parsed.fail_status
-        || parsed.detached
-        || parsed.due_ms.is_some()
-        || parsed.invoke.job.is_some()
-    {
+    let InvocationRequest { mut invoke, detached, stream, fail_status, due_ms } =
+        InvocationRequest::parse(key, Some(&others), &head.headers)?;
+    if stream || fail_status || detached || due_ms.is_some() || invoke.job.is_some() {
         let reason =
             "a schedule accepts only cron, zone, function, timeout, arg, env, policy and node";
         return Err(ApiError::invalid(reason));
     }
-    let mut invoke = parsed.invoke;
     let limit = gateway.options.body_bytes;
     let mut buffered = body::read(input, limit, &gateway.budget.for_user(&principal.name)).await?;
     invoke.input = std::mem::take(&mut buffered.bytes);
@@ -86,22 +74,21 @@ pub async fn put(
     let times = std::iter::successors(Some(next_ms), |at| rule.next(*at).ok().flatten());
     let upcoming_ms = times.take(UPCOMING_TIMES).collect();
     let added = schedule_view(&ScheduleSummary { user, name, function, rule, next_ms });
-    state::json(StatusCode::OK, &ScheduleView { upcoming_ms, ..added })
+    state::json_ok(&ScheduleView { upcoming_ms, ..added })
 }
 
 /// `DELETE /v1/schedules/{user}/{name}`.
 pub async fn delete(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     FunctionPath(schedule): FunctionPath,
-    RawQuery(query): RawQuery,
+    _: EmptyQuery,
 ) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
     if !schedules::remove(&gateway.handles.records, &schedule.user, &schedule.name).await? {
         let detail =
             format!("schedule {schedule} not found; list schedules with `faasm schedule ls`");
         return Err(ApiError::new(Errno::NoEnt, detail));
     }
-    state::json(StatusCode::OK, &DeletedView { deleted: schedule.to_string() })
+    state::json_ok(&DeletedView { deleted: schedule.to_string() })
 }
 
 fn schedule_view(summary: &ScheduleSummary) -> ScheduleView {

@@ -201,10 +201,9 @@ impl Drop for AddressPermit {
     fn drop(&mut self) {
         let mut open = self.addresses.0.lock();
         debug_assert!(open.contains_key(&self.address), "a permit's address must be counted");
-        let remaining = open.get(&self.address).map_or(0, |count| count - 1);
-        match remaining {
-            0 => drop(open.remove(&self.address)),
-            remaining => drop(open.insert(self.address, remaining)),
+        match open.get_mut(&self.address) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(open.remove(&self.address)),
         }
     }
 }
@@ -310,9 +309,8 @@ impl ConnectionAcceptor {
                 Some(tls) => match tls.accept(stream).await {
                     TlsAcceptOutcome::Tls(stream) => shared.serve(ClientStream::Tls(stream)).await,
                     TlsAcceptOutcome::Plain(stream) => {
-                        shared
-                            .respond_and_close(ClientStream::Plain(stream), https_required())
-                            .await;
+                        let stream = ClientStream::Plain(stream);
+                        shared.respond_and_close(stream, https_required()).await;
                     }
                     TlsAcceptOutcome::Failed => {}
                 },
@@ -328,15 +326,13 @@ impl ServerShared {
 
     /// Serves a connection until it closes.
     async fn serve(mut self, stream: ClientStream) {
-        let connection_user = Arc::new(ConnectionUser::default());
+        let user = Arc::new(ConnectionUser::default());
         let request_seen = Arc::new(AtomicBool::new(false));
         let (had_request, shared) = (request_seen.clone(), self.clone());
         let service = service_fn(move |request: Request<Incoming>| {
             request_seen.store(true, Ordering::Relaxed);
-            let (shared, connection_user) = (shared.clone(), connection_user.clone());
-            Box::pin(async move {
-                Ok::<Response, Infallible>(shared.respond(&connection_user, request).await)
-            })
+            let (shared, user) = (shared.clone(), user.clone());
+            Box::pin(async move { Ok::<_, Infallible>(shared.respond(&user, request).await) })
         });
         let io = TokioIo::new(WriteDeadline::new(stream, self.timeouts.write));
         let mut connection = http1::Builder::new()
@@ -375,11 +371,7 @@ impl ServerShared {
 
     /// Handles a request. The response closes the connection if the server is shutting down, or if
     /// the unread part of the body cannot be drained.
-    async fn respond(
-        mut self,
-        connection_user: &ConnectionUser,
-        request: Request<Incoming>,
-    ) -> Response {
+    async fn respond(mut self, user: &ConnectionUser, request: Request<Incoming>) -> Response {
         let is_read = request.method().is_safe();
         // Do not send `100 Continue` only to discard the body.
         let expects_continue = request.headers().contains_key(EXPECT);
@@ -388,8 +380,10 @@ impl ServerShared {
         let request = Request::from_parts(head, body);
         let mut response = tokio::select! {
             biased;
-            response = self.routes.clone().handle(connection_user, request) => response,
-            () = wait_for_phase(&mut self.phases, ServerPhase::Aborting) => aborted_at_shutdown(is_read).into_response(),
+            response = self.routes.clone().handle(user, request) => response,
+            () = wait_for_phase(&mut self.phases, ServerPhase::Aborting) => {
+                aborted_at_shutdown(is_read).into_response()
+            }
         };
         let is_drained =
             if expects_continue { !unread.has_remainder() } else { unread.drain().await };
@@ -443,10 +437,9 @@ async fn wait_for_phase(phases: &mut watch::Receiver<ServerPhase>, target: Serve
 /// Waits until an idle connection should be closed for shutdown.
 async fn wait_for_idle_close(phases: &mut watch::Receiver<ServerPhase>, had_request: &AtomicBool) {
     wait_for_phase(phases, ServerPhase::Closing).await;
-    let limit = if had_request.load(Ordering::Relaxed) {
-        SHUTDOWN_IDLE_TIMEOUT
-    } else {
-        SHUTDOWN_FIRST_REQUEST_TIMEOUT
+    let limit = match had_request.load(Ordering::Relaxed) {
+        true => SHUTDOWN_IDLE_TIMEOUT,
+        false => SHUTDOWN_FIRST_REQUEST_TIMEOUT,
     };
     wait_after_closing(phases, limit).await;
 }

@@ -2,7 +2,9 @@
 
 use std::io::Write;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
@@ -15,6 +17,13 @@ use super::error::ApiError;
 use crate::config::GatewayOptions;
 use crate::errno::Errno;
 use crate::handles::NodeHandles;
+
+/// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
+/// unresponsive node is no longer waited for.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Extracts the shared state in a handler.
+pub type Gateway = State<Arc<GatewayState>>;
 
 pub struct GatewayState {
     pub handles: NodeHandles,
@@ -36,14 +45,29 @@ impl GatewayState {
         let budget = BodyBudget::new(options.bodies_bytes);
         Arc::new(Self { handles, options, recorder, budget, directory })
     }
+
+    /// Waits until every live node has applied the log up to `index`. `change` describes that entry
+    /// in the error.
+    pub async fn wait_for_propagation(&self, index: u64, change: &str) -> Result<(), ApiError> {
+        let deadline = Instant::now() + PROPAGATION_TIMEOUT;
+        self.handles.consensus.wait_applied_everywhere(index, deadline).await.map_err(|error| {
+            let detail =
+                format!("{change} was committed, but not every node has applied it yet: {error}");
+            ApiError::new(Errno::Unavailable, detail)
+        })
+    }
 }
 
 pub type HandlerResult = Result<Response, ApiError>;
 
-/// A JSON response.
+/// A JSON response with status 200.
+pub fn json_ok<T: Serialize>(value: &T) -> HandlerResult {
+    json(StatusCode::OK, value)
+}
+
 pub fn json<T: Serialize>(status: StatusCode, value: &T) -> HandlerResult {
     let body = serde_json::to_string(value).map_err(|error| {
-        ApiError::new(Errno::Failed, format!("failed to serialize the response: {error}"))
+        ApiError::internal(format!("failed to serialize the response: {error}"))
     })?;
     let content_type = HeaderValue::from_static("application/json");
     Ok((status, [(CONTENT_TYPE, content_type)], body).into_response())

@@ -73,16 +73,13 @@ impl ClientTls {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|error| UnusableIdentity(error.to_string()))?
+            .map_err(unusable)?
             .with_no_client_auth()
             .with_cert_resolver(certificate.clone());
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(config));
-        Ok(Self {
-            acceptor,
-            certificate,
-            handshakes: Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES)),
-        })
+        let handshakes = Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES));
+        Ok(Self { acceptor, certificate, handshakes })
     }
 
     /// Replaces the certificate for future handshakes. Open connections are unaffected.
@@ -117,15 +114,14 @@ impl ClientTls {
 }
 
 fn load_certified_key(identity: &NodeIdentity) -> Result<CertifiedKey, UnusableIdentity> {
-    let unusable = |error: &dyn fmt::Display| UnusableIdentity(error.to_string());
-    let chain: Vec<CertificateDer<'static>> =
-        CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes())
-            .collect::<Result<_, _>>()
-            .map_err(|error| unusable(&error))?;
-    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
-        .map_err(|error| unusable(&error))?;
-    let provider = rustls::crypto::ring::default_provider();
-    CertifiedKey::from_der(chain, key, &provider).map_err(|error| unusable(&error))
+    let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes());
+    let chain: Vec<CertificateDer<'static>> = chain.collect::<Result<_, _>>().map_err(unusable)?;
+    let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(unusable)?;
+    CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).map_err(unusable)
+}
+
+fn unusable(error: impl fmt::Display) -> UnusableIdentity {
+    UnusableIdentity(error.to_string())
 }
 
 /// A client's connection, encrypted or not.

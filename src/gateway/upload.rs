@@ -10,6 +10,7 @@ use crate::config::units::{format_millis, format_size, parse_duration, parse_siz
 use crate::consensus::MemberView;
 use crate::errno::Errno;
 use crate::gateway::query;
+use crate::gateway::user_query::parse_count;
 use crate::id::{Name, NodeId};
 use crate::instance::network::rules::NetworkRule;
 use crate::wire::function::{FunctionLimits, FunctionSettings, PlacementPolicy, UploadOptions};
@@ -39,18 +40,18 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
     let (mut limits, mut options) = (FunctionLimits::default(), UploadOptions::default());
     for (name, value) in query::parse(query)? {
         match name.as_str() {
-            "memory" => limits.memory = parse_bounded_size(&name, &value, &MEMORY_RANGE)?,
+            "memory" => limits.memory = size_in_range(&name, &value, &MEMORY_RANGE)?,
             "output" if is_stdout(&value) => {}
             "output" => {
                 let rest: Vec<_> = value.split(',').filter(|part| !is_stdout(part)).collect();
-                limits.output = parse_bounded_size(&name, &rest.join(","), &OUTPUT_RANGE)?;
+                limits.output = size_in_range(&name, &rest.join(","), &OUTPUT_RANGE)?;
             }
-            "log" => limits.log = parse_bounded_size(&name, &value, &LOG_RANGE)?,
+            "log" => limits.log = size_in_range(&name, &value, &LOG_RANGE)?,
             "run_time" => limits.run_ms = parse_run_time(&value)?,
-            "instances" => limits.instances = parse_bounded_count(&name, &value, &INSTANCES_RANGE)?,
+            "instances" => limits.instances = count_in_range(&name, &value, &INSTANCES_RANGE)?,
             // Part of the function's settings, and parsed separately.
             "threads" => {}
-            "retries" => options.retries = parse_bounded_count(&name, &value, &RETRIES_RANGE)?,
+            "retries" => options.retries = count_in_range(&name, &value, &RETRIES_RANGE)?,
             "policy" => options.policy = parse_policy(&value)?,
             "pin" => options.pin = parse_pins(&name, &value)?,
             _ => return Err(query::unknown_parameter(&name, ALLOWED_PARAMETERS)),
@@ -80,10 +81,8 @@ pub fn parse_pins(name: &str, value: &str) -> Result<Vec<NodeId>, ApiError> {
     nodes.sort_unstable();
     nodes.dedup();
     if nodes.len() > MAX_PINNED_NODES {
-        return Err(query::invalid_parameter(
-            name,
-            format!("at most {MAX_PINNED_NODES} nodes are allowed"),
-        ));
+        let reason = format!("at most {MAX_PINNED_NODES} nodes are allowed");
+        return Err(query::invalid_parameter(name, reason));
     }
     Ok(nodes)
 }
@@ -98,16 +97,9 @@ pub fn check_pins(
     }
     let members = members();
     let is_unknown = |pin: &&NodeId| !members.iter().any(|member| member.node == **pin);
-    match pins.iter().find(is_unknown) {
-        None => Ok(()),
-        Some(pin) => {
-            let known: Vec<String> = members.iter().map(|m| m.node.to_string()).collect();
-            let known = known.join(", ");
-            Err(ApiError::invalid(format!(
-                "node {pin} is not in the cluster, whose nodes are {known}"
-            )))
-        }
-    }
+    let Some(pin) = pins.iter().find(is_unknown) else { return Ok(()) };
+    let known = members.iter().map(|member| member.node.to_string()).collect::<Vec<_>>().join(", ");
+    Err(ApiError::invalid(format!("node {pin} is not in the cluster, whose nodes are {known}")))
 }
 
 /// Checks that each network rule is valid and is covered by one of the user's `allowed` rules.
@@ -124,18 +116,14 @@ pub fn check_network(
         NetworkRule::parse_all(rules).map_err(|reason| query::invalid_parameter("net", reason))?;
     let Some(allowed) = allowed() else { return Ok(()) };
     let is_allowed = |rule: &NetworkRule| allowed.iter().any(|permitted| permitted.covers(rule));
-    match requested.iter().zip(rules).find(|(rule, _)| !is_allowed(rule)) {
-        None => Ok(()),
-        Some((_, text)) => {
-            let quoted = shlex::try_quote(text).unwrap_or_default();
-            let detail = format!(
-                "functions of user {user} may not connect to {text}; an admin can allow it with \
-                 `faasm user set {user} --net {quoted}`, or for all users with the setting \
-                 function.network"
-            );
-            Err(ApiError::new(Errno::Perm, detail))
-        }
-    }
+    let denied = requested.iter().zip(rules).find(|(rule, _)| !is_allowed(rule));
+    let Some((_, text)) = denied else { return Ok(()) };
+    let quoted = shlex::try_quote(text).unwrap_or_default();
+    let detail = format!(
+        "functions of user {user} may not connect to {text}; an admin can allow it with \
+         `faasm user set {user} --net {quoted}`, or for all users with the setting function.network"
+    );
+    Err(ApiError::new(Errno::Perm, detail))
 }
 
 /// Cheaply rejects anything that is not a binary WebAssembly module.
@@ -157,18 +145,14 @@ pub fn wants_stdout(query: Option<&str>) -> Result<bool, ApiError> {
 /// Parses the last `threads` parameter, if any.
 pub fn parse_threads(query: Option<&str>) -> Result<Option<u32>, ApiError> {
     let parameter = query::parse(query)?.into_iter().rfind(|(name, _)| name == "threads");
-    parameter.map(|(name, value)| parse_bounded_count(&name, &value, &THREADS_RANGE)).transpose()
+    parameter.map(|(name, value)| count_in_range(&name, &value, &THREADS_RANGE)).transpose()
 }
 
 fn is_stdout(value: &str) -> bool {
     value.trim().eq_ignore_ascii_case("stdout")
 }
 
-fn parse_bounded_size(
-    name: &str,
-    value: &str,
-    range: &RangeInclusive<u64>,
-) -> Result<u64, ApiError> {
+fn size_in_range(name: &str, value: &str, range: &RangeInclusive<u64>) -> Result<u64, ApiError> {
     let size = parse_size(value).map_err(|reason| query::invalid_parameter(name, reason))?;
     check_range(name, size, range, format_size)
 }
@@ -176,21 +160,12 @@ fn parse_bounded_size(
 fn parse_run_time(value: &str) -> Result<u64, ApiError> {
     let time =
         parse_duration(value).map_err(|reason| query::invalid_parameter("run_time", reason))?;
-    check_range(
-        "run_time",
-        u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
-        &RUN_TIME_RANGE_MS,
-        format_millis,
-    )
+    let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    check_range("run_time", millis, &RUN_TIME_RANGE_MS, format_millis)
 }
 
-fn parse_bounded_count(
-    name: &str,
-    value: &str,
-    range: &RangeInclusive<u64>,
-) -> Result<u32, ApiError> {
-    let bad = || query::invalid_parameter(name, format!("`{value}` is not a whole number"));
-    let count = value.parse::<u32>().map_err(|_| bad())?;
+fn count_in_range(name: &str, value: &str, range: &RangeInclusive<u64>) -> Result<u32, ApiError> {
+    let count = parse_count(name, value)?;
     check_range(name, u64::from(count), range, |count| count.to_string()).map(|_| count)
 }
 
@@ -204,10 +179,8 @@ fn check_range(
         return Ok(value);
     }
     let (min, max) = (display(*range.start()), display(*range.end()));
-    Err(query::invalid_parameter(
-        name,
-        format!("{} is outside the range {min} to {max}", display(value)),
-    ))
+    let reason = format!("{} is outside the range {min} to {max}", display(value));
+    Err(query::invalid_parameter(name, reason))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub struct UserLimits {
 }
 
 /// One user's current usage.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct GatewayUserUsage {
     in_flight: AtomicUsize,
     connections: AtomicUsize,
@@ -93,11 +93,8 @@ impl UserLimits {
                 self.max_connections
             );
             // Not delayed, because the connection would count against the node's limit meanwhile.
-            let LimitRejection { error, .. } = usage.reject(detail, Duration::ZERO, now);
-            return Err(LimitRejection {
-                error: error.with_connection_close(),
-                delay: Duration::ZERO,
-            });
+            let error = usage.reject(detail, Duration::ZERO, now).error.with_connection_close();
+            return Err(LimitRejection { error, delay: Duration::ZERO });
         }
         Ok(UserConnectionPermit { name: name.clone(), usage })
     }
@@ -107,7 +104,7 @@ impl UserLimits {
             return known.clone();
         }
         // The map is bounded: only authenticated users reach this point.
-        self.users.entry(name.clone()).or_insert_with(GatewayUserUsage::new).clone()
+        self.users.entry(name.clone()).or_default().clone()
     }
 
     /// Drops the state of a removed user.
@@ -117,15 +114,6 @@ impl UserLimits {
 }
 
 impl GatewayUserUsage {
-    fn new() -> Arc<Self> {
-        Arc::new(Self {
-            in_flight: AtomicUsize::new(0),
-            connections: AtomicUsize::new(0),
-            rate_limiter: Mutex::default(),
-            retries: RetryScheduler::default(),
-        })
-    }
-
     /// Builds a rejection whose `Retry-After` is at least `retry`.
     fn reject(&self, detail: String, retry: Duration, now: Instant) -> LimitRejection {
         let wait = self.retries.schedule_retry(now);

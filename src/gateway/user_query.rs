@@ -49,18 +49,17 @@ pub fn parse_change(query: Option<&str>) -> Result<UserChange, ApiError> {
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "role" => {
-                parsed.role =
-                    Some(value.parse().map_err(|reason| query::invalid_parameter("role", reason))?)
+                let role = value.parse().map_err(|reason| query::invalid_parameter(&name, reason));
+                parsed.role = Some(role?);
             }
             "functions" => parsed.functions = Some(parse_count(&name, &value)?),
             "running" => parsed.running = Some(parse_count(&name, &value)?),
             "requests" => parsed.requests = Some(parse_count(&name, &value)?),
             "net" => parsed.network = Some(network(&value)?),
             "bytes" => {
-                parsed.bytes = Some(
-                    parse_size(&value)
-                        .map_err(|reason| query::invalid_parameter("bytes", reason))?,
-                );
+                let size = parse_size(&value);
+                parsed.bytes =
+                    Some(size.map_err(|reason| query::invalid_parameter(&name, reason))?);
             }
             _ => return Err(query::unknown_parameter(&name, ALLOWED_PARAMETERS)),
         }
@@ -77,20 +76,17 @@ fn network(value: &str) -> Result<Option<Vec<String>>, ApiError> {
     }
     let rules: Vec<String> = value.split(',').map(|rule| rule.trim().to_owned()).collect();
     if rules.len() > MAX_NETWORK_RULES {
-        return Err(query::invalid_parameter(
-            "net",
-            format!("at most {MAX_NETWORK_RULES} rules are allowed"),
-        ));
+        let reason = format!("at most {MAX_NETWORK_RULES} rules are allowed");
+        return Err(query::invalid_parameter("net", reason));
     }
     NetworkRule::parse_all(&rules).map_err(|reason| query::invalid_parameter("net", reason))?;
     let settings = UserSettings { network: Some(rules) };
-    match settings.to_json().len() > UserSettings::MAX_JSON_BYTES {
-        true => Err(query::invalid_parameter(
-            "net",
-            format!("the rules exceed the limit of {} bytes", UserSettings::MAX_JSON_BYTES),
-        )),
-        false => Ok(settings.network),
+    if settings.to_json().len() > UserSettings::MAX_JSON_BYTES {
+        let reason =
+            format!("the rules exceed the limit of {} bytes", UserSettings::MAX_JSON_BYTES);
+        return Err(query::invalid_parameter("net", reason));
     }
+    Ok(settings.network)
 }
 
 pub fn parse_token_options(query: Option<&str>) -> Result<TokenQuery, ApiError> {
@@ -118,10 +114,9 @@ pub fn parse_token_options(query: Option<&str>) -> Result<TokenQuery, ApiError> 
     Ok(parsed)
 }
 
-fn parse_count(name: &str, value: &str) -> Result<u32, ApiError> {
-    value
-        .parse()
-        .map_err(|_| query::invalid_parameter(name, format!("`{value}` is not a whole number")))
+pub(super) fn parse_count(name: &str, value: &str) -> Result<u32, ApiError> {
+    let invalid = || query::invalid_parameter(name, format!("`{value}` is not a whole number"));
+    value.parse().map_err(|_| invalid())
 }
 
 #[cfg(test)]

@@ -1,17 +1,15 @@
 //! Administration of users and tokens: `/v1/users`. A change returns once every node with a live
 //! session has applied it.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::extract::{FromRef, RawQuery, State};
-use http::StatusCode;
+use axum::extract::FromRef;
+use http::Uri;
 
 use super::access::{AdminCaller, RequestPrincipal};
 use super::error::ApiError;
-use super::extract::{TokenPath, UserPath};
-use super::request;
-use super::state::{self, GatewayState, HandlerResult};
+use super::extract::{EmptyQuery, TokenPath, UserPath};
+use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::user_query::{self, UserChange};
 use super::values::{self, ValueRoutes};
 use crate::api::calls::DeletedView;
@@ -22,110 +20,79 @@ use crate::id::Name;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::members::TokenHash;
 use crate::wire::token;
-use crate::wire::users::{UserCommand, UserRole, UserSettings, UserSettingsPut, UserToken};
+use crate::wire::users::{
+    UserCommand, UserQuotas, UserRole, UserSettings, UserSettingsPut, UserToken,
+};
 
 /// Much longer than a leader election.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for every live node to apply a change. Exceeds the session timeout, after which an
-/// unresponsive node is no longer waited for.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for deleting a removed user's schedules and delayed calls.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The label of the token that a new user gets.
 const FIRST_TOKEN_LABEL: &str = "first";
 
 /// `GET /v1/whoami`
-pub async fn whoami(principal: RequestPrincipal, RawQuery(query): RawQuery) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
-    let view = WhoamiView {
+pub async fn whoami(principal: RequestPrincipal, _: EmptyQuery) -> HandlerResult {
+    state::json_ok(&WhoamiView {
         user: principal.name.to_string(),
         role: principal.role.to_string(),
         quotas: principal.quotas,
         token: principal.bearer_token_hash.map(|token| token.short_id()),
-    };
-    state::json(StatusCode::OK, &view)
+    })
 }
 
 /// `GET /v1/users`
-pub async fn list(
-    State(gateway): State<Arc<GatewayState>>,
-    _: AdminCaller,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
+pub async fn list(gateway: Gateway, _: AdminCaller, _: EmptyQuery) -> HandlerResult {
     let users = gateway.handles.consensus.users();
     let users = users.all().iter().map(|(name, user)| UserView::new(name, user)).collect();
-    state::json(StatusCode::OK, &UsersView { users })
+    state::json_ok(&UsersView { users })
 }
 
 /// `PUT /v1/users/{user}`: creates a user and returns its first token. Only the hash is stored.
 pub async fn add(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     _: AdminCaller,
     UserPath(name): UserPath,
-    RawQuery(query): RawQuery,
+    uri: Uri,
 ) -> HandlerResult {
-    let params = user_query::parse_change(query.as_deref())?;
+    let params = user_query::parse_change(uri.query())?;
     let quotas = params.quotas(Default::default());
     let role = params.role.unwrap_or(UserRole::User);
-    let put = UserCommand::Put {
-        name: name.to_string(),
-        role,
-        quotas,
-        now_ms: now_ms(),
-        must_be_new: true,
-    };
-    commit_change(&gateway, &name, put).await?;
-    if let Some(network) = params.network {
-        put_settings(&gateway, &name, &UserSettings { network }).await?;
-    }
+    put_user(&gateway, &name, (role, quotas), params, true).await?;
     tracing::info!(user = %name, %role, "user created");
     issue_token(&gateway, &name, FIRST_TOKEN_LABEL.to_owned(), 0).await
 }
 
 /// `PATCH /v1/users/{user}`: updates the fields given in the query.
 pub async fn set(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     _: AdminCaller,
     UserPath(name): UserPath,
-    RawQuery(query): RawQuery,
+    uri: Uri,
 ) -> HandlerResult {
-    let params: UserChange = user_query::parse_change(query.as_deref())?;
+    let params = user_query::parse_change(uri.query())?;
     let consensus = &gateway.handles.consensus;
     let old = consensus.users().get(name.as_str()).cloned().ok_or_else(|| user_not_found(&name))?;
     let (role, quotas) = (params.role.unwrap_or(old.role), params.quotas(old.quotas));
-    let put = UserCommand::Put {
-        name: name.to_string(),
-        role,
-        quotas,
-        now_ms: now_ms(),
-        must_be_new: false,
-    };
-    commit_change(&gateway, &name, put).await?;
-    if let Some(network) = params.network {
-        put_settings(&gateway, &name, &UserSettings { network }).await?;
-    }
+    put_user(&gateway, &name, (role, quotas), params, false).await?;
     tracing::info!(user = %name, %role, "user updated");
     let users = consensus.users();
     let user = users.get(name.as_str()).ok_or_else(|| user_not_found(&name))?;
-    state::json(StatusCode::OK, &UserView::new(&name, user))
+    state::json_ok(&UserView::new(&name, user))
 }
 
 /// `DELETE /v1/users/{user}`: removes a user with its tokens, functions, running calls and values.
 pub async fn remove(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     _: AdminCaller,
     UserPath(name): UserPath,
-    RawQuery(query): RawQuery,
+    _: EmptyQuery,
 ) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
     commit_change(&gateway, &name, UserCommand::Remove { name: name.to_string() }).await?;
     tracing::info!(user = %name, "user removed");
-    let pending = tokio::time::timeout(
-        CLEANUP_TIMEOUT,
-        gateway.handles.records.delete_pending(&name, now_us()),
-    );
-    let values = ValueRoutes::from_ref(&gateway);
+    let pending = gateway.handles.records.delete_pending(&name, now_us());
+    let pending = tokio::time::timeout(CLEANUP_TIMEOUT, pending);
+    let values = ValueRoutes::from_ref(&gateway.0);
     let (pending, values) = tokio::join!(pending, values::remove_all(&values, &name));
     values?;
     let pending = pending.map_err(|_| "timed out".to_owned());
@@ -135,17 +102,17 @@ pub async fn remove(
         );
         ApiError::new(Errno::Unavailable, detail)
     })?;
-    state::json(StatusCode::OK, &DeletedView { deleted: name.to_string() })
+    state::json_ok(&DeletedView { deleted: name.to_string() })
 }
 
 /// `POST /v1/users/{user}/tokens`: creates and returns a token. Only the hash is stored.
 pub async fn create_token(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     _: AdminCaller,
     UserPath(name): UserPath,
-    RawQuery(query): RawQuery,
+    uri: Uri,
 ) -> HandlerResult {
-    let params = user_query::parse_token_options(query.as_deref())?;
+    let params = user_query::parse_token_options(uri.query())?;
     let expires = params.expires.map_or(0, |lifetime| {
         now_ms().saturating_add(u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX))
     });
@@ -154,13 +121,12 @@ pub async fn create_token(
 
 /// `DELETE /v1/users/{user}/tokens/{token}`
 pub async fn revoke(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     _: AdminCaller,
     UserPath(name): UserPath,
     TokenPath(token): TokenPath,
-    RawQuery(query): RawQuery,
+    _: EmptyQuery,
 ) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
     if token.is_empty() {
         return Err(ApiError::invalid("the path does not specify a token"));
     }
@@ -169,22 +135,28 @@ pub async fn revoke(
 
 /// `DELETE /v1/users/{user}/tokens`: revokes all of a user's tokens.
 pub async fn revoke_all(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     _: AdminCaller,
     UserPath(name): UserPath,
-    RawQuery(query): RawQuery,
+    _: EmptyQuery,
 ) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
     remove_token(&gateway, &name, String::new()).await
 }
 
-async fn put_settings(
+/// Creates or updates a user, and then its network rules if `change` has any.
+async fn put_user(
     gateway: &GatewayState,
-    name: &Name,
-    settings: &UserSettings,
+    user: &Name,
+    (role, quotas): (UserRole, UserQuotas),
+    change: UserChange,
+    must_be_new: bool,
 ) -> Result<(), ApiError> {
-    let put = UserSettingsPut { name: name.to_string(), settings: settings.to_json() };
-    commit_change(gateway, name, UserCommand::PutSettings(Box::new(put))).await
+    let name = user.to_string();
+    let put = UserCommand::Put { name: name.clone(), role, quotas, now_ms: now_ms(), must_be_new };
+    commit_change(gateway, user, put).await?;
+    let Some(network) = change.network else { return Ok(()) };
+    let put = UserSettingsPut { name, settings: UserSettings { network }.to_json() };
+    commit_change(gateway, user, UserCommand::PutSettings(Box::new(put))).await
 }
 
 async fn remove_token(gateway: &GatewayState, name: &Name, token: String) -> HandlerResult {
@@ -192,7 +164,7 @@ async fn remove_token(gateway: &GatewayState, name: &Name, token: String) -> Han
     commit_change(gateway, name, UserCommand::RemoveToken { name: name.to_string(), token })
         .await?;
     tracing::info!(user = %name, token = %deleted, "token revoked");
-    state::json(StatusCode::OK, &DeletedView { deleted })
+    state::json_ok(&DeletedView { deleted })
 }
 
 async fn issue_token(
@@ -207,8 +179,7 @@ async fn issue_token(
     let view = TokenView::from(&token);
     commit_change(gateway, name, UserCommand::PutToken { name: name.to_string(), token }).await?;
     tracing::info!(user = %name, token = %hash.short_id(), "token created");
-    let view = NewTokenView { user: name.to_string(), token: text, about: view };
-    state::json(StatusCode::OK, &view)
+    state::json_ok(&NewTokenView { user: name.to_string(), token: text, about: view })
 }
 
 /// Commits a change of the user table and waits until every live node has applied it.
@@ -217,10 +188,8 @@ async fn commit_change(
     name: &Name,
     command: UserCommand,
 ) -> Result<(), ApiError> {
-    let consensus = &gateway.handles.consensus;
-    let applied = consensus
-        .propose(ConsensusCommand::User(command), Instant::now() + PROPOSAL_TIMEOUT)
-        .await?;
+    let (command, deadline) = (ConsensusCommand::User(command), Instant::now() + PROPOSAL_TIMEOUT);
+    let applied = gateway.handles.consensus.propose(command, deadline).await?;
     match applied.response {
         CommandResponse::Done | CommandResponse::Joined(_) | CommandResponse::Lock(_) => {}
         CommandResponse::NotFound => return Err(user_not_found(name)),
@@ -228,15 +197,7 @@ async fn commit_change(
             return Err(ApiError::new(Errno::Exist, reason));
         }
     }
-    let everywhere =
-        consensus.wait_applied_everywhere(applied.index, Instant::now() + PROPAGATION_TIMEOUT);
-    everywhere.await.map_err(|error| {
-        let detail = format!(
-            "the change to user {name} was committed, but not every node has applied it yet: \
-             {error}"
-        );
-        ApiError::new(Errno::Unavailable, detail)
-    })
+    gateway.wait_for_propagation(applied.index, &format!("the change to user {name}")).await
 }
 
 fn user_not_found(name: &Name) -> ApiError {

@@ -41,15 +41,8 @@ impl LocalMonitor {
         runtime: Handle,
     ) -> Self {
         let queue = Arc::new(Semaphore::new(MAX_QUEUED_SEARCHES));
-        Self {
-            me,
-            finished,
-            active,
-            usage,
-            queue,
-            search_permit: Arc::new(Semaphore::new(1)),
-            runtime,
-        }
+        let search_permit = Arc::new(Semaphore::new(1));
+        Self { me, finished, active, usage, queue, search_permit, runtime }
     }
 
     pub fn usage(&self) -> NodeUsage {
@@ -60,10 +53,8 @@ impl LocalMonitor {
     /// queries.
     pub async fn spans(&self, query: SpanQuery) -> Option<SpanSet> {
         let _queue_permit = self.queue.try_acquire().ok()?;
-        let permit =
-            tokio::time::timeout(QUEUE_TIMEOUT, self.search_permit.clone().acquire_owned())
-                .await
-                .ok()?;
+        let permit = self.search_permit.clone().acquire_owned();
+        let permit = tokio::time::timeout(QUEUE_TIMEOUT, permit).await.ok()?;
         let this = self.clone();
         // A search takes milliseconds, which is too long to block the control runtime.
         let search = self.runtime.spawn_blocking(move || {

@@ -85,13 +85,14 @@ fn matrix_of(rank: &RankSpan) -> TrafficMatrix {
 
 /// Sums the matrices that belong to the job's latest attempt.
 fn sum(parts: Vec<TrafficMatrix>) -> Option<TrafficMatrix> {
-    let (epoch, ranks) = parts.iter().map(|part| (part.attempt, part.ranks)).max()?;
+    let (attempt, ranks) = parts.iter().map(|part| (part.attempt, part.ranks)).max()?;
     let mut cells = BTreeMap::new();
-    for cell in parts.into_iter().filter(|part| part.attempt == epoch).flat_map(|part| part.cells) {
+    let latest = parts.into_iter().filter(|part| part.attempt == attempt);
+    for cell in latest.flat_map(|part| part.cells) {
         let empty = JobTraffic { messages: 0, bytes: 0, ..cell };
         let sum = cells.entry((cell.from, cell.to)).or_insert(empty);
         sum.messages = sum.messages.saturating_add(cell.messages);
         sum.bytes = sum.bytes.saturating_add(cell.bytes);
     }
-    Some(TrafficMatrix { attempt: epoch, ranks, cells: cells.into_values().collect() })
+    Some(TrafficMatrix { attempt, ranks, cells: cells.into_values().collect() })
 }

@@ -77,13 +77,8 @@ impl SpanRole {
             sum.bytes += one.bytes;
         }
         let sent = sums.into_values().collect();
-        Self::Rank(Box::new(RankSpan {
-            rank: assignment.rank,
-            ranks,
-            attempt: assignment.attempt,
-            sent,
-            waits_in,
-        }))
+        let (rank, attempt) = (assignment.rank, assignment.attempt);
+        Self::Rank(Box::new(RankSpan { rank, ranks, attempt, sent, waits_in }))
     }
 }
 
@@ -120,10 +115,8 @@ impl CallSpan {
     /// Converts the span to its wire format.
     pub(super) fn row(&self, node: NodeId) -> SpanRow {
         let shortened = |error: &CallError| {
-            CallError::new(
-                error.code,
-                error.detail.chars().take(MAX_ROW_DETAIL_CHARS).collect::<String>(),
-            )
+            let detail: String = error.detail.chars().take(MAX_ROW_DETAIL_CHARS).collect();
+            CallError::new(error.code, detail)
         };
         SpanRow {
             call: self.call,

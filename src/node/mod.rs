@@ -64,7 +64,6 @@ use crate::wire::members::KeyHash;
 pub const TLS_DIR: &str = "certs";
 
 const RAFT_DIR: &str = "raft";
-/// The subdirectories of the other components.
 const BLOBS_DIR: &str = "blobs";
 const COMPILED_DIR: &str = "compiled";
 const STATE_DIR: &str = "state";
@@ -147,14 +146,10 @@ impl Node {
         let (net, consensus) = (handles.net.clone(), handles.consensus.clone());
         let control = handles.net.runtime();
         let certs = certs::run_renewal(me, config.certs_dir(), net.clone(), consensus.clone());
-        let members = peers::track_membership(
-            me,
-            dir.clone(),
-            net.clone(),
-            consensus,
-            DrainMode::new(handles.scheduler.clone(), handles.blobs.clone(), control.clone()),
-            peers,
-        );
+        let drain =
+            DrainMode::new(handles.scheduler.clone(), handles.blobs.clone(), control.clone());
+        let members =
+            peers::track_membership(me, dir.clone(), net.clone(), consensus, drain, peers);
         let gateway_identity = sync_gateway_certificate(net, gateway.tls());
         let background_tasks = vec![
             control.spawn(certs).abort_handle(),
@@ -270,15 +265,11 @@ fn consensus_setup(
     key: KeyHash,
 ) -> ConsensusSetup {
     let me = config.node;
-    let founder = config.cluster.founders().contains(&me);
-    let (start, founding) = match founder {
-        true => (
-            FirstStart::Bootstrap(config.cluster.clone()),
-            Some(bootstrap::command(&config.cluster, &config.certs_dir())),
-        ),
-        false => (FirstStart::Join, None),
-    };
-
+    let is_founder = config.cluster.founders().contains(&me);
+    let bootstrap_command =
+        is_founder.then(|| bootstrap::command(&config.cluster, &config.certs_dir()));
+    let start =
+        if is_founder { FirstStart::Bootstrap(config.cluster.clone()) } else { FirstStart::Join };
     ConsensusSetup {
         me,
         incarnation,
@@ -286,7 +277,7 @@ fn consensus_setup(
         dir: config.data_dir.join(RAFT_DIR),
         http: http.to_string(),
         key: Some(key),
-        bootstrap_command: founding,
+        bootstrap_command,
         options: config.options.consensus.clone(),
     }
 }
@@ -311,14 +302,11 @@ async fn start_components(
         }),
     })
     .await?;
+    let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone());
     let functions = Functions::start(FunctionSetup {
         options: options.function.clone(),
         dir: dir.join(COMPILED_DIR),
-        source: Arc::new(modules::RegistryModules::new(
-            consensus.clone(),
-            blobs.clone(),
-            control.clone(),
-        )),
+        source: Arc::new(source),
         control: control.clone(),
         imports: crate::mpi::dispatch::link,
     })?;
@@ -344,10 +332,8 @@ async fn start_components(
         consensus: consensus.clone(),
     })
     .await?;
-    let files = StateTrees::new(
-        state.clone(),
-        ByteBudget::new(memory::total_or_default() / FILE_CACHE_DIVISOR),
-    )?;
+    let file_cache = ByteBudget::new(memory::total_or_default() / FILE_CACHE_DIVISOR);
+    let files = StateTrees::new(state.clone(), file_cache)?;
     let worlds = Worlds::start(me, &net, functions.workers());
     let exporter = OtlpExporter::start(&options.monitor, &config.cluster.name, me, &control)?;
     let spans = SpanLog::new(options.monitor.span_bytes, exporter);

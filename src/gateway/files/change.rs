@@ -46,23 +46,17 @@ pub async fn remove(
     }
     let is_tree = recursive && is_directory;
     if condition.is_empty() {
-        return match is_tree {
-            true => remove_tree(mount, directory, name).await,
-            false => mount
-                .commit_change(TreeChange::Remove { directory, name, is_directory })
-                .await
-                .map(drop),
+        if is_tree {
+            return remove_tree(mount, directory, name).await.map_err(to_api);
         }
-        .map_err(to_api);
+        let remove = TreeChange::Remove { directory, name, is_directory };
+        return mount.commit_change(remove).await.map(drop).map_err(to_api);
     }
     let guard = EntryGuard { directory, name: name.clone(), condition };
     if !is_tree {
         let remove = guard.change(ConditionalAction::Remove { is_directory });
-        return mount
-            .commit_change(remove)
-            .await
-            .map(drop)
-            .map_err(|error| conditional_api_error(error, path));
+        let removed = mount.commit_change(remove).await;
+        return removed.map(drop).map_err(|error| conditional_api_error(error, path));
     }
     // Emptying a directory takes many changes. Moving it aside is the one that the condition can guard.
     let (tree, aside) = (mount.clone(), temporary_name());
@@ -75,7 +69,7 @@ pub async fn remove(
     };
     let emptied =
         mount.uninterrupted(changes).await.map_err(|error| conditional_api_error(error, path))?;
-    emptied.map_err(|error| super::responses::api_error(error, left.as_ref().unwrap_or(path)))
+    emptied.map_err(|error| api_error(error, left.as_ref().unwrap_or(path)))
 }
 
 async fn remove_tree(
@@ -101,8 +95,8 @@ async fn remove_contents(mount: &Arc<TreeMount>, directory: Inode) -> Result<(),
     let (mut open, mut changes) = (Vec::new(), Vec::new());
     while let Some(entry) = walk.next().await? {
         changes.extend(open.drain(entry.depth..).rev());
-        let (name, is_directory) =
-            (entry.name.to_string(), entry.metadata.kind == FileKind::Directory);
+        let name = entry.name.to_string();
+        let is_directory = entry.metadata.kind == FileKind::Directory;
         let remove = TreeChange::Remove { directory: entry.directory, name, is_directory };
         if is_directory { &mut open } else { &mut changes }.push(remove);
         if changes.len() >= MAX_RECORD_CHANGES {

@@ -131,8 +131,8 @@ impl PlanCommit {
                     }
                     Some((PlannedLeaf::Link(target), metadata)) => {
                         self.clear(directory, &name, &entry).await?;
-                        let what = NewEntry::Link(target);
-                        let make = TreeChange::Create { directory, name, kind: what, mode: 0o777 };
+                        let kind = NewEntry::Link(target);
+                        let make = TreeChange::Create { directory, name, kind, mode: 0o777 };
                         self.add_to_batch(make, ResultUse::Leaf(index, None));
                         link_times.push((index, metadata.modified));
                     }
@@ -189,8 +189,8 @@ impl PlanCommit {
                         self.clear(directory, name, entry).await?;
                     }
                     let mode = self.dirs[dir].metadata.map_or(DIRECTORY_MODE, |it| it.mode);
-                    let (name, what) = (name.to_string(), NewEntry::Directory);
-                    let make = TreeChange::Create { directory, name, kind: what, mode };
+                    let (name, kind) = (name.to_string(), NewEntry::Directory);
+                    let make = TreeChange::Create { directory, name, kind, mode };
                     self.push(make, ResultUse::Dir(dir)).await?;
                 }
                 self.dirs[parent].entries = entries;
@@ -317,8 +317,8 @@ impl PlanCommit {
         assembled
     }
 
-    /// A record may be a quarter of a MiB larger than the limit that is checked here, which leaves room for one more
-    /// change with a name and a link target.
+    /// Flushes first if the record is full. A record may exceed this limit by 256 KiB, enough for
+    /// one more change with a name and a link target.
     async fn push(&mut self, change: TreeChange, result: ResultUse) -> Result<(), FileError> {
         self.slice.yield_if_over().await;
         if self.batch.len() >= MAX_RECORD_CHANGES

@@ -41,14 +41,13 @@ pub async fn copy(
 
     let staging = FileStaging::new(mount.clone());
     let mut copy = PlannedCopy { mount: mount.clone(), plan: to.plan, staging, dirs: Vec::new() };
-    let mut share = budget.reserve(put::PIECE_SIZE + READ_CHUNK_BYTES)?;
+    let buffers = put::PIECE_SIZE + READ_CHUNK_BYTES;
+    let mut share = budget.reserve(buffers)?;
     let copied = copy.add(&first, to.location).await.map_err(failed)?;
     check(&condition, Some(&copied.ok_or_else(|| api_error(FileError::NotFound, path))?), path)?;
     let mut walk = TreeWalk::new(mount.clone(), first.metadata.inode);
     while let Some(entry) = walk.next().await.map_err(failed)? {
-        share.resize(
-            put::PIECE_SIZE + READ_CHUNK_BYTES + copy.plan.memory() + copy.staging.memory(),
-        )?;
+        share.resize(buffers + copy.plan.memory() + copy.staging.memory())?;
         copy.dirs.truncate(entry.depth + 1);
         let place = PlanLocation { dir: copy.dirs[entry.depth], name: entry.name.to_string() };
         copy.add(&entry, place).await.map_err(failed)?;

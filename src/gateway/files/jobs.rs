@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use axum::extract::{FromRequestParts, RawPathParams, RawQuery, Request, State};
+use axum::extract::{FromRequestParts, Request};
 use http::request::Parts;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, Method, Uri};
 
 use super::params::{self, FilePath, FilePutKind};
 use super::responses::api_error;
@@ -18,10 +18,10 @@ use crate::files::tree::{EntryKind, FileTree};
 use crate::files::{FileError, FileTrees, TreeMount};
 use crate::gateway::access::RequestPrincipal;
 use crate::gateway::error::ApiError;
-use crate::gateway::extract::CallPath;
-use crate::gateway::state::{self, GatewayState, HandlerResult};
+use crate::gateway::extract::{CallPath, EmptyQuery, path_param};
+use crate::gateway::query;
+use crate::gateway::state::{self, Gateway, GatewayState, HandlerResult};
 use crate::gateway::values::conditions::HttpConditions;
-use crate::gateway::{query, request};
 use crate::id::{CallId, Name};
 
 /// The `{*path}` of a request for a job's file.
@@ -31,12 +31,8 @@ pub struct JobFilePath(String);
 impl<S: Send + Sync> FromRequestParts<S> for JobFilePath {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let params = RawPathParams::from_request_parts(parts, state)
-            .await
-            .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))?;
-        let path = params.iter().find(|(key, _)| *key == "path").map_or("", |(_, path)| path);
-        Ok(Self(path.to_owned()))
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
+        path_param(parts, "path").await.map(Self)
     }
 }
 
@@ -60,32 +56,17 @@ pub(super) async fn job_tree(
 
 /// `GET /v1/calls/{id}/files`: lists the files that ranks wrote; with `?since=`, only those changed
 /// since an earlier response.
-pub async fn list(
-    State(gateway): State<Arc<GatewayState>>,
-    CallPath(call): CallPath,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    let mut since = 0;
-    for (name, value) in query::parse(query.as_deref())? {
-        match name.as_str() {
-            "since" => {
-                let bad = |_| {
-                    query::invalid_parameter(
-                        "since",
-                        "expected the `at` value of an earlier response",
-                    )
-                };
-                since = value.parse().map_err(bad)?;
-            }
-            _ => return Err(query::unknown_parameter(&name, "since")),
-        }
-    }
+pub async fn list(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
+    let invalid =
+        || query::invalid_parameter("since", "expected the `at` value of an earlier response");
+    let parse_since = |value: &str| value.parse::<u64>().map_err(|_| invalid());
+    let since = query::parse_single(uri.query(), "since", parse_since)?.unwrap_or(0);
     let (user, mount) = job_tree(&gateway, call).await?;
     let path = FilePath::of(user, "")?;
     let listed = mount.with_tree(|tree| changed_files(tree, since));
     let mut listed = listed.map_err(|error| api_error(error, &path))?;
     listed.files.sort_unstable_by(|a, b| a.path.cmp(&b.path));
-    state::json(StatusCode::OK, &listed)
+    state::json_ok(&listed)
 }
 
 /// Lists the files that changed after both `since` and the initial upload, with the newest version
@@ -117,7 +98,7 @@ fn changed_files(tree: &FileTree, since: u64) -> Result<JobFilesView, FileError>
 
 /// `GET /v1/calls/{id}/files/{*path}`: a file, or a range of it.
 pub async fn get(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     principal: RequestPrincipal,
     (CallPath(call), JobFilePath(path)): (CallPath, JobFilePath),
     method: Method,
@@ -132,7 +113,7 @@ pub async fn get(
 
 /// `PUT /v1/calls/{id}/files/{*path}`: writes a file that the ranks can then read.
 pub async fn put(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     principal: RequestPrincipal,
     (CallPath(call), JobFilePath(path)): (CallPath, JobFilePath),
     request: Request,
@@ -151,15 +132,14 @@ pub async fn put(
 
 /// `DELETE /v1/calls/{id}/files/{*path}`: removes a file from the job's tree.
 pub async fn delete(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     (CallPath(call), JobFilePath(path)): (CallPath, JobFilePath),
-    RawQuery(query): RawQuery,
+    _: EmptyQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
     let condition = HttpConditions::parse(&headers)?.entry_condition();
     let (user, mount) = job_tree(&gateway, call).await?;
     let path = FilePath::of(user, &path)?;
     change::remove(&mount, &path, (condition, false)).await?;
-    state::json(StatusCode::OK, &DeletedView { deleted: path.to_string() })
+    state::json_ok(&DeletedView { deleted: path.to_string() })
 }

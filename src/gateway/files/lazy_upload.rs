@@ -1,11 +1,10 @@
 //! Lazy upload: `/v1/calls/{id}/wanted`. The client that submitted a job uploads a part of a file
 //! only when a rank reads it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{FromRequestParts, RawPathParams, RawQuery, Request, State};
-use http::StatusCode;
+use axum::extract::{FromRequestParts, Request};
+use http::Uri;
 use http::request::Parts;
 
 use super::jobs::job_tree;
@@ -13,13 +12,12 @@ use super::params::FilePath;
 use super::responses::api_error;
 use crate::api::files::WantedView;
 use crate::clock;
-use crate::config::units::parse_duration;
 use crate::files::FileError;
 use crate::gateway::access::RequestPrincipal;
 use crate::gateway::error::ApiError;
-use crate::gateway::extract::CallPath;
+use crate::gateway::extract::{CallPath, path_param};
 use crate::gateway::metrics::JOB_FILE_BYTES;
-use crate::gateway::state::{self, GatewayState, HandlerResult};
+use crate::gateway::state::{self, Gateway, HandlerResult};
 use crate::gateway::{body, query, request};
 use crate::id::BlobHash;
 use crate::wire::lazy_upload::{LAZY_PART_BYTES, LazyPartId};
@@ -36,32 +34,15 @@ pub struct WantedPart(LazyPartId);
 impl<S: Send + Sync> FromRequestParts<S> for WantedPart {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let params = RawPathParams::from_request_parts(parts, state)
-            .await
-            .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))?;
-        let part = params.iter().find(|(key, _)| *key == "part").map_or("", |(_, part)| part);
-        part.parse().map(Self).map_err(ApiError::invalid)
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, ApiError> {
+        path_param(parts, "part").await?.parse().map(Self).map_err(ApiError::invalid)
     }
 }
 
 /// `GET /v1/calls/{id}/wanted`: lists the parts that ranks are waiting for. `?wait=` long-polls
 /// until there is one.
-pub async fn wanted(
-    State(gateway): State<Arc<GatewayState>>,
-    CallPath(call): CallPath,
-    RawQuery(query): RawQuery,
-) -> HandlerResult {
-    let mut wait = Duration::ZERO;
-    for (name, value) in query::parse(query.as_deref())? {
-        match name.as_str() {
-            "wait" => {
-                wait = parse_duration(&value)
-                    .map_err(|reason| query::invalid_parameter("wait", reason))?
-            }
-            _ => return Err(query::unknown_parameter(&name, "wait")),
-        }
-    }
+pub async fn wanted(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> HandlerResult {
+    let wait = request::parse_unbounded_wait(uri.query())?;
     let (user, mount) = job_tree(&gateway, call).await?;
     let path = FilePath::of(user, "")?;
     let (deadline, mut pause) = (clock::now() + wait.min(MAX_WAIT), POLL_INTERVAL.0);
@@ -72,7 +53,7 @@ pub async fn wanted(
         };
         if !wanted.is_empty() || clock::now() >= deadline {
             let wanted = wanted.iter().map(LazyPartId::to_string).collect();
-            return state::json(StatusCode::OK, &WantedView { wanted });
+            return state::json_ok(&WantedView { wanted });
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 5 / 4).min(POLL_INTERVAL.1);
@@ -81,7 +62,7 @@ pub async fn wanted(
 
 /// `PUT /v1/calls/{id}/wanted/{part}`: uploads a part. `?keep` adds it to the user's content cache.
 pub async fn put(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     principal: RequestPrincipal,
     (CallPath(call), WantedPart(part)): (CallPath, WantedPart),
     request: Request,
@@ -89,35 +70,25 @@ pub async fn put(
     let should_cache = request::parse_flag(request.uri().query(), "keep")?;
     let (user, mount) = job_tree(&gateway, call).await?;
     let max_bytes = usize::try_from(LAZY_PART_BYTES).unwrap_or(usize::MAX);
-    let sent =
-        body::read(request.into_body(), max_bytes, &gateway.budget.for_user(&principal.name))
-            .await?;
+    let budget = gateway.budget.for_user(&principal.name);
+    let sent = body::read(request.into_body(), max_bytes, &budget).await?;
     metrics::counter!(JOB_FILE_BYTES).increment(sent.bytes.len() as u64);
     let path = FilePath::of(user, "")?;
-    mount
-        .store_part(part, sent.bytes.clone(), should_cache)
-        .await
-        .map_err(|error| api_error(error, &path))?;
-    state::json(StatusCode::OK, &WantedView { wanted: Vec::new() })
+    let stored = mount.store_part(part, sent.bytes.clone(), should_cache).await;
+    stored.map_err(|error| api_error(error, &path))?;
+    state::json_ok(&WantedView { wanted: Vec::new() })
 }
 
 /// `POST /v1/calls/{id}/wanted/{part}?hash=`: supplies a part from the user's content cache. On a
 /// cache miss, the response lists the part, which the client must then upload.
 pub async fn offer(
-    State(gateway): State<Arc<GatewayState>>,
+    gateway: Gateway,
     (CallPath(call), WantedPart(part)): (CallPath, WantedPart),
-    RawQuery(query): RawQuery,
+    uri: Uri,
 ) -> HandlerResult {
-    let mut hash = None;
-    for (name, value) in query::parse(query.as_deref())? {
-        match name.as_str() {
-            "hash" => {
-                let read = value.parse::<BlobHash>();
-                hash = Some(read.map_err(|reason| query::invalid_parameter("hash", reason))?);
-            }
-            _ => return Err(query::unknown_parameter(&name, "hash")),
-        }
-    }
+    let hash = query::parse_single(uri.query(), "hash", |value| {
+        value.parse::<BlobHash>().map_err(|reason| query::invalid_parameter("hash", reason))
+    })?;
     let hash =
         hash.ok_or_else(|| query::invalid_parameter("hash", "this parameter is required"))?;
     let (user, mount) = job_tree(&gateway, call).await?;
@@ -125,5 +96,5 @@ pub async fn offer(
     let is_cached =
         mount.link_cached_part(part, hash).await.map_err(|error| api_error(error, &path))?;
     let wanted = if is_cached { Vec::new() } else { vec![part.to_string()] };
-    state::json(StatusCode::OK, &WantedView { wanted })
+    state::json_ok(&WantedView { wanted })
 }

@@ -36,14 +36,15 @@ mod write;
 
 use std::sync::Arc;
 
-use axum::extract::{FromRef, RawQuery, Request, State};
-use http::{HeaderMap, Method, StatusCode};
+use axum::extract::{FromRef, Request, State};
+use http::{HeaderMap, Method, Uri};
 
-use self::params::{FileDeleteOptions, FilePath, FilePostAction, FilePutKind, FileReadKind};
+use self::params::{FilePath, FilePostAction, FilePutKind, FileReadKind};
 use self::responses::{api_error, view};
 use self::walk::WalkedEntry;
 use super::access::RequestPrincipal;
 use super::body::BodyBudget;
+use super::request;
 use super::state::{self, GatewayState, HandlerResult};
 use super::values::conditions::HttpConditions;
 use crate::api::calls::DeletedView;
@@ -96,36 +97,31 @@ pub async fn get(
     State(files): State<FileRoutes>,
     principal: RequestPrincipal,
     path: FilePath,
-    RawQuery(query): RawQuery,
+    uri: Uri,
     method: Method,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let read_request = params::parse_get(query.as_deref())?;
+    let read_request = params::parse_get(uri.query())?;
     let to_api = |error| api_error(error, &path);
     let mount = files.tree(&path).await.map_err(to_api)?;
     let budget = files.budget.for_user(&principal.name);
     match read_request {
-        FileReadKind::Info => {
-            state::json(StatusCode::OK, &describe(&mount, &path).map_err(to_api)?)
-        }
+        FileReadKind::Info => state::json_ok(&describe(&mount, &path).map_err(to_api)?),
         FileReadKind::Usage => {
             let entry = resolve_entry(&mount, &path.path, false).map_err(to_api)?;
-            state::json(
-                StatusCode::OK,
-                &responses::usage(mount, entry.metadata).await.map_err(to_api)?,
-            )
+            state::json_ok(&responses::usage(mount, entry.metadata).await.map_err(to_api)?)
         }
         FileReadKind::Archive => {
             let entry = resolve_entry(&mount, &path.path, true).map_err(to_api)?;
             pack::send_archive(mount, (&path, entry), &budget).await
         }
-        FileReadKind::Content { after, limit: max } => {
+        FileReadKind::Content { after, limit } => {
             let metadata = resolve_entry(&mount, &path.path, true).map_err(to_api)?.metadata;
             if metadata.kind == FileKind::Directory {
-                let page = (after.as_str(), max);
+                let page = (after.as_str(), limit);
                 let listed =
                     mount.with_tree(|tree| responses::list_directory(tree, metadata.inode, page));
-                return state::json(StatusCode::OK, &listed.map_err(to_api)?);
+                return state::json_ok(&listed.map_err(to_api)?);
             }
             read::send_file(mount, (&path, metadata.inode), (method, &headers), &budget).await
         }
@@ -160,26 +156,26 @@ pub async fn put(
 pub async fn delete(
     State(files): State<FileRoutes>,
     path: FilePath,
-    RawQuery(query): RawQuery,
+    uri: Uri,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let FileDeleteOptions { recursive } = params::parse_delete(query.as_deref())?;
+    let recursive = request::parse_flag(uri.query(), "recursive")?;
     let mount = files.tree(&path).await.map_err(|error| api_error(error, &path))?;
     let condition = HttpConditions::parse(&headers)?.entry_condition();
     change::remove(&mount, &path, (condition, recursive)).await?;
-    state::json(StatusCode::OK, &DeletedView { deleted: path.to_string() })
+    state::json_ok(&DeletedView { deleted: path.to_string() })
 }
 
-/// `POST /v1/files/{user}/{*path}`: moves it with `?rename=`, copies it with `?copy=`. Conditions apply to the
-/// entry that is moved or copied.
+/// `POST /v1/files/{user}/{*path}`: moves an entry with `?rename=`, or copies it with `?copy=`.
+/// Conditions apply to the source.
 pub async fn post(
     State(files): State<FileRoutes>,
     principal: RequestPrincipal,
     path: FilePath,
-    RawQuery(query): RawQuery,
+    uri: Uri,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let (change, parents) = params::parse_post(query.as_deref())?;
+    let (change, parents) = params::parse_post(uri.query())?;
     let mount = files.tree(&path).await.map_err(|error| api_error(error, &path))?;
     let (FilePostAction::Rename(to) | FilePostAction::Copy(to)) = &change;
     let to = path.with_path(to)?;
@@ -191,7 +187,7 @@ pub async fn post(
         }
         FilePostAction::Rename(_) => change::rename(&mount, (&path, &to), options).await?,
     }
-    state::json(StatusCode::OK, &describe(&mount, &to).map_err(|error| api_error(error, &to))?)
+    state::json_ok(&describe(&mount, &to).map_err(|error| api_error(error, &to))?)
 }
 
 #[cfg(test)]

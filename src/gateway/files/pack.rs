@@ -34,10 +34,8 @@ pub async fn send_archive(
     (path, first): (&FilePath, WalkedEntry),
     budget: &BodyBudget,
 ) -> HandlerResult {
-    let share = budget.reserve(
-        CONCURRENT_READS * MAX_PREFETCH_BYTES as usize
-            + (read::READ_AHEAD_CHUNKS + 2) * READ_CHUNK_BYTES,
-    )?;
+    let prefetched = CONCURRENT_READS * MAX_PREFETCH_BYTES as usize;
+    let share = budget.reserve(prefetched + (read::READ_AHEAD_CHUNKS + 2) * READ_CHUNK_BYTES)?;
     let walk = TreeWalk::new(mount.clone(), first.metadata.inode);
     let below = stream::try_unfold((walk, String::new()), |(mut walk, mut path)| async move {
         let Some(entry) = walk.next().await? else { return Ok(None) };
@@ -82,8 +80,8 @@ async fn member(
         return Ok(once(TarMember { path, kind, mode, size: 0, modified }.pax_header()));
     }
     let Some(file) = entry.open(&mount).await? else { return Ok(stream::empty().boxed()) };
-    let (size, facts) = (file.metadata().size, file.metadata().attributes);
-    let (kind, mode, modified) = (TarKind::File, facts.mode, facts.modified);
+    let (size, attributes) = (file.metadata().size, file.metadata().attributes);
+    let (kind, mode, modified) = (TarKind::File, attributes.mode, attributes.modified);
     let mut head = TarMember { path, kind, mode, size, modified }.pax_header();
     if size > MAX_PREFETCH_BYTES {
         let content = read::read_chunks(file, 0..size);

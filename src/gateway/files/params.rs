@@ -2,12 +2,13 @@
 
 use std::fmt;
 
-use axum::extract::{FromRequestParts, RawPathParams};
+use axum::extract::FromRequestParts;
 use http::request::Parts;
 
 use crate::api::times::parse_timestamp;
 use crate::files::MAX_PATH;
 use crate::gateway::error::ApiError;
+use crate::gateway::extract::path_param;
 use crate::gateway::query;
 use crate::gateway::values::parameters::ValuesPath;
 use crate::id::Name;
@@ -35,11 +36,7 @@ impl<S: Send + Sync> FromRequestParts<S> for FilePath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let ValuesPath(user) = ValuesPath::from_request_parts(parts, state).await?;
-        let params = RawPathParams::from_request_parts(parts, state)
-            .await
-            .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))?;
-        let path = params.iter().find(|(key, _)| *key == "path").map_or("", |(_, path)| path);
-        Self::of(user, path)
+        Self::of(user, &path_param(parts, "path").await?)
     }
 }
 
@@ -135,6 +132,7 @@ pub struct FilePutOptions {
 
 /// Parses the query of a PUT.
 pub fn parse_put(query: Option<&str>) -> Result<FilePutOptions, ApiError> {
+    const ALLOWED: &str = "parents, mode, modified, folder, link, unpack";
     let (mut parents, mut kind, mut metadata) =
         (false, FilePutKind::File, FilePutMetadata::default());
     for (name, value) in query::parse(query)? {
@@ -147,16 +145,10 @@ pub fn parse_put(query: Option<&str>) -> Result<FilePutOptions, ApiError> {
             "mode" => metadata.mode = Some(parse_mode(&value)?),
             "modified" => {
                 let reason = "expected a timestamp such as 2026-12-22T05:01:06Z";
-                let at = parse_timestamp(&value)
-                    .ok_or_else(|| query::invalid_parameter(&name, reason))?;
-                metadata.modified = Some(at);
+                let invalid = || query::invalid_parameter(&name, reason);
+                metadata.modified = Some(parse_timestamp(&value).ok_or_else(invalid)?);
             }
-            _ => {
-                return Err(query::unknown_parameter(
-                    &name,
-                    "parents, mode, modified, folder, link, unpack",
-                ));
-            }
+            _ => return Err(query::unknown_parameter(&name, ALLOWED)),
         }
     }
     Ok(FilePutOptions { parents, kind, metadata })
@@ -165,23 +157,6 @@ pub fn parse_put(query: Option<&str>) -> Result<FilePutOptions, ApiError> {
 fn parse_mode(text: &str) -> Result<u32, ApiError> {
     let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
     mode.ok_or_else(|| query::invalid_parameter("mode", "expected octal digits, such as 644"))
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FileDeleteOptions {
-    pub recursive: bool,
-}
-
-/// Parses the query of a DELETE.
-pub fn parse_delete(query: Option<&str>) -> Result<FileDeleteOptions, ApiError> {
-    let mut recursive = false;
-    for (name, value) in query::parse(query)? {
-        match name.as_str() {
-            "recursive" => recursive = query::parse_bool(&name, &value)?,
-            _ => return Err(query::unknown_parameter(&name, "recursive")),
-        }
-    }
-    Ok(FileDeleteOptions { recursive })
 }
 
 /// The operation of a POST, with its destination path.
@@ -206,18 +181,12 @@ pub fn parse_post(query: Option<&str>) -> Result<(FilePostAction, bool), ApiErro
             _ => return Err(query::unknown_parameter(&name, ALLOWED)),
         };
         if change.replace(new).is_some() {
-            return Err(query::invalid_parameter(
-                &name,
-                "only one rename or copy is allowed per request",
-            ));
+            let reason = "only one rename or copy is allowed per request";
+            return Err(query::invalid_parameter(&name, reason));
         }
     }
-    let change = change.ok_or_else(|| {
-        ApiError::invalid(format!(
-            "no operation was specified; the query parameters are: {ALLOWED}"
-        ))
-    })?;
-    Ok((change, parents))
+    let missing = || format!("no operation was specified; the query parameters are: {ALLOWED}");
+    Ok((change.ok_or_else(|| ApiError::invalid(missing()))?, parents))
 }
 
 #[cfg(test)]

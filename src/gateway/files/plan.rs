@@ -57,7 +57,6 @@ pub enum PlanNode {
 
 /// A name that the plan creates, or an existing directory that it visited.
 pub struct PlannedEntry {
-    /// What it refers to.
     pub node: PlanNode,
     /// The kind of the entry that currently has this name in the tree.
     pub replaces: Option<FileKind>,
@@ -68,7 +67,7 @@ pub struct PlannedDir {
     parent: DirIndex,
     /// The length of its path without symbolic links.
     path_len: usize,
-    /// Its number, once it exists.
+    /// `None` until it exists.
     pub inode: Option<Inode>,
     /// The names that override those in the tree.
     pub entries: BTreeMap<Box<str>, PlannedEntry>,
@@ -86,7 +85,6 @@ pub enum PlannedLeaf {
 
 /// Changes on top of a tree.
 pub struct TreePlan {
-    /// The directories, by index.
     pub dirs: Vec<PlannedDir>,
     /// The new files and links, by index.
     pub leaves: Vec<(PlannedLeaf, EntryMetadata)>,
@@ -279,13 +277,9 @@ impl TreePlan {
             _ => {}
         }
         let directory = self.dirs[location.dir].inode;
-        let existing = directory
-            .map(|directory| tree.child_metadata(directory, &location.name))
-            .transpose()?;
-        self.insert(
-            location,
-            PlannedEntry { node, replaces: existing.flatten().map(|it| it.kind) },
-        );
+        let existing = directory.map(|dir| tree.child_metadata(dir, &location.name)).transpose()?;
+        let replaces = existing.flatten().map(|metadata| metadata.kind);
+        self.insert(location, PlannedEntry { node, replaces });
         Ok(())
     }
 

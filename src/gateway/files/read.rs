@@ -9,8 +9,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use http::header::{CONTENT_LENGTH, HeaderMap, HeaderValue, LAST_MODIFIED};
-use http::{Method, StatusCode};
+use http::Method;
+use http::header::{HeaderMap, HeaderValue, LAST_MODIFIED};
 
 use super::params::FilePath;
 use super::responses::{api_error, precondition_failed, version};
@@ -23,9 +23,7 @@ use crate::gateway::state::HandlerResult;
 use crate::gateway::values::conditions::{
     ConditionVerdict, HttpConditions, RangeSelection, select_range,
 };
-use crate::gateway::values::{
-    content_response, outgoing, range_not_satisfiable, versioned_response,
-};
+use crate::gateway::values::{content_response, not_modified, outgoing, range_not_satisfiable};
 use crate::wire::state::ByteExtent;
 
 pub const READ_CHUNK_BYTES: usize = 1 << 20;
@@ -54,12 +52,7 @@ pub async fn send_file(
     let part = match conditions.evaluate_file_read(current, metadata.attributes.modified) {
         ConditionVerdict::Proceed if method == Method::HEAD => RangeSelection::Whole,
         ConditionVerdict::Proceed => select_range(headers, current, len),
-        ConditionVerdict::NotModified => {
-            let mut response = versioned_response(StatusCode::NOT_MODIFIED, current);
-            // The length of the file, although no body is sent.
-            response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(len));
-            return Ok(with_date(response));
-        }
+        ConditionVerdict::NotModified => return Ok(with_date(not_modified(current, len))),
         ConditionVerdict::Failed => return Err(precondition_failed(path)),
     };
     let range = match part {

@@ -87,9 +87,8 @@ pub fn api_error(error: FileError, path: &FilePath) -> ApiError {
             Errno::NoEnt,
             &format!("; list the files with `faasm files ls {}`", path.user),
         ),
-        FileError::Exists => with_hint(Errno::Exist, ""),
+        FileError::Exists | FileError::NotDirectory => with_hint(Errno::Exist, ""),
         FileError::IsDirectory => with_hint(Errno::Exist, "; expected a file"),
-        FileError::NotDirectory => with_hint(Errno::Exist, ""),
         FileError::NotEmpty => with_hint(
             Errno::Exist,
             "; remove it with its contents using ?recursive or `faasm files rm -r`",

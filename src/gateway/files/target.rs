@@ -38,7 +38,6 @@ impl PathTarget {
         Ok(Self { plan, location, existing })
     }
 
-    /// Whether the entry is a directory.
     pub fn is_directory(&self) -> bool {
         self.existing.is_some_and(|it| it.kind == FileKind::Directory)
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use bytes::Bytes;
-use http::StatusCode;
 
 use super::commit::PlanCommit;
 use super::gzip::GzipFilter;
@@ -55,9 +54,8 @@ pub async fn unpack(
         check_member(&member)?;
         let mut remaining = member.size;
         loop {
-            share.resize(
-                2 * READ_BYTES + archive.reader.buffered() + plan.memory() + staging.memory(),
-            )?;
+            let buffered = 2 * READ_BYTES + archive.reader.buffered();
+            share.resize(buffered + plan.memory() + staging.memory())?;
             if remaining == 0 {
                 break;
             }
@@ -88,7 +86,7 @@ pub async fn unpack(
         mount.commit_change(claim).await.map_err(|error| conditional_api_error(error, path))?;
     }
     commit.run_to_end(share).await.map_err(|error| interrupted(error, path))?;
-    state::json(StatusCode::OK, &usage)
+    state::json_ok(&usage)
 }
 
 fn check_member(member: &TarMember) -> Result<(), ApiError> {
@@ -189,7 +187,7 @@ impl ArchiveBody {
         loop {
             self.slice.yield_if_over().await;
             match self.reader.next_event().map_err(unreadable)? {
-                Some(piece) => return Ok(piece),
+                Some(event) => return Ok(event),
                 None => self.feed().await?,
             }
         }
@@ -207,7 +205,7 @@ impl ArchiveBody {
     async fn feed(&mut self) -> Result<(), ApiError> {
         if self.input.is_empty() {
             match self.body.next(READ_BYTES).await? {
-                Some(held) => self.input = held.bytes,
+                Some(chunk) => self.input = chunk.bytes,
                 None => self.is_eof = true,
             }
         }

@@ -38,31 +38,23 @@ pub async fn upload_file(
     target.check_name().map_err(to_api)?;
     check(&condition, target.existing.as_ref(), path)?;
     if HttpBody::size_hint(&body).lower() > MAX_PUT_SIZE {
-        let detail = format!(
-            "{path}: the file exceeds the upload limit of {} per request",
-            format_size(MAX_PUT_SIZE)
-        );
+        let limit = format_size(MAX_PUT_SIZE);
+        let detail = format!("{path}: the file exceeds the upload limit of {limit} per request");
         return Err(ApiError::new(Errno::TooBig, detail));
     }
     let status = if target.existing.is_some() { StatusCode::OK } else { StatusCode::CREATED };
     let destination = async {
         let (directory, name) = target.create_parents(&mount).await.map_err(to_api)?;
         let FilePutMetadata { mode, modified } = options.metadata;
-        Ok::<_, ApiError>(PutDestination {
-            directory,
-            name,
-            mode,
-            modified,
-            condition: PutCondition::Any,
-        })
+        let condition = PutCondition::Any;
+        Ok::<_, ApiError>(PutDestination { directory, name, mode, modified, condition })
     };
     let mut chunks = BodyChunks::new(body, &budget);
     let mut next_chunk = chunks.next(PIECE_SIZE).await?;
-    let len = next_chunk.as_ref().map_or(0, |next_chunk| next_chunk.bytes.len());
+    let len = next_chunk.as_ref().map_or(0, |chunk| chunk.bytes.len());
     let result = if len <= MAX_INLINE_FILE {
         // Only the last chunk can be partial, so this is the whole body.
-        let bytes =
-            next_chunk.as_ref().map(|next_chunk| next_chunk.bytes.clone()).unwrap_or_default();
+        let bytes = next_chunk.as_ref().map(|chunk| chunk.bytes.clone()).unwrap_or_default();
         mount.put_small_if(destination.await?, bytes, condition).await
     } else {
         let mut upload = FileUpload::new(mount.clone());
@@ -91,9 +83,9 @@ pub async fn create_entry(
     (condition, options): (EntryCondition, FilePutOptions),
 ) -> HandlerResult {
     let to_api = |error| api_error(error, path);
-    let FilePutOptions { parents, kind: what, metadata } = options;
-    let may_exist = parents && what == FilePutKind::Directory;
-    let (what, mode) = match what {
+    let FilePutOptions { parents, kind, metadata } = options;
+    let may_exist = parents && kind == FilePutKind::Directory;
+    let (kind, mode) = match kind {
         FilePutKind::Link(target) => {
             check_target(&target).map_err(to_api)?;
             (NewEntry::Link(target), 0o777)
@@ -108,10 +100,8 @@ pub async fn create_entry(
         check(&condition, None, path)?;
         target.check_name().map_err(to_api)?;
         let (directory, name) = target.create_parents(mount).await.map_err(to_api)?;
-        match mount
-            .commit_change(TreeChange::Create { directory, name: name.clone(), kind: what, mode })
-            .await
-        {
+        let create = TreeChange::Create { directory, name: name.clone(), kind, mode };
+        match mount.commit_change(create).await {
             Ok(inode) => {
                 let view = mount.with_tree(|tree| view(tree, path.name(), inode));
                 return state::json(StatusCode::CREATED, &view.map_err(to_api)?);
@@ -128,5 +118,5 @@ pub async fn create_entry(
     let existing = existing.ok_or_else(|| to_api(FileError::Exists))?;
     check(&condition, Some(&existing), path)?;
     let view = mount.with_tree(|tree| view(tree, path.name(), existing.inode));
-    state::json(StatusCode::OK, &view.map_err(to_api)?)
+    state::json_ok(&view.map_err(to_api)?)
 }

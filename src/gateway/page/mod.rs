@@ -67,12 +67,10 @@ pub async fn file(uri: Uri) -> HandlerResult {
 
 fn asset_response(content_type: &'static str, text: &'static str) -> impl IntoResponse {
     // Not cached, so that after an upgrade the files match each other and the API.
-    (
-        [
-            (CONTENT_TYPE, content_type),
-            (CONTENT_SECURITY_POLICY, SECURITY_POLICY),
-            (CACHE_CONTROL, "no-cache"),
-        ],
-        text,
-    )
+    let headers = [
+        (CONTENT_TYPE, content_type),
+        (CONTENT_SECURITY_POLICY, SECURITY_POLICY),
+        (CACHE_CONTROL, "no-cache"),
+    ];
+    (headers, text)
 }

@@ -48,8 +48,8 @@ pub enum ConditionVerdict {
 
 impl HttpConditions {
     pub fn parse(headers: &HeaderMap) -> Result<Self, ApiError> {
-        let (matches, none_match) =
-            (parse_entity_tags(headers, IF_MATCH)?, parse_entity_tags(headers, IF_NONE_MATCH)?);
+        let matches = parse_etags(headers, IF_MATCH)?;
+        let none_match = parse_etags(headers, IF_NONE_MATCH)?;
         let unmodified_since = parse_date(headers, IF_UNMODIFIED_SINCE);
         let modified_since = parse_date(headers, IF_MODIFIED_SINCE);
         Ok(Self { matches, none_match, unmodified_since, modified_since })
@@ -161,18 +161,13 @@ pub enum RangeSelection {
 
 /// Evaluates `Range` and `If-Range`. A malformed range, or multiple ranges, select the whole value.
 pub fn select_range(headers: &HeaderMap, current: ValueVersion, len: u64) -> RangeSelection {
-    let Some(range) = headers.get(RANGE).and_then(|range| range.to_str().ok()) else {
-        return RangeSelection::Whole;
-    };
     let if_range_holds =
         headers.get(IF_RANGE).is_none_or(|tag| tag.as_bytes() == etag(current).as_bytes());
-    let Some((unit, set)) = range.split_once('=').filter(|_| if_range_holds) else {
-        return RangeSelection::Whole;
-    };
-    if !unit.trim().eq_ignore_ascii_case("bytes") {
-        return RangeSelection::Whole;
-    }
-    let Some((first, last)) = set.trim().split_once('-') else { return RangeSelection::Whole };
+    let range = headers.get(RANGE).and_then(|range| range.to_str().ok()?.split_once('='));
+    let range =
+        range.filter(|(unit, _)| if_range_holds && unit.trim().eq_ignore_ascii_case("bytes"));
+    let bounds = range.and_then(|(_, set)| set.trim().split_once('-'));
+    let Some((first, last)) = bounds else { return RangeSelection::Whole };
     match (parse_position(first), parse_position(last)) {
         _ if first.is_empty() && last.is_empty() => RangeSelection::Whole,
         (_, Some(count)) if first.is_empty() => {
@@ -208,10 +203,7 @@ fn parse_date(headers: &HeaderMap, name: HeaderName) -> Option<u64> {
     Some(date.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }
 
-fn parse_entity_tags(
-    headers: &HeaderMap,
-    name: HeaderName,
-) -> Result<Option<EntityTags>, ApiError> {
+fn parse_etags(headers: &HeaderMap, name: HeaderName) -> Result<Option<EntityTags>, ApiError> {
     let malformed = || {
         let detail = format!(
             "invalid {name} header: expected * or quoted entity tags, such as \"1a-2b\", \

@@ -13,26 +13,26 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody};
-use axum::extract::{FromRef, RawQuery, Request, State};
+use axum::extract::{FromRef, Request, State};
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, TryStreamExt};
 use http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderMap, HeaderName,
     HeaderValue,
 };
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, Uri};
 
 use self::conditions::{ConditionVerdict, HttpConditions, RangeSelection, select_range};
-use self::parameters::{ValuePath, ValuesPath};
+use self::parameters::{ValuePath, ValuesFilter, ValuesPath};
 use super::access::RequestPrincipal;
 use super::body::{BodyBudget, BodyChunks};
 use super::error::ApiError;
+use super::extract::EmptyQuery;
 use super::request;
 use super::state::{self, GatewayState, HandlerResult};
 use crate::api::calls::DeletedView;
-use crate::api::values::etag;
 use crate::api::values::{
-    InfoView, LockView, LocksView, ShardView, ShardsView, ValueView, ValuesView,
+    InfoView, LockView, LocksView, ShardView, ShardsView, ValueView, ValuesView, etag,
 };
 use crate::config::units::format_size;
 use crate::errno::Errno;
@@ -83,10 +83,9 @@ impl FromRef<Arc<GatewayState>> for ValueRoutes {
 pub async fn list(
     State(values): State<ValueRoutes>,
     ValuesPath(user): ValuesPath,
-    RawQuery(query): RawQuery,
+    uri: Uri,
 ) -> HandlerResult {
-    let parameters::ValuesFilter { prefix, after, limit } =
-        parameters::parse_filter(query.as_deref())?;
+    let ValuesFilter { prefix, after, limit } = parameters::parse_filter(uri.query())?;
     let user = user.to_string();
     let after = after.map(|key| StateKey { user: user.clone(), key });
     let list = ListValues { user, prefix, after, limit };
@@ -95,7 +94,7 @@ pub async fn list(
     let is_full_page = listed.len() >= usize::try_from(limit).unwrap_or(usize::MAX);
     let next = listed.last().filter(|_| is_full_page).map(|last| last.key.key.clone());
     let values = listed.iter().map(ValueView::listed).collect();
-    state::json(StatusCode::OK, &ValuesView { values, next })
+    state::json_ok(&ValuesView { values, next })
 }
 
 /// `GET` and `HEAD /v1/state/{user}/{*key}`: returns a value or a range of it. With `?info`,
@@ -104,11 +103,11 @@ pub async fn get(
     State(values): State<ValueRoutes>,
     principal: RequestPrincipal,
     ValuePath(key): ValuePath,
-    RawQuery(query): RawQuery,
+    uri: Uri,
     method: Method,
     headers: HeaderMap,
 ) -> HandlerResult {
-    if request::parse_flag(query.as_deref(), "info")? {
+    if request::parse_flag(uri.query(), "info")? {
         return info(&values, key).await;
     }
     let conditions = HttpConditions::parse(&headers)?;
@@ -119,16 +118,9 @@ pub async fn get(
     let (mut current, mut len) = (found.version, found.len);
     for _ in 0..MAX_READ_ATTEMPTS {
         let selection = match conditions.evaluate_read(current) {
-            ConditionVerdict::Proceed => match method == Method::HEAD {
-                true => RangeSelection::Whole,
-                false => select_range(&headers, current, len),
-            },
-            ConditionVerdict::NotModified => {
-                let mut response = versioned_response(StatusCode::NOT_MODIFIED, current);
-                // The length of the value, although it is not sent.
-                response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(len));
-                return Ok(response);
-            }
+            ConditionVerdict::Proceed if method == Method::HEAD => RangeSelection::Whole,
+            ConditionVerdict::Proceed => select_range(&headers, current, len),
+            ConditionVerdict::NotModified => return Ok(not_modified(current, len)),
             ConditionVerdict::Failed => return Err(precondition_failed(value.key())),
         };
         let range = match selection {
@@ -167,10 +159,8 @@ pub async fn put(
     let len = HttpBody::size_hint(&body).lower();
     check_len(start, len)?;
     if len > MAX_STAGED {
-        let detail = format!(
-            "a request can write at most {}; write the rest with ?offset=N",
-            format_size(MAX_STAGED)
-        );
+        let limit = format_size(MAX_STAGED);
+        let detail = format!("a request can write at most {limit}; write the rest with ?offset=N");
         return Err(ApiError::new(Errno::TooBig, detail));
     }
     let value = GlobalValue::new(values.global.clone(), key);
@@ -196,11 +186,8 @@ pub async fn put(
     }
     let commit = ValueCommit { replace: offset.is_none(), condition };
     let written = writer.commit(commit).await.map_err(map_error)?;
-    let generation = before.map(|stat| stat.version.generation);
-    let status = match generation == Some(written.version.generation) {
-        true => StatusCode::OK,
-        false => StatusCode::CREATED,
-    };
+    let existed = before.is_some_and(|stat| stat.version.generation == written.version.generation);
+    let status = if existed { StatusCode::OK } else { StatusCode::CREATED };
     let mut response = state::json(status, &ValueView::written(value.key(), &written))?;
     response.headers_mut().extend(etag_header(written.version));
     Ok(response)
@@ -210,10 +197,9 @@ pub async fn put(
 pub async fn delete(
     State(values): State<ValueRoutes>,
     ValuePath(key): ValuePath,
-    RawQuery(query): RawQuery,
+    _: EmptyQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
     let conditions = HttpConditions::parse(&headers)?;
     let value = GlobalValue::new(values.global.clone(), key);
     let map_error = |error| to_api_error(error, value.key());
@@ -225,7 +211,7 @@ pub async fn delete(
         }
     };
     value.delete(condition).await.map_err(map_error)?;
-    state::json(StatusCode::OK, &DeletedView { deleted: value.key().to_string() })
+    state::json_ok(&DeletedView { deleted: value.key().to_string() })
 }
 
 /// Deletes all values of a removed user, so that a later user of the same name does not inherit
@@ -236,12 +222,8 @@ pub async fn remove_all(values: &ValueRoutes, user: &Name) -> Result<(), ApiErro
         let mut prefixes = vec![FILE_KEY_PREFIX.to_string(), String::new()];
         loop {
             let Some(prefix) = prefixes.last().cloned() else { return Ok(()) };
-            let list = ListValues {
-                user: user.to_string(),
-                prefix,
-                after: None,
-                limit: REMOVAL_PAGE_SIZE,
-            };
+            let (user, limit) = (user.to_string(), REMOVAL_PAGE_SIZE);
+            let list = ListValues { user, prefix, after: None, limit };
             let page = values.overview.list(list, Instant::now() + LIST_TIMEOUT).await?;
             if page.is_empty() {
                 prefixes.pop();
@@ -275,24 +257,23 @@ pub async fn remove_all(values: &ValueRoutes, user: &Name) -> Result<(), ApiErro
 pub async fn locks(
     State(values): State<ValueRoutes>,
     principal: RequestPrincipal,
-    RawQuery(query): RawQuery,
+    uri: Uri,
 ) -> HandlerResult {
-    let user = request::parse_user_filter(query.as_deref())?;
+    let user = request::parse_user_filter(uri.query())?;
     user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
     let user = user.as_ref().or(principal.user_filter()).map(|user| user.as_str());
     let locks = values.overview.locks(Instant::now() + TABLE_TIMEOUT).await;
     let locks = locks.map_err(|error| to_api_error(error, "the lock table"))?;
     let locks = locks.iter().filter(|lock| user.is_none_or(|user| lock.key.user == user));
-    state::json(StatusCode::OK, &LocksView { locks: locks.map(LockView::from).collect() })
+    state::json_ok(&LocksView { locks: locks.map(LockView::from).collect() })
 }
 
 /// `GET /v1/shards`: lists each shard's primary and replicas.
-pub async fn shards(State(values): State<ValueRoutes>, RawQuery(query): RawQuery) -> HandlerResult {
-    request::require_empty_query(query.as_deref())?;
+pub async fn shards(State(values): State<ValueRoutes>, _: EmptyQuery) -> HandlerResult {
     let shards = values.overview.shards(Instant::now() + TABLE_TIMEOUT).await;
     let shards = shards.map_err(|error| to_api_error(error, "the shard table"))?;
     let shards = shards.iter().map(|(id, shard)| ShardView::new(*id, shard)).collect();
-    state::json(StatusCode::OK, &ShardsView { shards })
+    state::json_ok(&ShardsView { shards })
 }
 
 async fn info(values: &ValueRoutes, key: StateKey) -> HandlerResult {
@@ -310,7 +291,7 @@ async fn info(values: &ValueRoutes, key: StateKey) -> HandlerResult {
     let shard = shard.map(|(id, shard)| ShardView::new(*id, shard));
     let locks = locks.map_err(|error| to_api_error(error, value.key()))?;
     let lock = locks.iter().find(|lock| lock.key == **value.key());
-    state::json(StatusCode::OK, &InfoView::new(value.key(), &stat, shard, &copies, lock))
+    state::json_ok(&InfoView::new(value.key(), &stat, shard, &copies, lock))
 }
 
 /// Converts HTTP preconditions into the condition that the write must satisfy when it is applied.
@@ -362,8 +343,15 @@ pub(super) fn range_not_satisfiable(version: ValueVersion, len: u64) -> Response
     response
 }
 
+/// Builds a 304 response. It has the length of the content, although that is not sent.
+pub(super) fn not_modified(version: ValueVersion, len: u64) -> Response {
+    let mut response = versioned_response(StatusCode::NOT_MODIFIED, version);
+    response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(len));
+    response
+}
+
 /// Builds a response with an `ETag` and no body.
-pub(super) fn versioned_response(status: StatusCode, version: ValueVersion) -> Response {
+fn versioned_response(status: StatusCode, version: ValueVersion) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
     response.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
@@ -423,8 +411,7 @@ fn to_api_error(error: StateError, context: impl std::fmt::Display) -> ApiError 
         OpRejection::Mismatch(_) => {
             let detail =
                 format!("{context} was modified concurrently; this request changed nothing");
-            let status = StatusCode::PRECONDITION_FAILED;
-            return ApiError::new(code, detail).with_status(status);
+            return ApiError::new(code, detail).with_status(StatusCode::PRECONDITION_FAILED);
         }
         OpRejection::NoSpace => {
             let detail = format!("{context}: the disks of the nodes that store it are full");

@@ -100,10 +100,8 @@ impl PacedBody {
             self.waited += last_yield.elapsed();
         }
         if self.waited > transfer_allowance(self.sent) {
-            return Some(Err(io::Error::new(
-                io::ErrorKind::TimedOut,
-                "the client is reading too slowly",
-            )));
+            let reason = "the client is reading too slowly";
+            return Some(Err(io::Error::new(io::ErrorKind::TimedOut, reason)));
         }
         let fragment = self.fragments.next().await?;
         if let Ok(fragment) = &fragment {

@@ -1,18 +1,16 @@
 //! Parses the paths and query strings of the state routes.
 
-use axum::extract::{FromRequestParts, RawPathParams};
+use axum::extract::FromRequestParts;
 use http::request::Parts;
 
 use crate::config::units::parse_size;
 use crate::gateway::access::RequestPrincipal;
 use crate::gateway::error::ApiError;
+use crate::gateway::extract::{id_param, path_param};
 use crate::gateway::query;
 use crate::id::Name;
 use crate::wire::shards::{MAX_KEY, StateKey};
 use crate::wire::state::{MAX_LISTED, MAX_VALUE};
-
-/// Longest user name quoted in an error.
-const MAX_QUOTED: usize = 80;
 
 /// The `{user}/{*key}` of a value that the caller may access.
 #[derive(Debug)]
@@ -26,9 +24,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ValuesPath {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
-        let params = params(parts, state).await?;
-        let user: String = param(&params, "user").chars().take(MAX_QUOTED).collect();
-        let user = Name::new(&user)?;
+        let user = Name::new(&id_param(parts, "user").await?)?;
         RequestPrincipal::from_request_parts(parts, state).await?.authorize(&user)?;
         Ok(Self(user))
     }
@@ -39,8 +35,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ValuePath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let ValuesPath(user) = ValuesPath::from_request_parts(parts, state).await?;
-        let params = params(parts, state).await?;
-        let key = StateKey { user: user.to_string(), key: param(&params, "key").to_owned() };
+        let key = StateKey { user: user.to_string(), key: path_param(parts, "key").await? };
         match key.is_valid() {
             true => Ok(Self(key)),
             false => Err(ApiError::invalid(format!(
@@ -51,30 +46,13 @@ impl<S: Send + Sync> FromRequestParts<S> for ValuePath {
     }
 }
 
-async fn params<S: Send + Sync>(parts: &mut Parts, state: &S) -> Result<RawPathParams, ApiError> {
-    RawPathParams::from_request_parts(parts, state)
-        .await
-        .map_err(|error| ApiError::invalid(format!("invalid path: {error}")))
-}
-
-fn param<'a>(params: &'a RawPathParams, name: &str) -> &'a str {
-    params.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
-}
-
 /// Parses `?offset` of a PUT. Without it, the PUT replaces the whole value.
 pub fn parse_offset(query: Option<&str>) -> Result<Option<u64>, ApiError> {
-    let mut offset = None;
-    for (name, value) in query::parse(query)? {
-        match name.as_str() {
-            "offset" => {
-                let number = parse_size(&value).ok().filter(|offset| *offset < MAX_VALUE);
-                let reason = format!("must be between 0 and {}", MAX_VALUE - 1);
-                offset = Some(number.ok_or_else(|| query::invalid_parameter(&name, reason))?);
-            }
-            _ => return Err(query::unknown_parameter(&name, "offset")),
-        }
-    }
-    Ok(offset)
+    query::parse_single(query, "offset", |value| {
+        let offset = parse_size(value).ok().filter(|offset| *offset < MAX_VALUE);
+        let reason = format!("must be between 0 and {}", MAX_VALUE - 1);
+        offset.ok_or_else(|| query::invalid_parameter("offset", reason))
+    })
 }
 
 /// The query of `GET /v1/state/{user}`.
@@ -92,10 +70,8 @@ pub fn parse_filter(query: Option<&str>) -> Result<ValuesFilter, ApiError> {
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "prefix" | "after" if value.len() > MAX_KEY => {
-                return Err(query::invalid_parameter(
-                    &name,
-                    format!("must be at most {MAX_KEY} bytes long"),
-                ));
+                let reason = format!("must be at most {MAX_KEY} bytes long");
+                return Err(query::invalid_parameter(&name, reason));
             }
             "prefix" => filter.prefix = value,
             "after" => filter.after = Some(value).filter(|after| !after.is_empty()),
@@ -103,12 +79,8 @@ pub fn parse_filter(query: Option<&str>) -> Result<ValuesFilter, ApiError> {
             _ => return Err(query::unknown_parameter(&name, "prefix, after, limit")),
         }
     }
-    match (1..=MAX_LISTED).contains(&filter.limit) {
-        true => Ok(filter),
-        false => {
-            Err(query::invalid_parameter("limit", format!("must be between 1 and {MAX_LISTED}")))
-        }
-    }
+    query::check_limit(filter.limit, MAX_LISTED)?;
+    Ok(filter)
 }
 
 #[cfg(test)]
