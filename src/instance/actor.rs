@@ -47,11 +47,8 @@ impl InstanceActors {
             }
         });
         let _guest = pool.guest_runtime.enter();
-        let (supervisor, _) = ractor::ActorRuntime::spawn_instant(
-            None,
-            InstanceSupervisor { pool: pool.clone() },
-            (),
-        )?;
+        let handler = InstanceSupervisor { pool: pool.clone() };
+        let (supervisor, _) = ractor::ActorRuntime::spawn_instant(None, handler, ())?;
         // This cannot fail: nothing else sets the cell.
         let _ = pool.supervisor.set(supervisor.get_cell());
         Ok(pool.clone())
@@ -78,7 +75,6 @@ impl InstanceActors {
         }
     }
 
-    /// The number of idle actors.
     #[cfg(test)]
     pub fn idle(&self) -> usize {
         self.idle.len()

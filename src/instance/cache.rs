@@ -25,10 +25,10 @@ impl CacheValue for ReadyModule {
         self.size
     }
     fn touch(&self, clock: u64) {
-        ReadyModule::touch(self, clock);
+        self.last_used.store(clock, Ordering::Relaxed);
     }
     fn last_used(&self) -> u64 {
-        ReadyModule::last_used(self)
+        self.last_used.load(Ordering::Relaxed)
     }
 }
 
@@ -50,11 +50,6 @@ impl<T: CacheValue> SizedCache<T> {
         let found = entries.get(key)?;
         found.touch(self.now());
         Some(found.clone())
-    }
-
-    /// Does not count as a use.
-    pub fn contains(&self, key: &BlobHash) -> bool {
-        self.entries.read().contains_key(key)
     }
 
     /// Inserts an entry and evicts the least recently used ones until the rest fit. Returns the
@@ -117,7 +112,6 @@ mod tests {
         assert!(cache.get(&key(1)).is_some());
         assert_eq!(cache.put(key(4), entry(10)), 30);
         assert_eq!(cache.keys(), [key(4), key(1), key(3)]);
-        assert!(!cache.contains(&key(2)));
         assert_eq!(cache.put(key(5), entry(100)), 100);
         assert_eq!(cache.keys(), [key(5)]);
     }

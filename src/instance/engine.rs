@@ -70,8 +70,8 @@ pub fn max_map_count() -> usize {
 /// Determines what the free slots of an engine's pool keep resident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PoolKind {
-    /// Slots keep the pages that a small function touches, which `cleaning` resets. For programs
-    /// that `pool_selection` admits.
+    /// Slots keep the pages that a small function touches, which `memory::reset` resets. For
+    /// programs that `pool_selection` admits.
     Warm,
     /// Slots return all pages to the kernel. For all other programs, and for libraries.
     Cold,
@@ -104,7 +104,7 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
         PoolKind::Warm => pool
             .table_elements(MAX_WARM_TABLE_ELEMENTS)
             .table_keep_resident(WARM_PAGE_SIZE)
-            // One page more than `cleaning` leaves, so that wasmtime never finds too many.
+            // One page more than `memory::reset` leaves, so that wasmtime never finds too many.
             .linear_memory_keep_resident((MAX_RESIDENT_PAGES + 1) * WARM_PAGE_SIZE)
             .pagemap_scan(Enabled::Yes),
         PoolKind::Cold => pool.table_keep_resident(RESIDENT_TABLE_BYTES),
@@ -221,7 +221,7 @@ mod tests {
         }
     }
 
-    /// A GC heap would occupy a slot that `cleaning` cannot reach.
+    /// A GC heap would occupy a slot that `memory::reset` cannot reach.
     #[test]
     fn the_warm_pool_has_no_gc_heaps() {
         let engine = build(PoolKind::Warm, 1).unwrap();

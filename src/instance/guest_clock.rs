@@ -2,9 +2,8 @@
 //! nodes. As in a hybrid logical clock, every call and result carries a timestamp, and the receiver
 //! never reports an earlier time.
 
-use std::sync::Arc;
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::clock;
@@ -30,7 +29,8 @@ pub struct GuestClock {
 }
 
 impl GuestClock {
-    /// The timestamp to send with a message, for the receiver's [`Self::observe`].
+    /// Unix time that is unaffected by steps of the system clock. Messages carry it for the
+    /// receiver's [`Self::observe`].
     pub fn timestamp(&self) -> u64 {
         self.at(steady())
     }
@@ -38,11 +38,6 @@ impl GuestClock {
     /// Advances the clock to the timestamp of a received message.
     pub fn observe(&self, timestamp: u64) {
         self.observe_at(timestamp, steady());
-    }
-
-    /// Unix time that is unaffected by steps of the system clock.
-    fn monotonic(&self) -> u64 {
-        self.at(steady())
     }
 
     /// Unix time according to the system clock.
@@ -86,7 +81,7 @@ impl UserClock {
     /// Nanoseconds since shortly before the user was created.
     pub fn monotonic(&self) -> u64 {
         let since = u64::try_from(self.origin.as_nanos()).unwrap_or(u64::MAX);
-        self.node.monotonic().saturating_sub(since)
+        self.node.timestamp().saturating_sub(since)
     }
 
     /// Nanoseconds since the Unix epoch.

@@ -126,11 +126,6 @@ impl ModuleLoader {
         Ok(self.control.spawn_blocking(move || BlobHash::of(&bytes)).await?)
     }
 
-    /// Whether the module is in memory.
-    pub fn is_cached(&self, wasm: &BlobHash) -> bool {
-        self.cache.contains(wasm)
-    }
-
     /// The modules in memory, most recently used first.
     pub fn keys(&self) -> Vec<BlobHash> {
         self.cache.keys()
@@ -162,11 +157,8 @@ impl ModuleLoader {
             }
             loaded
         });
-        let joined = task.map(|joined| {
-            joined
-                .unwrap_or_else(|_| Err(ModuleError::Unavailable("the loader task failed".into())))
-        });
-        joined.boxed().shared()
+        let failed = |_| Err(ModuleError::Unavailable("the loader task failed".into()));
+        task.map(move |joined| joined.unwrap_or_else(failed)).boxed().shared()
     }
 
     async fn fetch(self: &Arc<Self>, wasm: BlobHash, bytes: Option<Bytes>) -> LoadedModule {
@@ -211,14 +203,11 @@ impl ModuleLoader {
         if found.is_some() {
             return found;
         }
-        let bytes = self
-            .fetch_blob(expected)
-            .await
-            .inspect_err(
-                |error| tracing::info!(%wasm, %error, "failed to fetch the compiled module"),
-            )
-            .ok()?;
-        let this = self.clone();
+        let bytes = self.fetch_blob(expected).await;
+        if let Err(error) = &bytes {
+            tracing::info!(%wasm, %error, "failed to fetch the compiled module");
+        }
+        let (this, bytes) = (self.clone(), bytes.ok()?);
         let load = move || this.load_downloaded(wasm, expected, bytes);
         self.control.spawn_blocking(load).await.ok()?
     }
@@ -271,8 +260,7 @@ impl ModuleLoader {
 
     fn compile(&self, wasm: BlobHash, bytes: &[u8]) -> LoadedModule {
         if bytes.len() > MAX_MODULE {
-            let text = format!("it {}", InvalidModule::TooLarge);
-            return Err(ModuleError::Invalid(text));
+            return Err(ModuleError::Invalid(format!("it {}", InvalidModule::TooLarge)));
         }
         if BlobHash::of(bytes) != wasm {
             return Err(ModuleError::Unavailable("its content does not match its hash".into()));

@@ -10,18 +10,13 @@ use metrics::{
 
 use crate::errno::{CallError, Errno};
 
-/// Live instances.
 pub const INSTANCES: &str = "faasm_instances";
-/// Calls that started to run.
 pub const STARTED: &str = "faasm_calls_started_total";
 /// Terminated instances, by `result`: `ok` or the name of the error. Completed calls, including
 /// those that never started, are counted separately, where their outcome is reported.
 pub const ENDED: &str = "faasm_instances_ended_total";
-/// Time to compile a module, in seconds.
 pub const COMPILE: &str = "faasm_module_compile_seconds";
-/// Bytes of compiled modules in memory.
 pub const CACHE: &str = "faasm_module_cache_bytes";
-/// Time to create an instance, in seconds; one in 64 is measured.
 pub const INSTANTIATE: &str = "faasm_instantiate_seconds";
 
 /// Sockets that functions have open.

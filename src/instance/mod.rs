@@ -71,7 +71,7 @@ pub use ranks::{AttachedRank, RankEvent, RankProvider};
 pub use resources::CallResources;
 pub use run_next::{ReceiveUntil, has_waiting_guests, offer_woken, skip_busy_poll};
 pub use setup::{FunctionSetup, FunctionStartError};
-pub use state::{ENV_ARG_PREFIX, InstanceState};
+pub use state::{ENV_ARG_PREFIX, Guest, InstanceState};
 pub use task::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, TaskOutcome, TerminationReason,
 };
@@ -135,7 +135,7 @@ impl Functions {
 
     /// Whether the compiled module is in this node's memory.
     pub fn has_module(&self, wasm: &BlobHash) -> bool {
-        self.inner.runner.modules.is_cached(wasm)
+        self.inner.runner.modules.keys().contains(wasm)
     }
 
     /// The first 8 bytes (big-endian) of the hashes of the modules in memory, most recently used

@@ -1,7 +1,7 @@
 //! A compiled module with its imports resolved and its exports looked up.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
@@ -24,12 +24,10 @@ pub struct ModuleExports {
     pub zygote: Option<ModuleExport>,
     /// `main`, which is used if there is no `_start`.
     pub main: Option<ModuleExport>,
-    /// The function table.
     pub table: Option<ModuleExport>,
     pub memory: Option<ModuleExport>,
     /// `wasi_thread_start`: the entry point of new threads.
     pub thread_start: Option<ModuleExport>,
-    /// `fflush`.
     pub flush: Option<ModuleExport>,
     /// `_faasm_begins_in_pwd`: the libc starts in the working directory, and so passes absolute
     /// paths.
@@ -64,7 +62,8 @@ pub struct ReadyModule {
     pub warm: Option<WarmModule>,
     /// Bytes of its code and data in memory.
     pub size: usize,
-    last_used: AtomicU64,
+    /// The module cache's logical time of the last use.
+    pub last_used: AtomicU64,
 }
 
 impl ReadyModule {
@@ -98,22 +97,12 @@ impl ReadyModule {
     /// Selects the module for a new instance: the warm pool's, with a permit, if that pool has a
     /// free slot.
     pub fn select_pool(self: Arc<Self>) -> (Arc<Self>, Option<OwnedSemaphorePermit>) {
-        let slot = self.warm.as_ref().and_then(|warm| {
-            Some((warm.module.clone(), warm.free.clone().try_acquire_owned().ok()?))
-        });
-        match slot {
-            Some((module, slot)) => (module, Some(slot)),
-            None => (self, None),
+        if let Some(warm) = &self.warm
+            && let Ok(permit) = warm.free.clone().try_acquire_owned()
+        {
+            return (warm.module.clone(), Some(permit));
         }
-    }
-
-    /// Records a use at the cache's logical time `clock`.
-    pub fn touch(&self, clock: u64) {
-        self.last_used.store(clock, Ordering::Relaxed);
-    }
-
-    pub fn last_used(&self) -> u64 {
-        self.last_used.load(Ordering::Relaxed)
+        (self, None)
     }
 }
 

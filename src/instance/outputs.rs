@@ -78,11 +78,8 @@ async fn close_all(
 }
 
 async fn flush_file(file: RegularFile) -> Result<(), FileError> {
-    let Err(error) =
-        timeout(FLUSH_TIMEOUT, file.sync()).await.unwrap_or(Err(FileError::Unavailable))
-    else {
-        return Ok(());
-    };
+    let flushed = timeout(FLUSH_TIMEOUT, file.sync()).await;
+    let Err(error) = flushed.unwrap_or(Err(FileError::Unavailable)) else { return Ok(()) };
     file.writer.iter().for_each(|writer| writer.abandon_flush(error));
     // Losing the data of a deleted file is harmless.
     if file.is_linked() { Err(error) } else { Ok(()) }
@@ -95,8 +92,6 @@ fn persist_error(error: FileError) -> CallError {
         FileError::Unavailable | FileError::LockLost => Errno::Unavailable,
         _ => Errno::Failed,
     };
-    CallError::new(
-        code,
-        format!("failed to store the data that the function wrote to its files: {error}"),
-    )
+    let detail = format!("failed to store the data that the function wrote to its files: {error}");
+    CallError::new(code, detail)
 }

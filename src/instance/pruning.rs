@@ -95,10 +95,8 @@ impl<'a> ProgramGraph<'a> {
             }
             Payload::TableSection(tables) => {
                 for table in tables {
-                    ensure!(
-                        matches!(table?.init, TableInit::RefNull),
-                        "a table has an initializer"
-                    );
+                    let is_null = matches!(table?.init, TableInit::RefNull);
+                    ensure!(is_null, "a table has an initializer");
                 }
             }
             Payload::GlobalSection(globals) => {

@@ -52,12 +52,9 @@ pub struct CallResources {
 
 impl CallResources {
     pub(super) fn take_outputs(&mut self) -> InstanceOutputs {
+        let output = std::mem::take(&mut self.output);
         InstanceOutputs {
-            output: self
-                .wasi
-                .captured_stdout
-                .take()
-                .map_or(std::mem::take(&mut self.output), Into::into),
+            output: self.wasi.captured_stdout.take().map_or(output, Into::into),
             log: self.log.take(),
             unflushed: self.wasi.take_unflushed(),
             locks: Some(std::mem::take(&mut self.wasi.locks)).filter(|held| !held.is_empty()),

@@ -158,8 +158,8 @@ impl InstanceRunner {
             return Box::pin(instances.threads.insert(started).run()).await;
         }
         let (module, warm) = module.select_pool();
-        let wasm_instance =
-            instances.instance.insert(WasmInstance::new(module.clone(), warm, state));
+        let wasm_instance = WasmInstance::new(module.clone(), warm, state);
+        let wasm_instance = instances.instance.insert(wasm_instance);
         let instance = wasm_instance.instantiate().await?;
         if let Some(start) = timed {
             self.metrics.record_instantiation(start.elapsed());
@@ -186,28 +186,18 @@ impl InstanceRunner {
         path_mode: PathMode,
     ) -> Result<InstanceState, CallError> {
         let failed = |error: FileError| {
-            let detail = format!("failed to set up the job's files: {error}");
-            CallError::new(Errno::Failed, detail)
+            CallError::new(Errno::Failed, format!("failed to set up the job's files: {error}"))
         };
+        let input = &mut Arc::make_mut(&mut task.call).input;
         if let Some(tree) = task.job_tree.take() {
-            let options = (path_mode, &self.budget);
-            let mounted =
-                files::mount_shared(&mut Arc::make_mut(&mut task.call).input, tree, options)
-                    .await
-                    .map_err(failed)?;
-            if let Some((namespace, environment)) = mounted {
-                return Ok(InstanceState::new(
-                    task,
-                    self,
-                    InstanceFiles::Mounted(namespace),
-                    environment,
-                ));
+            let mounted = files::mount_shared(input, tree, (path_mode, &self.budget)).await;
+            if let Some((namespace, environment)) = mounted.map_err(failed)? {
+                let files = InstanceFiles::Mounted(namespace);
+                return Ok(InstanceState::new(task, self, files, environment));
             }
         }
         let (rank_files, environment) =
-            PrivateRankFiles::from_input(&mut Arc::make_mut(&mut task.call).input, &self.budget)
-                .await
-                .map_err(failed)?;
+            PrivateRankFiles::from_input(input, &self.budget).await.map_err(failed)?;
         let files =
             InstanceFiles::Mounted(FileNamespace::new(rank_files.directory.clone(), path_mode));
         let mut state = InstanceState::new(task, self, files, environment);

@@ -8,7 +8,7 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use wasmtime::{Memory, StoreContextMut, UpdateDeadline};
+use wasmtime::{Caller, Memory, StoreContextMut, UpdateDeadline};
 
 use super::files::InstanceFiles;
 use super::guest_clock::UserClock;
@@ -64,6 +64,9 @@ pub struct InstanceState {
     gate: Arc<LongCallGate>,
 }
 
+/// The instance that made a host call.
+pub type Guest<'a> = Caller<'a, InstanceState>;
+
 /// Marks an entry in a call's arguments as an environment variable. A real argument never contains
 /// it.
 pub const ENV_ARG_PREFIX: char = '\0';
@@ -78,12 +81,9 @@ impl InstanceState {
         mut environment: Vec<String>,
     ) -> Self {
         let call = &task.call;
-        environment.extend(
-            call.args
-                .iter()
-                .filter_map(|text| text.strip_prefix(ENV_ARG_PREFIX))
-                .map(str::to_owned),
-        );
+        let variables = call.args.iter().filter_map(|arg| arg.strip_prefix(ENV_ARG_PREFIX));
+        environment.extend(variables.map(str::to_owned));
+        let user = &call.key.user;
         let mut limits = call.entry.limits.clone();
         let mappings = runner.count.windows().clone();
         let retained = if task.rank.is_some() { limits.rank_log() } else { limits.log };
@@ -100,17 +100,13 @@ impl InstanceState {
             memory_account: MemoryAccount::new(limits.memory, runner.budget.clone()),
             regions: InstanceRegions::default(),
             program_break: None,
-            views: ValueViews::new(task.state.take(), call.call, call.key.user.clone(), mappings),
+            views: ValueViews::new(task.state.take(), call.call, user.clone(), mappings),
             is_heap_initialized: false,
             memory_handle: None,
             mpi,
             wasi: WasiState::new(files, call.entry.settings.clone(), environment),
             rank_files: None,
-            network: GuestNetwork::new(
-                runner.network.clone(),
-                call.entry.clone(),
-                call.key.user.clone(),
-            ),
+            network: GuestNetwork::new(runner.network.clone(), call.entry.clone(), user.clone()),
             child_output: None,
             logged_failures: BTreeSet::new(),
         };
@@ -165,10 +161,8 @@ impl InstanceState {
             text.strip_prefix(FunctionSettings::THREADS_VARIABLE)?.strip_prefix('=')?.parse().ok()
         });
         let workers = u32::try_from(self.gate.workers()).unwrap_or(u32::MAX);
-        let count = match job_threads
-            .filter(|_| self.mpi.is_some())
-            .unwrap_or(self.wasi.settings.threads)
-        {
+        let job_threads = job_threads.filter(|_| self.mpi.is_some());
+        let count = match job_threads.unwrap_or(self.wasi.settings.threads) {
             0 => workers / self.local_ranks.max(1),
             configured => configured,
         };
@@ -236,10 +230,8 @@ impl InstanceState {
 
     /// Logs a child's failure once, if the line fits.
     pub fn log_child_failure(&mut self, child: u32) {
-        let (Some(call), Ok(reason)) = (self.host.child_id(child), self.host.error_text(child))
-        else {
-            return;
-        };
+        let Some(call) = self.host.child_id(child) else { return };
+        let Ok(reason) = self.host.error_text(child) else { return };
         let line = format!("faasm: the chained call {call} failed: {reason}\n");
         if !reason.is_empty()
             && line.len() <= self.log.remaining()
@@ -258,8 +250,7 @@ impl InstanceState {
     }
 
     /// The epoch callback, which yields at the end of each time slice.
-    pub fn on_slice_end(cx: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
-        let mut cx = cx;
+    pub fn on_slice_end(mut cx: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
         let state = cx.data_mut();
         match state.slices.on_slice_end() {
             SliceAction::Yield => {
@@ -281,17 +272,13 @@ impl Deref for InstanceState {
     type Target = CallResources;
 
     fn deref(&self) -> &CallResources {
-        self.resources
-            .as_deref()
-            .unwrap_or_else(|| unreachable!("a host call must hold the call's resources"))
+        self.resources.as_deref().expect("a host call must hold the call's resources")
     }
 }
 
 impl DerefMut for InstanceState {
     fn deref_mut(&mut self) -> &mut CallResources {
-        self.resources
-            .as_deref_mut()
-            .unwrap_or_else(|| unreachable!("a host call must hold the call's resources"))
+        self.resources.as_deref_mut().expect("a host call must hold the call's resources")
     }
 }
 

@@ -186,17 +186,10 @@ impl TerminationReason {
     }
 
     fn from_u8(value: u8) -> Option<Self> {
-        [
-            Self::Cancelled,
-            Self::TimedOut,
-            Self::RunLimit,
-            Self::ParentLost,
-            Self::Stopping,
-            Self::SessionLapsed,
-            Self::JobAborted,
-        ]
-        .into_iter()
-        .find(|reason| *reason as u8 == value)
+        use TerminationReason::*;
+        [Cancelled, TimedOut, RunLimit, ParentLost, Stopping, SessionLapsed, JobAborted]
+            .into_iter()
+            .find(|reason| *reason as u8 == value)
     }
 }
 
@@ -246,13 +239,11 @@ impl CallControl {
 
     /// The error to store in the call's record when it is terminated for `reason`.
     pub fn error(&self, reason: TerminationReason) -> CallError {
+        use TerminationReason::{Cancelled, JobAborted, TimedOut};
         match (reason, self.message.get()) {
-            (
-                TerminationReason::JobAborted
-                | TerminationReason::TimedOut
-                | TerminationReason::Cancelled,
-                Some(message),
-            ) => CallError::new(reason.error().code, message),
+            (JobAborted | TimedOut | Cancelled, Some(text)) => {
+                CallError::new(reason.error().code, text)
+            }
             _ => reason.error(),
         }
     }
@@ -273,8 +264,8 @@ impl CallControl {
     /// Reads up to `max_len` bytes of the log, starting at `offset`. The log is empty once the call
     /// has completed.
     pub fn log_text(&self, offset: usize, max_len: usize) -> Bytes {
-        let printed = self.log_text.lock();
-        let rest = printed.get(offset..).unwrap_or_default();
+        let log = self.log_text.lock();
+        let rest = log.get(offset..).unwrap_or_default();
         Bytes::copy_from_slice(&rest[..rest.len().min(max_len)])
     }
 

@@ -94,9 +94,7 @@ fn describe(error: &wasmtime::Error) -> String {
 
 /// Formats the innermost frames, with function names where the module has them.
 fn format_backtrace(error: &wasmtime::Error) -> String {
-    let Some(trace) = error.downcast_ref::<WasmBacktrace>() else {
-        return String::new();
-    };
+    let Some(trace) = error.downcast_ref::<WasmBacktrace>() else { return String::new() };
     let mut text = String::new();
     for frame in trace.frames().iter().take(MAX_FRAMES) {
         text.push_str(if text.is_empty() { " in " } else { " < " });

@@ -139,16 +139,14 @@ impl ValueViews {
         address: u32,
         part: ValuePart,
     ) -> Option<u32> {
-        let (pointers, fetched, invalidation_count) =
-            (BTreeSet::new(), Vec::new(), value.invalidation_count());
         let mut view = ValueView {
+            invalidation_count: value.invalidation_count(),
             value,
             window,
             address,
-            pointers,
+            pointers: BTreeSet::new(),
             is_permanent: false,
-            fetched,
-            invalidation_count,
+            fetched: Vec::new(),
         };
         let pointer = view.pointer(part, self.thread).map(|(pointer, _)| pointer);
         self.by_key.entry(key.into()).or_default().push(view);
@@ -194,11 +192,9 @@ impl ValueView {
             && self.fetched.iter().any(|fetched| contains(*fetched, part))
     }
 
-    /// Marks `part` as fetched.
     fn mark_fetched(&mut self, part: ValuePart) {
-        let invalidation_count = self.value.invalidation_count();
-        if std::mem::replace(&mut self.invalidation_count, invalidation_count) != invalidation_count
-        {
+        let count = self.value.invalidation_count();
+        if std::mem::replace(&mut self.invalidation_count, count) != count {
             self.fetched.clear();
         }
         if !self.fetched.iter().any(|fetched| contains(*fetched, part)) {

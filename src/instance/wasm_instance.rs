@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
 use wasmtime::{
-    Extern, Func, Instance, ModuleExport, Ref, Store, Trap, UpdateDeadline, WasmParams, WasmResults,
+    Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap, UpdateDeadline, WasmParams,
+    WasmResults,
 };
 
 use super::exports;
@@ -60,7 +61,7 @@ impl WasmInstance {
     }
 
     /// Instantiates the module for a thread, or reuses the instance of an earlier thread.
-    pub async fn instantiate_thread(&mut self) -> wasmtime::Result<Instance> {
+    pub async fn instantiate_thread(&mut self) -> Result<Instance> {
         self.store.set_epoch_deadline(1);
         let state = self.store.data();
         if let Some(instance) = state.libraries.program {
@@ -76,7 +77,7 @@ impl WasmInstance {
             Some(_) => Ok(memory.clone()),
             None => linker.get(&mut self.store, import.module(), import.name()),
         });
-        let imports = imports.collect::<wasmtime::Result<Vec<_>>>()?;
+        let imports = imports.collect::<Result<Vec<_>>>()?;
         let result = Instance::new_async(&mut self.store, &self.module.module, &imports).await;
         // Any failure terminates the call, because this store cannot be reused for another thread.
         let instance =
@@ -89,7 +90,7 @@ impl WasmInstance {
     }
 
     /// Runs a spawned thread. Afterwards the instance can be reused for another thread.
-    pub async fn run_thread(&mut self, id: u32, argument: i32) -> wasmtime::Result<()> {
+    pub async fn run_thread(&mut self, id: u32, argument: i32) -> Result<()> {
         let instance = self.instantiate_thread().await?;
         let start = self.module.exports.thread_start.ok_or_else(|| {
             guest_error(Errno::Failed, "the module does not export `wasi_thread_start`".into())
@@ -109,10 +110,8 @@ impl WasmInstance {
             ModuleImports::Plain(pre) => pre,
             ModuleImports::Unknown(error) => return Err(error.clone()),
             ModuleImports::Threaded(..) => {
-                return Err(CallError::new(
-                    Errno::Failed,
-                    "a module with threads cannot run as a single instance",
-                ));
+                let detail = "a module with threads cannot run as a single instance";
+                return Err(CallError::new(Errno::Failed, detail));
             }
         };
         let result = pre.instantiate_async(&mut self.store).await;
@@ -144,7 +143,7 @@ impl WasmInstance {
         module: &ReadyModule,
         instance: Instance,
         start: CallEntry,
-    ) -> wasmtime::Result<i32> {
+    ) -> Result<i32> {
         let result = match start {
             CallEntry::Main => self.run_main(module, instance).await,
             CallEntry::Table(index) => self.run_table_entry(module, instance, index).await,
@@ -191,11 +190,7 @@ impl WasmInstance {
         }
     }
 
-    async fn run_main(
-        &mut self,
-        module: &ReadyModule,
-        instance: Instance,
-    ) -> wasmtime::Result<i32> {
+    async fn run_main(&mut self, module: &ReadyModule, instance: Instance) -> Result<i32> {
         let exports = &module.exports;
         if let Some(start) = &exports.start {
             let start = self.exported_function(instance, start)?;
@@ -203,10 +198,8 @@ impl WasmInstance {
             return Ok(0);
         }
         let Some(main) = &exports.main else {
-            return Err(guest_error(
-                Errno::Failed,
-                "the module exports neither `_start` nor `main`; link it as a command".into(),
-            ));
+            let detail = "the module exports neither `_start` nor `main`; link it as a command";
+            return Err(guest_error(Errno::Failed, detail.into()));
         };
         self.run_constructors(module, instance).await?;
         let main = self.exported_function(instance, main)?;
@@ -225,7 +218,7 @@ impl WasmInstance {
         module: &ReadyModule,
         instance: Instance,
         index: u32,
-    ) -> wasmtime::Result<i32> {
+    ) -> Result<i32> {
         // Looked up before any guest code runs: only the module's initial table counts.
         let entry = self.initial_entry(module, instance, index)?;
         self.run_constructors(module, instance).await?;
@@ -247,7 +240,7 @@ impl WasmInstance {
         module: &ReadyModule,
         instance: Instance,
         index: u32,
-    ) -> wasmtime::Result<Func> {
+    ) -> Result<Func> {
         let invalid =
             |reason: &str| guest_error(Errno::Inval, format!("function pointer {index} {reason}"));
         let export = module.exports.table.as_ref().ok_or_else(|| {
@@ -266,22 +259,15 @@ impl WasmInstance {
     }
 
     /// Runs the constructors of a module that is not entered by `_start`.
-    async fn run_constructors(
-        &mut self,
-        module: &ReadyModule,
-        instance: Instance,
-    ) -> wasmtime::Result<()> {
+    async fn run_constructors(&mut self, module: &ReadyModule, instance: Instance) -> Result<()> {
         let exports = &module.exports;
-        let Some(constructors) = exports.constructors.as_ref().or(exports.initialize.as_ref())
-        else {
-            return Ok(());
-        };
-        let constructors = self.exported_function(instance, constructors)?;
+        let Some(export) = exports.constructors.or(exports.initialize) else { return Ok(()) };
+        let constructors = self.exported_function(instance, &export)?;
         self.call::<(), ()>(constructors, ()).await
     }
 
     /// Flushes the guest's stdio buffers to the log.
-    async fn flush(&mut self, module: &ReadyModule, instance: Instance) -> wasmtime::Result<()> {
+    async fn flush(&mut self, module: &ReadyModule, instance: Instance) -> Result<()> {
         let Some(flush) = &module.exports.flush else { return Ok(()) };
         let flush = self.exported_function(instance, flush)?;
         if flush.typed::<i32, i32>(&self.store).is_ok() {
@@ -290,27 +276,21 @@ impl WasmInstance {
         Ok(())
     }
 
-    fn exported_function(
-        &mut self,
-        instance: Instance,
-        export: &ModuleExport,
-    ) -> wasmtime::Result<Func> {
+    fn exported_function(&mut self, instance: Instance, export: &ModuleExport) -> Result<Func> {
         let found = instance.get_module_export(&mut self.store, export);
         found.and_then(|export| export.into_func()).ok_or_else(|| {
             guest_error(Errno::Failed, "the module's export is not a function".into())
         })
     }
 
-    async fn call<P, R>(&mut self, function: Func, params: P) -> wasmtime::Result<R>
+    async fn call<P, R>(&mut self, function: Func, params: P) -> Result<R>
     where
         P: WasmParams + Sync,
         R: WasmResults + Sync,
     {
         let function = function.typed::<P, R>(&self.store).map_err(|error| {
-            guest_error(
-                Errno::Failed,
-                format!("the module's entry point has the wrong type: {error}"),
-            )
+            let detail = format!("the module's entry point has the wrong type: {error}");
+            guest_error(Errno::Failed, detail)
         })?;
         function.call_async(&mut self.store, params).await
     }

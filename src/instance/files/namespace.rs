@@ -233,13 +233,12 @@ impl FileNamespace {
         resolved: &ResolvedPath,
         kind: NewEntry,
     ) -> Result<(), FileError> {
-        match resolved.can_create() {
-            false => return Err(FileError::Exists),
-            // Only the path of a directory may end with a slash.
-            true if resolved.has_trailing_slash && kind != NewEntry::Directory => {
-                return Err(FileError::NotFound);
-            }
-            true => {}
+        if !resolved.can_create() {
+            return Err(FileError::Exists);
+        }
+        // Only the path of a directory may end with a slash.
+        if resolved.has_trailing_slash && kind != NewEntry::Directory {
+            return Err(FileError::NotFound);
         }
         self.create(resolved, kind).await.map(drop)
     }
@@ -353,11 +352,10 @@ impl FileNamespace {
         mut visit: impl FnMut(u64, &str, u64, Option<FileKind>) -> bool,
     ) -> Result<(), FileError> {
         if let InodeRef::Synthetic(entry) = directory {
-            for (position, (name, child)) in
-                (1..).zip(entry.children()).skip_while(|it| it.0 <= after)
-            {
-                let kind =
-                    (child.kind() == SyntheticKind::Directory).then_some(FileKind::Directory);
+            let children = (1..).zip(entry.children());
+            for (position, (name, child)) in children.skip_while(|it| it.0 <= after) {
+                let is_directory = child.kind() == SyntheticKind::Directory;
+                let kind = is_directory.then_some(FileKind::Directory);
                 if !visit(position, name, child.inode(), kind) {
                     break;
                 }

@@ -34,16 +34,15 @@ pub async fn mount_shared(
         return Ok(None);
     }
     *input = job_input.stdin;
-    let has_home = job_input.client_paths.is_some();
+    let has_client_paths = job_input.client_paths.is_some();
     let directory = JobDirectory::open(tree, job_input.client_paths).await?;
-    let namespace = match has_home {
+    let namespace = match has_client_paths {
         // The user's working directory may itself be under `/tmp`.
         true => FileNamespace::new(directory, path_mode),
-        false => FileNamespace::with_private_tmp(
-            directory,
-            path_mode,
-            ByteBudget::within(budget, MAX_BYTES),
-        ),
+        false => {
+            let budget = ByteBudget::within(budget, MAX_BYTES);
+            FileNamespace::with_private_tmp(directory, path_mode, budget)
+        }
     };
     Ok(Some((namespace, job_input.environment)))
 }
@@ -65,17 +64,13 @@ impl PrivateRankFiles {
         };
         let mount = TreeMount::in_memory(ByteBudget::within(budget, MAX_BYTES));
         let directory = job_input.populate(mount).await?;
-        let initial = directory.list();
-        Ok((
-            Self { directory, initial, full_report: job_input.wants_full_results },
-            job_input.environment,
-        ))
+        let (initial, full_report) = (directory.list(), job_input.wants_full_results);
+        Ok((Self { directory, initial, full_report }, job_input.environment))
     }
 
     /// Returns a bundle of at most `max_bytes` with the rank's file changes and its own output.
     pub async fn results(&self, output: Bytes, max_bytes: u64) -> Result<Bytes, FileError> {
-        let results =
-            self.directory.results(&self.initial, (output, self.full_report), max_bytes).await;
-        results.map(|results| results.output)
+        let results = self.directory.results(&self.initial, (output, self.full_report), max_bytes);
+        Ok(results.await?.output)
     }
 }

@@ -7,15 +7,11 @@ const MAX_MEMORY_KIB: u64 = 4 << 20;
 /// A device in `/dev`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeviceFile {
-    /// `/dev/null`.
     Null,
-    /// `/dev/zero`.
     Zero,
-    /// `/dev/full`.
     Full,
     /// `/dev/urandom` and `/dev/random`.
     Random,
-    /// `/dev/stdin`.
     Stdin,
     /// `/dev/stdout`, which writes to the call's log or to its output.
     Stdout,
@@ -23,32 +19,20 @@ pub enum DeviceFile {
     Stderr,
 }
 
-/// A read-only file whose contents are generated when it is opened.
+/// A read-only file in `/proc` or `/etc`, whose contents are generated when it is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyntheticFile {
-    /// `/proc/cpuinfo`.
     CpuInfo,
-    /// `/proc/meminfo`.
     MemInfo,
-    /// `/proc/uptime`.
     Uptime,
-    /// `/proc/loadavg`.
     LoadAvg,
-    /// `/proc/version`.
     Version,
-    /// `/proc/self/status`.
     Status,
-    /// `/proc/self/statm`.
     Statm,
-    /// `/proc/self/cmdline`.
     Cmdline,
-    /// `/etc/passwd`.
     Passwd,
-    /// `/etc/group`.
     Group,
-    /// `/etc/hosts`.
     Hosts,
-    /// `/etc/resolv.conf`.
     ResolvConf,
     /// `/etc/localtime`, which is always UTC.
     LocalTime,

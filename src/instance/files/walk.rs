@@ -141,12 +141,8 @@ impl FileNamespace {
                 if has_trailing_slash {
                     self.check_directory(existing)?;
                 }
-                return Ok(ResolvedPath {
-                    parent: current,
-                    name: component.to_owned(),
-                    entry,
-                    has_trailing_slash,
-                });
+                let name = component.to_owned();
+                return Ok(ResolvedPath { parent: current, name, entry, has_trailing_slash });
             }
             current = existing;
         }
@@ -177,22 +173,19 @@ impl FileNamespace {
 
     /// Returns the directory in which a path relative to the preopened directory starts.
     fn default_start(&self, path: &str) -> InodeRef {
-        let directory = self.workdir.working_dir;
+        let workdir = &self.workdir;
         let exists = |path: &str| {
-            self.workdir
+            workdir
                 .mount
                 .with_tree(|tree| tree.resolve((ROOT, ROOT), path, true)?.existing())
                 .is_ok()
         };
-        let home = self.workdir.client_paths.as_ref();
-        match self.path_mode {
-            PathMode::Absolute => InodeRef::Tree(ROOT),
-            PathMode::Confined => InodeRef::Tree(directory),
-            PathMode::Ambiguous if home.is_some_and(|home| home.was_absolute(path, exists)) => {
-                InodeRef::Tree(ROOT)
-            }
-            PathMode::Ambiguous => InodeRef::Tree(directory),
-        }
+        let client = workdir.client_paths.as_ref();
+        InodeRef::Tree(match self.path_mode {
+            PathMode::Absolute => ROOT,
+            PathMode::Ambiguous if client.is_some_and(|it| it.was_absolute(path, exists)) => ROOT,
+            PathMode::Ambiguous | PathMode::Confined => workdir.working_dir,
+        })
     }
 
     /// Resolves `..`. The root is its own parent.
@@ -204,12 +197,10 @@ impl FileNamespace {
             InodeRef::Tree(ROOT) | InodeRef::Tmp(ROOT) => Ok(InodeRef::Tree(ROOT)),
             InodeRef::Tree(_) | InodeRef::Tmp(_) => {
                 let (mount, number) = self.locate(inode)?;
-                let parent =
-                    mount.with_tree(|tree| tree.directory(number).map(|names| names.parent))?;
-                Ok(if let InodeRef::Tree(_) = inode {
-                    InodeRef::Tree(parent)
-                } else {
-                    InodeRef::Tmp(parent)
+                let parent = mount.with_tree(|tree| tree.directory(number).map(|it| it.parent))?;
+                Ok(match inode {
+                    InodeRef::Tree(_) => InodeRef::Tree(parent),
+                    _ => InodeRef::Tmp(parent),
                 })
             }
             InodeRef::Synthetic(entry) => {
@@ -240,9 +231,9 @@ impl FileNamespace {
             InodeRef::Synthetic(entry) => self.check_directory(inode).map(|_| synthetic(entry)),
             InodeRef::Tmp(number) => {
                 let (mount, _) = self.locate(inode)?;
-                Ok(mount
-                    .with_tree(|tree| tree.directory(number).map(|it| it.get(name)))?
-                    .map(InodeRef::Tmp))
+                let child =
+                    mount.with_tree(|tree| tree.directory(number).map(|it| it.get(name)))?;
+                Ok(child.map(InodeRef::Tmp))
             }
             InodeRef::Tree(ROOT) if matches!(name, "dev" | "proc") => {
                 Ok(synthetic(SyntheticEntry::ROOT))
@@ -279,11 +270,11 @@ impl FileNamespace {
     /// Fails if a missing name might exist on the user's machine. Directories outside a job's
     /// working directory are uploaded only in part.
     fn check_absence_is_known(&self, inode: InodeRef, name: &str) -> Result<(), FileError> {
-        let (Some(home), InodeRef::Tree(number)) = (&self.workdir.client_paths, inode) else {
+        let (Some(client), InodeRef::Tree(number)) = (&self.workdir.client_paths, inode) else {
             return Ok(());
         };
         let directory = self.workdir.mount.with_tree(|tree| tree.path_of(ROOT, number))?;
-        match home.is_partial(&directory) && !home.is_named(&format!("{directory}/{name}")) {
+        match client.is_partial(&directory) && !client.is_named(&format!("{directory}/{name}")) {
             true => Err(FileError::Outside),
             false => Ok(()),
         }
@@ -291,10 +282,10 @@ impl FileNamespace {
 
     /// Whether a directory was uploaded only in part from the user's machine.
     pub fn is_partial(&self, inode: InodeRef) -> bool {
-        let (Some(home), InodeRef::Tree(number)) = (&self.workdir.client_paths, inode) else {
+        let (Some(client), InodeRef::Tree(number)) = (&self.workdir.client_paths, inode) else {
             return false;
         };
         let path = self.workdir.mount.with_tree(|tree| tree.path_of(ROOT, number));
-        path.is_ok_and(|path| home.is_partial(&path))
+        path.is_ok_and(|path| client.is_partial(&path))
     }
 }

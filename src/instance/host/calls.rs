@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use wasmtime::{Caller, Extern, Linker, Ref};
+use wasmtime::{Extern, Linker, Ref};
 
 use super::wasi::stdout;
 use super::{guest, imports};
 use crate::errno::{CallError, Errno};
 use crate::id::MAX_NAME_LEN;
-use crate::instance::{ChainTarget, GuestStop, GuestThread, InstanceState};
+use crate::instance::{ChainTarget, Guest, GuestStop, GuestThread, InstanceState};
 
 /// The maximum input of a chained call, in bytes. The input is sent with the call.
 pub const MAX_INPUT: u32 = 256 << 20;
@@ -62,7 +62,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-fn error_read(mut caller: Caller<'_, InstanceState>, call: u32, ptr: u32, len: u32) -> CallCode {
+fn error_read(mut caller: Guest<'_>, call: u32, ptr: u32, len: u32) -> CallCode {
     let text = match caller.data().host.error_text(call) {
         Ok(text) => text,
         Err(error) => return Ok(error.code()),
@@ -73,14 +73,14 @@ fn error_read(mut caller: Caller<'_, InstanceState>, call: u32, ptr: u32, len: u
 }
 
 /// Copies up to `len` bytes of the input to the guest, and returns the number copied.
-pub async fn input_read(caller: &mut Caller<'_, InstanceState>, ptr: u32, len: u32) -> CallCode {
+pub async fn input_read(caller: &mut Guest<'_>, ptr: u32, len: u32) -> CallCode {
     let input = caller.data().call.input.clone();
     copy_out(caller, &input, ptr, len).await
 }
 
 /// Replaces the call's output. The call fails if the output exceeds the function's limit.
 pub async fn output_write(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     ptr: u32,
     len: u32,
 ) -> wasmtime::Result<Result<i32, Errno>> {
@@ -108,7 +108,7 @@ pub async fn output_write(
 
 /// Chains a call to another function of the same user.
 pub async fn chain_name(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     name: &[u8],
     input: u32,
     len: u32,
@@ -119,7 +119,7 @@ pub async fn chain_name(
 
 /// Chains a call and returns its handle.
 pub async fn chain(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     target: ChainTarget<'_>,
     input: u32,
     len: u32,
@@ -144,7 +144,7 @@ pub async fn chain(
 
 /// Whether the caller's table has a function of the right type at `index`. An entry that was added
 /// at run time passes this check, but is rejected by the new instance, which does not have it.
-fn is_chainable(caller: &mut Caller<'_, InstanceState>, index: u32) -> bool {
+fn is_chainable(caller: &mut Guest<'_>, index: u32) -> bool {
     let table = guest::export(caller, "__indirect_function_table").and_then(Extern::into_table);
     let entry = table.and_then(|table| table.get(&mut *caller, u64::from(index)));
     let Some(Ref::Func(Some(function))) = entry else { return false };
@@ -153,7 +153,7 @@ fn is_chainable(caller: &mut Caller<'_, InstanceState>, index: u32) -> bool {
 
 /// Waits for a child, and returns its result or an error code. A negative `ms` waits until the call
 /// tree's deadline.
-pub async fn wait(caller: &mut Caller<'_, InstanceState>, call: u32, ms: i64) -> i32 {
+pub async fn wait(caller: &mut Guest<'_>, call: u32, ms: i64) -> i32 {
     let (host, limit) = (caller.data().host.clone(), timeout_from_ms(ms));
     let wait = host.wait(call, limit);
     // A wait with a timeout cannot deadlock, so it is not reported to the lock manager.
@@ -168,7 +168,7 @@ pub async fn wait(caller: &mut Caller<'_, InstanceState>, call: u32, ms: i64) ->
 }
 
 /// Records a child's failure in the caller's log, unless the child was cancelled.
-fn log_child_failure(caller: &mut Caller<'_, InstanceState>, child: u32, error: Errno) -> Errno {
+fn log_child_failure(caller: &mut Guest<'_>, child: u32, error: Errno) -> Errno {
     if error != Errno::Cancelled {
         caller.data_mut().log_child_failure(child);
     }
@@ -177,7 +177,7 @@ fn log_child_failure(caller: &mut Caller<'_, InstanceState>, child: u32, error: 
 
 /// Waits for a child and returns its output. The last output is cached, so that the guest can query
 /// its size and then read it.
-pub async fn output(caller: &mut Caller<'_, InstanceState>, call: u32) -> Result<Bytes, Errno> {
+pub async fn output(caller: &mut Guest<'_>, call: u32) -> Result<Bytes, Errno> {
     if let Some((cached_call, bytes)) = &caller.data().child_output
         && *cached_call == call
     {
@@ -193,7 +193,7 @@ pub async fn output(caller: &mut Caller<'_, InstanceState>, call: u32) -> Result
 /// Waits for a child, and reports the wait to the node's lock manager for deadlock detection.
 /// Otherwise, a child that requests a lock held by a waiting ancestor would block forever.
 async fn wait_for_child<T>(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     child: u32,
     future: impl Future<Output = T>,
 ) -> T {
@@ -215,10 +215,7 @@ async fn wait_for_child<T>(
 /// and its compute accounting restarts. Its other threads can use the call's resources meanwhile.
 ///
 /// Unlike [`block`](super::waits::block), this does not itself release the run permit.
-pub async fn suspend<T>(
-    caller: &mut Caller<'_, InstanceState>,
-    future: impl Future<Output = T>,
-) -> T {
+pub async fn suspend<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     if let std::task::Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
         return result;
@@ -236,30 +233,21 @@ pub fn abort_call(error: CallError) -> wasmtime::Error {
     wasmtime::Error::new(GuestStop::Fail(error))
 }
 
-async fn wait_any(caller: &mut Caller<'_, InstanceState>, ids: u32, n: u32, ms: i64) -> CallCode {
+async fn wait_any(caller: &mut Guest<'_>, ids: u32, n: u32, ms: i64) -> CallCode {
     if !(1..=MAX_AWAITED_CALLS).contains(&n) {
         return Ok(Errno::Inval.code());
     }
     let bytes = guest::read(caller, ids, n * 4)?;
-    let ids = bytes.chunks_exact(4).map(|id| u32::from_le_bytes([id[0], id[1], id[2], id[3]]));
-    let host = caller.data().host.clone();
-    let (ids, limit) = (ids.collect::<Vec<_>>(), timeout_from_ms(ms));
+    let ids: Vec<_> = bytes.as_chunks::<4>().0.iter().map(|id| u32::from_le_bytes(*id)).collect();
+    let (host, limit) = (caller.data().host.clone(), timeout_from_ms(ms));
     let first = match (&ids[..], limit) {
         ([only], None) => wait_for_child(caller, *only, host.wait_any(vec![*only], None)).await,
         _ => suspend(caller, host.wait_any(ids, limit)).await,
     };
-    Ok(match first {
-        Ok(call) => i32::try_from(call).unwrap_or(i32::MAX),
-        Err(error) => error.code(),
-    })
+    Ok(first.map_or_else(Errno::code, |call| i32::try_from(call).unwrap_or(i32::MAX)))
 }
 
-async fn copy_out(
-    caller: &mut Caller<'_, InstanceState>,
-    bytes: &[u8],
-    ptr: u32,
-    len: u32,
-) -> CallCode {
+async fn copy_out(caller: &mut Guest<'_>, bytes: &[u8], ptr: u32, len: u32) -> CallCode {
     let count = bytes.len().min(len as usize);
     guest::write_large(caller, ptr, &bytes[..count]).await?;
     Ok(saturating_i32(count))

@@ -2,7 +2,7 @@
 //! writes and permissions.
 
 use bytes::Bytes;
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::wasi::files::wait_io;
 use super::wasi::{self, WasiFailure, WasiResult, errno, return_errno};
@@ -10,8 +10,8 @@ use super::{guest, imports};
 use crate::errno::Errno;
 use crate::files::change::TreeChange;
 use crate::files::{FileError, MAX_PATCH_RANGES};
-use crate::instance::InstanceState;
 use crate::instance::files::RegularFile;
+use crate::instance::{Guest, InstanceState};
 
 /// The size of a `struct faasm_part`: a file offset, a length and a guest address.
 const PART_SIZE: u32 = 16;
@@ -39,7 +39,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 }
 
 /// Sets a file's permission bits. This does nothing for directories, streams and devices.
-async fn set_mode(caller: &mut Caller<'_, InstanceState>, fd: u32, mode: u32) -> WasiResult<()> {
+async fn set_mode(caller: &mut Guest<'_>, fd: u32, mode: u32) -> WasiResult<()> {
     let open = wasi::wasi_state(caller).table.get(fd)?;
     let Some(RegularFile { mount, cached, .. }) = open.file() else { return Ok(()) };
     let change = TreeChange::Mode { entry: cached.inode, mode };
@@ -47,7 +47,7 @@ async fn set_mode(caller: &mut Caller<'_, InstanceState>, fd: u32, mode: u32) ->
     Ok(())
 }
 
-fn regular_file(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<RegularFile> {
+fn regular_file(caller: &mut Guest<'_>, fd: u32) -> WasiResult<RegularFile> {
     let open = wasi::wasi_state(caller).table.get(fd)?;
     open.file().cloned().ok_or(WasiFailure::Errno(errno::INVAL))
 }
@@ -69,7 +69,7 @@ fn version_or_error(version: Result<u64, FileError>) -> i64 {
 
 /// Reads the parts of a conditional write. Returns `None` if they are too many or too large.
 async fn read_parts(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     ptr: u32,
     count: u32,
 ) -> wasmtime::Result<Option<Vec<(u64, Bytes)>>> {

@@ -1,10 +1,10 @@
 //! Access to guest memory, by a bounds check followed by a raw copy. No Rust reference into guest
 //! memory is ever created, because threads, pins and shared regions may write to it concurrently.
 
-use wasmtime::{AsContextMut, Caller, Extern, Memory, Trap};
+use wasmtime::{AsContextMut, Extern, Memory, Result, Trap};
 
 use crate::coop::yield_now;
-use crate::instance::InstanceState;
+use crate::instance::Guest;
 
 /// The bytes copied between yields to the worker's other tasks, about 50 µs of work.
 const COPY_CHUNK: usize = 512 << 10;
@@ -21,8 +21,7 @@ struct GuestSpan {
 impl GuestSpan {
     /// Fails unless the range lies within the first `size` bytes.
     fn check(ptr: u32, len: u32, size: usize) -> Result<Self, Trap> {
-        let start = ptr as usize;
-        let len = len as usize;
+        let (start, len) = (ptr as usize, len as usize);
         match start.checked_add(len) {
             Some(end) if end <= size => Ok(Self { start, len }),
             _ => Err(Trap::MemoryOutOfBounds),
@@ -45,7 +44,7 @@ impl GuestMemory {
 }
 
 /// Returns the instance's memory. An error fails the call.
-pub fn memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<GuestMemory> {
+pub fn memory(caller: &mut Guest<'_>) -> Result<GuestMemory> {
     if let Some(thread) = &caller.data().thread {
         let shared = thread.group.memory.data();
         return Ok(GuestMemory { base: shared.as_ptr() as usize, size: shared.len() });
@@ -55,7 +54,7 @@ pub fn memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<GuestM
 }
 
 /// Returns the memory of an instance without threads.
-pub fn unshared_memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<Memory> {
+pub fn unshared_memory(caller: &mut Guest<'_>) -> Result<Memory> {
     if let Some(memory) = caller.data().memory {
         return Ok(memory);
     }
@@ -67,7 +66,7 @@ pub fn unshared_memory(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Resu
 }
 
 /// Looks up an export of the calling instance. For a library, falls back to the main program.
-pub fn export(caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<Extern> {
+pub fn export(caller: &mut Guest<'_>, name: &str) -> Option<Extern> {
     if let Some(export) = caller.get_export(name) {
         return Some(export);
     }
@@ -76,32 +75,21 @@ pub fn export(caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<Exte
 }
 
 /// Traps if the range is out of bounds.
-pub fn check(caller: &mut Caller<'_, InstanceState>, ptr: u32, len: u32) -> wasmtime::Result<()> {
+pub fn check(caller: &mut Guest<'_>, ptr: u32, len: u32) -> Result<()> {
     let size = memory(caller)?.size;
     GuestSpan::check(ptr, len, size)?;
     Ok(())
 }
 
 /// Copies a small range out of the guest. Use [`read_large`] if it may be large.
-pub fn read(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-    len: u32,
-) -> wasmtime::Result<Vec<u8>> {
-    let memory = memory(caller)?;
-    let span = GuestSpan::check(ptr, len, memory.size)?;
-    let mut bytes = Vec::with_capacity(span.len);
-    append(memory, span, &mut bytes);
+pub fn read(caller: &mut Guest<'_>, ptr: u32, len: u32) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    read_append(caller, ptr, len, &mut bytes)?;
     Ok(bytes)
 }
 
 /// Appends a small range of guest memory to `buffer`.
-pub fn read_append(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-    len: u32,
-    buffer: &mut Vec<u8>,
-) -> wasmtime::Result<()> {
+pub fn read_append(caller: &mut Guest<'_>, ptr: u32, len: u32, buffer: &mut Vec<u8>) -> Result<()> {
     let memory = memory(caller)?;
     let span = GuestSpan::check(ptr, len, memory.size)?;
     append(memory, span, buffer);
@@ -109,11 +97,7 @@ pub fn read_append(
 }
 
 /// Fills a small `buffer` from guest memory.
-pub fn read_into(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-    buffer: &mut [u8],
-) -> wasmtime::Result<()> {
+pub fn read_into(caller: &mut Guest<'_>, ptr: u32, buffer: &mut [u8]) -> Result<()> {
     let memory = memory(caller)?;
     let len = u32::try_from(buffer.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
     let span = GuestSpan::check(ptr, len, memory.size)?;
@@ -124,11 +108,7 @@ pub fn read_into(
 }
 
 /// Copies a range of any size out of the guest, yielding between chunks.
-pub async fn read_large(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-    len: u32,
-) -> wasmtime::Result<Vec<u8>> {
+pub async fn read_large(caller: &mut Guest<'_>, ptr: u32, len: u32) -> Result<Vec<u8>> {
     let memory = memory(caller)?;
     let span = GuestSpan::check(ptr, len, memory.size)?;
     let mut bytes = Vec::with_capacity(span.len);
@@ -144,11 +124,7 @@ pub async fn read_large(
 }
 
 /// Copies a small buffer into the guest. Use [`write_large`] if it may be large.
-pub fn write(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-    bytes: &[u8],
-) -> wasmtime::Result<()> {
+pub fn write(caller: &mut Guest<'_>, ptr: u32, bytes: &[u8]) -> Result<()> {
     let memory = memory(caller)?;
     let len = u32::try_from(bytes.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
     let span = GuestSpan::check(ptr, len, memory.size)?;
@@ -161,11 +137,7 @@ pub fn write(
 }
 
 /// Zeroes a range of any size, yielding between chunks.
-pub async fn fill_zeros(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-    len: u32,
-) -> wasmtime::Result<()> {
+pub async fn fill_zeros(caller: &mut Guest<'_>, ptr: u32, len: u32) -> Result<()> {
     check(caller, ptr, len)?;
     let zeros = vec![0; COPY_CHUNK.min(len as usize)];
     let mut done = 0;
@@ -182,15 +154,10 @@ pub async fn fill_zeros(
 }
 
 /// Copies a buffer of any size into the guest, yielding between chunks.
-pub async fn write_large(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-    bytes: &[u8],
-) -> wasmtime::Result<()> {
+pub async fn write_large(caller: &mut Guest<'_>, mut ptr: u32, bytes: &[u8]) -> Result<()> {
     // Check the whole range before writing any of it.
     let len = u32::try_from(bytes.len()).map_err(|_| Trap::MemoryOutOfBounds)?;
     check(caller, ptr, len)?;
-    let mut ptr = ptr;
     for (n, chunk) in bytes.chunks(COPY_CHUNK).enumerate() {
         if n > 0 {
             yield_now().await;
@@ -203,26 +170,19 @@ pub async fn write_large(
 }
 
 /// Reads a little-endian 32-bit value.
-pub fn read_u32(caller: &mut Caller<'_, InstanceState>, ptr: u32) -> wasmtime::Result<u32> {
+pub fn read_u32(caller: &mut Guest<'_>, ptr: u32) -> Result<u32> {
     let mut bytes = [0; 4];
     read_into(caller, ptr, &mut bytes)?;
     Ok(u32::from_le_bytes(bytes))
 }
 
 /// Writes a little-endian 32-bit value.
-pub fn write_u32(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-    value: u32,
-) -> wasmtime::Result<()> {
+pub fn write_u32(caller: &mut Guest<'_>, ptr: u32, value: u32) -> Result<()> {
     write(caller, ptr, &value.to_le_bytes())
 }
 
 /// Reads a C string without its NUL. Returns `None` if it is longer than [`MAX_STRING`].
-pub fn read_string(
-    caller: &mut Caller<'_, InstanceState>,
-    ptr: u32,
-) -> wasmtime::Result<Option<Vec<u8>>> {
+pub fn read_string(caller: &mut Guest<'_>, ptr: u32) -> Result<Option<Vec<u8>>> {
     let size = memory(caller)?.size;
     let available = size.saturating_sub(ptr as usize);
     let len = available.min(MAX_STRING + 1);

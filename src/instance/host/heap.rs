@@ -2,21 +2,18 @@
 
 use std::sync::Arc;
 
-use wasmtime::{AsContextMut, Caller, Func, TypedFunc, Val};
+use wasmtime::{AsContextMut, Func, Result, TypedFunc, Val};
 
 use super::{calls, guest};
 use crate::errno::{CallError, Errno};
 use crate::instance::memory::handle::MemoryHandle;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
-use crate::instance::{InstanceState, exports, threads};
+use crate::instance::{Guest, exports, threads};
 use crate::memfd::PAGE;
 
 /// Allocates memory with the guest's own `malloc`, which returns 0 if it is out of memory. Returns
 /// `FAASM_ENOSYS` if the module does not export `malloc`. The outer error fails the call.
-pub async fn malloc(
-    caller: &mut Caller<'_, InstanceState>,
-    len: u32,
-) -> wasmtime::Result<Result<u32, Errno>> {
+pub async fn malloc(caller: &mut Guest<'_>, len: u32) -> Result<Result<u32, Errno>> {
     match exported_function::<u32, u32>(caller, exports::MALLOC) {
         Some(malloc) => call_back(caller, &malloc, len).await.map(Ok),
         None => Ok(Err(Errno::NoSys)),
@@ -30,10 +27,10 @@ pub async fn malloc(
 /// that call must precede the first growth. Returns `FAASM_ENOSYS` if it is needed and the module
 /// does not export `malloc`.
 pub async fn map(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     bytes: u64,
     kind: RegionKind,
-) -> wasmtime::Result<Result<u32, Errno>> {
+) -> Result<Result<u32, Errno>> {
     if let Some(address) = try_map(caller, bytes, &kind)? {
         return Ok(address);
     }
@@ -52,9 +49,7 @@ pub async fn map(
 
 /// Returns the handle through which other components access this memory until the instance
 /// terminates.
-pub fn memory_handle(
-    caller: &mut Caller<'_, InstanceState>,
-) -> wasmtime::Result<Arc<MemoryHandle>> {
+pub fn memory_handle(caller: &mut Guest<'_>) -> Result<Arc<MemoryHandle>> {
     let memory = guest::memory(caller)?;
     let size = memory.size;
     if let Some(handle) = &caller.data().memory_handle {
@@ -72,16 +67,16 @@ pub fn memory_handle(
 }
 
 /// Unmaps the region that starts at `address`. Returns `false` if there is none.
-pub fn unmap(caller: &mut Caller<'_, InstanceState>, address: u32) -> bool {
+pub fn unmap(caller: &mut Guest<'_>, address: u32) -> bool {
     caller.data_mut().regions.release(u64::from(address))
 }
 
 /// Maps a region into existing free space. Returns `None` if no free range is large enough.
 fn try_map(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     bytes: u64,
     kind: &RegionKind,
-) -> wasmtime::Result<Option<Result<u32, Errno>>> {
+) -> Result<Option<Result<u32, Errno>>> {
     let base = guest::memory(caller)?.base();
     let regions = &mut caller.data_mut().regions;
     // SAFETY: `base` is the memory of the instance whose store holds these regions, and `grow`
@@ -98,7 +93,7 @@ fn try_map(
 }
 
 /// Grows the memory and adds the new range to the host's regions. Returns `false` on failure.
-fn grow(caller: &mut Caller<'_, InstanceState>, bytes: u64) -> wasmtime::Result<bool> {
+fn grow(caller: &mut Guest<'_>, bytes: u64) -> Result<bool> {
     let Some(len) = InstanceRegions::round_to_pages(bytes) else { return Ok(false) };
     let unshared =
         caller.data().thread.is_none().then(|| guest::unshared_memory(caller)).transpose()?;
@@ -120,7 +115,7 @@ fn grow(caller: &mut Caller<'_, InstanceState>, bytes: u64) -> wasmtime::Result<
 }
 
 /// Frees memory that [`malloc`] allocated.
-pub async fn free(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> wasmtime::Result<()> {
+pub async fn free(caller: &mut Guest<'_>, pointer: u32) -> Result<()> {
     match exported_function::<u32, ()>(caller, exports::FREE) {
         Some(free) => call_back(caller, &free, pointer).await,
         None => Ok(()),
@@ -130,8 +125,8 @@ pub async fn free(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> wasmt
 /// The maximum nesting of callbacks into the guest, each of which needs its own stack.
 const MAX_CALLBACK_DEPTH: u32 = 8;
 
-/// Accounts for a callback. The caller must decrement `callbacks` when the guest returns.
-pub fn enter_callback(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Result<()> {
+/// Accounts for a callback. The caller must decrement `callback_depth` when the guest returns.
+pub fn enter_callback(caller: &mut Guest<'_>) -> Result<()> {
     let depth = &mut caller.data_mut().callback_depth;
     if *depth >= MAX_CALLBACK_DEPTH {
         return Err(wasmtime::Error::msg(format!(
@@ -154,11 +149,7 @@ pub fn enter_callback(caller: &mut Caller<'_, InstanceState>) -> wasmtime::Resul
 }
 
 /// Calls a guest function from within a host call.
-async fn call_back<P, R>(
-    caller: &mut Caller<'_, InstanceState>,
-    function: &TypedFunc<P, R>,
-    params: P,
-) -> wasmtime::Result<R>
+async fn call_back<P, R>(caller: &mut Guest<'_>, function: &TypedFunc<P, R>, params: P) -> Result<R>
 where
     P: wasmtime::WasmParams + Sync,
     R: wasmtime::WasmResults + Sync,
@@ -173,18 +164,18 @@ where
 }
 
 /// Must be called when a callback returns, whether or not it succeeded.
-async fn leave_callback(caller: &mut Caller<'_, InstanceState>) {
+async fn leave_callback(caller: &mut Guest<'_>) {
     caller.data_mut().callback_depth -= 1;
     caller.data_mut().acquire_resources().await;
 }
 
 /// Calls a guest function of any type from within a host call. An error fails the call.
 pub async fn call_back_any(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     function: &Func,
     params: &[Val],
     results: &mut [Val],
-) -> wasmtime::Result<()> {
+) -> Result<()> {
     enter_callback(caller)?;
     caller.data_mut().release_resources();
     let result = function.call_async(caller.as_context_mut(), params, results).await;
@@ -192,10 +183,7 @@ pub async fn call_back_any(
     result
 }
 
-fn exported_function<P, R>(
-    caller: &mut Caller<'_, InstanceState>,
-    name: &str,
-) -> Option<TypedFunc<P, R>>
+fn exported_function<P, R>(caller: &mut Guest<'_>, name: &str) -> Option<TypedFunc<P, R>>
 where
     P: wasmtime::WasmParams,
     R: wasmtime::WasmResults,

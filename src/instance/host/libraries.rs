@@ -1,12 +1,12 @@
 //! Imports of module `faasm` on which the SDK builds `dlopen` and related functions. The guest
 //! itself reads the library's file, locates its dependencies and calls its constructors.
 
-use wasmtime::{Caller, Linker};
+use wasmtime::{Linker, Result};
 
 use super::{guest, imports};
 use crate::errno::Errno;
-use crate::instance::InstanceState;
 use crate::instance::libraries::{self, BindOptions, LibraryResult, MAX_LIBRARY_SIZE, SymbolScope};
+use crate::instance::{Guest, InstanceState};
 
 /// The maximum length of a symbol name, in bytes. Mangled C++ template names can be very long.
 const MAX_SYMBOL_LEN: u32 = 16 << 10;
@@ -20,9 +20,7 @@ const LAZY: u32 = 1;
 const RTLD_DEFAULT: i32 = -1;
 const RTLD_NEXT: i32 = -2;
 
-type Guest<'a> = Caller<'a, InstanceState>;
-
-pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, "faasm", |caller| {
         async "library_load"(at: u32, len: u32, into: u32) -> i32 => {
             let loaded = match read_library(&mut caller, at, len).await? {
@@ -75,13 +73,11 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-fn link(caller: &mut Guest<'_>, ptr: u32, len: u32) -> wasmtime::Result<()> {
+fn link(caller: &mut Guest<'_>, ptr: u32, len: u32) -> Result<()> {
     let name = guest::read(caller, ptr, len.min(MAX_SYMBOL_LEN))?;
     if caller.data_mut().memory_account.charge(name.len() as u64 + 100) {
-        caller
-            .data_mut()
-            .libraries
-            .prefer_program_symbol(String::from_utf8_lossy(&name).into_owned());
+        let name = String::from_utf8_lossy(&name).into_owned();
+        caller.data_mut().libraries.prefer_program_symbol(name);
     }
     Ok(())
 }
@@ -92,7 +88,7 @@ fn write_dependencies(
     library: u32,
     into: u32,
     capacity: u32,
-) -> wasmtime::Result<i32> {
+) -> Result<i32> {
     let needs = caller.data().libraries.requirements(library as usize);
     let names =
         needs.map(|it| it.dependencies.iter().flat_map(|name| [name, "\0"]).collect::<String>());
@@ -100,7 +96,7 @@ fn write_dependencies(
 }
 
 /// Returns the address of a symbol, or -1 if it is not defined.
-fn find(caller: &mut Guest<'_>, scope: i32, ptr: u32, len: u32) -> wasmtime::Result<i64> {
+fn find(caller: &mut Guest<'_>, scope: i32, ptr: u32, len: u32) -> Result<i64> {
     let name = guest::read(caller, ptr, len.min(MAX_SYMBOL_LEN))?;
     let scope = match scope {
         RTLD_DEFAULT => SymbolScope::Global,
@@ -124,7 +120,7 @@ fn describe_address(
     info: u32,
     into: u32,
     capacity: u32,
-) -> wasmtime::Result<i32> {
+) -> Result<i32> {
     let Ok(Some(found)) = libraries::symbol_at(caller, address) else { return Ok(-1) };
     let library = found.library.and_then(|it| u32::try_from(it).ok()).unwrap_or(u32::MAX);
     guest::write_u32(caller, info, library)?;
@@ -136,9 +132,8 @@ fn describe_address(
 /// the caller must discharge them.
 async fn read_library(caller: &mut Guest<'_>, ptr: u32, len: u32) -> LibraryResult<Vec<u8>> {
     if len as usize > MAX_LIBRARY_SIZE {
-        return Ok(Err(format!(
-            "the library is larger than the limit of {MAX_LIBRARY_SIZE} bytes"
-        )));
+        let reason = format!("the library is larger than the limit of {MAX_LIBRARY_SIZE} bytes");
+        return Ok(Err(reason));
     }
     if !caller.data_mut().memory_account.charge(len.into()) {
         return Ok(Err("the node's guest memory budget is exhausted".into()));
@@ -149,7 +144,7 @@ async fn read_library(caller: &mut Guest<'_>, ptr: u32, len: u32) -> LibraryResu
 async fn bind(
     caller: &mut Guest<'_>,
     (library, memory, needed, count, flags, into): (u32, u32, u32, u32, u32, u32),
-) -> wasmtime::Result<i32> {
+) -> Result<i32> {
     let mut dependencies = Vec::new();
     for index in 0..count.min(MAX_DEPENDENCIES) {
         dependencies.push(guest::read_u32(caller, needed.wrapping_add(4 * index))? as usize);
@@ -157,8 +152,7 @@ async fn bind(
     let lazy = flags & LAZY != 0;
     let options =
         BindOptions { library: library as usize, memory_base: memory, dependencies, lazy };
-    let bound: LibraryResult<_> = libraries::bind(caller, options).await;
-    match bound? {
+    match libraries::bind(caller, options).await? {
         Ok(entries) => {
             guest::write_u32(caller, into, entries.relocations)?;
             guest::write_u32(caller, into.wrapping_add(4), entries.constructors)?;
@@ -170,7 +164,7 @@ async fn bind(
 
 /// Writes the size and alignment of a library's data, and the total length of the names of its
 /// dependencies.
-fn write_requirements(caller: &mut Guest<'_>, library: u32, into: u32) -> wasmtime::Result<()> {
+fn write_requirements(caller: &mut Guest<'_>, library: u32, into: u32) -> Result<()> {
     let Some(needs) = caller.data().libraries.requirements(library as usize) else { return Ok(()) };
     let names: usize = needs.dependencies.iter().map(|name| name.len() + 1).sum();
     let fields = [needs.memory_size, needs.memory_align, u32::try_from(names).unwrap_or(u32::MAX)];
@@ -179,10 +173,7 @@ fn write_requirements(caller: &mut Guest<'_>, library: u32, into: u32) -> wasmti
 }
 
 /// Returns the number, or an error code. The error message is kept for `library_said`.
-fn return_code<T: TryInto<i32>>(
-    caller: &mut Guest<'_>,
-    result: Result<T, String>,
-) -> wasmtime::Result<i32> {
+fn return_code<T: TryInto<i32>>(caller: &mut Guest<'_>, result: Result<T, String>) -> Result<i32> {
     match result {
         Ok(number) => Ok(number.try_into().unwrap_or(i32::MAX)),
         Err(mut reason) => {
@@ -195,12 +186,7 @@ fn return_code<T: TryInto<i32>>(
 }
 
 /// Writes as much of `text` as fits, and returns its full length.
-fn write_truncated(
-    caller: &mut Guest<'_>,
-    text: &str,
-    into: u32,
-    capacity: u32,
-) -> wasmtime::Result<i32> {
+fn write_truncated(caller: &mut Guest<'_>, text: &str, into: u32, capacity: u32) -> Result<i32> {
     let part = text.as_bytes().get(..capacity as usize).unwrap_or(text.as_bytes());
     guest::write(caller, into, part)?;
     Ok(i32::try_from(text.len()).unwrap_or(i32::MAX))

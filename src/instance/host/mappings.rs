@@ -1,14 +1,14 @@
 //! Imports of module `faasm` on which the SDK builds `mmap` and `brk`. Unlike memory from `malloc`,
 //! this memory returns to the node when the guest releases it.
 
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::heap::map;
 use super::imports;
 use crate::coop::yield_now;
 use crate::errno::Errno;
-use crate::instance::InstanceState;
 use crate::instance::memory::regions::{InstanceRegions, RegionKind};
+use crate::instance::{Guest, InstanceState};
 
 /// The bytes discarded between yields to the worker's other tasks.
 const DISCARD_CHUNK: u64 = 4 << 20;
@@ -22,8 +22,6 @@ pub struct ProgramBreak {
     current: u64,
     end: u64,
 }
-
-type Guest<'a> = Caller<'a, InstanceState>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {

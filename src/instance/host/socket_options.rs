@@ -56,13 +56,8 @@ pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
             NetworkProtocol::Tcp => 6,
             NetworkProtocol::Udp => 17,
         },
-        IP_VERSION => {
-            if socket.is_v6 {
-                6
-            } else {
-                4
-            }
-        }
+        IP_VERSION if socket.is_v6 => 6,
+        IP_VERSION => 4,
         NONBLOCKING => settings.nonblocking.into(),
         RECEIVE_TIMEOUT => micros(settings.receive_timeout),
         SEND_TIMEOUT => micros(settings.send_timeout),

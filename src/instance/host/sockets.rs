@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 use rustix::net::Shutdown;
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::wasi::descriptors::{OpenFile, OpenFileKind};
 use super::wasi::streams::IOV_MAX;
@@ -16,7 +16,7 @@ use crate::instance::network::guest::{NameLookup, NetworkDenial};
 use crate::instance::network::resolve;
 use crate::instance::network::rules::{NetworkProtocol, normalize_name};
 use crate::instance::network::socket::GuestSocket;
-use crate::instance::{CallResources, InstanceState};
+use crate::instance::{CallResources, Guest, InstanceState};
 
 /// The size of a socket address in guest memory: the IP address (16 bytes), the scope id (4), the
 /// port (2), the IP version (4, 6, or 0 for none), and a flag for a truncated datagram.
@@ -31,7 +31,6 @@ const PEEK: u32 = 1;
 const WAIT_ALL: u32 = 2;
 const DONT_WAIT: u32 = 0x40;
 
-type SocketCaller<'a> = Caller<'a, InstanceState>;
 type SocketCode = wasmtime::Result<i32>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
@@ -106,7 +105,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 
 /// Implements `fd_read` for a socket.
 pub async fn read(
-    caller: &mut SocketCaller<'_>,
+    caller: &mut Guest<'_>,
     socket: &GuestSocket,
     buffers: (u32, u32),
     count_ptr: u32,
@@ -117,7 +116,7 @@ pub async fn read(
 
 /// Implements `fd_write` for a socket.
 pub async fn write(
-    caller: &mut SocketCaller<'_>,
+    caller: &mut Guest<'_>,
     socket: &GuestSocket,
     buffers: (u32, u32),
     count_ptr: u32,
@@ -130,14 +129,14 @@ fn wasi_failure(error: Errno) -> WasiFailure {
     wasi_errno(error).into()
 }
 
-fn socket_of(caller: &mut SocketCaller<'_>, fd: u32) -> Result<Arc<GuestSocket>, Errno> {
+fn socket_of(caller: &mut Guest<'_>, fd: u32) -> Result<Arc<GuestSocket>, Errno> {
     let open = wasi::wasi_state(caller).table.get(fd).map_err(|_| Errno::BADF)?;
     open.socket().cloned().ok_or(Errno::NOTSOCK)
 }
 
 /// Reads an `iovec` array as pairs of address and length.
 fn read_iovecs(
-    caller: &mut SocketCaller<'_>,
+    caller: &mut Guest<'_>,
     (table, count): (u32, u32),
 ) -> wasmtime::Result<Result<Vec<(u32, u32)>, Errno>> {
     if count > IOV_MAX {
@@ -157,7 +156,7 @@ fn count_or_error(result: Result<u32, Errno>) -> i32 {
 }
 
 /// Loads the network policy on first use.
-fn init_network(caller: &mut SocketCaller<'_>) {
+fn init_network(caller: &mut Guest<'_>) {
     if !caller.data().network.is_initialized() {
         let policy = caller.data().host.network_policy();
         caller.data_mut().network.initialize(policy);
@@ -165,14 +164,14 @@ fn init_network(caller: &mut SocketCaller<'_>) {
 }
 
 /// Writes a denial's explanation to the call's log, and returns the error for the guest.
-fn log_denial(caller: &mut SocketCaller<'_>, denial: NetworkDenial) -> Errno {
+fn log_denial(caller: &mut Guest<'_>, denial: NetworkDenial) -> Errno {
     if let Some(line) = denial.log_line {
         caller.data_mut().log_host_message(&line);
     }
     denial.error
 }
 
-fn open(mut caller: SocketCaller<'_>, version: u32, protocol: u32) -> i32 {
+fn open(mut caller: Guest<'_>, version: u32, protocol: u32) -> i32 {
     let protocol = match protocol {
         6 => NetworkProtocol::Tcp,
         17 => NetworkProtocol::Udp,
@@ -190,7 +189,7 @@ fn open(mut caller: SocketCaller<'_>, version: u32, protocol: u32) -> i32 {
     count_or_error(opened)
 }
 
-fn bind(mut caller: SocketCaller<'_>, fd: u32, ptr: u32) -> SocketCode {
+fn bind(mut caller: Guest<'_>, fd: u32, ptr: u32) -> SocketCode {
     let address = read_address(&mut caller, ptr)?;
     let bound = socket_of(&mut caller, fd).and_then(|socket| match address {
         None => Err(Errno::AFNOSUPPORT),
@@ -202,7 +201,7 @@ fn bind(mut caller: SocketCaller<'_>, fd: u32, ptr: u32) -> SocketCode {
     Ok(status_code(bound))
 }
 
-fn write_address(mut caller: SocketCaller<'_>, fd: u32, peer: u32, into: u32) -> SocketCode {
+fn write_address(mut caller: Guest<'_>, fd: u32, peer: u32, into: u32) -> SocketCode {
     let found = socket_of(&mut caller, fd)
         .and_then(|socket| if peer == 0 { socket.address() } else { socket.peer() });
     match found {
@@ -222,7 +221,7 @@ fn shutdown(socket: &GuestSocket, how: u32) -> Result<(), Errno> {
     })
 }
 
-async fn connect(caller: &mut SocketCaller<'_>, fd: u32, ptr: u32) -> SocketCode {
+async fn connect(caller: &mut Guest<'_>, fd: u32, ptr: u32) -> SocketCode {
     let socket = match socket_of(caller, fd) {
         Ok(socket) => socket,
         Err(error) => return Ok(-wasi_errno(error)),
@@ -245,7 +244,7 @@ async fn connect(caller: &mut SocketCaller<'_>, fd: u32, ptr: u32) -> SocketCode
 
 /// Sends the contents of an `iovec` array. A blocking TCP socket sends all of it.
 async fn send(
-    caller: &mut SocketCaller<'_>,
+    caller: &mut Guest<'_>,
     socket: &GuestSocket,
     iovecs: (u32, u32),
     flags: u32,
@@ -292,7 +291,7 @@ async fn send(
 }
 
 async fn send_some(
-    caller: &mut SocketCaller<'_>,
+    caller: &mut Guest<'_>,
     socket: &GuestSocket,
     bytes: &[u8],
     to: Option<SocketAddr>,
@@ -307,7 +306,7 @@ async fn send_some(
 
 /// Receives into an `iovec` array. Writes the sender's address to `from`, unless that is 0.
 async fn receive(
-    caller: &mut SocketCaller<'_>,
+    caller: &mut Guest<'_>,
     socket: &GuestSocket,
     iovecs: (u32, u32),
     flags: u32,
@@ -367,7 +366,7 @@ async fn receive(
 
 /// Writes `bytes` into the buffers, starting `offset` bytes into them.
 fn scatter(
-    caller: &mut SocketCaller<'_>,
+    caller: &mut Guest<'_>,
     buffers: &[(u32, u32)],
     mut offset: usize,
     mut bytes: &[u8],
@@ -385,7 +384,7 @@ fn scatter(
     Ok(())
 }
 
-async fn look_up(caller: &mut SocketCaller<'_>, name: &str) -> Result<Vec<IpAddr>, Errno> {
+async fn look_up(caller: &mut Guest<'_>, name: &str) -> Result<Vec<IpAddr>, Errno> {
     init_network(caller);
     let found = match caller.data_mut().network.begin_lookup(name) {
         Err(denial) => return Err(log_denial(caller, denial)),
@@ -400,7 +399,7 @@ async fn look_up(caller: &mut SocketCaller<'_>, name: &str) -> Result<Vec<IpAddr
 }
 
 /// Reads a socket address from the guest. Returns `None` for `AF_UNSPEC`.
-fn read_address(caller: &mut SocketCaller<'_>, ptr: u32) -> wasmtime::Result<Option<SocketAddr>> {
+fn read_address(caller: &mut Guest<'_>, ptr: u32) -> wasmtime::Result<Option<SocketAddr>> {
     let mut bytes = [0; ADDRESS_SIZE];
     guest::read_into(caller, ptr, &mut bytes)?;
     Ok(decode_address(&bytes))

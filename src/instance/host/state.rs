@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::state_key::GuestKey;
 use super::state_windows::{get, get_all, release};
-use super::waits::BlockedGuard;
-use super::{calls, guest, imports};
+use super::{guest, imports, waits};
 use crate::coop::yield_now;
 use crate::errno::Errno;
-use crate::instance::InstanceState;
+use crate::instance::{Guest, InstanceState};
 use crate::state::access::{
     CachedValueHandle, LockMode, MissingValue, PullScope, PushContent, StateHost, StateLockScope,
     ValuePart, ValueWriteScope,
@@ -55,14 +54,14 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         sync "state_release"(pointer: u32) -> i32 => Ok(release(&mut caller, pointer));
         async "state_set"(key: u32, key_len: u32, at: u32, len: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            let what = ValueWriteScope::All(u64::from(len));
-            status_code(set(&mut caller, key.as_str(), what, 0, at, len).await?)
+            let scope = ValueWriteScope::All(u64::from(len));
+            status_code(set(&mut caller, key.as_str(), scope, 0, at, len).await?)
         };
         async "state_set_offset"(key: u32, key_len: u32, at: u32, len: u32, off: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             let part = ValuePart { off, len: u64::from(len) };
-            let what = ValueWriteScope::Part(part, MissingValue::Fail);
-            status_code(set(&mut caller, key.as_str(), what, off, at, len).await?)
+            let scope = ValueWriteScope::Part(part, MissingValue::Fail);
+            status_code(set(&mut caller, key.as_str(), scope, off, at, len).await?)
         };
         async "state_create"(key: u32, key_len: u32, size: u64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
@@ -95,16 +94,16 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
             status_code(clear_appended(&mut caller, key.as_str()).await)
         };
-        async "state_lock"(key: u32, key_len: u32, what: u32, ms: i64) -> i32 => {
+        async "state_lock"(key: u32, key_len: u32, flags: u32, ms: i64) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            let Some((reach, mode)) = parse_lock_flags(what) else { return Ok(EINVAL) };
+            let Some((scope, mode)) = parse_lock_flags(flags) else { return Ok(EINVAL) };
             let limit = u64::try_from(ms).ok().map(Duration::from_millis);
-            status_code(lock(&mut caller, key.as_str(), reach, mode, limit).await)
+            status_code(lock(&mut caller, key.as_str(), scope, mode, limit).await)
         };
-        async "state_unlock"(key: u32, key_len: u32, what: u32) -> i32 => {
+        async "state_unlock"(key: u32, key_len: u32, flags: u32) -> i32 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL) };
-            let Some((reach, mode)) = parse_lock_flags(what) else { return Ok(EINVAL) };
-            status_code(unlock(&mut caller, key.as_str(), reach, mode).await)
+            let Some((scope, mode)) = parse_lock_flags(flags) else { return Ok(EINVAL) };
+            status_code(unlock(&mut caller, key.as_str(), scope, mode).await)
         };
     });
     Ok(())
@@ -151,26 +150,22 @@ const EINVAL_I64: i64 = EINVAL as i64;
 const ENOSYS: i32 = -(Errno::NoSys as i32);
 
 /// Returns the call's handle to the state.
-pub fn state_host(caller: &mut Caller<'_, InstanceState>) -> Result<Arc<dyn StateHost>, Errno> {
+pub fn state_host(caller: &mut Guest<'_>) -> Result<Arc<dyn StateHost>, Errno> {
     caller.data_mut().views.host().cloned()
 }
 
 /// Awaits a future, releasing the call's run permit only if the future is not ready at once.
-pub async fn block_if_pending<T>(
-    caller: &mut Caller<'_, InstanceState>,
-    future: impl Future<Output = T>,
-) -> T {
+pub async fn block_if_pending<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     if let std::task::Poll::Ready(result) = futures_util::poll!(future.as_mut()) {
         return result;
     }
-    let _guard = BlockedGuard::for_instance(caller.data());
-    calls::suspend(caller, future).await
+    waits::block(caller, future).await
 }
 
 /// Copies guest memory into the cached value, without pushing it.
 pub async fn set(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &str,
     write: ValueWriteScope,
     off: u64,
@@ -204,7 +199,7 @@ pub async fn set(
 
 /// Copies a range of a value into guest memory, fetching any part that is not cached.
 pub async fn read(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     value: &Arc<dyn CachedValueHandle>,
     off: u64,
     ptr: u32,
@@ -241,36 +236,23 @@ pub async fn read(
 }
 
 /// Sends local changes to the value's primary.
-pub async fn push(
-    caller: &mut Caller<'_, InstanceState>,
-    key: &str,
-    content: PushContent,
-) -> Result<(), Errno> {
+pub async fn push(caller: &mut Guest<'_>, key: &str, content: PushContent) -> Result<(), Errno> {
     let host = state_host(caller)?;
     block_if_pending(caller, host.push(key, content)).await
 }
 
 /// Updates the cached value from its primary.
-pub async fn pull(
-    caller: &mut Caller<'_, InstanceState>,
-    key: &str,
-    request: PullScope,
-) -> Result<(), Errno> {
+pub async fn pull(caller: &mut Guest<'_>, key: &str, request: PullScope) -> Result<(), Errno> {
     let host = state_host(caller)?;
     block_if_pending(caller, host.pull(key, request)).await
 }
 
-pub async fn size(caller: &mut Caller<'_, InstanceState>, key: &str) -> Result<u64, Errno> {
+pub async fn size(caller: &mut Guest<'_>, key: &str) -> Result<u64, Errno> {
     let host = state_host(caller)?;
     block_if_pending(caller, host.size(key)).await
 }
 
-pub async fn append(
-    caller: &mut Caller<'_, InstanceState>,
-    key: &str,
-    ptr: u32,
-    len: u32,
-) -> ImportOutcome<()> {
+pub async fn append(caller: &mut Guest<'_>, key: &str, ptr: u32, len: u32) -> ImportOutcome<()> {
     guest::check(caller, ptr, len)?;
     if len > MAX_ELEMENT {
         return Ok(Err(Errno::TooBig));
@@ -286,7 +268,7 @@ pub async fn append(
 /// Copies the first `elements` appended elements, up to `len` bytes. Returns the number of bytes
 /// copied.
 pub async fn read_appended(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &str,
     elements: u64,
     ptr: u32,
@@ -297,11 +279,11 @@ pub async fn read_appended(
         Ok(host) => host,
         Err(error) => return Ok(Err(error)),
     };
-    let fragments =
-        match block_if_pending(caller, host.read_appended(key, elements, u64::from(len))).await {
-            Ok(fragments) => fragments,
-            Err(error) => return Ok(Err(error)),
-        };
+    let read = host.read_appended(key, elements, u64::from(len));
+    let fragments = match block_if_pending(caller, read).await {
+        Ok(fragments) => fragments,
+        Err(error) => return Ok(Err(error)),
+    };
     let mut done = 0;
     for chunk in fragments {
         guest::write_large(caller, ptr + done, &chunk).await?;
@@ -312,16 +294,13 @@ pub async fn read_appended(
     Ok(Ok(done))
 }
 
-pub async fn clear_appended(
-    caller: &mut Caller<'_, InstanceState>,
-    key: &str,
-) -> Result<(), Errno> {
+pub async fn clear_appended(caller: &mut Guest<'_>, key: &str) -> Result<(), Errno> {
     let host = state_host(caller)?;
     block_if_pending(caller, host.clear_appended(key)).await
 }
 
 pub async fn lock(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &str,
     scope: StateLockScope,
     mode: LockMode,
@@ -342,7 +321,7 @@ pub async fn lock(
 }
 
 pub async fn unlock(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &str,
     scope: StateLockScope,
     mode: LockMode,

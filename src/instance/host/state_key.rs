@@ -1,9 +1,7 @@
 //! Reading state keys from guest memory.
 
-use wasmtime::Caller;
-
 use super::guest;
-use crate::instance::InstanceState;
+use crate::instance::Guest;
 
 /// The maximum length of a key, in bytes.
 const MAX_KEY: usize = 512;
@@ -13,11 +11,7 @@ pub struct GuestKey(String);
 
 impl GuestKey {
     /// Returns `None` if the bytes are not a valid key.
-    pub fn read(
-        caller: &mut Caller<'_, InstanceState>,
-        ptr: u32,
-        len: u32,
-    ) -> wasmtime::Result<Option<Self>> {
+    pub fn read(caller: &mut Guest<'_>, ptr: u32, len: u32) -> wasmtime::Result<Option<Self>> {
         if len as usize > MAX_KEY {
             guest::check(caller, ptr, len)?;
             return Ok(None);
@@ -26,10 +20,7 @@ impl GuestKey {
     }
 
     /// Reads a NUL-terminated key. Returns `None` if it is not valid.
-    pub fn read_c_string(
-        caller: &mut Caller<'_, InstanceState>,
-        ptr: u32,
-    ) -> wasmtime::Result<Option<Self>> {
+    pub fn read_c_string(caller: &mut Guest<'_>, ptr: u32) -> wasmtime::Result<Option<Self>> {
         let size = guest::memory(caller)?.size;
         let available = size.saturating_sub(ptr as usize).min(MAX_KEY);
         let mut bytes = [0; MAX_KEY];

@@ -3,19 +3,17 @@
 
 use std::sync::Arc;
 
-use wasmtime::Caller;
-
 use super::state::{CREATE, ImportOutcome, PULL, block_if_pending, state_host};
 use super::{guest, heap};
 use crate::errno::Errno;
-use crate::instance::InstanceState;
+use crate::instance::Guest;
 use crate::instance::memory::regions::{FileWindow, RegionKind};
 use crate::memfd::PAGE;
 use crate::state::access::{CachedValueHandle, MissingValue, ValuePart};
 
 /// Returns a pointer to a whole value, and writes its size to `size_ptr` unless that is 0.
 pub async fn get_all(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &str,
     size_ptr: u32,
     flags: u32,
@@ -44,7 +42,7 @@ pub async fn get_all(
 
 /// Returns a pointer to a value or to a range of it, and the value's size.
 pub async fn get(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &str,
     part: Option<ValuePart>,
     missing: MissingValue,
@@ -63,7 +61,7 @@ pub async fn get(
 /// Fails unless the value contains the range. If the cached size is too small, checks with the
 /// primary.
 pub async fn ensure_range(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     value: &Arc<dyn CachedValueHandle>,
     part: ValuePart,
 ) -> Result<(), Errno> {
@@ -80,7 +78,7 @@ pub async fn ensure_range(
 }
 
 async fn get_once(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &str,
     part: Option<ValuePart>,
     missing: MissingValue,
@@ -135,7 +133,7 @@ async fn get_once(
 /// Maps a range of a value, unless it is already mapped. Returns the pointer, and whether it is new
 /// to the function.
 async fn map(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &str,
     value: &Arc<dyn CachedValueHandle>,
     part: ValuePart,
@@ -152,16 +150,11 @@ async fn map(
     };
     let window = ValuePart { off, len };
     let guard = match block_if_pending(caller, value.map(window)).await {
-        Ok(guard) => guard,
+        Ok(guard) => Box::new((guard, permit)),
         Err(error) => return Ok(Err(error)),
     };
     let file = value.file().clone();
-    let kind = RegionKind::Window(Arc::new(FileWindow {
-        file,
-        off,
-        len,
-        guard: Box::new((guard, permit)),
-    }));
+    let kind = RegionKind::Window(Arc::new(FileWindow { file, off, len, guard }));
     let address = match heap::map(caller, len, kind).await? {
         Ok(address) => address,
         // The window does not fit in the guest's address space.
@@ -174,7 +167,7 @@ async fn map(
 }
 
 /// Releases a pointer, and unmaps its window if no other pointer refers to it.
-pub fn release(caller: &mut Caller<'_, InstanceState>, pointer: u32) -> i32 {
+pub fn release(caller: &mut Guest<'_>, pointer: u32) -> i32 {
     match caller.data_mut().views.release(pointer) {
         Ok(Some(address)) => {
             heap::unmap(caller, address);

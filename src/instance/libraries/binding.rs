@@ -3,7 +3,7 @@
 //! addresses of data and functions.
 
 use wasmtime::{
-    AsContextMut, Caller, Extern, ExternType, Func, FuncType, Global, GlobalType, Instance, Module,
+    AsContextMut, Extern, ExternType, Func, FuncType, Global, GlobalType, Instance, Module,
     Mutability, Ref, Tag, Trap, Val, ValType,
 };
 
@@ -12,7 +12,7 @@ use super::{LibraryRequirements, LibraryResult, SymbolProvider, TABLE_EXPORT, fu
 use crate::errno::{CallError, Errno};
 use crate::instance::host::calls::abort_call;
 use crate::instance::host::heap;
-use crate::instance::{GuestStop, InstanceState};
+use crate::instance::{Guest, GuestStop};
 use crate::plural::counted;
 
 /// The maximum number of globals, tags and stubs that the host creates for one instance's
@@ -55,7 +55,7 @@ const CONSTRUCTORS: [&str; 2] = ["__wasm_call_ctors", "_initialize"];
 
 /// Resolves a library's imports, instantiates it and fills its GOT.
 pub async fn bind(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     options: BindOptions,
 ) -> LibraryResult<LibraryInitializers> {
     let plan = match LibraryPlan::of(caller, options) {
@@ -98,7 +98,7 @@ struct LibraryPlan {
 }
 
 impl LibraryPlan {
-    fn of(caller: &mut Caller<'_, InstanceState>, options: BindOptions) -> Result<Self, String> {
+    fn of(caller: &mut Guest<'_>, options: BindOptions) -> Result<Self, String> {
         let BindOptions { library, memory_base, lazy, dependencies } = options;
         let libraries = &mut caller.data_mut().libraries;
         let new = libraries.loaded.get_mut(library).filter(|it| !it.bind_attempted);
@@ -106,12 +106,12 @@ impl LibraryPlan {
         new.dependencies = dependencies;
         let (module, requirements) = (new.module.module.clone(), new.requirements.clone());
         let scope = libraries.scope(Some(library));
-        let functions =
+        let table_base =
             reserve_table_slots(caller, requirements.table_size, requirements.table_align)?;
         let mut binder = LibraryBinder {
             scope,
             memory_base,
-            table_base: functions,
+            table_base,
             lazy,
             requirements: &requirements,
             module: &module,
@@ -121,30 +121,17 @@ impl LibraryPlan {
         };
         let mut imports = Vec::new();
         for import in module.imports() {
-            imports.extend(binder.resolve_import(
-                caller,
-                import.module(),
-                import.name(),
-                import.ty(),
-            )?);
+            let found = binder.resolve_import(caller, import.module(), import.name(), import.ty());
+            imports.extend(found?);
         }
         let LibraryBinder { scope, got_entries, missing, .. } = binder;
         if !missing.is_empty() {
-            let listed =
-                missing.iter().take(MAX_REPORTED_SYMBOLS).cloned().collect::<Vec<_>>().join(", ");
+            let listed = missing[..missing.len().min(MAX_REPORTED_SYMBOLS)].join(", ");
             let more = if missing.len() > MAX_REPORTED_SYMBOLS { ", …" } else { "" };
             return Err(format!("undefined symbol: {listed}{more}"));
         }
-        let functions = (functions, functions + u64::from(requirements.table_size));
-        Ok(Self {
-            library,
-            module: module.clone(),
-            memory_base,
-            table_range: functions,
-            imports,
-            scope,
-            got_entries,
-        })
+        let table_range = (table_base, table_base + u64::from(requirements.table_size));
+        Ok(Self { library, module, memory_base, table_range, imports, scope, got_entries })
     }
 }
 
@@ -154,11 +141,7 @@ fn is_fatal(error: &wasmtime::Error) -> bool {
 }
 
 /// Grows the function table by `count` aligned slots, and returns the index of the first.
-fn reserve_table_slots(
-    caller: &mut Caller<'_, InstanceState>,
-    count: u32,
-    align: u32,
-) -> Result<u64, String> {
+fn reserve_table_slots(caller: &mut Guest<'_>, count: u32, align: u32) -> Result<u64, String> {
     let table = function_table(caller)?;
     let from = table.size(&*caller);
     let first = from.next_multiple_of(align.max(1).into());
@@ -193,7 +176,7 @@ impl LibraryBinder<'_> {
     /// Returns `None` for an undefined import, and records it in `missing`.
     fn resolve_import(
         &mut self,
-        caller: &mut Caller<'_, InstanceState>,
+        caller: &mut Guest<'_>,
         module: &str,
         name: &str,
         ty: ExternType,
@@ -230,7 +213,7 @@ impl LibraryBinder<'_> {
     /// Returns the first export in scope that has this name and passes `filter`.
     fn find_export(
         &self,
-        caller: &mut Caller<'_, InstanceState>,
+        caller: &mut Guest<'_>,
         name: &str,
         filter: fn(&Extern) -> bool,
     ) -> Option<Extern> {
@@ -239,7 +222,7 @@ impl LibraryBinder<'_> {
 
     fn resolve_function(
         &mut self,
-        caller: &mut Caller<'_, InstanceState>,
+        caller: &mut Guest<'_>,
         module: &str,
         name: &str,
         ty: FuncType,
@@ -274,13 +257,11 @@ impl LibraryBinder<'_> {
     /// Returns a stub for an import that is never called, because the library defines it too.
     fn placeholder(
         &mut self,
-        caller: &mut Caller<'_, InstanceState>,
+        caller: &mut Guest<'_>,
         name: &str,
         ty: FuncType,
     ) -> Result<Extern, String> {
-        if let Some((_, found)) =
-            self.placeholders.iter().find(|(known, _)| FuncType::eq(known, &ty))
-        {
+        if let Some((_, found)) = self.placeholders.iter().find(|it| FuncType::eq(&it.0, &ty)) {
             return Ok(found.clone());
         }
         let created = undefined_stub(caller, name, ty.clone())?;
@@ -291,7 +272,7 @@ impl LibraryBinder<'_> {
     /// Creates a GOT entry. That of an undefined weak symbol stays 0.
     fn got_entry(
         &mut self,
-        caller: &mut Caller<'_, InstanceState>,
+        caller: &mut Guest<'_>,
         name: &str,
         is_function: bool,
         ty: GlobalType,
@@ -315,7 +296,7 @@ impl LibraryBinder<'_> {
 }
 
 /// Accounts for one more global, tag or stub.
-fn charge_host_object(caller: &mut Caller<'_, InstanceState>) -> Result<(), String> {
+fn charge_host_object(caller: &mut Guest<'_>) -> Result<(), String> {
     let state = caller.data_mut();
     state.libraries.host_objects += 1;
     if state.libraries.host_objects > MAX_HOST_OBJECTS {
@@ -327,7 +308,7 @@ fn charge_host_object(caller: &mut Caller<'_, InstanceState>) -> Result<(), Stri
     Ok(())
 }
 
-fn const_global(caller: &mut Caller<'_, InstanceState>, value: u64) -> Result<Extern, String> {
+fn const_global(caller: &mut Guest<'_>, value: u64) -> Result<Extern, String> {
     let ty = GlobalType::new(ValType::I32, Mutability::Const);
     let value = u32::try_from(value).unwrap_or(u32::MAX).cast_signed();
     let created = Global::new(caller.as_context_mut(), ty, Val::I32(value));
@@ -336,7 +317,7 @@ fn const_global(caller: &mut Caller<'_, InstanceState>, value: u64) -> Result<Ex
 
 /// Returns an exception tag that the program does not define. All libraries share it.
 fn shared_tag(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     name: &str,
     ty: &wasmtime::TagType,
 ) -> Result<Extern, String> {
@@ -350,16 +331,12 @@ fn shared_tag(
 }
 
 /// Creates a function that fails the call if it is called.
-fn undefined_stub(
-    caller: &mut Caller<'_, InstanceState>,
-    name: &str,
-    ty: FuncType,
-) -> Result<Extern, String> {
+fn undefined_stub(caller: &mut Guest<'_>, name: &str, ty: FuncType) -> Result<Extern, String> {
     charge_host_object(caller)?;
     let name = &name[..name.floor_char_boundary(MAX_REPORTED_NAME)];
     let detail =
         format!("a library called {name}, which is not defined by the program or any library");
-    let abort = move |_: Caller<'_, InstanceState>, _: &[Val], _: &mut [Val]| {
+    let abort = move |_: Guest<'_>, _: &[Val], _: &mut [Val]| {
         Err(abort_call(CallError::new(Errno::NoSys, detail.clone())))
     };
     Ok(Func::new(caller.as_context_mut(), ty, abort).into())
@@ -374,14 +351,13 @@ fn has_vague_linkage(name: &str) -> bool {
 
 /// Sets each GOT entry to the address or table index of its symbol.
 fn fill_got(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     library: SymbolProvider,
     scope: &[SymbolProvider],
     got_entries: Vec<GotEntry>,
 ) -> Result<(), String> {
     for GotEntry { name, is_function, global } in got_entries {
-        let mut order: Vec<SymbolProvider> = Vec::with_capacity(scope.len() + 1);
-        order.extend(scope);
+        let mut order = scope.to_vec();
         let prefer_scope =
             has_vague_linkage(&name) || caller.data().libraries.linked.contains(&name);
         order.insert(if prefer_scope { scope.len() } else { 0 }, library);
@@ -404,7 +380,7 @@ fn fill_got(
 }
 
 fn initializers(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     own: SymbolProvider,
 ) -> Result<LibraryInitializers, String> {
     let mut first = |names: &[&str]| {
@@ -416,8 +392,6 @@ fn initializers(
         }
         Ok(0)
     };
-    Ok(LibraryInitializers {
-        relocations: first(&RELOCATIONS)?,
-        constructors: first(&CONSTRUCTORS)?,
-    })
+    let (relocations, constructors) = (first(&RELOCATIONS)?, first(&CONSTRUCTORS)?);
+    Ok(LibraryInitializers { relocations, constructors })
 }

@@ -96,10 +96,8 @@ impl LibraryRequirements {
     /// Checks the limits, and converts the alignments from base-2 logarithms.
     fn validate(mut self) -> Result<Self, String> {
         if self.memory_align > MAX_ALIGN_LOG2 || self.table_align > MAX_ALIGN_LOG2 {
-            return Err(format!(
-                "the library requires an alignment of more than {} bytes",
-                1 << MAX_ALIGN_LOG2
-            ));
+            let max = 1 << MAX_ALIGN_LOG2;
+            return Err(format!("the library requires an alignment of more than {max} bytes"));
         }
         if self.dependencies.len() > MAX_DEPENDENCIES as usize {
             return Err(format!("the library has more than {MAX_DEPENDENCIES} dependencies"));

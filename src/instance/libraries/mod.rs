@@ -20,14 +20,14 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use wasmtime::{AsContextMut, Caller, Instance, Tag};
+use wasmtime::{AsContextMut, Instance, Result, Tag};
 
 pub use binding::{BindOptions, bind};
 pub use dylink::LibraryRequirements;
 pub use self_imports::bind_self_imports;
 pub use symbols::{SymbolScope, find, symbol_at};
 
-use super::InstanceState;
+use super::Guest;
 use super::host::calls::suspend;
 use super::host::guest;
 use super::host::waits::block;
@@ -51,7 +51,7 @@ const THREADS_UNSUPPORTED: &str = "a program built with -pthread or -fopenmp can
                             link the library statically, or build the program without threads";
 
 /// The inner error is the message for `dlerror`; the outer error fails the call.
-pub type LibraryResult<T> = wasmtime::Result<Result<T, String>>;
+pub type LibraryResult<T> = Result<Result<T, String>>;
 
 /// The libraries of one instance.
 pub struct LoadedLibraries {
@@ -185,7 +185,7 @@ impl Drop for LoadedLibraries {
 }
 
 /// Compiles a library unless it is cached, and returns its index. None of its code runs yet.
-pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> LibraryResult<usize> {
+pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize> {
     if caller.data().thread.is_some() {
         return Ok(Err(THREADS_UNSUPPORTED.into()));
     }
@@ -213,9 +213,8 @@ pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> Lib
     }
     let libraries = &mut caller.data_mut().libraries;
     // Reuse the entry of an earlier load that failed before instantiation.
-    if let Some(existing) =
-        libraries.loaded.iter().position(|it| it.hash == hash && !it.bind_attempted)
-    {
+    let is_unbound = |it: &LoadedLibrary| it.hash == hash && !it.bind_attempted;
+    if let Some(existing) = libraries.loaded.iter().position(is_unbound) {
         return Ok(Ok(existing));
     }
     if !libraries.try_reserve() {
@@ -223,7 +222,7 @@ pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> Lib
             "too many libraries; the limit is {MAX_LIBRARIES} per call and {MAX_NODE_LIBRARIES} per node"
         )));
     }
-    let library = LoadedLibrary {
+    libraries.loaded.push(LoadedLibrary {
         hash,
         module,
         requirements,
@@ -231,25 +230,17 @@ pub async fn load(caller: &mut Caller<'_, InstanceState>, bytes: Vec<u8>) -> Lib
         bound: None,
         dependencies: Vec::new(),
         is_global: false,
-    };
-    libraries.loaded.push(library);
+    });
     Ok(Ok(libraries.loaded.len() - 1))
 }
 
 /// Restores the initial data of a closed library. Returns `false` if `bytes` is a different
 /// library.
-pub async fn reset_data(
-    caller: &mut Caller<'_, InstanceState>,
-    library: usize,
-    bytes: Vec<u8>,
-) -> wasmtime::Result<bool> {
+pub async fn reset_data(caller: &mut Guest<'_>, library: usize, bytes: Vec<u8>) -> Result<bool> {
     let (hash, bytes) = hash_library(caller, bytes).await?;
     let existing = caller.data().libraries.loaded.get(library).filter(|it| it.hash == hash);
-    let Some((provider, size)) =
-        existing.and_then(|it| Some((it.bound?, it.requirements.memory_size)))
-    else {
-        return Ok(false);
-    };
+    let layout = existing.and_then(|it| Some((it.bound?, it.requirements.memory_size)));
+    let Some((provider, size)) = layout else { return Ok(false) };
     let Some(data) = dylink::data_segments(&bytes) else { return Ok(false) };
     guest::fill_zeros(caller, provider.memory_base, size).await?;
     for (offset, segment) in data {
@@ -258,10 +249,7 @@ pub async fn reset_data(
     Ok(true)
 }
 
-async fn hash_library(
-    caller: &mut Caller<'_, InstanceState>,
-    bytes: Vec<u8>,
-) -> wasmtime::Result<(BlobHash, Bytes)> {
+async fn hash_library(caller: &mut Guest<'_>, bytes: Vec<u8>) -> Result<(BlobHash, Bytes)> {
     let bytes = Bytes::from(bytes);
     if bytes.len() <= MAX_INLINE_HASH {
         return Ok((BlobHash::of(&bytes), bytes));
@@ -271,7 +259,7 @@ async fn hash_library(
 }
 
 /// Returns the program's function table, which its libraries share.
-fn function_table(caller: &mut Caller<'_, InstanceState>) -> Result<wasmtime::Table, String> {
+fn function_table(caller: &mut Guest<'_>) -> Result<wasmtime::Table, String> {
     let program = caller.data().libraries.program;
     let table = program.and_then(|it| it.get_table(caller.as_context_mut(), TABLE_EXPORT));
     table.ok_or_else(|| {

@@ -27,9 +27,8 @@ pub fn bind_self_imports(wasm: &[u8]) -> Option<Vec<u8>> {
                     | Operator::RefFunc { function_index } = operator
                     {
                         // The function index follows the one-byte opcode.
-                        patches.extend(
-                            definitions.get(&function_index).map(|index| (offset + 1, *index)),
-                        );
+                        let definition = definitions.get(&function_index);
+                        patches.extend(definition.map(|index| (offset + 1, *index)));
                     }
                 }
                 code.raw(&patch_indices(wasm, body.range(), &patches)?);

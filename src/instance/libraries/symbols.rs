@@ -1,9 +1,9 @@
 //! Symbol lookup, by name for `dlsym` and by address for `dladdr`.
 
-use wasmtime::{AsContextMut, Caller, Extern, ExternType, Func, Global, Ref};
+use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Ref};
 
 use super::{SymbolProvider, function_table};
-use crate::instance::InstanceState;
+use crate::instance::Guest;
 
 /// Where to look up a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub struct SymbolInfo {
 
 /// Returns a symbol's pointer: a memory address for data, or a table index for a function.
 pub fn find(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     target: SymbolScope,
     name: &str,
 ) -> Result<Option<u32>, String> {
@@ -50,16 +50,12 @@ pub fn find(
 }
 
 impl SymbolProvider {
-    pub fn export(self, caller: &mut Caller<'_, InstanceState>, name: &str) -> Option<Extern> {
+    pub fn export(self, caller: &mut Guest<'_>, name: &str) -> Option<Extern> {
         self.instance.get_export(caller.as_context_mut(), name)
     }
 
     /// Returns the pointer of an exported symbol.
-    pub fn pointer(
-        self,
-        caller: &mut Caller<'_, InstanceState>,
-        name: &str,
-    ) -> Result<Option<u32>, String> {
+    pub fn pointer(self, caller: &mut Guest<'_>, name: &str) -> Result<Option<u32>, String> {
         match self.export(caller, name) {
             Some(Extern::Func(function)) => {
                 table_slot(caller, function, self.library.is_none()).map(Some)
@@ -71,7 +67,7 @@ impl SymbolProvider {
 
     /// Returns the address of a data symbol, whose exported global holds an offset from the memory
     /// base.
-    pub fn address(self, caller: &mut Caller<'_, InstanceState>, value: Global) -> Option<u32> {
+    pub fn address(self, caller: &mut Guest<'_>, value: Global) -> Option<u32> {
         let offset = value.get(caller.as_context_mut()).i32()?;
         Some(self.memory_base.wrapping_add(offset.cast_unsigned()))
     }
@@ -80,7 +76,7 @@ impl SymbolProvider {
 /// Returns a function's table index, adding it to the table if necessary. The index is always the
 /// same, so that function pointers compare equal.
 pub fn table_slot(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     function: Func,
     is_from_program: bool,
 ) -> Result<u32, String> {
@@ -103,11 +99,7 @@ pub fn table_slot(
 }
 
 /// Records the table index of each function in `from..end`.
-pub fn index_table(
-    caller: &mut Caller<'_, InstanceState>,
-    from: u64,
-    end: u64,
-) -> Result<(), String> {
+pub fn index_table(caller: &mut Guest<'_>, from: u64, end: u64) -> Result<(), String> {
     let table = function_table(caller)?;
     for index in from..end {
         let Some(Ref::Func(Some(function))) = table.get(caller.as_context_mut(), index) else {
@@ -122,10 +114,7 @@ pub fn index_table(
 
 /// Returns the symbol at an address. An address below the table's size is taken as a function
 /// pointer.
-pub fn symbol_at(
-    caller: &mut Caller<'_, InstanceState>,
-    address: u32,
-) -> Result<Option<SymbolInfo>, String> {
+pub fn symbol_at(caller: &mut Guest<'_>, address: u32) -> Result<Option<SymbolInfo>, String> {
     let table = function_table(caller)?;
     let libraries = &caller.data().libraries;
     let program = libraries.scope(None).into_iter().filter(|it| it.library.is_none());
@@ -139,18 +128,15 @@ pub fn symbol_at(
         return Ok(function_symbol(caller, &providers, function, address));
     }
     let contains = |it: &&SymbolProvider| {
-        let size = it
-            .library
-            .and_then(|library| libraries.requirements(library))
-            .map(|needs| needs.memory_size);
-        size.is_some_and(|size| address.wrapping_sub(it.memory_base) < size)
+        let needs = it.library.and_then(|library| libraries.requirements(library));
+        needs.is_some_and(|needs| address.wrapping_sub(it.memory_base) < needs.memory_size)
     };
     let library = providers.iter().find(contains).or(providers.first()).copied();
     Ok(library.and_then(|library| data_symbol(caller, library, address)))
 }
 
 fn function_symbol(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     providers: &[SymbolProvider],
     function: Func,
     address: u32,
@@ -168,7 +154,7 @@ fn function_symbol(
 }
 
 fn data_symbol(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     provider: SymbolProvider,
     address: u32,
 ) -> Option<SymbolInfo> {
@@ -191,7 +177,7 @@ fn data_symbol(
 }
 
 fn export_names(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     provider: SymbolProvider,
     filter: fn(&ExternType) -> bool,
 ) -> Vec<String> {

@@ -139,10 +139,7 @@ impl ResourceLimiter for MemoryAccount {
         if self.is_growing_for_region {
             return Ok(true);
         }
-        let bytes = u64::try_from(desired.saturating_sub(current)).unwrap_or(u64::MAX);
-        let grown = self.grow(bytes);
-        self.last_denial = grown.err().or(self.last_denial);
-        Ok(grown.is_ok())
+        Ok(self.add_private(u64::try_from(desired.saturating_sub(current)).unwrap_or(u64::MAX)))
     }
 
     fn table_growing(

@@ -245,8 +245,8 @@ impl MemoryPin<'_> {
         let count = len.checked_div(element_size)?;
         let first = isize::try_from(offset).ok()?;
         let extent = stride.checked_mul(isize::try_from(count).ok()?.saturating_sub(1))?;
-        let (low, high) =
-            (first.min(first.checked_add(extent)?), first.max(first.checked_add(extent)?));
+        let last = first.checked_add(extent)?;
+        let (low, high) = (first.min(last), first.max(last));
         let end = high.checked_add(isize::try_from(element_size).ok()?)?;
         let within = low >= 0 && end <= isize::try_from(self.len).ok()?;
         (within && count * element_size == len).then_some(count)

@@ -62,16 +62,11 @@ impl NetworkAccess {
         is_local: bool,
     ) -> Result<(), String> {
         let ip = rules::canonical_ip(address.ip());
-        let names: Vec<&str> = self
-            .resolved
-            .iter()
-            .filter(|(found, _)| *found == ip)
-            .map(|(_, name)| &**name)
-            .collect();
-        let is_own = is_local || self.nodes.contains(&ip);
+        let lookups = self.resolved.iter().filter(|(found, _)| *found == ip);
+        let names: Vec<&str> = lookups.map(|(_, name)| &**name).collect();
+        let is_cluster_host = is_local || self.nodes.contains(&ip);
         let port = address.port();
-        let target =
-            NetworkTarget { names: &names, address: ip, port, protocol, is_cluster_host: is_own };
+        let target = NetworkTarget { names: &names, address: ip, port, protocol, is_cluster_host };
         let allows = |rules: &[NetworkRule]| rules::allows(rules, &target);
         let destination = SocketAddr::new(ip, port);
         let rule = match protocol {

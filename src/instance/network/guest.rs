@@ -99,16 +99,14 @@ impl GuestNetwork {
         if active.allowed.contains(&(address, protocol)) {
             return Ok(address);
         }
-        match active.access.check(address, protocol, is_local(address.ip())) {
-            Ok(()) => {
-                if active.allowed.len() >= MAX_CACHED_DESTINATIONS {
-                    active.allowed.clear();
-                }
-                active.allowed.insert((address, protocol));
-                Ok(address)
-            }
-            Err(line) => Err(self.deny(line)),
+        if let Err(line) = active.access.check(address, protocol, is_local(address.ip())) {
+            return Err(self.deny(line));
         }
+        if active.allowed.len() >= MAX_CACHED_DESTINATIONS {
+            active.allowed.clear();
+        }
+        active.allowed.insert((address, protocol));
+        Ok(address)
     }
 
     /// Whether to accept a datagram. The sender must be an allowed destination.
@@ -145,10 +143,8 @@ impl GuestNetwork {
             active.denials += 1;
             active.denials
         });
-        NetworkDenial {
-            error: Errno::ACCESS,
-            log_line: (denials <= MAX_LOGGED_DENIALS).then_some(line),
-        }
+        let log_line = (denials <= MAX_LOGGED_DENIALS).then_some(line);
+        NetworkDenial { error: Errno::ACCESS, log_line }
     }
 }
 

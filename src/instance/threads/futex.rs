@@ -77,10 +77,8 @@ impl FutexTable {
         checked_ptr(memory, address, 4)?;
         let woken: Vec<_> = {
             let queued = &mut self.waiters.lock().queued;
-            queued
-                .extract_if((address, 0)..=(address, u64::MAX), |_, _| true)
-                .take(max_count as usize)
-                .collect()
+            let waiters = queued.extract_if((address, 0)..=(address, u64::MAX), |_, _| true);
+            waiters.take(max_count as usize).collect()
         };
         let count = u32::try_from(woken.len()).expect("the count is limited by a u32");
         for (_, wake) in woken {

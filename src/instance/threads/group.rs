@@ -167,20 +167,14 @@ impl ThreadedInstance {
         mut state: InstanceState,
     ) -> Result<Self, CallError> {
         let initial_bytes = usize::try_from(memory_type.minimum() * PAGE).unwrap_or(usize::MAX);
-        if !ResourceLimiter::memory_growing(&mut state.memory_account, 0, initial_bytes, None)
-            .unwrap_or(false)
-        {
+        let account = &mut state.memory_account;
+        if !account.memory_growing(0, initial_bytes, None).unwrap_or(false) {
             let too_large = || CallError::new(Errno::Limit, "the module's memory is too large");
-            return Err(state
-                .memory_account
-                .last_denial()
-                .map_or_else(too_large, |reason| reason.error()));
+            return Err(account.last_denial().map_or_else(too_large, |denial| denial.error()));
         }
         let memory = SharedMemory::new(module.module.engine(), memory_type).map_err(|error| {
-            CallError::new(
-                Errno::Full,
-                format!("failed to map the shared memory on this node: {error}"),
-            )
+            let detail = format!("failed to map the shared memory on this node: {error}");
+            CallError::new(Errno::Full, detail)
         })?;
         let count = state.thread_count();
         state.host.on_threaded();
@@ -213,8 +207,7 @@ impl ThreadedInstance {
 
     /// Waits for the call's result.
     pub async fn run(&self) -> Result<u8, CallError> {
-        let result = self.group.scheduler.result().await;
-        let error = match result {
+        let error = match self.group.scheduler.result().await {
             Ok(code) => return result_from_exit_code(code),
             Err(error) => error,
         };
@@ -225,8 +218,7 @@ impl ThreadedInstance {
             self.drop_threads();
             self.group.resources.try_take()
         });
-        let denial =
-            resources.as_ref().and_then(|resources| resources.memory_account.last_denial());
+        let denial = resources.as_ref().and_then(|it| it.memory_account.last_denial());
         resources.into_iter().for_each(|resources| self.group.resources.release(resources));
         result_from_error(&error, denial)
     }
@@ -248,9 +240,7 @@ impl ThreadedInstance {
         self.drop_threads();
         let resources = self.group.resources.try_take();
         debug_assert!(resources.is_some(), "a dropped thread did not release the resources");
-        let Some(mut resources) = resources else {
-            return InstanceOutputs::default();
-        };
+        let Some(mut resources) = resources else { return InstanceOutputs::default() };
         let outputs = resources.take_outputs();
         self.group.resources.release(resources);
         outputs

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use wasmtime::{AsContextMut, Caller, Linker, ResourceLimiter, Result};
+use wasmtime::{AsContextMut, Linker, ResourceLimiter, Result};
 
 use super::futex::FutexValue;
 use super::group::ThreadGroup;
@@ -12,10 +12,8 @@ use super::rewrite::HOOK_MODULE;
 use crate::instance::host::imports;
 use crate::instance::host::wasi::errno;
 use crate::instance::termination::ThreadExit;
-use crate::instance::{GuestStop, InstanceState};
+use crate::instance::{Guest, GuestStop, InstanceState};
 use crate::memfd::PAGE;
-
-type Guest<'a> = Caller<'a, InstanceState>;
 
 /// Adds the imports that any module may use. A module without a shared memory has a single thread.
 pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
@@ -77,11 +75,8 @@ pub fn grow(state: &mut InstanceState, pages: u64) -> Option<u64> {
     let bytes = |pages: u64| usize::try_from(pages.checked_mul(PAGE)?).ok();
     let (current, maximum) = (memory.data_size(), memory.ty().maximum().and_then(bytes));
     let desired = current.checked_add(bytes(pages)?)?;
-    state
-        .memory_account
-        .memory_growing(current, desired, maximum)
-        .ok()?
-        .then(|| memory.grow(pages).ok())?
+    let is_allowed = state.memory_account.memory_growing(current, desired, maximum).ok()?;
+    is_allowed.then(|| memory.grow(pages).ok())?
 }
 
 async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Result<i32> {

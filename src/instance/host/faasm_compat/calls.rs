@@ -3,13 +3,13 @@
 //! call. A Faasm import that is not defined here is treated like any unknown import: calling it
 //! fails with its name.
 
-use wasmtime::{Caller, Linker, WasmBacktrace};
+use wasmtime::{Linker, Result, WasmBacktrace};
 
 use crate::errno::{CallError, Errno};
 use crate::instance::host::{calls, guest, heap, imports};
-use crate::instance::{ChainTarget, InstanceState};
+use crate::instance::{ChainTarget, Guest, InstanceState};
 
-pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, "env", |caller| {
         async "__faasm_read_input"(at: u32, len: i32) -> i32 => match u32::try_from(len) {
             Ok(len) if len > 0 => calls::input_read(&mut caller, at, len).await,
@@ -51,13 +51,13 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-fn empty_string(mut caller: Caller<'_, InstanceState>, ptr: u32, len: u32) -> wasmtime::Result<()> {
+fn empty_string(mut caller: Guest<'_>, ptr: u32, len: u32) -> Result<()> {
     if len > 0 { guest::write(&mut caller, ptr, &[0]) } else { Ok(()) }
 }
 
 /// Whether a Faasm configuration flag is set. Nodes have no such flags, except for `ALWAYS_ON`,
 /// with which functions test this import.
-fn conf_flag(mut caller: Caller<'_, InstanceState>, key: u32) -> wasmtime::Result<u32> {
+fn conf_flag(mut caller: Guest<'_>, key: u32) -> Result<u32> {
     let key = guest::read_string(&mut caller, key)?;
     Ok(u32::from(key.is_some_and(|key| &key[..] == b"ALWAYS_ON")))
 }
@@ -65,12 +65,7 @@ fn conf_flag(mut caller: Caller<'_, InstanceState>, key: u32) -> wasmtime::Resul
 /// Waits for a child, and returns its result like `await`. Its output is copied into a buffer that
 /// the guest must free, whose address and length are written to `output` and `len`. A failed child
 /// has no output.
-async fn await_output(
-    caller: &mut Caller<'_, InstanceState>,
-    call: u32,
-    output: u32,
-    len: u32,
-) -> wasmtime::Result<i32> {
+async fn await_output(caller: &mut Guest<'_>, call: u32, output: u32, len: u32) -> Result<i32> {
     guest::write_u32(caller, output, 0)?;
     guest::write_u32(caller, len, 0)?;
     let result = calls::wait(caller, call, -1).await;
@@ -103,8 +98,7 @@ async fn await_output(
 }
 
 /// Writes `depth` frames of the guest's stack to the log, or all frames if `depth` is not positive.
-fn backtrace(caller: Caller<'_, InstanceState>, depth: i32) -> wasmtime::Result<()> {
-    let mut caller = caller;
+fn backtrace(mut caller: Guest<'_>, depth: i32) -> Result<()> {
     let trace = WasmBacktrace::force_capture(&caller);
     let max_frames = usize::try_from(depth).ok().filter(|depth| *depth > 0).unwrap_or(usize::MAX);
     let mut text = String::new();
@@ -116,7 +110,7 @@ fn backtrace(caller: Caller<'_, InstanceState>, depth: i32) -> wasmtime::Result<
 }
 
 /// Fails the call on an error, for imports that cannot return one.
-pub fn or_abort(import: &str, result: Result<i32, Errno>) -> wasmtime::Result<i32> {
+pub fn or_abort(import: &str, result: Result<i32, Errno>) -> Result<i32> {
     result.map_err(|error| {
         let detail = format!("__faasm_{import} failed, and this import cannot return an error");
         calls::abort_call(CallError::new(error, detail))

@@ -4,15 +4,13 @@
 
 use std::sync::Arc;
 
-use wasmtime::{Caller, Linker};
+use wasmtime::{Linker, Result};
 
 use crate::errno::{CallError, Errno};
-use crate::instance::InstanceState;
-use crate::instance::host::state;
-use crate::instance::host::state::ImportOutcome;
+use crate::instance::host::state::{self, ImportOutcome};
 use crate::instance::host::state_key::GuestKey;
-use crate::instance::host::state_windows;
-use crate::instance::host::{calls, guest, imports};
+use crate::instance::host::{calls, guest, imports, state_windows};
+use crate::instance::{Guest, InstanceState};
 use crate::state::access::{
     CachedValueHandle, LockMode, MissingValue, PullScope, PushContent, StateLockScope, ValuePart,
     ValueWriteScope,
@@ -20,14 +18,14 @@ use crate::state::access::{
 
 const MODULE: &str = "env";
 
-pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     add_reads(linker)?;
     add_writes(linker)?;
     add_push_and_pull(linker)?;
     add_locks(linker)
 }
 
-fn add_reads(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+fn add_reads(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_read_state"(key: u32, into: u32, len: i32) -> i32 => {
             let key = GuestKey::read_c_string(&mut caller, key)?;
@@ -73,7 +71,7 @@ fn add_reads(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-fn add_writes(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+fn add_writes(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_write_state"(key: u32, at: u32, len: u32) -> () => {
             let key = GuestKey::read_c_string(&mut caller, key)?;
@@ -131,7 +129,7 @@ fn add_writes(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         async "__faasm_flag_state_dirty"(key: u32, total: i32) -> () => {
             let key = GuestKey::read_c_string(&mut caller, key)?;
@@ -182,7 +180,7 @@ fn add_push_and_pull(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()>
     Ok(())
 }
 
-fn add_locks(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+fn add_locks(linker: &mut Linker<InstanceState>) -> Result<()> {
     let locks = [
         ("lock_state_read", true, LockMode::Read),
         ("unlock_state_read", false, LockMode::Read),
@@ -211,11 +209,7 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 }
 
 /// Updates the cached value. A value that has not been pushed yet is left unchanged.
-async fn pull(
-    caller: &mut Caller<'_, InstanceState>,
-    key: Option<&GuestKey>,
-    total: i32,
-) -> Result<(), Errno> {
+async fn pull(caller: &mut Guest<'_>, key: Option<&GuestKey>, total: i32) -> Result<(), Errno> {
     let key = key.ok_or(Errno::Inval)?;
     create_on_push(total)?;
     match state::pull(caller, key.as_str(), PullScope::All).await {
@@ -227,7 +221,7 @@ async fn pull(
 /// Copies up to `len` bytes of a value and returns the number copied, or returns the value's size
 /// if `len` is 0. A missing value has size 0 and reads as zeros.
 async fn read_state(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: Option<&GuestKey>,
     ptr: u32,
     len: i32,
@@ -258,7 +252,7 @@ async fn read_state(
 
 /// Copies a range of a value. A missing value reads as `total` zeros.
 async fn read_part(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: Option<&GuestKey>,
     part: ValuePart,
     total: u64,
@@ -281,7 +275,7 @@ async fn read_part(
 }
 
 async fn map_value(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: Option<&GuestKey>,
     total: i32,
     part: Option<ValuePart>,
@@ -305,17 +299,13 @@ async fn map_value(
 }
 
 /// Fails unless the value has at least `total` bytes, in case another node has extended it.
-async fn refresh_size(
-    caller: &mut Caller<'_, InstanceState>,
-    key: &GuestKey,
-    total: i32,
-) -> Result<(), Errno> {
+async fn refresh_size(caller: &mut Guest<'_>, key: &GuestKey, total: i32) -> Result<(), Errno> {
     let value = open(caller, key, MissingValue::Fail).await?;
     state_windows::ensure_range(caller, &value, value_range(0, total)?).await
 }
 
 async fn flag_dirty(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: Option<&GuestKey>,
     total: i32,
     part: Result<ValuePart, Errno>,
@@ -331,7 +321,7 @@ async fn flag_dirty(
 }
 
 async fn open(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     key: &GuestKey,
     missing: MissingValue,
 ) -> Result<Arc<dyn CachedValueHandle>, Errno> {
@@ -341,11 +331,7 @@ async fn open(
 
 /// Fails the call on an error, for imports that cannot return one. The message names the key and
 /// the cause.
-fn or_abort<T>(
-    import: &str,
-    key: Option<&GuestKey>,
-    result: Result<T, Errno>,
-) -> wasmtime::Result<T> {
+fn or_abort<T>(import: &str, key: Option<&GuestKey>, result: Result<T, Errno>) -> Result<T> {
     result.map_err(|error| {
         let cause = match key {
             Some(key) => format!("failed for key {}: {}", key.as_str(), describe_error(error)),
@@ -379,12 +365,11 @@ fn describe_error(error: Errno) -> &'static str {
 }
 
 fn value_range(off: i32, len: i32) -> Result<ValuePart, Errno> {
-    let number = |value: i32| u64::try_from(value).map_err(|_| Errno::Inval);
-    Ok(ValuePart { off: number(off)?, len: number(len)? })
+    Ok(ValuePart { off: length(off)?, len: length(len)? })
 }
 
-fn length(total: i32) -> Result<u64, Errno> {
-    u64::try_from(total).map_err(|_| Errno::Inval)
+fn length(value: i32) -> Result<u64, Errno> {
+    u64::try_from(value).map_err(|_| Errno::Inval)
 }
 
 fn create_on_push(total: i32) -> Result<MissingValue, Errno> {

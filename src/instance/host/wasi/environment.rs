@@ -1,13 +1,11 @@
 //! WASI environment variables, for functions and MPI ranks.
 
-use wasmtime::{Caller, Linker, Result};
+use wasmtime::{Linker, Result};
 
 use super::{MODULE, errno};
-use crate::instance::InstanceState;
 use crate::instance::files::InstanceFiles;
 use crate::instance::host::{guest, imports};
-
-type Guest<'a> = Caller<'a, InstanceState>;
+use crate::instance::{Guest, InstanceState};
 
 /// Returns additional variables for an instance, as `NAME=value` strings.
 pub type ExtraVariables = fn(&InstanceState) -> Vec<String>;
@@ -15,37 +13,42 @@ pub type ExtraVariables = fn(&InstanceState) -> Vec<String>;
 /// Registers the two imports. To replace earlier ones, the linker must allow shadowing.
 pub fn add(linker: &mut Linker<InstanceState>, extra: ExtraVariables) -> Result<()> {
     imports!(linker, MODULE, |caller| {
-        sync "environ_sizes_get"(count: u32, size: u32) -> i32 =>
-            write_sizes(caller, extra, count, size);
-        sync "environ_get"(pointers: u32, buffer: u32) -> i32 =>
-            write_variables(caller, extra, pointers, buffer);
+        sync "environ_sizes_get"(count: u32, size: u32) -> i32 => {
+            let variables = environment(caller.data(), extra);
+            write_sizes(&mut caller, &variables, count, size)
+        };
+        sync "environ_get"(pointers: u32, buffer: u32) -> i32 => {
+            let variables = environment(caller.data(), extra);
+            write_strings(&mut caller, &variables, pointers, buffer)
+        };
     });
     Ok(())
 }
 
-fn write_sizes(mut caller: Guest<'_>, extra: ExtraVariables, count: u32, size: u32) -> Result<i32> {
-    let all = environment(caller.data(), extra);
+/// Writes the number of strings, and their total size including NULs.
+pub fn write_sizes(caller: &mut Guest<'_>, all: &[String], count: u32, size: u32) -> Result<i32> {
     let bytes: usize = all.iter().map(|text| text.len() + 1).sum();
-    guest::write_u32(&mut caller, count, u32::try_from(all.len()).unwrap_or(u32::MAX))?;
-    guest::write_u32(&mut caller, size, u32::try_from(bytes).unwrap_or(u32::MAX))?;
+    guest::write_u32(caller, count, u32::try_from(all.len()).unwrap_or(u32::MAX))?;
+    guest::write_u32(caller, size, u32::try_from(bytes).unwrap_or(u32::MAX))?;
     Ok(errno::SUCCESS)
 }
 
-fn write_variables(
-    mut caller: Guest<'_>,
-    extra: ExtraVariables,
+/// Writes NUL-terminated strings to `buffer`, and their addresses to `list`.
+pub fn write_strings(
+    caller: &mut Guest<'_>,
+    all: &[String],
     list: u32,
     buffer: u32,
 ) -> Result<i32> {
     let (mut starts, mut texts) = (Vec::new(), Vec::new());
-    for text in environment(caller.data(), extra) {
+    for text in all {
         let offset = u32::try_from(texts.len()).unwrap_or(u32::MAX);
         starts.extend_from_slice(&buffer.wrapping_add(offset).to_le_bytes());
         texts.extend_from_slice(text.as_bytes());
         texts.push(0);
     }
-    guest::write(&mut caller, list, &starts)?;
-    guest::write(&mut caller, buffer, &texts)?;
+    guest::write(caller, list, &starts)?;
+    guest::write(caller, buffer, &texts)?;
     Ok(errno::SUCCESS)
 }
 
@@ -59,11 +62,11 @@ fn environment(state: &InstanceState, extra: ExtraVariables) -> Vec<String> {
             all.push("HOME=/".to_owned());
             source.working_directory()
         }
-        InstanceFiles::Mounted(space) => {
+        InstanceFiles::Mounted(namespace) => {
             if state.mpi.is_none() {
                 all.push("HOME=/".to_owned());
             }
-            space.working_directory()
+            namespace.working_directory()
         }
     };
     all.extend(extra(state));

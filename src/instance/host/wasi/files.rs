@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::poll;
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD, flags, rights};
 use super::errors::{WasiResult, errno, return_errno};
@@ -11,12 +11,12 @@ use super::{MODULE, locks, wasi_state};
 use crate::clock::now_ns;
 use crate::files::change::InodeAttributes;
 use crate::files::{FileKind, FileMetadata};
-use crate::instance::InstanceState;
 use crate::instance::files::synthetic::SyntheticKind;
 use crate::instance::files::{FileNamespace, InodeRef, InstanceFiles};
 use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::rules::NetworkProtocol;
 use crate::instance::network::socket::GuestSocket;
+use crate::instance::{Guest, InstanceState};
 
 /// The bytes of directory entries collected at a time, which bounds host memory and the time
 /// between yields.
@@ -38,10 +38,7 @@ const MODIFIED_NOW: u32 = 8;
 
 /// Awaits a file operation, releasing the run permit if it blocks. A guest thread keeps the call's
 /// resources, so that the operation and its update of the file offset are atomic for other threads.
-pub async fn wait_io<T>(
-    caller: &mut Caller<'_, InstanceState>,
-    future: impl Future<Output = T>,
-) -> T {
+pub async fn wait_io<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -> T {
     let mut future = std::pin::pin!(future);
     match poll!(future.as_mut()) {
         std::task::Poll::Ready(result) => result,
@@ -51,9 +48,7 @@ pub async fn wait_io<T>(
 }
 
 /// Returns the caller's file namespace, mounting it on first use.
-pub async fn mounted_namespace(
-    caller: &mut Caller<'_, InstanceState>,
-) -> WasiResult<Arc<FileNamespace>> {
+pub async fn mounted_namespace(caller: &mut Guest<'_>) -> WasiResult<Arc<FileNamespace>> {
     let source = match &wasi_state(caller).files {
         InstanceFiles::Mounted(namespace) => return Ok(namespace.clone()),
         InstanceFiles::Unmounted(source) => source.clone(),
@@ -122,27 +117,19 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 }
 
 /// Fails unless `fd` is the root, which is the only preopened directory.
-fn check_preopened(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<()> {
-    let is_root = fd == PREOPEN_FD
-        && wasi_state(caller)
-            .table
-            .get(fd)
-            .is_ok_and(|open| matches!(open.kind, OpenFileKind::Root));
+fn check_preopened(caller: &mut Guest<'_>, fd: u32) -> WasiResult<()> {
+    let open = wasi_state(caller).table.get(fd)?;
+    let is_root = fd == PREOPEN_FD && matches!(open.kind, OpenFileKind::Root);
     if is_root { Ok(()) } else { Err(errno::BADF.into()) }
 }
 
-fn prestat(caller: &mut Caller<'_, InstanceState>, fd: u32, ptr: u32) -> WasiResult<()> {
+fn prestat(caller: &mut Guest<'_>, fd: u32, ptr: u32) -> WasiResult<()> {
     check_preopened(caller, fd)?;
     // The tag of a directory, and the length of its name, `/`.
     Ok(guest::write(caller, ptr, &[0, 0, 0, 0, 1, 0, 0, 0])?)
 }
 
-fn prestat_name(
-    caller: &mut Caller<'_, InstanceState>,
-    fd: u32,
-    ptr: u32,
-    len: u32,
-) -> WasiResult<()> {
+fn prestat_name(caller: &mut Guest<'_>, fd: u32, ptr: u32, len: u32) -> WasiResult<()> {
     check_preopened(caller, fd)?;
     if len == 0 {
         return Err(errno::NAMETOOLONG.into());
@@ -150,7 +137,7 @@ fn prestat_name(
     Ok(guest::write(caller, ptr, b"/")?)
 }
 
-fn set_flags(caller: &mut Caller<'_, InstanceState>, fd: u32, new: u32) -> WasiResult<()> {
+fn set_flags(caller: &mut Guest<'_>, fd: u32, new: u32) -> WasiResult<()> {
     let open = wasi_state(caller).table.get(fd)?;
     open.check_right(rights::SET_FLAGS)?;
     let new = u16::try_from(new).ok().filter(|new| new & !flags::ALL == 0).ok_or(errno::INVAL)?;
@@ -162,7 +149,7 @@ fn set_flags(caller: &mut Caller<'_, InstanceState>, fd: u32, new: u32) -> WasiR
 }
 
 /// Validates the advice, and then ignores it.
-fn advise(caller: &mut Caller<'_, InstanceState>, fd: u32, advice: u32) -> WasiResult<()> {
+fn advise(caller: &mut Guest<'_>, fd: u32, advice: u32) -> WasiResult<()> {
     let open = wasi_state(caller).table.get(fd)?;
     match &open.kind {
         OpenFileKind::Root | OpenFileKind::Directory(_) => Err(errno::BADF.into()),
@@ -174,17 +161,14 @@ fn advise(caller: &mut Caller<'_, InstanceState>, fd: u32, advice: u32) -> WasiR
     }
 }
 
-async fn close(caller: &mut Caller<'_, InstanceState>, fd: u32) -> WasiResult<()> {
+async fn close(caller: &mut Guest<'_>, fd: u32) -> WasiResult<()> {
     let open = wasi_state(caller).table.take(fd)?;
     finish_close(caller, open).await
 }
 
 /// Flushes the file of a closed descriptor, and releases the locks that the close affects. If the
 /// flush fails or the call is aborted meanwhile, it is retried when the instance terminates.
-pub async fn finish_close(
-    caller: &mut Caller<'_, InstanceState>,
-    open: Arc<OpenFile>,
-) -> WasiResult<()> {
+pub async fn finish_close(caller: &mut Guest<'_>, open: Arc<OpenFile>) -> WasiResult<()> {
     let file = open.file().cloned();
     let mut flushed = Ok(());
     if let Some(file) = file.as_ref().filter(|file| !file.is_clean()) {
@@ -211,12 +195,7 @@ pub async fn finish_close(
 }
 
 /// Sets the size of a file. With `rights::ALLOCATE`, the file only grows.
-async fn resize(
-    caller: &mut Caller<'_, InstanceState>,
-    fd: u32,
-    right: u64,
-    len: u64,
-) -> WasiResult<()> {
+async fn resize(caller: &mut Guest<'_>, fd: u32, right: u64, len: u64) -> WasiResult<()> {
     let open = wasi_state(caller).table.get(fd)?;
     let Some(file) = open.file() else {
         let is_directory = matches!(open.kind, OpenFileKind::Root | OpenFileKind::Directory(_));
@@ -239,7 +218,7 @@ async fn resize(
     Ok(())
 }
 
-fn fdstat(caller: &mut Caller<'_, InstanceState>, fd: u32, into: u32) -> WasiResult<()> {
+fn fdstat(caller: &mut Guest<'_>, fd: u32, into: u32) -> WasiResult<()> {
     let open = wasi_state(caller).table.get(fd)?;
     let kind = match &open.kind {
         OpenFileKind::Device(_) => TYPE_DEVICE,
@@ -261,7 +240,7 @@ fn fdstat(caller: &mut Caller<'_, InstanceState>, fd: u32, into: u32) -> WasiRes
     Ok(())
 }
 
-async fn filestat(caller: &mut Caller<'_, InstanceState>, fd: u32, into: u32) -> WasiResult<()> {
+async fn filestat(caller: &mut Guest<'_>, fd: u32, into: u32) -> WasiResult<()> {
     let open = wasi_state(caller).table.get(fd)?;
     open.check_right(rights::FILESTAT_GET)?;
     let stat = match &open.kind {
@@ -309,27 +288,23 @@ pub fn stat_of(namespace: &FileNamespace, inode: InodeRef) -> WasiResult<Stat> {
 
 impl Stat {
     fn of(inode: InodeRef, metadata: &FileMetadata) -> Self {
+        let attributes = &metadata.attributes;
         Self {
             device: if let InodeRef::Tmp(_) = inode { 2 } else { 1 },
             inode: metadata.inode,
             kind: kind_of(Some(metadata.kind)),
-            links: u64::from(metadata.attributes.links),
+            links: u64::from(attributes.links),
             size: metadata.size,
-            times: [
-                metadata.attributes.accessed,
-                metadata.attributes.modified,
-                metadata.attributes.changed,
-            ],
+            times: [attributes.accessed, attributes.modified, attributes.changed],
         }
     }
 
     /// Describes a directory that was removed while it was open.
     fn removed_directory(namespace: &FileNamespace, inode: InodeRef) -> WasiResult<Self> {
-        let (number, facts) = (namespace.locate(inode)?.1, InodeAttributes::default());
-        Ok(Self::of(
-            inode,
-            &FileMetadata { inode: number, kind: FileKind::Directory, size: 0, attributes: facts },
-        ))
+        let (number, attributes) = (namespace.locate(inode)?.1, InodeAttributes::default());
+        let metadata =
+            FileMetadata { inode: number, kind: FileKind::Directory, size: 0, attributes };
+        Ok(Self::of(inode, &metadata))
     }
 
     fn synthetic(inode: InodeRef) -> Self {
@@ -348,18 +323,8 @@ impl Stat {
     /// Encodes it in WASI's memory layout.
     pub fn to_bytes(&self) -> [u8; 64] {
         let mut stat = [0; 64];
-        let [accessed, modified, changed] = self.times;
-        let words = [
-            self.device,
-            self.inode,
-            u64::from(self.kind),
-            self.links,
-            self.size,
-            accessed,
-            modified,
-            changed,
-        ];
-        for (into, word) in stat.chunks_exact_mut(8).zip(words) {
+        let fields = [self.device, self.inode, u64::from(self.kind), self.links, self.size];
+        for (into, word) in stat.chunks_exact_mut(8).zip(fields.into_iter().chain(self.times)) {
             into.copy_from_slice(&word.to_le_bytes());
         }
         stat
@@ -399,11 +364,7 @@ pub fn parse_times(accessed: u64, modified: u64, fst_flags: u32) -> WasiResult<N
     Ok((time(accessed, ACCESSED, ACCESSED_NOW)?, time(modified, MODIFIED, MODIFIED_NOW)?))
 }
 
-async fn set_times(
-    caller: &mut Caller<'_, InstanceState>,
-    fd: u32,
-    times: WasiResult<NewTimes>,
-) -> WasiResult<()> {
+async fn set_times(caller: &mut Guest<'_>, fd: u32, times: WasiResult<NewTimes>) -> WasiResult<()> {
     let open = wasi_state(caller).table.get(fd)?;
     open.check_right(rights::SET_TIMES)?;
     let (accessed, modified) = times?;
@@ -423,7 +384,7 @@ async fn set_times(
 /// Implements `fd_readdir`: writes the entries after `cookie`. The last one is truncated if the
 /// buffer is full.
 async fn read_directory(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     (into, len): (u32, u32),
     cookie: u64,

@@ -80,7 +80,6 @@ pub fn pid_of(owner: LockOwner) -> i32 {
 }
 
 impl HeldLocks {
-    /// Whether the instance holds no lock.
     pub fn is_empty(&self) -> bool {
         self.claims.is_empty()
     }
@@ -143,18 +142,16 @@ impl HeldLocks {
                 return true;
             }
             claim.session = claim.session.filter(|&session| {
-                target
-                    .mount
-                    .with_tree(|tree| tree.locks().holds(target.file, LockOwner { session, id }))
+                let owner = LockOwner { session, id };
+                target.mount.with_tree(|tree| tree.locks().holds(target.file, owner))
             });
             claim.session.is_some() || claim.pending > 0
         });
     }
 
     fn claim(&mut self, open: &Arc<OpenFile>, id: u64) -> Option<&mut LockClaim> {
-        self.claims
-            .iter_mut()
-            .find(|claim| claim.id == id && claim.open.as_ptr() == Arc::as_ptr(open))
+        let open = Arc::as_ptr(open);
+        self.claims.iter_mut().find(|claim| claim.id == id && claim.open.as_ptr() == open)
     }
 
     /// Returns the next claim to release, because a descriptor of `closed` was closed or because
@@ -205,11 +202,9 @@ impl HeldLocks {
 
     /// Fails if the instance has lost a lock that it has not released yet.
     pub fn check(&self) -> Result<(), FileError> {
-        self.claims.iter().try_for_each(|claim| match claim.session {
-            Some(session) => {
-                claim.target.mount.with_tree(|tree| tree.locks().check_session(session))
-            }
-            None => Ok(()),
+        self.claims.iter().try_for_each(|claim| {
+            let Some(session) = claim.session else { return Ok(()) };
+            claim.target.mount.with_tree(|tree| tree.locks().check_session(session))
         })
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, rights};
 use super::errors::{WasiResult, errno, return_errno};
@@ -15,9 +15,9 @@ use super::poll::MAX_SLEEP;
 use super::wasi_state;
 use crate::files::locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
 use crate::files::{FileError, LockRequest};
-use crate::instance::InstanceState;
 use crate::instance::host::state::block_if_pending;
 use crate::instance::host::{guest, imports};
+use crate::instance::{Guest, InstanceState};
 
 /// The lock types of `fcntl`.
 const READ: i32 = 0;
@@ -31,8 +31,6 @@ const WHOLE_FILE: u32 = 2;
 const TRY: u32 = 0;
 const WAIT: u32 = 1;
 const TEST: u32 = 2;
-
-type Guest<'a> = Caller<'a, InstanceState>;
 
 /// A guest's lock request.
 struct GuestLock {

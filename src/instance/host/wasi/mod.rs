@@ -29,11 +29,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::task::JoinHandle;
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::imports;
-use crate::instance::InstanceState;
 use crate::instance::files::{InstanceFiles, RegularFile};
+use crate::instance::{Guest, InstanceState};
 use crate::wire::function::FunctionSettings;
 use descriptors::DescriptorTable;
 pub use errors::{WasiFailure, WasiResult, errno, return_errno};
@@ -133,6 +133,6 @@ fn add_unsupported(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-pub fn wasi_state<'a>(caller: &'a mut Caller<'_, InstanceState>) -> &'a mut WasiState {
+pub fn wasi_state<'a>(caller: &'a mut Guest<'_>) -> &'a mut WasiState {
     &mut caller.data_mut().wasi
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
 use super::errors::{WasiFailure, WasiResult, errno, return_errno};
@@ -10,10 +10,10 @@ use super::files::{NewTimes, mounted_namespace, parse_times, stat_of, wait_io};
 use super::{MODULE, process, wasi_state};
 use crate::files::MAX_PATH;
 use crate::files::change::NewEntry;
-use crate::instance::InstanceState;
 use crate::instance::files::synthetic::{GuestProcessInfo, SyntheticEntry, SyntheticKind};
 use crate::instance::files::{FileNamespace, InodeRef, OpenFlags, OpenedPath, PathStart};
 use crate::instance::host::{guest, imports};
+use crate::instance::{Guest, InstanceState};
 
 /// Limits the log lines about denied paths, because a program may retry forever.
 const MAX_LOGGED_DENIALS: usize = 10;
@@ -28,7 +28,7 @@ const TRUNCATE: u32 = 8;
 /// The address and length of a path in guest memory.
 type GuestPath = (u32, u32);
 
-fn read_path(caller: &mut Caller<'_, InstanceState>, (ptr, len): GuestPath) -> WasiResult<String> {
+fn read_path(caller: &mut Guest<'_>, (ptr, len): GuestPath) -> WasiResult<String> {
     if len as usize > MAX_PATH {
         return Err(errno::NAMETOOLONG.into());
     }
@@ -36,11 +36,7 @@ fn read_path(caller: &mut Caller<'_, InstanceState>, (ptr, len): GuestPath) -> W
 }
 
 /// Returns the directory to which paths are relative for `fd`, after checking that it has `right`.
-fn start_directory(
-    caller: &mut Caller<'_, InstanceState>,
-    fd: u32,
-    right: u64,
-) -> WasiResult<PathStart> {
+fn start_directory(caller: &mut Guest<'_>, fd: u32, right: u64) -> WasiResult<PathStart> {
     let open = wasi_state(caller).table.get(fd)?;
     let start = match open.kind {
         OpenFileKind::Root => None,
@@ -54,7 +50,7 @@ fn start_directory(
 /// Returns the namespace and the start directory for a lookup. The namespace is refreshed first, so
 /// that the lookup sees all acknowledged changes (close-to-open consistency).
 async fn prepare_lookup(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     right: u64,
 ) -> WasiResult<(Arc<FileNamespace>, PathStart)> {
@@ -119,11 +115,7 @@ struct PathOpenArgs {
 }
 
 /// Implements `path_open`, and returns the new descriptor.
-async fn open(
-    caller: &mut Caller<'_, InstanceState>,
-    name: &str,
-    args: PathOpenArgs,
-) -> WasiResult<u32> {
+async fn open(caller: &mut Guest<'_>, name: &str, args: PathOpenArgs) -> WasiResult<u32> {
     let parent = wasi_state(caller).table.get(args.fd)?;
     let dropped_rights = parent.state.lock().dropped_rights.1;
     let flags = u16::try_from(args.fd_flags).ok().filter(|flags| flags & !flags::ALL == 0);
@@ -165,10 +157,7 @@ async fn open(
 }
 
 /// Opens a synthetic entry. The contents of a file are generated now.
-fn open_synthetic(
-    caller: &mut Caller<'_, InstanceState>,
-    entry: SyntheticEntry,
-) -> WasiResult<OpenFileKind> {
+fn open_synthetic(caller: &mut Guest<'_>, entry: SyntheticEntry) -> WasiResult<OpenFileKind> {
     let inode = InodeRef::Synthetic(entry);
     let text = match entry.kind() {
         SyntheticKind::Directory => return Ok(OpenFileKind::Directory(inode)),
@@ -189,7 +178,7 @@ fn open_synthetic(
 
 /// Logs that a path outside a job's working directory was not uploaded, because many programs do
 /// not report which file they failed to open.
-fn log_not_uploaded(caller: &mut Caller<'_, InstanceState>, namespace: &FileNamespace, name: &str) {
+fn log_not_uploaded(caller: &mut Guest<'_>, namespace: &FileNamespace, name: &str) {
     if namespace.workdir.client_paths.is_none() {
         return;
     }
@@ -212,7 +201,7 @@ fn log_not_uploaded(caller: &mut Caller<'_, InstanceState>, namespace: &FileName
 }
 
 async fn filestat(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     lookup_flags: u32,
     path: GuestPath,
@@ -227,7 +216,7 @@ async fn filestat(
 }
 
 async fn set_times(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     lookup_flags: u32,
     path: GuestPath,
@@ -240,7 +229,7 @@ async fn set_times(
 }
 
 async fn create(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     path: GuestPath,
     kind: NewEntry,
@@ -254,7 +243,7 @@ async fn create(
 }
 
 async fn remove(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     path: GuestPath,
     is_directory: bool,
@@ -269,7 +258,7 @@ async fn remove(
 }
 
 async fn rename(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     (fd, from): (u32, GuestPath),
     (to_fd, to): (u32, GuestPath),
 ) -> WasiResult<()> {
@@ -285,7 +274,7 @@ async fn rename(
 }
 
 async fn link(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     (fd, from): (u32, GuestPath),
     lookup_flags: u32,
     (to_fd, to): (u32, GuestPath),
@@ -301,7 +290,7 @@ async fn link(
 
 /// Implements `path_readlink`. The target is truncated to the buffer's capacity.
 async fn read_link(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     path: GuestPath,
     (into, capacity): (u32, u32),

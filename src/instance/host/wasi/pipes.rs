@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, rights};
 use super::errors::{WasiFailure, WasiResult, errno};
 use super::{files, wasi_state};
-use crate::instance::InstanceState;
 use crate::instance::host::{guest, imports};
+use crate::instance::{Guest, InstanceState};
 
 /// The capacity of a pipe, in bytes, as on Linux.
 const PIPE_CAPACITY: usize = 64 << 10;
@@ -31,9 +31,7 @@ pub struct PipeEnd {
 
 impl Drop for PipeEnd {
     fn drop(&mut self) {
-        if let Some(open) = self.pipe.lock().open.get_mut(usize::from(self.is_writer)) {
-            *open = false;
-        }
+        self.pipe.lock().open[usize::from(self.is_writer)] = false;
         self.changed.notify_waiters();
     }
 }
@@ -43,11 +41,8 @@ impl PipeEnd {
     fn pair() -> [Self; 2] {
         let pipe = Arc::new(Mutex::new(PipeBuffer { bytes: VecDeque::new(), open: [true; 2] }));
         let changed = Arc::new(Notify::new());
-        [false, true].map(|is_writer| Self {
-            pipe: pipe.clone(),
-            changed: changed.clone(),
-            is_writer,
-        })
+        let end = |is_writer| Self { pipe: pipe.clone(), changed: changed.clone(), is_writer };
+        [end(false), end(true)]
     }
 
     /// Reads without blocking. Fails with `EAGAIN` if the pipe is empty and the write end is open.
@@ -134,7 +129,7 @@ fn fd_or_error(result: WasiResult<u32>) -> wasmtime::Result<i32> {
 /// Duplicates a descriptor: onto `exact` like `dup2` if that is not negative, and otherwise onto
 /// the lowest free descriptor from `min_fd` like `F_DUPFD`.
 async fn duplicate(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     (min_fd, exact): (u32, i32),
 ) -> WasiResult<u32> {
@@ -150,7 +145,7 @@ async fn duplicate(
 }
 
 /// Creates a pipe, and writes the descriptors of its read end and its write end to the guest.
-fn create_pipe(caller: &mut Caller<'_, InstanceState>, into: u32) -> WasiResult<u32> {
+fn create_pipe(caller: &mut Guest<'_>, into: u32) -> WasiResult<u32> {
     guest::check(caller, into, 8)?;
     let table = &mut wasi_state(caller).table;
     let [reader, writer] = PipeEnd::pair();

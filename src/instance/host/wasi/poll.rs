@@ -4,17 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, select_all};
-use wasmtime::{Caller, Linker};
+use wasmtime::{Linker, Result};
 
 use super::descriptors::{OpenFile, OpenFileKind, rights};
 use super::errors::{WasiFailure, WasiResult, errno};
 use super::pipes::PipeEnd;
 use super::process::clock;
 use super::{MODULE, streams, wasi_state};
-use crate::instance::InstanceState;
 use crate::instance::files::synthetic::DeviceFile;
 use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::socket::{GuestSocket, SocketEvent};
+use crate::instance::{Guest, InstanceState};
 
 const MAX_SUBSCRIPTIONS: u32 = 1024;
 /// Sizes of the structures, in bytes.
@@ -43,7 +43,7 @@ enum PollKind {
     Invalid(u8),
 }
 
-pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         async "poll_oneoff"(subscriptions: u32, events: u32, n: u32, stored: u32) -> i32 => {
             if !(1..=MAX_SUBSCRIPTIONS).contains(&n) {
@@ -58,11 +58,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-async fn poll(
-    caller: &mut Caller<'_, InstanceState>,
-    subscriptions: u32,
-    n: u32,
-) -> wasmtime::Result<Vec<[u8; EVENT_SIZE]>> {
+async fn poll(caller: &mut Guest<'_>, subscriptions: u32, n: u32) -> Result<Vec<[u8; EVENT_SIZE]>> {
     let bytes = guest::read(caller, subscriptions, n * SUBSCRIPTION_SIZE as u32)?;
     let requested: Vec<_> =
         bytes.chunks_exact(SUBSCRIPTION_SIZE).map(PollSubscription::parse).collect();
@@ -92,12 +88,11 @@ async fn poll(
 
 /// Waits until a socket, a pipe or stdin in the set is ready. Returns `false` on timeout.
 async fn wait_for_streams(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     wait_set: &PollWaitSet,
     timeout: Option<Duration>,
 ) -> bool {
-    let deadline = tokio::time::Instant::now()
-        + timeout.map_or(MAX_SLEEP, |remaining| remaining.min(MAX_SLEEP));
+    let deadline = tokio::time::Instant::now() + timeout.unwrap_or(MAX_SLEEP).min(MAX_SLEEP);
     loop {
         let remaining = deadline.saturating_duration_since(tokio::time::Instant::now());
         if remaining.is_zero() {
@@ -115,7 +110,7 @@ async fn wait_for_streams(
 }
 
 /// Sleeps without holding the run permit. Cancelling the call interrupts the sleep.
-async fn sleep(caller: &mut Caller<'_, InstanceState>, time: Duration) {
+async fn sleep(caller: &mut Guest<'_>, time: Duration) {
     // This uses the control runtime's timer, because the guest runtime has none.
     waits::block(caller, tokio::time::sleep(time.min(MAX_SLEEP))).await;
 }
@@ -157,7 +152,7 @@ impl PollWaitSet {
 /// Returns the events that have already occurred (ready streams, expired clocks and errors), and
 /// the streams to wait for.
 fn ready_events(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     requested: &[PollSubscription],
 ) -> (Vec<[u8; EVENT_SIZE]>, PollWaitSet) {
     let (mut events, mut wait_set) = (Vec::new(), PollWaitSet::default());
@@ -199,11 +194,7 @@ enum Readiness {
     Pipe(Arc<OpenFile>),
 }
 
-fn readiness(
-    caller: &mut Caller<'_, InstanceState>,
-    fd: u32,
-    write: bool,
-) -> WasiResult<Readiness> {
+fn readiness(caller: &mut Guest<'_>, fd: u32, write: bool) -> WasiResult<Readiness> {
     let open = wasi_state(caller).table.get(fd)?;
     open.check_right(rights::POLL)?;
     Ok(match &open.kind {

@@ -1,12 +1,13 @@
 //! WASI arguments, clocks, randomness and exit.
 
 use rand::RngCore;
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
+use super::environment::{write_sizes, write_strings};
 use super::{MODULE, errno};
 use crate::coop::yield_now;
 use crate::instance::host::{guest, imports};
-use crate::instance::{GuestStop, InstanceState};
+use crate::instance::{Guest, GuestStop, InstanceState};
 
 /// The random bytes generated between yields to the worker's other tasks.
 const RANDOM_CHUNK: usize = 16 << 10;
@@ -59,27 +60,14 @@ fn resolution(state: &InstanceState) -> u64 {
     state.call.entry.settings.clock_resolution_ns.max(1)
 }
 
-fn args_sizes_get(mut caller: Caller<'_, InstanceState>, count: u32, size: u32) -> Result {
-    let args = args(caller.data());
-    let bytes: usize = args.iter().map(|arg| arg.len() + 1).sum();
-    let args = u32::try_from(args.len()).unwrap_or(u32::MAX);
-    guest::write_u32(&mut caller, count, args)?;
-    guest::write_u32(&mut caller, size, u32::try_from(bytes).unwrap_or(u32::MAX))?;
-    Ok(errno::SUCCESS)
+fn args_sizes_get(mut caller: Guest<'_>, count: u32, size: u32) -> Result {
+    let args: Vec<_> = args(caller.data()).into_iter().map(str::to_owned).collect();
+    write_sizes(&mut caller, &args, count, size)
 }
 
-fn args_get(mut caller: Caller<'_, InstanceState>, argv: u32, buffer: u32) -> Result {
-    let mut pointers = Vec::new();
-    let mut text = Vec::new();
-    for arg in args(caller.data()) {
-        let offset = u32::try_from(text.len()).unwrap_or(u32::MAX);
-        pointers.extend_from_slice(&buffer.wrapping_add(offset).to_le_bytes());
-        text.extend_from_slice(arg.as_bytes());
-        text.push(0);
-    }
-    guest::write(&mut caller, argv, &pointers)?;
-    guest::write(&mut caller, buffer, &text)?;
-    Ok(errno::SUCCESS)
+fn args_get(mut caller: Guest<'_>, argv: u32, buffer: u32) -> Result {
+    let args: Vec<_> = args(caller.data()).into_iter().map(str::to_owned).collect();
+    write_strings(&mut caller, &args, argv, buffer)
 }
 
 /// Returns `argv`: the function's name, followed by its arguments.
@@ -87,7 +75,7 @@ pub fn args(state: &InstanceState) -> Vec<&str> {
     std::iter::once(state.call.key.name.as_str()).chain(state.args()).collect()
 }
 
-fn clock_res_get(mut caller: Caller<'_, InstanceState>, id: u32, ptr: u32) -> Result {
+fn clock_res_get(mut caller: Guest<'_>, id: u32, ptr: u32) -> Result {
     if clock(caller.data(), id).is_none() {
         return Ok(errno::INVAL);
     }
@@ -96,13 +84,13 @@ fn clock_res_get(mut caller: Caller<'_, InstanceState>, id: u32, ptr: u32) -> Re
     Ok(errno::SUCCESS)
 }
 
-fn clock_time_get(mut caller: Caller<'_, InstanceState>, id: u32, ptr: u32) -> Result {
+fn clock_time_get(mut caller: Guest<'_>, id: u32, ptr: u32) -> Result {
     let Some(now) = clock(caller.data(), id) else { return Ok(errno::INVAL) };
     guest::write(&mut caller, ptr, &now.to_le_bytes())?;
     Ok(errno::SUCCESS)
 }
 
-async fn random_get(caller: &mut Caller<'_, InstanceState>, ptr: u32, len: u32) -> Result {
+async fn random_get(caller: &mut Guest<'_>, ptr: u32, len: u32) -> Result {
     guest::check(caller, ptr, len)?;
     let mut done = 0;
     while done < len {

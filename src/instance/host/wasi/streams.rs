@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rand::RngCore;
-use wasmtime::{Caller, Linker};
+use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
 use super::errors::{WasiFailure, WasiResult, errno, return_errno};
@@ -15,10 +15,10 @@ use super::pipes::PipeEnd;
 use super::poll::MAX_SLEEP;
 use super::{MODULE, StdinPrefetch, stdout, wasi_state};
 use crate::coop::yield_now;
-use crate::instance::InstanceState;
 use crate::instance::files::RegularFile;
 use crate::instance::files::synthetic::DeviceFile;
 use crate::instance::host::{guest, imports, sockets, waits};
+use crate::instance::{Guest, InstanceState};
 
 /// The maximum number of buffers in one read or write.
 pub const IOV_MAX: u32 = 1024;
@@ -72,7 +72,7 @@ struct IovecCursor {
 }
 
 impl IovecCursor {
-    fn new(caller: &mut Caller<'_, InstanceState>, (table, count): (u32, u32)) -> WasiResult<Self> {
+    fn new(caller: &mut Guest<'_>, (table, count): (u32, u32)) -> WasiResult<Self> {
         if count > IOV_MAX {
             return Err(errno::INVAL.into());
         }
@@ -82,11 +82,7 @@ impl IovecCursor {
 
     /// Returns the address and length of the next chunk of at most `max_len` bytes, or `None` at
     /// the end.
-    fn next(
-        &mut self,
-        caller: &mut Caller<'_, InstanceState>,
-        max_len: u32,
-    ) -> WasiResult<Option<(u32, u32)>> {
+    fn next(&mut self, caller: &mut Guest<'_>, max_len: u32) -> WasiResult<Option<(u32, u32)>> {
         while self.len == 0 {
             if self.iovecs_left == 0 {
                 return Ok(None);
@@ -113,7 +109,7 @@ impl IovecCursor {
 
 /// Implements `fd_read`, and `fd_pread` if `offset` is given. Writes the byte count to `count_ptr`.
 async fn read(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     buffers: (u32, u32),
     offset: Option<u64>,
@@ -179,7 +175,7 @@ fn start_offset(explicit: Option<u64>, current: u64) -> WasiResult<u64> {
 
 /// Reads one chunk at `offset`. A short read means that no more data is available.
 async fn read_chunk(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     open: &OpenFile,
     offset: u64,
     into: &mut [u8],
@@ -192,10 +188,8 @@ async fn read_chunk(
             }
         }
         OpenFileKind::Synthetic(_, text) => {
-            let rest = usize::try_from(offset)
-                .ok()
-                .and_then(|offset| text.get(offset..))
-                .unwrap_or_default();
+            let rest = usize::try_from(offset).ok().and_then(|offset| text.get(offset..));
+            let rest = rest.unwrap_or_default();
             let count = rest.len().min(into.len());
             into.iter_mut().zip(rest).for_each(|(into, byte)| *into = *byte);
             count
@@ -216,18 +210,17 @@ async fn read_chunk(
             rand::rng().fill_bytes(into);
             into.len()
         }
-        OpenFileKind::Device(DeviceFile::Stdout | DeviceFile::Stderr) => {
+        OpenFileKind::Device(DeviceFile::Stdout | DeviceFile::Stderr) | OpenFileKind::Socket(_) => {
             return Err(errno::BADF.into());
         }
         OpenFileKind::Root | OpenFileKind::Directory(_) => return Err(errno::ISDIR.into()),
-        OpenFileKind::Socket(_) => return Err(errno::BADF.into()),
     })
 }
 
 /// Implements `fd_write`, and `fd_pwrite` if `offset` is given. Writes the byte count to
 /// `count_ptr`.
 async fn write(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     buffers: (u32, u32),
     offset: Option<u64>,
@@ -298,7 +291,7 @@ async fn write(
 /// Writes one chunk at `offset`, or appends it if that is `None`. Returns the offset after the
 /// write and the number of bytes written.
 async fn write_chunk(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     open: &OpenFile,
     offset: Option<u64>,
     bytes: &[u8],
@@ -334,7 +327,7 @@ async fn write_chunk(
 /// without waiting if the descriptor is non-blocking, or if the module has no threads that could
 /// make the pipe ready.
 async fn wait_for_pipe(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     open: &OpenFile,
     pipe: &PipeEnd,
     bytes: usize,
@@ -351,7 +344,7 @@ async fn wait_for_pipe(
 
 /// Writes to a pipe. A blocking write transfers everything, atomically up to [`PIPE_BUF`] bytes.
 async fn write_pipe(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     open: &OpenFile,
     pipe: &PipeEnd,
     bytes: &[u8],
@@ -372,7 +365,7 @@ async fn write_pipe(
 
 /// Implements `fd_seek` and `fd_tell`.
 fn seek(
-    caller: &mut Caller<'_, InstanceState>,
+    caller: &mut Guest<'_>,
     fd: u32,
     (offset, whence): (i64, u32),
     into: u32,
@@ -403,7 +396,7 @@ fn seek(
 }
 
 /// Waits for more stdin if the buffered input has been consumed.
-async fn refill_stdin(caller: &mut Caller<'_, InstanceState>) {
+async fn refill_stdin(caller: &mut Guest<'_>) {
     // Loop, because another thread may consume the new input first.
     while let Some((offset, mut prefetch)) = request_stdin(caller) {
         let more = waits::block(caller, &mut prefetch.0).await.unwrap_or_else(propagate_panic);
@@ -413,7 +406,7 @@ async fn refill_stdin(caller: &mut Caller<'_, InstanceState>) {
 
 /// Starts a request for more stdin, or takes the one in flight, and returns it with its offset in
 /// the stream. Returns `None` if a read would not block.
-fn request_stdin(caller: &mut Caller<'_, InstanceState>) -> Option<(u64, StdinPrefetch)> {
+fn request_stdin(caller: &mut Guest<'_>) -> Option<(u64, StdinPrefetch)> {
     let state = caller.data_mut();
     let offset = state.stdin_received.filter(|_| state.stdin.is_empty())?;
     let (host, runtime) = (state.host.clone(), state.control_runtime.clone());
@@ -428,15 +421,14 @@ fn propagate_panic(error: tokio::task::JoinError) -> Bytes {
 }
 
 /// Buffers the input that was received for `offset`. Empty input marks the end of the stream.
-fn accept_stdin(caller: &mut Caller<'_, InstanceState>, offset: u64, more: Bytes) {
+fn accept_stdin(caller: &mut Guest<'_>, offset: u64, more: Bytes) {
     let state = caller.data_mut();
     // Another thread has already received this input.
     if state.stdin_received != Some(offset) {
         return;
     }
     state.wasi.stdin_prefetch = None;
-    state.stdin_received =
-        state.stdin_received.filter(|_| !more.is_empty()).map(|offset| offset + more.len() as u64);
+    state.stdin_received = (!more.is_empty()).then_some(offset + more.len() as u64);
     state.stdin = more;
 }
 
@@ -446,10 +438,7 @@ pub fn would_stdin_block(state: &InstanceState) -> bool {
 }
 
 /// Waits up to `timeout` for stdin to become readable, and returns whether it is.
-pub async fn wait_for_stdin(
-    caller: &mut Caller<'_, InstanceState>,
-    timeout: Option<Duration>,
-) -> bool {
+pub async fn wait_for_stdin(caller: &mut Guest<'_>, timeout: Option<Duration>) -> bool {
     let is_new = caller.data().wasi.stdin_prefetch.is_none();
     let Some((offset, mut prefetch)) = request_stdin(caller) else { return true };
     // A program that polls with a zero timeout must still see input that has already arrived.
