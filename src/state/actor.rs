@@ -178,9 +178,8 @@ async fn close_store(mut store: Arc<ShardStore>) -> Result<(), StoreError> {
     loop {
         store = match Arc::try_unwrap(store) {
             Ok(store) if store.has_failed() => {
-                return Err(StoreError::Log(
-                    "a write failed before the shard driver panicked".into(),
-                ));
+                let reason = "a write failed before the shard driver panicked";
+                return Err(StoreError::Log(reason.into()));
             }
             Ok(_) => return Ok(()),
             Err(_) if Instant::now() >= deadline => {

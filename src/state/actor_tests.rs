@@ -120,7 +120,7 @@ impl TestNode {
     }
 
     fn panic(&self) {
-        assert!(self.state.driver_handle().try_send(|| ShardInput::Panic));
+        assert!(self.state.driver_handle().try_send(ShardInput::Panic));
     }
 
     async fn append(&self, key: &str, what: &[u8], time: Duration) -> Result<(), StateError> {

@@ -115,14 +115,13 @@ impl ShardDriver {
             }
             hosted.ops.take_released(reached, partial)
         });
-        let mut ready: Vec<ReplicaEffect> = Vec::new();
         let is_ready = |effect: &mut ReplicaEffect| match effect {
             ReplicaEffect::CompleteWrite { outcome: WriteResult::Committed { seq }, .. } => {
                 reached >= *seq && partial != Some(*seq)
             }
             _ => true,
         };
-        ready.extend(applying.settles.extract_if(.., is_ready));
+        let mut ready: Vec<_> = applying.settles.extract_if(.., is_ready).collect();
         while let Some((required, _)) = applying.deferred.front()
             && applying.is_fully_applied(*required)
         {

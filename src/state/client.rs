@@ -99,9 +99,8 @@ impl StateClient {
                 ShardAttemptOutcome::Done(OwnerResponse::Rejected(OpRejection::NoSpace), _)
                     if indeterminate =>
                 {
-                    return Err(StateError::Indeterminate(
-                        "the disks of the shard's replicas are full".into(),
-                    ));
+                    let reason = "the disks of the shard's replicas are full";
+                    return Err(StateError::Indeterminate(reason.into()));
                 }
                 ShardAttemptOutcome::Done(OwnerResponse::Rejected(rejection), _) => {
                     return Err(StateError::Rejected(rejection));
@@ -143,9 +142,9 @@ impl StateClient {
             match timeout_at(until.into(), self.driver.request(request, body, until)).await {
                 Ok((reply, bytes)) => (reply, bytes.into()),
                 Err(_) => {
-                    return ShardAttemptOutcome::Indeterminate(format!(
-                        "timed out waiting for the primary of {shard} on this node"
-                    ));
+                    let reason =
+                        format!("timed out waiting for the primary of {shard} on this node");
+                    return ShardAttemptOutcome::Indeterminate(reason);
                 }
             }
         } else {
@@ -155,10 +154,10 @@ impl StateClient {
             }
         };
         match reply {
-            OwnerResponse::Rejected(OpRejection::NotOwner) => ShardAttemptOutcome::Retry(format!(
-                "node {} is not currently serving {shard}",
-                entry.owner
-            )),
+            OwnerResponse::Rejected(OpRejection::NotOwner) => {
+                let reason = format!("node {} is not currently serving {shard}", entry.owner);
+                ShardAttemptOutcome::Retry(reason)
+            }
             OwnerResponse::Rejected(OpRejection::Unavailable(reason)) if session_expired => {
                 ShardAttemptOutcome::SessionExpired(reason)
             }
@@ -172,15 +171,15 @@ impl StateClient {
     async fn request_peer(
         &self,
         primary: NodeId,
-        ask: OwnerRequest,
+        request: OwnerRequest,
         body: Bytes,
         until: Instant,
     ) -> Result<(OwnerResponse, ReplyBody), String> {
-        let request = StateNodeRequest::Owner(ask);
+        let request = StateNodeRequest::Owner(request);
         let reply = self.net.request_head(primary, ServiceId::State, &request, body, until).await;
         let reply = reply.map_err(|error| error.to_string())?;
         match wire::decode("state reply", &reply.head) {
-            Ok(StateNodeResponse::Owner(answer)) => Ok((answer, reply.body)),
+            Ok(StateNodeResponse::Owner(response)) => Ok((response, reply.body)),
             Ok(_) => Err(format!("node {primary} sent an unexpected reply")),
             Err(error) => Err(format!("node {primary}: {error}")),
         }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -142,8 +142,7 @@ impl DriverShared {
         self.inbox.try_send(input).map_err(|error| {
             self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             match error {
-                std::sync::mpsc::TrySendError::Full(input)
-                | std::sync::mpsc::TrySendError::Disconnected(input) => input,
+                TrySendError::Full(input) | TrySendError::Disconnected(input) => input,
             }
         })
     }
@@ -156,6 +155,13 @@ impl DriverShared {
             }
             input = rejected;
             tokio::time::sleep(ENQUEUE_RETRY_DELAY).await;
+        }
+    }
+
+    /// Queues an operation again after it has waited, or rejects it if the inbox is full.
+    pub fn requeue(&self, op: PendingOp) {
+        if let Err(ShardInput::Op(op)) = self.try_enqueue(ShardInput::Op(Box::new(op))) {
+            op.reject(OpRejection::Unavailable("the primary is overloaded".into()));
         }
     }
 
@@ -225,14 +231,11 @@ impl ShardDriverHandle {
         body: Bytes,
         deadline: Instant,
     ) -> (OwnerResponse, Bytes) {
-        let unavailable = |reason: &str| {
-            (OwnerResponse::Rejected(OpRejection::Unavailable(reason.into())), Bytes::new())
-        };
         let (reply, response) = oneshot::channel();
         self.submit(PendingOp::new(request, body, deadline, OpReplyTarget::Local(reply)));
-        response
-            .await
-            .unwrap_or_else(|_| unavailable("the primary dropped the operation without replying"))
+        let reason = "the primary dropped the operation without replying";
+        let rejected = || OwnerResponse::Rejected(OpRejection::Unavailable(reason.into()));
+        response.await.unwrap_or_else(|_| (rejected(), Bytes::new()))
     }
 
     /// Queues an operation, or rejects it if the inbox is full.
@@ -242,12 +245,19 @@ impl ShardDriverHandle {
         }
     }
 
-    /// Lists values on the shards that this node serves. Returns `None` if the driver is
-    /// overloaded.
-    pub async fn list(&self, list: ListValues) -> Option<ValuePage> {
+    /// Sends a request to the driver, and waits for the reply. Returns `None` if it is overloaded.
+    pub async fn query<T>(
+        &self,
+        to_input: impl FnOnce(oneshot::Sender<T>) -> ShardInput,
+    ) -> Option<T> {
         let (reply, response) = oneshot::channel();
-        self.shared.try_enqueue(ShardInput::List(list, reply)).ok()?;
+        self.shared.try_enqueue(to_input(reply)).ok()?;
         response.await.ok()
+    }
+
+    /// Lists values on the shards that this node serves.
+    pub async fn list(&self, list: ListValues) -> Option<ValuePage> {
+        self.query(|reply| ShardInput::List(list, reply)).await
     }
 
     /// The store of this node's replicas, including followers. Hold it for one read only, because a
@@ -261,24 +271,14 @@ impl ShardDriverHandle {
         &self.shared.own_writes
     }
 
-    /// The number of shards that this node serves.
-    pub fn served_shards(&self) -> usize {
-        (0..SHARDS).filter(|shard| self.shared.serving(ShardId(*shard)) > 0).count()
-    }
-
-    /// Queues messages from another node's replicas. They are dropped if the inbox is full.
-    pub fn deliver(&self, from: NodeId, messages: Vec<(ReplicaMessage, Bytes)>, bytes: usize) {
-        let _ = self.shared.try_enqueue(ShardInput::Messages(from, messages, bytes));
-    }
-
     /// Queues an input, or drops it if the inbox is full.
     pub fn send(&self, input: ShardInput) {
         let _ = self.shared.try_enqueue(input);
     }
 
     /// Queues an input. Returns `false` if the inbox is full.
-    pub fn try_send(&self, input: impl FnOnce() -> ShardInput) -> bool {
-        self.shared.try_enqueue(input()).is_ok()
+    pub fn try_send(&self, input: ShardInput) -> bool {
+        self.shared.try_enqueue(input).is_ok()
     }
 
     /// Why the write-ahead log or the driver has failed, if it has.
@@ -471,7 +471,7 @@ impl ShardDriver {
         }
     }
 
-    fn notify_all(&mut self, event: &ReplicaEvent, now: Instant) {
+    pub(super) fn notify_all(&mut self, event: &ReplicaEvent, now: Instant) {
         let shards: Vec<ShardId> = self.replicas.keys().copied().collect();
         for shard in shards {
             self.notify(shard, event.clone(), now);

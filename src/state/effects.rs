@@ -36,15 +36,10 @@ impl ShardDriver {
     pub(super) fn run_effects(&mut self, now: Instant) -> bool {
         for _ in 0..MAX_ROUNDS {
             let mut after_sync = Vec::new();
-            let mut idle = true;
-            let shards: Vec<ShardId> = self
-                .replicas
-                .iter()
-                .filter(|(_, hosted)| hosted.dirty)
-                .map(|(id, _)| *id)
-                .collect();
+            let dirty = self.replicas.iter().filter(|(_, hosted)| hosted.dirty);
+            let shards: Vec<ShardId> = dirty.map(|(shard, _)| *shard).collect();
+            let idle = shards.is_empty();
             for shard in shards {
-                idle = false;
                 after_sync.push((shard, self.flush_replica(shard, now)));
             }
             // Send before the fsync, so that the other nodes write in parallel.
@@ -73,8 +68,8 @@ impl ShardDriver {
         let epoch = hosted.replica.serving_epoch();
         let primary_epoch = hosted.replica.primary_epoch();
         if primary_epoch != std::mem::replace(&mut hosted.primary_epoch, primary_epoch) {
-            if let Some(term) = primary_epoch {
-                self.shared.history.record_epoch(shard, term);
+            if let Some(epoch) = primary_epoch {
+                self.shared.history.record_epoch(shard, epoch);
             }
             // Keep the head if serving merely pauses, as in a failed handover: the records logged
             // by then commit later, and new writes must follow them.
@@ -265,7 +260,7 @@ impl ShardDriver {
                 self.shared.fail(&reason);
             }
             self.failed = Some(reason.clone());
-            return self.fail_all_replicas(&reason, now);
+            return self.notify_all(&ReplicaEvent::Failed(reason), now);
         }
         tracing::error!(%shard, reason, "the replica failed and is out of service");
         self.notify(shard, ReplicaEvent::Failed(reason), now);
@@ -294,8 +289,8 @@ impl ShardDriver {
         // primary resumes with any space, because reads depend on it.
         let has_space =
             if is_primary { self.store.free_bytes() > 0 } else { self.store.has_space(0) };
+        self.abort_applying(shard, now);
         if !has_space {
-            self.abort_applying(shard, now);
             // This replica may be what fills the disk. If it is not in sync, it can be rebuilt from
             // the others.
             if !is_in_sync && let Err(error) = self.store.wipe(shard, true) {
@@ -303,7 +298,6 @@ impl ShardDriver {
             }
             return self.schedule_retry(shard, now);
         }
-        self.abort_applying(shard, now);
         match self.store.shard_status(shard) {
             Ok(opened) if opened.damage.is_none() => {
                 self.notify(shard, ReplicaEvent::Reopened(to_opened_log(&opened)), now);
@@ -337,13 +331,6 @@ impl ShardDriver {
     /// corrupt: it could not be rebuilt, and most of its values are intact.
     fn is_only_replica(&self, shard: ShardId) -> bool {
         self.table.get(shard).is_some_and(|entry| entry.in_sync == [self.me])
-    }
-
-    fn fail_all_replicas(&mut self, reason: &str, now: Instant) {
-        let shards: Vec<ShardId> = self.replicas.keys().copied().collect();
-        for shard in shards {
-            self.notify(shard, ReplicaEvent::Failed(reason.to_owned()), now);
-        }
     }
 
     fn propose(&self, change: ShardChange) {
@@ -468,14 +455,11 @@ fn to_replica_record(record: store::ShardRecord) -> ReplicaRecord {
 }
 
 fn to_opened_log(opened: &store::OpenedShard) -> OpenedLog {
-    let point = |(term, seq)| LogPoint { epoch: ReplicaEpoch(term), seq };
+    let point = |(epoch, seq)| LogPoint { epoch: ReplicaEpoch(epoch), seq };
+    let starts = opened.epoch_starts.iter().map(|(epoch, seq)| (ReplicaEpoch(*epoch), *seq));
     OpenedLog {
         base: point(opened.base),
-        epoch_starts: opened
-            .epoch_starts
-            .iter()
-            .map(|(term, seq)| (ReplicaEpoch(*term), *seq))
-            .collect(),
+        epoch_starts: starts.collect(),
         last: opened.last,
         applied: opened.applied,
         blank: opened.blank,

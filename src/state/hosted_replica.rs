@@ -27,14 +27,8 @@ pub struct HostedReplica {
 
 impl HostedReplica {
     pub fn new(replica: ShardReplica) -> Self {
-        Self {
-            replica,
-            primary_epoch: None,
-            ops: PendingOps::default(),
-            dirty: true,
-            retry_at: None,
-            retries: 0,
-        }
+        let ops = PendingOps::default();
+        Self { replica, primary_epoch: None, ops, dirty: true, retry_at: None, retries: 0 }
     }
 
     /// Whether no node can serve the shard because the replicas' disks are full.
@@ -58,11 +52,9 @@ struct PrimaryHistoryEntry {
 impl PrimaryHistory {
     /// Records that this node is the primary in a new epoch, before other nodes learn of it.
     pub fn record_epoch(&self, shard: ShardId, epoch: ReplicaEpoch) {
-        let new = || PrimaryHistoryEntry {
-            last: PreviousPrimary { epoch, proposal: None },
-            in_doubt: false,
-        };
-        self.0.lock().entry(shard).or_insert_with(new).last.epoch = epoch;
+        let last = PreviousPrimary { epoch, proposal: None };
+        let new = PrimaryHistoryEntry { last, in_doubt: false };
+        self.0.lock().entry(shard).or_insert(new).last.epoch = epoch;
     }
 
     /// Records a proposal, which may be a retry.

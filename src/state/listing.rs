@@ -72,11 +72,8 @@ fn merge(
     for (index, shard) in shards.iter().enumerate() {
         let buffered = VecDeque::from(read_shard(*shard, &list)?);
         heap.extend(buffered.front().map(|first| Reverse((first.key.clone(), index))));
-        listings.push(ShardListing {
-            shard: *shard,
-            is_exhausted: buffered.len() < batch_size,
-            buffered,
-        });
+        let is_exhausted = buffered.len() < batch_size;
+        listings.push(ShardListing { shard: *shard, buffered, is_exhausted });
     }
     let mut page = Vec::with_capacity(page_size.min(MAX_LISTED as usize));
     while page.len() < page_size

@@ -113,19 +113,15 @@ pub fn split_batch(
         let len = len as usize;
         let end = offset.saturating_add(len);
         if len > MAX_BODY || end > body.len() {
-            return Err(malformed(format!(
-                "invalid payload length {len} in a body of length {}",
-                body.len()
-            )));
+            let reason = format!("invalid payload length {len} in a body of length {}", body.len());
+            return Err(malformed(reason));
         }
         messages.push((message, body.slice(offset..end)));
         offset = end;
     }
     if offset != body.len() {
-        return Err(malformed(format!(
-            "{} after the last payload",
-            counted(body.len() - offset, "byte")
-        )));
+        let extra = counted(body.len() - offset, "byte");
+        return Err(malformed(format!("{extra} after the last payload")));
     }
     Ok(messages)
 }

@@ -42,12 +42,12 @@ impl PendingOp {
         Self { request, body, deadline: deadline.min(requested), unlock_deadline: None, reply_to }
     }
 
-    pub fn reply(self, answer: OwnerResponse, bytes: Bytes) {
+    pub fn reply(self, response: OwnerResponse, bytes: Bytes) {
         match self.reply_to {
             // Sending fails only if the caller has terminated.
-            OpReplyTarget::Local(reply) => drop(reply.send((answer, bytes))),
+            OpReplyTarget::Local(reply) => drop(reply.send((response, bytes))),
             OpReplyTarget::Peer { reply, .. } => {
-                reply.send(&StateNodeResponse::Owner(answer), bytes)
+                reply.send(&StateNodeResponse::Owner(response), bytes)
             }
         }
     }
@@ -106,9 +106,8 @@ impl PendingOps {
         if self.try_reserve() {
             self.by_record.entry(seq).or_default().push(op);
         } else {
-            op.reject(OpRejection::Unavailable(
-                "too many operations are waiting for earlier writes".into(),
-            ));
+            let reason = "too many operations are waiting for earlier writes";
+            op.reject(OpRejection::Unavailable(reason.into()));
         }
     }
 

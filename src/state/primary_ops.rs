@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::driver::{ShardDriver, ShardInput};
+use super::driver::{CHECKPOINT_INTERVAL, CheckpointOutcome, ShardDriver, ShardInput};
 use super::hosted_replica::HostedReplica;
 use super::metrics::StateGaugeValues;
 use super::pending_ops::{AfterCommit, PendingOp};
@@ -14,7 +14,7 @@ use super::values::{DecisionContext, OpDecision, ReadPlan};
 use crate::id::NodeId;
 use crate::wire::consensus::SessionId;
 use crate::wire::locks::LockMode;
-use crate::wire::shards::{ShardEntry, ShardId};
+use crate::wire::shards::ShardId;
 use crate::wire::state::{OpRejection, OwnerResponse, ValueOp};
 
 /// How long to wait for this node to apply the Raft entry that granted a lock.
@@ -28,13 +28,8 @@ impl ShardDriver {
     pub(super) fn handle_op(&mut self, op: PendingOp, now: Instant) {
         let shard = op.request.key.shard();
         let Some(epoch) = self.serving_epoch(shard) else {
-            let is_out_of_space =
-                self.replicas.get(&shard).is_some_and(HostedReplica::is_out_of_space);
-            return op.reject(if is_out_of_space {
-                OpRejection::NoSpace
-            } else {
-                OpRejection::NotOwner
-            });
+            let is_full = self.replicas.get(&shard).is_some_and(HostedReplica::is_out_of_space);
+            return op.reject(if is_full { OpRejection::NoSpace } else { OpRejection::NotOwner });
         };
         match self.admit(&op, epoch) {
             Ok(true) => {}
@@ -98,16 +93,10 @@ impl ShardDriver {
         if write_proof.is_some_and(|proof| holder_token != Some(proof.token)) {
             return Err(OpRejection::LockLost);
         }
+        let is_value_write = matches!(op.request.op, ValueOp::Write { .. });
         match holder_token {
-            Some(holder_token) if token.is_some_and(|token| token < holder_token) => {
-                Err(OpRejection::LockLost)
-            }
-            Some(holder_token)
-                if token != Some(holder_token)
-                    && matches!(op.request.op, ValueOp::Write { .. }) =>
-            {
-                Err(OpRejection::Locked)
-            }
+            Some(held) if token.is_some_and(|token| token < held) => Err(OpRejection::LockLost),
+            Some(held) if token != Some(held) && is_value_write => Err(OpRejection::Locked),
             _ => Ok(true),
         }
     }
@@ -136,9 +125,7 @@ impl ShardDriver {
                 let reason = "the primary has not yet applied the lock grant";
                 return op.reject(OpRejection::Unavailable(reason.into()));
             }
-            if let Err(ShardInput::Op(op)) = shared.try_enqueue(ShardInput::Op(Box::new(op))) {
-                op.reject(OpRejection::Unavailable("the primary is overloaded".into()));
-            }
+            shared.requeue(op);
         });
     }
 
@@ -155,9 +142,7 @@ impl ShardDriver {
             };
             // The retry checks the lock again, whether or not this times out.
             let _ = tokio::time::timeout_at(until.into(), released).await;
-            if let Err(ShardInput::Op(op)) = shared.try_enqueue(ShardInput::Op(Box::new(op))) {
-                op.reject(OpRejection::Unavailable("the primary is overloaded".into()));
-            }
+            shared.requeue(op);
         });
     }
 
@@ -251,9 +236,7 @@ impl ShardDriver {
         let shared = self.shared.clone();
         self.runtime.spawn(async move {
             tokio::time::sleep_until(at.into()).await;
-            if let Err(ShardInput::Op(op)) = shared.try_enqueue(ShardInput::Op(Box::new(op))) {
-                op.reject(OpRejection::Unavailable("the primary is overloaded".into()));
-            }
+            shared.requeue(op);
         });
     }
 
@@ -289,26 +272,18 @@ impl ShardDriver {
         let served: Vec<ShardId> =
             self.replicas.keys().copied().filter(|shard| self.shared.serving(*shard) > 0).collect();
         for shard in served {
-            let overdue = self.store.cleanup_record(shard, self.elapsed_ms(now), &|session| {
-                self.is_session_expired(session)
-            });
+            let has_ended = |session| self.is_session_expired(session);
+            let overdue = self.store.cleanup_record(shard, self.elapsed_ms(now), &has_ended);
             match overdue {
-                Ok(Some(body)) => {
-                    let _ = self.write_record(shard, body, AfterCommit::Nothing, now);
-                }
+                Ok(Some(body)) => drop(self.write_record(shard, body, AfterCommit::Nothing, now)),
                 Ok(None) => {}
                 Err(error) => self.fail_replica(shard, &error, now),
             }
         }
-        let due: Vec<ShardId> = self
-            .replicas
-            .iter_mut()
-            .filter(|(_, hosted)| hosted.retry_at.is_some_and(|at| now >= at))
-            .map(|(shard, hosted)| {
-                hosted.retry_at = None;
-                *shard
-            })
-            .collect();
+        let mut due = Vec::new();
+        for (shard, hosted) in &mut self.replicas {
+            due.extend(hosted.retry_at.take_if(|at| now >= *at).map(|_| *shard));
+        }
         for shard in due {
             self.resume(shard, now);
         }
@@ -318,27 +293,21 @@ impl ShardDriver {
     }
 
     fn update_gauges(&self) {
-        let owned: Vec<_> = self
-            .replicas
-            .keys()
-            .filter_map(|id| self.table.get(*id))
-            .filter(|s| s.owner == self.me)
-            .collect();
-        let is_under_replicated = |shard: &&&std::sync::Arc<ShardEntry>| {
-            !shard.targets.iter().all(|node| shard.in_sync.contains(node))
-        };
+        let entries = self.replicas.keys().filter_map(|shard| self.table.get(*shard));
+        let owned: Vec<_> = entries.filter(|entry| entry.owner == self.me).collect();
+        let under_replicated =
+            owned.iter().filter(|it| it.targets.iter().any(|node| !it.in_sync.contains(node)));
         let failed = self.replicas.values().filter(|hosted| hosted.retry_at.is_some()).count();
         self.gauges.set(&StateGaugeValues {
             free: self.store.free_bytes(),
             owned: owned.len(),
-            under_replicated: owned.iter().filter(is_under_replicated).count(),
+            under_replicated: under_replicated.count(),
             failed: if self.failed.is_some() { self.replicas.len() } else { failed },
         });
     }
 
     fn checkpoint_if_due(&mut self, now: Instant) {
-        let due = now.saturating_duration_since(self.last_checkpoint)
-            >= super::driver::CHECKPOINT_INTERVAL;
+        let due = now.saturating_duration_since(self.last_checkpoint) >= CHECKPOINT_INTERVAL;
         // A checkpoint frees the space of deleted values.
         let is_needed = due || self.store.needs_checkpoint() || !self.store.has_space(0);
         if self.failed.is_some() || self.checkpointing || !is_needed {
@@ -355,7 +324,7 @@ impl ShardDriver {
         });
     }
 
-    pub(super) fn on_checkpoint(&mut self, result: super::driver::CheckpointOutcome, now: Instant) {
+    pub(super) fn on_checkpoint(&mut self, result: CheckpointOutcome, now: Instant) {
         debug_assert!(self.checkpointing, "finished a checkpoint that was not started");
         self.checkpointing = false;
         match result {

@@ -7,17 +7,15 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
 use super::driver::{ShardDriver, ShardDriverHandle, ShardInput};
+use super::setup::query_node;
 use super::values::KEY_COST;
 use crate::consensus::Consensus;
 use crate::id::NodeId;
-use crate::net::{Net, ServiceId};
-use crate::wire::decode;
+use crate::net::Net;
 use crate::wire::state::{
     MAX_USERS, OwnerRequest, StateNodeRequest, StateNodeResponse, ValueOp, WriteOp,
 };
@@ -67,9 +65,8 @@ impl ShardDriver {
             Some(local) => (local.used, local.staged),
             None => {
                 let (used, staged) = self.local_usage(user);
-                self.usage
-                    .local
-                    .insert(user.to_owned(), LocalQuotaUsage { counted_at: now, used, staged });
+                let local = LocalQuotaUsage { counted_at: now, used, staged };
+                self.usage.local.insert(user.to_owned(), local);
                 self.usage.writers.lock().insert(user.to_owned());
                 (used, staged)
             }
@@ -119,9 +116,8 @@ impl ShardDriver {
             known.len() <= MAX_REMOTE_USERS && table.iter().any(|(_, shard)| shard.owner == *node)
         });
         self.usage.remote.entry(node).or_default().extend(used);
-        self.usage
-            .local
-            .retain(|_, local| now.saturating_duration_since(local.counted_at) < EXCHANGE_INTERVAL);
+        let local = &mut self.usage.local;
+        local.retain(|_, user| now.saturating_duration_since(user.counted_at) < EXCHANGE_INTERVAL);
     }
 }
 
@@ -135,10 +131,7 @@ pub async fn exchange_usage(
 ) {
     loop {
         tokio::time::sleep(EXCHANGE_INTERVAL).await;
-        let users: Vec<String> = {
-            let all: Vec<String> = writers.lock().drain().collect();
-            all.into_iter().take(MAX_USERS).collect()
-        };
+        let users: Vec<String> = writers.lock().drain().take(MAX_USERS).collect();
         let shards = consensus.shards();
         let nodes: HashSet<NodeId> =
             shards.iter().map(|(_, shard)| shard.owner).filter(|owner| *owner != me).collect();
@@ -151,12 +144,10 @@ pub async fn exchange_usage(
             let (net, request, users, driver) = (&net, &request, users.clone(), &driver);
             async move {
                 let deadline = Instant::now() + EXCHANGE_INTERVAL;
-                let reply =
-                    net.request(node, ServiceId::State, request, Bytes::new(), deadline).await;
-                let decoded = reply.ok().and_then(|reply| decode("usage reply", &reply.head).ok());
-                if let Some(StateNodeResponse::Usage(used)) = decoded {
-                    driver
-                        .send(ShardInput::RemoteUsage(node, users.into_iter().zip(used).collect()));
+                let reply = query_node(net, node, request, deadline).await;
+                if let Some(StateNodeResponse::Usage(used)) = reply {
+                    let used = users.into_iter().zip(used).collect();
+                    driver.send(ShardInput::RemoteUsage(node, used));
                 }
             }
         });
@@ -165,11 +156,8 @@ pub async fn exchange_usage(
 }
 
 impl ShardDriverHandle {
-    /// Each user's usage on the shards that this node serves, or `None` if the driver is
-    /// overloaded.
+    /// Each user's usage on the shards that this node serves.
     pub async fn usage(&self, users: Vec<String>) -> Option<Vec<u64>> {
-        let (reply, response) = oneshot::channel();
-        self.try_send(|| ShardInput::Usage(users, reply)).then_some(())?;
-        response.await.ok()
+        self.query(|reply| ShardInput::Usage(users, reply)).await
     }
 }

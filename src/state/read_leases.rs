@@ -2,7 +2,7 @@
 //! log's primary. This is a pure state machine.
 //!
 //! The protocol is that of Gray and Cheriton's leases, on which NFSv4 read delegations also build.
-//! A node that watches a value receives its version with a lease. For the next [`READ_LEASE_DURATION`], no
+//! A node that watches a value receives its version with a lease. For [`READ_LEASE_DURATION`], no
 //! other node is told of a newer version, so the holder can treat its own as the latest.
 //!
 //! It differs from its ancestors in three ways:
@@ -57,8 +57,7 @@ impl ReadLeases {
 
     /// Grants a lease on this version, and removes expired leases.
     pub fn grant(&mut self, key: &StateKey, version: ValueVersion, holder: NodeId, now: Instant) {
-        while self.expiry_queue.front().is_some_and(|(until, _)| *until <= now) {
-            let Some((_, key)) = self.expiry_queue.pop_front() else { break };
+        while let Some((_, key)) = self.expiry_queue.pop_front_if(|(until, _)| *until <= now) {
             if self.granted.get(&key).is_some_and(|lease| lease.until <= now) {
                 self.granted.remove(&key);
             }

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use tokio::sync::oneshot;
 
-use super::driver::ShardDriver;
+use super::driver::{ShardDriver, ShardDriverHandle, ShardInput};
 use super::pending_ops::{AfterCommit, PendingOp};
 use super::values::{CallRows, RowFragment};
 use crate::clock::now_us;
@@ -45,10 +45,8 @@ impl ShardDriver {
 
     /// Deletes the rows that have expired or exceed the limits.
     pub(super) fn expire_rows(&mut self, now: Instant) {
-        self.change_rows(
-            |rows| rows.expired(now_us() / 1000, (MAX_ROWS_PER_USER, MAX_ROWS_PER_SHARD)),
-            now,
-        );
+        let limits = (MAX_ROWS_PER_USER, MAX_ROWS_PER_SHARD);
+        self.change_rows(|rows| rows.expired(now_us() / 1000, limits), now);
     }
 
     /// Deletes the calls and schedules of a removed user.
@@ -57,12 +55,8 @@ impl ShardDriver {
     }
 
     fn change_rows(&mut self, change: impl Fn(&CallRows) -> Option<RowChange>, now: Instant) {
-        let served: Vec<ShardId> = self
-            .replicas
-            .keys()
-            .copied()
-            .filter(|shard| self.serving_epoch(*shard).is_some())
-            .collect();
+        let mut served: Vec<ShardId> = self.replicas.keys().copied().collect();
+        served.retain(|shard| self.serving_epoch(*shard).is_some());
         for shard in served {
             match self.store.row_change_record(shard, &change) {
                 Ok(None) => {}
@@ -102,24 +96,9 @@ impl ShardDriver {
     }
 }
 
-impl super::driver::ShardDriverHandle {
-    /// Deletes the rows of a user's requests before `before_us` from the shards that this node
-    /// serves.
-    pub fn delete_rows(&self, user: &str, before_us: u64) {
-        self.try_send(|| super::driver::ShardInput::DeleteRows(user.to_owned(), before_us));
-    }
-
-    /// Finds the rows of calls that have no coordinator, on the shards that this node serves.
-    pub async fn orphaned_rows(&self, max: usize) -> Vec<CallRow> {
-        let (reply, response) = oneshot::channel();
-        let sent = self.try_send(|| super::driver::ShardInput::OrphanedRows(max, reply));
-        if sent { response.await.unwrap_or_default() } else { Vec::new() }
-    }
-
+impl ShardDriverHandle {
     /// Lists rows on the shards that this node serves.
     pub async fn list_rows(&self, list: ListRows) -> RowPage {
-        let (reply, response) = oneshot::channel();
-        let sent = self.try_send(|| super::driver::ShardInput::ListRows(Box::new(list), reply));
-        if sent { response.await.unwrap_or_default() } else { RowPage::default() }
+        self.query(|reply| ShardInput::ListRows(Box::new(list), reply)).await.unwrap_or_default()
     }
 }

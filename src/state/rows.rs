@@ -8,12 +8,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::timeout_at;
 
+use super::driver::ShardInput;
 use super::global::{Destination, StateError};
 use super::row_ops::RowPage;
-use super::setup::State;
+use super::setup::{State, query_node};
 use crate::id::{Name, NodeId};
-use crate::net::ServiceId;
-use crate::wire::decode;
 use crate::wire::records::{CallRow, ListRows, RowRequest, RowResponse, row_key};
 use crate::wire::shards::SHARDS;
 use crate::wire::state::{OwnerResponse, StateNodeRequest, StateNodeResponse, ValueOp};
@@ -35,14 +34,15 @@ impl State {
         }
     }
 
-    /// Deletes the rows of a user's requests before `before_us` from the shards that this node serves.
+    /// Deletes the rows of a user's requests before `before_us` from the shards served here.
     pub fn forget_rows(&self, user: &Name, before_us: u64) {
-        self.driver_handle().delete_rows(user.as_str(), before_us);
+        self.driver_handle().send(ShardInput::DeleteRows(user.to_string(), before_us));
     }
 
     /// Returns up to `max` rows that need a coordinator, from the shards that this node serves.
     pub async fn orphaned_rows(&self, max: usize) -> Vec<CallRow> {
-        self.driver_handle().orphaned_rows(max).await
+        let rows = self.driver_handle().query(|reply| ShardInput::OrphanedRows(max, reply));
+        rows.await.unwrap_or_default()
     }
 
     /// Lists the rows of all shards, newest first. Fails if a shard is not served by the deadline.
@@ -75,9 +75,7 @@ impl State {
                 let own = self.driver_handle().list_rows(list.clone());
                 return timeout_at(deadline.into(), own).await.ok();
             }
-            let (request, none) = (StateNodeRequest::Rows(list.clone()), Bytes::new());
-            let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
-            match decode("call listing", &reply.ok()?.head).ok()? {
+            match query_node(net, node, &StateNodeRequest::Rows(list.clone()), deadline).await? {
                 StateNodeResponse::Rows(rows, shards) => Some((rows, shards)),
                 _ => None,
             }

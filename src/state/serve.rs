@@ -55,12 +55,8 @@ impl Inbound for PrimaryService {
         match request {
             StateNodeRequest::Owner(op_request) => {
                 let reply_to = OpReplyTarget::Peer { reply, _permit: permit };
-                self.driver.submit(PendingOp::new(
-                    op_request,
-                    body,
-                    Instant::now() + MAX_REQUEST_TIMEOUT,
-                    reply_to,
-                ));
+                let deadline = Instant::now() + MAX_REQUEST_TIMEOUT;
+                self.driver.submit(PendingOp::new(op_request, body, deadline, reply_to));
             }
             StateNodeRequest::List(list) => {
                 let driver = self.driver.clone();
@@ -109,7 +105,8 @@ pub struct ReplicaService(pub ShardDriverHandle);
 impl Inbound for ReplicaService {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         let batch: ReplicaBatch = decode("replication batch", head)?;
-        self.0.deliver(from.node, split_batch(batch, &body)?, body.len());
+        // The replicas retransmit messages that a full inbox drops.
+        self.0.send(ShardInput::Messages(from.node, split_batch(batch, &body)?, body.len()));
         Ok(())
     }
 }

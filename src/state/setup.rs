@@ -1,11 +1,12 @@
 //! Starts and stops the state of a node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ractor::Actor;
@@ -29,7 +30,7 @@ use crate::id::{Incarnation, NodeId};
 use crate::net::{Net, ServiceId};
 use crate::telemetry;
 use crate::wire::decode;
-use crate::wire::shards::StateKey;
+use crate::wire::shards::{ShardSet, StateKey};
 use crate::wire::state::{ListValues, ListedValue, StateNodeRequest, StateNodeResponse};
 
 pub struct StateSetup {
@@ -124,21 +125,13 @@ impl State {
         let service = PrimaryService::new(driver_handle.clone(), local.clone(), runtime.clone());
         net.register(ServiceId::State, Arc::new(service));
         net.register(ServiceId::Shards, Arc::new(ReplicaService(driver_handle.clone())));
+        let driver = || driver_handle.clone();
+        let exchange = exchange_usage(me, net.clone(), consensus.clone(), driver(), writers);
         let tasks = vec![
             runtime.spawn(local.clone().evict_idle_values()).abort_handle(),
-            runtime
-                .spawn(watch_shard_table(consensus.clone(), driver_handle.clone()))
-                .abort_handle(),
-            runtime.spawn(watch_peers(net.clone(), driver_handle.clone())).abort_handle(),
-            runtime
-                .spawn(exchange_usage(
-                    me,
-                    net.clone(),
-                    consensus.clone(),
-                    driver_handle.clone(),
-                    writers,
-                ))
-                .abort_handle(),
+            runtime.spawn(watch_shard_table(consensus.clone(), driver())).abort_handle(),
+            runtime.spawn(watch_peers(net.clone(), driver())).abort_handle(),
+            runtime.spawn(exchange).abort_handle(),
         ];
         let supervisor = Mutex::new(Some(supervisor));
         let inner = StateInner {
@@ -190,11 +183,6 @@ impl State {
         Arc::new(self.inner.local.clone())
     }
 
-    /// The number of shards that this node currently serves.
-    pub fn served_shards(&self) -> usize {
-        self.inner.driver_handle.served_shards()
-    }
-
     /// Lists values on the shards that this node serves.
     pub(super) async fn list_served(&self, list: ListValues) -> Vec<ListedValue> {
         self.inner.driver_handle.list(list).await.map_or_else(Vec::new, |(values, _)| values)
@@ -205,25 +193,21 @@ impl State {
     pub async fn list(&self, list: ListValues, deadline: Instant) -> (Vec<ListedValue>, u32) {
         let StateInner { me, net, consensus, driver_handle, .. } = &*self.inner;
         let shards = consensus.shards();
-        let nodes: std::collections::BTreeSet<NodeId> =
-            shards.iter().map(|(_, shard)| shard.owner).collect();
+        let nodes: BTreeSet<NodeId> = shards.iter().map(|(_, shard)| shard.owner).collect();
         let requests = nodes.into_iter().map(|node| {
             let list = list.clone();
             async move {
                 if node == *me {
                     return timeout_at(deadline.into(), driver_handle.list(list)).await.ok()?;
                 }
-                let request = StateNodeRequest::List(list);
-                let none = bytes::Bytes::new();
-                let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
-                match decode("value listing", &reply.ok()?.head).ok()? {
+                match query_node(net, node, &StateNodeRequest::List(list), deadline).await? {
                     StateNodeResponse::Listed { values, shards } => Some((values, shards)),
                     _ => None,
                 }
             }
         });
         // Use a set, because both primaries may reply for a shard that is moving.
-        let (mut all, mut served) = (Vec::new(), crate::wire::shards::ShardSet::default());
+        let (mut all, mut served) = (Vec::new(), ShardSet::default());
         for (values, shards) in join_all(requests).await.into_iter().flatten() {
             all.extend(values);
             served = served.union(shards);
@@ -242,9 +226,7 @@ impl State {
             if node == *me {
                 return local.residency(key).map(|(bytes, mapped)| (node, bytes, mapped));
             }
-            let (request, none) = (StateNodeRequest::Cached(key.clone()), bytes::Bytes::new());
-            let reply = net.request(node, ServiceId::State, &request, none, deadline).await;
-            match decode("cached value reply", &reply.ok()?.head).ok()? {
+            match query_node(net, node, &StateNodeRequest::Cached(key.clone()), deadline).await? {
                 StateNodeResponse::Cached(Some((bytes, mapped))) => Some((node, bytes, mapped)),
                 _ => None,
             }
@@ -273,6 +255,17 @@ impl State {
     }
 }
 
+/// Sends a request without a body to another node. Returns `None` unless a valid reply arrives.
+pub(super) async fn query_node(
+    net: &Net,
+    node: NodeId,
+    request: &StateNodeRequest,
+    deadline: Instant,
+) -> Option<StateNodeResponse> {
+    let reply = net.request(node, ServiceId::State, request, Bytes::new(), deadline).await;
+    decode("state reply", &reply.ok()?.head).ok()
+}
+
 /// The memory limits for cached values, in bytes: in total and per user.
 fn memory_limits(options: &StateOptions) -> (u64, u64) {
     let memory = match options.memory_bytes {
@@ -292,14 +285,14 @@ async fn watch_shard_table(consensus: Consensus, driver_handle: ShardDriverHandl
     while consensus.read_barrier(Instant::now() + READ_BARRIER_TIMEOUT).await.is_err() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    while !driver_handle.try_send(|| ShardInput::TableChanged) {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    while table.changed().await.is_ok() {
-        table.mark_unchanged();
-        while !driver_handle.try_send(|| ShardInput::TableChanged) {
+    loop {
+        while !driver_handle.try_send(ShardInput::TableChanged) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        if table.changed().await.is_err() {
+            return;
+        }
+        table.mark_unchanged();
     }
 }
 

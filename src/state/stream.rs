@@ -70,10 +70,8 @@ impl GlobalValue {
     }
 
     pub async fn delete(&self, condition: WriteCondition) -> Result<WriteOutcome, StateError> {
-        let deleted = self
-            .global
-            .write(self.destination(), WriteOp::Delete { condition }, Bytes::new())
-            .await;
+        let delete = WriteOp::Delete { condition };
+        let deleted = self.global.write(self.destination(), delete, Bytes::new()).await;
         deleted.map(|(_, written)| written)
     }
 
@@ -82,17 +80,11 @@ impl GlobalValue {
         self.read_fragment(range, None).await
     }
 
-    /// Reads the rest of a range after its first `done` bytes, at version `at`.
-    pub fn read_rest(&self, range: ByteExtent, done: u64, at: ValueVersion) -> ValueFragments {
+    /// Reads the rest of a range after its first `done` bytes, at this version.
+    pub fn read_rest(&self, range: ByteExtent, done: u64, version: ValueVersion) -> ValueFragments {
         let end = range.off.saturating_add(range.len);
         let next = range.off.saturating_add(done);
-        ValueFragments {
-            value: self.clone(),
-            version: at,
-            next,
-            end,
-            in_flight: FuturesOrdered::new(),
-        }
+        ValueFragments { value: self.clone(), version, next, end, in_flight: FuturesOrdered::new() }
     }
 
     /// Reads at most one fragment from the start of a range.

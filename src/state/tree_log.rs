@@ -181,8 +181,8 @@ pub(super) async fn delete_all(values: Vec<GlobalValue>) -> Vec<GlobalValue> {
 
 /// The name of a piece's value within its tree.
 pub(super) fn piece_name(piece: PieceId) -> String {
-    let PieceId { created_ms: made_ms, random, pack_len: pack } = piece;
-    format!("piece-{made_ms:012x}-{random:016x}-{pack:x}")
+    let PieceId { created_ms, random, pack_len } = piece;
+    format!("piece-{created_ms:012x}-{random:016x}-{pack_len:x}")
 }
 
 pub(super) fn to_file_error(error: &StateError) -> FileError {
@@ -238,8 +238,7 @@ impl TreeLog for StoredTreeLog {
         Box::pin(async move {
             let read = self.log(log).read_first(ByteExtent { off, len: max }).await;
             let piece = read.map_err(|error| to_file_error(&error))?;
-            // Only `len` and `watch` update the known generation, because their caller can start
-            // over.
+            // Only the `len` methods update the known generation, as their callers can restart.
             let is_known = self.genuine.lock().get(&log) == Some(&piece.version.generation);
             if is_known { Ok(piece.bytes) } else { Err(FileError::NotFound) }
         })

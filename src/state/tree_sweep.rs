@@ -41,12 +41,8 @@ impl TreeValue {
         }
         let mut numbers = name.strip_prefix("piece-")?.split('-');
         let mut next = || u64::from_str_radix(numbers.next()?, 16).ok();
-        let (made_ms, random, pack) = (next()?, next()?, next()?);
-        Some(Self::Piece(PieceId {
-            created_ms: made_ms,
-            random,
-            pack_len: u32::try_from(pack).ok()?,
-        }))
+        let (created_ms, random, pack_len) = (next()?, next()?, u32::try_from(next()?).ok()?);
+        Some(Self::Piece(PieceId { created_ms, random, pack_len }))
     }
 }
 

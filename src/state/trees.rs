@@ -104,18 +104,11 @@ impl StateTrees {
         let (mount, last_used) = mounted.entry(key).or_insert_with(|| {
             let (global, sessions) = (self.state.global(), self.state.sessions());
             let log = StoredTreeLog::new(global, sessions, (user.to_string(), tree));
-            let content_cache =
+            let new_cache =
                 || Arc::new(StoredContentCache::new(self.state.clone(), user.to_string()));
-            let content_cache = is_job.then(|| content_cache() as Arc<dyn ContentCache>);
-            (
-                TreeMount::with_content_cache(
-                    Arc::new(log),
-                    content_cache,
-                    self.budget.clone(),
-                    &self.handle,
-                ),
-                now,
-            )
+            let cache = is_job.then(|| new_cache() as Arc<dyn ContentCache>);
+            let budget = self.budget.clone();
+            (TreeMount::with_content_cache(Arc::new(log), cache, budget, &self.handle), now)
         });
         *last_used = now;
         mount.clone()
@@ -139,11 +132,8 @@ impl FileTrees for StateTrees {
         let tree = job_tree_name(job, attempt);
         self.mounted.lock().remove(&(user.clone(), tree.clone()));
         if had_files {
-            self.handle.spawn(delete_job_tree(
-                self.state.clone(),
-                user.to_string(),
-                format!("{FILE_KEY_PREFIX}{tree}/"),
-            ));
+            let prefix = format!("{FILE_KEY_PREFIX}{tree}/");
+            self.handle.spawn(delete_job_tree(self.state.clone(), user.to_string(), prefix));
         }
     }
 }

@@ -150,10 +150,7 @@ impl CachedValue {
         let old = self.len();
         // If the write never finishes, the bytes written so far count as local changes.
         self.chunks().touch(0..old.min(len));
-        match old < len {
-            true => self.clear_tail(old, len),
-            false => Ok(()),
-        }
+        if old < len { self.clear_tail(old, len) } else { Ok(()) }
     }
 
     pub fn finish_replace(&self, len: u64) {
@@ -243,9 +240,7 @@ impl CachedValue {
 
 impl Drop for CachedValue {
     fn drop(&mut self) {
-        let bytes: u64 = self.charged.get_mut().iter().map(|part| part.end - part.start).sum();
-        self.budget.release(&self.key.user, bytes);
-        self.metrics.sub_resident(bytes);
+        self.release(0..u64::MAX);
     }
 }
 

@@ -107,12 +107,7 @@ impl CallStateResources {
             if invalidations != Some(mask.invalidation_count()) {
                 (parts, offset, invalidations) =
                     (ByteRanges::default(), 0, Some(mask.invalidation_count()));
-                let request = PullRequest {
-                    range: 0..mask.len(),
-                    absent: true,
-                    changed: false,
-                    keep_flagged: false,
-                };
+                let request = PullRequest::fill(0..mask.len());
                 let filled = pull::pull(&self.shared, &mask, self.destination(key)?, request).await;
                 self.check_result(key, Some(&mask), filled)?;
             }
@@ -151,12 +146,8 @@ impl CallStateResources {
         // Without a range, only cached chunks are pulled. For a value that exists only locally,
         // that is all of them.
         let keep_flagged = scope == PullScope::Unflagged;
-        let request = PullRequest {
-            range: range.clone(),
-            absent: part.is_some(),
-            changed: true,
-            keep_flagged,
-        };
+        let absent = part.is_some();
+        let request = PullRequest { range: range.clone(), absent, changed: true, keep_flagged };
         let pulled = pull::pull(&self.shared, &cached, to.clone(), request).await;
         if pulled.is_ok() && part.is_none() {
             cached.set_must_discard(false);
@@ -185,8 +176,7 @@ impl CallStateResources {
         if cached.chunks().is_resident(range.clone()) {
             return Ok(());
         }
-        let request = PullRequest { range, absent: true, changed: true, keep_flagged: false };
-        let pulled = pull::pull(&self.shared, &cached, to, request).await;
+        let pulled = pull::pull(&self.shared, &cached, to, PullRequest::refresh(range)).await;
         self.check_result(key, Some(&cached), pulled)
     }
 

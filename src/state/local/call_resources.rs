@@ -108,11 +108,10 @@ impl CallStateResources {
             return Err(Errno::Limit);
         }
         let slot = self.shared.table.slot(name);
-        let (cached, deletions) = (Weak::new(), None);
         let fresh = HeldKey {
             slot,
-            cached,
-            deletions,
+            cached: Weak::new(),
+            deletions: None,
             local_lock: None,
             global_lock: None,
             lock_lost: false,

@@ -125,22 +125,17 @@ impl LocalChunks {
         self.touched.add(range);
     }
 
-    /// Flags bytes as dirty.
     pub fn flag(&mut self, range: Range<u64>) {
         self.flagged.add(range.start..range.end.min(self.len));
     }
 
-    /// Marks all flagged bytes as touched.
     pub fn touch_flagged(&mut self) {
         self.touched.add_all(&self.flagged);
     }
 
     /// The bytes of a range that are not flagged.
     pub fn not_flagged(&self, range: Range<u64>) -> Vec<Range<u64>> {
-        let mut rest = ByteRanges::default();
-        rest.add(range.clone());
-        self.flagged.within(range).for_each(|part| rest.remove(part));
-        rest.iter().collect()
+        self.flagged.gaps(range).collect()
     }
 
     /// Removes and returns the flags within a range.
@@ -203,14 +198,13 @@ impl LocalChunks {
                 self.flag(aligned);
             }
         }
-        self.flagged.iter().map(|part| part.end).max().unwrap_or_default()
+        self.flagged.end()
     }
 
     pub fn flagged(&self) -> &ByteRanges {
         &self.flagged
     }
 
-    /// Whether any bytes are flagged.
     pub fn is_flagged(&self) -> bool {
         !self.flagged.is_empty()
     }
@@ -232,7 +226,6 @@ impl LocalChunks {
         self.touched.add(window.start..window.end.min(self.len));
     }
 
-    /// Whether any window is mapped.
     pub fn is_mapped(&self) -> bool {
         !self.mapped.is_empty()
     }
@@ -256,7 +249,6 @@ impl LocalChunks {
         found.iter().collect()
     }
 
-    /// Whether the whole range is resident.
     pub fn is_resident(&self, range: Range<u64>) -> bool {
         self.runs(range).iter().all(|run| run.seq.is_some())
     }
@@ -414,11 +406,8 @@ impl LocalChunks {
         let (block, at) = block_position(chunk);
         if !self.blocks.contains_key(&block) {
             let first = block * CHUNKS_PER_BLOCK as u64;
-            let mut new_block = Box::new([ABSENT; CHUNKS_PER_BLOCK]);
-            new_block
-                .iter_mut()
-                .zip(first..)
-                .for_each(|(chunk, at)| *chunk = self.default_chunk(at));
+            let new_block =
+                Box::new(std::array::from_fn(|at| self.default_chunk(first + at as u64)));
             self.blocks.insert(block, new_block);
         }
         if let Some(chunk) = self.blocks.get_mut(&block).and_then(|block| block.get_mut(at)) {

@@ -50,13 +50,11 @@ impl LocalTierShared {
                 break;
             }
         }
-        match charged {
-            Ok(()) => Ok(()),
-            Err(_) => {
-                self.evict_deleted(dirty_slots).await;
-                cached.charge(range)
-            }
+        if charged.is_ok() {
+            return Ok(());
         }
+        self.evict_deleted(dirty_slots).await;
+        cached.charge(range)
     }
 
     /// Like [`Self::charge`], but may also evict other parts of this value. The caller must not

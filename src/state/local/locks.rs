@@ -65,18 +65,11 @@ impl LocalLockState {
 
     fn remove_holder(&mut self, holder: LockHolder, mode: LockMode) -> bool {
         match mode {
-            LockMode::Write if self.writer == Some(holder) => {
-                self.writer = None;
-                true
+            LockMode::Write => self.writer.take_if(|writer| *writer == holder).is_some(),
+            LockMode::Read => {
+                let at = self.readers.iter().position(|reader| *reader == holder);
+                at.map(|at| self.readers.swap_remove(at)).is_some()
             }
-            LockMode::Write => false,
-            LockMode::Read => match self.readers.iter().position(|reader| *reader == holder) {
-                Some(at) => {
-                    self.readers.swap_remove(at);
-                    true
-                }
-                None => false,
-            },
         }
     }
 

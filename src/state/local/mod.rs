@@ -83,27 +83,17 @@ pub struct LocalTier {
 
 impl LocalTier {
     pub fn new(setup: LocalTierSetup) -> Self {
-        let LocalTierSetup {
-            global,
-            locks,
-            memory,
-            user_memory,
-            max_values,
-            threads,
-            timeout,
-            runtime,
-        } = setup;
         let shared = Arc::new(LocalTierShared {
-            global,
-            locks,
-            budget: Arc::new(ValueCacheBudget::new(memory, user_memory)),
+            global: setup.global,
+            locks: setup.locks,
+            budget: Arc::new(ValueCacheBudget::new(setup.memory, setup.user_memory)),
             metrics: Arc::new(LocalTierMetrics::register()),
-            hash_pool: HashPool::new(threads.max(1), runtime.clone()),
+            hash_pool: HashPool::new(setup.threads.max(1), setup.runtime.clone()),
             table: CacheKeyTable::default(),
             waits: WaitGraph::default(),
-            file_quota: MappingQuota::new(max_values),
-            timeout,
-            runtime,
+            file_quota: MappingQuota::new(setup.max_values),
+            timeout: setup.timeout,
+            runtime: setup.runtime,
         });
         Self { shared }
     }
@@ -140,10 +130,6 @@ impl LocalTier {
     /// The memory used by cached values, in bytes.
     pub fn memory_used(&self) -> u64 {
         self.shared.budget.used()
-    }
-
-    pub fn memory_limit(&self) -> u64 {
-        self.shared.budget.limit()
     }
 }
 

@@ -99,9 +99,9 @@ impl CallStateResources {
             Some(requested) => match self.read_from_replica(to, slot, requested.clone()).await? {
                 Some(cached) => return Ok(cached),
                 None => {
-                    let first = requested.start
-                        ..requested.end.min(requested.start.saturating_add(FRAGMENT_BYTES));
-                    let first_reply = pull::fetch_first(&self.shared, to, first).await;
+                    let end = requested.end.min(requested.start.saturating_add(FRAGMENT_BYTES));
+                    let first_reply =
+                        pull::fetch_first(&self.shared, to, requested.start..end).await;
                     first_reply.map(|(pulled, body)| {
                         (pulled.version, pulled.len, Some((requested, pulled, body)))
                     })
@@ -132,9 +132,8 @@ impl CallStateResources {
             return Ok(None);
         };
         let stored_range = requested.start..requested.end.min(len);
-        if !(replica_read::MIN_BYTES..MAX_MAPPABLE_BYTES)
-            .contains(&stored_range.end.saturating_sub(stored_range.start))
-        {
+        let bytes = stored_range.end.saturating_sub(stored_range.start);
+        if !(replica_read::MIN_BYTES..MAX_MAPPABLE_BYTES).contains(&bytes) {
             return Ok(None);
         }
         // If the replica's version exceeds the budget, the primary's version may still fit.
@@ -160,20 +159,14 @@ impl CallStateResources {
         let range = first_pull_range(&requested, &pulled);
         shared.charge(cached, range.clone()).await?;
         let remaining = pulled.next_offset.next_multiple_of(CHUNK)..range.end;
-        let first = pull::apply_reply(
-            cached,
-            pulled,
-            body,
-            OverwriteRule { absent: true, keep_flagged: false },
-        );
+        let rule = OverwriteRule { absent: true, keep_flagged: false };
+        let first = pull::apply_reply(cached, pulled, body, rule);
         let (rest, first) =
             tokio::join!(pull::fetch_rest(shared, cached, to, remaining, at), first);
         match first.and(rest) {
             // A reply was interrupted, or the primary no longer has that version.
             Err(Errno::Again) => {
-                let request =
-                    PullRequest { range, absent: true, changed: true, keep_flagged: false };
-                pull::pull(shared, cached, to.clone(), request).await
+                pull::pull(shared, cached, to.clone(), PullRequest::refresh(range)).await
             }
             fetched => fetched,
         }

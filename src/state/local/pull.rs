@@ -58,6 +58,16 @@ pub struct OverwriteRule {
 }
 
 impl PullRequest {
+    /// Fetches the chunks of a range that are not resident.
+    pub fn fill(range: Range<u64>) -> Self {
+        Self { range, absent: true, changed: false, keep_flagged: false }
+    }
+
+    /// Like [`Self::fill`], but also fetches the chunks that changed.
+    pub fn refresh(range: Range<u64>) -> Self {
+        Self { changed: true, ..Self::fill(range) }
+    }
+
     fn overwrite_rule(&self) -> OverwriteRule {
         OverwriteRule { absent: self.absent, keep_flagged: self.keep_flagged }
     }
@@ -116,13 +126,8 @@ async fn try_pull(
         if segments.is_empty() && !request.changed {
             return Ok(());
         }
-        (
-            segments,
-            ResidencyBeforePull {
-                len: chunks.len(),
-                fully_resident: chunks.is_resident(0..chunks.len()),
-            },
-        )
+        let fully_resident = chunks.is_resident(0..chunks.len());
+        (segments, ResidencyBeforePull { len: chunks.len(), fully_resident })
     };
     let mut segments = segments.into_iter();
     let mut remaining = Vec::new();
@@ -152,12 +157,7 @@ async fn try_pull(
         let grown = grown_range(request, &before, cached.len());
         charge(shared, cached, &grown, true).await?;
         let runs = cached.chunks().runs(grown.clone());
-        let all = PullRequest {
-            range: grown,
-            absent: true,
-            changed: false,
-            keep_flagged: request.keep_flagged,
-        };
+        let all = PullRequest { keep_flagged: request.keep_flagged, ..PullRequest::fill(grown) };
         growth = plan_segments(&all, runs, None, Vec::new());
     }
     let growth_rule = OverwriteRule { absent: true, ..request.overwrite_rule() };
@@ -247,13 +247,8 @@ pub async fn fetch_first(
     to: &Destination,
     range: Range<u64>,
 ) -> Result<(PulledBytes, ReplyBody), Errno> {
-    request_segment(
-        shared,
-        to,
-        &PullSegment { range, since: None, modified_chunks: Vec::new() },
-        None,
-    )
-    .await
+    let segment = PullSegment { range, since: None, modified_chunks: Vec::new() };
+    request_segment(shared, to, &segment, None).await
 }
 
 /// Fetches the rest of what [`fetch_first`] started, at the same version. The cached value is not
@@ -371,12 +366,8 @@ pub async fn apply_reply(
                 yield_now().await;
             }
             let len = PORTION_BYTES.min(end - off);
-            write_allowed(
-                cached,
-                (off, &read_body(&mut body, len).await?),
-                pulled.version.seq,
-                rule,
-            )?;
+            let bytes = read_body(&mut body, len).await?;
+            write_allowed(cached, (off, &bytes), pulled.version.seq, rule)?;
             since_yield += len;
         }
     }
@@ -439,7 +430,6 @@ fn write_chunks(
     Ok(())
 }
 
-/// Plans the requests of a pull.
 fn plan_segments(
     request: &PullRequest,
     runs: Vec<ChunkRun>,
@@ -467,8 +457,8 @@ fn plan_segments(
         for (range, seq) in seqs {
             let since =
                 generation.filter(|_| seq > 0).map(|generation| ValueVersion { generation, seq });
-            let also = modified_chunks(&written, &range);
-            segments.push(PullSegment { range, since, modified_chunks: also });
+            let modified_chunks = modified_chunks(&written, &range);
+            segments.push(PullSegment { range, since, modified_chunks });
         }
     }
     // The primary may have bytes past the locally known end.

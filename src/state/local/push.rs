@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::stream::FuturesUnordered;
 
 use super::LocalTierShared;
@@ -84,7 +85,7 @@ async fn try_push_chunks(
             shared.hash_pool.run(total_len(&batch), move || build_fragments(&cached, batch))
         });
         batches = Vec::new();
-        for result in futures_util::future::try_join_all(tasks).await? {
+        for result in try_join_all(tasks).await? {
             let (fragments, rest) = result?;
             for fragment in fragments {
                 upload.add(fragment).await?;
@@ -245,11 +246,7 @@ async fn copy_out(
         }
         Ok(parts)
     };
-    shared.hash_pool.run(range_len(&range), read).await?
-}
-
-fn range_len(range: &Range<u64>) -> u64 {
-    range.end - range.start
+    shared.hash_pool.run(range.end - range.start, read).await?
 }
 
 /// Adds the index and hash of each chunk that lies completely within these bytes.
@@ -299,14 +296,13 @@ struct PushUpload {
     last: Option<PushFragment>,
     whole_chunks: Vec<(u64, u128)>,
     staged_bytes: u64,
-    in_flight: FuturesUnordered<futures_util::future::BoxFuture<'static, Result<u64, StateError>>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Result<u64, StateError>>>,
 }
 
 impl PushUpload {
     fn new(shared: &Arc<LocalTierShared>, to: Destination) -> Self {
-        let shared = shared.clone();
         Self {
-            shared,
+            shared: shared.clone(),
             to,
             push: None,
             last: None,
@@ -345,7 +341,7 @@ impl PushUpload {
         &self,
         push: u64,
         fragment: PushFragment,
-    ) -> futures_util::future::BoxFuture<'static, Result<u64, StateError>> {
+    ) -> BoxFuture<'static, Result<u64, StateError>> {
         let shared = self.shared.clone();
         let to = self.to.with_min_timeout(shared.timeout);
         Box::pin(async move {
@@ -390,11 +386,8 @@ impl PushUpload {
 impl Drop for PushUpload {
     fn drop(&mut self) {
         if let Some(push) = self.push {
-            unstage(
-                self.shared.global.clone(),
-                self.to.with_min_timeout(self.shared.timeout),
-                push,
-            );
+            let to = self.to.with_min_timeout(self.shared.timeout);
+            unstage(self.shared.global.clone(), to, push);
         }
     }
 }

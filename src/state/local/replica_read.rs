@@ -41,10 +41,7 @@ pub async fn fill(
             return Ok(false);
         }
         Ok(latest) if latest == stored && has_all => Ok(()),
-        Ok(_) => {
-            let request = PullRequest { range, absent: true, changed: true, keep_flagged: false };
-            pull::pull(shared, cached, to.clone(), request).await
-        }
+        Ok(_) => pull::pull(shared, cached, to.clone(), PullRequest::refresh(range)).await,
         Err(error) => Err(error),
     };
     match caught_up {

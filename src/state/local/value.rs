@@ -118,12 +118,7 @@ pub async fn begin_write_part(
     let cached = inner.open(key, missing, None).await?;
     if range.end > cached.len() && !cached.chunks().has_local_length() {
         // The value may have grown at the primary.
-        let request = PullRequest {
-            range: cached.len()..range.end,
-            absent: true,
-            changed: true,
-            keep_flagged: false,
-        };
+        let request = PullRequest::refresh(cached.len()..range.end);
         let pulled = pull::pull(&inner.shared, &cached, inner.destination(key)?, request).await;
         match inner.check_result(key, Some(&cached), pulled) {
             // The value exists only locally.
@@ -148,7 +143,7 @@ pub async fn begin_write_part(
             .find(|edge| !cached.chunks().is_resident(edge.clone()));
         let Some(range) = missing else { break guard };
         drop(guard);
-        let request = PullRequest { range, absent: true, changed: false, keep_flagged: false };
+        let request = PullRequest::fill(range);
         let pulled = pull::pull(&inner.shared, &cached, inner.destination(key)?, request).await;
         inner.check_result(key, Some(&cached), pulled)?;
     };

@@ -121,11 +121,8 @@ impl WaitGraph {
         let mut graph = self.graph.lock();
         graph.last_ticket += 1;
         let ticket = graph.last_ticket;
-        let LocalLockAttempt::Queued(result) =
-            slot.lock.acquire_or_enqueue(holder, mode, ticket)?
-        else {
-            return Ok(None);
-        };
+        let attempt = slot.lock.acquire_or_enqueue(holder, mode, ticket)?;
+        let LocalLockAttempt::Queued(result) = attempt else { return Ok(None) };
         graph.edges.insert(holder, WaitEdge::Lock(slot.clone(), ticket));
         let waiting =
             LocalLockWaitGuard { waits: self, slot, holder, mode, ticket, result, finished: false };

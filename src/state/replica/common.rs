@@ -122,17 +122,17 @@ impl ReplicaCore {
         }
     }
 
-    /// Returns the record after which the peer with log `held` can catch up from this log, or
+    /// Returns the record after which a peer with this log status can catch up from this log, or
     /// `None` if it needs a diff.
-    pub fn common_point(&self, held: &ReplicaLogStatus) -> Option<LogPoint> {
-        if held.needs_diff {
+    pub fn common_point(&self, peer: &ReplicaLogStatus) -> Option<LogPoint> {
+        if peer.needs_diff {
             return None;
         }
-        if self.log.contains(held.last) {
-            return Some(held.last);
+        if self.log.contains(peer.last) {
+            return Some(peer.last);
         }
         // Committed records are identical on all replicas.
-        self.log.point(held.committed.min(self.log.last().seq))
+        self.log.point(peer.committed.min(self.log.last().seq))
     }
 
     /// Merges the sender's records that follow `prev`, truncating any that conflict with them.

@@ -142,11 +142,11 @@ impl ReplicaFollower {
         }
         match kind {
             ReplicaMessageKind::Probe => {
-                let held = core.log_summary();
-                core.send(from, epoch, round, ReplicaMessageKind::Position(held), Bytes::new());
+                let status = core.log_summary();
+                core.send(from, epoch, round, ReplicaMessageKind::Position(status), Bytes::new());
             }
-            ReplicaMessageKind::Fetch(held) => {
-                self.pending_tail = core.common_point(&held).map(|prev| (from, round, prev));
+            ReplicaMessageKind::Fetch(status) => {
+                self.pending_tail = core.common_point(&status).map(|prev| (from, round, prev));
                 match self.pending_tail {
                     None => {
                         core.send(from, epoch, round, ReplicaMessageKind::TailGone, Bytes::new())
@@ -157,18 +157,16 @@ impl ReplicaFollower {
                     }
                 }
             }
-            ReplicaMessageKind::Append { prev, records: heads, commit, compact_through: keep } => {
+            ReplicaMessageKind::Append { prev, records: heads, commit, compact_through } => {
                 let records = parse_records(epoch, prev, &heads, &body)?;
                 self.append(core, prev, records);
                 self.primary_commit = self.primary_commit.max(commit);
-                if keep > 0 {
-                    let through = keep.min(core.applied);
+                if compact_through > 0 {
+                    let through = compact_through.min(core.applied);
                     core.effects.push(ReplicaEffect::Compact { through });
                 }
             }
-            ReplicaMessageKind::BeginDiff { base: point } => {
-                self.on_import_begin(core, from, point)
-            }
+            ReplicaMessageKind::BeginDiff { base } => self.on_import_begin(core, from, base),
             ReplicaMessageKind::DiffPart { number } => self.on_import_part(core, number, body),
             _ => {}
         }
@@ -178,10 +176,7 @@ impl ReplicaFollower {
     fn append(&mut self, core: &mut ReplicaCore, prev: LogPoint, records: Vec<ReplicaRecord>) {
         let primary = self.primary.expect("accepting a message sets the primary");
         let last = core.log.last();
-        let merged = match core.blank {
-            true => MergeOutcome::Mismatch,
-            false => core.merge(prev, records),
-        };
+        let merged = if core.blank { MergeOutcome::Mismatch } else { core.merge(prev, records) };
         match merged {
             MergeOutcome::Matched(through) => {
                 self.matched = self.matched.max(through);
@@ -190,14 +185,8 @@ impl ReplicaFollower {
                 self.ack_due |= core.log.last() == last;
             }
             MergeOutcome::Mismatch => {
-                let held = core.log_summary();
-                core.send(
-                    primary,
-                    core.max_epoch,
-                    self.round,
-                    ReplicaMessageKind::Behind(held),
-                    Bytes::new(),
-                );
+                let kind = ReplicaMessageKind::Behind(core.log_summary());
+                core.send(primary, core.max_epoch, self.round, kind, Bytes::new());
             }
         }
     }
@@ -218,13 +207,8 @@ impl ReplicaFollower {
         let count = count_fitting(records.iter());
         let records = records.iter().take(count);
         let (heads, body) = (records.clone().map(record_header).collect(), concat_bodies(records));
-        core.send(
-            to,
-            core.max_epoch,
-            round,
-            ReplicaMessageKind::Tail { prev, records: heads },
-            body,
-        );
+        let kind = ReplicaMessageKind::Tail { prev, records: heads };
+        core.send(to, core.max_epoch, round, kind, body);
     }
 
     /// Applies committed records and acknowledges durable ones.
@@ -240,13 +224,8 @@ impl ReplicaFollower {
         // A commit point in the primary's own epoch covers everything committed in earlier epochs.
         core.known_complete |= through >= self.primary_commit
             && core.log.epoch_at(self.primary_commit) == Some(core.max_epoch);
-        core.send(
-            primary,
-            core.max_epoch,
-            self.round,
-            ReplicaMessageKind::Ack { through },
-            Bytes::new(),
-        );
+        let kind = ReplicaMessageKind::Ack { through };
+        core.send(primary, core.max_epoch, self.round, kind, Bytes::new());
     }
 
     /// Schedules the acknowledgement of an import that completed at `base`.

@@ -22,20 +22,13 @@ pub struct ReplicaImport {
 }
 
 impl ReplicaFollower {
-    /// Handles `BeginDiff`: starts an import, or repeats the pending request if this round has started
-    /// one.
-    pub fn on_import_begin(&mut self, core: &mut ReplicaCore, primary: NodeId, point: LogPoint) {
+    /// Starts an import, or repeats the pending request if this round has started one.
+    pub fn on_import_begin(&mut self, core: &mut ReplicaCore, primary: NodeId, base: LogPoint) {
         let origin = (core.max_epoch.0, self.round);
         if let Some(import) = self.import.as_ref().filter(|import| import.origin == origin) {
-            let number = import.number;
             if let Some(request) = import.pending_request.clone() {
-                core.send(
-                    primary,
-                    core.max_epoch,
-                    self.round,
-                    ReplicaMessageKind::DiffRequest { number },
-                    request,
-                );
+                let kind = ReplicaMessageKind::DiffRequest { number: import.number };
+                core.send(primary, core.max_epoch, self.round, kind, request);
             }
             return;
         }
@@ -48,9 +41,8 @@ impl ReplicaFollower {
         core.blank = true;
         core.last_import_id += 1;
         let id = core.last_import_id;
-        self.import =
-            Some(ReplicaImport { origin, base: point, id, number: 0, pending_request: None });
-        core.effects.push(ReplicaEffect::ImportBegin { round: id, base: point });
+        self.import = Some(ReplicaImport { origin, base, id, number: 0, pending_request: None });
+        core.effects.push(ReplicaEffect::ImportBegin { round: id, base });
     }
 
     /// Forwards the store's request for the next part to the primary.
@@ -60,13 +52,8 @@ impl ReplicaFollower {
         import.pending_request = Some(request.clone());
         let (number, origin) = (import.number, import.origin);
         if let Some(primary) = self.primary().filter(|_| origin == (core.max_epoch.0, self.round)) {
-            core.send(
-                primary,
-                core.max_epoch,
-                self.round,
-                ReplicaMessageKind::DiffRequest { number },
-                request,
-            );
+            let kind = ReplicaMessageKind::DiffRequest { number };
+            core.send(primary, core.max_epoch, self.round, kind, request);
         }
     }
 

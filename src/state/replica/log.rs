@@ -32,8 +32,7 @@ impl ReplicaLogIndex {
 
     /// Resets to what the store recovered, and forgets unsynced writes.
     pub fn reopen(&mut self, opened: &OpenedLog) {
-        let op = self.last_op;
-        *self = Self { last_op: op, ..Self::new(opened) };
+        *self = Self { last_op: self.last_op, ..Self::new(opened) };
     }
 
     /// Empties the log and restarts it after `base`.
@@ -114,12 +113,8 @@ impl ReplicaLogIndex {
 
     /// Marks all writes up to operation `op` as durable.
     pub fn mark_synced(&mut self, op: u64) {
-        while let Some((number, last)) = self.unsynced.front().copied() {
-            if number > op {
-                return;
-            }
+        while let Some((_, last)) = self.unsynced.pop_front_if(|(number, _)| *number <= op) {
             self.durable = self.durable.max(last);
-            self.unsynced.pop_front();
             debug_assert!(self.durable <= self.last, "a truncated record counts as durable");
         }
     }

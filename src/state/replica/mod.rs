@@ -131,10 +131,8 @@ pub struct ShardReplica {
 impl ShardReplica {
     /// Creates a replica from the recovered log. It is inactive until it receives a table.
     pub fn new(me: NodeId, incarnation: Incarnation, shard: ShardId, opened: &OpenedLog) -> Self {
-        Self {
-            core: ReplicaCore::new(me, incarnation, shard, opened),
-            state: ReplicaRoleState::None,
-        }
+        let core = ReplicaCore::new(me, incarnation, shard, opened);
+        Self { core, state: ReplicaRoleState::None }
     }
 
     /// Call this before delivering the first table, if this process has been the shard's primary
@@ -313,16 +311,13 @@ impl ShardReplica {
                 primary.on_table_changed(&mut self.core, now);
                 return;
             }
-            primary.on_deposed(&mut self.core);
+            primary.abandon_pending_writes(&mut self.core);
         }
         if is_primary {
             // Attempts only need to be unique within one shard epoch.
             self.core.attempt = 0;
-            let previous = self
-                .core
-                .previous_primary
-                .take()
-                .filter(|previous| previous.epoch.shard_epoch() == shard_epoch);
+            let previous = self.core.previous_primary.take();
+            let previous = previous.filter(|previous| previous.epoch.shard_epoch() == shard_epoch);
             let primary = match previous {
                 Some(previous) => ReplicaPrimary::resume(previous, &mut self.core, now),
                 None => ReplicaPrimary::new(&mut self.core, now),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::common::ReplicaCore;
 use super::event::{PreviousPrimary, ReplicaEffect, ReplicaRecord, WriteResult, WriteTicket};
 use super::handover::HandoverStage;
-use super::progress::FollowerProgress;
+use super::progress::{CatchUpMode, FollowerProgress};
 use super::proposals::ShardChangeProposals;
 use super::takeover::{TailAdoption, TailSurvey};
 use super::window::RecordWindow;
@@ -90,9 +90,7 @@ impl ReplicaPrimary {
         }
         let mut primary = Self::new(core, now);
         let revision = core.table.as_ref().map_or(0, |table| table.revision);
-        if let Some(change) =
-            previous.proposal.filter(|change| change.expected_revision >= revision)
-        {
+        if let Some(change) = previous.proposal.filter(|it| it.expected_revision >= revision) {
             primary.inherit_proposal(change);
         }
         primary
@@ -186,7 +184,7 @@ impl ReplicaPrimary {
             return Ok(());
         }
         match kind {
-            ReplicaMessageKind::Position(held) => self.on_position(core, now, from, held),
+            ReplicaMessageKind::Position(status) => self.on_position(core, now, from, status),
             ReplicaMessageKind::Tail { prev, records } => {
                 self.on_tail(core, now, from, (prev, &records, &body))?
             }
@@ -195,8 +193,8 @@ impl ReplicaPrimary {
             ReplicaMessageKind::Ack { through } => {
                 self.on_ack(core, now, (from, round), through)?
             }
-            ReplicaMessageKind::Behind(held) => {
-                self.on_log_mismatch(core, now, (from, round), held)
+            ReplicaMessageKind::Behind(status) => {
+                self.on_log_mismatch(core, now, (from, round), status)
             }
             ReplicaMessageKind::DiffRequest { number } => {
                 self.on_diff_request(core, now, (from, round, number), body)
@@ -224,7 +222,7 @@ impl ReplicaPrimary {
             let next = follower.resume_at(core.log.last().seq);
             match follower.mode {
                 // The follower repeats its request when it receives `BeginDiff` again.
-                super::progress::CatchUpMode::Diff(_) => follower.last_sent = None,
+                CatchUpMode::Diff(_) => follower.last_sent = None,
                 _ => follower.probe(next),
             }
         }
@@ -299,16 +297,12 @@ impl ReplicaPrimary {
     }
 
     /// Reports all pending writes as indeterminate.
-    fn abandon_pending_writes(&mut self, core: &mut ReplicaCore) {
+    pub fn abandon_pending_writes(&mut self, core: &mut ReplicaCore) {
         for ticket in self.uncommitted.drain(..).filter_map(|record| record.ticket) {
             core.effects
                 .push(ReplicaEffect::CompleteWrite { ticket, outcome: WriteResult::Indeterminate });
         }
         self.uncommitted_bytes = 0;
-    }
-
-    pub fn on_deposed(&mut self, core: &mut ReplicaCore) {
-        self.abandon_pending_writes(core);
     }
 
     /// Restarts the takeover if the disk has recovered and no other node was promoted. This needs a

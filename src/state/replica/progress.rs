@@ -118,12 +118,8 @@ impl FollowerProgress {
         self.matched = self.matched.max(through);
         self.next = self.next.max(self.matched + 1);
         self.mode = CatchUpMode::Streaming;
-        while let Some((last, bytes)) = self.inflight.front().copied() {
-            if last > through {
-                break;
-            }
+        while let Some((_, bytes)) = self.inflight.pop_front_if(|(last, _)| *last <= through) {
             self.inflight_bytes -= bytes;
-            self.inflight.pop_front();
         }
         debug_assert!(
             !self.inflight.is_empty() || self.inflight_bytes == 0,

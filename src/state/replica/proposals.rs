@@ -39,15 +39,10 @@ impl ShardChangeProposals {
     /// If all members have failed, each promotes the next. The exponential backoff keeps the shard
     /// from circulating rapidly among them.
     pub fn new(successor_proposals: u32, now: Instant) -> Self {
-        let factor = successor_proposals
-            .checked_sub(1)
-            .map_or(0, |retries| 1 << retries.min(MAX_BACKOFF_DOUBLINGS));
-        Self {
-            pending: None,
-            not_before: now + PROPOSAL_BACKOFF * factor,
-            damaged: None,
-            last_successor: None,
-        }
+        let retries = successor_proposals.checked_sub(1);
+        let factor = retries.map_or(0, |retries| 1 << retries.min(MAX_BACKOFF_DOUBLINGS));
+        let not_before = now + PROPOSAL_BACKOFF * factor;
+        Self { pending: None, not_before, damaged: None, last_successor: None }
     }
 }
 
@@ -100,11 +95,8 @@ impl ReplicaPrimary {
         change: &ShardChange,
         outcome: ProposalOutcome,
     ) {
-        let Some(pending) =
-            self.proposals.pending.as_mut().filter(|pending| pending.change == *change)
-        else {
-            return;
-        };
+        let pending = self.proposals.pending.as_mut();
+        let Some(pending) = pending.filter(|pending| pending.change == *change) else { return };
         pending.in_flight = false;
         pending.indeterminate |= outcome == ProposalOutcome::Unknown;
         self.proposals.not_before = now + PROPOSAL_BACKOFF;
@@ -123,7 +115,6 @@ impl ReplicaPrimary {
         self.proposals.pending = None;
         self.admitting.clear();
         if matches!(self.handover, Some(HandoverStage::Proposed)) {
-            self.handover = None;
             self.postpone_handover(now);
         }
     }
@@ -131,14 +122,9 @@ impl ReplicaPrimary {
     /// Closes a proposal that was based on an earlier revision of the table.
     pub fn close_superseded_proposal(&mut self, core: &ReplicaCore) {
         let Some(table) = &core.table else { return };
-        let is_superseded = self
-            .proposals
-            .pending
-            .as_ref()
-            .is_some_and(|pending| pending.change.expected_revision < table.revision);
-        if is_superseded {
-            let now = self.proposals.not_before;
-            self.close_proposal(now);
+        let pending = self.proposals.pending.as_ref();
+        if pending.is_some_and(|pending| pending.change.expected_revision < table.revision) {
+            self.close_proposal(self.proposals.not_before);
         }
     }
 

@@ -25,9 +25,9 @@ impl ReplicaPrimary {
         let Some(table) = core.table.as_ref().filter(|_| self.is_replicating()) else { return };
         for node in table.in_sync.iter().chain(&table.targets).filter(|node| **node != core.me) {
             if !self.followers.contains_key(node) {
-                let round = self.next_round();
-                self.followers
-                    .insert(*node, FollowerProgress::new(round, core.log.last().seq + 1, now));
+                let progress =
+                    FollowerProgress::new(self.next_round(), core.log.last().seq + 1, now);
+                self.followers.insert(*node, progress);
             }
         }
     }
@@ -77,24 +77,24 @@ impl ReplicaPrimary {
         core: &mut ReplicaCore,
         now: Instant,
         (from, round): (NodeId, u64),
-        held: ReplicaLogStatus,
+        status: ReplicaLogStatus,
     ) {
         let Some(follower) = self.follower_in_round(from, round) else { return };
         follower.record_response(now);
         if matches!(follower.mode, CatchUpMode::Diff(_)) {
             return;
         }
-        if !held.needs_diff && held.last.seq < follower.matched {
+        if !status.needs_diff && status.last.seq < follower.matched {
             // Either the message is stale, or the follower has lost acknowledged records. Probe it
             // again.
             return self.on_hello(core, now, from);
         }
         let base_seq = core.log.base().seq;
-        match core.common_point(&held) {
+        match core.common_point(&status) {
             Some(point) => follower.probe(point.seq + 1),
             // The follower may have the base record without knowing that it is committed.
-            None if !held.needs_diff
-                && held.last.seq >= base_seq
+            None if !status.needs_diff
+                && status.last.seq >= base_seq
                 && follower.probed != base_seq + 1 =>
             {
                 follower.probe(base_seq + 1);
@@ -165,17 +165,11 @@ impl ReplicaPrimary {
         loop {
             let last = core.log.last().seq;
             let Some(follower) = self.followers.get_mut(&node) else { return };
-            if let CatchUpMode::Diff(point) = follower.mode {
+            if let CatchUpMode::Diff(base) = follower.mode {
                 if follower.last_sent.is_none() {
                     follower.last_sent = Some(now);
-                    let round = follower.round;
-                    core.send(
-                        node,
-                        self.epoch,
-                        round,
-                        ReplicaMessageKind::BeginDiff { base: point },
-                        Bytes::new(),
-                    );
+                    let kind = ReplicaMessageKind::BeginDiff { base };
+                    core.send(node, self.epoch, follower.round, kind, Bytes::new());
                 }
                 return;
             }
@@ -212,17 +206,13 @@ impl ReplicaPrimary {
         node: NodeId,
         (records, body): (Vec<ReplicaRecordHeader>, Bytes),
     ) {
-        let keep = self.compaction_limit(core, now);
+        let compact_through = self.compaction_limit(core, now);
         let Some(follower) = self.followers.get_mut(&node) else { return };
         let Some(prev) = core.log.point(follower.next - 1) else { return };
         follower.sent_commit = core.commit;
         follower.record_send(prev.seq + records.len() as u64, body.len(), now);
-        let kind = ReplicaMessageKind::Append {
-            prev,
-            records,
-            commit: core.commit,
-            compact_through: keep,
-        };
+        let commit = core.commit;
+        let kind = ReplicaMessageKind::Append { prev, records, commit, compact_through };
         core.send(node, self.epoch, follower.round, kind, body);
     }
 
@@ -288,15 +278,13 @@ impl ReplicaPrimary {
     /// The last record that no follower needs, ignoring those that have been silent for
     /// [`LOG_RETENTION_TIMEOUT`].
     fn compaction_limit(&self, core: &ReplicaCore, now: Instant) -> u64 {
-        let present = self
-            .followers
-            .values()
-            .filter(|follower| now < follower.last_received + LOG_RETENTION_TIMEOUT);
-        let held = present.map(|follower| match follower.mode {
+        let followers = self.followers.values();
+        let present = followers.filter(|it| now < it.last_received + LOG_RETENTION_TIMEOUT);
+        let needed = present.map(|follower| match follower.mode {
             CatchUpMode::Diff(at) => at.seq,
             _ => follower.matched,
         });
-        held.fold(core.applied, u64::min)
+        needed.fold(core.applied, u64::min)
     }
 
     /// Allows the store to remove the records that no follower needs.

@@ -84,11 +84,11 @@ impl ReplicaPrimary {
         core: &mut ReplicaCore,
         now: Instant,
         from: NodeId,
-        held: ReplicaLogStatus,
+        status: ReplicaLogStatus,
     ) {
         let PrimaryStage::Surveying(survey) = &mut self.stage else { return };
         if core.table.as_ref().is_some_and(|table| table.in_sync.contains(&from)) {
-            survey.logs.insert(from, held);
+            survey.logs.insert(from, status);
             self.try_finish_survey(core, now);
         }
     }
@@ -106,26 +106,20 @@ impl ReplicaPrimary {
             return;
         }
         let responses = others.iter().filter_map(|node| Some((*node, *survey.logs.get(node)?)));
-        let best = responses
-            .clone()
-            .filter(|(_, held)| !held.needs_diff)
-            .max_by_key(|(_, held)| held.last);
-        let known_commit = responses.map(|(_, held)| held.committed).max().unwrap_or(0);
-        let last = best.map_or(0, |(_, held)| held.last.seq).max(core.log.last().seq);
+        let complete = responses.clone().filter(|(_, status)| !status.needs_diff);
+        let best = complete.max_by_key(|(_, status)| status.last);
+        let known_commit = responses.map(|(_, status)| status.committed).max().unwrap_or(0);
+        let last = best.map_or(0, |(_, status)| status.last.seq).max(core.log.last().seq);
         if last < known_commit {
             // No member has all committed records. Stay unavailable rather than serve partial data.
             return;
         }
         match best {
             Some((node, _)) if core.blank => self.yield_to(core, now, node),
-            Some((from, held)) if held.last > core.log.last() => {
-                let adoption = TailAdoption {
-                    from,
-                    until: held.last,
-                    merged: None,
-                    next_fetch: now,
-                    deadline: now + 10 * RETRANSMIT_TIMEOUT,
-                };
+            Some((from, status)) if status.last > core.log.last() => {
+                let (until, deadline) = (status.last, now + 10 * RETRANSMIT_TIMEOUT);
+                let adoption =
+                    TailAdoption { from, until, merged: None, next_fetch: now, deadline };
                 self.stage = PrimaryStage::Adopting(adoption);
                 self.retry_adoption(core, now);
             }
@@ -138,10 +132,10 @@ impl ReplicaPrimary {
         let (epoch, round) = (self.epoch, self.next_round());
         let PrimaryStage::Adopting(adoption) = &mut self.stage else { return };
         adoption.next_fetch = now + RETRANSMIT_TIMEOUT;
-        let held = core.log_summary();
-        let last = adoption.merged.unwrap_or(held.last);
-        let (from, held) = (adoption.from, ReplicaLogStatus { last, ..held });
-        core.send(from, epoch, round, ReplicaMessageKind::Fetch(held), Bytes::new());
+        let status = core.log_summary();
+        let last = adoption.merged.unwrap_or(status.last);
+        let (from, status) = (adoption.from, ReplicaLogStatus { last, ..status });
+        core.send(from, epoch, round, ReplicaMessageKind::Fetch(status), Bytes::new());
     }
 
     /// Repeats an unanswered fetch, or restarts the survey after a timeout.

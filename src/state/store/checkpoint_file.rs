@@ -100,8 +100,8 @@ impl StoredRowItem {
     pub fn new(stored: &StoredRow) -> Self {
         let fragments =
             |all: &[RowFragment]| all.iter().map(|p| (p.file, p.off, p.len, p.hash)).collect();
-        let (spec, end) = (fragments(&stored.spec), fragments(&stored.outcome));
-        Self { row: stored.row.clone(), seq: stored.seq, spec, outcome: end }
+        let (spec, outcome) = (fragments(&stored.spec), fragments(&stored.outcome));
+        Self { row: stored.row.clone(), seq: stored.seq, spec, outcome }
     }
 
     pub fn into_row(self) -> StoredRow {
@@ -109,12 +109,8 @@ impl StoredRowItem {
             let fragment = |(file, off, len, hash)| RowFragment { file, off, len, hash };
             all.into_iter().map(fragment).collect()
         };
-        StoredRow {
-            row: self.row,
-            seq: self.seq,
-            spec: fragments(self.spec),
-            outcome: fragments(self.outcome),
-        }
+        let (spec, outcome) = (fragments(self.spec), fragments(self.outcome));
+        StoredRow { row: self.row, seq: self.seq, spec, outcome }
     }
 }
 
@@ -168,11 +164,8 @@ impl StageMetadata {
 impl WriterSessionMetadata {
     pub fn new(id: SessionId, session: &WriterSession) -> Self {
         let outcomes = session.outcomes.iter().map(|(number, outcome)| (*number, outcome.clone()));
-        Self {
-            session: id,
-            acknowledged_below: session.acknowledged_below,
-            outcomes: outcomes.collect(),
-        }
+        let acknowledged_below = session.acknowledged_below;
+        Self { session: id, acknowledged_below, outcomes: outcomes.collect() }
     }
 
     pub fn into_session(self) -> (SessionId, WriterSession) {
@@ -207,7 +200,8 @@ impl CheckpointWriter {
         let Some(entry) = values.keys.get(key) else {
             return self.write_item(&CheckpointItem::KeyRemoved(key.clone()));
         };
-        let mut rows = chunk_metadata(entry, 0);
+        let chunks = entry.value.iter().flat_map(|value| value.chunks.iter_from(0));
+        let mut rows = chunks.map(|(at, chunk)| (at, chunk.seq, chunk.hash));
         let mut next = || rows.by_ref().take(MAX_ITEM_CHUNKS).collect::<Vec<_>>();
         self.write_item(&CheckpointItem::Key(KeyMetadata::new(key, entry), next()))?;
         loop {
@@ -218,19 +212,6 @@ impl CheckpointWriter {
             self.write_item(&CheckpointItem::MoreChunks(more))?;
         }
     }
-}
-
-/// The metadata of an entry's chunks, starting at index `from`.
-pub fn chunk_metadata(entry: &KeyEntry, from: u64) -> impl Iterator<Item = ChunkMetadata> + '_ {
-    let value = entry.value.as_ref();
-    let rows = move |value: &'_ StoredValue| {
-        value
-            .chunks
-            .iter_from(from)
-            .map(|(at, chunk)| (at, chunk.seq, chunk.hash))
-            .collect::<Vec<_>>()
-    };
-    value.map(rows).unwrap_or_default().into_iter()
 }
 
 /// Writes a checkpoint at `at`, a file number and offset: either everything, or the changes since

@@ -6,12 +6,14 @@
 //! writes, so each value is consistent only with its own version. Replaying the log from the diff's
 //! base record makes the replica consistent as a whole.
 
+use std::ops::Bound::{Excluded, Unbounded};
+
 use bytes::{Bytes, BytesMut};
 use rkyv::{Archive, Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::checkpoint_file::{ChunkMetadata, KeyMetadata, StageMetadata, WriterSessionMetadata};
-use super::shard::StoredShard;
+use super::shard::{EXPORT_TIMEOUT_MS, StoredShard};
 use super::{ShardStore, StoreError};
 use crate::id::CallId;
 use crate::state::values::{
@@ -121,9 +123,8 @@ impl ShardStore {
         let request: DiffRequest =
             wire::decode("shard diff request", &header).map_err(malformed)?;
         if self.log_state(shard)?.lock().metadata.blank {
-            return Err(StoreError::InvalidRequest(format!(
-                "cannot export {shard}: the replica is incomplete"
-            )));
+            let reason = format!("cannot export {shard}: the replica is incomplete");
+            return Err(StoreError::InvalidRequest(reason));
         }
         let mut bytes = BytesMut::new();
         let part = match request {
@@ -175,9 +176,8 @@ impl ShardStore {
                         return Ok(DiffPart::Staged { rows, next: Some((*id, number)) });
                     }
                     size += more;
-                    let data = staged
-                        .read(fragment, &replica.files)
-                        .map_err(|fault| StoreError::from_fault(shard, &fault))?;
+                    let data = staged.read(fragment, &replica.files);
+                    let data = data.map_err(|fault| StoreError::from_fault(shard, &fault))?;
                     bytes.extend_from_slice(&data);
                     row.fragments.push((fragment.extents.clone(), fragment.hash));
                 }
@@ -198,10 +198,11 @@ impl ShardStore {
         for range in requested {
             pages = pages.saturating_add(range.pages.1);
             if pages > MAX_PAGES {
-                return Err(StoreError::InvalidRequest(format!(
-                    "a request exceeds {MAX_PAGES} pages"
-                )));
+                let reason = format!("a request exceeds {MAX_PAGES} pages");
+                return Err(StoreError::InvalidRequest(reason));
             }
+            let end = range.pages.0.checked_add(range.pages.1).and_then(page_offset);
+            end.ok_or_else(|| StoreError::InvalidRequest("a page range overflows".into()))?;
             let before = bytes.len();
             if self.export_range(shard, &range, bytes)? {
                 ranges.push(range);
@@ -224,23 +225,14 @@ impl ShardStore {
         for at in range.pages.0..range.pages.0.saturating_add(range.pages.1) {
             if let Some(file) = range.bounds {
                 let replica = self.lock_usable(shard)?;
-                let value =
-                    replica.values.keys.get(&range.key).and_then(|entry| entry.value.as_ref());
-                if value.is_none_or(|value| value.elements.file != file) {
+                if replica.values.value(&range.key).is_none_or(|value| value.elements.file != file)
+                {
                     return Ok(false);
                 }
-                replica
-                    .files
-                    .read(FileId::Bounds(file), at * CHUNK, &mut page)
-                    .map_err(|fault| StoreError::from_fault(shard, &fault))?;
+                let read = replica.files.read(FileId::Bounds(file), at * CHUNK, &mut page);
+                read.map_err(|fault| StoreError::from_fault(shard, &fault))?;
             } else {
-                let source = {
-                    let replica = self.lock_usable(shard)?;
-                    let value = replica.values.value_at(&range.key, range.version);
-                    value.and_then(|value| {
-                        replica.values.chunk_source(&range.key, value, at, range.version.seq)
-                    })
-                };
+                let source = self.lock_usable(shard)?.values.locate(&range.key, range.version, at);
                 let Some(source @ (ChunkSource::File(..) | ChunkSource::Retained(..))) = source
                 else {
                     return Ok(false);
@@ -255,9 +247,14 @@ impl ShardStore {
     }
 }
 
+/// The byte offset of a page, or `None` if it is not a valid file offset.
+pub fn page_offset(page: u64) -> Option<u64> {
+    page.checked_mul(CHUNK).filter(|off| i64::try_from(*off).is_ok())
+}
+
 /// The number of pages that the bounds of `count` elements occupy.
 pub fn bound_pages(count: u64) -> u64 {
-    (count * BOUND_BYTES).div_ceil(CHUNK)
+    count.saturating_mul(BOUND_BYTES).div_ceil(CHUNK)
 }
 
 type ListedChunks = (KeyMetadata, Vec<ChunkMetadata>);
@@ -278,7 +275,7 @@ fn list_key(
     if more.is_some() {
         let value = value.clone();
         replica.exports.retain(|(_, _, until)| *until > now);
-        replica.exports.push((key.clone(), value, now + super::shard::EXPORT_TIMEOUT_MS));
+        replica.exports.push((key.clone(), value, now + EXPORT_TIMEOUT_MS));
     }
     replica.values.snapshots.pin(key, (version, len), now + SNAPSHOT_PIN_MS);
     Some(((row, rows), more))
@@ -296,21 +293,15 @@ fn list_chunks(
 }
 
 fn export_keys(replica: &mut StoredShard, after: Option<&StateKey>, now: u64) -> DiffPart {
-    use std::ops::Bound::{Excluded, Unbounded};
     let from = after.map_or(Unbounded, Excluded);
-    let names: Vec<StateKey> = replica
-        .values
-        .keys
-        .range::<StateKey, _>((from, Unbounded))
-        .map(|(key, _)| key.clone())
-        .take(MAX_KEYS + 1)
-        .collect();
+    let entries = replica.values.keys.range::<StateKey, _>((from, Unbounded));
+    let names: Vec<StateKey> = entries.map(|(key, _)| key.clone()).take(MAX_KEYS + 1).collect();
     let mut keys = Vec::new();
     let mut size = 0;
     for name in names.iter().take(MAX_KEYS) {
         let base = 256 + name.key.len() + name.user.len();
-        let chunks = replica.values.keys.get(name).and_then(|entry| entry.value.as_ref());
-        let chunks = chunks.map_or(0, |value| value.chunks.count() as usize * CHUNK_METADATA_BYTES);
+        let value = replica.values.value(name);
+        let chunks = value.map_or(0, |value| value.chunks.count() as usize * CHUNK_METADATA_BYTES);
         if size > 0 && size + base + chunks.min(MAX_PART_BYTES / 2) > MAX_PART_BYTES {
             return DiffPart::Keys { keys, more: None, next: true };
         }
@@ -340,12 +331,11 @@ fn export_more_chunks(
     from: u64,
     now: u64,
 ) -> DiffPart {
-    let listing = replica
-        .exports
-        .iter_mut()
+    let mut exports = replica.exports.iter_mut();
+    let listing = exports
         .find(|(name, value, until)| name == key && value.version == version && *until > now);
     let Some((_, value, until)) = listing else { return export_key(replica, key, now) };
-    *until = now + super::shard::EXPORT_TIMEOUT_MS;
+    *until = now + EXPORT_TIMEOUT_MS;
     let (chunks, more) = list_chunks(value, from, MAX_PART_BYTES);
     let (version, len) = (value.version, value.len);
     let entry = crate::state::values::KeyEntry { value: Some(value.clone()), ..Default::default() };
@@ -393,19 +383,19 @@ fn export_rows(
         let first = resume_at.map_or(0, |(_, fragment, _)| fragment);
         let mut part = DiffRow { row: stored.row.clone(), seq, first, fragments: Vec::new() };
         size += 256 + part.row.user.len() + part.row.name.len();
-        let order = stored.spec.iter().map(|place| (true, place));
-        let all = order.chain(stored.outcome.iter().map(|place| (false, place)));
-        for (number, (is_spec, place)) in (0..).zip(all).skip(first as usize) {
+        let spec = stored.spec.iter().map(|fragment| (true, fragment));
+        let all = spec.chain(stored.outcome.iter().map(|fragment| (false, fragment)));
+        for (number, (is_spec, fragment)) in (0..).zip(all).skip(first as usize) {
             if size > 0
-                && size + place.len as usize > MAX_PART_BYTES
+                && size + fragment.len as usize > MAX_PART_BYTES
                 && !(rows.is_empty() && part.fragments.is_empty())
             {
                 rows.push(part);
                 return Ok(DiffPart::Rows { rows, next: Some((call, number, seq)), applied });
             }
-            bytes.extend_from_slice(&read_row_fragment(&replica.files, place)?);
-            part.fragments.push((is_spec, place.len));
-            size += place.len as usize + 16;
+            bytes.extend_from_slice(&read_row_fragment(&replica.files, fragment)?);
+            part.fragments.push((is_spec, fragment.len));
+            size += fragment.len as usize + 16;
         }
         rows.push(part);
         if size >= MAX_PART_BYTES {
@@ -423,10 +413,8 @@ pub fn read_row_fragment(
 ) -> Result<Vec<u8>, ApplyFault> {
     let mut bytes = vec![0; usize::try_from(fragment.len).unwrap_or(usize::MAX)];
     files.read(FileId::Rows(fragment.file), fragment.off, &mut bytes)?;
-    match xxh3_64(&bytes) == fragment.hash {
-        true => Ok(bytes),
-        false => {
-            Err(ApplyFault::Damaged("checksum mismatch in the payload of a durable call".into()))
-        }
+    if xxh3_64(&bytes) == fragment.hash {
+        return Ok(bytes);
     }
+    Err(ApplyFault::Damaged("checksum mismatch in the payload of a durable call".into()))
 }

@@ -47,13 +47,11 @@ impl ReplacedChunks {
                 None => return None,
             }
         };
-        match self.file.write_all_at(bytes, slot * CHUNK) {
-            Ok(()) => Some(slot),
-            Err(_) => {
-                self.free(&mut vec![slot]);
-                None
-            }
+        if self.file.write_all_at(bytes, slot * CHUNK).is_err() {
+            self.free(&mut vec![slot]);
+            return None;
         }
+        Some(slot)
     }
 
     pub fn read(&self, slot: u64, into: &mut [u8]) -> Result<(), ApplyFault> {

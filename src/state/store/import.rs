@@ -6,8 +6,10 @@ use bytes::Bytes;
 
 use super::checkpoint_file::{self, ChunkMetadata, KeyMetadata, StageMetadata};
 use super::diff::{
-    DiffPageRange, DiffPart, DiffRequest, DiffRow, MAX_PAGES, bound_pages, frame, unframe,
+    DiffPageRange, DiffPart, DiffRequest, DiffRow, MAX_PAGES, bound_pages, frame, page_offset,
+    unframe,
 };
+use super::files::io_fault;
 use super::log::{RecordPoint, ShardLogMetadata};
 use super::shard::StoredShard;
 use super::{ShardStore, StoreError};
@@ -19,7 +21,7 @@ use crate::wire;
 use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{CHUNK, chunk_hash};
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct StoreImport {
     base: RecordPoint,
     /// The values that are complete so far.
@@ -51,39 +53,21 @@ impl ShardStore {
     pub fn import_begin(&self, shard: ShardId, base: RecordPoint) -> Result<Bytes, StoreError> {
         let mut replica = self.shard(shard)?.lock();
         self.mark_blank(&[shard])?;
-        std::fs::create_dir_all(replica.files.dir()).map_err(|error| {
-            StoreError::from_fault(
-                shard,
-                &super::files::io_fault("failed to create the shard's directory", &error),
-            )
-        })?;
+        let failed = |context: &str, error: std::io::Error| {
+            StoreError::from_fault(shard, &io_fault(context, &error))
+        };
+        let created = std::fs::create_dir_all(replica.files.dir());
+        created.map_err(|error| failed("failed to create the shard's directory", error))?;
         // Older checkpoints refer to records that are no longer in the log.
         super::open::remove_checkpoints_except(&replica, None);
         // A staging file may be a hard link to a value's file, so it must not be reused.
-        let all = replica.files.list().map_err(|error| {
-            StoreError::from_fault(
-                shard,
-                &super::files::io_fault("failed to list the shard's files", &error),
-            )
-        })?;
-        let staged = all
-            .into_iter()
-            .filter(|file| matches!(file, FileId::Stage(_) | FileId::Packed(_) | FileId::Rows(_)));
-        replica.files.remove(&staged.collect::<Vec<_>>());
+        let listed = replica.files.list();
+        let mut staged =
+            listed.map_err(|error| failed("failed to list the shard's files", error))?;
+        staged.retain(|id| matches!(id, FileId::Stage(_) | FileId::Packed(_) | FileId::Rows(_)));
+        replica.files.remove(&staged);
         replica.reset();
-        replica.import = Some(StoreImport {
-            base,
-            values: ShardValues::default(),
-            last_key: None,
-            has_more_keys: true,
-            listing: None,
-            missing: BTreeMap::new(),
-            page_requests: VecDeque::new(),
-            keys_to_relist: VecDeque::new(),
-            row_fragments: 0,
-            complete: false,
-            checkpoint_len: None,
-        });
+        replica.import = Some(StoreImport { base, has_more_keys: true, ..StoreImport::default() });
         Ok(frame(&DiffRequest::Staged(None), &[]))
     }
 
@@ -121,9 +105,9 @@ impl ShardStore {
         let mut failed = Vec::new();
         for shard in shards {
             let written = write_import(&mut self.shard(*shard)?.lock());
-            failed.extend(
-                written.err().map(|fault| (*shard, StoreError::from_fault(*shard, &fault))),
-            );
+            if let Err(fault) = written {
+                failed.push((*shard, StoreError::from_fault(*shard, &fault)));
+            }
         }
         self.sync_values()?;
         // Hold the locks until the log marks the replicas as complete, so that a concurrent restart
@@ -158,8 +142,7 @@ fn write_import(replica: &mut StoredShard) -> Result<(), ApplyFault> {
     files.flush()?;
     (import.values.epoch, import.values.applied) = import.base;
     let written = checkpoint_file::write(&dir, (1, 0), &mut import.values, true);
-    let written =
-        written.map_err(|error| super::files::io_fault("failed to write a checkpoint", &error))?;
+    let written = written.map_err(|error| io_fault("failed to write a checkpoint", &error))?;
     import.checkpoint_len = Some(written);
     Ok(())
 }
@@ -232,15 +215,10 @@ impl StoreImport {
                 None => StoredRow { row, seq, spec: Vec::new(), outcome: Vec::new() },
             };
             for (is_spec, len) in fragments {
-                let len = usize::try_from(len).unwrap_or(usize::MAX);
-                let (data, remainder) = rest.split_at_checked(len).ok_or_else(truncated_diff)?;
-                rest = remainder;
+                let data = take_payload(&mut rest, len)?;
                 self.row_fragments += 1;
-                let fragment = self.values.rows.append_fragment(
-                    FIRST_IMPORTED_FILE | self.row_fragments,
-                    data,
-                    files,
-                )?;
+                let file = FIRST_IMPORTED_FILE | self.row_fragments;
+                let fragment = self.values.rows.append_fragment(file, data, files)?;
                 if is_spec { &mut stored.spec } else { &mut stored.outcome }.push(fragment);
                 // Register the fragment now, because a segment without live fragments is removed
                 // when the next one starts.
@@ -297,9 +275,7 @@ impl StoreImport {
             let existing =
                 self.values.staged.entry(id).or_insert_with(|| StagedBytes::new(key, file, 0));
             for (number, fragment) in (first..).zip(staged.fragments()) {
-                let len = usize::try_from(fragment.bytes()).unwrap_or(usize::MAX);
-                let (data, remainder) = rest.split_at_checked(len).ok_or_else(truncated_diff)?;
-                rest = remainder;
+                let data = take_payload(&mut rest, fragment.bytes())?;
                 // Ignore fragments of a push that was applied in the meantime. Its value is
                 // imported later.
                 if number == existing.fragments().len() as u64 {
@@ -326,7 +302,7 @@ impl StoreImport {
         let (mut entry, mut pages) = match self.missing.remove(&key) {
             Some(old) if is_continuation => old,
             _ => {
-                self.page_requests.retain(|request_pages| request_pages.key != key);
+                self.page_requests.retain(|range| range.key != key);
                 (row.into_entry().1, 0)
             }
         };
@@ -347,19 +323,15 @@ impl StoreImport {
                     last.pages.1 += count;
                 }
                 _ => {
-                    let key = key.clone();
-                    self.page_requests.push_back(DiffPageRange {
-                        key,
-                        version,
-                        bounds,
-                        pages: (page, count),
-                    });
+                    let range =
+                        DiffPageRange { key: key.clone(), version, bounds, pages: (page, count) };
+                    self.page_requests.push_back(range);
                 }
             }
         };
         let mut page = [0; CHUNK as usize];
         for (at, _, hash) in chunks {
-            files.read(file, at * CHUNK, &mut page)?;
+            files.read(file, imported_offset(*at)?, &mut page)?;
             if chunk_hash(&page) != *hash {
                 request_pages(None, *at, 1);
             }
@@ -385,26 +357,24 @@ impl StoreImport {
     ) -> Result<(), ApplyFault> {
         let mut rest: &[u8] = bytes;
         for range in ranges {
-            let len = usize::try_from(range.pages.1 * CHUNK).unwrap_or(usize::MAX);
-            let (data, remainder) = rest.split_at_checked(len).ok_or_else(truncated_diff)?;
-            rest = remainder;
+            let data = take_payload(&mut rest, imported_offset(range.pages.1)?)?;
             let Some((entry, pages)) = self.missing.get_mut(&range.key) else { continue };
             let Some(value) = entry.value.as_ref().filter(|v| v.version == range.version) else {
                 continue;
             };
-            let off = range.pages.0 * CHUNK;
+            let off = imported_offset(range.pages.0)?;
             match range.bounds {
                 Some(file) => {
-                    let data = verify_bounds(data, value.elements.count * BOUND_BYTES, off)?;
+                    let end = value.elements.count.saturating_mul(BOUND_BYTES);
+                    let data = verify_bounds(data, end, off)?;
                     files.write(FileId::Bounds(file), off, data)?;
                 }
                 None => {
                     for (at, page) in (range.pages.0..).zip(data.chunks(CHUNK as usize)) {
                         let hash = value.chunks.get(at).map(|chunk| chunk.hash);
                         if hash != Some(chunk_hash(page)) {
-                            return Err(ApplyFault::Damaged(
-                                "checksum mismatch in an imported chunk".into(),
-                            ));
+                            let reason = "checksum mismatch in an imported chunk";
+                            return Err(ApplyFault::Damaged(reason.into()));
                         }
                     }
                     files.write(FileId::Value(value.file), off, data)?;
@@ -440,6 +410,12 @@ fn verify_bounds(bytes: &[u8], end: u64, off: u64) -> Result<&[u8], ApplyFault> 
     Ok(bytes)
 }
 
-fn truncated_diff() -> ApplyFault {
-    ApplyFault::Damaged("the shard diff is truncated".into())
+/// Removes and returns the first `len` bytes of a payload.
+fn take_payload<'a>(rest: &mut &'a [u8], len: u64) -> Result<&'a [u8], ApplyFault> {
+    let data = rest.split_off(..usize::try_from(len).unwrap_or(usize::MAX));
+    data.ok_or_else(|| ApplyFault::Damaged("the shard diff is truncated".into()))
+}
+
+fn imported_offset(page: u64) -> Result<u64, ApplyFault> {
+    page_offset(page).ok_or_else(|| ApplyFault::Damaged("an imported page range overflows".into()))
 }

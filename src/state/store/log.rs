@@ -42,6 +42,7 @@ pub const CONFIRMED_FILE: &str = "confirmed";
 const NODE_REGION: u64 = 1_000;
 /// The format version of the engine's keys and values.
 const FORMAT: u8 = 1;
+const ENGINE_PANICKED: &str = "the storage engine panicked; see stderr for details";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardRecord {
@@ -116,11 +117,8 @@ impl ShardLog {
             ..Config::default()
         };
         let opened = catch_unwind(AssertUnwindSafe(|| log_files::open(config)));
-        let engine = opened.unwrap_or_else(|_| {
-            Err(raft_engine::Error::Corruption(
-                "the storage engine panicked; see stderr for details".into(),
-            ))
-        })?;
+        let engine =
+            opened.map_err(|_| raft_engine::Error::Corruption(ENGINE_PANICKED.into()))??;
         match engine.get(NODE_REGION, KEY_FORMAT) {
             Some(format) if format == [FORMAT] => {}
             Some(other) => {
@@ -162,10 +160,9 @@ impl ShardLog {
 
     /// Applies the steps atomically and durably.
     pub fn commit(&self, steps: &[LogStep<'_>]) -> Result<(), StoreError> {
-        if self.failed.load(Ordering::Acquire) {
-            return Err(StoreError::Log(
-                "an earlier failure has made the log read-only; restart the node".into(),
-            ));
+        if self.has_failed() {
+            let reason = "an earlier failure has made the log read-only; restart the node";
+            return Err(StoreError::Log(reason.into()));
         }
         let mut repeated = self.repeated_compactions.lock();
         let compactions = repeated.iter().map(|(shard, below)| LogStep::Compact(*shard, *below));
@@ -192,7 +189,7 @@ impl ShardLog {
             // The engine has rolled back the partial write.
             Ok(Err(error)) if is_full(&error) => return Err(StoreError::Full),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "the storage engine panicked; see stderr for details".into(),
+            Err(_) => ENGINE_PANICKED.into(),
         };
         Err(self.fail(&reason))
     }
@@ -237,30 +234,19 @@ impl ShardLog {
         if from >= end {
             return Ok(Vec::new());
         }
+        let (engine, region) = (&self.engine, region(shard));
         let read = catch_unwind(AssertUnwindSafe(|| {
-            let region = region(shard);
-            self.engine.fetch_entries_to::<EngineEntries>(
-                region,
-                from,
-                end,
-                Some(bytes),
-                &mut entries,
-            )
+            engine.fetch_entries_to::<EngineEntries>(region, from, end, Some(bytes), &mut entries)
         }));
         let reason = match read {
             Ok(Ok(_)) if entries.is_empty() => format!("record {from} is missing from the log"),
             Ok(Ok(_)) => {
-                let record = |entry: Entry| ShardRecord {
-                    epoch: entry.term,
-                    seq: entry.index,
-                    body: entry.data,
-                };
+                let record =
+                    |it: Entry| ShardRecord { epoch: it.term, seq: it.index, body: it.data };
                 return Ok(entries.into_iter().map(record).collect());
             }
             Ok(Err(error)) => format!("failed to read the log: {error}"),
-            Err(_) => {
-                "failed to read the log: the storage engine panicked; see stderr for details".into()
-            }
+            Err(_) => format!("failed to read the log: {ENGINE_PANICKED}"),
         };
         Err(StoreError::Replica { shard, reason })
     }

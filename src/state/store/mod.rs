@@ -138,10 +138,8 @@ impl ShardStore {
     /// replicas that are locked.
     pub fn release_idle_resources(&self) {
         self.log.free_buffer();
-        self.shards
-            .iter()
-            .filter_map(Mutex::try_lock)
-            .for_each(|replica| replica.files.close_idle());
+        let replicas = self.shards.iter().filter_map(Mutex::try_lock);
+        replicas.for_each(|replica| replica.files.close_idle());
     }
 
     /// Whether a client write of this size leaves the whole reserve free.

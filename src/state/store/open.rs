@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 
 use super::checkpoint_file;
-use super::files::{ReplacedChunks, ShardFiles};
+use super::files::{ReplacedChunks, ShardFiles, io_fault};
 use super::log::{CONFIRMED_FILE, LogStep, ShardLog, ShardLogMetadata};
 use super::shard::{OpenedShard, ShardLogState, StoredShard};
 use super::{ShardStore, StoreError, StoreOptions};
@@ -41,19 +41,13 @@ impl ShardStore {
         let retained =
             ReplacedChunks::new(dir).map_err(|error| failed("create a temporary file", error))?;
         let retained = Arc::new(retained);
-        let opened: Vec<(ShardLogState, StoredShard)> = (0..SHARDS)
-            .map(ShardId)
-            .collect::<Vec<_>>()
-            .into_iter()
-            .map(|shard| {
-                let files = dir.join("values").join(shard.0.to_string());
-                open_shard(&log, shard, ShardFiles::new(files, Arc::clone(&retained)), now)
-            })
-            .collect();
-        let (log_states, shards): (Vec<_>, Vec<_>) = opened
-            .into_iter()
-            .map(|(log_state, shard)| (Mutex::new(log_state), Mutex::new(shard)))
-            .unzip();
+        let opened = (0..SHARDS).map(ShardId).map(|shard| {
+            let files =
+                ShardFiles::new(dir.join("values").join(shard.0.to_string()), retained.clone());
+            let (log_state, replica) = open_shard(&log, shard, files, now);
+            (Mutex::new(log_state), Mutex::new(replica))
+        });
+        let (log_states, shards): (Vec<_>, Vec<_>) = opened.unzip();
         let store = Self {
             options,
             is_new,
@@ -115,9 +109,8 @@ impl ShardStore {
         let mut result = Ok(());
         for (shard, replica) in &mut replicas {
             let wiped = replica.files.wipe();
-            let fault = wiped.map_err(|error| {
-                super::files::io_fault("failed to remove the shard's files", &error)
-            });
+            let fault =
+                wiped.map_err(|error| io_fault("failed to remove the shard's files", &error));
             replica.reset();
             replica.damage = fault.as_ref().err().map(ToString::to_string);
             result = result.and(fault.map_err(|fault| StoreError::from_fault(*shard, &fault)));
@@ -285,8 +278,7 @@ fn load_shard(
         if first <= base {
             log.repeat_compaction(shard, base + 1);
         }
-        log_state.last =
-            log_state.metadata.end.unwrap_or(last).min(last).max(log_state.metadata.base.1);
+        log_state.last = log_state.metadata.end.unwrap_or(last).min(last).max(base);
     }
     if log_state.metadata.blank {
         return Ok(Some(log_state));
@@ -343,12 +335,8 @@ pub(super) fn remove_unused_files(replica: &StoredShard, number: Option<u64>, al
 /// Removes all checkpoint files except `number`.
 pub(super) fn remove_checkpoints_except(replica: &StoredShard, number: Option<u64>) {
     for entry in std::fs::read_dir(replica.files.dir()).into_iter().flatten().flatten() {
-        let name = entry.file_name();
-        let other = name
-            .to_str()
-            .and_then(checkpoint_file::parse_number)
-            .filter(|found| Some(*found) != number);
-        if other.is_some() {
+        let found = entry.file_name().to_str().and_then(checkpoint_file::parse_number);
+        if found.is_some() && found != number {
             let _ = std::fs::remove_file(entry.path());
         }
     }

@@ -12,6 +12,7 @@ use crate::state::values::{
     OpDecision, ReadPlan, ReadTarget, RowFragment, ShardChangeRecord, ShardFileSystem, WriteStatus,
     checksum_mismatch,
 };
+use crate::wire::consensus::SessionId;
 use crate::wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowChange};
 use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{
@@ -68,13 +69,11 @@ impl ShardStore {
         &self,
         shard: ShardId,
         now: u64,
-        has_ended: &dyn Fn(crate::wire::consensus::SessionId) -> bool,
+        has_ended: &dyn Fn(SessionId) -> bool,
     ) -> Result<Option<Bytes>, StoreError> {
         let replica = self.lock_usable(shard)?;
-        Ok(replica
-            .values
-            .expired_staging_record(now, has_ended)
-            .or_else(|| replica.values.ended_sessions_record(has_ended)))
+        let expired = replica.values.expired_staging_record(now, has_ended);
+        Ok(expired.or_else(|| replica.values.ended_sessions_record(has_ended)))
     }
 
     /// Builds the record for the row change that `change` returns, if any.
@@ -132,7 +131,6 @@ impl ShardStore {
         Ok(self.shard(shard)?.lock().values.usage(user))
     }
 
-    /// Performs a planned read.
     pub fn read(
         &self,
         shard: ShardId,
@@ -176,13 +174,8 @@ impl ShardStore {
                 let intact = read
                     && matches!(source, ChunkSource::File(_, hash) if chunk_hash(page) == *hash);
                 if !intact {
-                    self.read_verified_chunk(
-                        shard,
-                        &plan.key,
-                        plan.version,
-                        (*chunk, *source),
-                        page,
-                    )?;
+                    let (key, version) = (&plan.key, plan.version);
+                    self.read_verified_chunk(shard, key, version, (*chunk, *source), page)?;
                 }
             }
         }
@@ -220,16 +213,8 @@ impl ShardStore {
             return Ok(());
         }
         let intact = |into: &[u8], hash: u128| chunk_hash(into) == hash;
-        let fast = {
-            let replica = self.lock_usable(shard)?;
-            match source {
-                ChunkSource::File(file, hash) => {
-                    Some((replica.files.reader(FileId::Value(file))?, hash))
-                }
-                _ => None,
-            }
-        };
-        if let Some((file, hash)) = fast {
+        if let ChunkSource::File(file, hash) = source {
+            let file = self.lock_usable(shard)?.files.reader(FileId::Value(file))?;
             let read = read_at(file.as_deref(), chunk * CHUNK, into);
             if read.is_ok() && intact(into, hash) {
                 return Ok(());
@@ -237,11 +222,7 @@ impl ShardStore {
         }
         // The chunk may have been overwritten during the read. Retry with the shard locked.
         let replica = self.lock_usable(shard)?;
-        let value = replica.values.value_at(key, version).ok_or(StoreReadError::Expired)?;
-        let source = replica
-            .values
-            .chunk_source(key, value, chunk, version.seq)
-            .ok_or(StoreReadError::Expired)?;
+        let source = replica.values.locate(key, version, chunk).ok_or(StoreReadError::Expired)?;
         let hash = match source {
             ChunkSource::Zeros => {
                 into.fill(0);
@@ -302,15 +283,10 @@ impl ShardStore {
         let mut at = partition_point(0, count, |at| Ok(bound_at(at)?.end > *off))?;
         let mut total = if at == 0 { 0 } else { bound_at(at - 1)?.end };
         let mut bytes = BytesMut::new();
-        let mut context: Option<ByteExtent> = None;
+        let mut pending: Option<ByteExtent> = None;
         while at < count && total < off + MAX_FRAGMENT as u64 {
-            let bounds = self.read_bounds(
-                shard,
-                plan,
-                elements.file,
-                at,
-                (count - at).min(MAX_BOUNDS_PER_READ),
-            )?;
+            let batch = (count - at).min(MAX_BOUNDS_PER_READ);
+            let bounds = self.read_bounds(shard, plan, elements.file, at, batch)?;
             at += bounds.len() as u64;
             for bound in bounds {
                 let element_len = bound.end.saturating_sub(total);
@@ -318,10 +294,10 @@ impl ShardStore {
                 total = bound.end;
                 let range =
                     ByteExtent { off: bound.off + skip, len: element_len.saturating_sub(skip) };
-                match &mut context {
-                    Some(context) if context.end() == Some(range.off) => context.len += range.len,
+                match &mut pending {
+                    Some(pending) if pending.end() == Some(range.off) => pending.len += range.len,
                     _ => {
-                        if let Some(range) = context.replace(range) {
+                        if let Some(range) = pending.replace(range) {
                             self.read_range(shard, plan, range, &mut bytes)?;
                         }
                     }
@@ -331,7 +307,7 @@ impl ShardStore {
                 }
             }
         }
-        if let Some(range) = context {
+        if let Some(range) = pending {
             self.read_range(shard, plan, range, &mut bytes)?;
         }
         let extents = vec![ByteExtent { off: *off, len: bytes.len() as u64 }];
@@ -352,28 +328,15 @@ impl ShardStore {
         self.lock_usable(shard)?.files.read(FileId::Bounds(file), at * BOUND_BYTES, &mut raw)?;
         let bounds: Option<Vec<_>> =
             raw.chunks_exact(BOUND_BYTES as usize).map(ElementBound::decode).collect();
-        match bounds {
-            Some(bounds) => Ok(bounds),
-            None => Err(self.classify_invalid_bounds(shard, &plan.key, file)?),
+        if let Some(bounds) = bounds {
+            return Ok(bounds);
         }
-    }
-
-    /// Classifies invalid bounds: either the elements were cleared concurrently, or the file is
-    /// corrupt.
-    fn classify_invalid_bounds(
-        &self,
-        shard: ShardId,
-        key: &StateKey,
-        file: u64,
-    ) -> Result<StoreReadError, StoreError> {
+        // Either the file is corrupt, or the elements were cleared concurrently.
         let replica = self.lock_usable(shard)?;
-        let value = replica.values.keys.get(key).and_then(|entry| entry.value.as_ref());
-        Ok(match value {
-            Some(value) if value.elements.file == file => {
-                checksum_mismatch(key, "the element bounds").into()
-            }
-            _ => StoreReadError::Expired,
-        })
+        if replica.values.value(&plan.key).is_some_and(|value| value.elements.file == file) {
+            return Err(checksum_mismatch(&plan.key, "the element bounds").into());
+        }
+        Err(StoreReadError::Expired)
     }
 
     /// Appends as much of a range to `bytes` as fits in one response.
@@ -384,29 +347,15 @@ impl ShardStore {
         range: ByteExtent,
         bytes: &mut BytesMut,
     ) -> Result<(), StoreReadError> {
+        let (key, version) = (&plan.key, plan.version);
         let mut contents = [0; CHUNK as usize];
         let capacity = MAX_FRAGMENT.saturating_sub(bytes.len()) as u64;
         let (mut off, end) = (range.off, range.off + range.len.min(capacity));
         while off < end {
             let chunk = off / CHUNK;
-            let source = {
-                let replica = self.lock_usable(shard)?;
-                let value = replica
-                    .values
-                    .value_at(&plan.key, plan.version)
-                    .ok_or(StoreReadError::Expired)?;
-                replica
-                    .values
-                    .chunk_source(&plan.key, value, chunk, plan.version.seq)
-                    .ok_or(StoreReadError::Expired)?
-            };
-            self.read_verified_chunk(
-                shard,
-                &plan.key,
-                plan.version,
-                (chunk, source),
-                &mut contents,
-            )?;
+            let source = self.lock_usable(shard)?.values.locate(key, version, chunk);
+            let source = source.ok_or(StoreReadError::Expired)?;
+            self.read_verified_chunk(shard, key, version, (chunk, source), &mut contents)?;
             let stop = end.min((chunk + 1) * CHUNK);
             let (from, to) = ((off % CHUNK) as usize, (stop - chunk * CHUNK) as usize);
             bytes.extend_from_slice(&contents[from..to]);

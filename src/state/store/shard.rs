@@ -83,11 +83,8 @@ impl ShardLogState {
     }
 
     pub fn epoch_at(&self, seq: u64) -> u64 {
-        let starts = self.metadata.epoch_starts.iter().rev();
-        starts
-            .clone()
-            .find(|(_, first)| *first <= seq)
-            .map_or(self.metadata.base.0, |(epoch, _)| *epoch)
+        let start = self.metadata.epoch_starts.iter().rfind(|(_, first)| *first <= seq);
+        start.map_or(self.metadata.base.0, |(epoch, _)| *epoch)
     }
 }
 

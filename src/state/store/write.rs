@@ -252,9 +252,7 @@ impl ShardStore {
                 RecordProgress::Done
             }
             ApplyProgress::Partial => {
-                if stored.partial_record.is_none() {
-                    stored.partial_record = Some(record.clone());
-                }
+                stored.partial_record.get_or_insert_with(|| record.clone());
                 RecordProgress::Partial
             }
             ApplyProgress::Blocked => RecordProgress::Blocked,

@@ -1,6 +1,7 @@
 //! Applies committed records to the values of a shard.
 
 use bytes::Bytes;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::change::{ShardChangeRecord, WriteEffect};
 use super::chunks::StoredChunks;
@@ -11,7 +12,6 @@ use super::table::{AppendedElements, KeyEntry, PartialPush, ShardValues, StoredV
 use super::unapplied::{ValueSummary, value_after_write};
 use crate::wire::shards::StateKey;
 use crate::wire::state::{ByteExtent, MAX_EXTENTS, ValueVersion, WriteId, WriteOutcome};
-use xxhash_rust::xxh3::xxh3_128;
 
 /// Identifies a file of a shard by its kind and by the record that created it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -93,7 +93,7 @@ impl ElementBound {
         for (field, word) in bytes.chunks_exact_mut(8).zip(words) {
             field.copy_from_slice(&word.to_le_bytes());
         }
-        let hash = xxhash_rust::xxh3::xxh3_64(&bytes[..24]);
+        let hash = xxh3_64(&bytes[..24]);
         bytes[24..].copy_from_slice(&hash.to_le_bytes());
         bytes
     }
@@ -103,7 +103,7 @@ impl ElementBound {
         let (words, _) = bytes.as_chunks::<8>();
         let [off, end, seq, hash] = words else { return None };
         let number = |word: &[u8; 8]| u64::from_le_bytes(*word);
-        let intact = xxhash_rust::xxh3::xxh3_64(bytes.get(..24)?) == number(hash);
+        let intact = xxh3_64(bytes.get(..24)?) == number(hash);
         intact.then(|| Self { off: number(off), end: number(end), seq: number(seq) })
     }
 }
@@ -139,7 +139,7 @@ impl ShardValues {
     /// Applies a committed record, unless it was applied before. An empty body is a no-op.
     pub fn apply(
         &mut self,
-        term: u64,
+        epoch: u64,
         seq: u64,
         body: &Bytes,
         now: u64,
@@ -147,14 +147,12 @@ impl ShardValues {
     ) -> Result<ApplyProgress, ApplyFault> {
         let partial = self.partial_seq();
         let is_resumed = partial == Some(seq);
-        if seq <= self.applied_through() && !is_resumed {
+        let last = self.applied_through();
+        if seq <= last && !is_resumed {
             return Ok(ApplyProgress::Done(AppliedRecord { outcome: None }));
         }
-        if seq != self.applied_through() + 1 && !is_resumed {
-            let reason = format!(
-                "cannot apply record {seq}: the last applied record is {}",
-                self.applied_through()
-            );
+        if seq != last + 1 && !is_resumed {
+            let reason = format!("cannot apply record {seq}: the last applied record is {last}");
             return Err(ApplyFault::Damaged(reason));
         }
         let ahead = self.partial.as_ref().map_or((0, 0), |partial| partial.ahead);
@@ -172,9 +170,9 @@ impl ShardValues {
             self.untrack_applied(seq, &change);
         }
         match &mut self.partial {
-            Some(partial) => partial.ahead = (partial.ahead.0 + 1, term),
+            Some(partial) => partial.ahead = (partial.ahead.0 + 1, epoch),
             None if ahead.0 > 0 => (self.applied, self.epoch) = (seq + ahead.0, ahead.1),
-            None => (self.applied, self.epoch) = (seq, term),
+            None => (self.applied, self.epoch) = (seq, epoch),
         }
         Ok(ApplyProgress::Done(applied))
     }
@@ -193,7 +191,6 @@ impl ShardValues {
                 entry.token = entry.token.max(*token);
                 entry.seq = entry.seq.max(seq);
                 self.put(key, entry);
-                Ok(None)
             }
             ShardChangeRecord::Write { id, key, token, version, effect } => {
                 self.snapshots.expire_key(key, now);
@@ -204,18 +201,9 @@ impl ShardValues {
                     }
                     _ => None,
                 };
-                let (version, is_replay) = (*version, seq <= self.replay_through);
-                let record = ValueRecord {
-                    seq,
-                    id: *id,
-                    is_replay,
-                    key,
-                    version,
-                    effect,
-                    bytes,
-                    staged,
-                    now,
-                };
+                let (id, version, is_replay) = (*id, *version, seq <= self.replay_through);
+                let record =
+                    ValueRecord { seq, id, is_replay, key, version, effect, bytes, staged, now };
                 let mut partial_chunks = Vec::new();
                 match effect {
                     WriteEffect::Stage { at, extents, .. } => {
@@ -229,28 +217,20 @@ impl ShardValues {
                 }
                 let mut outcome = self.write_outcome_of(key, version, effect);
                 outcome.partial_chunks = partial_chunks;
-                if !(record.is_replay && self.sessions.contains(id)) {
-                    self.sessions.record(id, outcome.clone());
+                if !(is_replay && self.sessions.contains(&id)) {
+                    self.sessions.record(&id, outcome.clone());
                 }
-                Ok(Some((*id, outcome)))
+                return Ok(Some((id, outcome)));
             }
             ShardChangeRecord::Unstage { pushes } => {
-                for id in pushes {
-                    self.unstage(*id, files);
-                }
-                Ok(None)
+                pushes.iter().for_each(|id| self.unstage(*id, files));
             }
             ShardChangeRecord::ForgetSessions { sessions } => {
-                for session in sessions {
-                    self.sessions.remove(*session);
-                }
-                Ok(None)
+                sessions.iter().for_each(|session| self.sessions.remove(*session));
             }
-            ShardChangeRecord::Rows(change) => {
-                self.rows.apply(seq, change, bytes, files)?;
-                Ok(None)
-            }
+            ShardChangeRecord::Rows(change) => self.rows.apply(seq, change, bytes, files)?,
         }
+        Ok(None)
     }
 
     fn write_outcome_of(
@@ -259,13 +239,12 @@ impl ShardValues {
         version: ValueVersion,
         effect: &WriteEffect,
     ) -> WriteOutcome {
-        let current = || self.keys.get(key).and_then(|entry| entry.value.as_ref());
         match effect {
             WriteEffect::Create { len } | WriteEffect::Push { len, .. } => {
                 write_outcome(version, *len, 0)
             }
             WriteEffect::Stage { .. } | WriteEffect::Unstage { .. } => {
-                write_outcome(version, current().map_or(0, |value| value.len), 0)
+                write_outcome(version, self.value(key).map_or(0, |value| value.len), 0)
             }
             WriteEffect::Append { at, len, .. } => write_outcome(version, at + len, *at),
             WriteEffect::Clear | WriteEffect::Delete => write_outcome(version, 0, 0),
@@ -338,11 +317,10 @@ impl ShardValues {
             entry.value.as_ref().is_some_and(|v| v.version.generation == version.generation);
         if !creates && !same_generation {
             // The value was deleted or recreated before this replica was imported.
-            return if record.is_replay {
-                Ok(Vec::new())
-            } else {
-                Err(inconsistent(record, "the value does not exist"))
-            };
+            if record.is_replay {
+                return Ok(Vec::new());
+            }
+            return Err(inconsistent(record, "the value does not exist"));
         }
         if creates && entry.value.is_some() {
             return Err(inconsistent(record, "the value already exists"));
@@ -388,11 +366,8 @@ impl ShardValues {
         if partial.is_some()
             && let Some(previous) = previous
         {
-            self.snapshots.set_pin_expiry(
-                record.key,
-                previous.version,
-                record.now + SNAPSHOT_PIN_MS,
-            );
+            let until = record.now + SNAPSHOT_PIN_MS;
+            self.snapshots.set_pin_expiry(record.key, previous.version, until);
         }
         let old = value.elements.file;
         if old != 0 && old != summary.elements.file {
@@ -421,8 +396,8 @@ impl ShardValues {
             self.snapshots.pin(record.key, (previous.version, previous.len), u64::MAX);
         }
         let (seq, key) = (record.seq, record.key.clone());
-        let (pieces, partial_chunks, value, ahead) = (0, Vec::new(), None, (0, 0));
-        Some(PartialPush { seq, key, id, fragments: pieces, partial_chunks, value, ahead })
+        let (fragments, partial_chunks, value, ahead) = (0, Vec::new(), None, (0, 0));
+        Some(PartialPush { seq, key, id, fragments, partial_chunks, value, ahead })
     }
 
     fn drop_value(
@@ -454,7 +429,6 @@ impl ShardValues {
         if len < value.len && partial.as_ref().is_none_or(|partial| partial.fragments == 0) {
             self.shrink(record, value, len, files)?;
         }
-        let extent = |off: u64, len: u64| ByteExtent { off, len };
         match record.effect {
             WriteEffect::Push { extents, .. } => {
                 if let Some(partial) = &mut partial {
@@ -463,15 +437,11 @@ impl ShardValues {
                     }
                     partial_chunks = std::mem::take(&mut partial.partial_chunks);
                 }
-                partial_chunks.append(&mut self.write_extents(
-                    record,
-                    value,
-                    (extents, bytes),
-                    files,
-                )?);
+                let written = self.write_extents(record, value, (extents, bytes), files)?;
+                partial_chunks.extend(written);
             }
             WriteEffect::Append { at, index, preceding_bytes, len, .. } => {
-                let extents = [extent(*at, *len)];
+                let extents = [ByteExtent { off: *at, len: *len }];
                 self.write_extents(record, value, (&extents, bytes), files)?;
                 let file = if *index == 0 { record.seq } else { value.elements.file };
                 let bound = ElementBound { off: *at, end: preceding_bytes + len, seq: record.seq };
@@ -512,10 +482,8 @@ impl PartialPush {
 }
 
 pub(super) fn inconsistent(record: &ValueRecord<'_>, reason: &str) -> ApplyFault {
-    ApplyFault::Damaged(format!(
-        "record {} is inconsistent with value {}: {reason}",
-        record.seq, record.key
-    ))
+    let ValueRecord { seq, key, .. } = record;
+    ApplyFault::Damaged(format!("record {seq} is inconsistent with value {key}: {reason}"))
 }
 
 /// The error for a part of a value that fails its checksum.

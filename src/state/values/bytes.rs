@@ -60,12 +60,8 @@ impl ShardValues {
                 return Err(checksum_mismatch(record.key, "the staged data"));
             }
         }
-        partial.partial_chunks.extend(self.write_extents(
-            record,
-            value,
-            (&fragment.extents, &bytes),
-            files,
-        )?);
+        let written = self.write_extents(record, value, (&fragment.extents, &bytes), files)?;
+        partial.partial_chunks.extend(written);
         partial.fragments += 1;
         Ok(partial.fragments >= staged.fragments().len())
     }
@@ -85,10 +81,9 @@ impl ShardValues {
         let mut fragments: Vec<(u64, &[u8])> = Vec::new();
         for extent in extents {
             let len = usize::try_from(extent.len).unwrap_or(usize::MAX);
-            let (data, remainder) = rest
-                .split_at_checked(len)
+            let data = rest.split_off(..len);
+            let data = data
                 .ok_or_else(|| inconsistent(record, "the payload is shorter than its extents"))?;
-            rest = remainder;
             let (mut off, mut left) = (extent.off, data);
             while !left.is_empty() {
                 let (fragment, next) =
@@ -132,9 +127,9 @@ impl ShardValues {
         }
         let mut contents = [0; CHUNK_LEN];
         // Verify the old contents, so that corruption does not get a valid hash.
-        if old.is_some() {
+        if let Some(old) = old {
             files.read(FileId::Value(value.file), chunk * CHUNK, &mut contents)?;
-            let intact = old.is_some_and(|old| chunk_hash(&contents) == old.hash);
+            let intact = chunk_hash(&contents) == old.hash;
             if !intact && !record.is_replay {
                 return Err(checksum_mismatch(record.key, "a chunk"));
             }

@@ -119,10 +119,7 @@ impl StoredChunks {
         if self.truncations.len() > MAX_TRUNCATIONS {
             // Merge two truncations, keeping the lower position and the later record.
             let (from, _) = self.truncations.remove(1);
-            let first = self.truncations.get(1).map_or(seq, |(_, seq)| *seq);
-            if let Some(next) = self.truncations.get_mut(1) {
-                *next = (from, first);
-            }
+            self.truncations[1].0 = from;
         }
     }
 

@@ -7,10 +7,11 @@ use super::read::ReadPlan;
 use super::row_rules::{self, RowDecision};
 use super::rows::RowFragment;
 use super::sessions::WriteStatus;
-use super::staged::StagedBytes;
+use super::staged::{StageId, StagedBytes};
 use super::table::{KEY_COST, ShardValues};
 use super::unapplied::ProjectedKey;
 use crate::plural::counted;
+use crate::wire::consensus::SessionId;
 use crate::wire::locks::LockMode;
 use crate::wire::records::{MAX_ROW_FRAGMENT, RowRequest, RowResponse};
 use crate::wire::shards::StateKey;
@@ -95,9 +96,8 @@ impl ShardValues {
                     return OpDecision::Respond(OwnerResponse::Written(outcome));
                 }
                 WriteStatus::OutsideWindow => {
-                    return reject(OpRejection::Invalid(
-                        "the write's sequence number is outside the session's window".into(),
-                    ));
+                    let reason = "the write's sequence number is outside the session's window";
+                    return reject(OpRejection::Invalid(reason.into()));
                 }
                 WriteStatus::New => {}
             }
@@ -144,11 +144,10 @@ impl ShardValues {
                     return OpDecision::WaitFor(projected.pending);
                 }
                 if token > stored_token {
-                    let blocking_push = staged_push.filter(|(_, is_same_key)| *is_same_key);
-                    return blocking_push.map_or_else(
-                        || fence_record(request),
-                        |(seq, _)| OpDecision::WaitFor(seq),
-                    );
+                    return match staged_push {
+                        Some((seq, true)) => OpDecision::WaitFor(seq),
+                        _ => fence_record(request),
+                    };
                 }
                 self.plan_read(request, context.now)
             }
@@ -167,9 +166,8 @@ impl ShardValues {
         }
         let bytes = body.len() as u64;
         if body.len() > MAX_ROW_FRAGMENT {
-            return reject(OpRejection::Invalid(
-                "the payload of a durable call request is too large".into(),
-            ));
+            let reason = "the payload of a durable call request is too large";
+            return reject(OpRejection::Invalid(reason.into()));
         }
         let stored = self.rows.get(request.call);
         match row_rules::decide(stored.map(|stored| &stored.row), &request.op, bytes) {
@@ -198,20 +196,12 @@ impl ShardValues {
 
     /// The number of staged bytes that applying `change` will copy.
     fn staged_copy_bytes(&self, change: &ShardChangeRecord) -> u64 {
-        match change {
-            ShardChangeRecord::Write {
-                id,
-                effect: WriteEffect::Push { staged: Some(push), fresh, .. },
-                ..
-            } => {
-                // A staging file that becomes the value's file is not copied.
-                let whole =
-                    self.staged.get(&(id.session, *push)).is_some_and(StagedBytes::is_linkable);
-                let copied = if *fresh && whole { None } else { Some(()) };
-                copied.and_then(|()| self.projected_stage((id.session, *push)).len).unwrap_or(0)
-            }
-            _ => 0,
-        }
+        let ShardChangeRecord::Write { id, effect, .. } = change else { return 0 };
+        let WriteEffect::Push { staged: Some(push), fresh, .. } = effect else { return 0 };
+        let stage = (id.session, *push);
+        // A staging file that becomes the value's file is not copied.
+        let is_linked = *fresh && self.staged.get(&stage).is_some_and(StagedBytes::is_linkable);
+        if is_linked { 0 } else { self.projected_stage(stage).len.unwrap_or(0) }
     }
 
     /// Delays a response until the key's logged records are applied and the request's fencing token
@@ -250,14 +240,8 @@ impl ShardValues {
         let candidate =
             CandidateWrite { key: &request.key, id: *id, bytes, projected: *projected, context };
         let (version, effect) = self.resolve_write(&candidate, write)?;
-        let token = request.proof.map(|proof| proof.token);
-        Ok(Some(ShardChangeRecord::Write {
-            id: *id,
-            key: request.key.clone(),
-            token,
-            version,
-            effect,
-        }))
+        let (key, token) = (request.key.clone(), request.proof.map(|proof| proof.token));
+        Ok(Some(ShardChangeRecord::Write { id: *id, key, token, version, effect }))
     }
 
     fn resolve_write(&self, candidate: &CandidateWrite<'_>, write: &WriteOp) -> ResolvedWrite {
@@ -269,9 +253,8 @@ impl ShardValues {
             WriteOp::Stage { .. } | WriteOp::Push(_) | WriteOp::Append | WriteOp::AppendUnmetered
         );
         if bytes > MAX_FRAGMENT as u64 || (!has_payload && bytes > 0) {
-            return Err(OpRejection::Invalid(
-                "the write's payload is too large or unexpected".into(),
-            ));
+            let reason = "the write's payload is too large or unexpected";
+            return Err(OpRejection::Invalid(reason.into()));
         }
         match write {
             WriteOp::Create { len } => {
@@ -298,13 +281,8 @@ impl ShardValues {
                     candidate.check_quota(bytes, 0)?;
                 }
                 let (index, preceding_bytes) = (elements.count, elements.bytes);
-                let effect = WriteEffect::Append {
-                    at,
-                    index,
-                    preceding_bytes,
-                    len: bytes,
-                    fresh: value.is_none(),
-                };
+                let fresh = value.is_none();
+                let effect = WriteEffect::Append { at, index, preceding_bytes, len: bytes, fresh };
                 Ok((value.map_or(created, |value| changed(value.version)), effect))
             }
             WriteOp::ClearAppended => {
@@ -336,16 +314,18 @@ impl ShardValues {
             None => return Err(OpRejection::Retry),
         };
         if at + bytes > MAX_STAGED {
-            return Err(OpRejection::TooBig(format!(
-                "a push can stage at most {MAX_STAGED} bytes"
-            )));
+            let reason = format!("a push can stage at most {MAX_STAGED} bytes");
+            return Err(OpRejection::TooBig(reason));
         }
-        if self.staged.get(&(id.session, push)).is_some_and(|staged| staged.key != *key) {
-            return Err(OpRejection::Invalid(
-                "the staged data belongs to a different value".into(),
-            ));
-        }
+        self.check_staged_key((id.session, push), key)?;
         Ok((current_version(projected), WriteEffect::Stage { push, at, extents: extents.to_vec() }))
+    }
+
+    fn check_staged_key(&self, id: StageId, key: &StateKey) -> Result<(), OpRejection> {
+        if self.staged.get(&id).is_none_or(|staged| staged.key == *key) {
+            return Ok(());
+        }
+        Err(OpRejection::Invalid("the staged data belongs to a different value".into()))
     }
 
     fn resolve_push(&self, candidate: &CandidateWrite<'_>, push: &PushOp) -> ResolvedWrite {
@@ -361,11 +341,7 @@ impl ShardValues {
             let staged = self.projected_stage((id.session, number));
             size += staged.len.ok_or(OpRejection::Retry)?;
             end = end.max(staged.end);
-            if self.staged.get(&(id.session, number)).is_some_and(|staged| staged.key != *key) {
-                return Err(OpRejection::Invalid(
-                    "the staged data belongs to a different value".into(),
-                ));
-            }
+            self.check_staged_key((id.session, number), key)?;
         }
         let fresh = push.replace || version.is_none();
         let old_len = if fresh { 0 } else { projected.value.map_or(0, |value| value.len) };
@@ -383,22 +359,15 @@ impl ShardValues {
         }
         let appended = projected.value.map_or(0, |value| value.elements.end);
         let clears_elements = fresh || len < appended;
-        let seq = context.seq;
-        let version = version.map_or(ValueVersion { generation: context.generation(), seq }, |v| {
-            ValueVersion { seq, ..v }
-        });
-        let extents = push.extents.clone();
-        Ok((
-            version,
-            WriteEffect::Push { staged: push.staged, extents, len, fresh, clears_elements },
-        ))
+        let generation = version.map_or(context.generation(), |version| version.generation);
+        let (staged, extents) = (push.staged, push.extents.clone());
+        let effect = WriteEffect::Push { staged, extents, len, fresh, clears_elements };
+        Ok((ValueVersion { generation, seq: context.seq }, effect))
     }
 
     /// Whether a push may write chunks that are not yet allocated.
     fn fills_gaps(&self, key: &StateKey, push: &PushOp, size: u64) -> bool {
-        let Some(value) = self.keys.get(key).and_then(|entry| entry.value.as_ref()) else {
-            return true;
-        };
+        let Some(value) = self.value(key) else { return true };
         if push.staged.is_some() {
             return value.chunks.count() * CHUNK < size.max(value.len);
         }
@@ -413,7 +382,7 @@ impl ShardValues {
     pub fn expired_staging_record(
         &self,
         now: u64,
-        has_ended: &dyn Fn(crate::wire::consensus::SessionId) -> bool,
+        has_ended: &dyn Fn(SessionId) -> bool,
     ) -> Option<Bytes> {
         let is_expired = |since: u64| now.saturating_sub(since) >= STAGING_TIMEOUT_MS;
         let pushes: Vec<_> = self
@@ -429,10 +398,7 @@ impl ShardValues {
 
     /// Builds the record that discards the write outcomes of ended sessions. The caller must
     /// already be rejecting their writes, because a retry would otherwise be applied twice.
-    pub fn ended_sessions_record(
-        &self,
-        has_ended: &dyn Fn(crate::wire::consensus::SessionId) -> bool,
-    ) -> Option<Bytes> {
+    pub fn ended_sessions_record(&self, has_ended: &dyn Fn(SessionId) -> bool) -> Option<Bytes> {
         let ended = self.sessions.all.keys().copied().filter(|session| has_ended(*session));
         let sessions: Vec<_> = ended.take(MAX_EXTENTS).collect();
         (!sessions.is_empty()).then(|| ShardChangeRecord::ForgetSessions { sessions }.encode(&[]))
@@ -486,18 +452,16 @@ fn reject(rejection: OpRejection) -> OpDecision {
 
 fn fence_record(request: &OwnerRequest) -> OpDecision {
     let token = request.proof.map_or(0, |proof| proof.token);
-    OpDecision::AppendAndRetry(
-        ShardChangeRecord::Fence { key: request.key.clone(), token }.encode(&[]),
-    )
+    let fence = ShardChangeRecord::Fence { key: request.key.clone(), token };
+    OpDecision::AppendAndRetry(fence.encode(&[]))
 }
 
 fn check_len(len: u64) -> Result<(), OpRejection> {
     if len <= MAX_VALUE {
         return Ok(());
     }
-    Err(OpRejection::TooBig(format!(
-        "a value of {len} bytes would exceed the limit of {MAX_VALUE} bytes"
-    )))
+    let reason = format!("a value of {len} bytes would exceed the limit of {MAX_VALUE} bytes");
+    Err(OpRejection::TooBig(reason))
 }
 
 /// Validates the extents against the payload length `bytes`, and returns their highest end offset.

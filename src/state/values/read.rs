@@ -63,8 +63,8 @@ impl ShardValues {
                 .map(|stat| OpDecision::Respond(OwnerResponse::Stat(stat)))
                 .ok_or(OpRejection::Missing),
             ValueOp::Pull(pull) => self.plan_pull(&request.key, pull, now).map(OpDecision::Read),
-            ValueOp::Appended { limit: max, off, at } => {
-                self.plan_elements(&request.key, *max, *off, *at, now).map(OpDecision::Read)
+            ValueOp::Appended { limit, off, at } => {
+                self.plan_elements(&request.key, *limit, *off, *at, now).map(OpDecision::Read)
             }
             ValueOp::Write { .. } | ValueOp::Row(_) => {
                 Err(OpRejection::Invalid("the operation is not a read".into()))
@@ -77,7 +77,7 @@ impl ShardValues {
     /// retained.
     fn blocking_push(&self, key: &StateKey) -> Option<u64> {
         let partial = self.partial.as_ref().filter(|partial| partial.key == *key)?;
-        let value = self.keys.get(key).and_then(|entry| entry.value.as_ref())?;
+        let value = self.value(key)?;
         let is_retained = partial.value.is_some() || self.snapshots.is_pinned(key, value.version);
         (!is_retained).then_some(partial.seq)
     }
@@ -90,7 +90,7 @@ impl ShardValues {
         at: Option<ValueVersion>,
         now: u64,
     ) -> Result<(ValueVersion, u64), OpRejection> {
-        let current = self.keys.get(key).and_then(|entry| entry.value.as_ref());
+        let current = self.value(key);
         match (at, current) {
             (Some(at), current) if current.is_none_or(|value| value.version != at) => {
                 let len = self.snapshots.pinned_len(key, at, now);
@@ -104,7 +104,7 @@ impl ShardValues {
     /// Pins the current version for a reader that may request more of it. An older version is
     /// either pinned already or unavailable.
     fn pin_if_current(&mut self, key: &StateKey, at: (ValueVersion, u64), until: u64) {
-        let current = self.keys.get(key).and_then(|entry| entry.value.as_ref());
+        let current = self.value(key);
         if current.is_some_and(|value| value.version == at.0) {
             self.snapshots.pin(key, at, until);
         }
@@ -173,17 +173,13 @@ impl ShardValues {
             return Err(OpRejection::Retry);
         }
         self.pin_if_current(key, (version, len), now + SNAPSHOT_PIN_MS);
-        Ok(ReadPlan {
-            key: key.clone(),
-            version,
-            len,
-            target: ReadTarget::Elements { elements, max, off },
-        })
+        let target = ReadTarget::Elements { elements, max, off };
+        Ok(ReadPlan { key: key.clone(), version, len, target })
     }
 
     /// The current or replaced value from which `version` can be read, if it is still available.
     pub fn value_at(&self, key: &StateKey, version: ValueVersion) -> Option<&StoredValue> {
-        let current = self.keys.get(key).and_then(|entry| entry.value.as_ref());
+        let current = self.value(key);
         let covers_version = |value: &&StoredValue| {
             value.version.generation == version.generation && value.file <= version.seq
         };
@@ -193,6 +189,11 @@ impl ShardValues {
             return None;
         }
         current.filter(covers_version).or_else(|| self.snapshots.replaced_value(key, version))
+    }
+
+    /// Locates a chunk of a version. Returns `None` if it is no longer available.
+    pub fn locate(&self, key: &StateKey, version: ValueVersion, chunk: u64) -> Option<ChunkSource> {
+        self.chunk_source(key, self.value_at(key, version)?, chunk, version.seq)
     }
 
     /// Locates a chunk's contents as of record `seq`. Returns `None` if they are no longer
@@ -205,11 +206,8 @@ impl ShardValues {
         seq: u64,
     ) -> Option<ChunkSource> {
         if value.chunks.last_changed(chunk) <= seq {
-            let current = value.chunks.get(chunk);
-            return Some(
-                current
-                    .map_or(ChunkSource::Zeros, |chunk| ChunkSource::File(value.file, chunk.hash)),
-            );
+            let current = value.chunks.get(chunk).map(|it| ChunkSource::File(value.file, it.hash));
+            return Some(current.unwrap_or(ChunkSource::Zeros));
         }
         let Some(old) = self.snapshots.replaced_chunk(key, value.file, chunk, seq) else {
             // The chunk held zeros before it was truncated.
@@ -236,10 +234,7 @@ fn next_chunk_to_send(
         .filter(|(first, count)| first.saturating_add(*count) > at)
         .map(|(first, _)| at.max(*first))
         .min();
-    match (changed, listed) {
-        (Some(changed), Some(listed)) => Some(changed.min(listed)),
-        (one, other) => one.or(other),
-    }
+    changed.into_iter().chain(listed).min()
 }
 
 impl ReadPlan {

@@ -33,8 +33,8 @@ pub fn decide(row: Option<&CallRow>, op: &RowOp, bytes: u64) -> RowDecision {
     let Some(row) = row else { return RowDecision::Respond(RowResponse::Missing) };
     match *op {
         RowOp::Accept(_) | RowOp::Get | RowOp::Read { .. } => success(row),
-        RowOp::Append { fencing_token, offset: from } => {
-            append_fragment(row, fencing_token, from, bytes)
+        RowOp::Append { fencing_token, offset } => {
+            append_fragment(row, fencing_token, offset, bytes)
         }
         RowOp::Prepared { fencing_token } => match row.phase {
             RowPhase::Preparing if row.fencing_token == fencing_token => {
@@ -43,7 +43,7 @@ pub fn decide(row: Option<&CallRow>, op: &RowOp, bytes: u64) -> RowDecision {
             }
             _ => succeed_if(row, row.fencing_token == fencing_token),
         },
-        RowOp::Complete { fencing_token, offset: from, ended_ms, code, node } => {
+        RowOp::Complete { fencing_token, offset, ended_ms, code, node } => {
             if row.is_completed() || row.fencing_token != fencing_token {
                 // The shard's primary uses the same fencing token when it fails a call whose
                 // coordinator it considers lost, so the token alone does not identify a retry.
@@ -53,80 +53,51 @@ pub fn decide(row: Option<&CallRow>, op: &RowOp, bytes: u64) -> RowDecision {
             }
             let failed = code != 0;
             let phase = if failed { RowPhase::Failed } else { RowPhase::Succeeded };
-            let (order, end, payload_use) = match (row.outcome_len == from, failed) {
-                (true, false) => (0, from + bytes, RowBodyUpdate::FinishOutcome),
-                (true, true) => (row.spec_len, from + bytes, RowBodyUpdate::AppendOutcome),
+            let Some(end) = offset.checked_add(bytes) else { return conflict(row) };
+            let (spec_len, update) = match (row.outcome_len == offset, failed) {
+                (true, false) => (0, RowBodyUpdate::FinishOutcome),
+                (true, true) => (row.spec_len, RowBodyUpdate::AppendOutcome),
                 // The coordinator reports a different outcome than the one that is partly stored.
-                (false, _) if from == 0 => (row.spec_len, bytes, RowBodyUpdate::ReplaceOutcome),
+                (false, _) if offset == 0 => (row.spec_len, RowBodyUpdate::ReplaceOutcome),
                 (false, _) => return conflict(row),
             };
-            let completed = CallRow {
-                phase,
-                ended_ms,
-                code,
-                node,
-                spec_len: order,
-                outcome_len: end,
-                ..row.clone()
-            };
-            put(completed, payload_use)
+            let row = row.clone();
+            put(CallRow { phase, ended_ms, code, node, spec_len, outcome_len: end, ..row }, update)
         }
-        RowOp::TakeOver { fencing_token, coordinator, session, prior_attempts: tries } => {
+        RowOp::TakeOver { fencing_token, coordinator, session, prior_attempts } => {
             if row.is_completed() || row.fencing_token != fencing_token {
-                return succeed_if(
-                    row,
-                    row.fencing_token == fencing_token + 1
-                        && row.is_coordinated_by(coordinator, session),
-                );
+                let is_next = row.fencing_token.checked_sub(1) == Some(fencing_token);
+                return succeed_if(row, is_next && row.is_coordinated_by(coordinator, session));
             }
             let (phase, fencing_token) = (RowPhase::Running, fencing_token + 1);
-            put(
-                CallRow {
-                    phase,
-                    fencing_token,
-                    coordinator,
-                    session,
-                    prior_attempts: tries,
-                    outcome_len: 0,
-                    ..row.clone()
-                },
-                RowBodyUpdate::ClearOutcome,
-            )
+            let row = CallRow { outcome_len: 0, ..row.clone() };
+            let row = CallRow { phase, fencing_token, coordinator, session, prior_attempts, ..row };
+            put(row, RowBodyUpdate::ClearOutcome)
         }
-        RowOp::Reschedule { fencing_token, due_ms, prior_attempts: tries } => {
+        RowOp::Reschedule { fencing_token, due_ms, prior_attempts } => {
             if row.is_completed() || row.fencing_token != fencing_token {
-                return succeed_if(row, row.fencing_token == fencing_token + 1 && row.session == 0);
+                let is_next = row.fencing_token.checked_sub(1) == Some(fencing_token);
+                return succeed_if(row, is_next && row.session == 0);
             }
             let (phase, fencing_token, session) = (RowPhase::Waiting, fencing_token + 1, 0);
             let is_staging = !row.schedule.is_empty()
                 && row.due_ms < row.writer().requested_us / 1000 + SCHEDULE_STAGING_TIMEOUT_MS;
-            let (end, payload_use) = if is_staging {
-                (row.outcome_len, RowBodyUpdate::Keep)
-            } else {
-                (0, RowBodyUpdate::ClearOutcome)
-            };
-            put(
-                CallRow {
-                    phase,
-                    fencing_token,
-                    session,
-                    due_ms,
-                    prior_attempts: tries,
-                    outcome_len: end,
-                    ..row.clone()
-                },
-                payload_use,
-            )
+            let row =
+                CallRow { phase, fencing_token, session, due_ms, prior_attempts, ..row.clone() };
+            match is_staging {
+                true => put(row, RowBodyUpdate::Keep),
+                false => put(CallRow { outcome_len: 0, ..row }, RowBodyUpdate::ClearOutcome),
+            }
         }
-        RowOp::Retry { fencing_token, prior_attempts: tries } => {
+        RowOp::Retry { fencing_token, prior_attempts } => {
             match row.is_completed() || row.fencing_token != fencing_token {
                 true => conflict(row),
-                false if row.prior_attempts >= tries => success(row),
-                false => put(CallRow { prior_attempts: tries, ..row.clone() }, RowBodyUpdate::Keep),
+                false if row.prior_attempts >= prior_attempts => success(row),
+                false => put(CallRow { prior_attempts, ..row.clone() }, RowBodyUpdate::Keep),
             }
         }
         RowOp::Stage { .. } | RowOp::Replace { .. } if row.schedule.is_empty() => conflict(row),
-        RowOp::Stage { writer, offset: from } => stage(row, writer, from, bytes),
+        RowOp::Stage { writer, offset } => stage(row, writer, offset, bytes),
         RowOp::Replace { fencing_token, staged, ref new } => {
             replace(row, fencing_token, new, (staged, bytes))
         }
@@ -145,7 +116,7 @@ fn append_fragment(row: &CallRow, fencing_token: u32, from: u64, bytes: u64) -> 
     }
     let is_preparing = row.phase == RowPhase::Preparing;
     let stored = if is_preparing { row.spec_len } else { row.outcome_len };
-    if from + bytes <= stored {
+    if from.checked_add(bytes).is_some_and(|end| end <= stored) {
         return success(row);
     }
     if stored != from {
@@ -168,9 +139,9 @@ fn stage(row: &CallRow, writer: RowWriter, from: u64, bytes: u64) -> RowDecision
     if from != staged {
         return conflict(row);
     }
-    let payload_use =
+    let update =
         if from == 0 { RowBodyUpdate::ReplaceOutcome } else { RowBodyUpdate::AppendOutcome };
-    put(CallRow { outcome_len: end, ..row.clone() }.written_by(writer), payload_use)
+    put(CallRow { outcome_len: end, ..row.clone() }.written_by(writer), update)
 }
 
 /// A replaced schedule keeps its creation time, which determines its position in listings and is
@@ -183,10 +154,8 @@ fn replace(
 ) -> RowDecision {
     let is_writer = row.writer() == new.writer();
     if row.fencing_token != fencing_token {
-        return succeed_if(
-            row,
-            is_writer && row.outcome_len == 0 && row.fencing_token > fencing_token,
-        );
+        let is_retry = is_writer && row.outcome_len == 0 && row.fencing_token > fencing_token;
+        return succeed_if(row, is_retry);
     }
     if staged > 0 && !(is_writer && row.outcome_len == staged) {
         return conflict(row);
@@ -199,10 +168,9 @@ fn replace(
         outcome_len: 0,
         ..new.clone()
     };
-    put(
-        replaced,
-        if staged == 0 { RowBodyUpdate::ReplaceSpec } else { RowBodyUpdate::CommitStagedSpec },
-    )
+    let update =
+        if staged == 0 { RowBodyUpdate::ReplaceSpec } else { RowBodyUpdate::CommitStagedSpec };
+    put(replaced, update)
 }
 
 /// Whether `new` is a retry of the request that created the row.
@@ -212,8 +180,8 @@ fn is_same_request(row: &CallRow, new: &CallRow) -> bool {
         && row.requested_us == new.requested_us
 }
 
-fn put(row: CallRow, bytes: RowBodyUpdate) -> RowDecision {
-    RowDecision::Change(Box::new(RowChange::Put(row, bytes)))
+fn put(row: CallRow, update: RowBodyUpdate) -> RowDecision {
+    RowDecision::Change(Box::new(RowChange::Put(row, update)))
 }
 
 fn succeed_if(row: &CallRow, condition: bool) -> RowDecision {

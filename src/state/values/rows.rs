@@ -144,7 +144,7 @@ impl CallRows {
         files: &mut dyn ShardFileSystem,
     ) -> Result<(), ApplyFault> {
         match change {
-            RowChange::Put(row, payload_use) => {
+            RowChange::Put(row, update) => {
                 let previous = self.all.get(&row.call);
                 if previous.is_some_and(|previous| previous.seq >= seq) {
                     return Ok(());
@@ -156,7 +156,7 @@ impl CallRows {
                     true => None,
                     false => Some(self.append_fragment(seq, bytes, files)?),
                 };
-                match payload_use {
+                match update {
                     RowBodyUpdate::Keep => {}
                     RowBodyUpdate::ClearOutcome => outcome.clear(),
                     RowBodyUpdate::AppendSpec => spec.extend(fragment),
@@ -289,8 +289,8 @@ impl CallRows {
         let stored = self.get(request.call)?;
         let (fragments, from) = match request.op {
             RowOp::Get => (&stored.outcome, 0),
-            RowOp::Read { spec: order, offset: from } => {
-                (if order { &stored.spec } else { &stored.outcome }, from)
+            RowOp::Read { spec, offset } => {
+                (if spec { &stored.spec } else { &stored.outcome }, offset)
             }
             _ => return None,
         };

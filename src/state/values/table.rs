@@ -137,6 +137,11 @@ impl ShardValues {
         }
     }
 
+    /// The metadata of a key's current value.
+    pub fn value(&self, key: &StateKey) -> Option<&StoredValue> {
+        self.keys.get(key)?.value.as_ref()
+    }
+
     pub fn stat(&self, key: &StateKey) -> Option<ValueStat> {
         self.keys.get(key).and_then(stat)
     }
