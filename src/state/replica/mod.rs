@@ -178,11 +178,6 @@ impl ShardReplica {
         self.core.commit
     }
 
-    /// The last record covered by a [`ReplicaEffect::Apply`].
-    pub fn applied(&self) -> u64 {
-        self.core.applied
-    }
-
     /// The shard's latest entry in the shard table.
     pub fn table(&self) -> Option<&ShardEntry> {
         self.core.table.as_ref()
