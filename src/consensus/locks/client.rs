@@ -166,10 +166,9 @@ impl LockClient {
                 let Some(caller) = self.callers.get_mut(&call) else {
                     return self.events.push(LockEvent::Done(ticket));
                 };
-                let ops = std::mem::take(&mut caller.ops);
                 // `End` releases all locks of the call, and nothing waits for its other requests.
-                caller.ops =
-                    ops.into_iter().filter(|op| matches!(op, LockOp::Release(..))).collect();
+                // The exception is an `End` of an earlier attempt, which still needs its response.
+                caller.ops.retain(|op| matches!(op, LockOp::Release(..) | LockOp::End(_)));
                 caller.current.iter_mut().for_each(|current| current.is_wanted = false);
                 self.push(call, LockOp::End(ticket));
             }

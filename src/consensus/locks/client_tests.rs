@@ -198,6 +198,19 @@ fn end_is_proposed_last_and_completes_after_all_releases() {
 }
 
 #[test]
+fn a_second_end_keeps_an_unproposed_first_one() {
+    let mut world = LockClientFixture::holding("a");
+    world.submit(LockRequest::End { ticket: 2, call: CALL });
+    world.submit(LockRequest::End { ticket: 3, call: CALL });
+    assert_eq!(world.proposed(), [(2, LockCommand::End { holders: vec![holder()] })]);
+    assert!(world.client.on_response(2, &CommandResponse::Done, |_| 7));
+    assert_eq!(world.proposed(), []);
+    let revoked = LockEvent::Revoked { call: CALL, key: key("a"), mode: LockMode::Write };
+    assert_eq!(world.events(), [revoked, LockEvent::Done(2), LockEvent::Done(3)]);
+    assert!(world.client.callers.is_empty());
+}
+
+#[test]
 fn the_end_of_the_session_resolves_every_request() {
     let mut world = LockClientFixture::holding("a");
     world.lock(2, "b");
