@@ -37,31 +37,27 @@ pub enum ConsensusDriverExit {
 
 pub struct ConsensusSupervisor;
 
-pub struct ConsensusSupervisorState {
-    parts: DriverParts,
-}
-
 impl Actor for ConsensusSupervisor {
     type Msg = SupervisorEvent;
-    type State = ConsensusSupervisorState;
+    type State = DriverParts;
     type Arguments = (DriverParts, ConsensusCore<DiskThread>);
 
     async fn pre_start(
         &self,
         myself: ActorRef<SupervisorEvent>,
         (parts, core): Self::Arguments,
-    ) -> Result<ConsensusSupervisorState, ActorProcessingErr> {
+    ) -> Result<DriverParts, ActorProcessingErr> {
         spawn_driver(&myself, parts.clone(), Some(core))?;
-        Ok(ConsensusSupervisorState { parts })
+        Ok(parts)
     }
 
     async fn handle(
         &self,
         myself: ActorRef<SupervisorEvent>,
         event: SupervisorEvent,
-        state: &mut ConsensusSupervisorState,
+        parts: &mut DriverParts,
     ) -> Result<(), ActorProcessingErr> {
-        let shared = &state.parts.shared;
+        let shared = &parts.shared;
         match event {
             SupervisorEvent::Exited(ConsensusDriverExit::Stopped) => myself.stop(None),
             SupervisorEvent::Exited(_) if shared.is_stopping() => myself.stop(None),
@@ -70,23 +66,21 @@ impl Actor for ConsensusSupervisor {
                 shared.fail(fatal.to_string());
             }
             SupervisorEvent::Exited(ConsensusDriverExit::Panicked(reason))
-                if state.parts.settings.restarts >= MAX_RESTARTS =>
+                if parts.settings.restarts >= MAX_RESTARTS =>
             {
                 tracing::error!(error = %reason, "consensus driver panicked and reached its restart limit");
-                shared.fail(format!(
-                    "the consensus driver panicked {} times: {reason}",
-                    MAX_RESTARTS + 1
-                ));
+                let panics = MAX_RESTARTS + 1;
+                shared.fail(format!("the consensus driver panicked {panics} times: {reason}"));
             }
             SupervisorEvent::Exited(ConsensusDriverExit::Panicked(reason)) => {
-                state.parts.settings.restarts += 1;
+                parts.settings.restarts += 1;
                 tracing::error!(error = %reason, "consensus driver panicked; restarting it");
                 shared.set_live_until(None);
                 myself.send_after(RESTART_DELAY, || SupervisorEvent::Restart);
             }
             SupervisorEvent::Restart if shared.is_stopping() => myself.stop(None),
             SupervisorEvent::Restart => {
-                if let Err(error) = spawn_driver(&myself, state.parts.clone(), None) {
+                if let Err(error) = spawn_driver(&myself, parts.clone(), None) {
                     shared.fail(error.to_string());
                 }
             }
@@ -103,7 +97,11 @@ fn spawn_driver(
     let supervisor = supervisor.clone();
     let thread = std::thread::Builder::new().name("faasm-raft".into());
     thread.spawn(move || {
-        let exit = match catch_unwind(AssertUnwindSafe(|| run_driver(parts, core))) {
+        let run = || {
+            let core = core.map_or_else(|| parts.open(), Ok)?;
+            ConsensusDriver::new(parts, core).run()
+        };
+        let exit = match catch_unwind(AssertUnwindSafe(run)) {
             Ok(Ok(())) => ConsensusDriverExit::Stopped,
             Ok(Err(fatal)) => ConsensusDriverExit::Fatal(fatal),
             Err(panic) => ConsensusDriverExit::Panicked(panic_text(panic.as_ref())),
@@ -112,17 +110,6 @@ fn spawn_driver(
         let _ = supervisor.send_message(SupervisorEvent::Exited(exit));
     })?;
     Ok(())
-}
-
-fn run_driver(
-    parts: DriverParts,
-    core: Option<ConsensusCore<DiskThread>>,
-) -> Result<(), FatalError> {
-    let core = match core {
-        Some(core) => core,
-        None => parts.open()?,
-    };
-    ConsensusDriver::new(parts, core).run()
 }
 
 #[cfg(test)]

@@ -18,14 +18,15 @@ use super::raft::group_config::GroupConfig;
 use super::raft::log::{LoadedLog, RaftDisk};
 use super::raft::node::{RaftNode, RaftSettings, RaftStepOutput};
 use super::raft::proposals::{PendingProposals, ProposalsFull, can_propose};
-use super::raft::reads;
-use super::raft::reads::{PendingReads, ReadPurpose};
+use super::raft::reads::{self, PendingReads, ReadPurpose};
 use super::sessions::leader::LeaderSessions;
 use super::sessions::lease::{SessionAction, SessionLease};
 use super::shards::proposer::ShardProposer;
 use super::{AppliedCommand, RaftStatus};
 use crate::id::{Incarnation, NodeId};
-use crate::wire::consensus::{ConsensusCommand, ConsensusMessage, LogProposal, RenewalRequest};
+use crate::wire::consensus::{
+    ConsensusCommand, ConsensusMessage, LogProposal, RenewalRequest, RequestId,
+};
 use crate::wire::members::{KeyHash, MemberCommand};
 
 /// How long the leader waits for the outcome of a snapshot transfer before it probes the follower
@@ -115,31 +116,25 @@ pub struct ConsensusCore<D: RaftDisk> {
 impl<D: RaftDisk> ConsensusCore<D> {
     /// Recovers from the log that was loaded from `disk`.
     pub fn open(settings: &CoreSettings, disk: D, loaded: LoadedLog) -> Result<Self, FatalError> {
-        let me = settings.raft.me;
+        let (me, incarnation) = (settings.raft.me, settings.incarnation);
         let initial_config = settings.raft.initial_config.clone();
-        let witnessed = loaded.witnessed.clone();
-        let admission = MemberAdmission::new(
-            me,
-            loaded.log_id,
-            loaded.is_blank(),
-            initial_config.as_ref(),
-            witnessed,
-        );
+        let (is_blank, witnessed) = (loaded.is_blank(), loaded.witnessed.clone());
+        let admission =
+            MemberAdmission::new(me, loaded.log_id, is_blank, initial_config.as_ref(), witnessed);
         let raft = RaftNode::open(&settings.raft, disk, loaded)?;
         let number_base = u64::from(settings.restarts) << 32;
-        let mut lease =
-            SessionLease::new(me, settings.incarnation, settings.session_ttl, number_base);
+        let mut lease = SessionLease::new(me, incarnation, settings.session_ttl, number_base);
         raft.machine().sessions().for_each(|session| lease.on_opened(session.id));
         let mut core = Self {
             me,
-            incarnation: settings.incarnation,
+            incarnation,
             http: settings.http.clone(),
             key: settings.key,
             bootstrap_command: settings.bootstrap_command.clone(),
             raft,
             proposals: PendingProposals::new(
                 me,
-                settings.incarnation,
+                incarnation,
                 settings.last_proposal_number.clone(),
             ),
             reads: PendingReads::new(number_base),
@@ -235,7 +230,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
         match message {
             ConsensusMessage::Propose(proposals) if self.raft.is_leader() => {
                 for proposal in proposals.into_iter().filter(|p| can_propose(from, p)) {
-                    let _ = self.append(&proposal);
+                    let _ = self.raft.propose(&proposal);
                 }
             }
             ConsensusMessage::Renew(renewal) if renewal.session.node == from => {
@@ -271,18 +266,11 @@ impl<D: RaftDisk> ConsensusCore<D> {
                 sink(CoreEffect::ProposalTimedOut(number));
             }
         }
-        self.reads
-            .expire(now)
-            .into_iter()
-            .for_each(|number| sink(CoreEffect::ReadTimedOut(number)));
-        let timed_out: Vec<NodeId> = self
-            .snapshots_sent
-            .iter()
-            .filter(|(_, sent)| now.saturating_duration_since(**sent) >= SNAPSHOT_TIMEOUT)
-            .map(|(node, _)| *node)
-            .collect();
-        for node in timed_out {
-            self.snapshots_sent.remove(&node);
+        for number in self.reads.expire(now) {
+            sink(CoreEffect::ReadTimedOut(number));
+        }
+        let is_late = |sent: Instant| now.saturating_duration_since(sent) >= SNAPSHOT_TIMEOUT;
+        for (node, _) in self.snapshots_sent.extract_if(.., |_, sent| is_late(*sent)) {
             self.raft.report_snapshot(node, true);
         }
         if self.raft.is_stalled() {
@@ -290,19 +278,12 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
         for session in self.sessions.expire(now) {
             tracing::warn!(node = %session.node, "session was not renewed in time; proposing its expiry");
-            let id = self.proposals.next_id();
-            if !self
-                .append(&LogProposal { id, command: ConsensusCommand::ExpireSession { session } })
-            {
+            if self.append(ConsensusCommand::ExpireSession { session }).is_none() {
                 self.sessions.on_expiry_not_proposed(session);
             }
         }
-        self.voter_planner.tick(
-            &mut self.raft,
-            self.established_term.is_some(),
-            self.is_stopping,
-            now,
-        );
+        let is_leader = self.established_term.is_some();
+        self.voter_planner.tick(&mut self.raft, is_leader, self.is_stopping, now);
         self.shard_proposer.tick();
         self.queue_join_requests();
     }
@@ -360,10 +341,9 @@ impl<D: RaftDisk> ConsensusCore<D> {
         if self.established_term != established_term {
             self.established_term = established_term;
             self.shard_proposer.set_leader(established_term.is_some(), now);
+            let live = self.raft.machine().sessions().map(|session| session.id);
             match established_term {
-                Some(_) => {
-                    self.sessions.become_leader(self.raft.machine().sessions().map(|s| s.id), now)
-                }
+                Some(_) => self.sessions.become_leader(live, now),
                 None => self.sessions.step_down(),
             }
         }
@@ -403,7 +383,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
             if batch.to == self.me {
                 for proposal in &batch.proposals {
                     // If the log cannot accept the proposal now, it is resent like a lost one.
-                    let _ = self.append(proposal);
+                    let _ = self.raft.propose(proposal);
                 }
             } else {
                 sink(CoreEffect::Send(batch.to, ConsensusMessage::Propose(batch.proposals)));
@@ -411,8 +391,11 @@ impl<D: RaftDisk> ConsensusCore<D> {
         }
     }
 
-    pub(super) fn append(&mut self, proposal: &LogProposal) -> bool {
-        self.raft.propose(proposal)
+    /// Appends a command of the leader to its log, without retries. Returns `None` if the log
+    /// cannot accept it now.
+    pub(super) fn append(&mut self, command: ConsensusCommand) -> Option<RequestId> {
+        let id = self.proposals.next_id();
+        self.raft.propose(&LogProposal { id, command }).then_some(id)
     }
 
     fn request_read_indexes(&mut self, now: Instant) {
@@ -439,9 +422,9 @@ impl<D: RaftDisk> ConsensusCore<D> {
         if step.restored {
             self.on_snapshot_installed(now, sink)?;
         }
-        step.config_changes
-            .into_iter()
-            .for_each(|(index, conf)| sink(CoreEffect::ConfigChanged(index, conf)));
+        for (index, conf) in step.config_changes {
+            sink(CoreEffect::ConfigChanged(index, conf));
+        }
         for outcome in step.applied {
             self.on_applied(outcome, now, sink)?;
         }
@@ -464,10 +447,9 @@ impl<D: RaftDisk> ConsensusCore<D> {
         let Some(command) = self.shard_proposer.next_batch(self.raft.machine(), now) else {
             return;
         };
-        let id = self.proposals.next_id();
         tracing::debug!(changes = command.changes.len(), "proposing shard changes");
         // If the log cannot accept the batch now, it is planned again at the next tick.
-        if self.append(&LogProposal { id, command: ConsensusCommand::Shards(Box::new(command)) }) {
+        if let Some(id) = self.append(ConsensusCommand::Shards(Box::new(command))) {
             self.shard_proposer.on_proposed(id, now);
         }
     }
@@ -501,13 +483,8 @@ impl<D: RaftDisk> ConsensusCore<D> {
                     self.sessions.on_ended(*id);
                     self.lease.on_ended(*id);
                 }
-                MachineChange::Function(..)
-                | MachineChange::Artifact(..)
-                | MachineChange::ArtifactEvicted(..)
-                | MachineChange::Members(_)
-                | MachineChange::Users(_)
-                | MachineChange::Shards(_) => {}
                 MachineChange::Lock(change) => self.on_lock_change(change),
+                _ => {}
             }
         }
         self.shard_proposer.on_applied(outcome.id, &outcome.changes);

@@ -48,10 +48,8 @@ impl DriverParts {
     pub fn open(&self) -> Result<ConsensusCore<DiskThread>, FatalError> {
         let (disk, loaded) = EngineDisk::open(&self.dir)?;
         let inbox = self.inbox.clone();
-        let notify = move || {
-            // If the inbox is full, the driver is awake anyway.
-            let _ = inbox.try_push(DriverInput::Wake);
-        };
+        // If the inbox is full, the driver is awake anyway.
+        let notify = move || _ = inbox.try_push(DriverInput::Wake);
         let disk = DiskThread::start(disk, Box::new(notify))?;
         ConsensusCore::open(&self.settings, disk, loaded)
     }
@@ -60,25 +58,23 @@ impl DriverParts {
 pub struct ConsensusDriver {
     parts: DriverParts,
     core: ConsensusCore<DiskThread>,
+    state: EffectState,
+    snapshots: u64,
+}
+
+/// The reply channels of pending requests by number or ticket, and the id of the last Raft message.
+#[derive(Default)]
+struct EffectState {
     proposals: HashMap<u64, ProposeReply>,
     reads: HashMap<u64, ReadReply>,
     locks: HashMap<u64, LockReply>,
     last_message_id: u64,
-    snapshots: u64,
 }
 
 impl ConsensusDriver {
     pub fn new(parts: DriverParts, core: ConsensusCore<DiskThread>) -> Self {
         parts.shared.replace(core.machine());
-        Self {
-            parts,
-            core,
-            proposals: HashMap::new(),
-            reads: HashMap::new(),
-            locks: HashMap::new(),
-            last_message_id: 0,
-            snapshots: 0,
-        }
+        Self { parts, core, state: EffectState::default(), snapshots: 0 }
     }
 
     /// Runs until the node stops or a fatal error occurs.
@@ -118,23 +114,22 @@ impl ConsensusDriver {
     }
 
     fn handle_input(&mut self, input: DriverInput, now: Instant) -> Result<(), FatalError> {
+        // Sending a reply fails only if the caller has stopped waiting.
         match input {
             DriverInput::Propose(command, bytes, deadline, reply) => {
                 match self.core.propose(command, bytes, deadline, now) {
-                    Ok(number) => drop(self.proposals.insert(number, reply)),
-                    // Sending fails only if the caller has stopped waiting.
+                    Ok(number) => drop(self.state.proposals.insert(number, reply)),
                     Err(full) => drop(reply.send(Err(full))),
                 }
             }
             DriverInput::Read(deadline, reply) => match self.core.read(deadline) {
-                Ok(number) => drop(self.reads.insert(number, reply)),
+                Ok(number) => drop(self.state.reads.insert(number, reply)),
                 Err(full) => drop(reply.send(Err(full))),
             },
             DriverInput::Raft(message, _) => self.core.on_raft_message(message)?,
             DriverInput::Peer(from, message) => self.core.on_message(from, message),
             DriverInput::Lock(request, reply) => self.submit_lock_request(request, reply),
             DriverInput::ListLocks(limit, reply) => {
-                // Sending fails only if the caller has stopped waiting.
                 let _ = reply.send(self.core.machine().locks().view(limit));
             }
             DriverInput::FindDeadlock(waits, reply) => {
@@ -150,11 +145,10 @@ impl ConsensusDriver {
             LockRequest::Lock { ticket, .. }
             | LockRequest::Resume { ticket, .. }
             | LockRequest::End { ticket, .. } => {
-                self.locks.extend(reply.map(|reply| (*ticket, reply)));
+                self.state.locks.extend(reply.map(|reply| (*ticket, reply)));
             }
-            LockRequest::Withdraw { ticket, .. } => drop(self.locks.remove(ticket)),
-            LockRequest::Unlock { .. } | LockRequest::Await { .. } | LockRequest::Expire { .. } => {
-            }
+            LockRequest::Withdraw { ticket, .. } => drop(self.state.locks.remove(ticket)),
+            _ => {}
         }
         self.core.submit_lock_request(request);
     }
@@ -162,10 +156,7 @@ impl ConsensusDriver {
     fn step(&mut self, now: Instant, is_tick_due: bool) -> Result<(), FatalError> {
         let mut runner = EffectRunner {
             parts: &self.parts,
-            proposals: &mut self.proposals,
-            reads: &mut self.reads,
-            locks: &mut self.locks,
-            last_message_id: &mut self.last_message_id,
+            state: &mut self.state,
             unreachable: Vec::new(),
             restored: false,
             replies: Vec::new(),
@@ -207,10 +198,7 @@ impl ConsensusDriver {
 /// Performs the effects of one step.
 struct EffectRunner<'a> {
     parts: &'a DriverParts,
-    proposals: &'a mut HashMap<u64, ProposeReply>,
-    reads: &'a mut HashMap<u64, ReadReply>,
-    locks: &'a mut HashMap<u64, LockReply>,
-    last_message_id: &'a mut u64,
+    state: &'a mut EffectState,
     unreachable: Vec<NodeId>,
     restored: bool,
     replies: Vec<DeferredReply>,
@@ -256,16 +244,16 @@ impl EffectRunner<'_> {
             ),
             CoreEffect::ProposalApplied(number, applied, latency) => {
                 ::metrics::histogram!(metrics::APPLY_SECONDS).record(latency.as_secs_f64());
-                let reply = self.proposals.remove(&number);
+                let reply = self.state.proposals.remove(&number);
                 self.replies.extend(reply.map(|reply| DeferredReply::Proposal(reply, applied)));
             }
             CoreEffect::ReadReady(number, index) => {
-                let reply = self.reads.remove(&number);
+                let reply = self.state.reads.remove(&number);
                 self.replies.extend(reply.map(|reply| DeferredReply::Read(reply, index)));
             }
             CoreEffect::Lock(event) => self.on_lock_event(event),
-            CoreEffect::ProposalTimedOut(number) => drop(self.proposals.remove(&number)),
-            CoreEffect::ReadTimedOut(number) => drop(self.reads.remove(&number)),
+            CoreEffect::ProposalTimedOut(number) => drop(self.state.proposals.remove(&number)),
+            CoreEffect::ReadTimedOut(number) => drop(self.state.reads.remove(&number)),
         }
     }
 
@@ -276,14 +264,13 @@ impl EffectRunner<'_> {
                 if result.is_ok() {
                     shared.on_granted(call, key, mode);
                 }
-                let reply = self.locks.remove(&ticket);
+                let reply = self.state.locks.remove(&ticket);
                 self.replies.extend(reply.map(|reply| DeferredReply::Lock(reply, result)));
             }
             LockEvent::Queued(call) => shared.on_queued(call),
             LockEvent::Done(ticket) => {
-                let reply = self.locks.remove(&ticket);
-                self.replies
-                    .extend(reply.map(|reply| DeferredReply::Lock(reply, Err(LockError::NotHeld))));
+                let (reply, result) = (self.state.locks.remove(&ticket), Err(LockError::NotHeld));
+                self.replies.extend(reply.map(|reply| DeferredReply::Lock(reply, result)));
             }
             LockEvent::Revoked { call, key, mode } => shared.on_revoked(call, &key, mode),
         }
@@ -293,15 +280,12 @@ impl EffectRunner<'_> {
         let to = NodeId(message.to);
         let bytes = match message.write_to_bytes() {
             Ok(bytes) => Bytes::from(bytes),
-            Err(error) => {
-                tracing::error!(%error, "failed to encode a Raft message");
-                return;
-            }
+            Err(error) => return tracing::error!(%error, "failed to encode a Raft message"),
         };
-        *self.last_message_id += 1;
-        for (part, bytes) in frames::split(*self.last_message_id, &bytes) {
-            if let Err(error) = self.parts.transport.send(to, &ConsensusMessage::Raft(part), bytes)
-            {
+        self.state.last_message_id += 1;
+        for (header, bytes) in frames::split(self.state.last_message_id, &bytes) {
+            let fragment = ConsensusMessage::Raft(header);
+            if let Err(error) = self.parts.transport.send(to, &fragment, bytes) {
                 tracing::debug!(%to, %error, "failed to send a Raft message");
                 self.unreachable.push(to);
                 return;

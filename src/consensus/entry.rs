@@ -18,10 +18,7 @@ pub fn decode_entry(bytes: &[u8]) -> Result<LogProposal, MalformedMessage> {
 
 /// Prefixes `archive` with its format version.
 pub(super) fn prepend_version(version: u8, archive: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(archive.len() + 1);
-    bytes.push(version);
-    bytes.extend_from_slice(archive);
-    bytes
+    [&[version][..], archive].concat()
 }
 
 /// Checks the version byte and returns the archive after it. `what` names the data in errors.
@@ -30,15 +27,14 @@ pub(super) fn strip_version<'a>(
     version: u8,
     bytes: &'a [u8],
 ) -> Result<&'a [u8], MalformedMessage> {
-    match bytes.split_first() {
-        Some((found, rest)) if *found == version => Ok(rest),
+    let reason = match bytes.split_first() {
+        Some((found, rest)) if *found == version => return Ok(rest),
         Some((found, _)) => {
-            let reason =
-                format!("unsupported format version {found}; this build reads version {version}");
-            Err(MalformedMessage { what, reason })
+            format!("unsupported format version {found}; this build reads version {version}")
         }
-        None => Err(MalformedMessage { what, reason: "the data is empty".into() }),
-    }
+        None => "the data is empty".into(),
+    };
+    Err(MalformedMessage { what, reason })
 }
 
 #[cfg(test)]

@@ -15,14 +15,6 @@ pub enum ProposeError {
     Stopping,
 }
 
-impl ProposeError {
-    /// Whether a later retry on this node can succeed. After [`ProposeError::NoQuorum`], the change
-    /// may already have been applied.
-    pub fn is_retryable(&self) -> bool {
-        !matches!(self, Self::Stopping)
-    }
-}
-
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusStartError {
     #[error("node {0} is not listed in the cluster configuration")]

@@ -11,6 +11,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
 use super::actor::SupervisorEvent;
+use super::entry::MAX_ENTRY_BYTES;
 use super::inbox::{DriverInbox, DriverInput};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
@@ -19,7 +20,6 @@ use super::raft::transport::RaftTransport;
 use super::shared::LocalReplica;
 use super::{
     AppliedCommand, ConsensusSetup, ConsensusStartError, MemberView, ProposeError, RaftStatus,
-    entry,
 };
 use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use crate::net::Net;
@@ -60,10 +60,6 @@ impl Consensus {
         setup.start(net).await
     }
 
-    pub(super) fn new(inner: ConsensusInner) -> Self {
-        Self { inner: Arc::new(inner) }
-    }
-
     /// Proposes a command and waits until it is applied on *this* node. The command is applied at
     /// most once, even if it is resent to a new leader. A command that is too large for the log
     /// gets [`CommandResponse::Rejected`].
@@ -73,10 +69,10 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<AppliedCommand, ProposeError> {
         let bytes = crate::wire::encode(&command).len();
-        if bytes > entry::MAX_ENTRY_BYTES {
-            let limit = entry::MAX_ENTRY_BYTES;
-            let reason =
-                format!("the change is too large: {bytes} bytes, but the limit is {limit}");
+        if bytes > MAX_ENTRY_BYTES {
+            let reason = format!(
+                "the change is too large: {bytes} bytes, but the limit is {MAX_ENTRY_BYTES}"
+            );
             let index = self.status().applied;
             return Ok(AppliedCommand { index, response: CommandResponse::Rejected(reason) });
         }
@@ -98,15 +94,11 @@ impl Consensus {
         if self.inner.shared.is_stopping() {
             return Err(ProposeError::Stopping);
         }
-        match self.inner.shared.failure() {
-            Some(reason) => {
-                Err(ProposeError::NoQuorum(format!("consensus is down on this node: {reason}")))
-            }
-            None => Ok(()),
-        }
+        let Some(reason) = self.inner.shared.failure() else { return Ok(()) };
+        Err(ProposeError::NoQuorum(format!("consensus is down on this node: {reason}")))
     }
 
-    fn submit(&self, input: DriverInput) -> Result<(), ProposeError> {
+    pub(super) fn submit(&self, input: DriverInput) -> Result<(), ProposeError> {
         self.check_running()?;
         if self.inner.inbox.try_push(input) { Ok(()) } else { Err(ProposeError::Full) }
     }
@@ -150,14 +142,8 @@ impl Consensus {
         index: u64,
         deadline: Instant,
     ) -> Result<(), ProposeError> {
-        let mut applied = self.watch_applied();
-        let applied_locally = applied.wait_for(|now| *now >= index);
-        match timeout_at(deadline.into(), applied_locally).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(_)) => return Err(ProposeError::Stopping),
-            Err(_) => {
-                return Err(self.lagging_error(self.inner.me, index, "the local node is lagging"));
-            }
+        if !self.wait_applied(index, deadline).await {
+            return Err(self.lagging_error(self.inner.me, index, "the local node is lagging"));
         }
         let sessions = self.inner.shared.sessions();
         let others = sessions.values().filter(|session| session.id.node != self.inner.me);
@@ -174,23 +160,18 @@ impl Consensus {
     ) -> Result<(), ProposeError> {
         tokio::select! {
             () = self.wait_session_end(session) => Ok(()),
-            answer = self.poll_applied(session.node, index, deadline) => answer,
+            result = self.poll_applied(session.node, index, deadline) => result,
         }
     }
 
     /// Completes when this node has applied the end of `session`.
     async fn wait_session_end(&self, session: SessionId) {
-        let mut applied = self.watch_applied();
-        loop {
-            applied.mark_unchanged();
+        let is_over = |_: &u64| {
             let sessions = self.inner.shared.sessions();
-            if sessions.get(&session.node).is_none_or(|now| now.id != session) {
-                return;
-            }
-            if applied.changed().await.is_err() {
-                return;
-            }
-        }
+            sessions.get(&session.node).is_none_or(|current| current.id != session)
+        };
+        // The channel stays open as long as this handle exists.
+        let _ = self.watch_applied().wait_for(is_over).await;
     }
 
     async fn poll_applied(
@@ -205,9 +186,7 @@ impl Consensus {
             let request = ConsensusRequest::WaitApplied { index, wait_ms };
             let reason = match self.inner.transport.request(node, request, until).await {
                 Ok(ConsensusResponse::Applied(applied)) if applied >= index => return Ok(()),
-                Ok(ConsensusResponse::Applied(applied)) => {
-                    format!("its applied index is {applied}")
-                }
+                Ok(ConsensusResponse::Applied(at)) => format!("its applied index is {at}"),
                 Err(reason) => reason,
             };
             if Instant::now() + WAIT_APPLIED_RETRY_DELAY >= deadline {
@@ -277,32 +256,6 @@ impl Consensus {
     /// The local replica of the member table. It is empty until the first leader bootstraps it.
     pub fn membership(&self) -> Arc<MemberTable> {
         self.inner.shared.members().borrow().clone()
-    }
-
-    /// The voters as of this node's applied index.
-    pub fn voters(&self) -> Vec<NodeId> {
-        self.status().voters
-    }
-
-    /// Whether a draining or removed node can be shut down safely: as of this node's applied index,
-    /// it is not a voter and no voter change is in progress.
-    pub fn is_drained(&self, node: NodeId) -> bool {
-        let status = self.status();
-        !status.is_joint && !status.voters.contains(&node)
-    }
-
-    /// Waits until [`Consensus::is_drained`] holds. Returns `false` if the deadline passes first.
-    pub async fn wait_drained(&self, node: NodeId, deadline: Instant) -> bool {
-        let mut applied = self.watch_applied();
-        loop {
-            applied.mark_unchanged();
-            if self.is_drained(node) {
-                return true;
-            }
-            if !matches!(timeout_at(deadline.into(), applied.changed()).await, Ok(Ok(()))) {
-                return self.is_drained(node);
-            }
-        }
     }
 
     pub fn watch_membership(&self) -> watch::Receiver<Arc<MemberTable>> {

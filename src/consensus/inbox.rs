@@ -5,9 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{
-    Receiver, RecvTimeoutError, SyncSender, TryRecvError, TrySendError, sync_channel,
-};
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -16,6 +14,7 @@ use tokio::sync::oneshot;
 
 use super::locks::request::{LockError, LockGrant, LockRequest};
 use super::locks::table::LockStatus;
+use super::raft::proposals::ProposalsFull;
 use super::{AppliedCommand, metrics};
 use crate::id::{CallId, NodeId};
 use crate::wire::consensus::{ConsensusCommand, ConsensusMessage};
@@ -25,9 +24,8 @@ const MAX_QUEUED_INPUTS: usize = 4096;
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 
 /// The reply channel of a proposal. It is dropped if the proposal times out.
-pub type ProposeReply =
-    oneshot::Sender<Result<AppliedCommand, super::raft::proposals::ProposalsFull>>;
-pub type ReadReply = oneshot::Sender<Result<u64, super::raft::proposals::ProposalsFull>>;
+pub type ProposeReply = oneshot::Sender<Result<AppliedCommand, ProposalsFull>>;
+pub type ReadReply = oneshot::Sender<Result<u64, ProposalsFull>>;
 
 pub enum LockReply {
     Grant(oneshot::Sender<Result<LockGrant, LockError>>),
@@ -57,16 +55,7 @@ pub enum DriverInput {
 
 impl DriverInput {
     fn bytes(&self) -> usize {
-        match self {
-            Self::Raft(_, bytes) => *bytes,
-            Self::Propose(..)
-            | Self::Read(..)
-            | Self::Peer(..)
-            | Self::Lock(..)
-            | Self::ListLocks(..)
-            | Self::FindDeadlock(..)
-            | Self::Wake => 0,
-        }
+        if let Self::Raft(_, bytes) = self { *bytes } else { 0 }
     }
 }
 
@@ -119,18 +108,10 @@ impl DriverInbox {
     /// Dequeues at most `limit` inputs, waiting up to `timeout` for the first.
     pub fn recv_batch(&self, timeout: Duration, limit: usize) -> Vec<DriverInput> {
         let receiver = self.receiver.lock();
-        let mut inputs = Vec::new();
-        match receiver.recv_timeout(timeout) {
-            Ok(input) => inputs.push(input),
-            // The inbox holds the sending side too, so it is never closed.
-            Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => return inputs,
-        }
-        while inputs.len() < limit {
-            match receiver.try_recv() {
-                Ok(input) => inputs.push(input),
-                Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
-            }
-        }
+        // The inbox holds the sending side too, so it is never closed.
+        let Ok(first) = receiver.recv_timeout(timeout) else { return Vec::new() };
+        let mut inputs = vec![first];
+        inputs.extend(receiver.try_iter().take(limit.saturating_sub(1)));
         let bytes: usize = inputs.iter().map(DriverInput::bytes).sum();
         self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         inputs

@@ -22,6 +22,7 @@ use crate::wire::consensus::{
 };
 use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
 use crate::wire::members::{KeyHash, MemberCommand};
+use crate::wire::shards::StateKey;
 use crate::wire::users::UserCommand;
 
 /// The size limit of the function registry, which every node keeps in memory and every snapshot
@@ -143,6 +144,11 @@ impl StateMachine {
         &self.shards
     }
 
+    /// The epoch of the shard of `key`, or 0 if the shard has not been created yet.
+    pub fn shard_epoch(&self, key: &StateKey) -> u64 {
+        self.shards.get(key.shard()).map_or(0, |shard| shard.epoch)
+    }
+
     pub fn locks(&self) -> &LockTable {
         &self.locks
     }
@@ -181,11 +187,8 @@ impl StateMachine {
             let response = CommandResponse::Rejected(reason);
             Ok(AppliedEntry { id, index, response, changes: vec![] })
         };
-        let status = self
-            .nodes
-            .get(&id.node)
-            .map_or(ProposalStatus::Fresh, |node| node.responses.status(id));
-        match status {
+        let record = self.nodes.get(&id.node);
+        match record.map_or(ProposalStatus::Fresh, |record| record.responses.status(id)) {
             ProposalStatus::Duplicate(index, response) => {
                 Ok(AppliedEntry { id, index, response, changes: vec![] })
             }
@@ -193,23 +196,19 @@ impl StateMachine {
             ProposalStatus::Fresh if self.members.was_removed(id.node) => {
                 reject(format!("node {} was removed from the cluster", id.node))
             }
-            ProposalStatus::Fresh
-                if !self.nodes.contains_key(&id.node) && self.nodes.len() >= MAX_NODES =>
-            {
+            ProposalStatus::Fresh if record.is_none() && self.nodes.len() >= MAX_NODES => {
                 reject(format!("a cluster can have at most {MAX_NODES} nodes"))
             }
             ProposalStatus::Fresh => {
                 let mut changes = Vec::new();
                 let response = self.execute(index, id, command, &mut changes);
                 self.release_session_locks(index, &mut changes);
-                self.node_record(id).responses.record(id, index, response.clone());
+                let record =
+                    self.nodes.entry(id.node).or_insert_with(|| NodeRecord::new(id.incarnation));
+                record.responses.record(id, index, response.clone());
                 Ok(AppliedEntry { id, index, response, changes })
             }
         }
-    }
-
-    fn node_record(&mut self, id: RequestId) -> &mut NodeRecord {
-        self.nodes.entry(id.node).or_insert_with(|| NodeRecord::new(id.incarnation))
     }
 
     fn stale_reason(&self, id: RequestId) -> String {
@@ -268,13 +267,9 @@ impl StateMachine {
                 self.apply_member_command(id.node, command, changes)
             }
             ConsensusCommand::User(command) => self.apply_user_command(command, changes),
-            ConsensusCommand::Shards(command) => {
-                let apply = |shards: &mut ShardTable, context: ShardChangeContext<'_>| {
-                    shards.apply(&command, context)
-                };
-                self.update_shards(id.node, changes, apply)
-                    .map_or_else(CommandResponse::Rejected, |()| CommandResponse::Done)
-            }
+            ConsensusCommand::Shards(command) => self
+                .update_shards(id.node, changes, |shards, context| shards.apply(&command, context))
+                .map_or_else(CommandResponse::Rejected, |()| CommandResponse::Done),
             ConsensusCommand::Lock(command) => {
                 let session = self.session(id.node).map(|session| session.id);
                 let proposer = LockProposer { node: id.node, session };
@@ -298,11 +293,10 @@ impl StateMachine {
             MemberCommand::Join { replaces, .. } => *replaces,
             _ => None,
         };
+        let context = self.shard_context(proposer, &live);
         if let Some(node) = leaving.filter(|node| self.members.get(*node).is_some())
             && let Err(reason) = voters::check_removable(node, &self.conf, &self.node_health())
-                .and_then(|()| {
-                    self.shards.check_removable(node, self.shard_context(proposer, &live))
-                })
+                .and_then(|()| self.shards.check_removable(node, context))
         {
             return CommandResponse::Rejected(reason);
         }
@@ -361,15 +355,12 @@ impl StateMachine {
 
     /// Releases the locks of the sessions that ended in `changes`.
     fn release_session_locks(&mut self, index: u64, changes: &mut Vec<MachineChange>) {
-        let ended = |change: &MachineChange| match change {
-            MachineChange::SessionEnded(session) => Some(*session),
-            _ => None,
-        };
-        let ended: Vec<SessionId> = changes.iter().filter_map(ended).collect();
         let mut lock_changes = Vec::new();
-        ended
-            .into_iter()
-            .for_each(|session| self.locks.end_session(index, session, &mut lock_changes));
+        for change in changes.iter() {
+            if let MachineChange::SessionEnded(session) = change {
+                self.locks.end_session(index, *session, &mut lock_changes);
+            }
+        }
         changes.extend(lock_changes.into_iter().map(MachineChange::Lock));
     }
 
@@ -407,9 +398,8 @@ impl StateMachine {
             Err(error) => return CommandResponse::Rejected(error.to_string()),
         };
         if entry.options.pin.len() > MAX_PINNED_NODES {
-            return CommandResponse::Rejected(format!(
-                "a function can be pinned to at most {MAX_PINNED_NODES} nodes"
-            ));
+            let reason = format!("a function can be pinned to at most {MAX_PINNED_NODES} nodes");
+            return CommandResponse::Rejected(reason);
         }
         if let Err(reason) = self.check_quota(&key, entry.size) {
             return CommandResponse::OverQuota(reason);
@@ -485,18 +475,16 @@ impl StateMachine {
         changes: &mut Vec<MachineChange>,
     ) -> CommandResponse {
         if session.http.len() > MAX_HTTP_ADDRESS_BYTES {
-            return CommandResponse::Rejected(format!(
-                "the HTTP address is longer than {MAX_HTTP_ADDRESS_BYTES} bytes"
-            ));
+            let reason = format!("the HTTP address is longer than {MAX_HTTP_ADDRESS_BYTES} bytes");
+            return CommandResponse::Rejected(reason);
         }
         let id = session.id;
         if self.log_id(id.node).is_some_and(|known| known != log_id) {
-            let reason = format!(
+            return CommandResponse::Rejected(format!(
                 "node {} previously had a different Raft log: its data directory was lost \
-                     or replaced",
+                 or replaced",
                 id.node
-            );
-            return CommandResponse::Rejected(reason);
+            ));
         }
         match Arc::make_mut(&mut self.members).authorize_session(id.node, key) {
             Err(reason) => return CommandResponse::Rejected(reason),
@@ -524,10 +512,9 @@ impl StateMachine {
         changes: &mut Vec<MachineChange>,
     ) -> CommandResponse {
         let Some(record) = self.nodes.get_mut(&id.node) else { return CommandResponse::NotFound };
-        if record.session.as_ref().is_none_or(|session| session.id != id) {
+        if record.session.take_if(|session| session.id == id).is_none() {
             return CommandResponse::NotFound;
         }
-        record.session = None;
         changes.push(MachineChange::SessionEnded(id));
         CommandResponse::Done
     }
@@ -536,10 +523,8 @@ impl StateMachine {
 /// The number of bytes that a function counts towards the registry's size limit.
 pub(super) fn registry_bytes(key: &FunctionKey, entry: &FunctionEntry) -> usize {
     let names = key.user.as_str().len() + key.name.as_str().len();
-    let settings = match *entry.settings == FunctionSettings::default() {
-        true => 0,
-        false => entry.settings.to_json().len(),
-    };
+    let is_default = *entry.settings == FunctionSettings::default();
+    let settings = if is_default { 0 } else { entry.settings.to_json().len() };
     ENTRY_OVERHEAD_BYTES + names + 8 * entry.options.pin.len() + settings
 }
 

@@ -14,6 +14,21 @@ use crate::wire::shards::ShardEntry;
 /// Small, so that joining nodes need a snapshot.
 const SNAPSHOT_INTERVAL: u64 = 50;
 
+impl Consensus {
+    /// Whether `node` is not a voter and no voter change is in progress.
+    fn is_drained(&self, node: NodeId) -> bool {
+        let status = self.status();
+        !status.is_joint && !status.voters.contains(&node)
+    }
+
+    /// Waits until `node` is drained. Returns `false` if the deadline passes first.
+    async fn wait_drained(&self, node: NodeId, deadline: Instant) -> bool {
+        let mut applied = self.watch_applied();
+        let drained = applied.wait_for(|_| self.is_drained(node));
+        tokio::time::timeout_at(deadline.into(), drained).await.is_ok()
+    }
+}
+
 fn remove(id: u64) -> MemberCommand {
     MemberCommand::Remove { node: NodeId(id) }
 }

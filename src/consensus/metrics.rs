@@ -1,5 +1,7 @@
 //! Metric names and descriptions.
 
+use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
+
 pub const TERM: &str = "faasm_consensus_term";
 pub const COMMIT: &str = "faasm_consensus_commit_index";
 pub const APPLIED: &str = "faasm_consensus_applied_index";
@@ -9,33 +11,22 @@ pub const LAG: &str = "faasm_consensus_lag_entries";
 pub const APPLY_SECONDS: &str = "faasm_consensus_apply_seconds";
 pub const SNAPSHOTS: &str = "faasm_consensus_snapshots_total";
 pub const DROPPED: &str = "faasm_consensus_dropped_messages_total";
-
 pub const DISK_SECONDS: &str = "faasm_consensus_disk_seconds";
 
 /// Registers the metric descriptions with the recorder.
 pub fn describe() {
-    metrics::describe_gauge!(TERM, "Current Raft term");
-    metrics::describe_gauge!(COMMIT, "Raft commit index");
-    metrics::describe_gauge!(APPLIED, "Raft applied index");
-    metrics::describe_gauge!(IS_LEADER, "1 if this node is the Raft leader, otherwise 0");
-    metrics::describe_gauge!(PENDING, "Pending proposals submitted by this node");
-    metrics::describe_gauge!(LAG, "Log entries by which the slowest live node lags (leader only)");
-    metrics::describe_histogram!(
+    describe_gauge!(TERM, "Current Raft term");
+    describe_gauge!(COMMIT, "Raft commit index");
+    describe_gauge!(APPLIED, "Raft applied index");
+    describe_gauge!(IS_LEADER, "1 if this node is the Raft leader, otherwise 0");
+    describe_gauge!(PENDING, "Pending proposals submitted by this node");
+    describe_gauge!(LAG, "Log entries by which the slowest live node lags (leader only)");
+    describe_histogram!(
         APPLY_SECONDS,
-        metrics::Unit::Seconds,
+        Unit::Seconds,
         "Time from submitting a proposal on this node until this node applies it"
     );
-    metrics::describe_histogram!(
-        DISK_SECONDS,
-        metrics::Unit::Seconds,
-        "Time to write a batch to the Raft log"
-    );
-    metrics::describe_counter!(
-        SNAPSHOTS,
-        "Snapshots written, including those received from the leader"
-    );
-    metrics::describe_counter!(
-        DROPPED,
-        "Peer messages dropped because the consensus inbox was full"
-    );
+    describe_histogram!(DISK_SECONDS, Unit::Seconds, "Time to write a batch to the Raft log");
+    describe_counter!(SNAPSHOTS, "Snapshots written, including those received from the leader");
+    describe_counter!(DROPPED, "Peer messages dropped because the consensus inbox was full");
 }

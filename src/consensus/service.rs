@@ -37,14 +37,8 @@ pub struct ConsensusService {
 
 impl ConsensusService {
     pub fn new(me: NodeId, inbox: DriverInbox, shared: Arc<LocalReplica>, runtime: Handle) -> Self {
-        Self {
-            me,
-            inbox,
-            shared,
-            assemblers: Mutex::default(),
-            pending_requests: Arc::default(),
-            runtime,
-        }
+        let (assemblers, pending_requests) = (Mutex::default(), Arc::default());
+        Self { me, inbox, shared, assemblers, pending_requests, runtime }
     }
 
     /// Handles a message that arrived on connection `link`.
@@ -65,10 +59,9 @@ impl ConsensusService {
                 }
             }
             ConsensusMessage::Propose(proposals) if proposals.len() > MAX_PROPOSALS => {
-                let reason = format!(
-                    "batch of {} proposals exceeds the limit of {MAX_PROPOSALS}",
-                    proposals.len()
-                );
+                let len = proposals.len();
+                let reason =
+                    format!("batch of {len} proposals exceeds the limit of {MAX_PROPOSALS}");
                 return Err(MalformedMessage { what: "consensus message", reason });
             }
             other => self.inbox.push_or_drop(DriverInput::Peer(from, other)),

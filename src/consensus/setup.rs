@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use ractor::Actor;
@@ -65,22 +64,16 @@ impl ConsensusSetup {
         {
             return Err(ConsensusStartError::NotConfigured(self.me));
         }
-        if self.options.tick < MIN_TICK {
-            return Err(ConsensusStartError::Options(format!(
-                "the tick interval must be at least {MIN_TICK:?}"
-            )));
-        }
-        if self.options.session < self.options.tick * MIN_SESSION_TICKS {
-            let reason = format!("a session must last at least {MIN_SESSION_TICKS} ticks");
-            return Err(ConsensusStartError::Options(reason));
-        }
-        if self.http.len() > MAX_HTTP_ADDRESS_BYTES {
-            return Err(ConsensusStartError::Options(format!(
-                "HTTP address {} is longer than {MAX_HTTP_ADDRESS_BYTES} bytes",
-                self.http
-            )));
-        }
-        Ok(())
+        let reason = if self.options.tick < MIN_TICK {
+            format!("the tick interval must be at least {MIN_TICK:?}")
+        } else if self.options.session < self.options.tick * MIN_SESSION_TICKS {
+            format!("a session must last at least {MIN_SESSION_TICKS} ticks")
+        } else if self.http.len() > MAX_HTTP_ADDRESS_BYTES {
+            format!("HTTP address {} is longer than {MAX_HTTP_ADDRESS_BYTES} bytes", self.http)
+        } else {
+            return Ok(());
+        };
+        Err(ConsensusStartError::Options(reason))
     }
 
     fn core_settings(&self) -> CoreSettings {
@@ -101,7 +94,7 @@ impl ConsensusSetup {
             http: self.http.clone(),
             key: self.key,
             bootstrap_command: self.bootstrap_command.clone(),
-            last_proposal_number: Arc::new(AtomicU64::new(0)),
+            last_proposal_number: Arc::default(),
             restarts: 0,
         }
     }
@@ -140,25 +133,15 @@ impl ConsensusSetup {
             ConsensusSupervisor::spawn(None, ConsensusSupervisor, (parts, core))
                 .await
                 .map_err(|error| ConsensusStartError::Failed(error.to_string()))?;
-        let service =
-            ConsensusService::new(self.me, inbox.clone(), shared.clone(), runtime.clone());
-        let supervisor_task = parking_lot::Mutex::new(Some(supervisor_task));
         let me = self.me;
+        let service = ConsensusService::new(me, inbox.clone(), shared.clone(), runtime.clone());
+        let supervisor_task = parking_lot::Mutex::new(Some(supervisor_task));
         let configured = match &self.start {
             FirstStart::Bootstrap(cluster) => configured_members(cluster),
             FirstStart::Join => Vec::new(),
         };
-        Ok((
-            Consensus::new(ConsensusInner {
-                me,
-                configured,
-                shared,
-                inbox,
-                transport,
-                actor,
-                supervisor_task,
-            }),
-            service,
-        ))
+        let inner =
+            ConsensusInner { me, configured, shared, inbox, transport, actor, supervisor_task };
+        Ok((Consensus { inner: Arc::new(inner) }, service))
     }
 }

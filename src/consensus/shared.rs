@@ -73,7 +73,6 @@ impl LocalReplica {
         self.functions.get(key).map(|entry| entry.value().clone())
     }
 
-    /// All functions, or those of `user`, sorted by key.
     pub fn functions(&self, user: Option<&str>) -> Vec<(FunctionKey, Arc<FunctionEntry>)> {
         let is_selected = |key: &FunctionKey| user.is_none_or(|user| key.user.as_str() == user);
         let all = self.functions.iter().filter(|entry| is_selected(entry.key()));
@@ -82,7 +81,6 @@ impl LocalReplica {
         list
     }
 
-    /// The artifact recorded for a module and an engine.
     pub fn artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
         self.artifacts.get(&(*wasm, engine)).map(|artifact| *artifact)
     }
@@ -146,9 +144,7 @@ impl LocalReplica {
     pub fn apply_changes(&self, changes: Vec<MachineChange>) {
         for change in changes {
             match change {
-                MachineChange::Function(key, Some(entry)) => {
-                    drop(self.functions.insert(key, entry))
-                }
+                MachineChange::Function(key, Some(new)) => drop(self.functions.insert(key, new)),
                 MachineChange::Function(key, None) => drop(self.functions.remove(&key)),
                 MachineChange::Artifact(wasm, engine, artifact) => {
                     self.artifacts.insert((wasm, engine), artifact);

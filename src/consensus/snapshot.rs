@@ -81,19 +81,18 @@ impl StateMachine {
             .collect();
         let of_users = self.users.settings();
         settings.extend(of_users.map(|(user, text)| (user, String::new(), text)));
-        match settings.is_empty() {
-            true => prepend_version(VERSION_WITHOUT_SETTINGS, &encode(&base)),
-            false => {
-                prepend_version(SNAPSHOT_VERSION, &encode(&MachineSnapshotV3 { base, settings }))
-            }
+        if settings.is_empty() {
+            return prepend_version(VERSION_WITHOUT_SETTINGS, &encode(&base));
         }
+        prepend_version(SNAPSHOT_VERSION, &encode(&MachineSnapshotV3 { base, settings }))
     }
 
     fn snapshot_v1(&self) -> MachineSnapshotV1 {
         let functions = self.functions.iter().map(|(key, entry)| {
             (key.user.to_string(), key.name.to_string(), FunctionEntry::clone(entry))
         });
-        let artifacts = self.artifacts.iter();
+        let artifacts =
+            self.artifacts.iter().map(|(key, (index, hash))| (key.0, key.1, *index, *hash));
         let nodes = self.nodes.iter().map(|(node, record)| NodeRecordSnapshot {
             node: *node,
             incarnation: record.responses.incarnation(),
@@ -105,9 +104,7 @@ impl StateMachine {
         MachineSnapshotV1 {
             applied: self.applied,
             functions: functions.collect(),
-            artifacts: artifacts
-                .map(|(key, (index, hash))| (key.0, key.1, *index, *hash))
-                .collect(),
+            artifacts: artifacts.collect(),
             nodes: nodes.collect(),
             members: MemberTable::clone(&self.members),
             users: self.users.snapshot(),
@@ -118,6 +115,7 @@ impl StateMachine {
     /// Deserializes the output of [`StateMachine::snapshot`].
     pub fn restore(bytes: &[u8]) -> Result<Self, MalformedMessage> {
         let what = "state machine snapshot";
+        let malformed = |reason: String| MalformedMessage { what, reason };
         let (snapshot, settings) = match bytes.split_first() {
             Some((&VERSION_WITHOUT_SHARDS, rest)) => {
                 let (shards, locks) = (Vec::new(), LockTableSnapshot::default());
@@ -135,8 +133,7 @@ impl StateMachine {
             settings.into_iter().map(|(user, name, text)| ((user, name), text)).collect();
         let shards = Arc::new(ShardTable::restore(shards)?);
         let of_user = |user: &str| settings.remove(&(user.to_owned(), String::new()));
-        let users = UserTable::restore(v1.users, of_user)
-            .map_err(|reason| MalformedMessage { what, reason })?;
+        let users = UserTable::restore(v1.users, of_user).map_err(malformed)?;
         let mut machine = StateMachine {
             applied: v1.applied,
             members: Arc::new(v1.members),
@@ -147,12 +144,9 @@ impl StateMachine {
             ..StateMachine::default()
         };
         for (user, name, mut entry) in v1.functions {
-            let key = FunctionKey::new(&user, &name)
-                .map_err(|error| MalformedMessage { what, reason: error.to_string() })?;
+            let key = FunctionKey::new(&user, &name).map_err(|e| malformed(e.to_string()))?;
             if let Some(text) = settings.remove(&(user, name)) {
-                let read = FunctionSettings::from_json(&text);
-                entry.settings =
-                    Arc::new(read.map_err(|reason| MalformedMessage { what, reason })?);
+                entry.settings = Arc::new(FunctionSettings::from_json(&text).map_err(malformed)?);
             }
             machine.registry_bytes += registry_bytes(&key, &entry);
             machine.functions.insert(key, Arc::new(entry));

@@ -58,9 +58,7 @@ pub fn normalize_path(path: &str) -> Option<String> {
     for part in path.split('/') {
         match part {
             "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
+            ".." => drop(parts.pop()),
             part => parts.push(part),
         }
     }
@@ -135,8 +133,8 @@ pub fn decode_lazy_files(content: &[u8]) -> Option<Vec<LazyBundleFile>> {
 /// Decodes [`ENVIRONMENT`], skipping invalid entries.
 pub fn decode_environment(content: &[u8]) -> Vec<String> {
     let content = &content[..content.len().min(MAX_ENVIRONMENT)];
-    let texts = content.split(|byte| *byte == 0).filter_map(|text| std::str::from_utf8(text).ok());
-    texts.filter(|text| text.find('=').is_some_and(|at| at > 0)).map(str::to_owned).collect()
+    let entries = decode_strings(content).filter(|text| text.find('=').is_some_and(|at| at > 0));
+    entries.map(str::to_owned).collect()
 }
 
 /// Decodes NUL-terminated strings, as in [`WORKING_DIRECTORY`] and [`REMOVED`].
@@ -249,7 +247,7 @@ pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
 /// A bundle arrives whole, so its end-of-archive marker is optional.
 fn next_event(reader: &mut TarReader) -> Result<Option<TarEvent>, &'static str> {
     match reader.next_event() {
-        Ok(piece) => Ok(piece),
+        Ok(event) => Ok(event),
         Err(TarError::MissingEnd) => Ok(None),
         Err(TarError::Truncated) => Err("the archive is truncated"),
         Err(TarError::Compressed(_)) => Err("the archive is compressed; send a plain tar archive"),
@@ -280,9 +278,8 @@ fn read_content(
 }
 
 fn expand(budget: &mut u64, len: u64) -> Result<(), &'static str> {
-    *budget = budget
-        .checked_sub(len)
-        .ok_or("holes and hard links expand the archive by more than 64 MiB")?;
+    let error = "holes and hard links expand the archive by more than 64 MiB";
+    *budget = budget.checked_sub(len).ok_or(error)?;
     Ok(())
 }
 

@@ -13,8 +13,6 @@ pub const MAX_BODY: usize = (1 << 20) + (64 << 10);
 pub const MAX_RECORDS: usize = 1 << 12;
 /// Maximum number of messages in one [`ReplicaBatch`].
 pub const MAX_BATCH: usize = 256;
-/// Maximum length of a failure's reason, in bytes.
-pub const MAX_REASON: usize = 512;
 
 /// The bits of a [`ReplicaEpoch`] below the shard's epoch: 24 for the node's incarnation, and 8 for
 /// the attempts within it.

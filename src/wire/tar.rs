@@ -1,7 +1,5 @@
-//! Tar archives of any length, written and read one member at a time. Pure.
-//!
-//! The format is encoded and decoded by [`tar_core`]. This module feeds it from a stream, turns sparse members into
-//! data and holes, and rejects damage that the parser would skip.
+//! The format is encoded and decoded by [`tar_core`]. This module feeds it from a stream, turns
+//! sparse members into data and holes, and rejects damage that the parser would skip.
 
 use std::collections::VecDeque;
 
@@ -35,7 +33,6 @@ pub const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 /// Why an archive cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TarError {
-    /// It is in this compressed format.
     #[error("it is compressed with {0}")]
     Compressed(&'static str),
     /// It ends inside a member.
@@ -44,10 +41,8 @@ pub enum TarError {
     /// It ends between two members.
     #[error("it is truncated: the end-of-archive marker is missing")]
     MissingEnd,
-    /// A header is invalid.
     #[error("it is damaged or not a tar archive: {0}")]
     Damaged(String),
-    /// A name or a link target is not UTF-8.
     #[error("the name {0:?} is not valid UTF-8")]
     NotUtf8(String),
 }
@@ -56,12 +51,9 @@ fn damaged(reason: impl ToString) -> TarError {
     TarError::Damaged(reason.to_string())
 }
 
-/// What a member of an archive is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TarKind {
-    /// A regular file.
     File,
-    /// A directory.
     Directory,
     /// A symbolic link to this path.
     Link(String),
@@ -129,7 +121,8 @@ pub fn padding(size: u64) -> usize {
     (HEADER_SIZE - last) % HEADER_SIZE
 }
 
-/// A member's path without leading, trailing or repeated slashes and without `.`; `None` if it contains `..`.
+/// A member's path without leading, trailing or repeated slashes and without `.`; `None` if it
+/// contains `..`.
 pub fn relative(path: &str) -> Option<String> {
     let parts: Vec<&str> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
     (!parts.contains(&"..")).then(|| parts.join("/"))
@@ -225,9 +218,8 @@ impl TarReader {
         };
         next.map_err(|error| {
             let found = COMPRESSIONS.iter().find(|(magic, _)| self.input.starts_with(magic));
-            found
-                .filter(|_| !self.has_started)
-                .map_or(error, |(_, name)| TarError::Compressed(name))
+            let found = found.filter(|_| !self.has_started);
+            found.map_or(error, |(_, name)| TarError::Compressed(name))
         })
     }
 
@@ -263,7 +255,7 @@ impl TarReader {
         Ok(Some(TarEvent::End))
     }
 
-    /// Reads the next headers, if they are complete, and returns the member that they describe, if any.
+    /// Reads the next headers, if they are complete, and returns the member that they describe.
     fn read_header(&mut self) -> Result<Option<TarMember>, TarError> {
         if self.input.len() < self.needed.max(HEADER_SIZE) {
             return Ok(None);
@@ -414,10 +406,8 @@ fn pax_time(records: &[u8]) -> Result<Option<u64>, TarError> {
         }
     }
     // The iterator stops silently at a record whose length is not a number.
-    match records.iter().skip(read).all(|byte| *byte == 0) {
-        true => Ok(modified),
-        false => Err(damaged("a pax record is malformed")),
-    }
+    let is_complete = records.iter().skip(read).all(|byte| *byte == 0);
+    if is_complete { Ok(modified) } else { Err(damaged("a pax record is malformed")) }
 }
 
 /// Parses seconds with a fraction. Times before 1970 become 1970.
@@ -425,10 +415,8 @@ fn nanoseconds(text: &str) -> Option<u64> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits: String = fraction.chars().chain("000000000".chars()).take(9).collect();
     let (seconds, nanos): (i64, u64) = (seconds.parse().ok()?, digits.parse().ok()?);
-    match text.starts_with('-') {
-        true => Some(0),
-        false => Some(seconds.unsigned_abs().saturating_mul(SECOND).saturating_add(nanos)),
-    }
+    let time = seconds.unsigned_abs().saturating_mul(SECOND).saturating_add(nanos);
+    Some(if text.starts_with('-') { 0 } else { time })
 }
 
 fn decode_name(bytes: &[u8]) -> Result<String, TarError> {

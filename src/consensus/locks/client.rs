@@ -5,7 +5,7 @@
 //! pipelined. An acquisition that overtakes a release may be rejected as a deadlock, so it is
 //! retried once the releases have been applied.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use super::request::{LockError, LockEvent, LockGrant, LockRequest};
 use super::table::{LockChange, LockReleaseCause, LockTable};
@@ -68,8 +68,7 @@ struct LockCaller {
 impl LockCaller {
     fn is_idle(&self) -> bool {
         let has_proposals = self.in_flight > 0 || self.releases_in_flight > 0;
-        let has_state = self.current.is_some() || !self.held.is_empty() || self.awaiting;
-        !has_proposals && !has_state && self.ops.is_empty()
+        !has_proposals && self.has_no_lock_state() && self.ops.is_empty()
     }
 
     /// Whether the call has an unresolved acquisition that it has not withdrawn.
@@ -81,12 +80,10 @@ impl LockCaller {
     fn can_propose(&self, op: &LockOp) -> bool {
         let none_in_flight = self.in_flight == 0 && self.releases_in_flight == 0;
         match op {
-            LockOp::Release(..) | LockOp::Withdraw(_) => self.in_flight == 0,
             LockOp::Acquire(request) if request.after_releases => none_in_flight,
-            LockOp::Acquire(_) => self.in_flight == 0,
             LockOp::End(_) if self.has_no_lock_state() => none_in_flight,
-            LockOp::End(_) => self.in_flight == 0,
             LockOp::Await(_) | LockOp::Resume(_) => none_in_flight,
+            _ => self.in_flight == 0,
         }
     }
 
@@ -124,23 +121,14 @@ impl LockClient {
                     Some(_) if is_full => LockError::Full,
                     Some(_) if is_acquiring => LockError::Deadlock,
                     Some(_) => {
-                        let request = PendingLockRequest {
-                            ticket,
-                            key,
-                            mode,
-                            after_releases: false,
-                            is_expired: false,
-                        };
+                        let (after_releases, is_expired) = (false, false);
+                        let request =
+                            PendingLockRequest { ticket, key, mode, after_releases, is_expired };
                         return self.push(call, LockOp::Acquire(request));
                     }
                 };
-                self.events.push(LockEvent::Response {
-                    ticket,
-                    call,
-                    key,
-                    mode,
-                    result: Err(error),
-                });
+                let result = Err(error);
+                self.events.push(LockEvent::Response { ticket, call, key, mode, result });
             }
             LockRequest::Expire { ticket, call } => self.expire(ticket, call),
             LockRequest::Withdraw { ticket, call } => self.withdraw(ticket, call),
@@ -187,9 +175,9 @@ impl LockClient {
             _ => None,
         });
         let requests = waiting.chain(caller.current.iter_mut().map(|current| &mut current.request));
-        requests
-            .filter(|request| request.ticket == ticket)
-            .for_each(|request| request.is_expired = true);
+        for request in requests.filter(|request| request.ticket == ticket) {
+            request.is_expired = true;
+        }
         self.time_out_if_queued(call);
     }
 
@@ -207,21 +195,15 @@ impl LockClient {
 
     fn withdraw(&mut self, ticket: u64, call: CallId) {
         let Some(caller) = self.callers.get_mut(&call) else { return };
-        let is_request =
-            |op: &LockOp| matches!(op, LockOp::Acquire(request) if request.ticket == ticket);
-        caller.ops.retain(|op| !is_request(op));
+        caller.ops.retain(|op| !matches!(op, LockOp::Acquire(request) if request.ticket == ticket));
         if let Some(current) = caller.current.as_mut().filter(|c| c.request.ticket == ticket) {
             if std::mem::replace(&mut current.is_wanted, false) {
                 let key = current.request.key.clone();
                 caller.ops.push_front(LockOp::Withdraw(key));
             }
-        } else if let Some((key, mode)) = caller
-            .held
-            .iter()
-            .find(|(_, (_, granted))| *granted == ticket)
-            .map(|(key, (mode, _))| (key.clone(), *mode))
+        } else if let Some((key, (mode, _))) =
+            caller.held.extract_if(.., |_, (_, granted)| *granted == ticket).next()
         {
-            caller.held.remove(&key);
             self.events.push(LockEvent::Revoked { call, key: key.clone(), mode });
             caller.ops.push_back(LockOp::Release(key, mode));
         }
@@ -257,20 +239,14 @@ impl LockClient {
                 let op = caller.ops.pop_front().expect("the operation was just peeked");
                 match &op {
                     LockOp::Release(..) => caller.releases_in_flight += 1,
-                    LockOp::Acquire(request) => {
-                        caller.in_flight += 1;
-                        let request = PendingLockRequest {
-                            after_releases: caller.releases_in_flight == 0,
-                            ..request.clone()
-                        };
-                        caller.current =
-                            Some(CurrentAcquisition { request, is_queued: false, is_wanted: true });
-                    }
-                    LockOp::Await(_) => {
-                        caller.in_flight += 1;
-                        caller.awaiting = true;
-                    }
                     _ => caller.in_flight += 1,
+                }
+                caller.awaiting |= matches!(op, LockOp::Await(_));
+                if let LockOp::Acquire(request) = &op {
+                    let after_releases = caller.releases_in_flight == 0;
+                    let request = PendingLockRequest { after_releases, ..request.clone() };
+                    caller.current =
+                        Some(CurrentAcquisition { request, is_queued: false, is_wanted: true });
                 }
                 debug_assert!(caller.in_flight <= 1, "a call's proposals could be reordered");
                 let previous = self.in_flight.insert(number, Some((call, op)));
@@ -298,8 +274,11 @@ impl LockClient {
         let Some(caller) = self.callers.get_mut(&call) else { return true };
         match op {
             LockOp::Release(..) => caller.releases_in_flight -= 1,
+            _ => caller.in_flight -= 1,
+        }
+        match op {
+            LockOp::Release(..) => {}
             LockOp::Acquire(_) => {
-                caller.in_flight -= 1;
                 let outcome = match response {
                     CommandResponse::Lock(outcome) => Ok(**outcome),
                     CommandResponse::Rejected(_) => Err(LockError::Lost),
@@ -309,22 +288,14 @@ impl LockClient {
                 };
                 self.on_acquire_response(call, outcome, epoch);
             }
-            LockOp::Withdraw(_) => {
-                caller.in_flight -= 1;
-                caller.current = None;
-            }
-            LockOp::Await(_) => {
-                caller.in_flight -= 1;
-                // A wait that the cluster did not record does not need to be withdrawn.
-                caller.awaiting = *response == lock_response(LockResponse::Queued);
-            }
+            LockOp::Withdraw(_) => caller.current = None,
+            // A wait that the cluster did not record does not need to be withdrawn.
+            LockOp::Await(_) => caller.awaiting = *response == lock_response(LockResponse::Queued),
             LockOp::Resume(ticket) => {
-                caller.in_flight -= 1;
                 caller.awaiting = false;
                 self.events.push(LockEvent::Done(ticket));
             }
             LockOp::End(ticket) => {
-                caller.in_flight -= 1;
                 (caller.current, caller.awaiting) = (None, false);
                 for (key, (mode, _)) in std::mem::take(&mut caller.held) {
                     self.events.push(LockEvent::Revoked { call, key, mode });
@@ -362,11 +333,8 @@ impl LockClient {
                 return self.time_out_if_queued(call);
             }
             Ok(LockResponse::Deadlock) if !current.request.after_releases && current.is_wanted => {
-                caller.ops.push_front(LockOp::Acquire(PendingLockRequest {
-                    after_releases: true,
-                    ..current.request
-                }));
-                return;
+                let retry = PendingLockRequest { after_releases: true, ..current.request };
+                return caller.ops.push_front(LockOp::Acquire(retry));
             }
             Ok(LockResponse::Deadlock) => LockError::Deadlock,
             Ok(LockResponse::Full) => LockError::Full,
@@ -423,11 +391,8 @@ impl LockClient {
             }
             LockChange::Released { mode, cause, .. } => {
                 if *cause != LockReleaseCause::Unlock && caller.held.remove(&**key).is_some() {
-                    self.events.push(LockEvent::Revoked {
-                        call,
-                        key: StateKey::clone(key),
-                        mode: *mode,
-                    });
+                    let key = StateKey::clone(key);
+                    self.events.push(LockEvent::Revoked { call, key, mode: *mode });
                 }
             }
         }
@@ -437,8 +402,8 @@ impl LockClient {
     /// Revokes all locks and fails all requests, because this node's session has ended.
     pub fn on_session_end(&mut self) {
         self.ready.clear();
-        let proposal: Vec<_> = self.in_flight.values_mut().filter_map(Option::take).collect();
-        for (call, op) in proposal {
+        let proposals: Vec<_> = self.in_flight.values_mut().filter_map(Option::take).collect();
+        for (call, op) in proposals {
             // Acquisitions are failed below, where it is known whether they were withdrawn.
             if !matches!(op, LockOp::Acquire(_)) {
                 self.fail_op(call, op);
@@ -478,13 +443,11 @@ impl LockClient {
         epoch: impl Fn(&StateKey) -> u64,
     ) {
         let Some(session) = session else { return };
-        let calls: BTreeSet<CallId> = self.callers.keys().copied().collect();
+        let calls: Vec<CallId> = self.callers.keys().copied().collect();
         for call in calls {
             let holder = LockOwner { call, session };
             let Some(caller) = self.callers.get_mut(&call) else { continue };
-            let Some(current) = caller.current.take_if(|current| current.is_queued) else {
-                continue;
-            };
+            let Some(current) = caller.current.take_if(|c| c.is_queued) else { continue };
             let key = current.request.key.clone();
             if let Some((_, token)) = locks.held(&key, &holder) {
                 let grant = LockGrant { token, epoch: epoch(&key) };
@@ -512,15 +475,13 @@ impl LockClient {
 }
 
 fn to_command(op: &LockOp, holder: LockOwner) -> LockCommand {
-    match op {
+    match op.clone() {
         LockOp::Acquire(PendingLockRequest { key, mode, .. }) => {
-            LockCommand::Acquire { key: key.clone(), mode: *mode, holder }
+            LockCommand::Acquire { key, mode, holder }
         }
-        LockOp::Withdraw(key) => LockCommand::Withdraw { key: key.clone(), holder },
-        LockOp::Release(key, mode) => {
-            LockCommand::Release { key: key.clone(), mode: *mode, holder }
-        }
-        LockOp::Await(children) => LockCommand::AwaitAny { holder, children: children.clone() },
+        LockOp::Withdraw(key) => LockCommand::Withdraw { key, holder },
+        LockOp::Release(key, mode) => LockCommand::Release { key, mode, holder },
+        LockOp::Await(children) => LockCommand::AwaitAny { holder, children },
         LockOp::Resume(_) => LockCommand::Await { holder, child: None },
         LockOp::End(_) => LockCommand::End { holders: vec![holder] },
     }

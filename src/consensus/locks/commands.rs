@@ -56,12 +56,9 @@ impl LockTable {
                 self.end_calls(index, &holders, LockReleaseCause::CallEnded, changes);
                 return CommandResponse::Done;
             }
-            LockCommand::Await { holder, child } => await_response(self.record_await(
-                index,
-                holder,
-                child.into_iter().collect(),
-                changes,
-            )),
+            LockCommand::Await { holder, child } => {
+                await_response(self.record_await(index, holder, Vec::from_iter(child), changes))
+            }
             LockCommand::AwaitAny { holder, children } => {
                 await_response(self.record_await(index, holder, children, changes))
             }

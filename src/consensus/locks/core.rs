@@ -59,18 +59,14 @@ impl<D: RaftDisk> ConsensusCore<D> {
         | LockChange::Released { holder, .. }
         | LockChange::Rejected { holder, .. }) = change;
         if Some(holder.session) == self.lease.session() {
-            let shards = self.raft.machine().shards();
-            self.lock_client
-                .on_change(change, |key| shards.get(key.shard()).map_or(0, |s| s.epoch));
+            let machine = self.raft.machine();
+            self.lock_client.on_change(change, |key| machine.shard_epoch(key));
         }
     }
 
     /// Recovers the outcome of lock requests after a driver restart or a snapshot.
     pub(in crate::consensus) fn reconcile_locks(&mut self) {
-        let (locks, shards) = (self.raft.machine().locks(), self.raft.machine().shards());
-        let epoch = |key: &crate::wire::shards::StateKey| {
-            shards.get(key.shard()).map_or(0, |shard| shard.epoch)
-        };
-        self.lock_client.reconcile(locks, self.lease.session(), epoch);
+        let (machine, session) = (self.raft.machine(), self.lease.session());
+        self.lock_client.reconcile(machine.locks(), session, |key| machine.shard_epoch(key));
     }
 }

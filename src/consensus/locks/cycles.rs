@@ -70,18 +70,11 @@ impl LockTable {
 
     /// Finds a call in the table by its id. An earlier attempt may appear under another session.
     fn find_owner(&self, call: CallId) -> Option<LockOwner> {
-        let (low, high) = (0, u64::MAX);
-        let holder = |node, index| LockOwner {
-            call,
-            session: SessionId {
-                node: NodeId(node),
-                incarnation: Incarnation(index),
-                opened: index,
-            },
+        let bound = |n| {
+            let session = SessionId { node: NodeId(n), incarnation: Incarnation(n), opened: n };
+            LockOwner { call, session }
         };
-        let all = self.calls.range(holder(low, low)..=holder(high, high));
-        let mut all = all.map(|(holder, _)| *holder);
-        all.next_back()
+        self.calls.range(bound(0)..=bound(u64::MAX)).next_back().map(|(holder, _)| *holder)
     }
 
     /// The calls that wait directly for this one, in a lock's queue or by awaiting it.
@@ -131,9 +124,7 @@ impl LockTable {
         starts: Vec<LockOwner>,
         local: Option<&LocalWaits>,
     ) -> BTreeSet<LockOwner> {
-        let number = |(number, holder): (usize, &LockOwner)| (*holder, number);
-        let mut numbers: BTreeMap<LockOwner, usize> =
-            starts.iter().enumerate().map(number).collect();
+        let mut numbers: BTreeMap<LockOwner, usize> = starts.iter().copied().zip(0..).collect();
         let mut all = starts;
         // For each call: how many more of its blockers must be able to proceed before it can, and
         // which calls wait for it.
@@ -171,11 +162,8 @@ impl LockTable {
                 }
             }
         }
-        all.into_iter()
-            .zip(remaining)
-            .filter(|(_, need)| *need > 0)
-            .map(|(holder, _)| holder)
-            .collect()
+        let blocked = all.into_iter().zip(remaining).filter(|(_, need)| *need > 0);
+        blocked.map(|(holder, _)| holder).collect()
     }
 
     /// Finds one cycle of waits and returns its locally waiting calls, ordered by id. The result is
@@ -192,11 +180,10 @@ impl LockTable {
         // Every deadlocked call waits for another one, so a walk with as many steps as there are
         // such calls ends inside a cycle.
         let first = deadlocked.first().copied();
-        let Some(first) = deadlocked.iter().fold(first, |index, _| next(index?)) else {
+        let Some(first) = deadlocked.iter().fold(first, |at, _| next(at?)) else {
             return Vec::new();
         };
-        let others =
-            std::iter::successors(next(first), |index| next(*index).filter(|_| *index != first));
+        let others = std::iter::successors(next(first), |at| next(*at).filter(|_| *at != first));
         let others = others.take(deadlocked.len()).map(|holder| holder.call);
         let mut cycle: Vec<CallId> = others.filter(|call| local.waits.contains_key(call)).collect();
         cycle.sort_unstable();

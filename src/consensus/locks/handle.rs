@@ -33,10 +33,8 @@ struct LockRequestGuard<'a> {
 impl Drop for LockRequestGuard<'_> {
     fn drop(&mut self) {
         if !self.is_resolved {
-            self.consensus.send_lock_request(
-                LockRequest::Withdraw { ticket: self.ticket, call: self.call },
-                None,
-            );
+            let request = LockRequest::Withdraw { ticket: self.ticket, call: self.call };
+            self.consensus.send_lock_request(request, None);
         }
     }
 }
@@ -55,14 +53,11 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<LockGrant, LockError> {
         if !key.is_valid() {
-            return Err(LockError::Invalid(
-                "invalid lock key: a key must be 1 to 512 bytes long and contain no NUL".into(),
-            ));
+            let reason = "invalid lock key: a key must be 1 to 512 bytes long and contain no NUL";
+            return Err(LockError::Invalid(reason.into()));
         }
         let shared = &self.inner.shared;
-        if let Err(error) = self.check_running() {
-            return Err(LockError::Unavailable(error.to_string()));
-        }
+        self.check_running().map_err(|error| LockError::Unavailable(error.to_string()))?;
         if !shared.session_is_live() {
             return Err(LockError::Lost);
         }
@@ -70,9 +65,8 @@ impl Consensus {
         let ticket = shared.locks.next_ticket();
         let (reply, mut response) = oneshot::channel();
         let request = LockRequest::Lock { ticket, call, key: key.clone(), mode };
-        if !shared.locks.is_overflow_empty()
-            || !self.inner.inbox.try_push(DriverInput::Lock(request, Some(LockReply::Grant(reply))))
-        {
+        let input = DriverInput::Lock(request, Some(LockReply::Grant(reply)));
+        if !shared.locks.is_overflow_empty() || !self.inner.inbox.try_push(input) {
             return Err(LockError::Full);
         }
         let mut guard = LockRequestGuard { consensus: self, ticket, call, is_resolved: false };
@@ -151,25 +145,18 @@ impl Consensus {
         deadline: Instant,
     ) -> Result<Vec<LockStatus>, ProposeError> {
         let (reply, response) = oneshot::channel();
-        self.check_running()?;
-        if !self.inner.inbox.try_push(DriverInput::ListLocks(max, reply)) {
-            return Err(ProposeError::Full);
-        }
-        let no_response =
-            || ProposeError::NoQuorum("the consensus service on this node did not respond".into());
-        timeout_at(deadline.into(), response)
-            .await
-            .map_err(|_| no_response())?
-            .map_err(|_| no_response())
+        self.submit(DriverInput::ListLocks(max, reply))?;
+        let locks = timeout_at(deadline.into(), response).await.ok().and_then(Result::ok);
+        let reason = "the consensus service on this node did not respond";
+        locks.ok_or_else(|| ProposeError::NoQuorum(reason.into()))
     }
 
     /// Looks for a cycle in `waits`, which only this node knows about, combined with the replicated
     /// waits. Returns this node's calls in one such cycle, or nothing if none was found.
     pub async fn find_deadlock(&self, waits: BTreeMap<CallId, Vec<CallId>>) -> Vec<CallId> {
         let (reply, response) = oneshot::channel();
-        if !self.inner.shared.locks.is_in_use()
-            || !self.inner.inbox.try_push(DriverInput::FindDeadlock(waits, reply))
-        {
+        let input = DriverInput::FindDeadlock(waits, reply);
+        if !self.inner.shared.locks.is_in_use() || !self.inner.inbox.try_push(input) {
             return Vec::new();
         }
         timeout(RESPONSE_TIMEOUT, response).await.ok().and_then(Result::ok).unwrap_or_default()

@@ -1,6 +1,6 @@
 //! The lock state that the driver shares with the handles.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -122,11 +122,11 @@ impl LocalLockTable {
 
     /// Replaces the write locks with those of `locks`.
     pub fn replace(&self, locks: &LockTable) {
-        let mut current = std::collections::HashMap::new();
+        let mut current = HashSet::new();
         for (key, token) in locks.write_locks() {
             self.write_locks.insert(key.clone(), token);
-            current.insert(key.clone(), token);
+            current.insert(key);
         }
-        self.write_locks.retain(|key, _| current.contains_key(key));
+        self.write_locks.retain(|key, _| current.contains(key));
     }
 }

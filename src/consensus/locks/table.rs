@@ -127,10 +127,8 @@ impl LockTable {
         &self,
         session: SessionId,
     ) -> impl Iterator<Item = (&StateKey, LockMode, CallId)> + use<'_> {
-        let in_session = move |(holder, _): &(&LockOwner, &CallLocks)| holder.session == session;
-        let parties = self.calls.iter().filter(in_session);
-        let held = parties
-            .flat_map(|(holder, call_locks)| call_locks.held.iter().map(move |key| (holder, key)));
+        let calls = self.calls.iter().filter(move |(holder, _)| holder.session == session);
+        let held = calls.flat_map(|(holder, call)| call.held.iter().map(move |key| (holder, key)));
         held.filter_map(|(holder, key)| Some((&**key, self.keys.get(key)?.mode, holder.call)))
     }
 
@@ -143,10 +141,8 @@ impl LockTable {
         holder: LockOwner,
         changes: &mut Vec<LockChange>,
     ) -> LockResponse {
-        let call_locks = self.calls.get(&holder);
-        if call_locks.is_some_and(|call_locks| {
-            call_locks.held.contains(&key) || call_locks.queued_at.is_some()
-        }) {
+        let call = self.calls.get(&holder);
+        if call.is_some_and(|call| call.held.contains(&key) || call.queued_at.is_some()) {
             return LockResponse::Deadlock;
         }
         let user_count = self.per_user.get(&key.user).copied().unwrap_or(0);
@@ -255,8 +251,7 @@ impl LockTable {
         self.set_awaits(&holder, children);
         while self.may_close_cycle(holder) && self.is_deadlocked(holder) {
             let Some(victim) = self.find_victim(holder) else { break };
-            let queued_at =
-                self.calls.get(&victim).and_then(|call_locks| call_locks.queued_at.clone());
+            let queued_at = self.calls.get(&victim).and_then(|call| call.queued_at.clone());
             let Some((key, _)) = queued_at else { break };
             self.dequeue(&victim);
             changes.push(LockChange::Rejected { key: key.clone(), holder: victim });
@@ -266,8 +261,7 @@ impl LockTable {
     }
 
     fn set_awaits(&mut self, holder: &LockOwner, children: Vec<CallId>) {
-        let is_empty = children.is_empty();
-        if is_empty && !self.calls.contains_key(holder) {
+        if children.is_empty() && !self.calls.contains_key(holder) {
             return;
         }
         let call_locks = self.calls.entry(*holder).or_default();
@@ -292,8 +286,7 @@ impl LockTable {
         let Some((key, _)) = self.keys.get_key_value(key) else { return };
         let key = key.clone();
         let Some(lock) = self.keys.get_mut(&key) else { return };
-        while let Some((_, (holder, mode))) = lock.queue.first_key_value() {
-            let (holder, mode) = (*holder, *mode);
+        while let Some((_, &(holder, mode))) = lock.queue.first_key_value() {
             let shared = lock.mode == LockMode::Read && mode == LockMode::Read;
             if !(lock.holders.is_empty() || shared) {
                 break;
@@ -308,8 +301,7 @@ impl LockTable {
             let call_locks = self.calls.entry(holder).or_default();
             call_locks.queued_at = None;
             call_locks.held.insert(key.clone());
-            let token = index;
-            changes.push(LockChange::Granted { key: key.clone(), mode, holder, token });
+            changes.push(LockChange::Granted { key: key.clone(), mode, holder, token: index });
         }
         if lock.holders.is_empty() && lock.queue.is_empty() {
             self.keys.remove(&key);
@@ -349,9 +341,7 @@ impl LockTable {
     }
 
     fn remove_if_idle(&mut self, holder: &LockOwner) {
-        let empty =
-            |p: &CallLocks| p.held.is_empty() && p.queued_at.is_none() && p.awaits.is_empty();
-        if self.calls.get(holder).is_some_and(empty) {
+        if self.calls.get(holder) == Some(&CallLocks::default()) {
             self.calls.remove(holder);
         }
     }
@@ -399,18 +389,12 @@ impl LockTable {
             key: StateKey::clone(key),
             mode: lock.mode,
             holders: lock.holders.iter().map(|(holder, token)| (*holder, *token)).collect(),
-            queue: lock
-                .queue
-                .iter()
-                .map(|(sequence, (holder, mode))| (*sequence, *holder, *mode))
-                .collect(),
+            queue: lock.queue.iter().map(|(n, (holder, mode))| (*n, *holder, *mode)).collect(),
         };
-        let awaits = self.calls.iter().filter(|(_, call_locks)| !call_locks.awaits.is_empty());
+        let awaits = self.calls.iter().filter(|(_, call)| !call.awaits.is_empty());
         LockTableSnapshot {
             keys: self.keys.iter().map(key).collect(),
-            awaits: awaits
-                .map(|(holder, call_locks)| (*holder, call_locks.awaits.clone()))
-                .collect(),
+            awaits: awaits.map(|(holder, call)| (*holder, call.awaits.clone())).collect(),
             last_sequence: self.last_sequence,
         }
     }
@@ -427,10 +411,7 @@ impl LockTable {
                 locks.calls.entry(*holder).or_default().queued_at = Some((key.clone(), *number));
                 locks.adjust_count(&key.user, true);
             }
-            let queue = queue
-                .into_iter()
-                .map(|(sequence, holder, mode)| (sequence, (holder, mode)))
-                .collect();
+            let queue = queue.into_iter().map(|(n, holder, mode)| (n, (holder, mode))).collect();
             let holders = holders.into_iter().collect();
             locks.keys.insert(key, HeldLock { mode, holders, queue });
         }

@@ -113,23 +113,18 @@ impl MemberAdmission {
     /// Returns the nodes to send a join request to at this tick. `known` lists all known nodes.
     pub fn tick(&mut self, has_leader: bool, known: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         self.ticks += 1;
-        match &self.stage {
+        let targets = match &self.stage {
             AdmissionStage::Bootstrapping { .. } if self.ticks >= BOOTSTRAP_RETRY_TICKS => {
-                self.ticks = 0;
                 self.missing_witnesses()
             }
-            AdmissionStage::Admitted if has_leader => {
-                self.ticks = 0;
-                Vec::new()
-            }
+            AdmissionStage::Admitted if has_leader => Vec::new(),
             AdmissionStage::Admitted if self.ticks >= LEADERLESS_PROBE_TICKS => {
-                self.ticks = 0;
                 known.filter(|id| *id != self.me).collect()
             }
-            AdmissionStage::Admitted
-            | AdmissionStage::Bootstrapping { .. }
-            | AdmissionStage::Joining => Vec::new(),
-        }
+            _ => return Vec::new(),
+        };
+        self.ticks = 0;
+        targets
     }
 
     /// Returns the node to send a join request to, if a Raft message from `from` calls for one.

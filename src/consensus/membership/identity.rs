@@ -1,7 +1,7 @@
 //! The identity file of a data directory: its node, its cluster and the node's incarnation.
 
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,6 @@ pub enum DataIdentityError {
          node that the directory belongs to"
     )]
     Foreign { path: PathBuf, found: String, expected: String },
-    /// The file is invalid.
     #[error(
         "{path} is corrupt ({reason}); restore it from a backup and do not recreate it, because a \
          node that has lost its history must not vote again"
@@ -73,7 +72,6 @@ pub fn next_incarnation(
 }
 
 fn read(path: &Path) -> std::io::Result<Option<String>> {
-    use std::io::Read as _;
     let file = match File::open(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         file => file?,
@@ -93,11 +91,10 @@ fn check(
     let found: DataIdentity =
         serde_json::from_str(text).map_err(|error| corrupt(error.to_string()))?;
     if found.format != FORMAT {
-        let reason = format!(
+        return Err(corrupt(format!(
             "its format version is {}, but this build supports only {FORMAT}",
             found.format
-        );
-        return Err(corrupt(reason));
+        )));
     }
     if found.node != node.0 || found.cluster != cluster.to_string() {
         return Err(DataIdentityError::Foreign {

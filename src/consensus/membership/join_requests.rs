@@ -84,12 +84,9 @@ impl<D: RaftDisk> ConsensusCore<D> {
         &self,
         response: CommandResponse,
     ) -> Result<(), FatalError> {
+        let was_removed = self.machine().members().was_removed(self.me);
         match response {
-            CommandResponse::Rejected(reason)
-                if !self.raft.machine().members().was_removed(self.me) =>
-            {
-                Err(FatalError::Rejected(reason))
-            }
+            CommandResponse::Rejected(reason) if !was_removed => Err(FatalError::Rejected(reason)),
             _ => Ok(()),
         }
     }

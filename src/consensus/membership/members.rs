@@ -137,9 +137,8 @@ impl MemberTable {
             return CommandResponse::Rejected("the cluster has already been bootstrapped".into());
         }
         if members.is_empty() || members.len() > MAX_NODES {
-            return CommandResponse::Rejected(format!(
-                "a cluster must have 1 to {MAX_NODES} nodes"
-            ));
+            let reason = format!("a cluster must have 1 to {MAX_NODES} nodes");
+            return CommandResponse::Rejected(reason);
         }
         self.initial_members = members.iter().map(|member| member.node).collect();
         self.highest_id = self.initial_members.iter().map(|node| node.0).max().unwrap_or(0);
@@ -153,10 +152,9 @@ impl MemberTable {
             return CommandResponse::Rejected("a join token must allow at least one use".into());
         }
         if self.join_tokens.len() >= MAX_JOIN_TOKENS {
-            let reason = format!(
+            return CommandResponse::Rejected(format!(
                 "the limit of {MAX_JOIN_TOKENS} join tokens has been reached; revoke some first"
-            );
-            return CommandResponse::Rejected(reason);
+            ));
         }
         self.join_tokens.retain(|old| old.hash != token.hash);
         self.join_tokens.push(token);
@@ -183,9 +181,8 @@ impl MemberTable {
             return CommandResponse::Rejected(reason.into());
         };
         if joiner.quic.len() > MAX_ADDRESS_BYTES || joiner.http.len() > MAX_ADDRESS_BYTES {
-            return CommandResponse::Rejected(format!(
-                "a node address must be at most {MAX_ADDRESS_BYTES} bytes long"
-            ));
+            let reason = format!("a node address must be at most {MAX_ADDRESS_BYTES} bytes long");
+            return CommandResponse::Rejected(reason);
         }
         let conflicts = |member: &&ClusterMember| {
             Some(member.node) != replaces
@@ -202,9 +199,8 @@ impl MemberTable {
             return CommandResponse::NotFound;
         }
         if self.members.len() >= MAX_NODES && replaces.is_none() {
-            return CommandResponse::Rejected(format!(
-                "the cluster has reached its limit of {MAX_NODES} nodes"
-            ));
+            let reason = format!("the cluster has reached its limit of {MAX_NODES} nodes");
+            return CommandResponse::Rejected(reason);
         }
         if let Some(node) = replaces {
             self.members.remove(&node);
@@ -212,15 +208,9 @@ impl MemberTable {
         self.highest_id += 1;
         joiner.node = NodeId(self.highest_id);
         self.members.insert(joiner.node, joiner);
-        self.use_token(index);
-        CommandResponse::Joined(NodeId(self.highest_id))
-    }
-
-    fn use_token(&mut self, index: usize) {
-        if let Some(token) = self.join_tokens.get_mut(index) {
-            token.uses -= 1;
-        }
+        self.join_tokens[index].uses -= 1;
         self.join_tokens.retain(|token| token.uses > 0);
+        CommandResponse::Joined(NodeId(self.highest_id))
     }
 
     fn remove(&mut self, node: NodeId) -> CommandResponse {
@@ -228,9 +218,8 @@ impl MemberTable {
             return CommandResponse::NotFound;
         }
         if self.members.len() == 1 {
-            return CommandResponse::Rejected(format!(
-                "cannot remove node {node}: it is the only node in the cluster"
-            ));
+            let reason = format!("cannot remove node {node}: it is the only node in the cluster");
+            return CommandResponse::Rejected(reason);
         }
         self.members.remove(&node);
         CommandResponse::Done
@@ -239,9 +228,8 @@ impl MemberTable {
     fn add_key(&mut self, node: NodeId, key: KeyHash) -> CommandResponse {
         let conflicts = |member: &ClusterMember| member.node != node && member.keys.contains(&key);
         if self.members.values().any(conflicts) {
-            return CommandResponse::Rejected(
-                "the key is already registered for another node".into(),
-            );
+            let reason = "the key is already registered for another node";
+            return CommandResponse::Rejected(reason.into());
         }
         let Some(member) = self.members.get_mut(&node) else { return CommandResponse::NotFound };
         member.keys.retain(|known| *known != key);

@@ -70,8 +70,8 @@ impl UserTable {
 
     /// Whether an admin other than `except` has a token, so that the cluster can still be managed.
     fn has_admin_token(&self, except: Option<&Name>) -> bool {
-        let others = self.users.iter().filter(|(name, _)| Some(*name) != except);
-        others.into_iter().any(|(_, user)| user.role == UserRole::Admin && !user.tokens.is_empty())
+        let mut others = self.users.iter().filter(|(name, _)| Some(*name) != except);
+        others.any(|(_, user)| user.role == UserRole::Admin && !user.tokens.is_empty())
     }
 
     /// Applies a command. Nothing changes unless the response is [`CommandResponse::Done`].
@@ -107,14 +107,10 @@ impl UserTable {
         must_be_new: bool,
     ) -> CommandResponse {
         if role != UserRole::Admin
-            && self.users.get(&name).is_some_and(|u| u.role == UserRole::Admin)
+            && self.users.get(&name).is_some_and(|user| user.role == UserRole::Admin)
+            && let Some(rejection) = self.lockout_without(&name)
         {
-            if self.is_last_admin(&name) {
-                return last_admin_error(&name);
-            }
-            if !self.has_admin_token(Some(&name)) {
-                return last_token_error(&name);
-            }
+            return rejection;
         }
         let full = self.users.len() >= MAX_USERS;
         let locked_out = !self.has_admin_token(None);
@@ -146,46 +142,44 @@ impl UserTable {
     fn put_settings(&mut self, name: &Name, put: &UserSettingsPut) -> CommandResponse {
         let Some(user) = self.users.get_mut(name) else { return CommandResponse::NotFound };
         match UserSettings::from_json(&put.settings) {
-            Ok(settings) => {
-                user.settings = Arc::new(settings);
-                CommandResponse::Done
-            }
-            Err(reason) => CommandResponse::Rejected(reason),
+            Ok(settings) => user.settings = Arc::new(settings),
+            Err(reason) => return CommandResponse::Rejected(reason),
         }
+        CommandResponse::Done
     }
 
     fn remove(&mut self, name: &Name) -> CommandResponse {
-        if self.is_last_admin(name) {
-            return last_admin_error(name);
-        }
-        if !self.has_admin_token(Some(name)) {
-            return last_token_error(name);
+        if let Some(rejection) = self.lockout_without(name) {
+            return rejection;
         }
         let Some(user) = self.users.remove(name) else { return CommandResponse::NotFound };
         user.tokens.iter().for_each(|token| drop(self.tokens.remove(&token.hash)));
         CommandResponse::Done
     }
 
-    fn is_last_admin(&self, name: &Name) -> bool {
+    /// The rejection if the cluster could not be managed without this user as an admin.
+    fn lockout_without(&self, name: &Name) -> Option<CommandResponse> {
         let mut admins = self.users.iter().filter(|(_, user)| user.role == UserRole::Admin);
-        admins.next().is_some_and(|(first, _)| first == name) && admins.next().is_none()
+        if admins.next().is_some_and(|(first, _)| first == name) && admins.next().is_none() {
+            let reason = format!("user {name} is the only admin; create another admin first");
+            return Some(CommandResponse::Rejected(reason));
+        }
+        (!self.has_admin_token(Some(name))).then(|| last_token_error(name))
     }
 
     fn put_token(&mut self, name: &Name, token: UserToken) -> CommandResponse {
         if token.label.len() > MAX_LABEL_BYTES {
-            return CommandResponse::Rejected(format!(
-                "a token label must be at most {MAX_LABEL_BYTES} bytes long"
-            ));
+            let reason = format!("a token label must be at most {MAX_LABEL_BYTES} bytes long");
+            return CommandResponse::Rejected(reason);
         }
         if self.tokens.contains_key(&token.hash) {
             return CommandResponse::Rejected("the token already exists".into());
         }
         let Some(user) = self.users.get_mut(name) else { return CommandResponse::NotFound };
         if user.tokens.len() >= MAX_TOKENS {
-            let reason = format!(
+            return CommandResponse::Rejected(format!(
                 "user {name} has reached the limit of {MAX_TOKENS} tokens; revoke some first"
-            );
-            return CommandResponse::Rejected(reason);
+            ));
         }
         self.tokens.insert(token.hash, name.clone());
         user.tokens.push(token);
@@ -238,16 +232,11 @@ impl UserTable {
     }
 }
 
-fn last_admin_error(name: &Name) -> CommandResponse {
-    CommandResponse::Rejected(format!("user {name} is the only admin; create another admin first"))
-}
-
 fn last_token_error(name: &Name) -> CommandResponse {
-    let reason = format!(
+    CommandResponse::Rejected(format!(
         "no admin could authenticate without the tokens of user {name}; create another admin \
          token first"
-    );
-    CommandResponse::Rejected(reason)
+    ))
 }
 
 #[cfg(test)]

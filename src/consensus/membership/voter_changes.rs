@@ -25,13 +25,8 @@ pub struct VoterPlanner {
 impl VoterPlanner {
     /// A voter that has been down for `replace_after` is replaced.
     pub fn new(me: NodeId, replace_after: Duration) -> Self {
-        Self {
-            me,
-            replace_after,
-            down_since: BTreeMap::new(),
-            transfer_attempts: BTreeMap::new(),
-            blocked_reason: None,
-        }
+        let (down_since, transfer_attempts) = (BTreeMap::new(), BTreeMap::new());
+        Self { me, replace_after, down_since, transfer_attempts, blocked_reason: None }
     }
 
     /// Why a pending change of the voters cannot be made yet.

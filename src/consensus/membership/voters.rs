@@ -139,13 +139,12 @@ pub fn check_removable(
     if !conf.is_voter(node) {
         return Ok(());
     }
-    check_live_majority(conf.voters(), nodes)
-        .map_err(|reason| format!("cannot remove node {node} now: {reason}"))?;
+    let reject = |reason: String| format!("cannot remove node {node} now: {reason}");
+    check_live_majority(conf.voters(), nodes).map_err(reject)?;
     let mut after = nodes.clone();
     after.insert(node, VoterHealth { member: false, ..health_of(nodes, node) });
     let voters = desired_voters(node, conf, &after, Duration::MAX);
-    check_live_majority(&voters, &after)
-        .map_err(|reason| format!("cannot remove node {node} now: {reason}"))
+    check_live_majority(&voters, &after).map_err(reject)
 }
 
 /// Chooses a healthy voter to take over from a leader that is stopping or being demoted. Voters to
@@ -246,16 +245,12 @@ fn demote_leader(
     if let Some(successor) = successor(me, conf, nodes) {
         return VoterPlan::TransferLeadership(successor);
     }
-    let mut both = voters.to_vec();
-    both.push(me);
-    let changes: Vec<VoterChange> = changes_to(conf, nodes, &both)
-        .into_iter()
-        .filter(|change| matches!(change, VoterChange::Voter(_)))
-        .collect();
+    let mut changes = changes_to(conf, nodes, &[voters, &[me][..]].concat());
+    changes.retain(|change| matches!(change, VoterChange::Voter(_)));
     if changes.is_empty() {
-        return VoterPlan::Wait(format!(
-            "no voter has caught up enough to take over leadership from node {me}"
-        ));
+        let reason =
+            format!("no voter has caught up enough to take over leadership from node {me}");
+        return VoterPlan::Wait(reason);
     }
     VoterPlan::Change(changes)
 }
@@ -264,11 +259,8 @@ fn changes_to(conf: &GroupConfig, nodes: &VoterHealthMap, voters: &[NodeId]) -> 
     let new =
         voters.iter().filter(|id| !conf.voters().contains(id)).map(|id| VoterChange::Voter(*id));
     let old = conf.voters().iter().filter(|id| !voters.contains(id)).map(|id| {
-        if health_of(nodes, *id).member {
-            VoterChange::Learner(*id)
-        } else {
-            VoterChange::Remove(*id)
-        }
+        let is_member = health_of(nodes, *id).member;
+        if is_member { VoterChange::Learner(*id) } else { VoterChange::Remove(*id) }
     });
     new.chain(old).collect()
 }

@@ -12,18 +12,10 @@ const INITIAL_POSITION: LogPosition = LogPosition { index: 1, term: 1 };
 
 /// Returns the log of an initial member, and the write that persists it.
 pub fn initial_log(conf: GroupConfig) -> (LoadedLog, DiskWrite) {
-    let data = StateMachine::bootstrap(INITIAL_POSITION.index, conf).snapshot();
-    let hard_state = HardState {
-        term: INITIAL_POSITION.term,
-        commit: INITIAL_POSITION.index,
-        ..HardState::default()
-    };
-    let bytes = data.clone().into();
-    let write = DiskWrite::Reset {
-        hard_state: hard_state.clone(),
-        snapshot: INITIAL_POSITION,
-        data: bytes,
-    };
-    let snapshot = Some((INITIAL_POSITION, data));
-    (LoadedLog { hard_state, base: INITIAL_POSITION, snapshot, ..LoadedLog::default() }, write)
+    let base = INITIAL_POSITION;
+    let state = StateMachine::bootstrap(base.index, conf).snapshot();
+    let hard_state = HardState { term: base.term, commit: base.index, ..HardState::default() };
+    let data = state.clone().into();
+    let write = DiskWrite::Reset { hard_state: hard_state.clone(), snapshot: base, data };
+    (LoadedLog { hard_state, base, snapshot: Some((base, state)), ..LoadedLog::default() }, write)
 }

@@ -70,11 +70,8 @@ impl RecentResponses {
         if let Some((index, response)) = self.responses.get(&id.number) {
             return ProposalStatus::Duplicate(*index, response.clone());
         }
-        if id.number.saturating_add(DEDUP_WINDOW) <= self.highest_number {
-            ProposalStatus::Stale
-        } else {
-            ProposalStatus::Fresh
-        }
+        let is_stale = id.number.saturating_add(DEDUP_WINDOW) <= self.highest_number;
+        if is_stale { ProposalStatus::Stale } else { ProposalStatus::Fresh }
     }
 
     /// Caches the response to a [`ProposalStatus::Fresh`] proposal. A newer incarnation clears the

@@ -62,19 +62,13 @@ impl DiskThread {
             }
         };
         let thread = std::thread::Builder::new().name("faasm-raft-disk".into()).spawn(work);
-        let thread = thread.map_err(|error| DiskError::Io {
-            what: "starting the disk thread".into(),
-            reason: error.to_string(),
-        })?;
+        let thread = thread.map_err(|error| DiskError::io("starting the disk thread", error))?;
         Ok(Self { queue: Some(queue), submitted: 0, progress, thread: Some(thread) })
     }
 }
 
 fn thread_panicked() -> DiskError {
-    DiskError::Io {
-        what: "writing the log".into(),
-        reason: "the disk thread panicked; see stderr".into(),
-    }
+    DiskError::io("writing the log", "the disk thread panicked; see stderr")
 }
 
 impl RaftDisk for DiskThread {
@@ -141,21 +135,15 @@ impl<S: BlockingStore> DiskWorker<S> {
             if took >= SLOW_WRITE_THRESHOLD {
                 tracing::warn!(?took, writes = batch.len(), "slow write to the Raft log");
             }
-            let failed = written.is_err();
-            match written {
-                Ok(()) => {
-                    let synced = batch.iter().rev().find(|(_, write)| write.needs_sync());
-                    if let Some((sequence, _)) = synced {
-                        self.progress.state.lock().durable = *sequence;
-                        self.progress.changed.notify_all();
-                    }
-                }
-                Err(error) => self.progress.fail(error),
+            if let Err(error) = written {
+                self.progress.fail(error);
+                return (self.notify)();
+            }
+            if let Some((sequence, _)) = batch.iter().rfind(|(_, write)| write.needs_sync()) {
+                self.progress.state.lock().durable = *sequence;
+                self.progress.changed.notify_all();
             }
             (self.notify)();
-            if failed {
-                return;
-            }
         }
     }
 

@@ -54,15 +54,12 @@ pub struct EngineDisk {
 impl EngineDisk {
     /// Opens or creates the log in `dir`. Blocks on disk I/O.
     pub fn open(dir: &Path) -> Result<(Self, LoadedLog), DiskError> {
-        let io = |what: &str, reason: String| DiskError::Io { what: what.into(), reason };
         std::fs::create_dir_all(dir)
             .map_err(|e| DiskError::from_io("creating the log directory", &e))?;
         let path = dir.join("log");
+        let not_utf8 = || DiskError::io("opening the log", "the path is not valid UTF-8");
         let config = Config {
-            dir: path
-                .to_str()
-                .ok_or_else(|| io("opening the log", "the path is not valid UTF-8".into()))?
-                .to_owned(),
+            dir: path.to_str().ok_or_else(not_utf8)?.to_owned(),
             target_file_size: FILE_SIZE,
             purge_threshold: PURGE_SIZE,
             recovery_threads: 1,
@@ -83,15 +80,16 @@ impl EngineDisk {
         match self.read_u64(KEY_FORMAT)? {
             None if stored_marker.is_some() => return Err(self.lost_data_error()),
             None => {
-                self.initialize()?;
+                let mut batch = LogBatch::default();
+                self.put_constants(&mut batch)?;
+                self.commit(&mut batch, true)?;
                 return Ok(LoadedLog { log_id: self.log_id, ..LoadedLog::default() });
             }
             Some(FORMAT) => {}
             Some(other) => {
-                let reason = format!(
+                return Err(self.corrupt(&format!(
                     "unsupported format version {other}; this build reads version {FORMAT}"
-                );
-                return Err(self.corrupt(&reason));
+                )));
             }
         }
         self.log_id =
@@ -145,23 +143,12 @@ impl EngineDisk {
     }
 
     fn update_marker(&mut self, hard_state: &HardState) {
-        let writes = self.marker.writes;
-        self.marker = DurabilityMarker {
-            writes,
-            term: hard_state.term,
-            vote: hard_state.vote,
-            commit: hard_state.commit,
-        };
+        let HardState { term, vote, commit, .. } = *hard_state;
+        self.marker = DurabilityMarker { writes: self.marker.writes, term, vote, commit };
     }
 
     fn lost_data_error(&self) -> DiskError {
         self.corrupt("data that this node has acknowledged is missing")
-    }
-
-    fn initialize(&mut self) -> Result<(), DiskError> {
-        let mut batch = LogBatch::default();
-        self.put_constants(&mut batch)?;
-        self.commit(&mut batch, true)
     }
 
     fn put_constants(&self, batch: &mut LogBatch) -> Result<(), DiskError> {
@@ -190,11 +177,9 @@ impl EngineDisk {
         // raft-engine panics if an fsync fails. That must become a fatal error rather than a driver
         // restart, because it is then unknown what is durable.
         let written = catch_unwind(AssertUnwindSafe(|| self.engine.write(batch, sync)));
-        let written = written.map_err(|_| DiskError::Io {
-            what: "syncing the log".into(),
-            reason: "raft-engine panicked; see stderr".into(),
-        })?;
-        written.map_err(|error| engine_error("writing the log", error))?;
+        written
+            .map_err(|_| DiskError::io("syncing the log", "raft-engine panicked; see stderr"))?
+            .map_err(|error| engine_error("writing the log", error))?;
         if sync {
             self.marker_file.write(&self.marker);
         }
@@ -296,17 +281,12 @@ fn put_position(batch: &mut LogBatch, key: &[u8], at: LogPosition) -> Result<(),
 }
 
 fn encode_witnessed(log_ids: &BTreeMap<NodeId, u64>) -> Vec<u8> {
-    log_ids
-        .iter()
-        .flat_map(|(node, log_id)| [node.0.to_be_bytes(), log_id.to_be_bytes()].concat())
-        .collect()
+    let words = log_ids.iter().flat_map(|(node, log_id)| [node.0, *log_id]);
+    words.flat_map(u64::to_be_bytes).collect()
 }
 
 fn encode_protobuf<M: protobuf::Message>(message: &M) -> Result<Vec<u8>, DiskError> {
-    message.write_to_bytes().map_err(|error| DiskError::Io {
-        what: "encoding a value".into(),
-        reason: error.to_string(),
-    })
+    message.write_to_bytes().map_err(|error| DiskError::io("encoding a value", error))
 }
 
 fn engine_error(what: &str, error: raft_engine::Error) -> DiskError {
@@ -314,21 +294,20 @@ fn engine_error(what: &str, error: raft_engine::Error) -> DiskError {
         raft_engine::Error::Io(error) => DiskError::from_io(what, &error),
         // The engine returns this only if the disk is full, after it has tried a new file.
         raft_engine::Error::TryAgain(reason) => DiskError::Full { what: what.into(), reason },
-        other => DiskError::Io { what: what.into(), reason: other.to_string() },
+        other => DiskError::io(what, other),
     }
 }
 
 fn open_error(path: &Path, error: raft_engine::Error) -> DiskError {
+    let what = path.display().to_string();
     match error {
-        raft_engine::Error::Corruption(reason) => {
-            DiskError::Corrupt { what: path.display().to_string(), reason }
-        }
+        raft_engine::Error::Corruption(reason) => DiskError::Corrupt { what, reason },
         // The engine tried to truncate a corrupt file other than the last one, which it has opened
         // read-only.
         raft_engine::Error::Io(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
-            DiskError::Corrupt { what: path.display().to_string(), reason: error.to_string() }
+            DiskError::Corrupt { what, reason: error.to_string() }
         }
-        other => engine_error(&format!("opening {}", path.display()), other),
+        other => engine_error(&format!("opening {what}"), other),
     }
 }
 

@@ -41,23 +41,19 @@ impl MessageAssembler {
     ) -> Result<Option<Bytes>, MalformedMessage> {
         let malformed = |reason: String| MalformedMessage { what: "Raft message fragment", reason };
         if part.index >= part.count || bytes.len() > FRAGMENT_BYTES {
-            return Err(malformed(format!(
-                "invalid header or size: {part:?}, length {}",
-                bytes.len()
-            )));
+            let len = bytes.len();
+            return Err(malformed(format!("invalid header or size: {part:?}, length {len}")));
         }
         if u64::from(part.count) * FRAGMENT_BYTES as u64 > MAX_RAFT_MESSAGE_BYTES as u64 {
-            return Err(malformed(format!(
-                "a message of {} fragments exceeds the size limit",
-                part.count
-            )));
+            let reason = format!("a message of {} fragments exceeds the size limit", part.count);
+            return Err(malformed(reason));
         }
         let is_next =
             (self.link, self.message, self.next_fragment) == (link, part.message, part.index);
         if part.index == 0 {
             self.bytes.clear();
         } else if !is_next {
-            self.reset();
+            *self = Self::default();
             return Ok(None);
         }
         if part.count == 1 {
@@ -68,15 +64,7 @@ impl MessageAssembler {
         if self.next_fragment < part.count {
             return Ok(None);
         }
-        let assembled = std::mem::take(&mut self.bytes).freeze();
-        self.reset();
-        Ok(Some(assembled))
-    }
-
-    fn reset(&mut self) {
-        self.bytes = BytesMut::new();
-        self.next_fragment = 0;
-        self.message = 0;
+        Ok(Some(std::mem::take(self).bytes.freeze()))
     }
 }
 

@@ -27,10 +27,8 @@ impl<D: RaftDisk> RaftNode<D> {
                 && progress.matched + MAX_CAUGHT_UP_LAG >= commit
         };
         let all = self.raw.raft.prs().iter();
-        let mut nodes: Vec<NodeId> = all
-            .filter(|(id, progress)| **id == me || is_caught_up(progress))
-            .map(|(id, _)| NodeId(*id))
-            .collect();
+        let caught_up = all.filter(|(id, progress)| **id == me || is_caught_up(progress));
+        let mut nodes: Vec<NodeId> = caught_up.map(|(id, _)| NodeId(*id)).collect();
         nodes.sort_unstable();
         nodes
     }

@@ -4,7 +4,7 @@ use super::fatal_error::FatalError;
 use super::log::RaftDisk;
 use crate::consensus::core::ConsensusCore;
 use crate::consensus::membership::voters;
-use crate::wire::consensus::{ConsensusCommand, LogProposal};
+use crate::wire::consensus::ConsensusCommand;
 
 impl<D: RaftDisk> ConsensusCore<D> {
     /// Bootstraps the Raft log once admission allows it.
@@ -21,16 +21,12 @@ impl<D: RaftDisk> ConsensusCore<D> {
     /// On an established leader, proposes the command that creates the member table. All initial
     /// members have the same command, and the state machine rejects a second one.
     pub(in crate::consensus) fn bootstrap_cluster(&mut self) {
-        if self.established_term.is_none() || self.bootstrap_command.is_none() {
-            return;
-        }
-        if self.machine().members().is_bootstrapped() {
+        if self.established_term.is_some()
+            && let Some(command) = self.bootstrap_command.clone()
+            && (self.machine().members().is_bootstrapped()
+                || self.append(ConsensusCommand::Member(command)).is_some())
+        {
             self.bootstrap_command = None;
-        } else if let Some(command) = self.bootstrap_command.clone() {
-            let id = self.proposals.next_id();
-            if self.append(&LogProposal { id, command: ConsensusCommand::Member(command) }) {
-                self.bootstrap_command = None;
-            }
         }
     }
 

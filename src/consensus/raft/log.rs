@@ -78,6 +78,11 @@ pub enum DiskError {
 }
 
 impl DiskError {
+    /// A failure of the operation `what`.
+    pub fn io(what: &str, reason: impl ToString) -> Self {
+        Self::Io { what: what.into(), reason: reason.to_string() }
+    }
+
     /// Classifies an I/O error of the operation `what`.
     pub fn from_io(what: impl Into<String>, error: &std::io::Error) -> Self {
         let (what, reason) = (what.into(), error.to_string());
@@ -139,9 +144,8 @@ impl LoadedLog {
         let commit = self.hard_state.commit;
         if !(self.base.index..=last.index).contains(&snapshot) {
             let range = (self.base.index, last.index);
-            return Err(corrupt(format!(
-                "snapshot index {snapshot} is outside the log range {range:?}"
-            )));
+            let reason = format!("snapshot index {snapshot} is outside the log range {range:?}");
+            return Err(corrupt(reason));
         }
         if !(snapshot..=last.index).contains(&commit) {
             let range = (snapshot, last.index);
@@ -201,11 +205,10 @@ impl MemLog {
     /// Appends entries, replacing any existing entries from the first one's index onwards.
     pub fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        while self.last() >= first.index {
-            match self.entries.pop_back() {
-                Some(entry) => self.bytes -= entry_size(&entry),
-                None => break,
-            }
+        while self.last() >= first.index
+            && let Some(entry) = self.entries.pop_back()
+        {
+            self.bytes -= entry_size(&entry);
         }
         debug_assert_eq!(first.index - 1, self.last(), "appended entries must continue the log");
         self.bytes += entries.iter().map(entry_size).sum::<usize>();
@@ -223,14 +226,11 @@ impl MemLog {
 
     /// Discards the entries up to and including `base`.
     pub fn compact(&mut self, base: LogPosition) {
-        while self.base.index < base.index {
-            match self.entries.pop_front() {
-                Some(entry) => {
-                    self.bytes -= entry_size(&entry);
-                    self.base = LogPosition { index: entry.index, term: entry.term };
-                }
-                None => break,
-            }
+        while self.base.index < base.index
+            && let Some(entry) = self.entries.pop_front()
+        {
+            self.bytes -= entry_size(&entry);
+            self.base = LogPosition { index: entry.index, term: entry.term };
         }
     }
 
@@ -301,13 +301,10 @@ impl Storage for MemLog {
     }
 
     fn snapshot(&self, request_index: u64, _to: u64) -> raft::Result<Snapshot> {
+        // An older snapshot is useless, because the entries after it have been compacted.
+        let min_index = request_index.max(self.base.index);
         match self.offered_snapshot.take() {
-            // An older snapshot is useless, because the entries after it have been compacted.
-            Some(snapshot)
-                if snapshot.get_metadata().index >= request_index.max(self.base.index) =>
-            {
-                Ok(snapshot)
-            }
+            Some(snapshot) if snapshot.get_metadata().index >= min_index => Ok(snapshot),
             _ => {
                 self.snapshot_requested.set(true);
                 Err(StorageError::SnapshotTemporarilyUnavailable.into())

@@ -43,22 +43,17 @@ pub fn parse(from: NodeId, me: NodeId, bytes: &[u8]) -> Result<RaftMessage, Malf
     if message.from != from.0 {
         return Err(malformed(format!("sent by {from}, but claims to be from n{}", message.from)));
     }
-    if !is_peer_message(message.get_msg_type()) {
-        return Err(malformed(format!(
-            "message type {:?} is not allowed from a peer",
-            message.get_msg_type()
-        )));
+    let kind = message.get_msg_type();
+    if !is_peer_message(kind) {
+        return Err(malformed(format!("message type {kind:?} is not allowed from a peer")));
     }
-    let is_read_request = message.get_msg_type() == MessageType::MsgReadIndex;
-    if (message.term == 0) != is_read_request {
-        let kind = message.get_msg_type();
+    if (message.term == 0) != (kind == MessageType::MsgReadIndex) {
         return Err(malformed(format!("invalid term {} for {kind:?}", message.term)));
     }
     if message.priority != 0 || message.deprecated_priority != 0 {
         return Err(malformed("election priority is not supported".to_owned()));
     }
-    let is_read =
-        matches!(message.get_msg_type(), MessageType::MsgReadIndex | MessageType::MsgReadIndexResp);
+    let is_read = matches!(kind, MessageType::MsgReadIndex | MessageType::MsgReadIndexResp);
     if is_read && message.entries.len() != 1 {
         return Err(malformed(format!("expected 1 read context, found {}", message.entries.len())));
     }
@@ -90,15 +85,10 @@ pub fn admit(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), RaftMessa
     if message.term < raft.term && message.term != 0 {
         return Ok(());
     }
-    ensure(
-        message.term <= raft.term.max(MAX_PLAUSIBLE_TERM).saturating_add(MAX_TERM_JUMP),
-        || {
-            format!(
-                "term {} is implausibly far ahead of the local term {}",
-                message.term, raft.term
-            )
-        },
-    )?;
+    let max_term = raft.term.max(MAX_PLAUSIBLE_TERM).saturating_add(MAX_TERM_JUMP);
+    ensure(message.term <= max_term, || {
+        format!("term {} is implausibly far ahead of the local term {}", message.term, raft.term)
+    })?;
     if is_leader_message(message.get_msg_type()) && message.term == raft.term {
         let known = raft.leader_id;
         ensure(known == raft::INVALID_ID || known == message.from, || {
@@ -129,8 +119,7 @@ pub fn admit(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), RaftMessa
 
 /// Whether only the leader of a term sends this message type.
 fn is_leader_message(kind: MessageType) -> bool {
-    use MessageType as T;
-    matches!(kind, T::MsgAppend | T::MsgHeartbeat | T::MsgSnapshot)
+    matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat | MessageType::MsgSnapshot)
 }
 
 /// The commit index in a heartbeat never exceeds what the follower has acknowledged, so a greater
@@ -140,12 +129,8 @@ fn check_heartbeat(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), Raf
     if message.commit <= last {
         return Ok(());
     }
-    let node = NodeId(raft.id);
-    Err(RaftMessageRejection::Fatal(FatalError::LogTruncated {
-        node,
-        last,
-        confirmed: message.commit,
-    }))
+    let (node, confirmed) = (NodeId(raft.id), message.commit);
+    Err(RaftMessageRejection::Fatal(FatalError::LogTruncated { node, last, confirmed }))
 }
 
 fn check_append(raft: &Raft<MemLog>, message: &RaftMessage) -> Result<(), RaftMessageRejection> {
@@ -215,13 +200,11 @@ fn is_valid_config(conf: &ConfState) -> bool {
         let set: BTreeSet<u64> = ids.iter().copied().filter(|id| *id != 0).collect();
         (set.len() == ids.len()).then_some(set)
     };
-    let sets = (
-        set(conf.get_voters()),
-        set(conf.get_learners()),
-        set(conf.get_voters_outgoing()),
-        set(conf.get_learners_next()),
-    );
-    let (Some(voters), Some(learners), Some(outgoing), Some(next)) = sets else { return false };
+    let (Some(voters), Some(learners)) = (set(conf.get_voters()), set(conf.get_learners())) else {
+        return false;
+    };
+    let Some(outgoing) = set(conf.get_voters_outgoing()) else { return false };
+    let Some(next) = set(conf.get_learners_next()) else { return false };
     !voters.is_empty()
         && learners.is_disjoint(&voters)
         && learners.is_disjoint(&outgoing)

@@ -14,8 +14,7 @@ use super::bootstrap::initial_log;
 use super::fatal_error::FatalError;
 use super::group_config::GroupConfig;
 use super::log::{DiskWrite, LoadedLog, LogPosition, MemLog, RaftDisk};
-use super::message_checks;
-use super::message_checks::RaftMessageRejection;
+use super::message_checks::{self, RaftMessageRejection};
 use super::slog_bridge;
 use super::term_checks::TermClaims;
 use super::timeouts::{MAX_BACKOFF_FACTOR, RaftTimeouts};
@@ -73,7 +72,6 @@ pub struct RaftNode<D: RaftDisk> {
     pub(in crate::consensus) writer: RaftLogWriter<D>,
     machine: StateMachine,
     snapshot_index: u64,
-    snapshot_after: u64,
     snapshot_count: u64,
     timeouts: RaftTimeouts,
     pub(in crate::consensus) term_claims: TermClaims,
@@ -97,7 +95,6 @@ impl<D: RaftDisk> RaftNode<D> {
             writer: RaftLogWriter::new(disk),
             snapshot_index: machine.applied(),
             machine,
-            snapshot_after: settings.snapshot_after.max(1),
             snapshot_count: 0,
             timeouts: RaftTimeouts::new(settings.seed ^ settings.me.0, range),
             term_claims: TermClaims::default(),
@@ -111,8 +108,8 @@ impl<D: RaftDisk> RaftNode<D> {
     /// Initializes an empty log with the group's first configuration.
     pub fn bootstrap(&mut self, conf: GroupConfig) -> Result<(), FatalError> {
         debug_assert_eq!(self.log().last(), 0, "only an empty log can be bootstrapped");
-        let (loaded, begin) = initial_log(conf);
-        self.writer.write_through(begin)?;
+        let (loaded, write) = initial_log(conf);
+        self.writer.write_through(write)?;
         self.poll_disk(&mut |_| ())?;
         if let Some((position, data)) = &loaded.snapshot {
             self.machine = StateMachine::restore(data)?;
@@ -169,10 +166,8 @@ impl<D: RaftDisk> RaftNode<D> {
 
     /// The leader, as far as this member knows.
     pub fn leader(&self) -> Option<NodeId> {
-        match self.raw.raft.leader_id {
-            0 => None,
-            id => Some(NodeId(id)),
-        }
+        let id = self.raw.raft.leader_id;
+        (id != raft::INVALID_ID).then_some(NodeId(id))
     }
 
     /// Whether this member is the leader or has had recent contact with it. The leader id alone is
@@ -341,11 +336,8 @@ impl<D: RaftDisk> RaftNode<D> {
 
     fn apply(&mut self, entries: &[Entry], step: &mut RaftStepOutput) -> Result<(), FatalError> {
         for entry in entries {
-            debug_assert_eq!(
-                entry.index - 1,
-                self.machine.applied(),
-                "entries must be applied in order"
-            );
+            let applied = self.machine.applied();
+            debug_assert_eq!(entry.index - 1, applied, "entries must be applied in order");
             match entry.get_entry_type() {
                 EntryType::EntryNormal if !entry.data.is_empty() => {
                     step.applied.push(self.machine.apply(entry.index, &entry.data)?);
@@ -353,9 +345,7 @@ impl<D: RaftDisk> RaftNode<D> {
                 EntryType::EntryConfChangeV2 => {
                     step.config_changes.extend(self.reconfigure(entry)?)
                 }
-                EntryType::EntryNormal | EntryType::EntryConfChange => {
-                    self.machine.skip(entry.index);
-                }
+                _ => self.machine.skip(entry.index),
             }
         }
         Ok(())
@@ -389,14 +379,15 @@ impl<D: RaftDisk> RaftNode<D> {
     pub fn maybe_snapshot(&mut self) -> Result<(), FatalError> {
         let index = self.machine.applied();
         let since = index - self.snapshot_index;
-        let is_due = since >= self.snapshot_after;
+        let snapshot_after = self.settings.snapshot_after.max(1);
+        let is_due = since >= snapshot_after;
         let is_oversized = self.log().bytes() > MAX_LOG_BYTES && since > 0;
         if !is_due && !is_oversized || !self.writer.is_snapshot_durable() {
             return Ok(());
         }
         let Some(position) = self.position(index) else { return Ok(()) };
         // Keep some entries, so that a slightly lagging follower does not need a snapshot.
-        let keep = if is_oversized { 0 } else { self.snapshot_after / 4 };
+        let keep = if is_oversized { 0 } else { snapshot_after / 4 };
         let base = index.saturating_sub(keep).max(self.log().base().index);
         let Some(base) = self.position(base) else { return Ok(()) };
         let data = self.machine.snapshot().into();
@@ -423,11 +414,8 @@ impl<D: RaftDisk> RaftNode<D> {
         snapshot.mut_metadata().index = position.index;
         snapshot.mut_metadata().term = position.term;
         snapshot.mut_metadata().set_conf_state(ConfState::from(self.machine.conf()));
-        tracing::info!(
-            index = position.index,
-            bytes = snapshot.compute_size(),
-            "created a snapshot for a follower"
-        );
+        let bytes = snapshot.compute_size();
+        tracing::info!(index = position.index, bytes, "created a snapshot for a follower");
         self.log().offer_snapshot(snapshot);
     }
 }

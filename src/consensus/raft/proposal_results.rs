@@ -7,7 +7,6 @@ use super::log::RaftDisk;
 use crate::consensus::AppliedCommand;
 use crate::consensus::core::{ConsensusCore, CoreEffect, EffectSink};
 use crate::wire::consensus::{CommandResponse, RequestId};
-use crate::wire::shards::StateKey;
 
 impl<D: RaftDisk> ConsensusCore<D> {
     pub(in crate::consensus) fn complete_proposal(
@@ -19,17 +18,14 @@ impl<D: RaftDisk> ConsensusCore<D> {
         sink: EffectSink<'_>,
     ) -> Result<(), FatalError> {
         let Some((number, latency)) = self.proposals.complete(id, now) else { return Ok(()) };
-        if self.open_session_proposal == Some(number) {
-            self.open_session_proposal = None;
+        if self.open_session_proposal.take_if(|opening| *opening == number).is_some() {
             self.lease.on_open_finished();
             return self.on_open_session_response(response);
         }
-        let shards = self.raft.machine().shards();
-        let epoch = |key: &StateKey| shards.get(key.shard()).map_or(0, |shard| shard.epoch);
-        if self.lock_client.on_response(number, &response, epoch) {
-            return Ok(());
+        let machine = self.raft.machine();
+        if !self.lock_client.on_response(number, &response, |key| machine.shard_epoch(key)) {
+            sink(CoreEffect::ProposalApplied(number, AppliedCommand { index, response }, latency));
         }
-        sink(CoreEffect::ProposalApplied(number, AppliedCommand { index, response }, latency));
         Ok(())
     }
 

@@ -94,10 +94,8 @@ impl PendingProposals {
             return Err(ProposalsFull);
         }
         let number = self.next_id().number;
-        self.open.insert(
-            number,
-            PendingProposal { command, bytes, deadline, submitted: now, sent: None },
-        );
+        let proposal = PendingProposal { command, bytes, deadline, submitted: now, sent: None };
+        self.open.insert(number, proposal);
         Ok(number)
     }
 
@@ -125,15 +123,8 @@ impl PendingProposals {
 
     /// Removes the proposals whose deadline has passed, and returns their numbers.
     pub fn expire(&mut self, now: Instant) -> Vec<u64> {
-        let is_expired = |open: &PendingProposal| open.deadline <= now;
-        let numbers: Vec<u64> = self
-            .open
-            .iter()
-            .filter(|(_, open)| is_expired(open))
-            .map(|(number, _)| *number)
-            .collect();
-        self.open.retain(|_, open| !is_expired(open));
-        numbers
+        let expired = self.open.extract_if(.., |_, open| open.deadline <= now);
+        expired.map(|(number, _)| number).collect()
     }
 
     /// Returns the proposals that are due, in order, and marks them as sent.

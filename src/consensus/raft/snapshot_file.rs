@@ -34,14 +34,12 @@ pub fn write(dir: &Path, at: LogPosition, data: &[u8]) -> Result<(), DiskError> 
 /// Reads and verifies a snapshot.
 pub fn read(dir: &Path, at: LogPosition) -> Result<Vec<u8>, DiskError> {
     let path = path(dir, at);
-    let corrupt = |reason: &str| DiskError::Corrupt {
-        what: path.display().to_string(),
-        reason: reason.to_owned(),
-    };
+    let what = path.display().to_string();
+    let corrupt = |reason: &str| DiskError::Corrupt { what: what.clone(), reason: reason.into() };
     let mut data = fs::read(&path).map_err(|error| match error.kind() {
         ErrorKind::NotFound => corrupt(&error.to_string()),
         // The file may be intact, so an I/O error must not be reported as corruption.
-        _ => DiskError::from_io(format!("reading {}", path.display()), &error),
+        _ => DiskError::from_io(format!("reading {what}"), &error),
     })?;
     if data.len() < HEADER_BYTES {
         return Err(corrupt("the header is truncated"));
@@ -83,10 +81,8 @@ fn header(at: LogPosition, data: &[u8]) -> Vec<u8> {
     for number in [at.index, at.term, data.len() as u64] {
         bytes.extend_from_slice(&number.to_be_bytes());
     }
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(&bytes);
-    hasher.update(data);
-    bytes.extend_from_slice(hasher.finalize().as_bytes());
+    let hash = blake3::Hasher::new().update(&bytes).update(data).finalize();
+    bytes.extend_from_slice(hash.as_bytes());
     bytes
 }
 

@@ -23,10 +23,9 @@ impl Consensus {
     /// sessions.
     pub fn is_primary(&self, id: ShardId, epoch: u64) -> bool {
         // The order matters: a session becomes live only after all earlier entries are published.
-        self.session_is_live()
-            && self
-                .shard(id)
-                .is_some_and(|shard| shard.owner == self.inner.me && shard.epoch == epoch)
+        let names_me =
+            |shard: Arc<ShardEntry>| shard.owner == self.inner.me && shard.epoch == epoch;
+        self.session_is_live() && self.shard(id).is_some_and(names_me)
     }
 
     /// This node's replica of the shard table.

@@ -7,6 +7,7 @@
 //! A node that is down keeps its replicas for a while, since it is probably restarting. A shard
 //! that is below its write quorum does not wait for it: see [`restore_quorum`].
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -41,14 +42,17 @@ pub fn next_changes(
     let targets = plan_targets(shards, nodes, replace_after);
     let mut urgent = Vec::new();
     let mut others = Vec::new();
-    for (id, targets) in targets {
+    for (id, mut targets) in targets {
+        let change = |(expected_revision, step): (u64, ShardStep)| ShardChange {
+            shard: id,
+            expected_revision,
+            step,
+        };
         match shards.get(id) {
             None if can_create => {
-                let live = |node: &NodeId| nodes.get(node).is_some_and(|node| node.live);
-                let targets: Vec<_> = targets.into_iter().filter(live).collect();
+                targets.retain(|node| is_live(nodes, *node));
                 if !targets.is_empty() {
-                    let step = ShardStep::Create { targets };
-                    others.push(ShardChange { shard: id, expected_revision: 0, step });
+                    others.push(change((0, ShardStep::Create { targets })));
                 }
             }
             None => {}
@@ -57,12 +61,7 @@ pub fn next_changes(
                 let promotes = matches!(steps.first(), Some(ShardStep::Promote { .. }));
                 let stalled = lacks_quorum(shard, |node| is_live(nodes, node));
                 let list = if promotes || stalled { &mut urgent } else { &mut others };
-                let numbered = (shard.revision..).zip(steps);
-                list.extend(numbered.map(|(expected_revision, step)| ShardChange {
-                    shard: id,
-                    expected_revision,
-                    step,
-                }));
+                list.extend((shard.revision..).zip(steps).map(change));
             }
         }
     }
@@ -73,7 +72,7 @@ pub fn next_changes(
 
 /// Plans the steps for one shard. Each step applies to the result of the previous one.
 fn plan_steps(shard: &ShardEntry, targets: &[NodeId], nodes: &ShardNodes) -> Vec<ShardStep> {
-    let live = |node: &NodeId| nodes.get(node).is_some_and(|node| node.live);
+    let live = |node: &NodeId| is_live(nodes, *node);
     let mut shard = shard.clone();
     let mut steps = Vec::new();
     if !live(&shard.owner) {
@@ -168,11 +167,8 @@ fn candidates(nodes: &ShardNodes, replace_after: Duration) -> (Vec<NodeId>, usiz
     let healthy = pick(&|node| !node.draining && (node.live || node.downtime < replace_after));
     // If too few nodes are healthy, wait for those that are down. Reducing the number of replicas
     // would reduce the number of failures that an acknowledged write survives.
-    if healthy.len() >= replica_count && !healthy.is_empty() {
-        (healthy, replica_count)
-    } else {
-        (staying, replica_count)
-    }
+    let has_enough = healthy.len() >= replica_count && !healthy.is_empty();
+    (if has_enough { healthy } else { staying }, replica_count)
 }
 
 /// The rendezvous hash of a shard and a node.
@@ -218,7 +214,7 @@ impl ShardPlan {
                 let free = candidates.iter().filter(|node| !nodes.contains(node));
                 let best = free.max_by_key(|node| {
                     let over = load(node).saturating_sub(max_load - 1);
-                    (std::cmp::Reverse(over), weight(*id, **node))
+                    (Reverse(over), weight(*id, **node))
                 });
                 let best = *best.expect("there are at least as many candidates as replicas");
                 nodes.push(best);
@@ -233,7 +229,7 @@ impl ShardPlan {
         for (id, shard) in shards.iter().filter(|(_, shard)| lacks_quorum(shard, live)) {
             let loads = self.loads(candidates);
             let mut preferred = candidates.to_vec();
-            preferred.sort_by_key(|node| (loads.get(node), std::cmp::Reverse(weight(id, *node))));
+            preferred.sort_by_key(|node| (loads.get(node), Reverse(weight(id, *node))));
             if let Some(targets) = self.targets.get_mut(&id) {
                 restore_quorum(shard, targets, &preferred, live);
             }
@@ -254,11 +250,8 @@ impl ShardPlan {
             let in_sync = &self.in_sync;
             // Replicas that are not in sync yet are moved first, because less work is lost.
             let cost = |id: ShardId| in_sync.get(&id).is_some_and(|set| set.contains(&from));
-            let best = self
-                .targets
-                .iter_mut()
-                .filter(moves)
-                .min_by_key(|(id, _)| (cost(**id), std::cmp::Reverse(weight(**id, to))));
+            let movable = self.targets.iter_mut().filter(moves);
+            let best = movable.min_by_key(|(id, _)| (cost(**id), Reverse(weight(**id, to))));
             let Some((_, nodes)) = best else { return };
             nodes.iter_mut().filter(|node| **node == from).for_each(|node| *node = to);
         }
@@ -273,15 +266,9 @@ impl ShardPlan {
             for owner in self.targets.values().filter_map(|nodes| nodes.first()) {
                 *loads.entry(*owner).or_default() += 1;
             }
-            let Some(from) = loads.iter().find(|(_, load)| **load > max_load).map(|(n, _)| *n)
-            else {
-                return;
-            };
-            let Some(chain) =
-                self.find_chain(from, |node| loads.get(&node).is_some_and(|l| *l < max_load))
-            else {
-                return;
-            };
+            let Some((from, _)) = loads.iter().find(|(_, load)| **load > max_load) else { return };
+            let has_capacity = |node: NodeId| loads.get(&node).is_some_and(|load| *load < max_load);
+            let Some(chain) = self.find_chain(*from, has_capacity) else { return };
             for (id, to) in chain {
                 if let Some(nodes) = self.targets.get_mut(&id) {
                     nodes.sort_by_key(|node| *node != to);

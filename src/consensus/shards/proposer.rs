@@ -5,8 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::plan;
-use super::plan::{MemberHealth, ShardNodes};
+use super::plan::{self, MemberHealth, ShardNodes};
 use crate::consensus::machine::{MachineChange, StateMachine};
 use crate::id::NodeId;
 use crate::wire::consensus::RequestId;
@@ -19,7 +18,7 @@ const CREATE_GRACE_PERIOD: Duration = Duration::from_secs(2);
 const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leader's state for changing shards. It is empty on all other nodes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ShardProposer {
     replace_after: Duration,
     down_since: BTreeMap<NodeId, Instant>,
@@ -31,13 +30,7 @@ pub struct ShardProposer {
 impl ShardProposer {
     /// The replicas of a node that has been down for `replace_after` are moved to other nodes.
     pub fn new(replace_after: Duration) -> Self {
-        Self {
-            replace_after,
-            down_since: BTreeMap::new(),
-            leader_since: None,
-            in_flight: None,
-            needs_planning: false,
-        }
+        Self { replace_after, ..Self::default() }
     }
 
     /// Resets the state when this node gains or loses leadership.
@@ -68,10 +61,7 @@ impl ShardProposer {
     /// Returns the batch to propose now, if there is one.
     pub fn next_batch(&mut self, machine: &StateMachine, now: Instant) -> Option<ShardCommand> {
         let since = self.leader_since?;
-        let is_timed_out = |(_, at): &mut (RequestId, Instant)| {
-            now.saturating_duration_since(*at) >= BATCH_TIMEOUT
-        };
-        self.in_flight.take_if(is_timed_out);
+        self.in_flight.take_if(|(_, at)| now.saturating_duration_since(*at) >= BATCH_TIMEOUT);
         if !std::mem::take(&mut self.needs_planning) || self.in_flight.is_some() {
             return None;
         }

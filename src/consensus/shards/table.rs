@@ -83,8 +83,7 @@ impl ShardTable {
         }
         let mut result = Ok(());
         for change in &command.changes {
-            let outcome = self.apply_change(change, context);
-            result = result.and(outcome);
+            result = result.and(self.apply_change(change, context));
         }
         result
     }
@@ -170,10 +169,8 @@ impl ShardTable {
         for (id, mut shard) in shards {
             shard.in_sync.retain(|member| *member != node);
             shard.targets.retain(|member| *member != node);
-            let known = shard.in_sync.iter().chain(&shard.targets).copied();
-            let mut candidates = known.chain(context.members.all().keys().copied());
             let successor = if shard.in_sync.is_empty() {
-                candidates.next()
+                shard.targets.iter().chain(context.members.all().keys()).next().copied()
             } else {
                 let live = shard.in_sync.iter().find(|member| (context.live)(**member));
                 live.or(shard.in_sync.first()).copied()
@@ -276,7 +273,7 @@ fn check_targets(targets: &[NodeId], context: ShardChangeContext<'_>) -> Result<
         if context.members.get(*node).is_none() {
             return Err(format!("node {node} is not a member"));
         }
-        if targets.iter().take(index).any(|other| other == node) {
+        if targets[..index].contains(node) {
             return Err(format!("node {node} is listed twice"));
         }
     }
