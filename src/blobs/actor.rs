@@ -1,6 +1,6 @@
 //! The repair actor, which feeds events to [`RepairPlan`] and performs its effects.
 //!
-//! [`crate::actor::keep`] restarts the actor when it fails. No state needs to survive a restart:
+//! The supervisor restarts the actor when it fails. No state needs to survive a restart:
 //! every connected peer is new to the new actor, and therefore gets a repair round.
 //!
 //! | Child | On failure | On shutdown |
@@ -71,8 +71,7 @@ impl RepairHandle {
 
     fn send(&self, message: RepairMessage) {
         if let Some(actor) = &*self.current.lock() {
-            // This fails only if the actor has failed or the node is stopping. A restarted actor
-            // checks everything anyway.
+            // Fails only at shutdown, or before a restart, after which all peers are checked.
             let _ = actor.send_message(message);
         }
     }
@@ -88,7 +87,6 @@ impl RepairHandle {
         }
     }
 
-    /// Makes the actor fail, to simulate a bug.
     #[cfg(test)]
     pub fn fail(&self) {
         self.send(RepairMessage::Fail);
@@ -105,7 +103,6 @@ struct RepairState {
     rounds: RepairRounds,
     /// `None` until the first poll, which therefore reports a change.
     members: Option<Vec<NodeId>>,
-    /// When the blobs were last reclassified.
     reclassified_at: Instant,
     watch: AbortHandle,
     task: Option<AbortHandle>,
@@ -128,17 +125,9 @@ impl Actor for RepairActor {
         myself.send_message(RepairMessage::Poll)?;
         myself.send_interval(MEMBERSHIP_POLL_INTERVAL, || RepairMessage::Poll);
         *self.current.lock() = Some(myself);
-        let plan = RepairPlan::default();
-        let reclassified_at = Instant::now();
-        Ok(RepairState {
-            plan,
-            rounds,
-            members: None,
-            reclassified_at,
-            watch,
-            task: None,
-            timer: None,
-        })
+        let (plan, reclassified_at) = (RepairPlan::default(), Instant::now());
+        let (members, task, timer) = (None, None, None);
+        Ok(RepairState { plan, rounds, members, reclassified_at, watch, task, timer })
     }
 
     async fn handle(
@@ -151,13 +140,10 @@ impl Actor for RepairActor {
             RepairMessage::Event(event) => event,
             #[cfg(test)]
             RepairMessage::Fail => return Err("failure injected by a test".into()),
-            RepairMessage::Poll => {
-                let changed = state.poll_membership().await;
-                RepairEvent::Polled {
-                    membership_changed: changed,
-                    has_surplus: state.rounds.local.surplus_count() > 0,
-                }
-            }
+            RepairMessage::Poll => RepairEvent::Polled {
+                membership_changed: state.poll_membership().await,
+                has_surplus: state.rounds.local.surplus_count() > 0,
+            },
         };
         for effect in state.plan.handle(Instant::now(), event) {
             match effect {
@@ -216,9 +202,8 @@ impl RepairState {
         self.timer = Some(timer.abort_handle());
     }
 
-    /// Returns whether the membership changed, and reclassifies the local blobs if so. They are
-    /// also reclassified every minute, because a change that is reverted between two polls goes
-    /// unnoticed.
+    /// Returns whether the membership changed. Reclassifies the local blobs if so, and also every
+    /// minute, because a change that is reverted between two polls goes unnoticed.
     async fn poll_membership(&mut self) -> bool {
         let nodes = self.rounds.members.all();
         let changed = self.members.as_ref() != Some(&nodes);

@@ -10,8 +10,6 @@ where
     T: Send + 'static,
     F: FnOnce() -> Result<T, BlobError> + Send + 'static,
 {
-    match runtime.spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(e) => Err(BlobError::Io(format!("a blocking task failed: {e}"))),
-    }
+    let result = runtime.spawn_blocking(work).await;
+    result.map_err(|e| BlobError::Io(format!("a blocking task failed: {e}")))?
 }

@@ -2,7 +2,7 @@
 //! [`format`](super::format) as a blob file, and is verified in the same way.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use object_store::aws::AmazonS3Builder;
@@ -62,8 +62,7 @@ impl BlobBucket {
         keys: &S3Credentials,
         read_timeout: Duration,
     ) -> Result<Self, BlobError> {
-        // The client uses the default provider of the process. If one is already installed, this
-        // call fails and that provider is used.
+        // The client uses the default provider of the process, which may be installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let mut name = format!("bucket `{}`", options.bucket);
         if let Some(endpoint) = &options.endpoint {
@@ -80,25 +79,14 @@ impl BlobBucket {
         let store = Arc::new(build(client.clone().with_read_timeout(read_timeout))?);
         // The read timeout would start at the first byte of an upload.
         let upload_store = Arc::new(build(client)?);
-        let keys = keys.from.as_str().into();
-        Ok(Self {
-            upload_store,
-            credential_source: keys,
-            ..Self::from_store(store, name, &options.prefix)
-        })
+        let bucket = Self::from_store(store, name, &options.prefix);
+        Ok(Self { upload_store, credential_source: keys.from.as_str().into(), ..bucket })
     }
 
-    /// Wraps an arbitrary object store.
     pub fn from_store(store: Arc<dyn ObjectStore>, name: String, prefix: &str) -> Self {
         let (download_budget, upload_store) = (Arc::new(TransferBudget::new()), store.clone());
-        Self {
-            store,
-            upload_store,
-            name,
-            credential_source: "".into(),
-            prefix: Path::from(prefix),
-            download_budget,
-        }
+        let prefix = Path::from(prefix);
+        Self { store, upload_store, name, credential_source: "".into(), prefix, download_budget }
     }
 
     /// Checks that the bucket is usable. An unreachable service is not an error, because it may be
@@ -148,10 +136,8 @@ impl BlobBucket {
         let found = match self.with_timeout(REQUEST_TIMEOUT, self.store.get(&object)).await {
             Ok(found) => found,
             Err(BucketFailure::NoObject) => {
-                return Err(BlobError::NotFound(
-                    *hash,
-                    format!("{} has no object {object}", self.name),
-                ));
+                let reason = format!("{} has no object {object}", self.name);
+                return Err(BlobError::NotFound(*hash, reason));
             }
             Err(BucketFailure::Denied(_)) => {
                 let reason =
@@ -171,10 +157,8 @@ impl BlobBucket {
         };
         let permit = self.download_budget.acquire(len).await;
         let _permit = permit.map_err(|error| BlobError::TimedOut(error.to_string()))?;
-        let file = match self
-            .with_timeout(REQUEST_TIMEOUT + transfer::transfer_time(len), found.bytes())
-            .await
-        {
+        let timeout = REQUEST_TIMEOUT + transfer::transfer_time(len);
+        let file = match self.with_timeout(timeout, found.bytes()).await {
             Ok(file) => file,
             Err(BucketFailure::NoObject | BucketFailure::Denied(_)) => {
                 return Err(corrupt("it disappeared during the download"));
@@ -196,8 +180,7 @@ impl BlobBucket {
         timeout: Duration,
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, BucketFailure> {
-        let deadline = Instant::now() + timeout;
-        match tokio::time::timeout_at(deadline.into(), request).await {
+        match tokio::time::timeout(timeout, request).await {
             Ok(result) => result.map_err(|error| self.classify(&error)),
             Err(_) => {
                 let text = format!("{}: no response within {timeout:?}", self.name);
@@ -244,8 +227,7 @@ impl BlobBucket {
 
 enum BucketFailure {
     NoObject,
-    /// The credentials lack the permission, or the object is missing and they may not list the
-    /// bucket.
+    /// The credentials lack the permission, or the object is missing and listing is not allowed.
     Denied(String),
     Other(BlobError),
 }
@@ -260,8 +242,7 @@ fn builder(options: &S3Options, credentials: &S3Credentials) -> AmazonS3Builder 
     let builder = AmazonS3Builder::new()
         .with_bucket_name(&options.bucket)
         .with_region(&options.region)
-        // Without explicit credentials, the client would query the cloud's instance metadata
-        // service.
+        // Without explicit credentials, the client would query the instance metadata service.
         .with_credentials(credentials.provider.clone())
         .with_retry(retry);
     match &options.endpoint {

@@ -29,7 +29,6 @@ pub struct BucketStore {
 }
 
 impl BucketStore {
-    /// Opens the cache.
     pub async fn start(
         bucket: BlobBucket,
         dir: PathBuf,
@@ -64,9 +63,7 @@ impl BucketStore {
         let result = match tokio::time::timeout_at(deadline.into(), work).await {
             Ok(Ok(stored)) => stored,
             Ok(Err(_)) => Err(BlobError::Io("the write task failed; see the node's log".into())),
-            Err(_) => {
-                Err(BlobError::TimedOut("the upload to the bucket did not complete".to_owned()))
-            }
+            Err(_) => Err(BlobError::TimedOut("the upload to the bucket did not complete".into())),
         };
         store::count_put(&result);
         result.map(|()| hash)
@@ -103,13 +100,10 @@ impl BucketStore {
 
     /// Treats a disk error as a cache miss, because the bucket has the blob.
     async fn read_cached(&self, hash: &BlobHash) -> Option<Bytes> {
-        match self.local.read(hash).await {
-            Ok(found) => found,
-            Err(error) => {
-                tracing::warn!(blob = %hash, %error, "failed to read a cached blob");
-                None
-            }
-        }
+        self.local.read(hash).await.unwrap_or_else(|error| {
+            tracing::warn!(blob = %hash, %error, "failed to read a cached blob");
+            None
+        })
     }
 
     async fn cache(&self, hash: BlobHash, bytes: Bytes) {

@@ -25,8 +25,7 @@ pub struct S3Credentials {
 }
 
 impl S3Credentials {
-    /// Loads the credentials from the configured file, or else from the standard AWS environment
-    /// variables.
+    /// Loads the credentials from the configured file, or else from the AWS environment variables.
     pub fn load(options: &S3Options, runtime: &Handle) -> Result<Self, BlobError> {
         match &options.keys_file {
             Some(path) => Self::from_file(path, runtime.clone()),
@@ -60,12 +59,8 @@ impl S3Credentials {
     }
 
     fn from_file(path: &Path, runtime: Handle) -> Result<Self, BlobError> {
-        let credentials = read(path).map_err(BlobError::Bucket)?;
-        let file = S3CredentialsFile {
-            path: path.to_owned(),
-            last_valid: Mutex::new(Arc::new(credentials)),
-            runtime,
-        };
+        let last_valid = Mutex::new(Arc::new(read(path).map_err(BlobError::Bucket)?));
+        let file = S3CredentialsFile { path: path.to_owned(), last_valid, runtime };
         Ok(Self { provider: Arc::new(file), from: path.display().to_string() })
     }
 }

@@ -22,8 +22,7 @@ use super::format::{self, BlobFormatError, BlobVerifier};
 use super::space::DiskSpace;
 use crate::id::BlobHash;
 
-/// Enough to keep a disk busy, while using few of the runtime's 512 blocking threads. Further
-/// operations wait.
+/// Enough to keep a disk busy, while using few of the runtime's 512 blocking threads.
 const MAX_CONCURRENT_OPERATIONS: usize = 16;
 
 /// A directory of blobs.
@@ -51,7 +50,6 @@ pub struct FoundBlob {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum BlobReadResult {
-    /// The verified blob.
     Valid(Bytes),
     Missing,
     /// The file exists, but fails verification.
@@ -85,17 +83,12 @@ impl BlobDisk {
         let operations = Semaphore::new(MAX_CONCURRENT_OPERATIONS);
         let space = DiskSpace::new(path.clone(), reserve, runtime.clone());
         let disk = Self { durable, relaxed, operations, dir: path, space, runtime };
-        let mut found: Vec<FoundBlob> = disk
-            .relaxed
-            .list(None)
-            .try_filter_map(|meta| async move {
-                let blob = hash_of(&meta.location).zip(format::blob_len(meta.size));
-                let modified = meta.last_modified.into();
-                Ok(blob.map(|(hash, len)| FoundBlob { hash, len, modified }))
-            })
-            .try_collect()
-            .await
-            .map_err(io_error)?;
+        let blobs = disk.relaxed.list(None).try_filter_map(|meta| async move {
+            let blob = hash_of(&meta.location).zip(format::blob_len(meta.size));
+            let modified = meta.last_modified.into();
+            Ok(blob.map(|(hash, len)| FoundBlob { hash, len, modified }))
+        });
+        let mut found: Vec<FoundBlob> = blobs.try_collect().await.map_err(io_error)?;
         found.sort_by_key(|found| (found.modified, found.hash));
         Ok((disk, found))
     }
@@ -133,13 +126,8 @@ impl BlobDisk {
         }
         let file = file.bytes().await.map_err(io_error)?;
         let hash = *hash;
-        blocking(&self.runtime, move || {
-            Ok(match format::decode(&hash, &file) {
-                Ok(bytes) => BlobReadResult::Valid(bytes),
-                Err(reason) => BlobReadResult::Invalid(reason),
-            })
-        })
-        .await
+        let decoded = blocking(&self.runtime, move || Ok(format::decode(&hash, &file))).await?;
+        Ok(decoded.map_or_else(BlobReadResult::Invalid, BlobReadResult::Valid))
     }
 
     /// Verifies a blob by reading it in chunks, at no more than `rate` bytes per second. Bypasses
@@ -148,14 +136,11 @@ impl BlobDisk {
         let mut file = {
             let _permit = self.acquire_permit().await?;
             let path = self.dir.join(path_of(hash).to_string());
-            match blocking(&self.runtime, move || {
-                Ok(VerifyingReader::open(&path, chunk_size(rate)))
-            })
-            .await?
-            {
+            let open = move || Ok(VerifyingReader::open(&path, chunk_size(rate)));
+            match blocking(&self.runtime, open).await? {
                 Ok(file) => file,
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                    return Ok(VerifiedFile::invalid(0));
+                    return Ok(VerifiedFile { is_valid: false, bytes: 0 });
                 }
                 Err(e) => return Err(read_error(&e)),
             }
@@ -208,12 +193,6 @@ pub struct VerifiedFile {
     pub is_valid: bool,
     /// The number of bytes that were read.
     pub bytes: u64,
-}
-
-impl VerifiedFile {
-    fn invalid(bytes: u64) -> Self {
-        Self { is_valid: false, bytes }
-    }
 }
 
 /// A file that is being verified in chunks.
@@ -281,9 +260,8 @@ fn read_error(error: &io::Error) -> BlobError {
 }
 
 /// Durably creates the directory and its 16 subdirectories, so that a write only has to sync its
-/// own subdirectory, and removes the temporary files of incomplete writes. Creating 256
-/// subdirectories took 0.6 s on a busy ext4, which is too slow for a node that must start within a
-/// second.
+/// own subdirectory, and removes the temporary files of incomplete writes. Creating 256 took 0.6 s
+/// on a busy ext4, which is too slow for a node that must start within a second.
 fn prepare(dir: &FsPath) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     for digit in 0..16 {

@@ -86,10 +86,8 @@ impl BlobVerifier {
             return Err(BlobFormatError::Newer(version));
         }
         if *head != header(self.body_len) {
-            return corrupt(format!(
-                "the header does not match the content length of {}",
-                self.body_len
-            ));
+            let len = self.body_len;
+            return corrupt(format!("the header does not match the content length of {len}"));
         }
         if *self.hasher.finalize().as_bytes() != hash.0 {
             return corrupt("the content does not match its hash".to_owned());

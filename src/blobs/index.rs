@@ -17,7 +17,7 @@ pub enum BlobRole {
     Cached,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct BlobIndex {
     entries: BTreeMap<BlobHash, BlobEntry>,
     /// The cached blobs by the time of their last use.
@@ -47,15 +47,7 @@ struct BlobEntry {
 impl BlobIndex {
     /// `cache_limit` is the maximum total size of the cached blobs, in bytes.
     pub fn new(cache_limit: u64) -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            lru: BTreeMap::new(),
-            surplus: BTreeSet::new(),
-            clock: 0,
-            retained_bytes: 0,
-            cached_bytes: 0,
-            cache_limit,
-        }
+        Self { cache_limit, ..Self::default() }
     }
 
     /// Adds a blob as the most recently used one. Returns the evicted blobs, whose files the caller
@@ -73,10 +65,8 @@ impl BlobIndex {
     /// Returns whether a blob is durable here. If so, it is pinned until the membership changes,
     /// because the node that asked relies on the reply.
     pub fn claim(&mut self, hash: &BlobHash) -> bool {
-        let Some(mut entry) = self.entries.get(hash).copied() else { return false };
-        if !entry.synced {
-            return false;
-        }
+        let synced = self.entries.get(hash).filter(|entry| entry.synced);
+        let Some(mut entry) = synced.copied() else { return false };
         self.remove(hash);
         entry.claimed = true;
         if entry.role == BlobRole::Cached {
@@ -113,7 +103,6 @@ impl BlobIndex {
         self.entries.get(hash).is_some_and(|entry| entry.role != BlobRole::Cached)
     }
 
-    /// Whether a blob of `len` bytes fits in the cache.
     pub fn can_cache(&self, len: u64) -> bool {
         len <= self.cache_limit
     }
@@ -210,8 +199,7 @@ impl BlobIndex {
         let mut evicted = Vec::new();
         while self.cached_bytes > goal {
             debug_assert!(!self.lru.is_empty(), "cached bytes are counted, but no blob is cached");
-            let Some((_, hash)) = self.lru.first_key_value() else { break };
-            let hash = *hash;
+            let Some((_, &hash)) = self.lru.first_key_value() else { break };
             self.remove(&hash);
             evicted.push(hash);
         }

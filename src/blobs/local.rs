@@ -19,8 +19,7 @@ use super::space::{SpaceReservation, SpaceResult};
 use crate::config::BlobOptions;
 use crate::id::BlobHash;
 
-/// The maximum number of lost blobs that are tracked. Any others are restored by the repair rounds
-/// of the nodes that have them.
+/// Lost blobs beyond this number are left to the repair rounds of the nodes that have them.
 const MAX_LOST_BLOBS: usize = 10_000;
 
 /// Returns the role of a blob on this node, unless it was stored as a cache entry.
@@ -57,8 +56,8 @@ impl LocalBlobs {
             evicted.extend(index.insert(blob.hash, blob.len, role_of(&blob.hash)));
         }
         let (locks, lost) = (BlobLocks::default(), Mutex::default());
-        let inner =
-            Arc::new(LocalBlobsInner { disk, index: Mutex::new(index), lost, locks, role_of });
+        let index = Mutex::new(index);
+        let inner = Arc::new(LocalBlobsInner { disk, index, lost, locks, role_of });
         inner.evict(evicted).await;
         Ok(Self { inner })
     }
@@ -82,8 +81,7 @@ impl LocalBlobs {
         run_detached(self.runtime(), async move { inner.discard(&hash).await }).await
     }
 
-    /// Verifies a blob on disk at no more than `rate` bytes per second. Returns `None` if it is not
-    /// in the index.
+    /// Verifies a blob on disk at up to `rate` bytes per second; `None` if it is not in the index.
     pub async fn verify(
         &self,
         hash: &BlobHash,
@@ -181,10 +179,7 @@ impl LocalBlobs {
 
     /// Records that a blob should be on this node but is not.
     pub fn mark_lost(&self, hash: BlobHash) {
-        let mut lost = self.inner.lost.lock();
-        if lost.len() < MAX_LOST_BLOBS {
-            lost.insert(hash);
-        }
+        self.inner.mark_lost(hash);
     }
 
     pub fn lost_blobs(&self) -> Vec<BlobHash> {
@@ -267,10 +262,7 @@ impl LocalBlobsInner {
         };
         tracing::warn!(blob = %hash, reason, "a blob on disk is unusable; treating it as missing");
         if self.index.lock().remove_lost(hash) {
-            let mut lost = self.lost.lock();
-            if lost.len() < MAX_LOST_BLOBS {
-                lost.insert(*hash);
-            }
+            self.mark_lost(*hash);
         }
         self.update_gauges();
         Ok(None)
@@ -293,6 +285,13 @@ impl LocalBlobsInner {
         self.update_gauges();
     }
 
+    fn mark_lost(&self, hash: BlobHash) {
+        let mut lost = self.lost.lock();
+        if lost.len() < MAX_LOST_BLOBS {
+            lost.insert(hash);
+        }
+    }
+
     fn update_gauges(&self) {
         let index = self.index.lock();
         ::metrics::gauge!(metrics::KEPT_BYTES).set(index.retained_bytes() as f64);
@@ -307,8 +306,5 @@ async fn run_detached<T: Send + 'static>(
     runtime: &Handle,
     work: impl Future<Output = Result<T, BlobError>> + Send + 'static,
 ) -> Result<T, BlobError> {
-    match runtime.spawn(work).await {
-        Ok(result) => result,
-        Err(e) => Err(BlobError::Io(format!("a disk task failed: {e}"))),
-    }
+    runtime.spawn(work).await.map_err(|e| BlobError::Io(format!("a disk task failed: {e}")))?
 }

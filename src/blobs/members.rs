@@ -7,8 +7,7 @@ use super::index::BlobRole;
 use super::rendezvous;
 use crate::id::{BlobHash, NodeId};
 
-/// Returns the members that should store blobs, excluding those that are leaving. The result may
-/// change at any time.
+/// Returns the current members that should store blobs, excluding those that are leaving.
 pub type BlobNodes = Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>;
 
 /// Cheap to clone.

@@ -190,14 +190,6 @@ impl Blobs {
         }
     }
 
-    /// The nodes that should store a blob; empty if blobs are stored in a bucket.
-    pub fn targets(&self, hash: &BlobHash) -> Vec<NodeId> {
-        match &self.backend {
-            BlobBackend::Nodes(store, _) => store.members.targets(hash),
-            BlobBackend::Bucket(_) => Vec::new(),
-        }
-    }
-
     /// Queries the targets of all local blobs, and counts the blobs that lack a replica.
     pub async fn under_replicated(&self, deadline: Instant) -> Result<MissingReplicas, BlobError> {
         let BlobBackend::Nodes(store, _) = &self.backend else {

@@ -12,8 +12,7 @@ pub struct BlobReplicaFailure {
     pub is_disk_full: bool,
 }
 
-/// A put in progress. It writes one replica to each target, and succeeds when a majority of them
-/// are durable.
+/// A put in progress, which succeeds when a majority of its targets have a durable replica.
 #[derive(Debug)]
 pub struct PutPlan {
     quorum: usize,
@@ -27,13 +26,8 @@ impl PutPlan {
     pub fn new(targets: &[NodeId]) -> Self {
         debug_assert!(!targets.is_empty(), "every blob has at least one target");
         let waiting: BTreeSet<NodeId> = targets.iter().copied().collect();
-        Self {
-            quorum: waiting.len() / 2 + 1,
-            stored: 0,
-            waiting,
-            failures: Vec::new(),
-            is_reported: false,
-        }
+        let quorum = waiting.len() / 2 + 1;
+        Self { quorum, stored: 0, waiting, failures: Vec::new(), is_reported: false }
     }
 
     pub fn has_replica(&self) -> bool {
@@ -53,7 +47,7 @@ impl PutPlan {
         }
         match result {
             Ok(()) => self.stored += 1,
-            Err(reason) => self.failures.push(reason),
+            Err(failure) => self.failures.push(failure),
         }
         if self.is_reported || (self.stored < self.quorum && !self.waiting.is_empty()) {
             return None;
@@ -62,9 +56,9 @@ impl PutPlan {
         if self.stored >= self.quorum {
             return Some(Ok(()));
         }
-        let reason: Vec<&str> = self.failures.iter().map(|result| &*result.reason).collect();
-        let reason = reason.join("; ");
-        let full = self.failures.iter().filter(|result| result.is_disk_full).count();
+        let reasons: Vec<&str> = self.failures.iter().map(|failure| &*failure.reason).collect();
+        let reason = reasons.join("; ");
+        let full = self.failures.iter().filter(|failure| failure.is_disk_full).count();
         // The put would have succeeded if the full disks had had space, so a retry is pointless.
         if self.stored + full >= self.quorum {
             return Some(Err(BlobError::Full(reason)));

@@ -1,5 +1,4 @@
-//! The blob store's interface to other nodes, implemented by [`Net`] and by an in-process fabric in
-//! tests.
+//! The blob store's interface to other nodes, implemented by [`Net`] and by a fabric in tests.
 
 use std::io;
 use std::sync::Arc;

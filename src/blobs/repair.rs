@@ -2,8 +2,7 @@
 //!
 //! A round with a peer is due when the peer connects, when the membership changes, some time after
 //! a put or a round failed on that peer, and every [`ROUND_INTERVAL`] in case no event reported a
-//! missing replica. Settling, which turns surplus blobs into cached ones, is due whenever there are
-//! any.
+//! missing replica. Settling turns surplus blobs into cached ones, and is due while there are any.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

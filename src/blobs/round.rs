@@ -1,6 +1,6 @@
 //! The repair tasks, which send local blobs to the targets that lack them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -58,9 +58,12 @@ impl RepairFailures {
         *reason = error.describe(peer);
     }
 
+    fn into_reasons(self) -> Vec<String> {
+        self.0.into_values().map(|(_, reason)| reason).collect()
+    }
+
     fn into_result(self) -> Result<(), Vec<String>> {
-        let reason: Vec<String> = self.0.into_values().map(|(_, reason)| reason).collect();
-        if reason.is_empty() { Ok(()) } else { Err(reason) }
+        if self.0.is_empty() { Ok(()) } else { Err(self.into_reasons()) }
     }
 }
 
@@ -88,13 +91,11 @@ impl RepairRounds {
         let mut page = self.local.list_surplus_after(None, MAX_HAVE_HASHES);
         while let Some(last) = page.last().copied() {
             let nodes = self.members.all();
-            let mut remaining = BTreeMap::new();
+            let mut remaining = BTreeSet::<BlobHash>::new();
             for (peer, hashes) in self.group_by_target(&page, &nodes) {
-                for hash in self.send_lacking(peer, hashes, &mut failures).await {
-                    remaining.insert(hash, peer);
-                }
+                remaining.extend(self.send_lacking(peer, hashes, &mut failures).await);
             }
-            for hash in page.iter().filter(|hash| !remaining.contains_key(hash)) {
+            for hash in page.iter().filter(|hash| !remaining.contains(*hash)) {
                 // If the membership has changed in the meantime, the blob has other targets.
                 if self.members.targets(hash) == self.targets(hash, &nodes) {
                     self.local.settle(hash).await;
@@ -112,19 +113,14 @@ impl RepairRounds {
         let mut page = self.local.list_after(None, MAX_HAVE_HASHES);
         while let Some(last) = page.last().copied() {
             let nodes = self.members.all();
-            let mut missing: Vec<BlobHash> = Vec::new();
+            let mut missing = BTreeSet::<BlobHash>::new();
             for (peer, hashes) in self.group_by_target(&page, &nodes) {
                 missing.extend(self.lacking(peer, hashes, &mut failures).await);
             }
-            missing.sort_unstable();
-            missing.dedup();
             blobs += missing.len();
             page = self.local.list_after(Some(&last), MAX_HAVE_HASHES);
         }
-        MissingReplicas {
-            blobs,
-            reasons: failures.0.into_values().map(|(_, reason)| reason).collect(),
-        }
+        MissingReplicas { blobs, reasons: failures.into_reasons() }
     }
 
     fn targets(&self, hash: &BlobHash, nodes: &[NodeId]) -> Vec<NodeId> {
@@ -154,8 +150,7 @@ impl RepairRounds {
         failures: &mut RepairFailures,
     ) -> Vec<BlobHash> {
         let mut lacking = self.lacking(peer, hashes, failures).await;
-        // Each node that has these blobs sends them in a different order, so that few are sent
-        // twice.
+        // Each node sends these blobs in a different order, so that few are sent twice.
         lacking.sort_by_cached_key(|hash| rendezvous::weight(hash, self.members.me));
         let mut remaining = Vec::new();
         for hash in lacking {
@@ -174,18 +169,15 @@ impl RepairRounds {
         if self.query_lacking(peer, vec![hash]).await?.is_empty() {
             return Ok(());
         }
-        let bytes = match self.local.read(&hash).await? {
-            Some(bytes) => bytes,
-            // The blob has disappeared from this node, so there is nothing to send.
-            None => return Ok(()),
-        };
+        // If the blob has disappeared from this node, there is nothing to send.
+        let Some(bytes) = self.local.read(&hash).await? else { return Ok(()) };
         let len = bytes.len() as u64;
         let deadline = Instant::now() + transfer::REPLY_TIMEOUT + transfer::transfer_time(len);
         transfer::upload(&*self.remote, peer, hash, &bytes, deadline).await?;
         ::metrics::counter!(metrics::REPAIRED).increment(1);
         tracing::info!(blob = %hash, to = %peer, len, "created a missing blob replica");
-        tokio::time::sleep(Duration::from_micros(len.saturating_mul(1_000_000) / REPAIR_RATE))
-            .await;
+        let pause = Duration::from_micros(len.saturating_mul(1_000_000) / REPAIR_RATE);
+        tokio::time::sleep(pause).await;
         Ok(())
     }
 
@@ -199,13 +191,10 @@ impl RepairRounds {
         if hashes.is_empty() || failures.should_skip(peer) {
             return hashes;
         }
-        match self.query_lacking(peer, hashes.clone()).await {
-            Ok(lacking) => lacking,
-            Err(error) => {
-                failures.record(peer, &error);
-                hashes
-            }
-        }
+        self.query_lacking(peer, hashes.clone()).await.unwrap_or_else(|error| {
+            failures.record(peer, &error);
+            hashes
+        })
     }
 
     async fn query_lacking(

@@ -1,8 +1,7 @@
 //! Background scrubbing: periodically verifies every blob on disk at a bounded rate, and restores
 //! corrupt or lost blobs from another replica.
 //!
-//! [`crate::actor::keep`] restarts the actor when it fails. The scrub task is aborted with the
-//! actor.
+//! [`crate::actor::spawn_supervised`] restarts the actor, and with it the task, when either fails.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -121,8 +120,7 @@ impl ScrubActor {
         }
     }
 
-    /// Verifies all blobs once. Returns the number of blobs, their total size, and the number that
-    /// were corrupt or unreadable.
+    /// Verifies all blobs. Returns their number, their total size, and the number of bad ones.
     async fn scrub_all(&self) -> (u64, u64, u64) {
         let local = self.source.local();
         let (mut blobs, mut bytes, mut bad, mut failures) = (0, 0, 0, 0);
@@ -133,8 +131,7 @@ impl ScrubActor {
                     self.heal_lost().await;
                     last_heal = Instant::now();
                 }
-                let checked = local.verify(&hash, self.rate).await;
-                match checked {
+                match local.verify(&hash, self.rate).await {
                     Ok(None) => continue,
                     Ok(Some(VerifiedFile { is_valid, bytes: read })) => {
                         bytes += read;
@@ -166,9 +163,7 @@ impl ScrubActor {
             Ok(Some(_)) => {}
             Ok(None) if self.source.local().is_lost(&hash) => drop(self.heal(hash).await),
             Ok(None) => {}
-            Err(error) => {
-                tracing::warn!(blob = %hash, %error, "failed to remove a corrupt blob")
-            }
+            Err(error) => tracing::warn!(blob = %hash, %error, "failed to remove a corrupt blob"),
         }
     }
 

@@ -1,5 +1,4 @@
-//! Serves the requests of peers: to fetch a blob, to store a blob, and to list the blobs that this
-//! node lacks.
+//! Serves the requests of peers: to fetch a blob, to store one, and to list those that are missing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -44,26 +43,21 @@ struct BlobServerInner {
 }
 
 impl BlobServer {
-    /// Serves the blobs in `local`. A transfer is aborted after `timeout`, plus an allowance for
-    /// the size of the blob.
+    /// A transfer is aborted after `timeout`, plus an allowance for the size of the blob.
     pub fn new(local: LocalBlobs, timeout: Duration) -> Self {
-        let admission = Arc::new(Semaphore::new(MAX_INBOUND_TRANSFERS));
-        let (send_budget, receive_budget) = (TransferBudget::new(), TransferBudget::new());
-        let (closed, incoming) = (AtomicBool::new(false), AtomicUsize::new(0));
         let inner = BlobServerInner {
             local,
-            closed,
-            incoming,
-            admission,
-            send_budget,
-            receive_budget,
+            closed: AtomicBool::new(false),
+            incoming: AtomicUsize::new(0),
+            admission: Arc::new(Semaphore::new(MAX_INBOUND_TRANSFERS)),
+            send_budget: TransferBudget::new(),
+            receive_budget: TransferBudget::new(),
             timeout,
         };
         Self { inner: Arc::new(inner) }
     }
 
-    /// A closed server rejects new blobs. It is closed when this node is leaving the cluster and
-    /// has handed over its blobs.
+    /// A closed server rejects new blobs. A leaving node closes it after handing over its blobs.
     pub fn set_closed(&self, closed: bool) {
         self.inner.closed.store(closed, Ordering::SeqCst);
     }

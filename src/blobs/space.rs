@@ -10,8 +10,7 @@ use tokio::runtime::Handle;
 use super::BlobError;
 use super::blocking::blocking;
 
-/// The space that a file needs in addition to its blob: the header, the directory entry and
-/// rounding to blocks.
+/// The space that a file needs besides its blob: the header, directory entry and block rounding.
 const FILE_OVERHEAD: u64 = 8 << 10;
 
 /// Cheap to clone.

@@ -1,5 +1,4 @@
-//! Puts and gets on the disks of the nodes. Performs the I/O for the decisions of
-//! [`plan`](super::plan).
+//! Puts and gets on the disks of the nodes: the I/O for the decisions of [`plan`](super::plan).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,6 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::timeout_at;
 
 use super::actor::RepairHandle;
 use super::blocking::blocking;
@@ -36,8 +36,7 @@ pub const MAX_CONCURRENT_FETCHES: usize = 64;
 pub trait BlobSource: Send + Sync + 'static {
     fn local(&self) -> &LocalBlobs;
 
-    /// Restores a corrupt or missing blob that this node should store. Returns false if there was
-    /// no need to.
+    /// Restores a corrupt or missing blob. Returns false if this node does not need it restored.
     fn heal(&self, hash: BlobHash, deadline: Instant) -> BoxFuture<'_, Result<bool, BlobError>>;
 }
 
@@ -131,14 +130,13 @@ impl BlobStore {
     /// Reads a blob; see [`Blobs::get`](super::Blobs::get).
     pub async fn get(&self, hash: BlobHash, deadline: Instant) -> Result<Bytes, BlobError> {
         let mut plan = GetPlan::new(hash, self.sources(&hash));
-        let lookup =
-            tokio::time::timeout_at(deadline.into(), self.read_or_fetch(hash, deadline, &mut plan));
+        let lookup = timeout_at(deadline.into(), self.read_or_fetch(hash, deadline, &mut plan));
         let (from, result) = match lookup.await {
             Ok(Some(LocatedBlob::Local(bytes))) => (metrics::FROM_HERE, Ok(bytes)),
             Ok(Some(LocatedBlob::Fetched(bytes, _fetch_lock))) => {
                 // A slow local disk must not fail a read whose fetch met the deadline.
                 let stored = self.store_fetched(hash, &bytes);
-                let _ = tokio::time::timeout_at(deadline.into(), stored).await;
+                let _ = timeout_at(deadline.into(), stored).await;
                 (metrics::FROM_PEER, Ok(bytes))
             }
             Ok(None) if Instant::now() < deadline => (metrics::FROM_NOWHERE, Err(plan.not_found())),
@@ -188,17 +186,16 @@ impl BlobStore {
         let (hash, bytes) = (put.hash, put.bytes.clone());
         let result = if node == self.members.me {
             let written = self.write_local(hash, bytes, put.deadline).await;
-            written.map_err(|error| match error {
-                BlobError::Full(reason) => {
-                    BlobReplicaFailure { reason: format!("{node}: {reason}"), is_disk_full: true }
-                }
-                error => {
-                    BlobReplicaFailure { reason: format!("{node}: {error}"), is_disk_full: false }
-                }
+            written.map_err(|error| {
+                let (reason, is_disk_full) = match error {
+                    BlobError::Full(reason) => (reason, true),
+                    error => (error.to_string(), false),
+                };
+                BlobReplicaFailure { reason: format!("{node}: {reason}"), is_disk_full }
             })
         } else {
-            let offered = transfer::upload(&*self.remote, node, hash, &bytes, put.deadline).await;
-            offered.map_err(|error| {
+            let uploaded = transfer::upload(&*self.remote, node, hash, &bytes, put.deadline).await;
+            uploaded.map_err(|error| {
                 let is_disk_full = matches!(error, TransferError::Full(_));
                 BlobReplicaFailure { reason: error.describe(node), is_disk_full }
             })
@@ -212,14 +209,13 @@ impl BlobStore {
         bytes: Bytes,
         deadline: Instant,
     ) -> Result<(), BlobError> {
-        let written = async {
-            let reservation = self.local.reserve(bytes.len() as u64).await?;
-            self.local.persist(hash, bytes, reservation).await
-        };
-        match tokio::time::timeout_at(deadline.into(), written).await {
-            Ok(result) => result,
-            Err(_) => Err(BlobError::TimedOut("the write to disk did not complete".to_owned())),
-        }
+        let timed_out = |_| BlobError::TimedOut("the write to disk did not complete".to_owned());
+        timeout_at(deadline.into(), self.persist(hash, bytes)).await.map_err(timed_out)?
+    }
+
+    async fn persist(&self, hash: BlobHash, bytes: Bytes) -> Result<(), BlobError> {
+        let reservation = self.local.reserve(bytes.len() as u64).await?;
+        self.local.persist(hash, bytes, reservation).await
     }
 
     async fn read_or_fetch(
@@ -283,19 +279,15 @@ impl BlobStore {
             }
             return Err(plan.not_found());
         };
-        let reservation = self.local.reserve(bytes.len() as u64).await?;
-        self.local.persist(hash, bytes, reservation).await?;
+        self.persist(hash, bytes).await?;
         Ok(true)
     }
 
     async fn read_local(&self, hash: &BlobHash, plan: &mut GetPlan) -> Option<Bytes> {
-        match self.local.read(hash).await {
-            Ok(found) => found,
-            Err(error) => {
-                plan.record_failure(format!("{}: {error}", self.members.me));
-                None
-            }
-        }
+        self.local.read(hash).await.unwrap_or_else(|error| {
+            plan.record_failure(format!("{}: {error}", self.members.me));
+            None
+        })
     }
 
     /// Stores a fetched blob durably if this node is a target, and caches it otherwise. A disk
@@ -303,10 +295,7 @@ impl BlobStore {
     async fn store_fetched(&self, hash: BlobHash, bytes: &Bytes) {
         let bytes = bytes.clone();
         let stored = match self.members.role(&hash) {
-            BlobRole::Target => match self.local.reserve(bytes.len() as u64).await {
-                Ok(reservation) => self.local.persist(hash, bytes, reservation).await,
-                Err(error) => Err(error),
-            },
+            BlobRole::Target => self.persist(hash, bytes).await,
             BlobRole::Surplus | BlobRole::Cached => self.local.cache(hash, bytes).await,
         };
         if let Err(error) = stored {
@@ -323,7 +312,7 @@ impl BlobSource for BlobStore {
     fn heal(&self, hash: BlobHash, deadline: Instant) -> BoxFuture<'_, Result<bool, BlobError>> {
         Box::pin(async move {
             let timed_out = || BlobError::TimedOut(format!("{hash}: no replica was received"));
-            let replaced = tokio::time::timeout_at(deadline.into(), self.restore(hash, deadline));
+            let replaced = timeout_at(deadline.into(), self.restore(hash, deadline));
             replaced.await.unwrap_or_else(|_| Err(timed_out()))
         })
     }
@@ -340,7 +329,7 @@ pub async fn begin_put(
         return Err(BlobError::TooLarge(bytes.len() as u64));
     }
     let timed_out = || BlobError::TimedOut("too many blob writes are in flight".into());
-    let permit = tokio::time::timeout_at(deadline.into(), puts.clone().acquire_owned());
+    let permit = timeout_at(deadline.into(), puts.clone().acquire_owned());
     let permit = permit.await.map_err(|_| timed_out())?.map_err(|_| timed_out())?;
     let bytes = bytes.clone();
     let hash = blocking(runtime, move || Ok(BlobHash::of(&bytes))).await?;

@@ -40,10 +40,8 @@ impl TransferBudget {
     pub async fn acquire(&self, len: u64) -> Result<SemaphorePermit<'_>, TransferError> {
         let units = len.div_ceil(Self::UNIT).clamp(1, Self::UNITS as u64);
         // There are at most 512 units, so the cast is lossless.
-        self.units
-            .acquire_many(units as u32)
-            .await
-            .map_err(|e| TransferError::Stream(e.to_string()))
+        let permit = self.units.acquire_many(units as u32).await;
+        permit.map_err(|e| TransferError::Stream(e.to_string()))
     }
 }
 
@@ -58,10 +56,9 @@ pub async fn with_deadline<T>(
     what: &'static str,
     work: impl Future<Output = Result<T, TransferError>>,
 ) -> Result<T, TransferError> {
-    match tokio::time::timeout_at(deadline.into(), work).await {
-        Ok(result) => result,
-        Err(_) => Err(TransferError::TimedOut(what)),
-    }
+    tokio::time::timeout_at(deadline.into(), work)
+        .await
+        .map_err(|_| TransferError::TimedOut(what))?
 }
 
 /// Downloads a blob from a node and verifies it. `budget` limits concurrent downloads.
@@ -74,10 +71,8 @@ pub async fn fetch(
 ) -> Result<Bytes, TransferError> {
     let reply_deadline = deadline.min(Instant::now() + REPLY_TIMEOUT);
     let mut stream = remote.open(from, BlobBulk::Fetch(hash), reply_deadline).await?;
-    let reply =
-        with_deadline(reply_deadline, "waiting for a reply", receive_reply(&mut stream.recv))
-            .await?;
-    let len = match reply {
+    let reply = receive_reply(&mut stream.recv);
+    let len = match with_deadline(reply_deadline, "waiting for a reply", reply).await? {
         BulkReply::Found(len) if len <= MAX_BLOB => len,
         BulkReply::Found(len) => return Err(TransferError::TooLarge(len)),
         BulkReply::NotFound => return Err(TransferError::NotFound),

@@ -45,8 +45,7 @@ pub struct SentChanges {
 /// The dirty data that a write-back stores.
 pub struct WriteReceipt {
     pub cached: Weak<CachedFile>,
-    /// The generation of the dirty data. After a discard, the write-back is treated like another
-    /// node's write.
+    /// The generation of the dirty data. After a discard, the write counts as another node's.
     pub generation: u64,
     pub target: WriteTarget,
 }
@@ -54,18 +53,18 @@ pub struct WriteReceipt {
 impl WriteReceipt {
     /// The file, unless the data was discarded.
     pub fn file(&self) -> Option<Arc<CachedFile>> {
-        self.cached
-            .upgrade()
-            .filter(|cached| cached.cache.lock().dirty.generation() == self.generation)
+        let cached = self.cached.upgrade()?;
+        let is_current = cached.cache.lock().dirty.generation() == self.generation;
+        is_current.then_some(cached)
     }
 
     /// Marks the data as stored; returns false if it was discarded.
     fn confirm(&self, offset: u64) -> bool {
         let Some(cached) = self.cached.upgrade() else { return false };
-        let mut bytes = cached.cache.lock();
-        let is_current = bytes.dirty.generation() == self.generation;
+        let mut cache = cached.cache.lock();
+        let is_current = cache.dirty.generation() == self.generation;
         if is_current {
-            bytes.confirm(&self.target, offset);
+            cache.confirm(&self.target, offset);
         }
         is_current
     }
@@ -79,7 +78,7 @@ impl SentChanges {
     }
 
     /// Replies to the caller, at most once.
-    pub fn complete_all(&mut self, results: ChangeResults) {
+    pub fn complete(&mut self, results: ChangeResults) {
         if let Some(reply) = self.reply.take() {
             drop(reply.send(results));
         }
@@ -164,12 +163,12 @@ impl MountState {
             false
         });
         cached_files.retain(|file, cached| {
-            let mut bytes = cached.cache.lock();
+            let mut cache = cached.cache.lock();
             let Ok(extents) = replay.tree.extents(*file) else {
-                bytes.discard(FileError::NotFound);
+                cache.discard(FileError::NotFound);
                 return false;
             };
-            bytes.reset(extents.size);
+            cache.reset(extents.size);
             true
         });
     }
@@ -186,6 +185,6 @@ fn complete_all(sent: Vec<SentChanges>, results: RecordResults) {
         let own: RecordResults = results.by_ref().take(part.count).collect();
         // There are no results if an empty record with the same id was applied instead.
         let is_applied = own.len() == part.count;
-        part.complete_all(if is_applied { Ok(own) } else { Err(FileError::Unavailable) });
+        part.complete(if is_applied { Ok(own) } else { Err(FileError::Unavailable) });
     }
 }

@@ -18,8 +18,7 @@ use crate::wire::consensus::SessionId;
 pub struct FileCache {
     /// Extends to the end of the stored file or of the last dirty range, whichever is later.
     pages: SparsePages,
-    /// The valid ranges of `pages`, including the dirty ones. `None` in a private tree, where all
-    /// ranges are valid.
+    /// The valid ranges of `pages`, dirty ones included. `None` in a private tree, where all are.
     valid: Option<ByteRanges>,
     /// The length of the file in the tree.
     stored_len: u64,
@@ -28,8 +27,7 @@ pub struct FileCache {
     modified: Option<u64>,
     /// The file was written on this node. Unlike `modified`, this is never reset.
     was_written: bool,
-    /// Incremented when stored bytes change, so that a fetch that races with the change is not
-    /// cached.
+    /// Incremented when stored bytes change, so that a racing fetch is not cached.
     generation: u64,
     /// Incremented when stored bytes are overwritten or truncated, but not when the file grows.
     rewrites: u64,
@@ -78,8 +76,7 @@ impl FileCache {
         self.modified.filter(|_| self.valid.is_none() || !self.dirty.is_empty())
     }
 
-    /// Call after the modification time was set explicitly, which takes precedence until the next
-    /// write.
+    /// Lets an explicitly set modification time take precedence until the next write.
     pub fn clear_modified(&mut self) {
         self.modified = None;
     }
@@ -128,8 +125,7 @@ impl FileCache {
         self.charged = now;
     }
 
-    /// Copies fetched bytes into the gaps that they cover. Returns false if the budget is
-    /// exhausted.
+    /// Copies fetched bytes into the gaps that they cover. Returns false if memory is exhausted.
     pub fn fill(&mut self, offset: u64, bytes: &[u8]) -> bool {
         let gaps: Vec<_> = self.gaps(offset..offset + bytes.len() as u64).collect();
         for gap in gaps {
@@ -178,8 +174,7 @@ impl FileCache {
         (self.modified, self.was_written) = (Some(now_ns()), true);
     }
 
-    /// Drops the dirty data that a local truncation is about to remove, and returns whether there
-    /// was any.
+    /// Drops the dirty data that a truncation is about to remove; returns whether there was any.
     pub fn drop_dirty_from(&mut self, len: u64, appends_too: bool) -> bool {
         let has_dropped = self.dirty.truncate(len, appends_too);
         self.invalidate(len..u64::MAX);

@@ -49,7 +49,6 @@ pub enum ByteSource {
 }
 
 impl ByteSource {
-    /// Advances the source by this many bytes.
     pub fn skip(self, bytes: u64) -> Self {
         match self {
             Self::Log(at) => Self::Log(at + bytes),
@@ -213,30 +212,26 @@ impl TreeChange {
     /// An upper bound on the bytes that the change takes in a record, excluding its inline data.
     pub fn cost(&self) -> usize {
         const FIXED_COST: usize = 96;
-        FIXED_COST
-            + match self {
-                Self::Create { name, kind: NewEntry::Link(target), .. } => {
-                    name.len() + target.len()
-                }
-                Self::Create { name, .. } | Self::Link { name, .. } | Self::Remove { name, .. } => {
-                    name.len()
-                }
-                Self::Rename { from, to } => from.1.len() + to.1.len(),
-                Self::Hold { files } => files.len() * size_of::<Inode>(),
-                Self::Patch(patch) => patch.parts.len() * 32,
-                Self::Put(put) => FIXED_COST + put.name.len() + put.parts.len() * 64,
-                Self::WriteBack(write) => match &write.target {
-                    WriteTarget::Ranges(ranges) => 2 * FIXED_COST + ranges.len() * 16,
-                    WriteTarget::End(_) => 2 * FIXED_COST,
-                },
-                Self::Conditional(change) => change.cost(),
-                _ => 0,
-            }
+        let variable_cost = match self {
+            Self::Create { name, kind: NewEntry::Link(target), .. } => name.len() + target.len(),
+            Self::Create { name, .. } => name.len(),
+            Self::Link { name, .. } | Self::Remove { name, .. } => name.len(),
+            Self::Rename { from, to } => from.1.len() + to.1.len(),
+            Self::Hold { files } => files.len() * size_of::<Inode>(),
+            Self::Patch(patch) => patch.parts.len() * 32,
+            Self::Put(put) => FIXED_COST + put.name.len() + put.parts.len() * 64,
+            Self::WriteBack(write) => match &write.target {
+                WriteTarget::Ranges(ranges) => 2 * FIXED_COST + ranges.len() * 16,
+                WriteTarget::End(_) => 2 * FIXED_COST,
+            },
+            Self::Conditional(change) => change.cost(),
+            _ => 0,
+        };
+        FIXED_COST + variable_cost
     }
 
-    /// Whether an exhausted quota rejects the change. Only changes that store data in the log are
-    /// metered: a piece was admitted when it was stored, and the number of entries has its own
-    /// limit.
+    /// Whether an exhausted quota rejects the change. Only data in the log is metered: a piece was
+    /// admitted when it was stored, and the number of entries has its own limit.
     pub fn is_metered(&self) -> bool {
         match self {
             Self::Create { kind, .. } => matches!(kind, NewEntry::Link(_)),
@@ -349,9 +344,8 @@ impl TreeRecord {
         }
         let (archive, inline_len) = (number(archive), number(inline_len));
         if archive.saturating_add(inline_len) > MAX_RECORD_SIZE {
-            return Err(malformed(format!(
-                "the record is too large ({archive} + {inline_len} bytes)"
-            )));
+            let reason = format!("the record is too large ({archive} + {inline_len} bytes)");
+            return Err(malformed(reason));
         }
         let (start, end) = (HEADER_LEN + archive, HEADER_LEN + archive + inline_len);
         if bytes.len() < end {

@@ -22,15 +22,12 @@ fn is_below(path: &str, directory: &str) -> bool {
 }
 
 impl ClientPaths {
-    /// Parses the [`bundle::HOME`] member of a bundle.
+    /// Parses the [`bundle::WORKING_DIRECTORY`] member of a bundle.
     pub fn parse(content: &[u8]) -> Option<Self> {
         let mut texts = bundle::decode_strings(content).filter_map(bundle::normalize_path);
-        let directory = components(&texts.next()?).map(str::to_owned).collect();
-        let named = texts
-            .filter(|path| !path.is_empty())
-            .take(MAX_NAMED_PATHS)
-            .map(|path| format!("/{path}"));
-        Some(Self { working_dir: directory, named: named.collect() })
+        let working_dir = components(&texts.next()?).map(str::to_owned).collect();
+        let named = texts.filter(|path| !path.is_empty()).take(MAX_NAMED_PATHS);
+        Some(Self { working_dir, named: named.map(|path| format!("/{path}")).collect() })
     }
 
     /// The absolute path of the working directory; empty if it is the root.
@@ -38,9 +35,8 @@ impl ClientPaths {
         self.working_dir.iter().map(|part| format!("/{part}")).collect()
     }
 
-    /// An older libc strips the leading slash from absolute paths, which makes them look relative
-    /// to the working directory. This guesses whether `path` was absolute. `exists` takes absolute
-    /// paths.
+    /// Guesses whether `path` was absolute: an older libc strips the leading slash, which makes a
+    /// path look relative to the working directory. `exists` takes absolute paths.
     pub fn was_absolute(&self, path: &str, exists: impl Fn(&str) -> bool) -> bool {
         let mut relative: Vec<&str> = self.working_dir.iter().map(String::as_str).collect();
         walk(&mut relative, path);
@@ -68,16 +64,12 @@ impl ClientPaths {
         absolute.len() >= directory.len() && directory.iter().zip(absolute).all(|(a, b)| a == b)
     }
 
-    /// Whether only a part of this directory, given by its absolute path, was uploaded with the
-    /// job. `/tmp` is exempt even if it contains the working directory, because programs create
-    /// temporary files there.
-    pub fn is_partial(&self, directory: &str) -> bool {
-        let parts: Vec<&str> = components(directory).collect();
-        let is_above = directory.is_empty() || directory == "/" || self.is_ancestor(directory);
-        is_above
-            && !self.is_in_working_dir(&parts)
-            && !self.is_named(directory)
-            && directory != "/tmp"
+    /// Whether only a part of the directory at this absolute path was uploaded with the job. `/tmp`
+    /// is exempt even if it contains the working directory, since temporary files go there.
+    pub fn is_partial(&self, dir: &str) -> bool {
+        let parts: Vec<&str> = components(dir).collect();
+        let is_above = dir.is_empty() || dir == "/" || self.is_ancestor(dir);
+        is_above && !self.is_in_working_dir(&parts) && !self.is_named(dir) && dir != "/tmp"
     }
 
     /// The parent directories of the named paths, in which ranks may create files.

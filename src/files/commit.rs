@@ -21,8 +21,7 @@ use crate::clock::now_ns;
 
 /// The size limit of a group commit, which leaves a margin below the limit of a record.
 const MAX_BATCH_SIZE: usize = MAX_RECORD_SIZE - (16 << 10);
-/// The size that a caller without changes counts for, so that a batch of such callers is bounded
-/// too.
+/// The size that a caller without changes counts for, which bounds a batch of such callers.
 const MIN_COST: usize = 96;
 /// How long a record is retried while the log is unavailable.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -136,8 +135,7 @@ impl TreeMount {
         Ok(())
     }
 
-    /// Commits one batch. `failure_pending` is the id of the record whose outcome is indeterminate, if
-    /// any.
+    /// Commits one batch. `in_doubt` is the id of the record whose outcome is indeterminate.
     async fn commit_batch(&self, id: u64, batch: Vec<QueuedChanges>, in_doubt: &mut Option<u64>) {
         debug_assert!(
             self.state.lock().pending.keys().all(|pending| Some(*pending) == *in_doubt),
@@ -161,19 +159,14 @@ impl TreeMount {
             None => Ok(()),
         };
         if result.is_ok() {
-            result = self
-                .send_until_applied(id, record(id, changes).encode(&inline_data), is_metered)
-                .await;
+            let encoded = record(id, changes).encode(&inline_data);
+            result = self.send_until_applied(id, encoded, is_metered).await;
             *in_doubt = (result == Err(FileError::Unavailable)).then_some(id);
         }
         if let Err(error) = result {
-            let waiting = &mut self.state.lock().pending;
-            waiting
-                .get_mut(&id)
-                .into_iter()
-                .flatten()
-                .for_each(|part| part.complete_all(Err(error)));
-            waiting.retain(|id, _| Some(*id) == *in_doubt);
+            let pending = &mut self.state.lock().pending;
+            pending.get_mut(&id).into_iter().flatten().for_each(|part| part.complete(Err(error)));
+            pending.retain(|id, _| Some(*id) == *in_doubt);
         }
     }
 }

@@ -15,12 +15,10 @@ use super::extents::FileExtent;
 use super::mount::TreeMount;
 use super::tree::FileTree;
 
-/// A log is compacted when it has at least this size and is [`GROWTH_FACTOR`] times as large as its
-/// snapshot.
+/// A log is compacted at this size, if it is also [`GROWTH_FACTOR`] times as large as its snapshot.
 const MIN_LOG_SIZE: u64 = if cfg!(test) { 16 << 10 } else { 4 << 20 };
 const GROWTH_FACTOR: u64 = 4;
-/// A log is also compacted when that frees at least this many bytes, and at least a quarter as many
-/// as it rewrites.
+/// A log is also compacted to free at least this many bytes and a quarter of what it rewrites.
 const MIN_GARBAGE: u64 = 32 << 10;
 const PACK_SIZE: u64 = 8 << 20;
 /// Limits the data that one compaction moves out of old packs, because writes wait for it.
@@ -207,8 +205,7 @@ fn sparse_packs(tree: &FileTree) -> Vec<(PieceId, u64)> {
     packs
 }
 
-/// The extents that are in the log, are in sparse packs or are fragments, sorted by file and
-/// offset.
+/// The extents that are in the log, in sparse packs or fragments, sorted by file and offset.
 fn extents_to_move(tree: &FileTree) -> Vec<(Inode, FileExtent)> {
     let sparse: HashSet<PieceId> = sparse_packs(tree).into_iter().map(|(pack, _)| pack).collect();
     let mut moved = Vec::new();

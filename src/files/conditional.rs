@@ -24,8 +24,7 @@ pub struct EntryGuard {
     pub condition: EntryCondition,
 }
 
-/// None of these actions fails with `Exists`, so that error always means that the condition is
-/// false.
+/// No action fails with `Exists`, so that error always means that the condition is false.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ConditionalAction {
     /// Only evaluates the condition.
@@ -38,12 +37,10 @@ pub enum ConditionalAction {
         from: (Inode, String),
         to: (Inode, String),
     },
-    /// Creates the entry as a directory, or updates the modification time of the existing
-    /// directory. It precedes changes inside the directory, so that a second request with the same
-    /// condition fails.
+    /// Creates the entry as a directory, or updates its modification time if it exists. It precedes
+    /// changes inside the directory, so that a second request with the same condition fails.
     Claim,
-    /// Creates nested directories with these names and permissions in the entry's directory, like
-    /// `mkdir -p`.
+    /// Creates nested directories with these names and modes in the entry's directory (`mkdir -p`).
     CreateNested(Vec<(String, u32)>),
 }
 

@@ -6,15 +6,13 @@ use std::collections::BTreeMap;
 
 use super::error::FileError;
 
-/// How long the last record of a sender is remembered, in nanoseconds. This is longer than any
-/// record is retried.
+/// How long a sender's last record is remembered, which is longer than any record is retried.
 pub const DEDUP_WINDOW_NS: u64 = 600_000_000_000;
 
 /// The result of each change of a record.
 pub type RecordResults = Vec<Result<u64, FileError>>;
 
-/// A record id consists of the sender and a sequence number. A sender has one record in flight at a
-/// time.
+/// Combines the sender and a sequence number. A sender has one record in flight at a time.
 pub fn record_id(sender: u32, sequence: u32) -> u64 {
     u64::from(sender) << 32 | u64::from(sequence)
 }
@@ -46,9 +44,7 @@ impl RecordDedupTable {
 
     /// The sender, sequence number, time and results of each entry.
     pub fn all(&self) -> impl Iterator<Item = (u32, u32, u64, RecordResults)> + '_ {
-        self.0
-            .iter()
-            .map(|(sender, (sequence, at, results))| (*sender, *sequence, *at, results.clone()))
+        self.0.iter().map(|(&sender, (seq, at, results))| (sender, *seq, *at, results.clone()))
     }
 
     /// Restores an entry from a snapshot.

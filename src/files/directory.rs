@@ -41,7 +41,6 @@ impl DirectoryEntries {
         self.insert_at(position, name, entry);
     }
 
-    /// Adds a name at a given position.
     pub fn insert_at(&mut self, position: u64, name: &str, entry: Inode) {
         let name: Arc<str> = name.into();
         self.by_name.insert(name.clone(), position);

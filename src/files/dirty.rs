@@ -96,7 +96,6 @@ impl DirtyData {
         self.written.add(range);
     }
 
-    /// Buffers an append.
     pub fn append(&mut self, bytes: &[u8], fence: Option<SessionId>) {
         self.add_fence(fence);
         self.appended_len += bytes.len() as u64;
@@ -120,8 +119,7 @@ impl DirtyData {
         buffer.iter_mut().zip(data).map(|(buffer, byte)| *buffer = *byte).count()
     }
 
-    /// Assigns everything that was written so far to a new flush. Later writes wait for the next
-    /// one.
+    /// Assigns everything written so far to a new flush. Later writes wait for the next one.
     pub fn begin_flush(&mut self) {
         match self.flushing.is_empty() {
             true => self.flushing = std::mem::take(&mut self.written),
@@ -130,8 +128,7 @@ impl DirtyData {
         (self.closed, self.bytes_since_flush) = (self.appended.len(), 0);
     }
 
-    /// The next batch of the current flush. Ranges go before appends, because they may determine
-    /// where the file ends.
+    /// The next batch of the flush. Ranges precede appends, as they may determine the file's end.
     pub fn next_batch(&self) -> Option<WriteTarget> {
         debug_assert!(self.closed <= self.appended.len(), "closed more chunks than there are");
         if self.flushing.is_empty() {
@@ -168,8 +165,7 @@ impl DirtyData {
         Some(chunk)
     }
 
-    /// Drops the ranges from an offset on, and optionally all appends. Returns whether anything was
-    /// dropped.
+    /// Drops the ranges from an offset on, and optionally all appends; returns whether any existed.
     pub fn truncate(&mut self, len: u64, appends_too: bool) -> bool {
         let has_dropped = self.end() > len || (appends_too && self.appended_len > 0);
         self.written.remove(len..u64::MAX);

@@ -1,17 +1,9 @@
 //! The errors of file operations.
 
+use rkyv::{Archive, Deserialize, Serialize};
+
 /// The messages follow `strerror`; the caller adds the path.
-#[derive(
-    rkyv::Archive,
-    rkyv::Serialize,
-    rkyv::Deserialize,
-    Debug,
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    thiserror::Error,
-)]
+#[derive(Archive, Serialize, Deserialize, Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
     #[error("no such file or directory")]
     NotFound,
@@ -35,8 +27,7 @@ pub enum FileError {
     NameTooLong,
     #[error("too many levels of symbolic links")]
     Loop,
-    /// The path is outside the directory that was uploaded with the job, and the command line does
-    /// not name it.
+    /// The path is neither in the job's uploaded directory nor named by the command line.
     #[error("outside the job's working directory")]
     Outside,
     #[error("locked by another owner")]

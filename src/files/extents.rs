@@ -53,7 +53,6 @@ impl FileExtents {
         Self { size, ..Self::default() }
     }
 
-    /// The number of extents.
     pub fn count(&self) -> usize {
         self.rest.len() + usize::from(self.last.is_some())
     }
@@ -86,10 +85,8 @@ impl FileExtents {
         if len < std::mem::replace(&mut self.size, len) {
             self.replace(len, u64::MAX, None, removed);
         }
-        debug_assert!(
-            self.last.is_none_or(|last| last.end() <= len),
-            "an extent outlived truncation"
-        );
+        let end = self.last.map_or(0, |last| last.end());
+        debug_assert!(end <= len, "an extent outlived truncation");
     }
 
     /// Replaces a range with an extent, or with a hole.

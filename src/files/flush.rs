@@ -1,5 +1,4 @@
-//! Write-back: stores a file's dirty data when the file is closed or synchronised, and periodically
-//! while it is open.
+//! Write-back: stores a file's dirty data on close, on sync, and periodically while it is open.
 
 use std::sync::Arc;
 
@@ -20,8 +19,7 @@ const MAX_INLINE_APPEND: u64 = 256 << 10;
 
 impl TreeMount {
     /// Stores everything that was written to a file on this node before the call. On an error the
-    /// data stays dirty, and a later flush tries again. Cancelling the call does not stop the
-    /// flush.
+    /// data stays dirty for a later flush. Cancelling the call does not stop the flush.
     pub async fn flush_file(self: &Arc<Self>, file: &Arc<CachedFile>) -> Result<(), FileError> {
         let generation = {
             let cache = file.cache.lock();
@@ -39,15 +37,11 @@ impl TreeMount {
     pub async fn flush_subtree(self: &Arc<Self>, entry: Inode) -> Result<(), FileError> {
         let dirty: Vec<Arc<CachedFile>> = {
             let state = self.state.lock();
+            let files = &state.cached_files;
             match state.replay.tree.directory(entry) {
                 // Files do not know their directories; it is cheaper to flush them all.
-                Ok(_) => state
-                    .cached_files
-                    .values()
-                    .filter(|cached| cached.is_dirty())
-                    .cloned()
-                    .collect(),
-                Err(_) => state.cached_files.get(&entry).cloned().into_iter().collect(),
+                Ok(_) => files.values().filter(|cached| cached.is_dirty()).cloned().collect(),
+                Err(_) => files.get(&entry).cloned().into_iter().collect(),
             }
         };
         for file in dirty {
@@ -132,9 +126,8 @@ impl TreeMount {
             true => (None, vec![data]),
             false => {
                 let piece = PieceId::random(0);
-                log.put_piece(piece, vec![data])
-                    .await
-                    .inspect_err(|_| log.delete_pieces(vec![piece]))?;
+                let stored = log.put_piece(piece, vec![data]).await;
+                stored.inspect_err(|_| log.delete_pieces(vec![piece]))?;
                 (Some(piece), Vec::new())
             }
         };
@@ -142,15 +135,11 @@ impl TreeMount {
         let write = WriteBack { file: file.inode, fence, piece, target: target.clone() };
         let receipt = WriteReceipt { cached: Arc::downgrade(file), generation, target };
         let change = TreeChange::WriteBack(Box::new(write));
-        let mut results = self
-            .commit_changes(vec![change], inline_data, Some(receipt))
-            .await
-            .inspect_err(|error| {
-                if *error != FileError::Unavailable {
-                    log.delete_pieces(piece.into_iter().collect());
-                }
-            })?;
-        results.pop().unwrap_or(Err(FileError::Unavailable)).map(drop)
+        let results = self.commit_changes(vec![change], inline_data, Some(receipt)).await;
+        if results.as_ref().is_err_and(|error| *error != FileError::Unavailable) {
+            log.delete_pieces(piece.into_iter().collect());
+        }
+        results?.pop().unwrap_or(Err(FileError::Unavailable)).map(drop)
     }
 }
 

@@ -33,18 +33,16 @@ impl TreeMount {
         buffer: &mut [u8],
     ) -> Result<bool, FileError> {
         if let [(at, extent)] = parts[..] {
-            return self
-                .fetch_exact(extent.source, log, &mut buffer[at..at + extent.len as usize])
-                .await;
+            let buffer = &mut buffer[at..at + extent.len as usize];
+            return self.fetch_exact(extent.source, log, buffer).await;
         }
         let fetch = |run: SourceRun| async move {
             let mut bytes = vec![0; run.len as usize];
             let is_present = self.fetch_exact(run.source, log, &mut bytes).await?;
             Ok(is_present.then_some((run, bytes)))
         };
-        let mut fetched = stream::iter(group_into_runs(parts))
-            .map(fetch)
-            .buffer_unordered(MAX_CONCURRENT_REQUESTS);
+        let runs = stream::iter(group_into_runs(parts));
+        let mut fetched = runs.map(fetch).buffer_unordered(MAX_CONCURRENT_REQUESTS);
         while let Some(next) = fetched.next().await {
             let Some((run, bytes)) = next? else { return Ok(false) };
             for (at, extent) in run.parts {
@@ -129,23 +127,20 @@ fn group_into_runs(mut parts: Vec<(usize, FileExtent)>) -> Vec<SourceRun> {
     parts.sort_unstable_by_key(|(_, extent)| position(extent.source));
     let mut runs: Vec<SourceRun> = Vec::new();
     for (at, extent) in parts {
-        let (piece, start) = position(extent.source);
+        let FileExtent { source, len, .. } = extent;
+        let (piece, start) = position(source);
         let joins = |run: &&mut SourceRun| {
             let (run_piece, first) = position(run.source);
             run_piece == piece
                 && start <= first + run.len + MAX_GAP
-                && start + extent.len <= first + MAX_REQUEST_SIZE
+                && start + len <= first + MAX_REQUEST_SIZE
         };
         match runs.last_mut().filter(joins) {
             Some(run) => {
-                run.len = run.len.max(start + extent.len - position(run.source).1);
+                run.len = run.len.max(start + len - position(run.source).1);
                 run.parts.push((at, extent));
             }
-            None => runs.push(SourceRun {
-                source: extent.source,
-                len: extent.len,
-                parts: vec![(at, extent)],
-            }),
+            None => runs.push(SourceRun { source, len, parts: vec![(at, extent)] }),
         }
     }
     runs

@@ -36,6 +36,7 @@ pub struct JobDirectory {
 }
 
 /// The parsed input of a job.
+#[derive(Default)]
 pub struct JobInput {
     /// Files, directories and symbolic links, with their paths in the bundle.
     members: Vec<BundleMember>,
@@ -44,8 +45,7 @@ pub struct JobInput {
     /// Small lazy files are uploaded in packs.
     packs_small_files: bool,
     pub client_paths: Option<ClientPaths>,
-    /// The client also wants removed paths and empty directories, and wants files even if there is
-    /// a call output.
+    /// The client also wants removed paths, empty directories, and files despite a call output.
     pub wants_full_results: bool,
     /// Rank 0's stdin, which is also its call input.
     pub stdin: Bytes,
@@ -70,38 +70,24 @@ pub type TreeListing = BTreeMap<String, (Inode, u64, u32)>;
 impl JobInput {
     /// Parses the input of a job, which is a bundle or else plain stdin.
     pub fn parse(input: &Bytes) -> Result<Self, &'static str> {
-        let mut parsed = Self {
-            members: Vec::new(),
-            lazy_files: Vec::new(),
-            packs_small_files: false,
-            client_paths: None,
-            wants_full_results: false,
-            stdin: input.clone(),
-            environment: Vec::new(),
-        };
         if !input.starts_with(bundle::MAGIC) {
-            return Ok(parsed);
+            return Ok(Self { stdin: input.clone(), ..Self::default() });
         }
-        let members = bundle::members(input)?;
-        parsed.stdin = Bytes::new();
-        for member in members {
+        let mut parsed = Self::default();
+        for member in bundle::members(input)? {
+            let content = &member.read_content;
             match member.path.as_str() {
-                bundle::STDIN => parsed.stdin = member.read_content,
-                bundle::ENVIRONMENT => {
-                    parsed.environment = bundle::decode_environment(&member.read_content)
-                }
+                bundle::STDIN => parsed.stdin = content.clone(),
+                bundle::ENVIRONMENT => parsed.environment = bundle::decode_environment(content),
                 bundle::WORKING_DIRECTORY => {
-                    parsed.client_paths =
-                        parsed.client_paths.or(ClientPaths::parse(&member.read_content))
+                    parsed.client_paths = parsed.client_paths.or(ClientPaths::parse(content))
                 }
                 bundle::OUTPUT => parsed.wants_full_results = true,
                 bundle::LAZY_FILES => {
-                    parsed.lazy_files = bundle::decode_lazy_files(&member.read_content)
+                    parsed.lazy_files = bundle::decode_lazy_files(content)
                         .ok_or("the list of lazily uploaded files is malformed")?;
-                    parsed.packs_small_files = parsed
-                        .lazy_files
-                        .pop_if(|last| *last == bundle::packing_marker())
-                        .is_some();
+                    let marker = parsed.lazy_files.pop_if(|last| *last == bundle::packing_marker());
+                    parsed.packs_small_files = marker.is_some();
                 }
                 _ => parsed.members.push(member),
             }
@@ -191,11 +177,10 @@ struct TreePopulator<'a> {
 
 impl<'a> TreePopulator<'a> {
     fn new(mount: &'a Arc<TreeMount>) -> Self {
-        let next = mount.with_tree(FileTree::next_inode);
+        let next_inode = mount.with_tree(FileTree::next_inode);
         let inodes = HashMap::from([(String::new(), ROOT)]);
-        let (changes, expected, inline_data, deferred) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Self { mount, inodes, next_inode: next, changes, expected, inline_data, size: 0, deferred }
+        let (changes, expected, inline_data, deferred) = Default::default();
+        Self { mount, inodes, next_inode, changes, expected, inline_data, size: 0, deferred }
     }
 
     fn create(&mut self, path: &str, kind: NewEntry, mode: u32) -> Inode {
@@ -203,9 +188,9 @@ impl<'a> TreePopulator<'a> {
         let directory = self.ensure_directory(parent);
         let inode = self.next_inode;
         self.next_inode += 1;
-        let make = TreeChange::Create { directory, name: name.to_owned(), kind, mode };
-        self.size += make.cost();
-        self.changes.push(make);
+        let change = TreeChange::Create { directory, name: name.to_owned(), kind, mode };
+        self.size += change.cost();
+        self.changes.push(change);
         self.expected.push(Some(inode));
         self.inodes.insert(path.to_owned(), inode);
         inode
@@ -292,8 +277,7 @@ impl<'a> TreePopulator<'a> {
 }
 
 impl JobDirectory {
-    /// Opens the working directory in a populated tree, for a rank. Reads the log only if there is
-    /// a path to resolve.
+    /// Opens the working directory for a rank. Reads the log only if there is a path to resolve.
     pub async fn open(
         mount: Arc<TreeMount>,
         client_paths: Option<ClientPaths>,
@@ -333,9 +317,7 @@ impl JobDirectory {
                         path.strip_prefix(&working_dir).and_then(|rest| rest.strip_prefix('/'));
                     let name = match relative {
                         Some(relative) => relative.to_owned(),
-                        None => {
-                            format!("{}{}", bundle::OUTSIDE_PREFIX, path.trim_start_matches('/'))
-                        }
+                        None => [bundle::OUTSIDE_PREFIX, path.trim_start_matches('/')].concat(),
                     };
                     found.insert(name, (inode, entry.attributes.version, entry.attributes.mode));
                 }
@@ -357,11 +339,8 @@ impl JobDirectory {
         let is_new = |path: &String, entry: &(Inode, u64, u32)| {
             initial.get(path) != Some(entry) || self.was_written(entry.0)
         };
-        let changed: Vec<(&String, Inode)> = current
-            .iter()
-            .filter(|(path, entry)| is_new(path, entry))
-            .map(|(path, entry)| (path, entry.0))
-            .collect();
+        let changed = current.iter().filter(|(path, entry)| is_new(path, entry));
+        let changed: Vec<(&String, Inode)> = changed.map(|(path, entry)| (path, entry.0)).collect();
         let is_file = |inode: Inode| {
             self.mount.metadata(inode).is_ok_and(|it| it.kind != FileKind::Directory)
         };
@@ -373,30 +352,21 @@ impl JobDirectory {
         if !output.is_empty() {
             bundle::append(&mut archive, bundle::OUTPUT, &output);
         }
-        let removed: Vec<&str> = initial
-            .keys()
-            .filter(|path| !current.contains_key(*path))
-            .map(String::as_str)
-            .collect();
+        let removed = initial.keys().filter(|path| !current.contains_key(*path));
+        let removed: Vec<&str> = removed.map(String::as_str).collect();
         if wants_full_results && !removed.is_empty() {
             let removed = bundle::encode_strings(removed);
             bundle::append(&mut archive, bundle::REMOVED, &removed);
         }
-        let mut omitted = Vec::new();
+        let (mut omitted, options) = (Vec::new(), (wants_full_results, max_size));
         for (path, inode) in changed {
-            if !self
-                .add_to_bundle(&mut archive, (path, inode), (wants_full_results, max_size))
-                .await?
-            {
+            if !self.add_to_bundle(&mut archive, (path, inode), options).await? {
                 omitted.push(path.clone());
             }
         }
         if !omitted.is_empty() {
-            bundle::append(
-                &mut archive,
-                bundle::OMITTED,
-                &bundle::encode_omitted(&omitted, bundle::omitted_capacity(max_size)),
-            );
+            let list = bundle::encode_omitted(&omitted, bundle::omitted_capacity(max_size));
+            bundle::append(&mut archive, bundle::OMITTED, &list);
         }
         if archive.len() == bundle::MAGIC.len() {
             return Ok(JobResults::default());
@@ -422,9 +392,8 @@ impl JobDirectory {
         let metadata = self.mount.metadata(inode)?;
         match metadata.kind {
             FileKind::Directory => {
-                let is_empty =
-                    |tree: &FileTree| tree.directory(inode).is_ok_and(|it| it.is_empty());
-                if wants_full_results && self.mount.with_tree(is_empty) {
+                let len = self.mount.with_tree(|tree| tree.directory(inode).map(|dir| dir.len()));
+                if wants_full_results && len == Ok(0) {
                     bundle::append(archive, &format!("{path}/"), b"");
                 }
             }
@@ -436,16 +405,14 @@ impl JobDirectory {
                 bundle::append_link(archive, path, &target);
             }
             FileKind::File => {
-                let size = archive.len() as u64
-                    + metadata.size
-                    + bundle::MEMBER_OVERHEAD
-                    + bundle::omitted_capacity(max_size);
+                let overhead = bundle::MEMBER_OVERHEAD + bundle::omitted_capacity(max_size);
+                let size = archive.len() as u64 + metadata.size + overhead;
                 if size > max_size || path.len() > bundle::MAX_PATH {
                     return Ok(false);
                 }
                 let mut bytes = vec![0; usize::try_from(metadata.size).unwrap_or(usize::MAX)];
-                let count =
-                    self.mount.read_file(&self.mount.open_file(inode)?, 0, &mut bytes).await?;
+                let file = self.mount.open_file(inode)?;
+                let count = self.mount.read_file(&file, 0, &mut bytes).await?;
                 bytes.truncate(count);
                 bundle::append_with_mode(archive, path, &bytes, metadata.attributes.mode);
             }

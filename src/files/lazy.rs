@@ -43,14 +43,11 @@ fn part_of(piece: PieceId) -> Option<LazyPartId> {
 
 /// The parts of a lazy file of this length.
 pub fn parts(file: u32, len: u64) -> LazyFileParts {
-    let parts = (0..)
-        .map(|part| (part, u64::from(part) * LAZY_PART_BYTES))
-        .take_while(|(_, offset)| *offset < len);
-    parts
-        .map(|(part, offset)| {
-            (LAZY_PART_BYTES.min(len - offset), Some((piece_of(LazyPartId { file, part }), 0)))
-        })
-        .collect()
+    let offsets = (0..).map(|part| (part, u64::from(part) * LAZY_PART_BYTES));
+    let parts = offsets.take_while(|(_, offset)| *offset < len).map(|(part, offset)| {
+        (LAZY_PART_BYTES.min(len - offset), Some((piece_of(LazyPartId { file, part }), 0)))
+    });
+    parts.collect()
 }
 
 /// The single part of a small file that is uploaded in a pack, at the given offset.
@@ -116,17 +113,14 @@ impl TreeMount {
 
     async fn request_part(&self, part: LazyPartId) -> Result<(), FileError> {
         let (directory, name, kind) = (self.request_dir()?, part.to_string(), NewEntry::File);
-        match self
-            .commit_change(TreeChange::Create { directory, name, kind, mode: REQUEST_MODE })
-            .await
-        {
+        let create = TreeChange::Create { directory, name, kind, mode: REQUEST_MODE };
+        match self.commit_change(create).await {
             Ok(_) | Err(FileError::Exists) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// The parts that readers are waiting for. Fails with [`FileError::NotFound`] if the tree has
-    /// no lazy files.
+    /// The parts that readers wait for; [`FileError::NotFound`] if the tree has no lazy files.
     pub async fn requested_parts(&self) -> Result<Vec<LazyPartId>, FileError> {
         self.refresh().await?;
         let requests = self.request_dir()?;
@@ -136,8 +130,8 @@ impl TreeMount {
         })
     }
 
-    /// Stores an uploaded part of at most [`PART`] bytes. With `can_cache`, it may also be kept for
-    /// the user's later jobs.
+    /// Stores an uploaded part of at most [`LAZY_PART_BYTES`]. With `may_cache`, it may also be
+    /// kept for the user's later jobs.
     pub async fn store_part(
         &self,
         part: LazyPartId,
@@ -152,9 +146,7 @@ impl TreeMount {
             && self.read_lazy_piece(log.as_ref(), (piece, 0), 1).await == Err(FileError::NotFound)
         {
             let cached_name = match self.content_cache.as_ref().filter(|_| may_cache) {
-                Some(content_cache) => {
-                    content_cache.cache.insert(BlobHash::of(&bytes), bytes.clone()).await?
-                }
+                Some(index) => index.cache.insert(BlobHash::of(&bytes), bytes.clone()).await?,
                 None => None,
             };
             let is_linked = match cached_name {
@@ -183,8 +175,7 @@ impl TreeMount {
         let Some(name) = content_cache.cache.find(hash).await? else { return Ok(false) };
         self.refresh().await?;
         if !link_part(log.as_ref(), piece_of(part), name).await? {
-            // The part is already linked to cached content. If that has expired, it must be
-            // uploaded.
+            // The part is already linked. If the cached content has expired, it must be uploaded.
             let found = self.read_lazy_piece(log.as_ref(), (piece_of(part), 0), 1).await;
             if found == Err(FileError::NotFound) {
                 return Ok(false);
@@ -199,9 +190,8 @@ impl TreeMount {
         let is_requested = self.with_tree(|tree| tree.child(directory, &name).is_ok());
         if is_requested {
             // A concurrent upload may have removed the request already.
-            let _ = self
-                .commit_change(TreeChange::Remove { directory, name, is_directory: false })
-                .await;
+            let remove = TreeChange::Remove { directory, name, is_directory: false };
+            let _ = self.commit_change(remove).await;
         }
         Ok(())
     }

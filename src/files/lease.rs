@@ -20,8 +20,7 @@ impl TreeReadLease {
 
     /// Whether it is worth requesting a lease.
     pub fn is_quiet(&self, now: Instant) -> bool {
-        self.last_change
-            .is_none_or(|changed| now.saturating_duration_since(changed) >= QUIET_PERIOD)
+        self.last_change.is_none_or(|at| now.saturating_duration_since(at) >= QUIET_PERIOD)
     }
 
     pub fn set_expiry(&mut self, expires_at: Option<Instant>) {

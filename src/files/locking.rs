@@ -32,13 +32,11 @@ pub struct LockRequest {
     pub session: Option<SessionId>,
     /// The byte range, or [`FLOCK`].
     pub range: Range<u64>,
-    /// Whether it is a write lock.
     pub exclusive: bool,
 }
 
 impl TreeMount {
-    /// Acquires a lock, waiting for conflicting ones until the deadline. Returns the lock's
-    /// session.
+    /// Acquires a lock, waiting for conflicting ones until the deadline. Returns its session.
     pub async fn lock_file(
         &self,
         request: &LockRequest,
@@ -51,8 +49,7 @@ impl TreeMount {
             if is_free {
                 let lock = self.lock_for_request(request)?;
                 let (owner, start, end) = (lock.owner, lock.start, lock.end);
-                // As on Linux, `flock` releases the old lock first, so that two upgrades cannot
-                // deadlock.
+                // As on Linux, `flock` unlocks first, so that two upgrades cannot deadlock.
                 let converts = request.range == FLOCK && request.session.is_some();
                 let unlock = converts.then_some(TreeChange::Unlock { file, owner, start, end });
                 let changes = unlock.into_iter().chain([TreeChange::Lock { file, lock }]).collect();
@@ -86,17 +83,13 @@ impl TreeMount {
         self.refresh().await?;
         // Without a session this node holds no locks, so any placeholder will do.
         let requested = self.lock_for_request(request).or_else(|_| {
-            self.lock_for_request(&LockRequest {
-                session: Some(PRIVATE_SESSION),
-                ..request.clone()
-            })
+            let session = Some(PRIVATE_SESSION);
+            self.lock_for_request(&LockRequest { session, ..request.clone() })
         })?;
         loop {
             let first = self.with_tree(|tree| {
-                tree.locks()
-                    .conflicts(request.file, &requested)
-                    .min_by_key(|held| held.start)
-                    .cloned()
+                let conflicts = tree.locks().conflicts(request.file, &requested);
+                conflicts.min_by_key(|held| held.start).cloned()
             });
             match (&self.log, first.as_ref().map(|held| held.owner.session)) {
                 (Some(log), Some(session)) if log.is_session_expired(session) => {
@@ -119,8 +112,7 @@ impl TreeMount {
         unlocked.map(drop)
     }
 
-    /// Releases all locks of an owner whose call has completed, retrying as long as its session
-    /// lasts.
+    /// Releases all locks of a completed call's owner, retrying as long as its session lasts.
     pub async fn release_locks(&self, owner: LockOwner) {
         let deadline = clock::now() + RELEASE_TIMEOUT;
         let release = TreeChange::Release { session: owner.session, owner: Some(owner.id) };
@@ -138,9 +130,8 @@ impl TreeMount {
 
     /// The session in which this node currently acquires locks.
     pub fn lock_session(&self) -> Result<SessionId, FileError> {
-        self.log
-            .as_ref()
-            .map_or(Ok(PRIVATE_SESSION), |log| log.session().ok_or(FileError::Unavailable))
+        let Some(log) = &self.log else { return Ok(PRIVATE_SESSION) };
+        log.session().ok_or(FileError::Unavailable)
     }
 
     fn lock_for_request(&self, request: &LockRequest) -> Result<FileLock, FileError> {

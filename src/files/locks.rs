@@ -38,7 +38,6 @@ pub struct FileLock {
     pub exclusive: bool,
 }
 
-/// The locks of a tree.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileLocks {
     held: BTreeMap<Inode, Vec<FileLock>>,

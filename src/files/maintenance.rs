@@ -26,9 +26,8 @@ const FILE_SHARE: u64 = 32 << 20;
 const SCARCITY_DIVISOR: u64 = 4;
 /// The interval between rounds of holding and reclaiming unlinked files.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);
-/// An unlinked file is reclaimed when no node has held it for this many rounds. A round counts only
-/// if its record was committed, which excludes outages during which the holders could not write
-/// either.
+/// An unlinked file is reclaimed when no node has held it for this many rounds. Only committed
+/// rounds count, which excludes outages during which the holders could not write either.
 const GRACE_ROUNDS: usize = 6;
 /// Each file takes 8 bytes of the record.
 const MAX_FILES_PER_HOLD: usize = 50_000;
@@ -49,8 +48,7 @@ impl TreeMount {
         cached_files.iter().for_each(|cached| cached.cache.lock().drop_clean());
     }
 
-    /// Evicts closed files that are deleted, idle or in excess. Returns the open and the dirty
-    /// files.
+    /// Evicts closed files that are deleted, idle or in excess. Returns the open and dirty files.
     fn evict(&self) -> Vec<Arc<CachedFile>> {
         let mut guard = self.state.lock();
         let state = &mut *guard;

@@ -42,7 +42,6 @@ pub struct TreeMount {
     pub(super) refreshes: RefreshState,
     /// Held while this node compacts the log.
     pub(super) compacting: AsyncMutex<()>,
-    /// Bounds the memory of flushes.
     pub(super) uploads: Semaphore,
     /// Wakes lock waiters when this node releases a lock.
     pub(super) unlocked: Notify,
@@ -157,8 +156,7 @@ impl TreeMount {
         f(&self.state.lock().replay.tree)
     }
 
-    /// The storage that is still in use: the oldest log from which a node may start, and the
-    /// pieces.
+    /// The storage in use: the oldest log from which a node may start, and the pieces.
     pub async fn live_storage(&self) -> Result<(u64, BTreeSet<PieceId>), FileError> {
         self.refresh().await?;
         // A node that dies during compaction leaves the pointer at the log before the newest.

@@ -8,7 +8,6 @@ use bytes::Bytes;
 
 const PAGE_SIZE: usize = 4 << 10;
 
-/// Only pages that were written are allocated.
 #[derive(Default)]
 pub struct SparsePages {
     /// The initial content, minus anything that was truncated.
@@ -41,10 +40,9 @@ impl SparsePages {
     }
 
     /// Reads from an offset, and returns the number of bytes.
-    pub fn read(&self, offset: u64, buffer: &mut [u8]) -> usize {
+    pub fn read(&self, mut offset: u64, buffer: &mut [u8]) -> usize {
         let rest = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
         let count = rest.min(buffer.len());
-        let mut offset = offset;
         let mut left = &mut buffer[..count];
         while !left.is_empty() {
             let page_offset = (offset % PAGE_SIZE as u64) as usize;
@@ -69,11 +67,10 @@ impl SparsePages {
     }
 
     /// Writes at an offset. A gap after the previous end reads as zeros.
-    pub fn write(&mut self, offset: u64, bytes: &[u8]) {
-        let (mut offset, mut left) = (offset, bytes);
-        while !left.is_empty() {
+    pub fn write(&mut self, mut offset: u64, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
             let page_offset = (offset % PAGE_SIZE as u64) as usize;
-            let (part, rest) = left.split_at((PAGE_SIZE - page_offset).min(left.len()));
+            let (part, rest) = bytes.split_at((PAGE_SIZE - page_offset).min(bytes.len()));
             let number = offset / PAGE_SIZE as u64;
             if !self.pages.contains_key(&number) {
                 let mut page = Box::new([0; PAGE_SIZE]);
@@ -84,15 +81,15 @@ impl SparsePages {
                 page[page_offset..page_offset + part.len()].copy_from_slice(part);
             }
             offset += part.len() as u64;
-            left = rest;
+            bytes = rest;
         }
         self.len = self.len.max(offset);
     }
 
     /// Frees the pages for whose range `keep` is false.
     pub fn retain(&mut self, keep: impl Fn(Range<u64>) -> bool) {
-        self.pages
-            .retain(|number, _| keep(number * PAGE_SIZE as u64..(number + 1) * PAGE_SIZE as u64));
+        let size = PAGE_SIZE as u64;
+        self.pages.retain(|number, _| keep(number * size..(number + 1) * size));
     }
 
     /// Truncates the data, or extends it with zeros.

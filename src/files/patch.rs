@@ -59,9 +59,8 @@ impl TreeMount {
             }
         };
         let patch = FilePatch { file: file.inode, version, parts: patched, piece, len };
-        self.commit_changes(vec![TreeChange::Patch(Box::new(patch))], inline_data, None)
-            .await?
-            .pop()
-            .unwrap_or(Err(FileError::Unavailable))
+        let change = TreeChange::Patch(Box::new(patch));
+        let mut results = self.commit_changes(vec![change], inline_data, None).await?;
+        results.pop().unwrap_or(Err(FileError::Unavailable))
     }
 }

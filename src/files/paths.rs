@@ -29,9 +29,8 @@ impl ResolvedTreePath {
 }
 
 impl FileTree {
-    /// Resolves a path relative to the directory `from`. With `follow`, a symbolic link in the last
-    /// component is followed too. Absolute paths and link targets start at `root`, and `..` never
-    /// leaves it.
+    /// Resolves a path relative to `from`. With `follow`, a symbolic link in the last component is
+    /// followed too. Absolute paths and link targets start at `root`, and `..` never leaves it.
     pub fn resolve(
         &self,
         (root, from): (Inode, Inode),
@@ -48,31 +47,18 @@ impl FileTree {
         // The remaining components, as a stack.
         let mut rest: Vec<String> = components_reversed(path).collect();
         let (mut links, is_directory) = (0, path.ends_with('/') || path.ends_with("/."));
-        let mut found = ResolvedTreePath {
-            directory: current,
-            name: String::new(),
-            entry: Some(current),
-            is_directory,
+        let itself = |directory: Inode| {
+            let (name, entry) = (String::new(), Some(directory));
+            ResolvedTreePath { directory, name, entry, is_directory }
         };
+        let mut found = itself(current);
         while let Some(component) = rest.pop() {
             let names = self.directory(current)?;
-            if component == "." {
-                found = ResolvedTreePath {
-                    directory: current,
-                    name: String::new(),
-                    entry: Some(current),
-                    is_directory,
-                };
-                continue;
-            }
-            if component == ".." {
-                current = if current == root { current } else { names.parent };
-                found = ResolvedTreePath {
-                    directory: current,
-                    name: String::new(),
-                    entry: Some(current),
-                    is_directory,
-                };
+            if component == "." || component == ".." {
+                if component == ".." && current != root {
+                    current = names.parent;
+                }
+                found = itself(current);
                 continue;
             }
             if component.len() > MAX_NAME {
@@ -95,12 +81,7 @@ impl FileTree {
                     }
                     rest.extend(components_reversed(target));
                     if rest.is_empty() {
-                        found = ResolvedTreePath {
-                            directory: current,
-                            name: String::new(),
-                            entry: Some(current),
-                            is_directory,
-                        };
+                        found = itself(current);
                     }
                 }
                 EntryKind::Directory(_) => current = inode,

@@ -43,8 +43,7 @@ impl PutDestination {
     }
 }
 
-/// Pieces that no file refers to yet. They are deleted when this is dropped, unless they are marked
-/// as referenced.
+/// Pieces that no file refers to yet. Dropping this deletes them, unless they are referenced.
 pub struct FileUpload {
     mount: Arc<TreeMount>,
     pieces: Vec<(PieceId, u64)>,
@@ -134,12 +133,8 @@ impl Drop for FileUpload {
 
 impl TreeMount {
     /// Puts a file of at most [`MAX_INLINE_FILE`] bytes.
-    pub async fn put_small(
-        &self,
-        destination: PutDestination,
-        bytes: Bytes,
-    ) -> Result<Inode, FileError> {
-        self.put_small_if(destination, bytes, EntryCondition::default()).await
+    pub async fn put_small(&self, to: PutDestination, bytes: Bytes) -> Result<Inode, FileError> {
+        self.put_small_if(to, bytes, EntryCondition::default()).await
     }
 
     /// Like [`put_small`](Self::put_small), but fails with [`FileError::Exists`] unless the
@@ -151,9 +146,8 @@ impl TreeMount {
         condition: EntryCondition,
     ) -> Result<Inode, FileError> {
         let parts = if bytes.is_empty() { vec![] } else { vec![(bytes.len() as u64, None)] };
-        let mut results = self
-            .commit_changes(vec![destination.into_change(parts, condition)], vec![bytes], None)
-            .await?;
+        let change = destination.into_change(parts, condition);
+        let mut results = self.commit_changes(vec![change], vec![bytes], None).await?;
         results.pop().unwrap_or(Err(FileError::Unavailable))
     }
 }

@@ -10,8 +10,7 @@ use super::mount::TreeMount;
 
 /// The number of bytes that a cache miss fetches, even if fewer were requested.
 const READ_AHEAD_SIZE: u64 = 1 << 20;
-/// Limits the extents and gaps of one fetch, and thereby how long planning it holds the tree's
-/// lock.
+/// Limits the extents and gaps of one fetch, and so how long its planning locks the tree.
 pub(super) const MAX_FETCH_EXTENTS: usize = 16_384;
 /// How often a read is retried because its data was moved or overwritten during the fetch.
 const MAX_RETRIES: usize = 20;
@@ -84,13 +83,9 @@ impl TreeMount {
                 let can_cache = self.budget.used() + READ_AHEAD_SIZE <= self.budget.limit();
                 let fetch_end = if can_cache { at + READ_AHEAD_SIZE } else { end };
                 let (log, generation) = (state.replay.log(), cache.generation());
-                let plan = plan.insert(FetchPlan {
-                    gaps: vec![],
-                    extents: vec![],
-                    end: fetch_end,
-                    log,
-                    generation,
-                });
+                let (gaps, extents) = (Vec::new(), Vec::new());
+                let plan =
+                    plan.insert(FetchPlan { gaps, extents, end: fetch_end, log, generation });
                 for gap in cache.gaps(at..fetch_end) {
                     let capacity =
                         MAX_FETCH_EXTENTS.saturating_sub(plan.extents.len() + plan.gaps.len());
@@ -105,8 +100,7 @@ impl TreeMount {
                 }
                 end = end.min(plan.end);
             }
-            // Read the cached bytes under the same locks, so that they are consistent with the
-            // plan.
+            // Read under the same locks, so that the cached bytes are consistent with the plan.
             (cache.read(at, &mut buffer[..(end - at) as usize]), plan)
         };
         let Some(plan) = plan else { return Ok(Some(count)) };

@@ -1,6 +1,5 @@
-//! Read-ahead across files. Small files are stored next to each other in the log or in a pack, and
-//! are usually read in that order. The second such read therefore also fetches the data that
-//! follows it. Pure.
+//! Read-ahead across files. Small files are adjacent in the log or in a pack, and are usually read
+//! in that order, so the second such read also fetches the data that follows it. Pure.
 
 use std::collections::VecDeque;
 
@@ -60,9 +59,7 @@ impl ReadAheadCache {
     /// The number of bytes to fetch for a read of `len` bytes.
     pub fn fetch_size(&self, source: (u64, ByteSource), len: u64) -> u64 {
         let follows = |window: &ReadAheadWindow| {
-            window
-                .offset_of(source)
-                .is_some_and(|offset| offset <= window.bytes.len() as u64 + MAX_GAP)
+            window.offset_of(source).is_some_and(|at| at <= window.bytes.len() as u64 + MAX_GAP)
         };
         if self.0.iter().any(follows) { len.max(WINDOW_SIZE) } else { len }
     }

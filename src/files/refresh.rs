@@ -40,19 +40,17 @@ pub struct RefreshState {
 impl RefreshState {
     /// `wakeup` leads to [`run_refresher`]; a private tree has none.
     pub fn new(wakeup: Option<mpsc::Sender<()>>) -> Self {
-        let (requested, completed) = (AtomicU64::new(0), watch::Sender::new((0, Ok(()))));
-        Self {
-            replay_lock: AsyncMutex::default(),
-            requested,
-            completed,
-            wakeup,
-            lease: Mutex::default(),
-        }
+        let (replay_lock, requested, lease) = Default::default();
+        Self { replay_lock, requested, completed: watch::Sender::new((0, Ok(()))), wakeup, lease }
     }
 
     /// Fails all current and future refreshes.
     pub fn fail_all(&self) {
         self.complete(u64::MAX, Err(FileError::Unavailable));
+    }
+
+    fn is_replaying(&self) -> bool {
+        self.replay_lock.try_lock().is_err()
     }
 
     fn complete(&self, up_to: u64, result: Result<(), FileError>) {
@@ -65,9 +63,8 @@ impl RefreshState {
 }
 
 impl TreeMount {
-    /// Applies all changes that were acknowledged before this call. One request to the log's
-    /// primary serves all callers that arrived before it was sent and, during a read lease, later
-    /// callers too.
+    /// Applies all changes that were acknowledged before this call. One request to the primary
+    /// serves all callers that arrived before it was sent and, during a read lease, later ones too.
     pub async fn refresh(&self) -> Result<(), FileError> {
         let state = &self.refreshes;
         let Some(wakeup) = &state.wakeup else { return Ok(()) };
@@ -90,8 +87,7 @@ impl TreeMount {
         completion.map_or(Err(FileError::Unavailable), |completion| completion.1)
     }
 
-    /// Catches up on behalf of all waiters. Returns `None` if that would read more than `limit`
-    /// bytes.
+    /// Catches up for all waiters. Returns `None` if that would read more than `limit` bytes.
     async fn refresh_for_waiters(&self, limit: u64) -> Option<Result<(), FileError>> {
         let requested = self.refreshes.requested.load(Ordering::Acquire);
         let result = match self.catch_up(limit).await {
@@ -105,10 +101,7 @@ impl TreeMount {
     /// Reads the log to its end, or returns false if more than `limit` bytes are left. The caller
     /// must hold `replay_lock`.
     pub(super) async fn catch_up(&self, limit: u64) -> Result<bool, FileError> {
-        debug_assert!(
-            self.refreshes.replay_lock.try_lock().is_err(),
-            "the caller holds the replay lock"
-        );
+        debug_assert!(self.refreshes.is_replaying(), "the caller holds the replay lock");
         let log = self.shared_log()?;
         for _ in 0..MAX_LOGS {
             let ((log_id, off), sealed) = {
@@ -139,11 +132,11 @@ impl TreeMount {
             }
             if self.read_log(log_id, off, len).await? {
                 let is_changed = self.state.lock().replay.take_changed();
-                let mut newest = self.refreshes.lease.lock();
-                newest.set_expiry(lease_expiry.flatten());
+                let mut lease = self.refreshes.lease.lock();
+                lease.set_expiry(lease_expiry.flatten());
                 // The initial read of a log does not count as a change.
                 if off > 0 && len > off && is_changed {
-                    newest.record_change(Instant::now());
+                    lease.record_change(Instant::now());
                 }
                 return Ok(true);
             }
@@ -154,13 +147,13 @@ impl TreeMount {
     /// Reads a log from an offset up to `len`. Returns false if the tree continues in another log.
     async fn read_log(&self, log_id: u64, mut off: u64, len: u64) -> Result<bool, FileError> {
         while off < len {
-            let bytes =
-                match self.shared_log()?.read(log_id, off, MAX_READ_SIZE.min(len - off)).await {
-                    Ok(bytes) if !bytes.is_empty() => bytes,
-                    // The log was deleted in the meantime.
-                    Ok(_) | Err(FileError::NotFound) => return Ok(false),
-                    Err(error) => return Err(error),
-                };
+            let max = MAX_READ_SIZE.min(len - off);
+            let bytes = match self.shared_log()?.read(log_id, off, max).await {
+                Ok(bytes) if !bytes.is_empty() => bytes,
+                // The log was deleted in the meantime.
+                Ok(_) | Err(FileError::NotFound) => return Ok(false),
+                Err(error) => return Err(error),
+            };
             off += bytes.len() as u64;
             self.apply_log_bytes(bytes)?;
             if self.state.lock().replay.sealed().is_some() {
@@ -173,10 +166,7 @@ impl TreeMount {
 
     /// Applies the next bytes of the log. The tree is locked for one record at a time.
     pub(super) fn apply_log_bytes(&self, mut bytes: Bytes) -> Result<(), FileError> {
-        debug_assert!(
-            self.refreshes.replay_lock.try_lock().is_err(),
-            "the caller holds the replay lock"
-        );
+        debug_assert!(self.refreshes.is_replaying(), "the caller holds the replay lock");
         loop {
             let mut state = self.state.lock();
             let step = state.replay.step(&mut bytes).map_err(|error| {

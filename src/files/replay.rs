@@ -15,8 +15,7 @@ pub struct TreeReplayer {
     pub tree: Arc<FileTree>,
     /// The log that the extents of `tree` refer to.
     log: u64,
-    /// The tree that is being restored from a snapshot. It replaces `tree` only when it is
-    /// complete.
+    /// The tree that is being restored from a snapshot, which replaces `tree` when it is complete.
     restoring: Option<FileTree>,
     /// Records between `tree` and `restoring` were not read.
     skipped: bool,
@@ -32,8 +31,7 @@ pub struct TreeReplayer {
     snapshot_entries: usize,
     /// The log is sealed: the next one begins at `end`.
     sealed: bool,
-    /// Something other than lazy upload requests has changed since the last
-    /// [`take_changed`](Self::take_changed).
+    /// See [`take_changed`](Self::take_changed).
     changed: bool,
 }
 
@@ -59,12 +57,10 @@ pub struct ReplayedTreeRecord {
 impl TreeReplayer {
     /// The log to read next, and the offset in it.
     pub fn next_read(&self) -> (u64, u64) {
-        match self.sealed {
-            true => (self.end, 0),
-            false => {
-                (self.current_log, self.end - self.current_log + self.partial_record.len() as u64)
-            }
+        if self.sealed {
+            return (self.end, 0);
         }
+        (self.current_log, self.end - self.current_log + self.partial_record.len() as u64)
     }
 
     /// The current log, if it is sealed. Its successor may not exist yet.
@@ -97,8 +93,7 @@ impl TreeReplayer {
         (self.snapshot_size, self.end - self.current_log)
     }
 
-    /// An estimate of the bytes of the snapshot that describe entries which have since been
-    /// removed.
+    /// An estimate of the snapshot's bytes that describe entries which have since been removed.
     pub fn stale_snapshot_bytes(&self) -> u64 {
         let removed = self.snapshot_entries.saturating_sub(self.tree.len()) as u64;
         (self.snapshot_size * removed).checked_div(self.snapshot_entries as u64).unwrap_or(0)
@@ -133,13 +128,10 @@ impl TreeReplayer {
                 TreeRecord::Changes { id, now, changes } => {
                     self.changed |= !are_lazy_requests(&self.tree, &changes);
                     let tree = Arc::make_mut(&mut self.tree);
-                    if let Some(effects) =
-                        tree.apply_record(id, &changes, now, (position + 1, inline_start))
-                    {
-                        return Ok(Some(TreeReplayStep::Record(ReplayedTreeRecord {
-                            id,
-                            effects,
-                        })));
+                    let positions = (position + 1, inline_start);
+                    if let Some(effects) = tree.apply_record(id, &changes, now, positions) {
+                        let record = ReplayedTreeRecord { id, effects };
+                        return Ok(Some(TreeReplayStep::Record(record)));
                     }
                 }
                 TreeRecord::Snapshot(items) => {
@@ -156,29 +148,19 @@ impl TreeReplayer {
         Ok(None)
     }
 
-    /// Switches to the tree that was restored from a snapshot, if there is one. A snapshot is
-    /// stored atomically, so it is complete once the log has been read up to any length that it
-    /// ever had.
+    /// Switches to the tree that was restored from a snapshot, if any. A snapshot is stored
+    /// atomically, so it is complete once the log has been read up to any length that it ever had.
     pub fn finish_snapshot(&mut self) -> Option<TreeReplayStep> {
         let old = std::mem::replace(&mut self.tree, Arc::new(self.restoring.take()?));
         (self.log, self.snapshot_entries) = (self.current_log, self.tree.len());
         Some(TreeReplayStep::Restored { skipped: std::mem::take(&mut self.skipped), old })
     }
 
-    /// Starts over with another log. The current tree stays visible until that log's snapshot has
-    /// been read.
+    /// Starts over with another log. The tree stays visible until that log's snapshot is read.
     pub fn restart_at(&mut self, current_log: u64) {
         let (tree, log) = (self.tree.clone(), self.log);
-        let restoring = Some(FileTree::default());
-        *self = Self {
-            tree,
-            log,
-            restoring,
-            skipped: true,
-            current_log,
-            end: current_log,
-            ..Self::default()
-        };
+        let (restoring, end) = (Some(FileTree::default()), current_log);
+        *self = Self { tree, log, restoring, skipped: true, current_log, end, ..Self::default() };
     }
 }
 

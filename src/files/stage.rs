@@ -20,11 +20,9 @@ const MAX_PACK_FILES: usize = 1_000;
 /// The stored content of one file.
 pub enum StagedFile {
     Empty,
-    /// A small file.
     Packed(PackedFile),
     /// A large file, with pieces of its own.
     Pieces(Box<FileUpload>),
-    /// A file with holes.
     Sparse(Box<SparseFile>),
 }
 
@@ -80,16 +78,9 @@ pub struct FileStaging {
 
 impl FileStaging {
     pub fn new(mount: Arc<TreeMount>) -> Self {
-        let (file, buffer) = (Self::empty_file(&mount), Vec::new());
-        Self {
-            mount,
-            file,
-            buffer,
-            finished_memory: 0,
-            packs: Vec::new(),
-            open_pack: Vec::new(),
-            open_files: 0,
-        }
+        let file = Self::empty_file(&mount);
+        let (buffer, packs, open_pack) = (Vec::new(), Vec::new(), Vec::new());
+        Self { mount, file, buffer, finished_memory: 0, packs, open_pack, open_files: 0 }
     }
 
     fn empty_file(mount: &Arc<TreeMount>) -> SparseFile {
@@ -171,17 +162,11 @@ impl FileStaging {
 
     /// The parts of a small file, and its inline data.
     pub fn parts(&self, file: PackedFile) -> (PutParts, Bytes) {
-        match self.packs.get(file.pack) {
-            Some(pack) => (vec![(file.len, Some((pack.pieces()[0].0, file.offset)))], Bytes::new()),
-            None => {
-                debug_assert_eq!(
-                    file.len,
-                    self.open_pack.len() as u64,
-                    "only a lone file is inline"
-                );
-                (vec![(file.len, None)], Bytes::copy_from_slice(&self.open_pack))
-            }
+        if let Some(pack) = self.packs.get(file.pack) {
+            return (vec![(file.len, Some((pack.pieces()[0].0, file.offset)))], Bytes::new());
         }
+        debug_assert_eq!(file.len, self.open_pack.len() as u64, "only a lone file is inline");
+        (vec![(file.len, None)], Bytes::copy_from_slice(&self.open_pack))
     }
 
     /// See [`FileUpload::set_referenced`].

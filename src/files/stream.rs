@@ -65,7 +65,7 @@ impl FileSnapshot {
         for extent in &self.layout.lock().extents {
             match ranges.last_mut() {
                 Some(last) if last.end == extent.off => last.end += extent.len,
-                _ => ranges.push(extent.off..extent.off + extent.len),
+                _ => ranges.push(extent.off..extent.end()),
             }
         }
         ranges
@@ -90,14 +90,11 @@ impl FileSnapshot {
         Err(FileError::Unavailable)
     }
 
-    /// Whether the file still begins with the data of the snapshot: it is unchanged, or has only
-    /// grown.
+    /// Whether the file still begins with the snapshot's data: it is unchanged, or has only grown.
     fn is_prefix_of(&self, current: &FileMetadata) -> bool {
+        let open = self.open.as_ref();
         current.attributes.version == self.metadata.attributes.version
-            || self
-                .open
-                .as_ref()
-                .is_some_and(|(file, before)| file.cache.lock().rewrites() == *before)
+            || open.is_some_and(|(file, before)| file.cache.lock().rewrites() == *before)
     }
 
     /// `None` if some of the bytes are no longer where the layout says.
@@ -108,11 +105,10 @@ impl FileSnapshot {
     ) -> Result<Option<Bytes>, FileError> {
         let index = |at: u64| (at - range.start) as usize;
         let mut bytes = vec![0; index(range.end)];
-        let first = layout.extents.partition_point(|extent| extent.off + extent.len <= range.start);
+        let first = layout.extents.partition_point(|extent| extent.end() <= range.start);
         let extents = &layout.extents[first..];
-        for batch in extents[..extents.partition_point(|extent| extent.off < range.end)]
-            .chunks(MAX_FETCH_EXTENTS)
-        {
+        let count = extents.partition_point(|extent| extent.off < range.end);
+        for batch in extents[..count].chunks(MAX_FETCH_EXTENTS) {
             let parts = batch.iter().map(|extent| extent.clip(range.start, range.end));
             let parts = parts.map(|extent| (index(extent.off), extent)).collect();
             if !self.mount.gather(parts, layout.log, &mut bytes).await? {

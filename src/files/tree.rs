@@ -71,13 +71,16 @@ pub struct FileTree {
     dedup: RecordDedupTable,
 }
 
+/// The result of one change; see [`TreeEffects::results`].
+type ApplyResult = Result<u64, FileError>;
+
 /// The state of the record that is being applied.
-struct TreeRecordContext<'a> {
+struct TreeRecordContext {
     /// The log position of the record, which becomes the version of the files that it changes.
     version: u64,
     /// The log position of the next unconsumed inline data.
     inline_position: u64,
-    effects: &'a mut TreeEffects,
+    effects: TreeEffects,
 }
 
 impl Default for FileTree {
@@ -160,56 +163,49 @@ impl FileTree {
         positions: (u64, u64),
     ) -> TreeEffects {
         self.now = self.now.max(now);
-        let mut effects = TreeEffects::default();
-        let mut context = TreeRecordContext {
-            version: positions.0,
-            inline_position: positions.1,
-            effects: &mut effects,
-        };
+        let (version, inline_position) = positions;
+        let mut ctx =
+            TreeRecordContext { version, inline_position, effects: TreeEffects::default() };
         for change in changes {
-            let result = self.apply_change(change, &mut context);
-            context.effects.results.push(result);
+            let result = self.apply_change(change, &mut ctx);
+            ctx.effects.results.push(result);
         }
         // A later change of the record may have referred to a piece again.
-        effects.unused.retain(|piece| !self.usage.uses(*piece));
-        effects
+        ctx.effects.unused.retain(|piece| !self.usage.uses(*piece));
+        ctx.effects
     }
 
-    fn apply_change(
-        &mut self,
-        change: &TreeChange,
-        context: &mut TreeRecordContext<'_>,
-    ) -> Result<u64, FileError> {
+    fn apply_change(&mut self, change: &TreeChange, ctx: &mut TreeRecordContext) -> ApplyResult {
+        let now = self.now;
         match change {
-            TreeChange::Create { directory, name, kind: new_entry, mode } => {
-                self.create_entry(*directory, name, new_entry, *mode)
+            TreeChange::Create { directory, name, kind, mode } => {
+                self.create_entry(*directory, name, kind, *mode)
             }
             TreeChange::Link { directory, name, file } => self.link(*directory, name, *file),
             TreeChange::Remove { directory, name, is_directory } => {
-                self.remove(*directory, name, *is_directory, context)
+                self.remove(*directory, name, *is_directory, ctx)
             }
-            TreeChange::Rename { from, to } => self.rename(from, to, context),
+            TreeChange::Rename { from, to } => self.rename(from, to, ctx),
             TreeChange::Write { file, off, len, piece } => {
                 let from = match piece {
                     Some((piece, at)) => ByteSource::Piece(*piece, *at),
-                    None => context.take_inline(*len),
+                    None => ctx.take_inline(*len),
                 };
-                self.write(*file, (*off, *len), from, context)
+                self.write(*file, (*off, *len), from, ctx)
             }
             TreeChange::Append { file, len } => {
-                let from = context.take_inline(*len);
+                let from = ctx.take_inline(*len);
                 let end = self.extents(*file)?.size;
-                self.write(*file, (end, *len), from, context).map(|_| end)
+                self.write(*file, (end, *len), from, ctx).map(|_| end)
             }
-            TreeChange::Resize { file, len } => self.resize(*file, *len, context),
+            TreeChange::Resize { file, len } => self.resize(*file, *len, ctx),
             TreeChange::Grow { file, len } => match self.extents(*file)?.size < *len {
-                true => self.resize(*file, *len, context),
+                true => self.resize(*file, *len, ctx),
                 false => Ok(0),
             },
-            TreeChange::WriteBack(write) => self.write_back(write, context),
-            TreeChange::Patch(patch) => self.patch(patch, context),
+            TreeChange::WriteBack(write) => self.write_back(write, ctx),
+            TreeChange::Patch(patch) => self.patch(patch, ctx),
             TreeChange::Times { entry, accessed, modified } => {
-                let now = self.now;
                 let attributes = &mut self.entry_mut(*entry)?.attributes;
                 attributes.accessed = accessed.unwrap_or(attributes.accessed);
                 attributes.modified = modified.unwrap_or(attributes.modified);
@@ -217,16 +213,15 @@ impl FileTree {
                 Ok(0)
             }
             TreeChange::Mode { entry, mode } => {
-                let now = self.now;
                 let attributes = &mut self.entry_mut(*entry)?.attributes;
                 (attributes.mode, attributes.changed) = (*mode & 0o7777, now);
                 Ok(0)
             }
             TreeChange::Hold { files } => {
-                self.hold(files, context);
+                self.hold(files, ctx);
                 Ok(0)
             }
-            TreeChange::Reclaim { before } => Ok(self.reclaim(*before, context)),
+            TreeChange::Reclaim { before } => Ok(self.reclaim(*before, ctx)),
             TreeChange::Lock { file, lock } => {
                 self.entry(*file)?;
                 self.locks.lock(*file, lock.clone()).map(|()| 0)
@@ -243,10 +238,10 @@ impl FileTree {
                 }
                 Ok(0)
             }
-            TreeChange::Put(put) => self.put(put, context),
-            TreeChange::Conditional(change) => self.apply_conditional(change, context),
+            TreeChange::Put(put) => self.put(put, ctx),
+            TreeChange::Conditional(change) => self.apply_conditional(change, ctx),
             TreeChange::Populated => {
-                self.populated_at = context.version;
+                self.populated_at = ctx.version;
                 Ok(0)
             }
         }
@@ -275,26 +270,19 @@ impl FileTree {
     /// Updates the times and the version of a file whose content has changed.
     fn mark_modified(&mut self, file: Inode, version: u64) {
         debug_assert!(self.entries.contains_key(&file), "wrote to the missing inode {file}");
-        let now = self.now;
-        if let Some(entry) = self.entries.get_mut(&file) {
-            let attributes = &mut entry.attributes;
-            (attributes.modified, attributes.changed, attributes.version) = (now, now, version);
+        if let Some(TreeEntry { attributes, .. }) = self.entries.get_mut(&file) {
+            (attributes.modified, attributes.changed) = (self.now, self.now);
+            attributes.version = version;
         }
     }
 
-    fn create_entry(
-        &mut self,
-        directory: Inode,
-        name: &str,
-        new_entry: &NewEntry,
-        mode: u32,
-    ) -> Result<u64, FileError> {
+    fn create_entry(&mut self, dir: Inode, name: &str, new: &NewEntry, mode: u32) -> ApplyResult {
         check_name(name)?;
         if self.entries.len() >= MAX_ENTRIES {
             return Err(FileError::NoSpace);
         }
-        let kind = match new_entry {
-            NewEntry::Directory => EntryKind::Directory(DirectoryEntries::new(directory)),
+        let kind = match new {
+            NewEntry::Directory => EntryKind::Directory(DirectoryEntries::new(dir)),
             NewEntry::File => EntryKind::File(FileExtents::default()),
             NewEntry::Link(target) if target.is_empty() || target.contains('\0') => {
                 return Err(FileError::Invalid);
@@ -304,37 +292,25 @@ impl FileTree {
             }
             NewEntry::Link(target) => EntryKind::Link(target.as_str().into()),
         };
-        if self.directory(directory)?.get(name).is_some() {
+        if self.directory(dir)?.get(name).is_some() {
             return Err(FileError::Exists);
         }
-        self.insert_entry(directory, name, kind, mode)
+        self.insert_entry(dir, name, kind, mode)
     }
 
     /// Adds an entry. If the name exists, the caller must unlink the entry that it replaces.
-    fn insert_entry(
-        &mut self,
-        directory: Inode,
-        name: &str,
-        kind: EntryKind,
-        mode: u32,
-    ) -> Result<u64, FileError> {
-        let (inode, now) = (self.next_inode, self.now);
-        self.directory_mut(directory)?.add(name, inode);
-        let mode = mode & 0o7777;
-        let attributes = InodeAttributes {
-            accessed: now,
-            modified: now,
-            changed: now,
-            version: 0,
-            mode,
-            links: 1,
-        };
+    fn insert_entry(&mut self, dir: Inode, name: &str, kind: EntryKind, mode: u32) -> ApplyResult {
+        let inode = self.next_inode;
+        self.directory_mut(dir)?.add(name, inode);
+        let (mode, accessed, modified, changed) = (mode & 0o7777, self.now, self.now, self.now);
+        let attributes =
+            InodeAttributes { mode, links: 1, accessed, modified, changed, version: 0 };
         self.entries.insert(inode, TreeEntry { kind, attributes });
         self.next_inode += 1;
         Ok(inode)
     }
 
-    fn link(&mut self, directory: Inode, name: &str, file: Inode) -> Result<u64, FileError> {
+    fn link(&mut self, directory: Inode, name: &str, file: Inode) -> ApplyResult {
         check_name(name)?;
         let entry = self.entry(file)?;
         if let EntryKind::Directory(_) = entry.kind {
@@ -359,20 +335,19 @@ impl FileTree {
         directory: Inode,
         name: &str,
         is_directory: bool,
-        context: &mut TreeRecordContext<'_>,
-    ) -> Result<u64, FileError> {
+        ctx: &mut TreeRecordContext,
+    ) -> ApplyResult {
         let inode = self.child(directory, name)?;
         match (&self.entry(inode)?.kind, is_directory) {
             (EntryKind::Directory(entries), true) if !entries.is_empty() => {
                 return Err(FileError::NotEmpty);
             }
-            (EntryKind::Directory(_), true) => {}
+            (EntryKind::Directory(_), true) | (EntryKind::File(_) | EntryKind::Link(_), false) => {}
             (EntryKind::Directory(_), false) => return Err(FileError::IsDirectory),
             (_, true) => return Err(FileError::NotDirectory),
-            (_, false) => {}
         }
         self.directory_mut(directory)?.remove(name);
-        self.drop_link(inode, context);
+        self.drop_link(inode, ctx);
         Ok(0)
     }
 
@@ -380,8 +355,8 @@ impl FileTree {
         &mut self,
         from: &(Inode, String),
         to: &(Inode, String),
-        context: &mut TreeRecordContext<'_>,
-    ) -> Result<u64, FileError> {
+        ctx: &mut TreeRecordContext,
+    ) -> ApplyResult {
         let moved = self.child(from.0, &from.1)?;
         check_name(&to.1)?;
         let replaced = self.directory(to.0)?.get(&to.1);
@@ -417,7 +392,7 @@ impl FileTree {
             entries.parent = to.0;
         }
         if let Some(replaced) = replaced {
-            self.drop_link(replaced, context);
+            self.drop_link(replaced, ctx);
         }
         Ok(0)
     }
@@ -446,7 +421,7 @@ impl FileTree {
     }
 }
 
-impl TreeRecordContext<'_> {
+impl TreeRecordContext {
     /// Consumes the next `len` bytes of the record's inline data.
     fn take_inline(&mut self, len: u64) -> ByteSource {
         let from = ByteSource::Log(self.inline_position);
@@ -471,19 +446,14 @@ fn check_name(name: &str) -> Result<(), FileError> {
 
 #[path = "tree_content.rs"]
 mod content;
-
 #[path = "tree_orphans.rs"]
 mod orphans;
-
-#[path = "tree_snapshot.rs"]
-mod image;
-
 #[path = "tree_patch.rs"]
 mod patch;
-
 #[path = "tree_put.rs"]
 mod put;
-
+#[path = "tree_snapshot.rs"]
+mod snapshot;
 #[cfg(test)]
 #[path = "tree_tests.rs"]
 mod tests;

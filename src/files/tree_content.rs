@@ -1,6 +1,8 @@
 //! Changes to the contents of files. Each keeps the tree's storage usage up to date. Pure.
 
-use super::{ChangedBytes, EntryKind, FileTree, MAX_FILE_SIZE, TreeEntry, TreeRecordContext};
+use super::{
+    ApplyResult, ChangedBytes, EntryKind, FileTree, MAX_FILE_SIZE, TreeEntry, TreeRecordContext,
+};
 use crate::files::change::{ByteSource, Inode, WriteBack, WriteTarget};
 use crate::files::error::FileError;
 use crate::files::extents::{FileExtent, FileExtents};
@@ -35,9 +37,7 @@ impl FileTree {
         for (file, extent) in moved {
             if let Some(TreeEntry { kind: EntryKind::File(extents), .. }) = entries.get_mut(&file) {
                 usage.add(&extent);
-                extents.write(extent, |old| {
-                    usage.remove(&old);
-                });
+                extents.write(extent, |old| _ = usage.remove(&old));
             }
         }
     }
@@ -46,17 +46,17 @@ impl FileTree {
         &mut self,
         file: Inode,
         (off, len): (u64, u64),
-        from: ByteSource,
-        context: &mut TreeRecordContext<'_>,
-    ) -> Result<u64, FileError> {
+        source: ByteSource,
+        ctx: &mut TreeRecordContext,
+    ) -> ApplyResult {
         let end =
             off.checked_add(len).filter(|end| *end <= MAX_FILE_SIZE).ok_or(FileError::TooLarge)?;
         let (extents, usage) = self.contents(file)?;
-        let extent = FileExtent { off, len, source: from };
+        let extent = FileExtent { off, len, source };
         usage.add(&extent);
-        extents.write(extent, |old| context.effects.unused.extend(usage.remove(&old)));
-        context.record_change(ChangedBytes::Range(file, off..end));
-        self.mark_modified(file, context.version);
+        extents.write(extent, |old| ctx.effects.unused.extend(usage.remove(&old)));
+        ctx.record_change(ChangedBytes::Range(file, off..end));
+        self.mark_modified(file, ctx.version);
         Ok(0)
     }
 
@@ -64,30 +64,30 @@ impl FileTree {
         &mut self,
         file: Inode,
         len: u64,
-        context: &mut TreeRecordContext<'_>,
-    ) -> Result<u64, FileError> {
+        ctx: &mut TreeRecordContext,
+    ) -> ApplyResult {
         if len > MAX_FILE_SIZE {
             return Err(FileError::TooLarge);
         }
         let (extents, usage) = self.contents(file)?;
-        extents.resize(len, |old| context.effects.unused.extend(usage.remove(&old)));
-        context.record_change(ChangedBytes::Length(file, len));
-        self.mark_modified(file, context.version);
+        extents.resize(len, |old| ctx.effects.unused.extend(usage.remove(&old)));
+        ctx.record_change(ChangedBytes::Length(file, len));
+        self.mark_modified(file, ctx.version);
         Ok(0)
     }
 
     pub(super) fn write_back(
         &mut self,
         write: &WriteBack,
-        context: &mut TreeRecordContext<'_>,
-    ) -> Result<u64, FileError> {
+        ctx: &mut TreeRecordContext,
+    ) -> ApplyResult {
         // Data after the record belongs to this change even if it is rejected.
         let data = match write.piece {
             Some(piece) => ByteSource::Piece(piece, 0),
-            None => context.take_inline(write.target.bytes()),
+            None => ctx.take_inline(write.target.bytes()),
         };
         // If it is rejected, nothing refers to its piece.
-        context.effects.unused.extend(write.piece);
+        ctx.effects.unused.extend(write.piece);
         let size = self.extents(write.file)?.size;
         if let Some(session) = write.fence {
             self.locks.check_session(session)?;
@@ -98,7 +98,7 @@ impl FileTree {
         };
         let mut consumed = 0;
         for (off, len) in ranges {
-            self.write(write.file, (*off, *len), data.skip(consumed), context)?;
+            self.write(write.file, (*off, *len), data.skip(consumed), ctx)?;
             consumed += len;
         }
         Ok(size)

@@ -24,35 +24,35 @@ impl FileTree {
     }
 
     /// Decrements the link count of an entry.
-    pub(super) fn drop_link(&mut self, inode: Inode, context: &mut TreeRecordContext<'_>) {
+    pub(super) fn drop_link(&mut self, inode: Inode, ctx: &mut TreeRecordContext) {
         debug_assert!(self.entries.contains_key(&inode), "unlinked the missing inode {inode}");
         let Some(entry) = self.entries.get_mut(&inode) else { return };
         entry.attributes.links = entry.attributes.links.saturating_sub(1);
         entry.attributes.changed = self.now;
         match &entry.kind {
             _ if entry.attributes.links > 0 => {}
-            EntryKind::File(_) => drop(self.orphans.insert(inode, context.version)),
+            EntryKind::File(_) => drop(self.orphans.insert(inode, ctx.version)),
             _ => drop(self.entries.remove(&inode)),
         }
     }
 
-    pub(super) fn hold(&mut self, files: &[Inode], context: &TreeRecordContext<'_>) {
+    pub(super) fn hold(&mut self, files: &[Inode], ctx: &TreeRecordContext) {
         for file in files {
             if let Some(held) = self.orphans.get_mut(file) {
-                *held = context.version;
+                *held = ctx.version;
             }
         }
     }
 
     /// Frees the unlinked files that were last held at or before a position; returns their number.
-    pub(super) fn reclaim(&mut self, before: u64, context: &mut TreeRecordContext<'_>) -> u64 {
+    pub(super) fn reclaim(&mut self, before: u64, ctx: &mut TreeRecordContext) -> u64 {
         let mut count = 0;
         for (file, _) in self.orphans.extract_if(.., |_, held| *held <= before) {
             if let Some(TreeEntry { kind: EntryKind::File(extents), .. }) =
                 self.entries.remove(&file)
             {
                 let unused = extents.iter().filter_map(|extent| self.usage.remove(&extent));
-                context.effects.unused.extend(unused);
+                ctx.effects.unused.extend(unused);
                 count += 1;
             }
         }

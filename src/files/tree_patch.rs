@@ -1,30 +1,26 @@
 //! Applies atomic multi-range writes. Pure.
 
-use super::{FileTree, TreeRecordContext};
+use super::{ApplyResult, FileTree, TreeRecordContext};
 use crate::files::change::{ByteSource, FilePatch};
 use crate::files::error::FileError;
 
 impl FileTree {
-    pub(super) fn patch(
-        &mut self,
-        patch: &FilePatch,
-        context: &mut TreeRecordContext<'_>,
-    ) -> Result<u64, FileError> {
+    pub(super) fn patch(&mut self, patch: &FilePatch, ctx: &mut TreeRecordContext) -> ApplyResult {
         let size = patch.parts.iter().map(|(_, len, _)| *len).sum();
         // If the patch is rejected, nothing refers to its piece.
-        context.effects.unused.extend(patch.piece);
+        ctx.effects.unused.extend(patch.piece);
         // Inline data belongs to this change even if it is rejected.
         let data = match patch.piece {
             Some(piece) => ByteSource::Piece(piece, 0),
-            None => context.take_inline(size),
+            None => ctx.take_inline(size),
         };
         if self.entry(patch.file)?.attributes.version != patch.version {
             return Err(FileError::Locked);
         }
         for (off, len, at) in &patch.parts {
-            self.write(patch.file, (*off, *len), data.skip(*at), context)?;
+            self.write(patch.file, (*off, *len), data.skip(*at), ctx)?;
         }
-        self.resize(patch.file, patch.len, context)?;
-        Ok(context.version)
+        self.resize(patch.file, patch.len, ctx)?;
+        Ok(ctx.version)
     }
 }

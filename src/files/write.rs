@@ -103,8 +103,7 @@ impl TreeMount {
         result.map(drop)
     }
 
-    /// Extends a file with zeros if it is shorter than `len`. Never truncates what other nodes
-    /// wrote.
+    /// Extends a file with zeros to at least `len`. Never truncates what other nodes wrote.
     pub async fn grow_file(
         self: &Arc<Self>,
         file: &Arc<CachedFile>,

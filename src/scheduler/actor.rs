@@ -13,8 +13,7 @@ use crate::net::{Inbound, Net, Peer, ServiceId};
 use crate::wire::MalformedMessage;
 use crate::wire::load::NodeLoad;
 
-/// CPU and memory usage are sampled once per this many reports, because sampling takes
-/// milliseconds.
+/// CPU and memory usage are sampled once per this many reports, since that takes milliseconds.
 const TICKS_PER_SYSTEM_SAMPLE: u64 = 10;
 
 /// Starts the actor, and registers the receiver of load reports.
@@ -24,14 +23,11 @@ pub(super) async fn spawn(
     options: SchedulerOptions,
 ) -> anyhow::Result<Supervised> {
     net.register(ServiceId::Load, Arc::new(ReportReceiver(scheduler.clone())));
-    let factory = move || LoadReporter {
-        scheduler: scheduler.clone(),
-        net: net.clone(),
-        options: options.clone(),
-    };
-    Ok(crate::actor::spawn_supervised(factory).await?)
+    let reporter = LoadReporter { scheduler, net, options };
+    Ok(crate::actor::spawn_supervised(move || reporter.clone()).await?)
 }
 
+#[derive(Clone)]
 struct LoadReporter {
     scheduler: Scheduler,
     net: Net,

@@ -39,8 +39,7 @@ impl LoadGossip {
         (self.rng_state >> 33).checked_rem(bound as u64).unwrap_or(0) as usize
     }
 
-    /// Advances by one period, and returns the recipients and their report. `up` lists the
-    /// connected nodes.
+    /// Advances by one period, and returns the recipients, chosen from `up`, and their report.
     pub fn tick(
         &mut self,
         mut own: NodeLoad,

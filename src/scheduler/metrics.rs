@@ -1,12 +1,8 @@
 //! Metric names of the scheduler.
 
-/// Calls queued for a run permit on this node.
 pub const QUEUED: &str = "faasm_scheduler_queued";
-/// Free run permits on this node.
 pub const FREE_RUN_PERMITS: &str = "faasm_scheduler_free_slots";
-/// Free instance permits on this node.
 pub const FREE_INSTANCE_PERMITS: &str = "faasm_scheduler_free_places";
-/// Calls on this node that are running rather than waiting.
 pub const RUNNING: &str = "faasm_scheduler_running";
 
 /// Registers the metric descriptions.

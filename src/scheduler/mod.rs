@@ -96,6 +96,10 @@ pub struct NodeCapacity {
     pub cores: u32,
 }
 
+fn saturate(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
 /// Estimates a node's guest workers, assuming the default of four run permits per worker.
 fn cores(run_permits: u32) -> u32 {
     (run_permits / 4).max(1)
@@ -143,13 +147,8 @@ impl QueuedStart {
     /// The key of the call's FIFO queue, shared by the user's calls with the same constraints.
     fn queue_key(&self) -> SubqueueKey {
         let mut hasher = DefaultHasher::new();
-        (
-            self.constraints.policy as u8,
-            &self.constraints.pin,
-            self.movable,
-            Arc::as_ptr(&self.function),
-        )
-            .hash(&mut hasher);
+        let PlacementConstraints { policy, pin, .. } = &self.constraints;
+        (*policy as u8, pin, self.movable, Arc::as_ptr(&self.function)).hash(&mut hasher);
         SubqueueKey { user: self.user.clone(), kind: hasher.finish() }
     }
 }
@@ -239,11 +238,10 @@ impl Scheduler {
     pub fn try_run_permit(&self, user_permits: &Arc<UserRunPermits>) -> Option<RunPermit> {
         // Any call that is still queued after this cannot start here, perhaps because it is pinned
         // to a failed node, and must not block others.
-        SchedulerInner::dispatch_queued(&self.inner);
-        self.inner.take_run_permit(user_permits).map(|mut permit| {
-            permit.dispatch_on_drop = true;
-            permit
-        })
+        self.inner.dispatch_queued();
+        let mut permit = self.inner.take_run_permit(user_permits)?;
+        permit.dispatch_on_drop = true;
+        Some(permit)
     }
 
     /// Places a call on a node that is not in `full`. Returns `None` if the call must be queued.
@@ -261,8 +259,7 @@ impl Scheduler {
         }
     }
 
-    /// Chooses a node that is not in `tried`, by the call's policy. Returns `None` if the call must
-    /// wait.
+    /// Chooses a node that is not in `tried`, by the call's policy; `None` if the call must wait.
     pub fn choose(&self, constraints: &PlacementConstraints, tried: &[NodeId]) -> Option<NodeId> {
         let inner = &self.inner;
         let here = NodeCandidate { node: inner.me, capacity: self.capacity(), has_module: true };
@@ -299,7 +296,7 @@ impl Scheduler {
         let here = self.accepts_remote_calls().then(|| NodeCapacity {
             node: self.inner.me,
             free: self.capacity().free_instance_permits,
-            cores: cores(u32::try_from(self.inner.run_permits.total()).unwrap_or(u32::MAX)),
+            cores: cores(saturate(self.inner.run_permits.total())),
         });
         let own_cores = here.map_or(1, |here| here.cores);
         let views = self.inner.views.lock();
@@ -308,10 +305,7 @@ impl Scheduler {
             free: c.capacity.free_instance_permits,
             cores: views.run_permits(c.node).map_or(own_cores, cores),
         });
-        here.into_iter()
-            .chain(others)
-            .filter(|capacity| constraints.allows(capacity.node))
-            .collect()
+        here.into_iter().chain(others).filter(|c| constraints.allows(c.node)).collect()
     }
 
     /// Queues a call; `max_instances` is its function's limit. Returns `false` and does nothing if
@@ -325,7 +319,7 @@ impl Scheduler {
             queue.push(&start.queue_key(), start.call, (max_instances, start));
             self.inner.queued.store(queue.len(), Ordering::SeqCst);
         }
-        SchedulerInner::dispatch_queued(&self.inner);
+        self.inner.dispatch_queued();
         true
     }
 
@@ -385,18 +379,16 @@ impl Scheduler {
 
     /// This node's free capacity, excluding the reserved run permits.
     pub fn capacity(&self) -> CapacityReport {
-        let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+        let unreserved =
+            self.inner.run_permits.free().saturating_sub(self.inner.reserved_permits());
         CapacityReport {
-            free_run_permits: saturate(
-                self.inner.run_permits.free().saturating_sub(self.inner.reserved_permits()),
-            ),
+            free_run_permits: saturate(unreserved),
             free_instance_permits: saturate(self.inner.instance_permits.free()),
             running: saturate(self.inner.running.load(Ordering::SeqCst)),
             live: saturate(self.inner.live.load(Ordering::SeqCst)),
         }
     }
 
-    /// The number of queued calls.
     pub fn queue_len(&self) -> usize {
         self.inner.queued.load(Ordering::SeqCst)
     }
@@ -429,9 +421,8 @@ impl Scheduler {
 }
 
 thread_local! {
-    /// Whether this thread is dispatching queued calls. A call that completes immediately releases
-    /// its run permit, so without this flag a long queue of such calls would be dispatched
-    /// recursively.
+    /// Whether this thread is dispatching queued calls. It prevents recursion through a long queue
+    /// of calls that complete, and so release their run permits, immediately.
     static DISPATCHING: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -444,9 +435,8 @@ impl Drop for DispatchGuard {
 }
 
 impl SchedulerInner {
-    /// The index of the first node to compare. In a large cluster only some nodes are compared,
-    /// starting at a random one, so that nodes with the same reports do not all make the same
-    /// choice.
+    /// The index of the first node to compare. A large cluster compares only some nodes, from a
+    /// random one on, so that nodes with the same reports do not all make the same choice.
     fn first_candidate(&self, views: &NodeViews) -> usize {
         match views.len() {
             0..=MAX_CANDIDATES => 0,
@@ -461,36 +451,22 @@ impl SchedulerInner {
         }
         let _dispatching = DispatchGuard;
         while self.queued.load(Ordering::SeqCst) > 0 && self.run_permits.free() > 0 {
-            let mut taken = None;
-            let popped = {
-                let mut queue = self.queue.lock();
-                let popped = queue.pop(|(limit, start)| {
-                    start.constraints.allows(self.me)
-                        && start.function.live() < *limit as usize
-                        && self.can_take_run_permit(&start.user_permits)
-                });
-                if let Some((limit, start)) = popped {
-                    taken = self.take_run_permit(&start.user_permits);
-                    match taken {
-                        Some(_) => Some(start),
-                        None => {
-                            // Another thread took the permit first, so requeue the call.
-                            queue.push(&start.queue_key(), start.call, (limit, start));
-                            None
-                        }
-                    }
-                } else {
-                    None
-                }
+            let mut queue = self.queue.lock();
+            let popped = queue.pop(|(limit, start)| {
+                start.constraints.allows(self.me)
+                    && start.function.live() < *limit as usize
+                    && self.can_take_run_permit(&start.user_permits)
+            });
+            let Some((limit, start)) = popped else { return };
+            let Some(mut permit) = self.take_run_permit(&start.user_permits) else {
+                // Another thread took the permit first, so requeue the call.
+                queue.push(&start.queue_key(), start.call, (limit, start));
+                return;
             };
-            match (popped, taken) {
-                (Some(start), Some(mut permit)) => {
-                    self.queued.store(self.queue.lock().len(), Ordering::SeqCst);
-                    permit.dispatch_on_drop = true;
-                    (start.on_placed)(StartTarget::Local(permit));
-                }
-                _ => return,
-            }
+            self.queued.store(queue.len(), Ordering::SeqCst);
+            drop(queue);
+            permit.dispatch_on_drop = true;
+            (start.on_placed)(StartTarget::Local(permit));
         }
     }
 

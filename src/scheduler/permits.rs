@@ -12,8 +12,7 @@ use crate::id::NodeId;
 /// How long a node is avoided after it reports that it has reached a function's instance limit.
 const FULL_NODE_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The number of a function's instances on this node, and the other nodes that have reached its
-/// instance limit.
+/// A function's instances on this node, and the other nodes that have reached its instance limit.
 #[derive(Debug, Default)]
 pub struct FunctionUsage {
     live: AtomicUsize,
@@ -88,7 +87,7 @@ impl Drop for CallLoadGuard {
     fn drop(&mut self) {
         self.set_running(false);
         self.inner.live.fetch_sub(1, Ordering::SeqCst);
-        SchedulerInner::dispatch_queued(&self.inner);
+        self.inner.dispatch_queued();
     }
 }
 
@@ -115,8 +114,7 @@ pub struct UserRunPermits(pub(super) AtomicUsize);
 pub struct RunPermit {
     pub(super) inner: Arc<SchedulerInner>,
     pub(super) user_permits: Arc<UserRunPermits>,
-    /// Whether dropping the permit dispatches queued calls. It is false until the permit is handed
-    /// to a call.
+    /// Whether a drop dispatches queued calls; false until the permit is handed to a call.
     pub(super) dispatch_on_drop: bool,
 }
 
@@ -134,7 +132,7 @@ impl Drop for RunPermit {
         self.user_permits.0.fetch_sub(1, Ordering::SeqCst);
         self.inner.run_permits.release();
         if self.dispatch_on_drop {
-            SchedulerInner::dispatch_queued(&self.inner);
+            self.inner.dispatch_queued();
         }
     }
 }

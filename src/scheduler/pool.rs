@@ -3,7 +3,6 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A bounded number of permits.
 #[derive(Debug)]
 pub struct PermitPool {
     taken: AtomicUsize,
@@ -17,9 +16,8 @@ impl PermitPool {
 
     /// Takes a permit if one is free.
     pub fn try_acquire(&self) -> bool {
-        self.taken
-            .try_update(Ordering::SeqCst, Ordering::SeqCst, |n| (n < self.total).then_some(n + 1))
-            .is_ok()
+        let update = |taken| (taken < self.total).then_some(taken + 1);
+        self.taken.try_update(Ordering::SeqCst, Ordering::SeqCst, update).is_ok()
     }
 
     pub fn release(&self) {

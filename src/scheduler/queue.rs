@@ -40,8 +40,8 @@ struct UserQueue {
 
 impl<T> Default for StartQueue<T> {
     fn default() -> Self {
-        let (entries, users, turns) = Default::default();
-        Self { entries, users, round_robin: turns, pushed: 0 }
+        let (entries, users, round_robin) = Default::default();
+        Self { entries, users, round_robin, pushed: 0 }
     }
 }
 
@@ -69,8 +69,7 @@ impl<T> StartQueue<T> {
         Some(entry)
     }
 
-    /// Removes the oldest entry that satisfies `can_start`, from the next user in round-robin order
-    /// who has one.
+    /// Removes the oldest entry that can start, of the next user in round-robin order who has one.
     pub fn pop(&mut self, can_start: impl Fn(&T) -> bool) -> Option<T> {
         for _ in 0..self.round_robin.len() {
             let name = self.round_robin.pop_front()?;
@@ -125,10 +124,8 @@ impl UserQueue {
     /// The subqueue whose head is the oldest that can start. `can_start` is not called again after
     /// it returns true.
     fn oldest_runnable(&self, can_start: impl Fn(CallId) -> bool) -> Option<u64> {
-        let mut heads: Vec<_> = self
-            .subqueues
-            .iter()
-            .take(MAX_SCANNED_SUBQUEUES)
+        let subqueues = self.subqueues.iter().take(MAX_SCANNED_SUBQUEUES);
+        let mut heads: Vec<_> = subqueues
             .filter_map(|(kind, subqueue)| subqueue.front().map(|(seq, call)| (*seq, *call, *kind)))
             .collect();
         heads.sort_unstable_by_key(|(seq, _, _)| *seq);

@@ -1,5 +1,4 @@
-//! The exchange of load reports, and the offloading of queued calls to nodes that report free
-//! capacity.
+//! The exchange of load reports, and the offloading of queued calls to nodes with free capacity.
 
 use std::cell::Cell;
 use std::sync::atomic::Ordering;
@@ -8,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::views::NodeViews;
-use super::{MAX_CANDIDATES, QueuedStart, Scheduler, StartTarget, module_tag, policy};
+use super::{MAX_CANDIDATES, QueuedStart, Scheduler, StartTarget, module_tag, policy, saturate};
 use crate::clock;
 use crate::id::{Incarnation, NodeId};
 use crate::net::Peer;
@@ -19,7 +18,6 @@ impl Scheduler {
     /// This node's load, with the next sequence number.
     pub fn load(&self) -> NodeLoad {
         let inner = &self.inner;
-        let saturate = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         NodeLoad {
             seq: inner.seq.fetch_add(1, Ordering::SeqCst) + 1,
             capacity: self.capacity(),
@@ -33,8 +31,7 @@ impl Scheduler {
         }
     }
 
-    /// Runs one reporting period, and returns the datagrams to send. `up` lists the connected
-    /// nodes, sorted by id.
+    /// Runs one period, and returns the datagrams to send. `up` must be sorted by node id.
     pub fn tick(&self, load: NodeLoad, up: Vec<(NodeId, Incarnation)>) -> Vec<(NodeId, Bytes)> {
         let nodes: Vec<_> = up.iter().map(|(node, _)| *node).collect();
         let (recipients, report) = {
@@ -119,13 +116,8 @@ impl Scheduler {
                 inner.queued.store(queue.len(), Ordering::SeqCst);
                 popped
             };
-            let target = target.get();
-            match (popped, target) {
-                (Some((_, start)), Some(node)) => {
-                    (start.on_placed)(StartTarget::Remote(self.remote_permit(node)))
-                }
-                _ => return,
-            }
+            let (Some((_, start)), Some(node)) = (popped, target.get()) else { return };
+            (start.on_placed)(StartTarget::Remote(self.remote_permit(node)));
         }
     }
 }

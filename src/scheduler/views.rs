@@ -87,17 +87,16 @@ impl NodeViews {
     pub fn record_rumor(&mut self, rumor: &LoadRumor, now: Instant) {
         let age = Duration::from_millis(rumor.age_ms.into());
         let node = NodeId(rumor.node.into());
-        let known = self.up.binary_search_by_key(&node, |(node, _)| *node).ok();
-        let known = known
-            .and_then(|at| self.up.get(at))
-            .filter(|(_, incarnation_up)| rumor.matches_incarnation(*incarnation_up));
-        let (Some((_, incarnation)), true) = (known.copied(), age < MAX_REPORT_AGE) else { return };
+        let Ok(at) = self.up.binary_search_by_key(&node, |(node, _)| *node) else { return };
+        let (_, incarnation) = self.up[at];
+        if !rumor.matches_incarnation(incarnation) || age >= MAX_REPORT_AGE {
+            return;
+        }
         let measured = now.checked_sub(age).unwrap_or(now);
         let is_new = self.position(node).is_err();
         let view = self.entry(node, incarnation, measured);
-        let has_direct_report = view
-            .reported_at
-            .is_some_and(|at| now.saturating_duration_since(at) < DIRECT_REPORT_PRECEDENCE);
+        let is_recent = |at| now.saturating_duration_since(at) < DIRECT_REPORT_PRECEDENCE;
+        let has_direct_report = view.reported_at.is_some_and(is_recent);
         if has_direct_report || (measured <= view.measured_at && !is_new) {
             return;
         }
@@ -236,14 +235,12 @@ impl NodeView {
     }
 
     fn candidate(&self, module: u64) -> NodeCandidate {
+        let (reported, in_flight) = (self.capacity, self.in_flight);
         let capacity = CapacityReport {
-            free_run_permits: self.capacity.free_run_permits.saturating_sub(self.in_flight),
-            free_instance_permits: self
-                .capacity
-                .free_instance_permits
-                .saturating_sub(self.in_flight),
-            running: self.capacity.running.saturating_add(self.in_flight),
-            live: self.capacity.live.saturating_add(self.in_flight),
+            free_run_permits: reported.free_run_permits.saturating_sub(in_flight),
+            free_instance_permits: reported.free_instance_permits.saturating_sub(in_flight),
+            running: reported.running.saturating_add(in_flight),
+            live: reported.live.saturating_add(in_flight),
         };
         let has_module = self.modules.contains(&module) || self.tags.contains(&tag(module));
         NodeCandidate { node: self.node, capacity, has_module }

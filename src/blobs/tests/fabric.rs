@@ -172,6 +172,14 @@ impl RemoteBlobs for FabricPort {
     }
 }
 
+impl Blobs {
+    /// The nodes that should store a blob.
+    pub fn targets(&self, hash: &BlobHash) -> Vec<NodeId> {
+        let BlobBackend::Nodes(store, _) = &self.backend else { panic!("not on nodes") };
+        store.members.targets(hash)
+    }
+}
+
 /// Some nodes, all in this process.
 pub struct FabricCluster {
     pub fabric: TestFabric,
