@@ -82,11 +82,7 @@ impl Actor for CallsTicker {
         me.send_interval(TICK, || Message::Tick);
         let mut peers = self.service.calls.node.net.peers();
         self.service.calls.node.spawn(async move {
-            while peers.changed().await.is_ok() {
-                if me.cast(Message::PeersChanged).is_err() {
-                    return;
-                }
-            }
+            while peers.changed().await.is_ok() && me.cast(Message::PeersChanged).is_ok() {}
         });
         Ok(CallMaintenance::new(self.service.clone()))
     }

@@ -70,24 +70,17 @@ impl CallService {
                 calls.on_start_response(from.node, (call, attempt), Err(error), capacity);
             }
             CallMessage::Done(done) => calls.on_report(from.node, done, body)?,
-            CallMessage::Cancel(call, attempt) => {
-                calls.handle(TreeEvent::Withdrawn((call, attempt)))
-            }
-            CallMessage::CancelTree(root, fencing_token) => {
-                calls.cancel_here(CancelScope::Tree(root, fencing_token))
-            }
-            CallMessage::CancelDescendants(call) => {
-                calls.cancel_here(CancelScope::Descendants(call))
-            }
+            CallMessage::Cancel(call, at) => calls.handle(TreeEvent::Withdrawn((call, at))),
+            CallMessage::CancelTree(id, token) => calls.cancel_here(CancelScope::Tree(id, token)),
+            CallMessage::CancelDescendants(id) => calls.cancel_here(CancelScope::Descendants(id)),
             CallMessage::WaitsForLock(call) => calls.handle(TreeEvent::WaitsForLock(call)),
             CallMessage::Job(job, message) => self.jobs.on_message(from.node, job, message, &body),
             CallMessage::StoreRecord(record) => {
-                self.records.in_memory.insert(StoredRecord::from_wire(*record, body).ok_or_else(
-                    || {
-                        let reason = "the body does not match its declared length".to_owned();
-                        MalformedMessage { what: "call record", reason }
-                    },
-                )?);
+                let Some(stored) = StoredRecord::from_wire(*record, body) else {
+                    let reason = "the body does not match its declared length".to_owned();
+                    return Err(MalformedMessage { what: "call record", reason });
+                };
+                self.records.in_memory.insert(stored);
             }
         }
         Ok(())
@@ -120,8 +113,8 @@ impl CallService {
                 CallReply::Calls(records.local_summaries(user.as_deref(), after, limit as usize))
             }
             CallRequest::ListRecords(list) => CallReply::Rows(records.local_roots(&list)),
-            CallRequest::FenceTree(root, fencing_token) => {
-                done_or(CallReply::Pending, calls.fence(root, fencing_token))
+            CallRequest::FenceTree(id, token) => {
+                done_or(CallReply::Pending, calls.fence(id, token))
             }
             CallRequest::TakeOver(user, key, len) => {
                 calls.payloads.take_over(from.node, user, key, len)

@@ -42,8 +42,7 @@ impl CallTransport for Net {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<(CallReply, Bytes), RequestError>> {
         Box::pin(async move {
-            let reply = Net::request(self, to, ServiceId::Calls, &request, body, deadline);
-            let reply = reply.await?;
+            let reply = Net::request(self, to, ServiceId::Calls, &request, body, deadline).await?;
             let head = decode("call reply", &reply.head);
             let head = head.map_err(|error| RequestError::Failed(to, error.to_string()))?;
             Ok((head, reply.body))
@@ -68,10 +67,8 @@ impl CallTransport for Net {
             }
             let max_len = usize::try_from(len).unwrap_or(usize::MAX);
             let bytes = stream.read_to_end(max_len).await.map_err(|error| error.to_string())?;
-            let is_complete = bytes.len() as u64 == len;
-            is_complete
-                .then(|| bytes.into())
-                .ok_or_else(|| "the transfer was incomplete".to_owned())
+            let complete = (bytes.len() as u64 == len).then(|| Bytes::from(bytes));
+            complete.ok_or_else(|| "the transfer was incomplete".to_owned())
         };
         Box::pin(async move {
             let fetched = tokio::time::timeout_at(deadline.into(), fetch).await;
@@ -95,16 +92,9 @@ impl ConsensusView for Consensus {
 
     fn record_holders(&self) -> BTreeSet<NodeId> {
         let live = self.live_members();
-        let not_draining: BTreeSet<_> = live
-            .iter()
-            .filter(|(_, _, is_draining)| !is_draining)
-            .map(|(node, ..)| *node)
-            .collect();
-        if not_draining.is_empty() {
-            live.into_iter().map(|(node, ..)| node).collect()
-        } else {
-            not_draining
-        }
+        let all_draining = live.iter().all(|(_, _, is_draining)| *is_draining);
+        let holders = live.into_iter().filter(|(_, _, is_draining)| all_draining || !is_draining);
+        holders.map(|(node, ..)| node).collect()
     }
 
     fn own_session(&self) -> Option<u64> {

@@ -25,11 +25,8 @@ impl CallService {
         let start = clock::now();
         node.scheduler.stop_accepting();
         let leaving = || CallRequest::Leaving(node.scheduler.load());
-        let confirmations = node
-            .connected()
-            .into_keys()
-            .map(|to| node.poll_until_done(to, leaving, start + PEER_CONFIRM_TIMEOUT));
-        if join_all(confirmations).await.contains(&false) {
+        let confirm = |to| node.poll_until_done(to, leaving, start + PEER_CONFIRM_TIMEOUT);
+        if join_all(node.connected().into_keys().map(confirm)).await.contains(&false) {
             tracing::info!("a peer did not confirm the shutdown and may still send calls");
         }
         self.wait_until_idle(clock::remaining(start + grace)).await;

@@ -61,35 +61,28 @@ impl UserAccount {
         }
     }
 
-    fn try_acquire(
-        self: &Arc<Self>,
-        instance_permit: Option<InstancePermit>,
-    ) -> Option<CallPermit> {
+    fn try_acquire(self: &Arc<Self>, instance: Option<InstancePermit>) -> Option<CallPermit> {
         let share = self.live.share_within(1, self.quota().min(self.live.limit()))?;
-        Some(CallPermit {
-            _instance_permit: instance_permit,
-            _user: (share, self.clone()),
-            function_permit: None,
-        })
+        Some(CallPermit { _instance: instance, _user: (share, self.clone()), function: None })
     }
 }
 
 /// The right to have one call on this node. Released when dropped.
 pub struct CallPermit {
     /// `None` for a job, which runs no instance.
-    _instance_permit: Option<InstancePermit>,
+    _instance: Option<InstancePermit>,
     _user: (ByteShare, Arc<UserAccount>),
-    function_permit: Option<FunctionPermit>,
+    function: Option<FunctionPermit>,
 }
 
 impl CallPermit {
     /// Counts the call as an instance of its function, unless it is counted already. Returns
     /// `false` if the function has `limit` instances.
     pub fn count_instance(&mut self, usage: &Arc<FunctionUsage>, limit: u32) -> bool {
-        if self.function_permit.is_none() {
-            self.function_permit = usage.try_acquire(limit);
+        if self.function.is_none() {
+            self.function = usage.try_acquire(limit);
         }
-        self.function_permit.is_some()
+        self.function.is_some()
     }
 }
 
@@ -115,13 +108,8 @@ pub struct CallAccounts {
 impl CallAccounts {
     pub(super) fn new(node: Arc<CallPorts>) -> Self {
         let (functions, users, admitting) = Default::default();
-        Self {
-            budget: OutputBudget::new(node.options.held_bytes),
-            node,
-            functions,
-            users,
-            admitting,
-        }
+        let budget = OutputBudget::new(node.options.held_bytes);
+        Self { budget, node, functions, users, admitting }
     }
 
     /// Looks up the current version of a function in this node's replica of the registry.
@@ -210,7 +198,6 @@ impl CallAccounts {
         self.node.scheduler.is_accepting().then_some(guard).ok_or_else(stopping)
     }
 
-    /// The number of calls that are being admitted.
     pub fn admitting(&self) -> usize {
         self.admitting.load(Ordering::SeqCst)
     }
@@ -221,10 +208,8 @@ impl CallAccounts {
         let user = &spec.user;
         if spec.role.job().is_some() {
             let detail = format!("user {} has too many concurrent calls on this node", user.name);
-            return user
-                .try_acquire(None)
-                .map(Some)
-                .ok_or_else(|| CallError::new(Errno::Full, detail));
+            let permit = user.try_acquire(None).ok_or_else(|| CallError::new(Errno::Full, detail));
+            return permit.map(Some);
         }
         match self.check_queue(user).ok().and_then(|()| self.try_local_permit(user)) {
             None if self.node.scheduler.nodes_with_instance_permits(&spec.needs).is_empty() => {
@@ -242,10 +227,9 @@ impl CallAccounts {
     /// Fails with `FAASM_EFULL` if the user's queue on this node is full.
     pub fn check_queue(&self, user: &UserAccount) -> Result<(), CallError> {
         if self.node.scheduler.is_queue_full(&user.name) {
-            Err(self.queue_full_error())
-        } else {
-            Ok(())
+            return Err(self.queue_full_error());
         }
+        Ok(())
     }
 
     pub(super) fn queue_full_error(&self) -> CallError {

@@ -15,7 +15,7 @@ use super::tree::{CancelScope, TreeEvent};
 use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::id::{FunctionKey, NodeId};
-use crate::instance::TerminationReason;
+use crate::instance::TerminationReason::ParentLost;
 use crate::net::Peer;
 use crate::scheduler::RunPermit;
 use crate::wire::MalformedMessage;
@@ -67,13 +67,8 @@ impl Calls {
                         }
                     }
                     let run_permit = calls.node.scheduler.try_run_permit(&spec.user.run_permits);
-                    let live = LiveCall::new(
-                        Arc::new(spec),
-                        attempt,
-                        Some(from),
-                        Some(permit),
-                        run_permit,
-                    );
+                    let spec = Arc::new(spec);
+                    let live = LiveCall::new(spec, attempt, Some(from), Some(permit), run_permit);
                     calls.admit(from, live, true);
                 });
             }
@@ -104,9 +99,7 @@ impl Calls {
         };
         let run_permit = self.node.scheduler.try_run_permit(&spec.user.run_permits);
         match run_permit {
-            None if !may_queue => {
-                return Err(CallError::new(Errno::Full, "no run permit is free"));
-            }
+            None if !may_queue => return Err(CallError::new(Errno::Full, "no run permit is free")),
             None if !spec.role.is_rank() => self.accounts.check_queue(&spec.user)?,
             _ => {}
         }
@@ -119,18 +112,13 @@ impl Calls {
         // If the connection closed during admission, the origin has already abandoned this attempt.
         let link = self.node.peers().get(&from.node).map(|now| now.up.map(|peer| peer.link));
         if link.is_some_and(|link| link != Some(from.link)) {
-            self.handle(TreeEvent::Cancel(
-                CancelScope::Attempts(id),
-                TerminationReason::ParentLost,
-            ));
+            self.handle(TreeEvent::Cancel(CancelScope::Attempts(id), ParentLost));
         }
     }
 
     pub(super) fn send_rejection(&self, to: NodeId, (call, attempt): AttemptId, error: CallError) {
-        self.node.notify(
-            to,
-            &CallMessage::Rejected(call, attempt, error, self.node.scheduler.capacity()),
-        );
+        let capacity = self.node.scheduler.capacity();
+        self.node.notify(to, &CallMessage::Rejected(call, attempt, error, capacity));
     }
 
     /// Handles another node's confirmation or rejection of a call that was sent to it.
@@ -177,10 +165,8 @@ fn validate_start(start: &StartCall, input: &[u8]) -> Result<FunctionKey, String
     if input.len() as u64 != inline_len || start.input_len > MAX_INPUT_BYTES {
         return Err("the input is too large or does not match its declared length".to_owned());
     }
-    if start
-        .rank_assignment
-        .as_ref()
-        .is_some_and(|(assignment, _)| assignment.rank as usize >= assignment.nodes.len())
+    if let Some((assignment, _)) = &start.rank_assignment
+        && assignment.rank as usize >= assignment.nodes.len()
     {
         return Err("the rank is outside its world".to_owned());
     }

@@ -53,7 +53,7 @@ impl OutputBudget {
             || self.all.used() + bytes > threshold
     }
 
-    /// The number of bytes in use.
+    #[cfg(test)]
     pub fn held(&self) -> usize {
         self.all.used() as usize
     }

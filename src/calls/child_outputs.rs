@@ -86,9 +86,8 @@ impl Calls {
             };
             // Without capacity, the takeover is never confirmed to the other node.
             if let Some(payload) = spilled.or_else(in_memory) {
-                calls
-                    .payloads
-                    .pin(key, PinnedOutput { user: user.name.to_string(), reader, payload });
+                let user = user.name.to_string();
+                calls.payloads.pin(key, PinnedOutput { user, reader, payload });
             }
         })
     }
@@ -116,7 +115,9 @@ impl Calls {
     }
 
     async fn release_outputs_of(&self, node: NodeId, parents: &[CallId]) {
-        let registry = &self.node.consensus;
+        let consensus = &self.node.consensus;
+        let has_lost_session =
+            || consensus.session_is_live() && consensus.session_of(node).is_none();
         for parents in parents.chunks(MAX_PARENTS_PER_REQUEST).map(<[_]>::to_vec) {
             let completed = if node == self.node.me {
                 self.completed_among(parents)
@@ -124,9 +125,7 @@ impl Calls {
                 match self.node.request(node, CallRequest::Completed(parents.clone())).await {
                     Some((CallReply::Completed(completed), _)) => completed,
                     // A node that has lost its session has aborted its calls.
-                    _ if registry.session_is_live() && registry.session_of(node).is_none() => {
-                        parents
-                    }
+                    _ if has_lost_session() => parents,
                     _ => return,
                 }
             };
@@ -139,12 +138,8 @@ impl Calls {
     async fn write_to_disk(&self, user: &UserAccount, bytes: Bytes) -> Option<StoredPayload> {
         match self.node.spill.as_ref()?.write(&user.spilled, bytes).await {
             Ok(file) => return Some(StoredPayload::Disk(Arc::new(file))),
-            Err(SpillError::Io(error)) => {
-                tracing::warn!(%error, "failed to spill an output")
-            }
-            Err(error) => {
-                tracing::debug!(%error, "skipped spilling an output")
-            }
+            Err(SpillError::Io(error)) => tracing::warn!(%error, "failed to spill an output"),
+            Err(error) => tracing::debug!(%error, "skipped spilling an output"),
         }
         None
     }
@@ -159,10 +154,8 @@ impl Calls {
         let key =
             PayloadKey { call: spec.call, attempt: outcome.attempt, kind: PayloadKind::Output };
         let user = spec.key.user.to_string();
-        CallOutcome {
-            output: self.payloads.pin(key, PinnedOutput { user, reader, payload }),
-            ..outcome
-        }
+        let output = self.payloads.pin(key, PinnedOutput { user, reader, payload });
+        CallOutcome { output, ..outcome }
     }
 }
 

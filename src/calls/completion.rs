@@ -132,10 +132,8 @@ impl PendingCall {
     pub fn wait_admitted(&mut self) -> impl Future<Output = Result<(), CallError>> + use<> {
         let rejection = self.rejection.take();
         async move {
-            match rejection {
-                Some(rejection) => rejection.await.map_or(Ok(()), Err),
-                None => Ok(()),
-            }
+            let Some(rejection) = rejection else { return Ok(()) };
+            rejection.await.map_or(Ok(()), Err)
         }
     }
 }

@@ -45,8 +45,8 @@ impl Calls {
             Ok(None) => None,
             Ok(Some(StartTarget::Remote(remote))) => return self.route(call, remote),
             Err(error) => {
-                return self
-                    .handle(TreeEvent::PlacementFailed((call.spec.call, call.attempt), error));
+                let id = (call.spec.call, call.attempt);
+                return self.handle(TreeEvent::PlacementFailed(id, error));
             }
         };
         let live = LiveCall::new(call.spec, call.attempt, None, call.permit, run_permit);
@@ -89,9 +89,8 @@ impl Calls {
                 if call.permit.is_none() {
                     let mut others = scheduler.nodes_with_instance_permits(&spec.needs).into_iter();
                     let next = others.find(|node| !call.rejected_by.contains(node));
-                    return next
-                        .map(remote_start)
-                        .ok_or_else(|| self.accounts.no_capacity_error(&spec.user));
+                    let no_capacity = || self.accounts.no_capacity_error(&spec.user);
+                    return next.map(remote_start).ok_or_else(no_capacity);
                 }
                 let mut excluded = spec.usage.full(clock::now());
                 excluded.extend(spec.is_at_instance_limit().then_some(self.node.me));
@@ -139,8 +138,7 @@ impl Calls {
     fn enqueue(self: &Arc<Self>, live: &Arc<LiveCall>) {
         let spec = &live.spec;
         let is_rank = spec.role.is_rank();
-        let calls = self.clone();
-        let queued = live.clone();
+        let (calls, queued) = (self.clone(), live.clone());
         let waiting = QueuedStart {
             call: spec.call,
             user: spec.key.user.clone(),
@@ -152,13 +150,9 @@ impl Calls {
             on_placed: Box::new(move |placement| match placement {
                 StartTarget::Local(run_permit) => calls.run(queued, run_permit),
                 StartTarget::Remote(remote) => {
-                    let call = UnplacedCall {
-                        spec: queued.spec.clone(),
-                        attempt: queued.attempt,
-                        permit: queued.take_permit(),
-                        rejected_by: Vec::new(),
-                    };
-                    calls.route(call, remote);
+                    let (spec, attempt) = (queued.spec.clone(), queued.attempt);
+                    let (permit, rejected_by) = (queued.take_permit(), Vec::new());
+                    calls.route(UnplacedCall { spec, attempt, permit, rejected_by }, remote);
                 }
             }),
         };
@@ -200,8 +194,7 @@ impl Calls {
             attempt = live.attempt.0,
         );
         span.in_scope(|| tracing::debug!("starting call"));
-        let calls = self.clone();
-        let finished = live.clone();
+        let (calls, finished) = (self.clone(), live.clone());
         let mut task = CallTask {
             call: spec.description.clone(),
             control: live.control.clone(),

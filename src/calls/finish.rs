@@ -40,7 +40,7 @@ impl Calls {
         }
         self.latency.record(times.ended_us.saturating_sub(times.accepted_us) as f64 / 1e6);
         let rank = live.rank.get().map(|rank| rank.clone().finish());
-        let end = CallOutcome {
+        let outcome = CallOutcome {
             result: task.result,
             output: CallPayload::InMemory(task.output),
             // A rank's output is in the log of its job.
@@ -54,17 +54,17 @@ impl Calls {
             rank,
         };
         // A small output for another node travels with the report, so it is never spilled here.
-        let len = end.output.memory_len();
+        let len = outcome.output.memory_len();
         let stays_here = live.caller.is_none() || len > INLINE_MAX;
         match live.output_reader(node) {
             Some(reader) if stays_here && self.should_spill(&live.spec.user, len) => {
                 let (calls, live) = (self.clone(), live.clone());
                 self.node.spawn(async move {
-                    let end = calls.spill(&live.spec, reader, end).await;
-                    calls.release(&live, end);
+                    let outcome = calls.spill(&live.spec, reader, outcome).await;
+                    calls.release(&live, outcome);
                 });
             }
-            _ => self.release(live, end),
+            _ => self.release(live, outcome),
         }
     }
 
@@ -99,10 +99,9 @@ impl Calls {
     #[inline(never)]
     pub(super) fn report(&self, to: NodeId, live: &LiveCall, outcome: Box<CallOutcome>) {
         let lapsed = !self.node.consensus.session_is_live();
-        let outcome = if lapsed {
-            outcome.with_error(TerminationReason::SessionLapsed.error())
-        } else {
-            *outcome
+        let outcome = match lapsed {
+            true => outcome.with_error(TerminationReason::SessionLapsed.error()),
+            false => *outcome,
         };
         let outcome = match live.output_reader(self.node.me) {
             Some(reader) if outcome.output.memory_len() > INLINE_MAX => {
@@ -163,8 +162,7 @@ impl Calls {
             return Err(MalformedMessage { what: "call result", reason });
         };
         self.clock.observe(done.clock);
-        // Update the capacity first, because the parent may chain its next call as soon as it
-        // wakes.
+        // Update the capacity first: the parent may chain its next call as soon as it wakes.
         self.node.scheduler.record_capacity(node, done.capacity);
         let never_started = times.started_us == 0;
         let outcome =

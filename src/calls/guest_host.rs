@@ -38,19 +38,18 @@ pub(super) struct GuestHost {
 
 impl GuestHost {
     pub fn new(calls: Arc<Calls>, live: Arc<LiveCall>) -> Arc<Self> {
-        Arc::new(Self {
-            calls,
-            live,
-            children: Mutex::default(),
-            fetch_errors: Mutex::default(),
-            has_threads: AtomicBool::new(false),
-        })
+        let (children, fetch_errors, has_threads) = Default::default();
+        Arc::new(Self { calls, live, children, fetch_errors, has_threads })
     }
 
     /// Releases the run permit for the duration of a wait, unless the call has other threads that
     /// may keep running.
     fn begin_wait(&self) -> Option<WaitGuard<'_>> {
-        (!self.has_threads.load(Ordering::Relaxed)).then(|| WaitGuard::begin(&self.live))
+        if self.has_threads.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.live.set_waiting(true);
+        Some(WaitGuard(&self.live))
     }
 
     fn child(&self, handle: u32) -> Result<ChildCall, Errno> {
@@ -101,21 +100,18 @@ impl GuestHost {
         timeout: Option<Duration>,
     ) -> Result<(usize, Arc<CallOutcome>), Errno> {
         let completions = || children.iter().map(|(_, completion)| completion).enumerate();
-        if let Some(first) = completions().find_map(|(at, outcome)| Some((at, outcome.outcome()?)))
-        {
+        if let Some(first) = completions().find_map(|(at, cell)| Some((at, cell.outcome()?))) {
             return Ok(first);
         }
         let _waiting = self.begin_wait();
         let first = poll_fn(|cx| {
-            let mut polled = completions()
-                .map(|(at, outcome)| outcome.poll(cx.waker()).map(|outcome| (at, outcome)));
+            let mut polled =
+                completions().map(|(at, cell)| cell.poll(cx.waker()).map(|outcome| (at, outcome)));
             polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
         });
         match timeout {
             // A wait with a timeout cannot be part of a deadlock, so it is not reported.
-            Some(timeout) => {
-                tokio::time::timeout(timeout, first).await.map_err(|_| Errno::TimedOut)
-            }
+            Some(limit) => tokio::time::timeout(limit, first).await.map_err(|_| Errno::TimedOut),
             None => {
                 let ids = || children.iter().map(|(call, _)| *call).collect();
                 Ok(locks::wait_tracked(&*self.calls.node.consensus, &self.live, ids, first).await)
@@ -168,10 +164,8 @@ impl CallHost for GuestHost {
             let (call, completion) = self.child(child)?;
             let (_, outcome) = self.wait_for_first(&[(call, completion)], None).await?;
             result_of(&outcome)?;
-            let deadline = self.live.spec.tree.deadline;
-            let output =
-                self.calls.payloads.get(call, PayloadKind::Output, &outcome.output, deadline);
-            let output = output.await;
+            let (payloads, deadline) = (&self.calls.payloads, self.live.spec.tree.deadline);
+            let output = payloads.get(call, PayloadKind::Output, &outcome.output, deadline).await;
             match &output {
                 Ok(_) => self.fetch_errors.lock().remove(&child),
                 Err(error) => self.fetch_errors.lock().insert(child, error.clone()),
@@ -244,16 +238,8 @@ impl CallHost for GuestHost {
     }
 }
 
-/// Marks a call as blocked until dropped: it has released its run permit and does not count as
-/// running.
+/// Marks a call as blocked, and so without a run permit, until it is dropped.
 struct WaitGuard<'a>(&'a LiveCall);
-
-impl<'a> WaitGuard<'a> {
-    fn begin(call: &'a LiveCall) -> Self {
-        call.set_waiting(true);
-        Self(call)
-    }
-}
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {

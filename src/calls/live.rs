@@ -60,7 +60,8 @@ impl LiveCall {
         permit: Option<CallPermit>,
         run_permit: Option<RunPermit>,
     ) -> Arc<Self> {
-        let phase = CallPhase::Queued;
+        let (phase, load_permit) = (CallPhase::Queued, None);
+        let resources = CallResources { phase, enqueued: false, permit, run_permit, load_permit };
         Arc::new(Self {
             spec,
             attempt,
@@ -70,13 +71,7 @@ impl LiveCall {
             rank: OnceLock::new(),
             wait_tracking: SetOnce::new(),
             child_ancestors: OnceLock::new(),
-            resources: Mutex::new(CallResources {
-                phase,
-                enqueued: false,
-                permit,
-                run_permit,
-                load_permit: None,
-            }),
+            resources: Mutex::new(resources),
             work: Mutex::default(),
             started_at: OnceLock::new(),
         })
@@ -112,10 +107,8 @@ impl LiveCall {
         let LocalFunction { key, entry, usage } = function;
         let description = CallDescription { call, key, entry, start, args: Vec::new(), input };
         let tree = TreeSpec { depth: parent.tree.depth.saturating_add(1), ..parent.tree };
-        CallSpec {
-            ancestors: ancestors.clone(),
-            ..CallSpec::new(description, usage, parent.user.clone(), tree)
-        }
+        let spec = CallSpec::new(description, usage, parent.user.clone(), tree);
+        CallSpec { ancestors: ancestors.clone(), ..spec }
     }
 
     /// Marks a job as running, once its ranks start.
@@ -216,9 +209,8 @@ impl LiveCall {
     pub(super) fn abort(&self, reason: TerminationReason) {
         match (&self.spec.role, self.rank.get()) {
             (CallRole::Rank(assignment, _), Some(rank)) if reason.is_user_requested() => {
-                let why = reason.error().detail
-                    + &rank_location_suffix(assignment.rank, rank.blocked_in());
-                self.control.terminate_with_message(reason, &why);
+                let location = rank_location_suffix(assignment.rank, rank.blocked_in());
+                self.control.terminate_with_message(reason, &(reason.error().detail + &location));
             }
             _ => self.control.terminate(reason),
         }

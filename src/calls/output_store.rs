@@ -62,18 +62,14 @@ impl<K: Copy + Eq + Hash> OutputStore<K> {
     /// Evicts entries that exceed the age or size limit.
     pub fn trim(&mut self, now: Instant) {
         let (max_age, by_key) = (self.max_age, &mut self.by_key);
+        let is_expired = |at: Instant| now.saturating_duration_since(at) >= max_age;
         for (user, outputs) in &mut self.users {
-            while outputs
-                .order
-                .front()
-                .is_some_and(|(at, _)| now.saturating_duration_since(*at) >= max_age)
-            {
+            while outputs.order.front().is_some_and(|(at, _)| is_expired(*at)) {
                 self.bytes -= outputs.evict_oldest(user, by_key);
             }
         }
         while self.bytes > self.max_bytes
-            && let Some((user, outputs)) =
-                self.users.iter_mut().max_by_key(|(_, outputs)| outputs.bytes)
+            && let Some((user, outputs)) = self.users.iter_mut().max_by_key(|(_, of)| of.bytes)
         {
             self.bytes -= outputs.evict_oldest(user, by_key);
         }

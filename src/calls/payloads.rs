@@ -44,12 +44,8 @@ pub struct PayloadStore {
 impl PayloadStore {
     pub(super) fn new(node: Arc<CallPorts>) -> Arc<Self> {
         let store = OutputStore::new(node.options.record_age, node.options.record_bytes / 2);
-        Arc::new(Self {
-            node,
-            store: Mutex::new(store),
-            pinned: Mutex::default(),
-            arriving: Mutex::default(),
-        })
+        let (pinned, arriving) = Default::default();
+        Arc::new(Self { node, store: Mutex::new(store), pinned, arriving })
     }
 
     /// The size limit of the evictable payloads, in bytes.
@@ -100,12 +96,8 @@ impl PayloadStore {
     }
 
     fn location(&self, key: PayloadKey, len: usize) -> CallPayload {
-        CallPayload::Stored(PayloadLocation {
-            node: self.node.me,
-            incarnation: self.node.incarnation,
-            attempt: key.attempt,
-            len: len as u64,
-        })
+        let (node, incarnation, attempt) = (self.node.me, self.node.incarnation, key.attempt);
+        CallPayload::Stored(PayloadLocation { node, incarnation, attempt, len: len as u64 })
     }
 
     /// Returns the bytes of a payload: from this node, the node that produced it, or a successor.
@@ -176,8 +168,7 @@ impl PayloadStore {
         handovers.await;
     }
 
-    /// Takes over a payload from a node that is shutting down. Replies `Done` once it is stored
-    /// here.
+    /// Takes over a payload from a node that is shutting down. Replies `Done` once it is stored.
     pub fn take_over(
         self: &Arc<Self>,
         from: NodeId,
@@ -194,8 +185,7 @@ impl PayloadStore {
         })
     }
 
-    /// Fetches a payload in the background and passes it to `keep`. Replies `Done` once it is
-    /// stored here.
+    /// Fetches a payload in the background and passes it to `keep`. Replies `Done` once stored.
     pub(super) fn fetch_for_take_over<F: Future<Output = ()> + Send>(
         self: &Arc<Self>,
         from: NodeId,
@@ -214,9 +204,8 @@ impl PayloadStore {
             let payloads = self.clone();
             self.node.spawn(async move {
                 let deadline = clock::now() + HANDOVER_TIMEOUT;
-                let fetched =
-                    payloads.node.net.fetch(from, CallBulk::Payload(key), len, deadline).await;
-                if let Ok(bytes) = fetched {
+                let fetch = payloads.node.net.fetch(from, CallBulk::Payload(key), len, deadline);
+                if let Ok(bytes) = fetch.await {
                     keep(bytes).await;
                 }
                 payloads.arriving.lock().remove(&key);

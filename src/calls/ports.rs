@@ -36,7 +36,6 @@ pub trait CallTransport: Send + Sync {
     fn peers(&self) -> watch::Receiver<Arc<PeerTable>>;
     /// Queues a message without blocking.
     fn send(&self, to: NodeId, message: &CallMessage, body: Bytes) -> Result<(), SendError>;
-    /// Sends a request and waits for the reply.
     fn request(
         &self,
         to: NodeId,
@@ -84,7 +83,6 @@ pub trait ConsensusView: Send + Sync {
     fn user_created_ms(&self, user: &Name) -> u64;
 }
 
-/// Runs instances.
 pub trait InstanceHost: Send + Sync {
     /// The maximum number of concurrent instances.
     fn capacity(&self) -> usize;
@@ -144,10 +142,8 @@ impl CallPorts {
 
     /// Sends a request. Returns `None` if it fails or takes longer than [`CALL_REQUEST_TIMEOUT`].
     pub async fn request(&self, node: NodeId, request: CallRequest) -> Option<(CallReply, Bytes)> {
-        self.net
-            .request(node, request, Bytes::new(), clock::now() + CALL_REQUEST_TIMEOUT)
-            .await
-            .ok()
+        let deadline = clock::now() + CALL_REQUEST_TIMEOUT;
+        self.net.request(node, request, Bytes::new(), deadline).await.ok()
     }
 
     /// Sends a request to all connected nodes, and returns the replies that arrive.
@@ -179,9 +175,7 @@ impl CallPorts {
 }
 
 pub fn no_session_error() -> CallError {
-    CallError::new(
-        Errno::Unavailable,
-        "this node has no session with a majority of the cluster and cannot start calls; try \
-         again, or use another node",
-    )
+    let detail = "this node has no session with a majority of the cluster and cannot start calls; \
+                  try again, or use another node";
+    CallError::new(Errno::Unavailable, detail)
 }

@@ -1,5 +1,4 @@
-//! A bounded history of the outcomes of chained calls, for lookups by id. Pure: the time is passed
-//! in.
+//! A bounded history of chained calls' outcomes, for lookups by id. Pure: the time is passed in.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -57,15 +56,8 @@ impl RecentOutcomes {
             ..*outcome
         };
         self.log_bytes += outcome.log.memory_len();
-        let key = spec.key.clone();
-        let entry = ChainedOutcome {
-            call: spec.call,
-            key,
-            parent: spec.parent(),
-            outcome,
-            trace: spec.tree.trace,
-            at: now,
-        };
+        let (key, parent, trace) = (spec.key.clone(), spec.parent(), spec.tree.trace);
+        let entry = ChainedOutcome { call: spec.call, key, parent, outcome, trace, at: now };
         while self.entries.len() >= MAX_OUTCOMES || self.log_bytes > MAX_TOTAL_LOG_BYTES {
             let Some(old) = self.entries.pop_front() else { break };
             self.calls.pop_front();

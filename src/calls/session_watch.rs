@@ -7,7 +7,7 @@ use super::tree::{CancelScope, TreeEvent};
 use super::{Calls, metrics as names};
 use crate::errno::{CallError, Errno};
 use crate::id::{Incarnation, NodeId};
-use crate::instance::TerminationReason;
+use crate::instance::TerminationReason::SessionLapsed;
 use crate::net::Peer;
 
 /// With more calls than this, deadlines are checked only every [`BUSY_DEADLINE_CHECK_TICKS`] ticks.
@@ -56,11 +56,8 @@ impl SessionWatch {
         let previous = std::mem::replace(&mut self.own_session, calls.node.consensus.own_session());
         if previous.is_some() && previous != self.own_session {
             tracing::warn!("session lapsed; aborting root calls and calls from other nodes");
-            calls.handle(TreeEvent::Cancel(
-                CancelScope::FromPeers,
-                TerminationReason::SessionLapsed,
-            ));
-            calls.handle(TreeEvent::AbandonRoots(TerminationReason::SessionLapsed));
+            calls.handle(TreeEvent::Cancel(CancelScope::FromPeers, SessionLapsed));
+            calls.handle(TreeEvent::AbandonRoots(SessionLapsed));
         }
         if self.own_session.is_some() {
             calls.send_deferred_reports();

@@ -107,17 +107,10 @@ impl CallSpec {
         start: StartCall,
         input: Bytes,
     ) -> Result<Self, CallError> {
-        let TreeContext {
-            root,
-            coordinator,
-            fencing_token,
-            remaining_ms: left_ms,
-            depth,
-            trace,
-            caller_span,
-            ..
-        } = start.tree;
-        let deadline = clock::now() + Duration::from_millis(left_ms).min(MAX_DEADLINE);
+        let TreeContext { root, coordinator, fencing_token, depth, trace, caller_span, .. } =
+            start.tree;
+        let remaining = Duration::from_millis(start.tree.remaining_ms);
+        let deadline = clock::now() + remaining.min(MAX_DEADLINE);
         let tree =
             TreeSpec { root, coordinator, fencing_token, deadline, depth, trace, caller_span };
         let user = accounts.user(&key.user);
@@ -136,11 +129,8 @@ impl CallSpec {
 
     /// The version of the function that it runs.
     pub fn function(&self) -> LocalFunction {
-        LocalFunction {
-            key: self.key.clone(),
-            entry: self.entry.clone(),
-            usage: self.usage.clone(),
-        }
+        let (key, entry) = (self.key.clone(), self.entry.clone());
+        LocalFunction { key, entry, usage: self.usage.clone() }
     }
 
     /// Whether its function has reached its instance limit on this node.
@@ -150,10 +140,8 @@ impl CallSpec {
 
     /// Waits until a retry may start; see [`AttemptLog::record`].
     pub async fn record_retry(&self, attempt: Attempt) -> bool {
-        match &self.attempt_log {
-            Some(log) => log.record(attempt).await,
-            None => true,
-        }
+        let Some(log) = &self.attempt_log else { return true };
+        log.record(attempt).await
     }
 
     /// The call that chained this one; `None` for a root.

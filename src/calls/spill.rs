@@ -21,10 +21,8 @@ const MAX_RESERVE: u64 = 4 << 30;
 /// Why bytes were not spilled.
 #[derive(Debug, thiserror::Error)]
 pub enum SpillError {
-    /// The node or the user has spilled as much as the setting allows.
     #[error("the `calls.spill_bytes` limit has been reached")]
     Limit,
-    /// The disk has only its reserve left.
     #[error("the disk is nearly full")]
     DiskFull,
     #[error("{0}")]

@@ -1,5 +1,6 @@
 //! Gang scheduling: the launcher reserves permits for all ranks of a job at once, or for none.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -48,10 +49,8 @@ impl<'a> GangReservation<'a> {
         loop {
             let ahead = run.queue_entry.lock().as_ref().map_or(0, JobQueueEntry::jobs_ahead);
             if ahead > 0 {
-                run.set_status(format!(
-                    "waiting behind {} of the same user",
-                    counted(ahead, "job")
-                ));
+                let jobs = counted(ahead, "job");
+                run.set_status(format!("waiting behind {jobs} of the same user"));
             } else if let Some(reservation) = Self::try_acquire(run, spec).await {
                 return reservation;
             }
@@ -104,9 +103,7 @@ impl<'a> GangReservation<'a> {
             });
             match self.jobs.request(node, self.spec.call, request, Bytes::new()).await {
                 Some((CallReply::Done, _)) => None,
-                Some((CallReply::InsufficientCapacity(free), _)) => {
-                    Some((node, free.min(ranks - 1)))
-                }
+                Some((CallReply::InsufficientCapacity(n), _)) => Some((node, n.min(ranks - 1))),
                 _ => Some((node, 0)),
             }
         });
@@ -125,9 +122,7 @@ fn candidate_hosts(run: &JobRun, spec: &CallSpec) -> Vec<HostCapacity> {
     let node = &run.jobs.calls.node;
     let mut nodes = node.scheduler.node_capacities(&spec.needs);
     if run.spec.hosts.is_empty() {
-        nodes.sort_by_key(|capacity| {
-            (std::cmp::Reverse(capacity.free), capacity.node != node.me, capacity.node)
-        });
+        nodes.sort_by_key(|host| (Reverse(host.free), host.node != node.me, host.node));
         return nodes.into_iter().map(HostCapacity::from).collect();
     }
     let listed = run.spec.hosts.iter().filter_map(|host| {

@@ -22,7 +22,8 @@ use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::files::{FileError, JobResults};
 use crate::id::{Attempt, CallId};
-use crate::instance::{CallControl, TaskOutcome, TerminationReason};
+use crate::instance::TerminationReason::{self, TimedOut};
+use crate::instance::{CallControl, TaskOutcome};
 use crate::plural::counted;
 use crate::wire::bundle;
 use crate::wire::calls::{CallEntry, CallTimes, PayloadKind};
@@ -113,10 +114,8 @@ impl JobLauncher {
             let ranks = self.start_ranks(attempt, &reservation);
             let abort_reason = self.watch_ranks(&ranks).await;
             drop(reservation);
-            let is_timed_out = || run.with_tally(|tally| tally.is_timed_out());
-            if let Some(reason) =
-                abort_reason.or_else(|| is_timed_out().then_some(TerminationReason::TimedOut))
-            {
+            let timed_out = || run.with_tally(|tally| tally.is_timed_out()).then_some(TimedOut);
+            if let Some(reason) = abort_reason.or_else(timed_out) {
                 let error = Err(abort_error(reason, &ranks));
                 return self.collect_results(&ranks, files, error).await;
             }
@@ -227,7 +226,7 @@ impl JobLauncher {
                     // Within this time, ranks time out by themselves and report where they were.
                     let soon = clock::now() + RANK_EXIT_GRACE;
                     deadline = Some(deadline.map_or(soon, |deadline| soon.min(deadline)));
-                    reason != TerminationReason::TimedOut
+                    reason != TimedOut
                 }
                 next = waits.next() => {
                     let Some((rank, outcome)) = next else { return abort_reason };
@@ -256,8 +255,7 @@ impl JobLauncher {
         }
     }
 
-    /// Records a rank's outcome. Returns what to do next, and whether the cause of a failure is
-    /// known.
+    /// Records a rank's outcome. Returns the next action, and whether a failure's cause is known.
     fn on_rank_finished(&self, rank: u32, outcome: &CallOutcome) -> (JobAction, bool) {
         let run = &self.run;
         run.output.finish_rank(rank);
@@ -271,13 +269,10 @@ impl JobLauncher {
 /// The error of a job that was aborted in the queue. A timeout says what the job was waiting for.
 fn queued_abort_error(run: &JobRun, reason: TerminationReason) -> CallError {
     let error = reason.error();
-    match reason {
-        TerminationReason::TimedOut => CallError::new(
-            error.code,
-            format!("the job timed out before starting ({})", run.status()),
-        ),
-        _ => error,
+    if reason != TimedOut {
+        return error;
     }
+    CallError::new(error.code, format!("the job timed out before starting ({})", run.status()))
 }
 
 /// The log line about files that did not fit in the output.
@@ -305,7 +300,6 @@ fn abort_error(reason: TerminationReason, ranks: &[StartedRank]) -> CallError {
     error
 }
 
-/// Waits until a call is aborted.
 async fn wait_for_abort(control: &CallControl) -> TerminationReason {
     poll_fn(|cx| control.poll_terminated(cx).map_or(Poll::Pending, Poll::Ready)).await
 }

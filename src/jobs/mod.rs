@@ -102,10 +102,11 @@ impl Jobs {
     ) -> Result<u64, CallError> {
         match self.request(launcher, job, JobRequest::WriteStdin(offset, is_last), bytes).await {
             Some((CallReply::AcceptedUpTo(next), _)) => Ok(next),
-            _ => Err(CallError::new(
-                Errno::Inval,
-                "failed to write to stdin: the call is not an MPI job, or has completed",
-            )),
+            _ => {
+                let detail =
+                    "failed to write to stdin: the call is not an MPI job, or has completed";
+                Err(CallError::new(Errno::Inval, detail))
+            }
         }
     }
 
@@ -128,11 +129,9 @@ impl Jobs {
         body: &[u8],
     ) -> (CallReply, Bytes) {
         let reply = match (request, self.launched(job)) {
-            (JobRequest::Reserve(reservation), _) => self.reservations.lock().reserve(
-                &self.calls,
-                (from, job, reservation.ticket),
-                &reservation,
-            ),
+            (JobRequest::Reserve(ranks), _) => {
+                self.reservations.lock().reserve(&self.calls, (from, job, ranks.ticket), &ranks)
+            }
             (JobRequest::WriteStdin(offset, is_last), Some(run)) => {
                 CallReply::AcceptedUpTo(run.stdin.lock().write(offset, body, is_last))
             }
@@ -184,10 +183,8 @@ impl Jobs {
         if to == node.me {
             return Some(self.on_request(to, job, request, &body));
         }
-        node.net
-            .request(to, CallRequest::Job(job, request), body, clock::now() + CALL_REQUEST_TIMEOUT)
-            .await
-            .ok()
+        let deadline = clock::now() + CALL_REQUEST_TIMEOUT;
+        node.net.request(to, CallRequest::Job(job, request), body, deadline).await.ok()
     }
 }
 

@@ -25,7 +25,7 @@ enum RankFault {
 }
 
 /// The outcomes of a job's ranks so far.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct OutcomeTally {
     nodes: Vec<NodeId>,
     /// The first rank whose own failure determines the job's outcome.
@@ -42,24 +42,14 @@ pub struct OutcomeTally {
 /// What the launcher does after a rank has terminated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JobAction {
-    /// Let the other ranks continue.
     Continue,
-    /// Terminate the job.
     Terminate,
 }
 
 impl OutcomeTally {
     /// `nodes` has the node of each rank.
     pub fn new(nodes: &[NodeId]) -> Self {
-        Self {
-            nodes: nodes.to_vec(),
-            first_fault: None,
-            tolerated: Vec::new(),
-            handled: false,
-            aborted: None,
-            is_aborting: false,
-            sent: BTreeMap::new(),
-        }
+        Self { nodes: nodes.to_vec(), ..Self::default() }
     }
 
     /// Records that the launcher is aborting the remaining ranks, whose outcomes are then not
@@ -101,25 +91,18 @@ impl OutcomeTally {
             Ok(0) => return JobAction::Continue,
             Ok(code) => RankFault::ExitCode(*code),
         };
-        match fault {
-            RankFault::ExitCode(_) => {
-                self.first_fault.get_or_insert((rank, fault));
-                JobAction::Continue
-            }
+        let action = match fault {
+            RankFault::ExitCode(_) => JobAction::Continue,
             // The deadline applies to all ranks.
-            RankFault::Failed(CallError { code: Errno::TimedOut, .. }) => {
-                self.first_fault.get_or_insert((rank, fault));
-                JobAction::Terminate
-            }
-            RankFault::NotFinalized(_) | RankFault::Failed(_) if tolerant => {
+            RankFault::Failed(CallError { code: Errno::TimedOut, .. }) => JobAction::Terminate,
+            _ if tolerant => {
                 self.tolerated.push((rank, fault));
-                JobAction::Continue
+                return JobAction::Continue;
             }
-            RankFault::NotFinalized(_) | RankFault::Failed(_) => {
-                self.first_fault.get_or_insert((rank, fault));
-                JobAction::Terminate
-            }
-        }
+            _ => JobAction::Terminate,
+        };
+        self.first_fault.get_or_insert((rank, fault));
+        action
     }
 
     /// Records the cause of an abort, whose report may arrive after those of the ranks it aborted.
@@ -251,7 +234,7 @@ impl OutcomeTally {
 }
 
 /// Summarises where aborted ranks were waiting, grouped by MPI function. Parses the suffix that
-/// [`waited`](crate::wire::jobs::waited) adds to their errors.
+/// [`crate::wire::jobs::rank_location_suffix`] adds to their errors.
 pub fn summarize_waits<'e>(errors: impl Iterator<Item = (u32, &'e CallError)>) -> String {
     let mut calls: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
     for (rank, error) in errors {

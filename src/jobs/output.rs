@@ -85,8 +85,7 @@ impl LineMerger {
             (self.open, text) = (None, remainder);
         }
         let previous = self.partial.remove(&rank);
-        let (mut line, mut since) =
-            previous.map_or((Vec::new(), now), |previous| (previous.text, previous.since));
+        let (mut line, mut since) = previous.map_or((Vec::new(), now), |old| (old.text, old.since));
         for part in text.split_inclusive(|byte| *byte == b'\n') {
             for chunk in part.chunks(MAX_LINE_BYTES) {
                 line.extend_from_slice(chunk);
@@ -108,10 +107,7 @@ impl LineMerger {
     /// Emits the partial line of a terminated rank. It stays unterminated unless more output
     /// follows.
     pub fn finish_rank(&mut self, rank: u32, into: &mut Vec<u8>) {
-        if let Some(line) = self.partial.remove(&rank) {
-            self.emit(&line.text, rank, into);
-            self.open = Some(OpenLine::Active(rank));
-        }
+        self.emit_partial(rank, into);
         if self.open == Some(OpenLine::Active(rank)) {
             self.open = Some(OpenLine::Abandoned);
             // Consumers of tagged output expect whole lines.
@@ -150,7 +146,12 @@ impl LineMerger {
 
     /// Appends a partial line to `into`, if one is due.
     pub fn flush_due(&mut self, now: Instant, into: &mut Vec<u8>) {
-        let Some((rank, _)) = self.next_partial().filter(|(_, at)| *at <= now) else { return };
+        if let Some((rank, _)) = self.next_partial().filter(|(_, at)| *at <= now) {
+            self.emit_partial(rank, into);
+        }
+    }
+
+    fn emit_partial(&mut self, rank: u32, into: &mut Vec<u8>) {
         if let Some(line) = self.partial.remove(&rank) {
             self.emit(&line.text, rank, into);
             self.open = Some(OpenLine::Active(rank));
@@ -204,10 +205,8 @@ impl JobOutput {
         user: Arc<UserAccount>,
     ) -> Self {
         let max_bytes = bytes_per_rank.saturating_mul(u64::from(ranks)).min(MAX_LOG_BYTES);
-        let max_bytes = usize::try_from(max_bytes).unwrap_or(usize::MAX);
-        let text =
-            Mutex::new(OutputBuffers { merger: LineMerger::new(tag), ..OutputBuffers::default() });
-        Self { text, changed: Notify::new(), budget, user, max_log_bytes: max_bytes }
+        let text = Mutex::new(OutputBuffers { merger: LineMerger::new(tag), ..Default::default() });
+        Self { text, changed: Notify::new(), budget, user, max_log_bytes: max_bytes as usize }
     }
 
     pub fn write(&self, rank: u32, text: &[u8]) {
@@ -228,15 +227,14 @@ impl JobOutput {
 
     fn add(&self, write: impl FnOnce(&mut LineMerger, &mut Vec<u8>)) {
         let mut lines = Vec::new();
-        let has_changed = {
-            let mut text = self.text.lock();
-            if text.is_closed {
-                return;
-            }
-            write(&mut text.merger, &mut lines);
-            self.store(&mut text, &lines);
-            !lines.is_empty() || text.merger.due().is_some()
-        };
+        let mut text = self.text.lock();
+        if text.is_closed {
+            return;
+        }
+        write(&mut text.merger, &mut lines);
+        self.store(&mut text, &lines);
+        let has_changed = !lines.is_empty() || text.merger.due().is_some();
+        drop(text);
         if has_changed {
             self.changed.notify_waiters();
         }
@@ -277,37 +275,31 @@ impl JobOutput {
     /// Grows the memory reservation to `bytes`. Returns `false` if the budget is exhausted.
     fn try_reserve(&self, text: &mut OutputBuffers, bytes: usize) -> bool {
         while bytes > text.shares.len() * RESERVATION_STEP {
-            match self.budget.reserve(&self.user, RESERVATION_STEP) {
-                Ok(share) => text.shares.push(share),
-                Err(_) => return false,
-            }
+            let Ok(share) = self.budget.reserve(&self.user, RESERVATION_STEP) else { return false };
+            text.shares.push(share);
         }
         true
     }
 
     /// Closes the output of a completed job, and returns its log.
     pub fn close(&self) -> Bytes {
-        let all = {
-            let mut text = self.text.lock();
-            if !text.is_closed && text.dropped > 0 {
-                let note = dropped_notice(std::mem::take(&mut text.dropped));
-                text.overflow.extend(note.as_bytes());
-            }
-            text.is_closed = true;
-            let mut all = text.log.clone();
-            if text.is_log_full {
-                let log_len = all.len();
-                let last = format!("faasm: output after these {log_len} bytes is not kept\n");
-                all.extend_from_slice(last.as_bytes());
-            }
-            all.into()
-        };
+        let mut text = self.text.lock();
+        if !text.is_closed && text.dropped > 0 {
+            let note = dropped_notice(std::mem::take(&mut text.dropped));
+            text.overflow.extend(note.as_bytes());
+        }
+        text.is_closed = true;
+        let mut log = text.log.clone();
+        if text.is_log_full {
+            let note = format!("faasm: output after these {} bytes is not kept\n", log.len());
+            log.extend_from_slice(note.as_bytes());
+        }
+        drop(text);
         self.changed.notify_waiters();
-        all
+        log.into()
     }
 
-    /// Reads at most `max_bytes` from offset `from`. Also returns whether this is the end of the
-    /// output.
+    /// Reads at most `max_bytes` from offset `from`. Also returns whether the output ends there.
     pub fn read(&self, from: usize, max_bytes: usize) -> (Bytes, bool) {
         let mut text = self.text.lock();
         if !text.is_closed {
@@ -334,7 +326,7 @@ impl JobOutput {
         (part, is_eof)
     }
 
-    /// Like [`Self::read_offset`], but waits for data or the end of the output.
+    /// Like [`Self::read`], but waits for data or the end of the output.
     pub async fn wait_and_read(&self, from: usize, max_bytes: usize) -> (Bytes, bool) {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
@@ -357,9 +349,7 @@ impl JobOutput {
 fn dropped_notice(dropped: usize) -> String {
     match dropped {
         0 => String::new(),
-        dropped => {
-            format!("faasm: dropped {} that no client read in time\n", counted(dropped, "byte"))
-        }
+        len => format!("faasm: dropped {} that no client read in time\n", counted(len, "byte")),
     }
 }
 

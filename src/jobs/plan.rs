@@ -49,19 +49,12 @@ impl std::str::FromStr for HostSpec {
     type Err = String;
 
     fn from_str(s: &str) -> Result<Self, String> {
-        let (node, slots) = match s.split_once(':') {
-            Some((node, slots)) => (node, Some(slots)),
-            None => (s, None),
-        };
+        let (node, slots) = s.split_once(':').map_or((s, None), |(node, max)| (node, Some(max)));
         let invalid =
             || format!("invalid host `{s}`; use a node such as n2, or n2:4 to limit its ranks");
         let node = node.trim().parse().map_err(|_| invalid())?;
         let slots = slots.map(|slots| slots.trim().parse().ok().filter(|slots| *slots > 0));
-        match slots {
-            Some(None) => Err(invalid()),
-            Some(slots) => Ok(Self { node, slots }),
-            None => Ok(Self { node, slots: None }),
-        }
+        Ok(Self { node, slots: slots.map(|slots| slots.ok_or_else(invalid)).transpose()? })
     }
 }
 
@@ -90,13 +83,8 @@ pub struct JobSpec {
 impl JobSpec {
     /// A job with default options.
     pub fn with_ranks(ranks: u32) -> Self {
-        Self {
-            ranks,
-            map_by: RankMapping::Slot,
-            hosts: Vec::new(),
-            tag_output: false,
-            stdin: false,
-        }
+        let map_by = RankMapping::Slot;
+        Self { ranks, map_by, hosts: Vec::new(), tag_output: false, stdin: false }
     }
 
     /// Rejects a job that could not run with any amount of capacity.
@@ -193,10 +181,7 @@ fn ranks_per_host(ranks: u32, hosts: &[HostCapacity]) -> Vec<u32> {
         left -= count;
     }
     while left > 0 {
-        let open = |(at, host): (usize, &HostCapacity)| {
-            counts.get(at).is_some_and(|count| *count < host.free).then_some(at)
-        };
-        let open: Vec<usize> = hosts.iter().enumerate().filter_map(open).collect();
+        let open: Vec<_> = (0..hosts.len()).filter(|&at| counts[at] < hosts[at].free).collect();
         if open.is_empty() {
             break;
         }

@@ -97,12 +97,8 @@ impl RankCall for LocalRank {
             RankEvent::Finalized => self.report.lock().finalized = true,
             RankEvent::HandledFailure => self.report.lock().handled_failures = true,
             RankEvent::ToleratesFailures => {
-                self.jobs.notify(
-                    self.launcher,
-                    self.job,
-                    JobMessage::ToleratesFailures(self.rank),
-                    &[],
-                );
+                let message = JobMessage::ToleratesFailures(self.rank);
+                self.jobs.notify(self.launcher, self.job, message, &[]);
             }
         }
     }

@@ -44,7 +44,6 @@ impl Reservations {
         self.by_key.remove(&key);
     }
 
-    /// Releases expired reservations.
     pub fn trim(&mut self, now: Instant) {
         self.by_key.retain(|_, (expires_at, _)| now < *expires_at);
     }

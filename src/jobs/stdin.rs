@@ -26,10 +26,8 @@ impl JobStdin {
     pub fn write(&mut self, offset: u64, bytes: &[u8], is_last: bool) -> u64 {
         let end = self.read + self.unread.len() as u64;
         let known = end.checked_sub(offset).and_then(|known| usize::try_from(known).ok());
-        let Some(new) = known.and_then(|known| bytes.get(known..)).filter(|_| !self.is_closed)
-        else {
-            return end;
-        };
+        let new = known.and_then(|known| bytes.get(known..)).filter(|_| !self.is_closed);
+        let Some(new) = new else { return end };
         let fits = new.len().min(MAX_UNREAD_BYTES - self.unread.len());
         self.unread.extend_from_slice(&new[..fits]);
         self.is_closed = is_last && fits == new.len();

@@ -27,7 +27,8 @@ const NOTIFY_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long files are kept that the client did not request and that are not in the output.
 const UNREQUESTED_FILES_RETENTION: Duration = Duration::from_secs(600);
 
-/// The files of one attempt of a job. They are deleted when this is dropped, or after [`UNREQUESTED_FILES_RETENTION`].
+/// The files of one attempt of a job. They are deleted when this is dropped, or after
+/// [`UNREQUESTED_FILES_RETENTION`].
 pub struct JobFiles {
     directory: JobDirectory,
     /// The files that were submitted with the job.
@@ -88,17 +89,9 @@ impl JobFiles {
         })?;
         let (inputs, files_requested) = (directory.list(), input.wants_full_results);
         let retain = AtomicBool::new(false);
-        Ok(Some(JobFiles {
-            directory,
-            inputs,
-            files_requested,
-            trees,
-            user,
-            job,
-            attempt,
-            run,
-            retain,
-        }))
+        let files =
+            Self { directory, inputs, files_requested, trees, user, job, attempt, run, retain };
+        Ok(Some(files))
     }
 
     /// Builds the job's output from rank 0's output and the files that the ranks wrote. If the
@@ -118,8 +111,7 @@ impl JobFiles {
 }
 
 impl Jobs {
-    /// Arranges for the job's launcher to be notified before this node first changes the job's
-    /// files.
+    /// Arranges for the launcher to be notified before this node first changes the job's files.
     pub fn announce_changes(self: &Arc<Self>, mount: &TreeMount, job: CallId, launcher: NodeId) {
         let jobs = Arc::downgrade(self);
         mount.first_change.set_hook(Arc::new(move || {
@@ -127,10 +119,8 @@ impl Jobs {
             Box::pin(async move {
                 let jobs = jobs.ok_or(FileError::Unavailable)?;
                 for _ in 0..MAX_NOTIFY_ATTEMPTS {
-                    match jobs
-                        .request(launcher, job, JobRequest::WillWriteFiles, Bytes::new())
-                        .await
-                    {
+                    let request = JobRequest::WillWriteFiles;
+                    match jobs.request(launcher, job, request, Bytes::new()).await {
                         Some((CallReply::Done, _)) => return Ok(()),
                         _ => tokio::time::sleep(NOTIFY_RETRY_DELAY).await,
                     }

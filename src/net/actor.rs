@@ -53,7 +53,7 @@ impl Actor for PeerActor {
         message: PeerMsg,
         state: &mut PeerState,
     ) -> Result<(), ActorProcessingErr> {
-        let (event, arrived) = match message {
+        let (event, mut arrived) = match message {
             PeerMsg::Event(event) => (event, None),
             PeerMsg::Connected(established) => {
                 let link = state.shared.next_link_id();
@@ -63,7 +63,6 @@ impl Actor for PeerActor {
             #[cfg(test)]
             PeerMsg::Panic => panic!("panic injected by a test"),
         };
-        let mut arrived = arrived;
         for effect in state.core.handle(event, Instant::now(), rand::random()) {
             state.perform(&myself, effect, &mut arrived);
         }
@@ -81,9 +80,8 @@ impl PeerState {
         match effect {
             PeerEffect::Dial { attempt } => self.dial(myself.clone(), attempt),
             PeerEffect::Wait { attempt, delay } => {
-                myself.send_after(delay, move || {
-                    PeerMsg::Event(PeerEvent::BackoffElapsed { attempt })
-                });
+                let elapsed = move || PeerMsg::Event(PeerEvent::BackoffElapsed { attempt });
+                myself.send_after(delay, elapsed);
             }
             PeerEffect::Install { link } => {
                 if let Some(established) = arrived.take() {
@@ -91,8 +89,10 @@ impl PeerState {
                 }
             }
             PeerEffect::Replace { link } => {
-                let reason = "replaced by a newer connection".to_owned();
-                self.close(link, &ProtocolFault { code: CloseCode::Replaced, reason });
+                if let Some(link) = self.served_link(link) {
+                    let reason = "replaced by a newer connection".to_owned();
+                    link.close(&ProtocolFault { code: CloseCode::Replaced, reason });
+                }
             }
             PeerEffect::Discard { reason } => {
                 if let Some(established) = arrived.take() {
@@ -111,10 +111,7 @@ impl PeerState {
                     tracing::warn!(peer = %self.node, reason, "failed to connect to the peer");
                 }
             }
-            PeerEffect::Drain { link } => match &self.serving {
-                Some((current, _)) if current.peer.link == link => current.drain(),
-                _ => {}
-            },
+            PeerEffect::Drain { link } => _ = self.served_link(link).inspect(|link| link.drain()),
             PeerEffect::CancelDial => self.cancel_dial(),
         }
     }
@@ -141,19 +138,12 @@ impl PeerState {
         }
     }
 
-    fn install(
-        &mut self,
-        myself: ActorRef<PeerMsg>,
-        established: EstablishedConnection,
-        link_id: u64,
-    ) {
-        let EstablishedConnection { conns, hello, cert } = established;
+    fn install(&mut self, myself: ActorRef<PeerMsg>, new: EstablishedConnection, link_id: u64) {
+        let EstablishedConnection { conns, hello, cert } = new;
         let peer = Peer { node: self.node, incarnation: hello.incarnation, link: link_id };
-        let protocol = hello.protocol_max.min(self.shared.hello.protocol_max);
         let queue_bytes = self.shared.options.queue_bytes;
         let executor = Arc::clone(&self.shared.executor);
-        let link =
-            Arc::new(PeerLink::new((peer, protocol), conns, cert, queue_bytes, executor.clone()));
+        let link = Arc::new(PeerLink::new(peer, conns, cert, queue_bytes, executor.clone()));
         if let Err(reason) = self.shared.mark_up(&self.slot, &link) {
             link.close(&ProtocolFault { code: CloseCode::Rejected, reason: reason.clone() });
             let _ = myself
@@ -177,11 +167,8 @@ impl PeerState {
         self.serving = Some((link, self.shared.runtime.spawn(task.instrument(span))));
     }
 
-    fn close(&self, link_id: u64, fault: &ProtocolFault) {
-        match &self.serving {
-            Some((link, _)) if link.peer.link == link_id => link.close(fault),
-            _ => {}
-        }
+    fn served_link(&self, id: u64) -> Option<&Arc<PeerLink>> {
+        self.serving.as_ref().map(|(link, _)| link).filter(|link| link.peer.link == id)
     }
 }
 

@@ -2,10 +2,7 @@
 //! both CAs, and the new CA is cross-signed by the old one. A node that was down during the
 //! rotation and trusts only the old CA can therefore still connect and learn the new one.
 
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
-
-use crate::net::certificate_metadata::key_hash;
+use crate::net::certificate_metadata::{key_hash, pem_to_der};
 use crate::net::identity::CertificateAuthority;
 use crate::net::identity_error::IdentityError;
 
@@ -54,10 +51,7 @@ fn with_newline(pem: &str) -> String {
 }
 
 fn key_of(pem: &str) -> Result<crate::wire::members::KeyHash, IdentityError> {
-    let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| {
-        IdentityError::Invalid { what: "CA certificate", reason: error.to_string() }
-    })?;
-    key_hash(&der)
+    key_hash(&pem_to_der("CA certificate", pem)?)
 }
 
 #[cfg(test)]

@@ -5,7 +5,9 @@
 use std::fmt;
 
 use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject;
 use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::GeneralName;
 
 use crate::clock;
 use crate::id::{ClusterId, NodeId};
@@ -38,31 +40,38 @@ impl CertName {
 
     /// Reads the node name from a certificate, which must contain exactly one.
     pub fn from_der(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
-        let bad = |reason: String| IdentityError::Invalid { what: "certificate", reason };
-        let (_, cert) =
-            x509_parser::parse_x509_certificate(der).map_err(|error| bad(error.to_string()))?;
-        let names = cert.subject_alternative_name().map_err(|error| bad(error.to_string()))?;
-        let mut found = names.iter().flat_map(|names| &names.value.general_names).filter_map(
-            |name| match name {
-                x509_parser::extensions::GeneralName::DNSName(dns) => Self::parse(dns),
-                _ => None,
-            },
-        );
+        let invalid = |reason: &str| IdentityError::invalid("certificate", reason);
+        let cert = parse_der("certificate", der)?;
+        let names = cert.subject_alternative_name().map_err(|error| invalid(&error.to_string()))?;
+        let names = names.iter().flat_map(|names| &names.value.general_names);
+        let mut found = names.filter_map(|name| match name {
+            GeneralName::DNSName(dns) => Self::parse(dns),
+            _ => None,
+        });
         match (found.next(), found.next()) {
             (Some(name), None) => Ok(name),
-            _ => {
-                Err(bad("expected exactly one node name, such as n3.<cluster id>.faasm".to_owned()))
-            }
+            _ => Err(invalid("expected exactly one node name, such as n3.<cluster id>.faasm")),
         }
     }
 }
 
 /// The hash of the public key in a certificate.
 pub fn key_hash(der: &CertificateDer<'_>) -> Result<KeyHash, IdentityError> {
-    let (_, cert) = x509_parser::parse_x509_certificate(der).map_err(|error| {
-        IdentityError::Invalid { what: "certificate", reason: error.to_string() }
-    })?;
-    Ok(KeyHash::of(cert.public_key().raw))
+    Ok(KeyHash::of(parse_der("certificate", der)?.public_key().raw))
+}
+
+/// Decodes the first certificate in `pem`. `what` names it in errors.
+pub fn pem_to_der(what: &'static str, pem: &str) -> Result<CertificateDer<'static>, IdentityError> {
+    CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|e| IdentityError::invalid(what, e))
+}
+
+/// Parses a certificate. `what` names it in errors.
+pub fn parse_der<'a>(
+    what: &'static str,
+    der: &'a [u8],
+) -> Result<X509Certificate<'a>, IdentityError> {
+    let parsed = x509_parser::parse_x509_certificate(der);
+    Ok(parsed.map_err(|error| IdentityError::invalid(what, error))?.1)
 }
 
 /// When a certificate was issued.
@@ -107,9 +116,7 @@ pub struct PresentedCert {
 
 impl PresentedCert {
     pub fn from_der(der: &CertificateDer<'_>) -> Result<Self, IdentityError> {
-        let (_, cert) = x509_parser::parse_x509_certificate(der).map_err(|error| {
-            IdentityError::Invalid { what: "certificate", reason: error.to_string() }
-        })?;
+        let cert = parse_der("certificate", der)?;
         let key = KeyHash::of(cert.public_key().raw);
         Ok(Self { name: CertName::from_der(der)?, key, stamp: CertificateStamp::from_cert(&cert) })
     }

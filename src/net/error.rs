@@ -143,10 +143,8 @@ pub(super) fn describe(other: impl Display, error: &ConnectionError) -> String {
             }
         }
         ConnectionError::TransportError(error) if is_tls_alert(u64::from(error.code)) => {
-            format!(
-                "the TLS handshake with {other} failed: {}; {TLS_HINT}",
-                sanitize(error.reason.as_bytes())
-            )
+            let reason = sanitize(error.reason.as_bytes());
+            format!("the TLS handshake with {other} failed: {reason}; {TLS_HINT}")
         }
         ConnectionError::TimedOut => format!("{other} is not responding"),
         ConnectionError::Reset => format!("{other} reset the connection; it may have restarted"),
@@ -172,11 +170,8 @@ fn is_tls_alert(code: u64) -> bool {
 
 /// Sanitizes and truncates untrusted text for use in a log line.
 pub(super) fn sanitize(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes)
-        .chars()
-        .take(MAX_REASON_CHARS)
-        .map(|c| if c.is_control() { ' ' } else { c })
-        .collect()
+    let text = String::from_utf8_lossy(bytes);
+    text.chars().take(MAX_REASON_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 #[cfg(test)]

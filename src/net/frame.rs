@@ -7,7 +7,7 @@
 //! |---|---|
 //! | 0 | kind |
 //! | 1–3 | reserved, zero |
-//! | 4–7 | length of the head, at most [`MAX_HEAD`] |
+//! | 4–7 | length of the head, at most [`MAX_ARCHIVE_BYTES`] |
 //! | 8–11 | length of the body, at most [`MAX_BODY`] |
 //! | 12–19 | request id; zero if and only if the frame is a one-way message |
 
@@ -38,7 +38,6 @@ pub(super) enum FrameKind {
     Failure = 4,
 }
 
-/// A decoded frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Frame<'a> {
     pub kind: FrameKind,
@@ -61,10 +60,7 @@ struct FrameHeader {
     id: u64,
 }
 
-/// Encodes a frame header.
-///
-/// # Errors
-/// Returns the combined length if the head or the body exceeds its limit.
+/// Encodes a frame header. Fails with the combined length if the head or the body is too large.
 pub(super) fn encode_header(
     kind: FrameKind,
     id: u64,
@@ -115,6 +111,7 @@ fn malformed(reason: String) -> MalformedMessage {
 
 /// An incremental decoder for one stream. It buffers at most one frame, and allocates only after it
 /// has validated the lengths.
+#[derive(Default)]
 pub(super) struct FrameDecoder {
     header: [u8; HEADER_LEN],
     filled: usize,
@@ -129,15 +126,7 @@ pub(super) struct FrameDecoder {
 
 impl FrameDecoder {
     pub(super) fn new() -> Self {
-        Self {
-            header: [0; HEADER_LEN],
-            filled: 0,
-            parsed: None,
-            head: AlignedVec::new(),
-            body: BytesMut::new(),
-            done: false,
-            streamed_len: 0,
-        }
+        Self::default()
     }
 
     /// Takes the next chunk of the last frame's streamed body from the front of `input`.
@@ -161,13 +150,10 @@ impl FrameDecoder {
         if self.done {
             self.reset();
         }
-        let header = match self.parsed {
-            Some(header) => header,
-            None => match self.take_header(input)? {
-                Some(header) => header,
-                None => return Ok(None),
-            },
-        };
+        if self.parsed.is_none() {
+            self.take_header(input)?;
+        }
+        let Some(header) = self.parsed else { return Ok(None) };
         let len = (header.head - self.head.len()).min(input.len());
         self.head.extend_from_slice(&input[..len]);
         input.advance(len);
@@ -190,19 +176,18 @@ impl FrameDecoder {
         self.streamed_len == 0 && (self.done || self.filled == 0)
     }
 
-    fn take_header(&mut self, input: &mut Bytes) -> Result<Option<FrameHeader>, MalformedMessage> {
+    fn take_header(&mut self, input: &mut Bytes) -> Result<(), MalformedMessage> {
         let len = (HEADER_LEN - self.filled).min(input.len());
         self.header[self.filled..self.filled + len].copy_from_slice(&input[..len]);
         input.advance(len);
         self.filled += len;
-        if self.filled < HEADER_LEN {
-            return Ok(None);
+        if self.filled == HEADER_LEN {
+            let header = parse_header(&self.header)?;
+            self.head.reserve(header.head);
+            self.body.reserve(header.body);
+            self.parsed = Some(header);
         }
-        let header = parse_header(&self.header)?;
-        self.head.reserve(header.head);
-        self.body.reserve(header.body);
-        self.parsed = Some(header);
-        Ok(Some(header))
+        Ok(())
     }
 
     fn reset(&mut self) {

@@ -9,8 +9,7 @@ use std::net::SocketAddr;
 use quinn::{Connecting, Connection, Incoming, RecvStream, SendStream};
 
 use crate::id::NodeId;
-use crate::net::certificate_metadata::CertName;
-use crate::net::certificate_metadata::PresentedCert;
+use crate::net::certificate_metadata::{CertName, PresentedCert};
 use crate::net::error::describe;
 use crate::net::hello::ConnectionSide;
 use crate::net::hello_exchange::{
@@ -67,11 +66,9 @@ fn pair_connections(
     cert: PresentedCert,
 ) -> Result<[Connection; 2], String> {
     if peer_certificate(&data) != Ok(cert) {
-        return Err(reject(
-            control,
-            "the data connection presented a different certificate than the control connection"
-                .to_owned(),
-        ));
+        let reason =
+            "the data connection presented a different certificate than the control connection";
+        return Err(reject(control, reason.to_owned()));
     }
     Ok([control.clone(), data])
 }

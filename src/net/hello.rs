@@ -2,8 +2,7 @@
 //! node's membership. Both sides of a connection run this check. It performs no I/O.
 
 use crate::id::{ClusterId, Incarnation, NodeId};
-use crate::net::certificate_metadata::CertName;
-use crate::net::certificate_metadata::PresentedCert;
+use crate::net::certificate_metadata::{CertName, PresentedCert};
 use crate::net::error::removal_reason;
 use crate::wire::hello::HelloMessage;
 use crate::wire::members::KeyHash;
@@ -129,11 +128,10 @@ pub(super) fn validate_hello(
     if named != (CertName { node, cluster: theirs.cluster }) {
         return Err(PeerRejection::Certificate { claimed: node, named });
     }
-    match expected.side {
-        ConnectionSide::Dialer(dialed) if dialed != node => {
-            return Err(PeerRejection::WrongNode { dialed, answered: node });
-        }
-        _ => {}
+    if let ConnectionSide::Dialer(dialed) = expected.side
+        && dialed != node
+    {
+        return Err(PeerRejection::WrongNode { dialed, answered: node });
     }
     let KnownPeer { seen, keys } = match expected.membership {
         PeerMembership::Known(known) => known,
@@ -146,9 +144,8 @@ pub(super) fn validate_hello(
     if expected.side == ConnectionSide::Acceptor && node > us {
         return Err(PeerRejection::Direction { node, us });
     }
-    let seen = *seen;
-    if theirs.incarnation < seen {
-        return Err(PeerRejection::Stale { node, theirs: theirs.incarnation, seen });
+    if theirs.incarnation < *seen {
+        return Err(PeerRejection::Stale { node, theirs: theirs.incarnation, seen: *seen });
     }
     Ok(version)
 }

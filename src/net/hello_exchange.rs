@@ -41,14 +41,9 @@ pub(super) fn check_hello(
     side: ConnectionSide,
 ) -> Result<PresentedCert, String> {
     let certificate = peer_certificate(conn).map_err(|reason| reject(conn, reason))?;
-    let membership = shared.membership(theirs.node);
-    let expected = ExpectedPeer {
-        ours: &shared.hello,
-        membership: &membership,
-        side,
-        certificate,
-        generation: shared.tls_identity.generation(),
-    };
+    let (ours, membership) = (&shared.hello, &shared.membership(theirs.node));
+    let generation = shared.tls_identity.generation();
+    let expected = ExpectedPeer { ours, membership, side, certificate, generation };
     match validate_hello(&expected, theirs) {
         Ok(version) => {
             tracing::debug!(peer = %theirs.node, version, "accepted the peer's hello");

@@ -13,10 +13,12 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose, PublicKeyData, SanType,
 };
 use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
+use x509_parser::extensions::GeneralName;
 
 use crate::id::{ClusterId, NodeId};
-use crate::net::certificate_metadata::{CertName, CertificateStamp, PresentedCert, key_hash};
+use crate::net::certificate_metadata::{
+    CertName, CertificateStamp, PresentedCert, key_hash, parse_der, pem_to_der,
+};
 use crate::net::identity_error::IdentityError;
 use crate::net::pem_files::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
 use crate::wire::members::KeyHash;
@@ -24,14 +26,11 @@ use crate::wire::members::KeyHash;
 /// The prefix of the CA's common name, which the cluster id follows.
 const CA_NAME: &str = "faasm cluster ";
 
-/// A node's certificate and private key, and the CAs that it trusts.
+/// A node's certificate and private key, and the certificates of the CAs that it trusts, in PEM.
 #[derive(Clone)]
 pub struct NodeIdentity {
-    /// The trusted CA certificates, in PEM.
     pub ca_pem: String,
-    /// The node's certificate, in PEM.
     pub cert_pem: String,
-    /// The node's private key, in PEM.
     pub key_pem: String,
 }
 
@@ -75,18 +74,15 @@ impl NodeIdentity {
     /// The IP addresses among the certificate's subject alternative names.
     pub fn addrs(&self) -> Result<Vec<IpAddr>, IdentityError> {
         let der = self.der()?;
-        let invalid = |reason: String| IdentityError::Invalid { what: "node certificate", reason };
-        let (_, cert) =
-            x509_parser::parse_x509_certificate(&der).map_err(|e| invalid(e.to_string()))?;
-        let names = cert.subject_alternative_name().map_err(|e| invalid(e.to_string()))?;
+        let cert = parse_der("node certificate", &der)?;
+        let names = cert.subject_alternative_name();
+        let names = names.map_err(|error| IdentityError::invalid("node certificate", error))?;
         let names = names.iter().flat_map(|names| &names.value.general_names);
         Ok(names.filter_map(ip_of).collect())
     }
 
     fn der(&self) -> Result<CertificateDer<'static>, IdentityError> {
-        CertificateDer::from_pem_slice(self.cert_pem.as_bytes()).map_err(|error| {
-            IdentityError::Invalid { what: "node certificate", reason: error.to_string() }
-        })
+        pem_to_der("node certificate", &self.cert_pem)
     }
 }
 
@@ -131,7 +127,7 @@ impl CertificateAuthority {
         let (cluster, certified) = parse_ca_cert(&cert_pem)?;
         if KeyHash::of(&key.subject_public_key_info()) != certified {
             let reason = "it does not match the CA certificate; the CA may have been rotated";
-            return Err(IdentityError::Invalid { what: "CA key", reason: reason.to_owned() });
+            return Err(IdentityError::invalid("CA key", reason));
         }
         Ok(Self { cluster, cert_pem, key, generation: 1 })
     }
@@ -145,9 +141,8 @@ impl CertificateAuthority {
         pem_files::write_secret(&path, key_pem)
     }
 
-    /// Writes the files that [`CertificateAuthority::load`] reads, and creates the directory if
-    /// necessary. Only the owner can read the key. Fails if the directory already contains a CA
-    /// key.
+    /// Writes the files that [`Self::load`] reads, and creates the directory if necessary. Only the
+    /// owner can read the key. Fails if the directory already contains a CA key.
     pub fn save(&self, dir: &Path) -> Result<(), IdentityError> {
         let key = dir.join(CA_KEY);
         if key.exists() {
@@ -213,8 +208,8 @@ fn ca_params(cluster: ClusterId) -> CertificateParams {
     params
 }
 
-fn ip_of(name: &x509_parser::extensions::GeneralName<'_>) -> Option<IpAddr> {
-    let x509_parser::extensions::GeneralName::IPAddress(bytes) = name else { return None };
+fn ip_of(name: &GeneralName<'_>) -> Option<IpAddr> {
+    let GeneralName::IPAddress(bytes) = name else { return None };
     let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
 }
@@ -232,16 +227,13 @@ pub fn ca_cluster_id(ca_pem: &str) -> Result<ClusterId, IdentityError> {
 
 /// The cluster id in a CA certificate, and the hash of its public key.
 fn parse_ca_cert(ca_pem: &str) -> Result<(ClusterId, KeyHash), IdentityError> {
-    let invalid = |reason: String| IdentityError::Invalid { what: "CA certificate", reason };
-    let der =
-        CertificateDer::from_pem_slice(ca_pem.as_bytes()).map_err(|e| invalid(e.to_string()))?;
-    let (_, cert) =
-        x509_parser::parse_x509_certificate(&der).map_err(|e| invalid(e.to_string()))?;
+    let der = pem_to_der("CA certificate", ca_pem)?;
+    let cert = parse_der("CA certificate", &der)?;
     let name = cert.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-    let cluster =
-        name.and_then(|name| name.strip_prefix(CA_NAME))
-            .and_then(|id| id.parse().ok())
-            .ok_or_else(|| invalid(format!("expected the common name `{CA_NAME}<cluster id>`")))?;
+    let Some(cluster) = name.and_then(|name| name.strip_prefix(CA_NAME)?.parse().ok()) else {
+        let reason = format!("expected the common name `{CA_NAME}<cluster id>`");
+        return Err(IdentityError::invalid("CA certificate", reason));
+    };
     Ok((cluster, KeyHash::of(cert.public_key().raw)))
 }
 
@@ -308,7 +300,7 @@ mod tests {
 
     /// The identifiers of a certificate's own key and of the one that signed it.
     fn key_ids(pem: &str) -> (Option<Vec<u8>>, Option<Vec<u8>>) {
-        let der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+        let der = pem_to_der("certificate", pem).unwrap();
         let (_, cert) = x509_parser::parse_x509_certificate(&der).unwrap();
         let (mut own, mut signer) = (None, None);
         for extension in cert.extensions() {

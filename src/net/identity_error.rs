@@ -14,3 +14,9 @@ pub enum IdentityError {
     #[error("invalid {what}: {reason}; create a new one with `faasm cert`")]
     Invalid { what: &'static str, reason: String },
 }
+
+impl IdentityError {
+    pub(super) fn invalid(what: &'static str, reason: impl std::fmt::Display) -> Self {
+        Self::Invalid { what, reason: reason.to_string() }
+    }
+}

@@ -2,7 +2,6 @@
 //! queues and pending requests. Its methods may be called from any thread and never block.
 
 use std::cell::Cell;
-use std::future::Future;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -21,7 +20,7 @@ use crate::net::executor::{DataPlaneExecutor, DirectSendGuard};
 use crate::net::frame::{self, FrameKind, MAX_FAILURE_BYTES};
 use crate::net::metrics::LinkMetrics;
 use crate::net::outbox::{LentStream, OutboxError, OutgoingFrame, StreamOutbox};
-use crate::net::pending::{self, MAX_PENDING, PendingRequests, RequestOutcome};
+use crate::net::pending::{MAX_PENDING, PendingRequestError, PendingRequests, RequestOutcome};
 use crate::net::plane::Plane;
 use crate::net::{Peer, Replier, RequestError, SendError, ServiceId};
 use crate::wire::{WireEncode, encode_into};
@@ -53,8 +52,6 @@ pub(super) struct ServiceChannel {
 /// The control and data connections to a peer.
 pub(super) struct PeerLink {
     pub peer: Peer,
-    /// The negotiated protocol version.
-    pub protocol: u16,
     /// Indexed by [`Plane`].
     conns: [Connection; 2],
     pub metrics: LinkMetrics,
@@ -78,7 +75,7 @@ impl PeerLink {
     /// Creates a link from connections that completed the handshake. Each service's queue holds at
     /// most `queue_bytes`.
     pub(super) fn new(
-        (peer, protocol): (Peer, u16),
+        peer: Peer,
         conns: [Connection; 2],
         peer_cert: PresentedCert,
         queue_bytes: usize,
@@ -92,7 +89,6 @@ impl PeerLink {
         };
         Self {
             peer,
-            protocol,
             conns,
             metrics: LinkMetrics::new(peer.node),
             channels: ServiceId::ALL.map(channel),
@@ -145,11 +141,10 @@ impl PeerLink {
         head: &T,
         body: Bytes,
     ) -> Result<RequestTicket, SendError> {
-        let node = self.peer.node;
         let (id, reply) =
             self.channel(service).pending.register().map_err(|error| match error {
-                pending::PendingRequestError::Full => SendError::QueueFull(node),
-                pending::PendingRequestError::Closed => self.down_error(),
+                PendingRequestError::Full => SendError::QueueFull(self.peer.node),
+                PendingRequestError::Closed => self.down_error(),
             })?;
         let ticket = RequestTicket { link: Arc::clone(self), service, id, reply };
         self.push(service, (FrameKind::Request, id), head, body)?;
@@ -188,11 +183,7 @@ impl PeerLink {
     /// Queues a failure frame. If even the reserve is exhausted, closes the link, which fails all
     /// of the peer's requests.
     fn push_failure(&self, service: ServiceId, id: u64, reason: &str) {
-        let mut end = reason.len().min(MAX_FAILURE_BYTES);
-        while !reason.is_char_boundary(end) {
-            end -= 1;
-        }
-        let text = &reason.as_bytes()[..end];
+        let text = &reason.as_bytes()[..reason.floor_char_boundary(MAX_FAILURE_BYTES)];
         let Ok(header) = frame::encode_header(FrameKind::Failure, id, text.len(), 0) else {
             return;
         };
@@ -258,11 +249,11 @@ impl PeerLink {
     ) -> Option<DirectSendGuard<'_>> {
         let is_small = frame.head.len() + frame.body.len() <= MAX_DIRECT_SEND_BYTES;
         let is_isolated = self.last_frame.lock().elapsed() >= BURST_INTERVAL;
-        let is_lightly_loaded = |channel: &ServiceChannel| {
+        let has_few_requests = |channel: &ServiceChannel| {
             channel.inbound_requests.load(Ordering::Relaxed) <= MAX_DIRECT_SEND_REQUESTS
         };
         let is_lightly_loaded = || {
-            self.channels.iter().all(is_lightly_loaded)
+            self.channels.iter().all(has_few_requests)
                 && self.channel(service).pending.len() <= MAX_DIRECT_SEND_REQUESTS
         };
         (is_small && is_isolated && is_lightly_loaded()).then(|| self.executor.try_direct_send())?
@@ -334,18 +325,14 @@ impl PeerLink {
 
     /// Stops accepting messages. The link closes once the peer has received those already queued.
     pub(super) fn drain(&self) {
-        for channel in &self.channels {
-            channel.outbox.close();
-        }
+        self.channels.iter().for_each(|channel| channel.outbox.close());
     }
 
     /// Fails all pending requests and rejects further messages. Called after the link has closed.
     pub(super) fn fail_pending(&self) {
         self.drain();
         let lost = RequestError::Lost(self.peer.node);
-        for channel in &self.channels {
-            channel.pending.fail_all(&lost);
-        }
+        self.channels.iter().for_each(|channel| channel.pending.fail_all(&lost));
         self.update_gauges();
     }
 

@@ -1,29 +1,19 @@
-//! Network metrics.
+//! Network metrics. All but [`REJECTED`] are labelled by peer, and those of queues also by service.
 
 use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
 
 use crate::id::NodeId;
 use crate::net::ServiceId;
 
-/// Bytes of frames handed to the transport, by peer.
 pub const BYTES_SENT: &str = "faasm_net_bytes_sent_total";
-/// Bytes of frames received, by peer.
 pub const BYTES_RECEIVED: &str = "faasm_net_bytes_received_total";
-/// Frames received, by peer.
 pub const FRAMES_RECEIVED: &str = "faasm_net_frames_received_total";
-/// Messages rejected because the send queue was full, by peer and service.
 pub const QUEUE_FULL: &str = "faasm_net_queue_full_total";
-/// Bytes in the send queue, by peer and service.
 pub const QUEUE_BYTES: &str = "faasm_net_queue_bytes";
-/// Requests awaiting a reply, by peer and service.
 pub const PENDING: &str = "faasm_net_pending_requests";
-/// 1 while the peer is connected, by peer.
 pub const PEER_UP: &str = "faasm_net_peer_up";
-/// Smoothed round-trip time in seconds, by peer.
 pub const RTT: &str = "faasm_net_rtt_seconds";
-/// Connections established, by peer.
 pub const CONNECTS: &str = "faasm_net_connects_total";
-/// Connections rejected by this node.
 pub const REJECTED: &str = "faasm_net_refused_total";
 
 /// Registers the metric descriptions. Call it after the recorder is installed.
@@ -40,8 +30,7 @@ pub fn describe() {
     describe_counter!(REJECTED, "Connections rejected by this node");
 }
 
-/// The metric handles of one link. They are cached because a lookup costs more than sending a
-/// frame.
+/// The metric handles of one link, cached because a lookup costs more than sending a frame.
 pub(super) struct LinkMetrics {
     pub bytes_sent: Counter,
     pub bytes_received: Counter,

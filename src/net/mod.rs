@@ -50,7 +50,6 @@ mod tls;
 mod tls_identity;
 mod transport;
 
-use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -216,11 +215,8 @@ impl Replier {
 impl Drop for Replier {
     fn drop(&mut self) {
         if !self.replied {
-            self.link.fail_request(
-                self.service,
-                self.id,
-                "the request was dropped without a reply",
-            );
+            let reason = "the request was dropped without a reply";
+            self.link.fail_request(self.service, self.id, reason);
         }
     }
 }
@@ -335,11 +331,6 @@ impl Net {
         slots.values().filter_map(|slot| Some(slot.link.load_full()?.peer_cert())).collect()
     }
 
-    /// The protocol version negotiated with a peer, or `None` if it is not connected.
-    pub fn protocol(&self, node: NodeId) -> Option<u16> {
-        self.shared.link(node).ok().map(|link| link.protocol)
-    }
-
     /// Queues a one-way message on the service's ordered stream. Never blocks, and may be called
     /// from any thread. Bodies larger than `wire::calls::INLINE_MAX` + 1 MiB are rejected; use
     /// [`Net::open_bulk`] for those.
@@ -433,7 +424,7 @@ impl Net {
 
     /// The bound address, with the actual port if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
-        self.running.local_addr()
+        self.shared.addr
     }
 
     /// Flushes the queues, notifies the peers and closes all connections, waiting at most `grace`.

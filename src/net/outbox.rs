@@ -7,7 +7,7 @@
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::net::frame::HEADER_LEN;
 
@@ -115,9 +115,7 @@ impl<S> StreamOutbox<S> {
             inner.take(&mut batch);
             return Ok(Some(LentStream { stream, batch }));
         }
-        let waker = inner.waker.take();
-        drop(inner);
-        wake(waker);
+        wake_writer(inner);
         Ok(None)
     }
 
@@ -133,9 +131,7 @@ impl<S> StreamOutbox<S> {
         inner.chunks = lent.batch;
         inner.stream = Some(lent.stream);
         if inner.queued > 0 || inner.closed {
-            let waker = inner.waker.take();
-            drop(inner);
-            wake(waker);
+            wake_writer(inner);
         }
     }
 
@@ -177,12 +173,9 @@ impl<S> StreamOutbox<S> {
 
     /// Rejects further frames. The writer finishes after it has taken the remaining ones.
     pub(super) fn close(&self) {
-        let waker = {
-            let mut inner = self.inner.lock();
-            inner.closed = true;
-            inner.waker.take()
-        };
-        wake(waker);
+        let mut inner = self.inner.lock();
+        inner.closed = true;
+        wake_writer(inner);
     }
 
     /// The unwritten bytes, including those held by the writer.
@@ -200,9 +193,7 @@ impl<S> OutboxInner<S> {
         if frame.body.len() <= MAX_COPIED_BODY_BYTES {
             self.tail.extend_from_slice(&frame.body);
         } else {
-            let tail = self.tail.split().freeze();
-            self.chunks.push(tail);
-            self.chunks.push(frame.body);
+            self.chunks.extend([self.tail.split().freeze(), frame.body]);
         }
     }
 
@@ -216,9 +207,10 @@ impl<S> OutboxInner<S> {
     }
 }
 
-/// Must not be called with the lock held: the task may run immediately on another thread and need
-/// the lock.
-fn wake(waker: Option<Waker>) {
+/// Releases the lock first: the task may run immediately on another thread and need it.
+fn wake_writer<S>(mut inner: MutexGuard<'_, OutboxInner<S>>) {
+    let waker = inner.waker.take();
+    drop(inner);
     if let Some(waker) = waker {
         waker.wake();
     }

@@ -19,9 +19,8 @@ type PairingSecret = [u8; 32];
 fn export_secret(control: &Connection) -> Result<PairingSecret, String> {
     let mut secret = PairingSecret::default();
     let exported = control.export_keying_material(&mut secret, LABEL, &[]);
-    exported
-        .map(|()| secret)
-        .map_err(|_| "failed to export keying material from the connection".to_owned())
+    exported.map_err(|_| "failed to export keying material from the connection".to_owned())?;
+    Ok(secret)
 }
 
 /// Finishes dialing the data connection for `control`, and sends the pairing secret on it.

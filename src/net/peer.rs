@@ -23,26 +23,15 @@ pub(super) enum PeerEvent {
     /// The network component was opened.
     Start,
     /// The backoff after the given attempt has elapsed.
-    BackoffElapsed {
-        attempt: u64,
-    },
-    DialFailed {
-        attempt: u64,
-        reason: String,
-    },
+    BackoffElapsed { attempt: u64 },
+    /// The given attempt to dial the peer failed.
+    DialFailed { attempt: u64, reason: String },
     /// A connection in either direction completed the handshake.
-    Connected {
-        link: u64,
-        incarnation: Incarnation,
-    },
-    Disconnected {
-        link: u64,
-        reason: String,
-    },
+    Connected { link: u64, incarnation: Incarnation },
+    /// The given link has closed.
+    Disconnected { link: u64, reason: String },
     /// An incoming connection that appears to be from this peer failed the handshake.
-    Rejected {
-        reason: String,
-    },
+    Rejected { reason: String },
     /// The peer's address changed.
     AddressChanged,
     /// The network component is closing.
@@ -52,38 +41,22 @@ pub(super) enum PeerEvent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PeerEffect {
     /// Dial the peer, cancelling any earlier attempt.
-    Dial {
-        attempt: u64,
-    },
+    Dial { attempt: u64 },
     /// Deliver `BackoffElapsed` after the delay.
-    Wait {
-        attempt: u64,
-        delay: Duration,
-    },
+    Wait { attempt: u64, delay: Duration },
     /// Use the new connection, and publish that the peer is up.
-    Install {
-        link: u64,
-    },
+    Install { link: u64 },
     /// Close this link, which a newer one replaces.
-    Replace {
-        link: u64,
-    },
+    Replace { link: u64 },
     /// Close the new connection.
-    Discard {
-        reason: String,
-    },
+    Discard { reason: String },
     /// Publish that the peer is down.
-    Down {
-        reason: String,
-    },
+    Down { reason: String },
     /// Publish the reason why the peer is still down.
-    RecordError {
-        reason: String,
-    },
+    RecordError { reason: String },
     /// Flush this link and close it.
-    Drain {
-        link: u64,
-    },
+    Drain { link: u64 },
+    /// Cancel the attempt in progress, if any.
     CancelDial,
 }
 
@@ -91,22 +64,14 @@ pub(super) enum PeerEffect {
 enum ConnectionState {
     /// Waiting for the peer to dial.
     Listening,
-    Dialing {
-        attempt: u64,
-    },
+    /// The given attempt is in progress.
+    Dialing { attempt: u64 },
     /// Backing off after the given attempt.
-    Waiting {
-        attempt: u64,
-    },
-    Up {
-        link: u64,
-        incarnation: Incarnation,
-        since: Instant,
-    },
+    Waiting { attempt: u64 },
+    /// Connected on the given link.
+    Up { link: u64, incarnation: Incarnation, since: Instant },
     /// Shut down; a link may still be flushing.
-    Stopped {
-        draining: Option<u64>,
-    },
+    Stopped { draining: Option<u64> },
 }
 
 /// The connection state machine for one peer.
@@ -132,56 +97,43 @@ impl PeerCore {
         now: Instant,
         jitter: f64,
     ) -> Vec<PeerEffect> {
+        use ConnectionState::{Dialing, Stopped, Up, Waiting};
+        use PeerEvent::{
+            AddressChanged, BackoffElapsed, Connected, DialFailed, Disconnected, Rejected, Start,
+            Stop,
+        };
         match (event, self.state) {
-            (event, ConnectionState::Stopped { draining }) => {
-                self.handle_while_stopped(event, draining)
-            }
-            (PeerEvent::Start, _) if self.dials => vec![self.dial()],
-            (PeerEvent::Start, _) => Vec::new(),
-            (
-                PeerEvent::BackoffElapsed { attempt },
-                ConnectionState::Waiting { attempt: current },
-            ) if attempt == current => {
+            (event, Stopped { draining }) => self.handle_while_stopped(event, draining),
+            (Start, _) if self.dials => vec![self.dial()],
+            (BackoffElapsed { attempt }, Waiting { attempt: current }) if attempt == current => {
                 vec![self.dial()]
             }
-            (PeerEvent::BackoffElapsed { .. }, _) => Vec::new(),
-            (
-                PeerEvent::DialFailed { attempt, reason: why },
-                ConnectionState::Dialing { attempt: current },
-            ) if attempt == current => {
-                vec![PeerEffect::RecordError { reason: why }, self.back_off(jitter)]
+            (DialFailed { attempt, reason }, Dialing { attempt: current })
+                if attempt == current =>
+            {
+                vec![PeerEffect::RecordError { reason }, self.back_off(jitter)]
             }
-            (PeerEvent::DialFailed { .. }, _) => Vec::new(),
-            (PeerEvent::Connected { link, incarnation }, _) => {
-                self.on_connected(link, incarnation, now)
+            (Connected { link, incarnation }, _) => self.on_connected(link, incarnation, now),
+            (Disconnected { link, reason }, Up { link: current, since, .. }) if link == current => {
+                self.on_disconnected(reason, now.saturating_duration_since(since), jitter)
             }
-            (
-                PeerEvent::Disconnected { link, reason: why },
-                ConnectionState::Up { link: current, since, .. },
-            ) if link == current => {
-                self.on_disconnected(why, now.saturating_duration_since(since), jitter)
-            }
-            (PeerEvent::Disconnected { .. }, _) => Vec::new(),
-            (PeerEvent::Rejected { .. }, ConnectionState::Up { .. }) => Vec::new(),
-            (PeerEvent::Rejected { reason: why }, _) => {
-                vec![PeerEffect::RecordError { reason: why }]
-            }
-            (
-                PeerEvent::AddressChanged,
-                ConnectionState::Waiting { .. } | ConnectionState::Dialing { .. },
-            ) => {
+            (Rejected { .. }, Up { .. }) => Vec::new(),
+            (Rejected { reason }, _) => vec![PeerEffect::RecordError { reason }],
+            (AddressChanged, Waiting { .. } | Dialing { .. }) => {
                 self.backoff.reset();
                 vec![self.dial()]
             }
-            (PeerEvent::AddressChanged, _) => Vec::new(),
-            (PeerEvent::Stop, ConnectionState::Up { link, .. }) => {
-                self.state = ConnectionState::Stopped { draining: Some(link) };
+            (Stop, Up { link, .. }) => {
+                self.state = Stopped { draining: Some(link) };
                 vec![PeerEffect::CancelDial, PeerEffect::Drain { link }]
             }
-            (PeerEvent::Stop, _) => {
-                self.state = ConnectionState::Stopped { draining: None };
+            (Stop, _) => {
+                self.state = Stopped { draining: None };
                 vec![PeerEffect::CancelDial]
             }
+            (Start | AddressChanged, _) => Vec::new(),
+            // These concern an earlier attempt or link.
+            (BackoffElapsed { .. } | DialFailed { .. } | Disconnected { .. }, _) => Vec::new(),
         }
     }
 
@@ -190,9 +142,9 @@ impl PeerCore {
             PeerEvent::Connected { .. } => {
                 vec![PeerEffect::Discard { reason: "this node is stopping".to_owned() }]
             }
-            PeerEvent::Disconnected { link, reason: why } if draining == Some(link) => {
+            PeerEvent::Disconnected { link, reason } if draining == Some(link) => {
                 self.state = ConnectionState::Stopped { draining: None };
-                vec![PeerEffect::Down { reason: why }]
+                vec![PeerEffect::Down { reason }]
             }
             _ => Vec::new(),
         }
@@ -206,10 +158,8 @@ impl PeerCore {
 
     fn back_off(&mut self, jitter: f64) -> PeerEffect {
         self.state = ConnectionState::Waiting { attempt: self.attempts };
-        PeerEffect::Wait {
-            attempt: self.attempts,
-            delay: self.backoff.next_delay_with_jitter(jitter),
-        }
+        let delay = self.backoff.next_delay_with_jitter(jitter);
+        PeerEffect::Wait { attempt: self.attempts, delay }
     }
 
     /// A new connection replaces the current one, because the peer reconnects only if it considers
@@ -224,9 +174,9 @@ impl PeerCore {
         let mut effects = Vec::new();
         if let ConnectionState::Up { link: old, incarnation: current, .. } = self.state {
             if incarnation < current {
-                let why =
+                let reason =
                     format!("incarnation {incarnation} is stale; {current} is already connected");
-                return vec![PeerEffect::Discard { reason: why }];
+                return vec![PeerEffect::Discard { reason }];
             }
             effects.push(PeerEffect::Replace { link: old });
         }

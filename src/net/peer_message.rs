@@ -15,12 +15,10 @@ pub(super) enum PeerMsg {
     Panic,
 }
 
-/// A pair of connections that completed the handshake.
+/// A pair of connections that completed the handshake, with the peer's hello and certificate.
 pub(super) struct EstablishedConnection {
     /// The control and the data connection.
     pub conns: [Connection; 2],
-    /// The peer's hello.
     pub hello: HelloMessage,
-    /// The peer's certificate.
     pub cert: PresentedCert,
 }

@@ -42,9 +42,8 @@ pub(super) fn apply_journal(dir: &Path) -> Result<(), IdentityError> {
     let text = text::read(&journal, MAX_JOURNAL_BYTES).map_err(failed)?;
     let parts: Vec<&str> = text.split(JOURNAL_SEPARATOR).collect();
     let [key, cert, ca] = parts.as_slice() else {
-        return Err(failed(std::io::Error::other(
-            "the journal is corrupt (expected three parts); remove it",
-        )));
+        let reason = "the journal is corrupt (expected three parts); remove it";
+        return Err(failed(std::io::Error::other(reason)));
     };
     write_secret(&dir.join(NODE_KEY), key)?;
     write(&dir.join(NODE_CERT), cert)?;
@@ -74,12 +73,8 @@ fn write_mode(path: &Path, text: &str, mode: u32) -> Result<(), IdentityError> {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(failed(error)),
         _ => {}
     }
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temp_path)
-        .map_err(failed)?;
+    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temp_path);
+    let mut file = file.map_err(failed)?;
     file.write_all(text.as_bytes()).map_err(failed)?;
     file.sync_all().map_err(failed)?;
     fs::rename(&temp_path, path).map_err(failed)

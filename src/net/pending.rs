@@ -63,7 +63,6 @@ impl PendingRequests {
         }
     }
 
-    /// Abandons a request.
     pub(super) fn cancel(&self, id: u64) {
         self.inner.lock().waiters.remove(&id);
     }

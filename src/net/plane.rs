@@ -33,9 +33,8 @@ impl Plane {
     /// Classifies a packet by its destination connection id.
     pub(super) fn of_packet(packet: &[u8]) -> Self {
         let long = packet.first().is_some_and(|first| first & LONG_HEADER != 0);
-        let id = packet
-            .get(if long { LONG_HEADER_ID_OFFSET } else { SHORT_HEADER_ID_OFFSET }..)
-            .unwrap_or_default();
+        let offset = if long { LONG_HEADER_ID_OFFSET } else { SHORT_HEADER_ID_OFFSET };
+        let id = packet.get(offset..).unwrap_or_default();
         if id.starts_with(&DATA_TAG) { Self::Data } else { Self::Control }
     }
 

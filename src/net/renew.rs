@@ -16,7 +16,9 @@ use crate::id::NodeId;
 use crate::net::certificate_metadata::CertName;
 use crate::net::error::{describe, sanitize};
 use crate::net::hello::ConnectionSide;
-use crate::net::hello_exchange::{self, HANDSHAKE_TIMEOUT};
+use crate::net::hello_exchange::{
+    HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
+};
 use crate::net::link::PeerLink;
 use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
@@ -40,11 +42,8 @@ pub(super) fn is_renewal(conn: &Connection) -> bool {
 /// node can replay the other's proof.
 fn derive_proof(link: &PeerLink, prover: NodeId) -> Result<[u8; PROOF_LEN], String> {
     let mut proof = [0; PROOF_LEN];
-    let exported = link.conn(Plane::Control).export_keying_material(
-        &mut proof,
-        LABEL,
-        &prover.0.to_le_bytes(),
-    );
+    let context = prover.0.to_le_bytes();
+    let exported = link.conn(Plane::Control).export_keying_material(&mut proof, LABEL, &context);
     exported.map_err(|_| "failed to export keying material from the connection".to_owned())?;
     Ok(proof)
 }
@@ -55,27 +54,23 @@ pub(super) async fn accept_renewal(
     conn: &Connection,
     node: NodeId,
 ) -> Result<(), String> {
-    let lost = |error: &dyn std::fmt::Display| hello_exchange::describe_failure(conn, node, error);
+    let lost = |error: &dyn std::fmt::Display| describe_failure(conn, node, error);
     let (mut send, mut recv) = conn.accept_bi().await.map_err(|error| lost(&error))?;
-    let hello = hello_exchange::read_hello(conn, &mut recv, &node).await?;
+    let hello = read_hello(conn, &mut recv, &node).await?;
     let mut received_proof = [0; PROOF_LEN];
     recv.read_exact(&mut received_proof).await.map_err(|error| lost(&error))?;
-    let certificate =
-        hello_exchange::check_hello(shared, conn, &hello, ConnectionSide::RenewalAcceptor)?;
-    let verified =
-        shared.slot(node).ok_or_else(|| "the node was removed".to_owned()).and_then(|slot| {
-            let link =
-                slot.link.load_full().ok_or_else(|| "the node is not connected".to_owned())?;
-            // Hashes are compared in constant time.
-            let same = blake3::hash(&derive_proof(&link, node)?) == blake3::hash(&received_proof);
-            let is_valid = same && link.peer.incarnation == hello.incarnation;
-            is_valid
-                .then(|| link.set_peer_cert(certificate))
-                .ok_or_else(|| "the proof is for a different connection".to_owned())
-        });
-    verified.map_err(|reason| {
-        hello_exchange::reject(conn, format!("failed to verify the new key of {node}: {reason}"))
-    })?;
+    let certificate = check_hello(shared, conn, &hello, ConnectionSide::RenewalAcceptor)?;
+    let invalid =
+        |reason: &str| reject(conn, format!("failed to verify the new key of {node}: {reason}"));
+    let slot = shared.slot(node).ok_or_else(|| invalid("the node was removed"))?;
+    let link = slot.link.load_full().ok_or_else(|| invalid("the node is not connected"))?;
+    let proof = derive_proof(&link, node).map_err(|reason| invalid(&reason))?;
+    // Hashes are compared in constant time.
+    let is_same = blake3::hash(&proof) == blake3::hash(&received_proof);
+    if !is_same || link.peer.incarnation != hello.incarnation {
+        return Err(invalid("the proof is for a different connection"));
+    }
+    link.set_peer_cert(certificate);
     tracing::info!(peer = %node, "accepted the peer's new key");
     send.write_all(&[ACCEPTED]).await.map_err(|error| lost(&error))?;
     // The dialer closes the connection after it has read the confirmation.
@@ -129,11 +124,11 @@ async fn renew_once(shared: &NetShared, link: &PeerLink) -> Result<(), String> {
 
 async fn prove(shared: &NetShared, conn: &Connection, link: &PeerLink) -> Result<(), String> {
     let node = link.peer.node;
-    let lost = |error: &dyn std::fmt::Display| hello_exchange::describe_failure(conn, node, error);
-    let cert = hello_exchange::peer_certificate(conn)?;
+    let lost = |error: &dyn std::fmt::Display| describe_failure(conn, node, error);
+    let cert = peer_certificate(conn)?;
     if !shared.slot(node).is_some_and(|slot| slot.allows(&cert, shared.tls_identity.generation())) {
         let reason = format!("{node} presented a certificate with an unregistered key");
-        return Err(hello_exchange::reject(conn, reason));
+        return Err(reject(conn, reason));
     }
     let (mut send, mut recv) = conn.open_bi().await.map_err(|error| lost(&error))?;
     let mut message = shared.hello.encode();

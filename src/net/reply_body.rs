@@ -108,11 +108,8 @@ impl ReceivedChunks {
 
 impl BodyFeed {
     pub fn push(&self, chunk: Bytes) {
-        let chunk = if chunk.len() < MIN_SHARED_CHUNK_BYTES {
-            Bytes::copy_from_slice(&chunk)
-        } else {
-            chunk
-        };
+        let is_small = chunk.len() < MIN_SHARED_CHUNK_BYTES;
+        let chunk = if is_small { Bytes::copy_from_slice(&chunk) } else { chunk };
         self.update(|arrived| {
             arrived.bytes += chunk.len();
             arrived.chunks.push_back(chunk);

@@ -14,9 +14,8 @@ use crate::net::error::{CloseCode, ProtocolFault};
 use crate::net::executor::DataPlaneExecutor;
 use crate::net::link::PeerLink;
 use crate::net::plane::Plane;
-use crate::net::streams::{self, ServiceReceivers, StreamTaskOutcome};
-
-type TaskResult = Result<StreamTaskOutcome, ProtocolFault>;
+use crate::net::streams::StreamTaskOutcome::{Bulk, Closed, Drained, Finished, Opened};
+use crate::net::streams::{self, ServiceReceivers, TaskResult};
 
 /// Serves both connections until they close, and returns the reason. No receiver is called for this
 /// link after it returns.
@@ -36,21 +35,11 @@ pub(super) async fn serve(
 
 async fn serve_plane(link: Arc<PeerLink>, plane: Plane, inbounds: ServiceReceivers) {
     let conn = link.conn(plane);
-    let next_stream = || {
-        catch_panic(async {
-            Ok(conn
-                .accept_uni()
-                .await
-                .map_or(StreamTaskOutcome::Finished, StreamTaskOutcome::Opened))
-        })
-    };
-    let next_bulk = || {
-        catch_panic(async {
-            Ok(conn.accept_bi().await.map_or(StreamTaskOutcome::Finished, StreamTaskOutcome::Bulk))
-        })
-    };
+    let next_stream =
+        || catch_panic(async { Ok(conn.accept_uni().await.map_or(Finished, Opened)) });
+    let next_bulk = || catch_panic(async { Ok(conn.accept_bi().await.map_or(Finished, Bulk)) });
     let mut tasks = FuturesUnordered::new();
-    tasks.push(catch_panic(async { Ok(StreamTaskOutcome::Closed(conn.closed().await)) }));
+    tasks.push(catch_panic(async { Ok(Closed(conn.closed().await)) }));
     tasks.push(next_stream());
     tasks.push(match plane {
         Plane::Control => catch_panic(streams::read_datagrams(&link, &inbounds)),
@@ -63,17 +52,17 @@ async fn serve_plane(link: Arc<PeerLink>, plane: Plane, inbounds: ServiceReceive
     // results of a node that is stopping. Each task exits when it has no more input.
     while let Some(outcome) = tasks.next().await {
         match outcome {
-            Ok(StreamTaskOutcome::Opened(stream)) => {
+            Ok(Opened(stream)) => {
                 tasks.push(catch_panic(streams::read(&link, plane, &inbounds, stream)));
                 tasks.push(next_stream());
             }
-            Ok(StreamTaskOutcome::Bulk(stream)) => {
+            Ok(Bulk(stream)) => {
                 tasks.push(catch_panic(streams::accept_bulk(&link, &inbounds, stream)));
                 tasks.push(next_bulk());
             }
-            Ok(StreamTaskOutcome::Closed(cause)) => link.on_connection_lost(plane, cause),
-            Ok(StreamTaskOutcome::Drained) => link.on_channel_drained(),
-            Ok(StreamTaskOutcome::Finished) => {}
+            Ok(Closed(cause)) => link.on_connection_lost(plane, cause),
+            Ok(Drained) => link.on_channel_drained(),
+            Ok(Finished) => {}
             Err(fault) => {
                 if fault.code == CloseCode::Malformed {
                     let reason = &fault.reason;

@@ -14,7 +14,7 @@ use crate::net::certificate_metadata::CertName;
 use crate::net::error::{CloseCode, NetError, ProtocolFault};
 use crate::net::frame::{HEADER_LEN, MAX_BODY};
 use crate::net::identity::NodeIdentity;
-use crate::net::shared::{NetParts, NetShared};
+use crate::net::shared::NetShared;
 use crate::net::slots::PeerSpec;
 use crate::net::supervisor::{NetSupervisor, NetSupervisorMessage};
 use crate::net::transport;
@@ -47,13 +47,10 @@ impl NetSetup {
         check_options(&self.options)?;
         check_name(&self.identity, CertName { node: self.me, cluster: self.cluster })?;
         let bound = transport::bind(self.listen, &self.identity, &self.options, &runtime)?;
-        Ok(NetShared::new(NetParts {
-            hello: HelloMessage::new(self.cluster, self.me, self.incarnation),
-            options: self.options,
-            bound,
-            runtime,
-            peers: self.peers,
-        }))
+        let hello = HelloMessage::new(self.cluster, self.me, self.incarnation);
+        let shared = NetShared::new(hello, self.options, bound, runtime);
+        shared.set_peers(self.peers);
+        Ok(shared)
     }
 }
 
@@ -88,10 +85,6 @@ pub(super) struct RunningNet {
 impl RunningNet {
     pub(super) fn new(shared: &Arc<NetShared>) -> Self {
         Self { shared: Arc::clone(shared), supervisor: Mutex::new(None) }
-    }
-
-    pub(super) fn local_addr(&self) -> SocketAddr {
-        self.shared.addr
     }
 
     /// Starts the supervisor unless it is already running.
@@ -132,8 +125,6 @@ impl RunningNet {
             }
         }
         self.stop();
-        // Receivers hold this component's handle: break the reference cycle.
-        self.shared.inbounds.lock().fill(None);
     }
 
     /// Waits until the last connection is closed.
@@ -147,14 +138,13 @@ impl RunningNet {
     }
 
     fn stop(&self) {
+        let fault =
+            ProtocolFault { code: CloseCode::Stopping, reason: "the node is stopping".into() };
         for link in self.shared.slots().values().filter_map(|slot| slot.link.load_full()) {
-            link.close(&ProtocolFault {
-                code: CloseCode::Stopping,
-                reason: "the node is stopping".to_owned(),
-            });
+            link.close(&fault);
         }
         for endpoint in &self.shared.endpoints {
-            endpoint.close(CloseCode::Stopping.into(), b"the node is stopping");
+            endpoint.close(fault.code.into(), fault.reason.as_bytes());
         }
         if let Some(supervisor) = self.supervisor.lock().take() {
             supervisor.stop(None);

@@ -27,7 +27,7 @@ use crate::net::slots::{PeerSlot, PeerSpec};
 use crate::net::streams::ServiceReceivers;
 use crate::net::tls_identity::TlsIdentity;
 use crate::net::transport::BoundEndpoints;
-use crate::net::{Peer, PeerStatus, PeerTable, SendError};
+use crate::net::{PeerStatus, PeerTable, SendError};
 use crate::wire::hello::HelloMessage;
 
 pub(super) type PeerSlots = BTreeMap<NodeId, Arc<PeerSlot>>;
@@ -59,21 +59,15 @@ pub(super) struct NetShared {
     last_link_id: AtomicU64,
 }
 
-/// The arguments of [`NetShared::new`].
-pub(super) struct NetParts {
-    pub hello: HelloMessage,
-    pub options: NetOptions,
-    pub bound: BoundEndpoints,
-    pub runtime: Handle,
-    pub peers: Vec<PeerSpec>,
-}
-
 impl NetShared {
-    /// All peers are initially down.
-    pub(super) fn new(parts: NetParts) -> Self {
-        let NetParts { hello, options, bound, runtime, peers } = parts;
+    pub(super) fn new(
+        hello: HelloMessage,
+        options: NetOptions,
+        bound: BoundEndpoints,
+        runtime: Handle,
+    ) -> Self {
         let BoundEndpoints { addr, endpoints, executor, tls_identity } = bound;
-        let shared = Self {
+        Self {
             hello,
             options,
             addr,
@@ -89,9 +83,7 @@ impl NetShared {
             inbounds: Mutex::default(),
             rejection_log: Mutex::default(),
             last_link_id: AtomicU64::new(0),
-        };
-        shared.set_peers(peers);
-        shared
+        }
     }
 
     pub(super) fn me(&self) -> NodeId {
@@ -119,8 +111,7 @@ impl NetShared {
         self.slots.load().get(&node).cloned()
     }
 
-    /// Whether this is the peer's current slot, rather than that of an earlier peer with the same
-    /// id.
+    /// Whether this is the peer's current slot, and not that of an earlier peer with the same id.
     pub(super) fn is_current(&self, slot: &Arc<PeerSlot>) -> bool {
         self.slots.load().get(&slot.node).is_some_and(|current| Arc::ptr_eq(current, slot))
     }
@@ -148,11 +139,8 @@ impl NetShared {
     /// Replaces the set of peers, ignoring this node's own entry, and notifies the peers' actors of
     /// changes. Returns whether any peer was added or removed.
     pub(super) fn set_peers(&self, specs: Vec<PeerSpec>) -> bool {
-        let new_specs: BTreeMap<NodeId, PeerSpec> = specs
-            .into_iter()
-            .filter(|spec| spec.node != self.me())
-            .map(|spec| (spec.node, spec))
-            .collect();
+        let others = specs.into_iter().filter(|spec| spec.node != self.me());
+        let new_specs: BTreeMap<_, _> = others.map(|spec| (spec.node, spec)).collect();
         let mut removed = self.removed.lock();
         let old_slots = self.slots.load_full();
         let slot = |(node, spec): (&NodeId, &PeerSpec)| {
@@ -222,9 +210,8 @@ impl NetShared {
             return Err(format!("the key of {} was revoked during the handshake", slot.node));
         }
         slot.set_link(link);
-        let Peer { node, .. } = link.peer;
-        self.removal_reporters.lock().remove(&node);
-        self.update(node, |status| {
+        self.removal_reporters.lock().remove(&link.peer.node);
+        self.update(link.peer.node, |status| {
             status.up = Some(link.peer);
             status.since = Instant::now();
             status.rtt = Some(link.rtt());
@@ -256,8 +243,7 @@ impl NetShared {
     /// Records why a peer is not connected. Returns whether the reason has changed.
     pub(super) fn record_error(&self, node: NodeId, reason: &str) -> bool {
         self.table.send_if_modified(|table| {
-            let is_new = |status: &&PeerStatus| status.last_error.as_deref() != Some(reason);
-            if table.get(&node).filter(is_new).is_none() {
+            if table.get(&node).is_none_or(|status| status.last_error.as_deref() == Some(reason)) {
                 return false;
             }
             if let Some(status) = Arc::make_mut(table).get_mut(&node) {

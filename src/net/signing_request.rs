@@ -4,10 +4,9 @@
 use std::net::IpAddr;
 
 use rcgen::{CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 
 use crate::id::NodeId;
+use crate::net::certificate_metadata::pem_to_der;
 use crate::net::identity::CertificateAuthority;
 use crate::net::identity_error::IdentityError;
 use crate::wire::members::KeyHash;
@@ -16,11 +15,9 @@ const MAX_REQUEST_BYTES: usize = 16 << 10;
 /// The length of the CA hash in a join token.
 const CA_HASH_BYTES: usize = 16;
 
-/// A private key and a signing request for it.
+/// A private key and a signing request for it, in PEM.
 pub struct NewKey {
-    /// The private key, in PEM.
     pub key_pem: String,
-    /// The signing request, in PEM.
     pub request_pem: String,
 }
 
@@ -44,7 +41,7 @@ impl SigningRequest {
     /// Parses a request and verifies its signature.
     pub fn parse(request_pem: &str) -> Result<Self, IdentityError> {
         let invalid =
-            |reason: String| IdentityError::Invalid { what: "certificate signing request", reason };
+            |reason: String| IdentityError::invalid("certificate signing request", reason);
         if request_pem.len() > MAX_REQUEST_BYTES {
             return Err(invalid(format!("larger than the limit of {MAX_REQUEST_BYTES} bytes")));
         }
@@ -72,10 +69,7 @@ impl SigningRequest {
 /// The part of a join token that identifies the CA: a prefix of its certificate's hash that is long
 /// enough to prevent forgery.
 pub fn ca_hash(cert_pem: &str) -> Result<String, IdentityError> {
-    let der = CertificateDer::from_pem_slice(cert_pem.as_bytes()).map_err(|error| {
-        IdentityError::Invalid { what: "CA certificate", reason: error.to_string() }
-    })?;
-    let hash = blake3::hash(&der);
+    let hash = blake3::hash(&pem_to_der("CA certificate", cert_pem)?);
     Ok(hash.as_bytes().iter().take(CA_HASH_BYTES).map(|byte| format!("{byte:02x}")).collect())
 }
 

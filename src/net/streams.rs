@@ -43,11 +43,11 @@ pub(super) enum StreamTaskOutcome {
     Finished,
 }
 
+/// The result of a connection task. A fault closes the link.
+pub(super) type TaskResult = Result<StreamTaskOutcome, ProtocolFault>;
+
 /// Writes a service's queued frames in batches. The stream is opened for the first frame.
-pub(super) async fn write(
-    link: &PeerLink,
-    service: ServiceId,
-) -> Result<StreamTaskOutcome, ProtocolFault> {
+pub(super) async fn write(link: &PeerLink, service: ServiceId) -> TaskResult {
     let outbox = &link.channel(service).outbox;
     let mut batch = Vec::new();
     let mut open: Option<SendStream> = None;
@@ -91,7 +91,7 @@ pub(super) async fn read(
     plane: Plane,
     inbounds: &ServiceReceivers,
     mut stream: RecvStream,
-) -> Result<StreamTaskOutcome, ProtocolFault> {
+) -> TaskResult {
     let mut service = [0];
     match stream.read_exact(&mut service).await {
         Ok(()) => {}
@@ -102,11 +102,9 @@ pub(super) async fn read(
     }
     let (service, inbound) = find_receiver(inbounds, service[0])?;
     if service.plane() != plane {
-        return Err(protocol_violation(&format!(
-            "the peer opened a stream for {} on the {} connection",
-            service.name(),
-            plane.name()
-        )));
+        let (service, plane) = (service.name(), plane.name());
+        let reason = format!("the peer opened a stream for {service} on the {plane} connection");
+        return Err(protocol_violation(&reason));
     }
     if link.channel(service).reading.swap(true, Ordering::AcqRel) {
         return Err(protocol_violation("the peer opened a second stream for one service"));
@@ -127,9 +125,8 @@ pub(super) async fn read(
             let mut chunk = std::mem::take(chunk);
             link.metrics.bytes_received.increment(chunk.len() as u64);
             loop {
-                if let (Some(feed), Some(body_chunk)) = (&feed, decoder.take_body_chunk(&mut chunk))
-                {
-                    feed.push(body_chunk);
+                if let (Some(feed), Some(body)) = (&feed, decoder.take_body_chunk(&mut chunk)) {
+                    feed.push(body);
                 }
                 let Some(frame) = decoder.next(&mut chunk)? else { break };
                 link.metrics.frames_received.increment(1);
@@ -174,10 +171,7 @@ fn deliver(
     Ok(None)
 }
 
-pub(super) async fn read_datagrams(
-    link: &PeerLink,
-    inbounds: &ServiceReceivers,
-) -> Result<StreamTaskOutcome, ProtocolFault> {
+pub(super) async fn read_datagrams(link: &PeerLink, inbounds: &ServiceReceivers) -> TaskResult {
     while let Ok(bytes) = link.conn(Plane::Control).read_datagram().await {
         let Some((service, bytes)) = bytes.split_first() else {
             return Err(protocol_violation("the peer sent an empty datagram"));
@@ -194,17 +188,11 @@ pub(super) async fn accept_bulk(
     link: &PeerLink,
     inbounds: &ServiceReceivers,
     (send, mut recv): (SendStream, RecvStream),
-) -> Result<StreamTaskOutcome, ProtocolFault> {
+) -> TaskResult {
     let read = tokio::time::timeout(BULK_HEAD_TIMEOUT, read_bulk_head(&mut recv)).await;
-    let (service, head) = match read {
-        Ok(Ok(Some(read))) => read,
-        Ok(Ok(None)) => return Ok(StreamTaskOutcome::Finished),
-        Ok(Err(fault)) => return Err(fault),
-        Err(_) => {
-            return Err(protocol_violation(
-                "the peer opened a bulk stream but did not send its head in time",
-            ));
-        }
+    let late = "the peer opened a bulk stream but did not send its head in time";
+    let Some((service, head)) = read.map_err(|_| protocol_violation(late))?? else {
+        return Ok(StreamTaskOutcome::Finished);
     };
     let (_, inbound) = find_receiver(inbounds, service)?;
     inbound.bulk(link.peer, &head, BulkStream { send, recv })?;
@@ -228,11 +216,7 @@ async fn read_bulk_head(recv: &mut RecvStream) -> Result<Option<(u8, Vec<u8>)>, 
 
 /// Encodes the prefix of a bulk stream: the service id, the head's length and the head.
 pub(super) fn encode_bulk_prefix(service: ServiceId, head: &[u8]) -> Vec<u8> {
-    let mut start = Vec::with_capacity(5 + head.len());
-    start.push(service as u8);
-    start.extend_from_slice(&(head.len() as u32).to_le_bytes());
-    start.extend_from_slice(head);
-    start
+    [&[service as u8][..], &(head.len() as u32).to_le_bytes()[..], head].concat()
 }
 
 fn find_receiver(
@@ -246,7 +230,7 @@ fn find_receiver(
 }
 
 /// A stream reset loses messages and is a protocol violation; a lost connection is not.
-fn on_read_error(error: &ReadError) -> Result<StreamTaskOutcome, ProtocolFault> {
+fn on_read_error(error: &ReadError) -> TaskResult {
     match error {
         ReadError::Reset(_) => Err(protocol_violation("the peer reset a service stream")),
         _ => Ok(StreamTaskOutcome::Finished),

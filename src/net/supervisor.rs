@@ -19,7 +19,7 @@ use tokio::task::AbortHandle;
 
 use crate::id::NodeId;
 use crate::net::actor::PeerActor;
-use crate::net::handshake;
+use crate::net::handshake::{self, RejectedConnection};
 use crate::net::peer::PeerEvent;
 use crate::net::peer_message::PeerMsg;
 use crate::net::plane::Plane;
@@ -36,9 +36,7 @@ const MAX_HANDSHAKES: usize = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NetChild {
-    /// The actor of a peer.
     Peer(NodeId),
-    /// The task that accepts connections.
     Acceptor,
 }
 
@@ -73,7 +71,7 @@ impl Actor for NetSupervisor {
         myself: ActorRef<NetSupervisorMessage>,
         shared: Arc<NetShared>,
     ) -> Result<NetSupervisorState, ActorProcessingErr> {
-        shared.tls_identity.open(&shared.endpoints);
+        shared.tls_identity.set_accepting(true, &shared.endpoints);
         let mut state =
             NetSupervisorState { shared, peers: HashMap::new(), accepting: None, closing: false };
         state.peers_changed(&myself).await?;
@@ -134,12 +132,10 @@ impl NetSupervisorState {
         child: NetChild,
     ) -> Result<(), ActorProcessingErr> {
         match child {
-            NetChild::Peer(node) => self.start_peer(myself, node).await,
-            NetChild::Acceptor => {
-                self.start_accepting(myself.clone());
-                Ok(())
-            }
+            NetChild::Peer(node) => self.start_peer(myself, node).await?,
+            NetChild::Acceptor => self.start_accepting(myself.clone()),
         }
+        Ok(())
     }
 
     /// Stops the actors of removed peers, and starts actors for new ones.
@@ -187,17 +183,15 @@ impl NetSupervisorState {
             if let Err(error) = task.await
                 && error.is_panic()
             {
-                let _ = myself.send_message(NetSupervisorMessage::Failed(
-                    NetChild::Acceptor,
-                    error.to_string(),
-                ));
+                let failed = NetSupervisorMessage::Failed(NetChild::Acceptor, error.to_string());
+                let _ = myself.send_message(failed);
             }
         });
     }
 
     fn close(&mut self) {
         self.closing = true;
-        self.shared.tls_identity.close(&self.shared.endpoints);
+        self.shared.tls_identity.set_accepting(false, &self.shared.endpoints);
         self.stop_accepting();
         for slot in self.peers.values() {
             slot.notify(PeerMsg::Event(PeerEvent::Stop));
@@ -242,22 +236,12 @@ async fn handle_incoming(shared: &NetShared, plane: Plane, incoming: Incoming) {
         Ok(Some(established)) => {
             shared.notify(established.hello.node, PeerMsg::Connected(established));
         }
-        Err(rejected) => {
-            let known = rejected.node.filter(|node| shared.slot(*node).is_some());
-            match known {
+        Err(RejectedConnection { node, reason }) => {
+            if let Some(slot) = node.and_then(|node| shared.slot(node)) {
                 // The peer's actor logs it, once.
-                Some(node) => {
-                    shared.notify(
-                        node,
-                        PeerMsg::Event(PeerEvent::Rejected { reason: rejected.reason }),
-                    );
-                }
-                None => {
-                    if let Some(withheld) = shared.rejection_log.lock().try_log(Instant::now()) {
-                        let reason = rejected.reason;
-                        tracing::warn!(%from, reason, withheld, "rejected an incoming connection");
-                    }
-                }
+                slot.notify(PeerMsg::Event(PeerEvent::Rejected { reason }));
+            } else if let Some(withheld) = shared.rejection_log.lock().try_log(Instant::now()) {
+                tracing::warn!(%from, reason, withheld, "rejected an incoming connection");
             }
         }
     }

@@ -50,7 +50,7 @@ pub(super) struct TlsIdentity {
 }
 
 impl TlsIdentity {
-    /// Connections are not accepted until [`Self::open`] is called.
+    /// Connections are not accepted until [`Self::set_accepting`] is called.
     pub(super) fn new(
         identity: NodeIdentity,
         transport: [Arc<TransportConfig>; 2],
@@ -64,17 +64,10 @@ impl TlsIdentity {
         })
     }
 
-    /// Starts accepting connections.
-    pub(super) fn open(&self, endpoints: &[Endpoint; 2]) {
+    /// Starts or stops accepting connections.
+    pub(super) fn set_accepting(&self, open: bool, endpoints: &[Endpoint; 2]) {
         let mut acceptor = self.acceptor.lock();
-        acceptor.open = true;
-        acceptor.apply(endpoints);
-    }
-
-    /// Stops accepting connections.
-    pub(super) fn close(&self, endpoints: &[Endpoint; 2]) {
-        let mut acceptor = self.acceptor.lock();
-        acceptor.open = false;
+        acceptor.open = open;
         acceptor.apply(endpoints);
     }
 
@@ -106,7 +99,6 @@ impl TlsIdentity {
         self.current.load().generation
     }
 
-    /// Watches the identity.
     pub(super) fn identity(&self) -> watch::Receiver<Arc<NodeIdentity>> {
         self.identity.subscribe()
     }
@@ -126,10 +118,8 @@ fn build_configs(
     let generation = identity.presented_cert()?.stamp.generation;
     let dial = Plane::BOTH.map(|plane| client(tls.dial.clone(), plane));
     let current = CurrentIdentity { dial, renew: client(tls.renew, Plane::Control), generation };
-    Ok((
-        current,
-        transport.each_ref().map(|transport| server_config(Arc::clone(&tls.server), transport)),
-    ))
+    let servers = transport.each_ref().map(|it| server_config(Arc::clone(&tls.server), it));
+    Ok((current, servers))
 }
 
 fn server_config(crypto: Arc<QuicServerConfig>, transport: &Arc<TransportConfig>) -> ServerConfig {

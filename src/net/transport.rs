@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::congestion::CubicConfig;
-use quinn::crypto::HmacKey;
+use quinn::crypto::{CryptoError, HmacKey};
 use quinn::{
     AckFrequencyConfig, ConnectionId, ConnectionIdGenerator, Endpoint, EndpointConfig, IdleTimeout,
     MtuDiscoveryConfig, Runtime, TokioRuntime, TransportConfig, VarInt,
@@ -162,13 +162,9 @@ impl HmacKey for ResetKey {
         blake3::OUT_LEN
     }
 
-    fn verify(&self, data: &[u8], signature: &[u8]) -> Result<(), quinn::crypto::CryptoError> {
+    fn verify(&self, data: &[u8], signature: &[u8]) -> Result<(), CryptoError> {
+        let signature = blake3::Hash::from_bytes(signature.try_into().map_err(|_| CryptoError)?);
         // Hashes are compared in constant time.
-        let signature: [u8; 32] = signature.try_into().map_err(|_| quinn::crypto::CryptoError)?;
-        if blake3::keyed_hash(&self.0, data) == blake3::Hash::from_bytes(signature) {
-            Ok(())
-        } else {
-            Err(quinn::crypto::CryptoError)
-        }
+        if blake3::keyed_hash(&self.0, data) == signature { Ok(()) } else { Err(CryptoError) }
     }
 }

@@ -13,7 +13,7 @@ use super::schedules;
 use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallRequest;
-use crate::wire::records::{CallRow, RowOp, RowPhase};
+use crate::wire::records::{CallRow, RowPhase};
 
 const MAX_ROWS_PER_ROUND: usize = 1_000;
 const MAX_CONCURRENT_ADOPTIONS: usize = 16;
@@ -59,7 +59,7 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     if row.phase == RowPhase::Preparing {
         // The call was never acknowledged, so it can be deleted.
         if row.session != 0 || clock::now_ms() > row.requested_us / 1000 + PREPARE_TIMEOUT_MS {
-            rows.change(row, RowOp::Withdraw { fencing_token: row.fencing_token }).await?;
+            rows.withdraw(row).await?;
         }
         return Ok(());
     }
@@ -72,9 +72,8 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     if prior_attempts > 0 {
         fence_on_all_nodes(invoker, row).await?;
     }
-    let admitted = if was_lost
-        && (prior_attempts > stored_spec.retries || !stored_spec.is_retryable())
-    {
+    let may_retry = prior_attempts <= stored_spec.retries && stored_spec.is_retryable();
+    let admitted = if was_lost && !may_retry {
         let detail = format!(
             "the call's coordinator {} was lost; upload the function with --retries to retry \
              such calls",
@@ -101,15 +100,13 @@ async fn fence_on_all_nodes(invoker: &Invoker, row: &CallRow) -> Result<(), Call
     let calls = &invoker.records.calls;
     let node = &calls.node;
     let deadline = clock::now() + FENCE_TIMEOUT;
-    let is_fenced_here = calls.fence(row.call, row.fencing_token);
+    let fence_here = || calls.fence(row.call, row.fencing_token);
+    let is_fenced_here = fence_here();
     let others = node.consensus.sessions().into_keys().filter(|other| *other != node.me);
     let request = || CallRequest::FenceTree(row.call, row.fencing_token);
     let requests: Vec<_> =
         others.map(|other| node.poll_until_done(other, request, deadline)).collect();
-    let confirmations = join_all(requests).await;
-    if !confirmations.contains(&false)
-        && (is_fenced_here || calls.fence(row.call, row.fencing_token))
-    {
+    if !join_all(requests).await.contains(&false) && (is_fenced_here || fence_here()) {
         return Ok(());
     }
     let detail = "a node has not confirmed that it terminated the call's earlier attempts";

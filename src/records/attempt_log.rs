@@ -8,7 +8,7 @@ use std::sync::Weak;
 use futures_util::future::BoxFuture;
 
 use super::Records;
-use super::durable::retry_while_coordinator;
+use super::durable::change_while_coordinator;
 use crate::calls::spec::AttemptLog;
 use crate::id::Attempt;
 use crate::wire::records::{CallRow, RowOp, RowResponse};
@@ -26,9 +26,7 @@ impl AttemptLog for RowAttemptLog {
             let row = &self.row;
             let op =
                 RowOp::Retry { fencing_token: row.fencing_token, prior_attempts: attempt.tries() };
-            let response =
-                retry_while_coordinator(&records, row, || records.rows.change(row, op.clone()))
-                    .await;
+            let response = change_while_coordinator(&records, row, op).await;
             // A successor reads the row only after this session has ended, so it sees the write.
             matches!(response, Some(Ok(RowResponse::Done(_))))
                 && records.calls.node.consensus.own_session() == Some(row.session)

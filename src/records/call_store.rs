@@ -49,10 +49,8 @@ impl From<CallStoreError> for CallError {
 
 /// The error of a listing that would be missing entries.
 pub(super) fn incomplete_listing(reason: impl std::fmt::Display) -> CallError {
-    CallError::new(
-        Errno::Unavailable,
-        format!("the listing would be incomplete: {reason}; try again"),
-    )
+    let detail = format!("the listing would be incomplete: {reason}; try again");
+    CallError::new(Errno::Unavailable, detail)
 }
 
 /// The replicated store of the rows of all durable calls.
@@ -112,21 +110,23 @@ pub(super) struct RowClient(pub Arc<dyn CallStore>);
 impl RowClient {
     /// Returns a row with the first chunk of its outcome, or `None` if it is missing or incomplete.
     pub async fn get(&self, call: CallId) -> Result<Option<(CallRow, Bytes)>, CallStoreError> {
-        let request = RowRequest { call, user: String::new(), op: RowOp::Get };
-        Ok(match self.0.request(request, Bytes::new(), deadline_for(0)).await? {
-            (RowResponse::Done(row), outcome) if row.phase != RowPhase::Preparing => {
-                Some((row, outcome))
-            }
-            _ => None,
-        })
+        let found = self.read_row(call, RowOp::Get).await?;
+        Ok(found.filter(|(row, _)| row.phase != RowPhase::Preparing))
     }
 
     /// Atomically reads a row in any phase and the first chunk of its stored spec.
     pub async fn peek(&self, call: CallId) -> Result<Option<(CallRow, Bytes)>, CallStoreError> {
-        let op = RowOp::Read { spec: true, offset: 0 };
+        self.read_row(call, RowOp::Read { spec: true, offset: 0 }).await
+    }
+
+    async fn read_row(
+        &self,
+        call: CallId,
+        op: RowOp,
+    ) -> Result<Option<(CallRow, Bytes)>, CallStoreError> {
         let request = RowRequest { call, user: String::new(), op };
         Ok(match self.0.request(request, Bytes::new(), deadline_for(0)).await? {
-            (RowResponse::Done(row), stored_spec) => Some((row, stored_spec)),
+            (RowResponse::Done(row), chunk) => Some((row, chunk)),
             _ => None,
         })
     }
@@ -139,6 +139,11 @@ impl RowClient {
     /// Applies an operation that has no body.
     pub async fn change(&self, row: &CallRow, op: RowOp) -> Result<RowResponse, CallStoreError> {
         self.write(row, op, Bytes::new(), deadline_for(0)).await
+    }
+
+    /// Deletes a row, unless its fencing token has changed.
+    pub async fn withdraw(&self, row: &CallRow) -> Result<RowResponse, CallStoreError> {
+        self.change(row, RowOp::Withdraw { fencing_token: row.fencing_token }).await
     }
 
     /// Adds a row with its stored spec. Returns the row of an earlier request, if there is one.
@@ -155,28 +160,22 @@ impl RowClient {
         }
         let mut response =
             self.write(row, RowOp::Accept(new), chunk_at(stored_spec, 0), deadline).await;
-        while let Ok(RowResponse::Done(CallRow {
-            phase: RowPhase::Preparing,
-            spec_len: from,
-            ..
-        })) = response
+        while let Ok(RowResponse::Done(CallRow { phase: RowPhase::Preparing, spec_len, .. })) =
+            response
         {
-            let next = chunk_at(stored_spec, from as usize);
-            let op = if next.is_empty() {
-                RowOp::Prepared { fencing_token }
-            } else {
-                RowOp::Append { fencing_token, offset: from }
+            let next = chunk_at(stored_spec, spec_len as usize);
+            let op = match next.is_empty() {
+                true => RowOp::Prepared { fencing_token },
+                false => RowOp::Append { fencing_token, offset: spec_len },
             };
             response = self.write(row, op, next, deadline).await;
             if let Err(CallStoreError::Full(_)) = response {
-                self.change(row, RowOp::Withdraw { fencing_token }).await?;
+                self.withdraw(row).await?;
             }
         }
         match response? {
             RowResponse::Done(_) => Ok(None),
-            RowResponse::Conflict(existing) if existing.phase != RowPhase::Preparing => {
-                Ok(Some(existing))
-            }
+            RowResponse::Conflict(old) if old.phase != RowPhase::Preparing => Ok(Some(old)),
             _ => Err(CallStoreError::Unavailable("the call's input is incomplete".into())),
         }
     }
@@ -199,15 +198,10 @@ impl RowClient {
                 _ => return Ok(false),
             }
         }
-        let op = RowOp::Replace {
-            fencing_token: old.fencing_token,
-            staged: from as u64,
-            new: Box::new(new.clone()),
-        };
-        Ok(matches!(
-            self.write(new, op, chunk_at(stored_spec, from), deadline).await?,
-            RowResponse::Done(_)
-        ))
+        let (fencing_token, staged) = (old.fencing_token, from as u64);
+        let op = RowOp::Replace { fencing_token, staged, new: Box::new(new.clone()) };
+        let response = self.write(new, op, chunk_at(stored_spec, from), deadline).await?;
+        Ok(matches!(response, RowResponse::Done(_)))
     }
 
     /// Writes a call's outcome under the fencing token of `row`.
@@ -231,8 +225,7 @@ impl RowClient {
         self.write(row, op, chunk_at(bytes, from), deadline).await
     }
 
-    /// Fails a call that has no coordinator. Returns `false` if a node has adopted it in the
-    /// meantime.
+    /// Fails a call that has no coordinator. Returns `false` if a node has adopted it meanwhile.
     pub async fn fail(&self, row: &CallRow, error: CallError) -> Result<bool, CallStoreError> {
         let mut record = StoredRecord::from_row(row).record;
         record.phase = CallPhase::Done;
@@ -240,9 +233,8 @@ impl RowClient {
         record.node = Some(row.coordinator);
         record.times.ended_us = clock::now_us();
         record.times.accepted_us = record.times.ended_us;
-        let response = self
-            .write_outcome(row, &EncodedOutcome::new(record, &Bytes::new(), &Bytes::new()))
-            .await?;
+        let outcome = EncodedOutcome::new(record, &Bytes::new(), &Bytes::new());
+        let response = self.write_outcome(row, &outcome).await?;
         Ok(!matches!(response, RowResponse::Conflict(row) if !row.is_completed()))
     }
 

@@ -79,9 +79,7 @@ impl ScheduleRule {
             text.split_whitespace().map(|field| field.starts_with(['*', '?'])).collect();
         let (follows_clock, needs_both_days) = match starred[..] {
             [minute, hour, day, _, weekday] => (minute || hour, day || weekday),
-            [second, minute, hour, day, _, weekday, ..] => {
-                (second || minute || hour, day || weekday)
-            }
+            [sec, minute, hour, day, _, weekday, ..] => (sec || minute || hour, day || weekday),
             // A nickname, or an error that the parser reports.
             _ => (text.eq_ignore_ascii_case("@hourly"), false),
         };

@@ -69,16 +69,9 @@ impl AdmittedCall {
     pub async fn take_over(self) {
         let row = &self.root.row;
         let CallRow { coordinator, session, prior_attempts, .. } = *row;
-        let op = RowOp::TakeOver {
-            fencing_token: row.fencing_token - 1,
-            coordinator,
-            session,
-            prior_attempts,
-        };
-        let taken = retry_while_coordinator(&self.records, row, || {
-            self.records.rows.change(row, op.clone())
-        })
-        .await;
+        let fencing_token = row.fencing_token - 1;
+        let op = RowOp::TakeOver { fencing_token, coordinator, session, prior_attempts };
+        let taken = change_while_coordinator(&self.records, row, op).await;
         if let Some(Ok(RowResponse::Done(_))) = taken {
             self.records.calls.node.clone().spawn(self.start());
         }
@@ -131,48 +124,32 @@ async fn record_outcome(
     // A job's launcher counts its own retries.
     let job_attempt = spec.role.job().map_or(0, |job| job.record().attempt);
     let prior_attempts = outcome.attempt.max(Attempt(job_attempt)).tries();
-    let next = retries::next_retry(
-        &outcome,
-        prior_attempts,
-        spec.entry.options.retries,
-        &spec.entry.settings,
-    );
-    if let Some(ScheduledRetry { delay_ms: pause_ms, prior_attempts }) =
-        next.filter(|_| is_retryable && !root.is_cancelled())
-    {
-        let op = RowOp::Reschedule {
-            fencing_token: row.fencing_token,
-            due_ms: clock::now_ms() + pause_ms,
-            prior_attempts,
-        };
-        let response =
-            retry_while_coordinator(records, row, || records.rows.change(row, op.clone())).await;
+    let (max_retries, settings) = (spec.entry.options.retries, &spec.entry.settings);
+    let next = retries::next_retry(&outcome, prior_attempts, max_retries, settings);
+    let next = next.filter(|_| is_retryable && !root.is_cancelled());
+    if let Some(ScheduledRetry { delay_ms, prior_attempts }) = next {
+        let due_ms = clock::now_ms() + delay_ms;
+        let op = RowOp::Reschedule { fencing_token: row.fencing_token, due_ms, prior_attempts };
+        let response = change_while_coordinator(records, row, op).await;
         running.settle(None);
         if let (Some(Ok(RowResponse::Done(waiting_row))), true) = (response, root.is_cancelled()) {
-            retry_while_coordinator(records, row, || {
-                records.rows.fail(&waiting_row, TerminationReason::Cancelled.error())
-            })
-            .await;
+            let cancel = || records.rows.fail(&waiting_row, TerminationReason::Cancelled.error());
+            retry_while_coordinator(records, row, cancel).await;
             records.calls.cancel_tree(row.call);
         }
         return None;
     }
-    let mut row_outcome =
+    let mut encoded =
         EncodedOutcome::new(root.final_record(&records.calls, &outcome), &output, &log);
-    let mut response =
-        retry_while_coordinator(records, row, || records.rows.write_outcome(row, &row_outcome))
-            .await?;
+    let write = || records.rows.write_outcome(row, &encoded);
+    let mut response = retry_while_coordinator(records, row, write).await?;
     if let Err(CallStoreError::Full(reason)) = response {
         // An outcome without output and log is exempt from the quota.
         outcome = outcome.with_error(CallError::new(Errno::Quota, reason));
-        row_outcome = EncodedOutcome::new(
-            root.final_record(&records.calls, &outcome),
-            &Bytes::new(),
-            &Bytes::new(),
-        );
-        response =
-            retry_while_coordinator(records, row, || records.rows.write_outcome(row, &row_outcome))
-                .await?;
+        let record = root.final_record(&records.calls, &outcome);
+        encoded = EncodedOutcome::new(record, &Bytes::new(), &Bytes::new());
+        let write = || records.rows.write_outcome(row, &encoded);
+        response = retry_while_coordinator(records, row, write).await?;
     }
     // The row is missing if its user was removed.
     matches!(response, Ok(RowResponse::Done(_) | RowResponse::Missing)).then(|| Arc::new(outcome))
@@ -194,6 +171,15 @@ async fn fetch_payloads(running: &RunningRoot, outcome: &CallOutcome) -> (CallOu
         ),
         Err(error) => (outcome.clone().with_error(error), [Bytes::new(), log]),
     }
+}
+
+/// Applies an operation to a row; see [`retry_while_coordinator`].
+pub(super) async fn change_while_coordinator(
+    records: &Records,
+    row: &CallRow,
+    op: RowOp,
+) -> Option<Result<RowResponse, CallStoreError>> {
+    retry_while_coordinator(records, row, || records.rows.change(row, op.clone())).await
 }
 
 /// Repeats a request until the call store responds. Returns `None` if the row's session ends first.

@@ -106,8 +106,7 @@ impl StoredSpec {
     /// Returns the spec and the input.
     pub fn decode(bytes: &Bytes) -> Result<(Self, Bytes), CallError> {
         let (head, input) = split(bytes)?;
-        let stored_spec = serde_json::from_slice(&head);
-        Ok((stored_spec.map_err(malformed)?, input))
+        Ok((serde_json::from_slice(&head).map_err(malformed)?, input))
     }
 }
 

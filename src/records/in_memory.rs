@@ -41,10 +41,8 @@ impl InMemoryRecords {
 
     /// Sends a reconnected node the records that it should hold and may have missed.
     pub fn resend(&self, node: NodeId) {
-        let recent = self
-            .table
-            .lock()
-            .changed_since(clock::now().checked_sub(RESEND_MAX_AGE), MAX_RESENT_RECORDS);
+        let since = clock::now().checked_sub(RESEND_MAX_AGE);
+        let recent = self.table.lock().changed_since(since, MAX_RESENT_RECORDS);
         for stored in recent.iter().filter(|stored| stored.record.coordinator == self.node.me) {
             if self.holders(stored.record.call).contains(&node) {
                 self.send(node, stored);

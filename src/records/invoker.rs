@@ -217,13 +217,8 @@ impl Invoker {
             let log = RowAttemptLog { records: Arc::downgrade(&records), row: row.clone() };
             spec.attempt_log = Some(Arc::new(log));
         }
-        Ok(AdmittedCall {
-            records,
-            root: RootCall::new(spec, row),
-            permit,
-            admission,
-            is_retryable,
-        })
+        let root = RootCall::new(spec, row);
+        Ok(AdmittedCall { records, root, permit, admission, is_retryable })
     }
 
     /// Builds the row and stored spec of a call that has no coordinator until it is due.
@@ -243,6 +238,7 @@ impl Invoker {
         let now = clock::now_us();
         let next = |last: u64| now.max(last.saturating_add(1));
         let last = self.requested_us.update(Ordering::AcqRel, Ordering::Acquire, next);
+        let session = self.records.calls.node.consensus.own_session();
         Ok(CallRow {
             call: spec.call,
             user: spec.key.user.to_string(),
@@ -253,13 +249,7 @@ impl Invoker {
             fencing_token: spec.tree.fencing_token,
             prior_attempts: 0,
             coordinator: spec.tree.coordinator,
-            session: self
-                .records
-                .calls
-                .node
-                .consensus
-                .own_session()
-                .ok_or_else(no_session_error)?,
+            session: session.ok_or_else(no_session_error)?,
             due_ms: 0,
             ended_ms: 0,
             retention_ms: spec.entry.settings.retention_ms(),

@@ -73,19 +73,17 @@ impl Records {
         }
         // Report the time by which the call was selected, even if it has started since.
         let me = self.calls.node.me;
-        active
+        let summaries = active
             .iter()
-            .map(|&((since_us, _), live)| CallSummary { since_us, ..live.summary(me) })
-            .collect()
+            .map(|&((since_us, _), live)| CallSummary { since_us, ..live.summary(me) });
+        summaries.collect()
     }
 
     /// Lists running and completed root calls, newest first.
     pub async fn list_roots(&self, list: ListRows) -> Result<Vec<CallRow>, CallError> {
         let request = CallRequest::ListRecords(list.clone());
-        let (mut rows, others) = futures_util::try_join!(
-            self.rows.list(list.clone()),
-            self.request_from_every_node(&request)
-        )?;
+        let from_peers = self.request_from_every_node(&request);
+        let (mut rows, others) = futures_util::try_join!(self.rows.list(list.clone()), from_peers)?;
         rows.extend(self.local_roots(&list));
         for reply in others {
             if let CallReply::Rows(remote) = reply {

@@ -24,8 +24,7 @@ const HEDGE_DELAY: Duration = Duration::from_millis(500);
 const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 
 impl Records {
-    /// Returns the record of a call from whichever node has it. Fails with `FAASM_ENOENT` if none
-    /// does.
+    /// Returns the record of a call from whichever node has it, or fails with `FAASM_ENOENT`.
     pub async fn record(&self, call: CallId) -> Result<CallRecord, CallError> {
         self.find_record(call).await.map(|stored| stored.record)
     }
@@ -89,12 +88,9 @@ impl Records {
             return Some(StoredRecord::from_live_child(node, &live));
         }
         self.in_memory.get(call).or_else(|| {
-            let outcome = self
-                .calls
-                .recent_outcomes
-                .lock()
-                .get(call, node.options.record_age, clock::now())?
-                .clone();
+            let recent = self.calls.recent_outcomes.lock();
+            let outcome = recent.get(call, node.options.record_age, clock::now())?.clone();
+            drop(recent);
             Some(StoredRecord::from_completed_child(node, &outcome))
         })
     }
@@ -175,11 +171,11 @@ impl Records {
             return bytes.await;
         }
         let accounts = &self.calls.accounts;
-        let share =
-            accounts.budget.reserve(&accounts.user(user), len as usize).map_err(|error| {
-                let detail = format!("{}; {call} has completed, so request it again", error.detail);
-                CallError::new(error.code, detail)
-            })?;
+        let share = accounts.budget.reserve(&accounts.user(user), len as usize);
+        let share = share.map_err(|error| {
+            let detail = format!("{}; {call} has completed, so request it again", error.detail);
+            CallError::new(error.code, detail)
+        })?;
         Ok(share.attach_to(bytes.await?))
     }
 
@@ -226,11 +222,9 @@ impl Records {
         // Only the coordinator knows whether the call has started, and where.
         let node = &self.calls.node;
         let known = if self.has_coordinator(&row) && row.coordinator != node.me {
-            let response = tokio::time::timeout(
-                HEDGE_DELAY,
-                node.request(row.coordinator, CallRequest::Lookup(call)),
-            );
-            response.await.ok().flatten().and_then(|(reply, body)| parse_record_reply(reply, body))
+            let request = node.request(row.coordinator, CallRequest::Lookup(call));
+            let response = tokio::time::timeout(HEDGE_DELAY, request).await;
+            response.ok().flatten().and_then(|(reply, body)| parse_record_reply(reply, body))
         } else {
             self.lookup_here(call)
         };
@@ -253,11 +247,9 @@ impl Records {
     fn not_found(&self, call: CallId, responded: &[NodeId]) -> CallError {
         let node = &self.calls.node;
         if !node.consensus.session_is_live() {
-            return CallError::new(
-                Errno::Unavailable,
-                "failed to look up the call: this node has no session with a majority of the \
-                 cluster; try again, or use another node",
-            );
+            let detail = "failed to look up the call: this node has no session with a majority of \
+                          the cluster; try again, or use another node";
+            return CallError::new(Errno::Unavailable, detail);
         }
         let is_unresponsive = |other: &NodeId| *other != node.me && !responded.contains(other);
         let Some(unresponsive) = self.in_memory.holders(call).into_iter().find(is_unresponsive)

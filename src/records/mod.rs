@@ -127,8 +127,7 @@ impl Records {
         Err(CallError::new(Errno::Unavailable, detail))
     }
 
-    /// Cancels a call that this node coordinates, originated or runs. Returns `false` for any other
-    /// call.
+    /// Cancels a call that this node coordinates, originated or runs. Returns `false` otherwise.
     pub fn cancel_here(&self, call: CallId) -> bool {
         let is_coordinator = self.root(call).inspect(|root| root.cancel()).is_some();
         let depth = self.calls.read(|tree| {

@@ -6,7 +6,7 @@ use super::Records;
 use crate::calls::tree::CancelScope;
 use crate::errno::CallError;
 use crate::id::{CallId, Name};
-use crate::wire::records::{ListRows, MAX_ROWS, RowOp, RowPhase};
+use crate::wire::records::{ListRows, MAX_ROWS, RowPhase};
 
 const CONCURRENT_DELETES: usize = 32;
 
@@ -39,12 +39,8 @@ impl Records {
                 if rows.is_empty() {
                     break;
                 }
-                let deletes = stream::iter(rows).map(|row| async move {
-                    self.rows
-                        .change(&row, RowOp::Withdraw { fencing_token: row.fencing_token })
-                        .await
-                        .map(drop)
-                });
+                let deletes = stream::iter(rows)
+                    .map(|row| async move { self.rows.withdraw(&row).await.map(drop) });
                 deletes.buffer_unordered(CONCURRENT_DELETES).try_collect::<()>().await?;
             }
         }

@@ -30,8 +30,7 @@ pub struct InvokeRequest {
     pub policy: Option<PlacementPolicy>,
     /// The only nodes that may run the call; empty means all.
     pub pin: Vec<NodeId>,
-    /// The idempotency key. Later requests from the same user with this key refer to the first
-    /// call.
+    /// The idempotency key. The user's later requests with this key refer to the first call.
     pub idempotency: Option<String>,
     /// The client's W3C trace id; 0 to generate one.
     pub trace: u128,

@@ -17,8 +17,7 @@ pub(super) struct ScheduledRetry {
     pub prior_attempts: u32,
 }
 
-/// Decides what follows an attempt with this many prior attempts. Returns `None` if the outcome is
-/// final.
+/// Decides what follows an attempt with this many prior attempts; `None` if the outcome is final.
 pub(super) fn next_retry(
     outcome: &CallOutcome,
     prior_attempts: u32,
@@ -38,14 +37,10 @@ pub(super) fn next_retry(
         Err(Errno::TimedOut) => RetryCause::Timeout,
         _ => RetryCause::Failure,
     };
-    let delay_ms = settings
-        .backoff_ms
-        .saturating_mul(1 << prior_attempts.min(MAX_BACKOFF_DOUBLINGS))
-        .min(MAX_BACKOFF_MS);
-    settings
-        .retry_on
-        .contains(&cause)
-        .then_some(ScheduledRetry { delay_ms, prior_attempts: prior_attempts + 1 })
+    let factor: u64 = 1 << prior_attempts.min(MAX_BACKOFF_DOUBLINGS);
+    let delay_ms = settings.backoff_ms.saturating_mul(factor).min(MAX_BACKOFF_MS);
+    let retry = ScheduledRetry { delay_ms, prior_attempts: prior_attempts + 1 };
+    settings.retry_on.contains(&cause).then_some(retry)
 }
 
 #[cfg(test)]

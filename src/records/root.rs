@@ -72,9 +72,9 @@ impl RootCall {
     pub fn record(&self, calls: &Calls) -> CallRecord {
         let call = self.spec.call;
         let mut record = self.base_record(calls);
-        if let Some(placed) =
-            calls.read(|tree| tree.originated(call).map(|originated| (originated.1, originated.2)))
-        {
+        let placed =
+            calls.read(|tree| tree.originated(call).map(|(_, attempt, node)| (attempt, node)));
+        if let Some(placed) = placed {
             (record.attempt, record.node) = placed;
         }
         if calls.live(call).is_some_and(|live| live.phase() == CallPhase::Queued) {

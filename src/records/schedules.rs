@@ -48,7 +48,6 @@ impl From<RuleError> for CallError {
     }
 }
 
-/// Derives an id by hashing `parts`.
 fn hash_id(parts: &[&[u8]]) -> CallId {
     let mut hasher = blake3::Hasher::new();
     for part in parts {
@@ -112,9 +111,7 @@ pub async fn remove(records: &Records, user: &Name, name: &Name) -> Result<bool,
     let call = schedule_id(records, user, name.as_str());
     for _ in 0..MAX_UPDATE_ATTEMPTS {
         let Some((row, _)) = records.rows.get(call).await? else { return Ok(false) };
-        if records.rows.change(&row, RowOp::Withdraw { fencing_token: row.fencing_token }).await?
-            == RowResponse::Missing
-        {
+        if records.rows.withdraw(&row).await? == RowResponse::Missing {
             return Ok(true);
         }
     }
@@ -174,17 +171,13 @@ pub(super) async fn fire(
     let Some(rule) = stored_spec.schedule.take() else { return Ok(()) };
     if is_orphaned(records, row) {
         // It must not call the functions of a later user of the same name.
-        records.rows.change(row, RowOp::Withdraw { fencing_token: row.fencing_token }).await?;
+        records.rows.withdraw(row).await?;
         return Ok(());
     }
     let now_ms = now_ms();
     let due_ms = rule.last(now_ms)?.map_or(row.due_ms, |last| last.max(row.due_ms));
-    let call = hash_id(&[
-        b"due",
-        &row.call.0.to_le_bytes(),
-        &row.requested_us.to_le_bytes(),
-        &due_ms.to_le_bytes(),
-    ]);
+    let (id, requested) = (row.call.0.to_le_bytes(), row.requested_us.to_le_bytes());
+    let call = hash_id(&[b"due", &id, &requested, &due_ms.to_le_bytes()]);
     let mut new_call = CallRow {
         call,
         schedule: String::new(),
@@ -201,12 +194,11 @@ pub(super) async fn fire(
         new_call.retention_ms = entry.settings.retention_ms();
     }
     records.rows.add(&new_call, &stored_spec.encode(input)).await?;
+    let fencing_token = row.fencing_token;
     let op = match rule.next(now_ms.max(due_ms))? {
-        Some(due_ms) => {
-            RowOp::Reschedule { fencing_token: row.fencing_token, due_ms, prior_attempts: 0 }
-        }
+        Some(due_ms) => RowOp::Reschedule { fencing_token, due_ms, prior_attempts: 0 },
         // The rule has no further due times.
-        None => RowOp::Withdraw { fencing_token: row.fencing_token },
+        None => RowOp::Withdraw { fencing_token },
     };
     records.rows.change(row, op).await?;
     Ok(())

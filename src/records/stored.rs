@@ -181,10 +181,7 @@ pub(super) fn with_outcome(record: CallRecord, outcome: &CallOutcome) -> CallRec
 
 /// Encodes a result as a row stores it: the return code, or a negative error code.
 pub(super) fn result_code(result: &Result<u8, CallError>) -> i32 {
-    match result {
-        Ok(result) => i32::from(*result),
-        Err(error) => error.code.code(),
-    }
+    result.as_ref().map_or_else(|error| error.code.code(), |code| i32::from(*code))
 }
 
 fn empty_record(call: CallId, user: &str, name: &str, coordinator: NodeId) -> CallRecord {

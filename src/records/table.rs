@@ -81,13 +81,8 @@ impl RecordTable {
     }
 
     pub fn remove_user(&mut self, user: &str) {
-        let mut freed = 0;
-        self.entries.retain(|_, entry| {
-            let is_retained = entry.stored.record.user != user;
-            freed += if is_retained { 0 } else { entry.stored.heap_size() };
-            is_retained
-        });
-        self.bytes -= freed;
+        let removed = self.entries.extract_if(|_, entry| entry.stored.record.user == user);
+        self.bytes -= removed.map(|(_, entry)| entry.stored.heap_size()).sum::<usize>();
     }
 
     /// Evicts records that exceed a limit, oldest first.

@@ -30,8 +30,8 @@ impl CallTree {
                     self.cancel(&CancelScope::Attempts((child, Attempt(u32::MAX))), reason);
                 }
             }
-            CancelScope::Descendants(call) => {
-                self.cancel_where(reason, |spec| spec.ancestors.contains(call))
+            CancelScope::Descendants(id) => {
+                self.cancel_where(reason, |it| it.ancestors.contains(id))
             }
             CancelScope::Tree(root, fencing_token) => {
                 self.cancel_where(reason, |spec| spec.tree.belongs_to(*root, *fencing_token));
@@ -52,11 +52,8 @@ impl CallTree {
     pub(super) fn fence(&mut self, root: CallId, fencing_token: u32, now: Instant) {
         self.fenced.insert(root, Attempt(fencing_token), now);
         self.cancel(&CancelScope::Tree(root, fencing_token), TerminationReason::ParentLost);
-        if self
-            .originated
-            .get(&root)
-            .is_some_and(|originated| originated.spec.tree.fencing_token <= fencing_token)
-        {
+        let originated = self.originated.get(&root);
+        if originated.is_some_and(|call| call.spec.tree.fencing_token <= fencing_token) {
             self.abandon(root, TerminationReason::SessionLapsed.error());
         }
     }
@@ -65,9 +62,9 @@ impl CallTree {
         let me = self.me;
         self.cancel_where(reason, |spec| spec.tree.coordinator == me);
         for root in self.originated_where(|originated| originated.spec.tree.depth == 0) {
-            let fencing_token = self.originated[&root].spec.tree.fencing_token;
-            self.effects
-                .push(TreeEffect::Broadcast(CallMessage::CancelTree(root, fencing_token).into()));
+            let cancel =
+                CallMessage::CancelTree(root, self.originated[&root].spec.tree.fencing_token);
+            self.effects.push(TreeEffect::Broadcast(cancel.into()));
             // A root that is queued here fails at once, as a call that never started.
             if !self.live(root).is_some_and(|live| live.is_queued()) {
                 self.abandon(root, reason.error());
@@ -77,18 +74,15 @@ impl CallTree {
 
     pub(super) fn on_disconnected(&mut self, node: NodeId, next: Option<u64>) {
         self.on_routes_lost(|route| route.node == node && (next.is_none() || route.link != next));
-        let link_of = |live: &LiveCall| {
-            live.caller.filter(|origin| origin.node == node).map(|origin| origin.link)
-        };
+        let link_of = |live: &LiveCall| live.caller.filter(|it| it.node == node).map(|it| it.link);
         // Calls may have arrived on the next connection before this event. Their trees survive.
         let arrived = self.hosted().filter(|live| next.is_some() && link_of(live) == next);
         let arrived: BTreeSet<CallId> = arrived.map(|live| live.spec.tree.root).collect();
         self.abort_where(|live| {
+            let tree = &live.spec.tree;
             let is_orphan = match link_of(live) {
                 Some(link) => Some(link) != next,
-                None => {
-                    live.spec.tree.coordinator == node && !arrived.contains(&live.spec.tree.root)
-                }
+                None => tree.coordinator == node && !arrived.contains(&tree.root),
             };
             is_orphan.then_some(TerminationReason::ParentLost)
         });
@@ -105,18 +99,14 @@ impl CallTree {
             );
             let lost = CallError::new(Errno::HostLost, detail);
             let error = originated.cancelled.map_or(lost, TerminationReason::error);
-            self.retry_or_complete(
-                call,
-                CallOutcome::failed(node, originated.attempt, error).into(),
-            );
+            let outcome = CallOutcome::failed(node, originated.attempt, error);
+            self.retry_or_complete(call, outcome.into());
         }
     }
 
     pub(super) fn abort_overdue(&mut self, now: Instant) {
         self.abort_where(|live| live.expiry_reason(now));
-        for call in
-            self.originated_where(|originated| now >= originated.spec.tree.deadline + REPORT_GRACE)
-        {
+        for call in self.originated_where(|call| now >= call.spec.tree.deadline + REPORT_GRACE) {
             let Some(route) = self.originated[&call].route else { continue };
             let detail =
                 format!("node {} did not report the call's result by its deadline", route.node);
@@ -135,10 +125,8 @@ impl CallTree {
 
     /// Completes a call with `error` without waiting for the node that runs it.
     fn abandon(&mut self, call: CallId, error: CallError) {
-        self.complete(
-            call,
-            CallOutcome::failed(self.me, self.originated[&call].attempt, error).into(),
-        );
+        let outcome = CallOutcome::failed(self.me, self.originated[&call].attempt, error);
+        self.complete(call, outcome.into());
     }
 
     fn cancel_where(&mut self, reason: TerminationReason, predicate: impl Fn(&CallSpec) -> bool) {
@@ -150,17 +138,12 @@ impl CallTree {
     }
 
     fn cancel_originated(&mut self, call: CallId, reason: TerminationReason) {
-        let Some(originated) =
-            self.originated.get_mut(&call).filter(|originated| originated.cancelled.is_none())
-        else {
-            return;
-        };
+        let originated = self.originated.get_mut(&call).filter(|call| call.cancelled.is_none());
+        let Some(originated) = originated else { return };
         originated.cancelled = Some(reason);
         if let Some(route) = originated.route {
-            self.effects.push(TreeEffect::Notify(
-                route.node,
-                CallMessage::Cancel(call, originated.attempt).into(),
-            ));
+            let cancel = CallMessage::Cancel(call, originated.attempt);
+            self.effects.push(TreeEffect::Notify(route.node, cancel.into()));
         }
     }
 
@@ -174,10 +157,8 @@ impl CallTree {
     /// Aborts an attempt. Its children are cancelled once it has finished, because it may chain
     /// more until then.
     fn abort(&mut self, id: AttemptId, reason: TerminationReason) {
-        let Some(hosted) = self.hosted.get_mut(&id).filter(|hosted| hosted.aborted.is_none())
-        else {
-            return;
-        };
+        let hosted = self.hosted.get_mut(&id).filter(|hosted| hosted.aborted.is_none());
+        let Some(hosted) = hosted else { return };
         hosted.aborted = Some(reason);
         match hosted.stage {
             HostedStage::Finished => {
@@ -188,10 +169,6 @@ impl CallTree {
     }
 
     fn originated_where(&self, predicate: impl Fn(&OriginatedCall) -> bool) -> Vec<CallId> {
-        self.originated
-            .iter()
-            .filter(|(_, originated)| predicate(originated))
-            .map(|(call, _)| *call)
-            .collect()
+        self.originated.iter().filter(|(_, call)| predicate(call)).map(|(id, _)| *id).collect()
     }
 }

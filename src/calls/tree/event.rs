@@ -121,7 +121,6 @@ pub enum TreeEffect {
     Complete(Arc<CallSpec>, CallOrigin, Box<CallOutcome>),
     /// Make a call report its waits from now on, for deadlock detection.
     TrackWaits(Arc<LiveCall>),
-    /// Send a message to a node.
     Notify(NodeId, Box<CallMessage>),
     /// Send a message to all connected nodes.
     Broadcast(Box<CallMessage>),

@@ -128,11 +128,9 @@ impl CallTree {
             TreeEvent::AbandonRoots(reason) => self.abandon_roots(reason),
             TreeEvent::WaitsForLock(call) => self.track_ancestors(call),
             TreeEvent::Disconnected(node, next) => self.on_disconnected(node, next),
-            TreeEvent::SessionEnded(node, session) => {
-                self.on_routes_lost(|route| {
-                    route.node == node && (session.is_none() || route.session == session)
-                });
-            }
+            TreeEvent::SessionEnded(node, session) => self.on_routes_lost(|route| {
+                route.node == node && (session.is_none() || route.session == session)
+            }),
             TreeEvent::ConfirmDue => {
                 let due = self.unconfirmed.drain(..).filter(|(_, id)| self.hosted.contains_key(id));
                 self.effects.extend(due.map(|(node, id)| TreeEffect::Confirm(node, id)));
@@ -156,37 +154,29 @@ impl CallTree {
     /// Returns the spec and current attempt of a call that originated here, and its node once it
     /// can no longer be rejected.
     pub fn originated(&self, call: CallId) -> Option<(&Arc<CallSpec>, Attempt, Option<NodeId>)> {
-        let originated = self.originated.get(&call)?;
-        let node = originated.route.map_or(self.me, |route| route.node);
-        Some((
-            &originated.spec,
-            originated.attempt,
-            originated.origin.rejection.is_none().then_some(node),
-        ))
+        let entry = self.originated.get(&call)?;
+        let node = entry.route.map_or(self.me, |route| route.node);
+        Some((&entry.spec, entry.attempt, entry.origin.rejection.is_none().then_some(node)))
     }
 
     /// The routes of the calls on other nodes, each with whether that node has confirmed the call.
     pub fn routes(&self) -> impl Iterator<Item = (CallRoute, bool)> {
-        self.originated
-            .values()
-            .filter_map(|originated| Some((originated.route?, originated.unconfirmed.is_none())))
+        self.originated.values().filter_map(|call| Some((call.route?, call.unconfirmed.is_none())))
     }
 
     /// Whether no call is hosted or awaited here.
+    #[cfg(test)]
     pub fn is_empty(&self) -> bool {
         self.originated.is_empty() && self.hosted.is_empty()
     }
 
     fn originate(&mut self, call: UnplacedCall, origin: CallOrigin, now: Instant) {
-        let spec = call.spec.clone();
-        let attempt = call.attempt;
+        let (spec, attempt) = (call.spec.clone(), call.attempt);
         if self.originated.contains_key(&spec.call) {
             let outcome = CallOutcome::unstarted(self.me, attempt, duplicate_error()).into();
             return self.effects.push(TreeEffect::Complete(spec, origin, outcome));
         }
-        if let Some(parent) =
-            origin.parent.as_ref().and_then(|live| self.hosted.get_mut(&live.id()))
-        {
+        if let Some(parent) = origin.parent.as_ref().and_then(|it| self.hosted.get_mut(&it.id())) {
             parent.children.insert(spec.call);
         }
         let cancelled = self.is_fenced(&spec, now).then_some(TerminationReason::ParentLost);
@@ -225,14 +215,11 @@ impl CallTree {
         match live.caller {
             Some(peer) if confirm_now => self.effects.push(TreeEffect::Confirm(peer.node, id)),
             Some(peer) => self.unconfirmed.push((peer.node, id)),
-            None => {
-                drop(self.current(id).and_then(|originated| originated.origin.rejection.take()))
-            }
+            None => drop(self.current(id).and_then(|call| call.origin.rejection.take())),
         }
         // The origin has abandoned all earlier attempts.
         self.abort_attempts(id, TerminationReason::ParentLost);
-        let stage = HostedStage::HeldBack;
-        let children = BTreeSet::new();
+        let (stage, children) = (HostedStage::HeldBack, BTreeSet::new());
         let hosted = HostedCall { live, children, stage, aborted: None, ancestors_notified: false };
         let replaced = self.hosted.insert(id, hosted);
         debug_assert!(replaced.is_none(), "an attempt was admitted twice");
@@ -244,9 +231,7 @@ impl CallTree {
     fn admission_error(&mut self, live: &LiveCall, now: Instant) -> Option<CallError> {
         let id = live.id();
         let cancelled = match live.caller {
-            None => self
-                .current(id)
-                .map_or(Some(TerminationReason::Cancelled), |originated| originated.cancelled),
+            None => self.current(id).map_or(Some(TerminationReason::Cancelled), |it| it.cancelled),
             Some(_) => (self.withdrawn.covers(id.0, id.1, now) || self.is_fenced(&live.spec, now))
                 .then_some(TerminationReason::Cancelled),
         };
@@ -328,10 +313,8 @@ impl CallTree {
     /// Handles a lost attempt. A retry gets a higher number, so that a late result is ignored.
     fn retry_or_complete(&mut self, call: CallId, outcome: Box<CallOutcome>) {
         let originated = self.originated.get_mut(&call).expect("the lost call originated here");
-        debug_assert!(
-            originated.attempt == outcome.attempt,
-            "only the current attempt can be lost"
-        );
+        let is_current = originated.attempt == outcome.attempt;
+        debug_assert!(is_current, "only the current attempt can be lost");
         originated.origin.rejection = None;
         let is_last = originated.attempt.tries() >= originated.spec.entry.options.retries;
         if is_last || originated.cancelled.is_some() || originated.spec.role.is_rank() {
@@ -379,8 +362,7 @@ impl CallTree {
                     return self.effects.push(TreeEffect::Notify(peer.node, message.into()));
                 }
             }
-            let parent =
-                self.originated.get(&call).and_then(|originated| originated.origin.parent.clone());
+            let parent = self.originated.get(&call).and_then(|child| child.origin.parent.clone());
             let Some(parent) = parent else { return };
             call = parent.spec.call;
             self.effects.push(TreeEffect::TrackWaits(parent));
@@ -393,16 +375,12 @@ impl CallTree {
     }
 
     fn current(&mut self, (call, attempt): AttemptId) -> Option<&mut OriginatedCall> {
-        self.originated
-            .get_mut(&call)
-            .map(Box::as_mut)
-            .filter(|originated| originated.attempt == attempt)
+        self.originated.get_mut(&call).map(Box::as_mut).filter(|call| call.attempt == attempt)
     }
 
     /// Returns the call only if `id` is its current attempt and is routed to `node`.
     fn sent_to(&mut self, node: NodeId, id: AttemptId) -> Option<&mut OriginatedCall> {
-        self.current(id)
-            .filter(|originated| originated.route.is_some_and(|route| route.node == node))
+        self.current(id).filter(|call| call.route.is_some_and(|route| route.node == node))
     }
 }
 

@@ -66,10 +66,8 @@ impl DataPlaneExecutor {
         });
         let thread_parts = parts.clone();
         let thread = std::thread::Builder::new().name("faasm-data".to_owned());
-        let guard = ExecutorThreadGuard(
-            parts.clone(),
-            Some(thread.spawn(move || thread_parts.run_thread())?),
-        );
+        let thread = thread.spawn(move || thread_parts.run_thread())?;
+        let guard = ExecutorThreadGuard(parts.clone(), Some(thread));
         let (in_use, unused) = oneshot::channel();
         control.spawn(async move {
             let _ = unused.await;
@@ -78,7 +76,6 @@ impl DataPlaneExecutor {
         Ok(Arc::new(Self { parts, control: control.clone(), _in_use: in_use }))
     }
 
-    /// The control runtime.
     pub(super) fn control(&self) -> &Handle {
         &self.control
     }

@@ -32,12 +32,8 @@ impl ExecutorPoller {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         let wake_fd = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         // Every write triggers an edge, so the eventfd never needs to be read.
-        epoll::add(
-            &epoll,
-            &wake_fd,
-            EventData::new_u64(WAKE_TOKEN),
-            EventFlags::IN | EventFlags::ET,
-        )?;
+        let token = EventData::new_u64(WAKE_TOKEN);
+        epoll::add(&epoll, &wake_fd, token, EventFlags::IN | EventFlags::ET)?;
         Ok(Self { epoll, wake_fd })
     }
 
@@ -52,8 +48,7 @@ impl ExecutorPoller {
         Ok(epoll::add(&self.epoll, socket, EventData::new_u64(SOCKET_TOKEN), EventFlags::IN)?)
     }
 
-    /// Changes the events to wait for. This wakes the thread only if one of them is already
-    /// pending.
+    /// Changes the events to wait for. This wakes the thread only if one is already pending.
     pub fn set_interest(&self, socket: &UdpSocket, interest: SocketEvents) {
         let mut flags = EventFlags::empty();
         flags.set(EventFlags::IN, interest.read);

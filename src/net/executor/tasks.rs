@@ -67,13 +67,8 @@ pub struct DirectSendGuard<'a> {
 impl ExecutorTasks {
     /// `poller` is used to wake the executor's thread.
     pub fn new(poller: Arc<ExecutorPoller>) -> Arc<Self> {
-        Arc::new(Self {
-            poller,
-            ready: Mutex::default(),
-            poll_lock: Mutex::default(),
-            all: Mutex::default(),
-            spawned: AtomicU64::new(0),
-        })
+        let (ready, poll_lock, all, spawned) = Default::default();
+        Arc::new(Self { poller, ready, poll_lock, all, spawned })
     }
 
     /// Spawns a task. After shutdown, the task is dropped instead.
@@ -136,8 +131,7 @@ impl ExecutorTasks {
         all.values().for_each(|task| drop(task.future.lock().take()));
     }
 
-    /// Updates the run queue, and wakes the executor's thread if tasks are ready and there is no
-    /// driver.
+    /// Updates the run queue, and wakes the executor's thread if tasks are ready without a driver.
     fn update_ready(&self, change: impl FnOnce(&mut ReadyTasks)) {
         let mut ready = self.ready.lock();
         change(&mut ready);

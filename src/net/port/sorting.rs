@@ -94,20 +94,16 @@ impl AsyncUdpSocket for SortingSocket {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let short = transmit.contents.first().is_some_and(|first| first & LONG_HEADER == 0);
-        if !short
-            || self.plane == Plane::Control
-            || Plane::of_packet(transmit.contents) == Plane::Data
-        {
+        let is_untagged =
+            self.plane == Plane::Data && Plane::of_packet(transmit.contents) != Plane::Data;
+        if !short || !is_untagged {
             return self.socket.try_send(transmit);
         }
         // A stateless reset has random bytes in place of a connection id, and only its trailing
         // token matters (RFC 9000, section 10.3). Tag it, so that it reaches the peer's data plane.
         let mut reset = transmit.contents.to_vec();
-        reset
-            .iter_mut()
-            .skip(SHORT_HEADER_ID_OFFSET)
-            .zip(DATA_TAG)
-            .for_each(|(byte, tag)| *byte = tag);
+        let id = reset.iter_mut().skip(SHORT_HEADER_ID_OFFSET);
+        id.zip(DATA_TAG).for_each(|(byte, tag)| *byte = tag);
         self.socket.try_send(&Transmit { contents: &reset, ..*transmit })
     }
 
