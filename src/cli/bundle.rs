@@ -132,7 +132,7 @@ pub fn save(
     let local_path =
         |name: &str| directory.join(name.strip_prefix(bundle::OUTSIDE_PREFIX).unwrap_or(name));
     let (mut count, mut missing) = (0, Vec::new());
-    for BundleMember { path: name, read_content: content, target, .. } in parse_output(output)? {
+    for BundleMember { path: name, content, target, .. } in parse_output(output)? {
         match name.as_str() {
             bundle::OMITTED => {
                 let names = String::from_utf8_lossy(&content);

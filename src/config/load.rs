@@ -37,16 +37,16 @@ pub enum ConfigError {
 
 /// A setting with an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{invalid_field}`: {reason}")]
+#[error("`{field}`: {reason}")]
 pub struct ConfigProblem {
     /// The path of the field, such as `nodes[1].id`.
-    pub invalid_field: String,
+    pub field: String,
     pub reason: String,
 }
 
 impl ConfigProblem {
     fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
-        Self { invalid_field: field.into(), reason: reason.into() }
+        Self { field: field.into(), reason: reason.into() }
     }
 }
 
@@ -264,7 +264,7 @@ mod tests {
     }
 
     fn invalid_field(config: &ClusterConfig) -> String {
-        config.validate().unwrap_err().invalid_field
+        config.validate().unwrap_err().field
     }
 
     #[test]
@@ -345,7 +345,7 @@ mod tests {
         for (field, spoil) in cases {
             let mut options = NodeOptions::default();
             spoil(&mut options);
-            assert_eq!(options.validate().unwrap_err().invalid_field, field);
+            assert_eq!(options.validate().unwrap_err().field, field);
         }
     }
 

@@ -75,7 +75,7 @@ impl JobInput {
         }
         let mut parsed = Self::default();
         for member in bundle::members(input)? {
-            let content = &member.read_content;
+            let content = &member.content;
             match member.path.as_str() {
                 bundle::STDIN => parsed.stdin = content.clone(),
                 bundle::ENVIRONMENT => parsed.environment = bundle::decode_environment(content),
@@ -210,7 +210,7 @@ impl<'a> TreePopulator<'a> {
             return;
         }
         let kind = member.target.clone().map_or(NewEntry::File, NewEntry::Link);
-        let (file, content) = (self.create(path, kind, member.mode), &member.read_content);
+        let (file, content) = (self.create(path, kind, member.mode), &member.content);
         if member.target.is_some() || content.is_empty() {
             return;
         }
@@ -491,7 +491,7 @@ mod tests {
         let back = directory.results(&initial, output, max_size).await.unwrap();
         let found = bundle::members(&back.output).unwrap();
         let found: Vec<_> =
-            found.iter().map(|m| (m.path.as_str(), &m.read_content[..], m.mode)).collect();
+            found.iter().map(|m| (m.path.as_str(), &m.content[..], m.mode)).collect();
         let expected: [(&str, &[u8], u32); 4] = [
             (bundle::OUTPUT, b"own", 0o644),
             (bundle::REMOVED, b"STOP\0", 0o644),

@@ -73,7 +73,7 @@ pub const DEFAULT_MODE: u32 = 0o644;
 pub struct BundleMember {
     /// The path of a directory ends with a slash.
     pub path: String,
-    pub read_content: Bytes,
+    pub content: Bytes,
     /// POSIX permission bits.
     pub mode: u32,
     /// The target, if this is a symbolic link.
@@ -185,7 +185,7 @@ fn append_member(archive: &mut Vec<u8>, path: &str, (kind, mode): (TarKind, u32)
 /// a directory ends with a slash.
 pub fn files(bundle: &Bytes) -> Result<Vec<(String, Bytes)>, &'static str> {
     let files = members(bundle)?.into_iter().filter(|member| member.target.is_none());
-    Ok(files.map(|member| (member.path, member.read_content)).collect())
+    Ok(files.map(|member| (member.path, member.content)).collect())
 }
 
 /// The files, directories and symbolic links of a bundle. A hard link becomes a copy. As in tar,
@@ -222,14 +222,14 @@ pub fn members(bundle: &Bytes) -> Result<Vec<BundleMember>, &'static str> {
                 let earlier =
                     earlier.ok_or("the target of a hard link is missing from the archive")?;
                 if earlier.path != path {
-                    expand(&mut expansion, earlier.read_content.len() as u64)?;
+                    expand(&mut expansion, earlier.content.len() as u64)?;
                 }
-                (earlier.read_content.clone(), earlier.mode, earlier.target.clone())
+                (earlier.content.clone(), earlier.mode, earlier.target.clone())
             }
         };
         let is_reserved =
             path.starts_with(".faasm/") || [STDIN, ENVIRONMENT, OMITTED].contains(&path.as_str());
-        let member = BundleMember { path, read_content: content, mode, target };
+        let member = BundleMember { path, content, mode, target };
         match index.get(&member.path).and_then(|at| found.get_mut(*at)) {
             Some(earlier) if !is_reserved => *earlier = member,
             _ => {
@@ -293,7 +293,7 @@ pub fn without_files(bundle: &Bytes, is_rank_zero: bool) -> Bytes {
     let metadata = [ENVIRONMENT, WORKING_DIRECTORY, OUTPUT];
     for member in members {
         if metadata.contains(&member.path.as_str()) || (is_rank_zero && member.path == STDIN) {
-            append(&mut rest, &member.path, &member.read_content);
+            append(&mut rest, &member.path, &member.content);
         }
     }
     finish(&mut rest);

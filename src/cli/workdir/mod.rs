@@ -191,9 +191,9 @@ impl JobWorkdir {
         let is_replaced = |path: &str| files.iter().any(|file| file.path.starts_with(path));
         for file in &files {
             match file.path.as_str() {
-                bundle::OMITTED => missing.extend(self.fetch_omitted(&file.read_content, fetch)),
+                bundle::OMITTED => missing.extend(self.fetch_omitted(&file.content, fetch)),
                 bundle::REMOVED => {
-                    removed = file.read_content.clone();
+                    removed = file.content.clone();
                     let files = bundle::decode_strings(&removed)
                         .filter(|name| is_replaced(&format!("{name}/")));
                     files.for_each(|name| drop(self.remove(name)));
@@ -231,7 +231,7 @@ impl JobWorkdir {
         for file in members {
             match file.path.as_str() {
                 bundle::OMITTED => {
-                    String::from_utf8_lossy(&file.read_content).lines().for_each(&mut keep);
+                    String::from_utf8_lossy(&file.content).lines().for_each(&mut keep);
                 }
                 name => keep(name),
             }
@@ -355,12 +355,12 @@ impl JobWorkdir {
         if let Some(target) = file.target.as_ref().filter(|_| !self.is_behind_link(&path)) {
             return self.link(&path, target).map_err(|error| failed(error, &path));
         }
-        let is_same = self.synced.get(&path) == Some(&xxh3_64(&file.read_content));
+        let is_same = self.synced.get(&path) == Some(&xxh3_64(&file.content));
         if is_same && path.is_file() && !self.is_behind_link(&path) {
             return set_executable(&path, file.mode).map_err(|error| failed(error, &path));
         }
         path = self.prepare_destination(path)?;
-        write_atomically(&path, &file.read_content)
+        write_atomically(&path, &file.content)
             .and_then(|()| set_executable(&path, file.mode))
             .map_err(|error| failed(error, &path))
     }
