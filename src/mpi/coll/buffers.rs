@@ -13,11 +13,6 @@ pub const MAX_PACKED_BYTES: u64 = 1 << 32;
 /// The size of the staging buffer for copies between non-contiguous datatypes.
 const STAGING_BYTES: u64 = 64 << 10;
 
-/// Whether the bytes in memory are the same as the packed bytes.
-pub fn is_contiguous(span: &MemorySpan) -> bool {
-    span.datatype.is_contiguous()
-}
-
 /// Returns the range that `count` elements occupy: its offset from the buffer's address, and its
 /// length.
 pub fn extent_of(datatype: &Datatype, count: u64) -> (i64, u64) {
@@ -34,10 +29,8 @@ pub fn extent_of(datatype: &Datatype, count: u64) -> (i64, u64) {
 /// Allocates a zeroed buffer, or fails if `len` exceeds the limit.
 pub fn allocate(len: u64) -> Result<Vec<u8>> {
     let too_large = || {
-        MpiError::new(
-            c::MPI_ERR_COUNT,
-            format!("the collective is too large: cannot pack {len} bytes"),
-        )
+        let reason = format!("the collective is too large: cannot pack {len} bytes");
+        MpiError::new(c::MPI_ERR_COUNT, reason)
     };
     if len > MAX_PACKED_BYTES {
         return Err(too_large());
@@ -50,7 +43,7 @@ pub fn pack(span: &MemorySpan) -> Result<Bytes> {
     if len == 0 {
         return Ok(Bytes::new());
     }
-    if is_contiguous(span) {
+    if span.datatype.is_contiguous() {
         // `read_vec` checks the bounds before it allocates.
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         return span.memory.read_vec(span.address, len).map(Bytes::from);
@@ -72,7 +65,7 @@ pub fn unpack(span: &MemorySpan, bytes: &[u8]) -> Result<()> {
 /// Copies as many bytes as fit, and fails with `MPI_ERR_TRUNCATE` if there are more.
 pub fn copy(from: &MemorySpan, to: &MemorySpan) -> Result<()> {
     let len = from.bytes().min(to.bytes());
-    if len > 0 && is_contiguous(from) && is_contiguous(to) {
+    if len > 0 && from.datatype.is_contiguous() && to.datatype.is_contiguous() {
         to.memory.copy(to.address, &from.memory, from.address, len)?;
     } else {
         let mut staging = allocate(len.min(STAGING_BYTES))?;
@@ -89,15 +82,11 @@ pub fn copy(from: &MemorySpan, to: &MemorySpan) -> Result<()> {
 }
 
 fn check_fits(len: u64, span: &MemorySpan) -> Result<()> {
-    match len <= span.bytes() {
-        true => Ok(()),
-        false => Err(MpiError::new(
-            c::MPI_ERR_TRUNCATE,
-            format!(
-                "the collective delivered {}, but the receive buffer holds only {}",
-                counted(len, "byte"),
-                span.bytes()
-            ),
-        )),
+    if len <= span.bytes() {
+        return Ok(());
     }
+    let (len, capacity) = (counted(len, "byte"), span.bytes());
+    let reason =
+        format!("the collective delivered {len}, but the receive buffer holds only {capacity}");
+    Err(MpiError::new(c::MPI_ERR_TRUNCATE, reason))
 }

@@ -33,12 +33,8 @@ pub fn join(blocks: &[Bytes], uniform_len: Option<u64>) -> Result<Bytes> {
 
 /// Decodes a bundle of `count` blocks.
 pub fn split(bundle: &Bytes, count: usize, uniform_len: Option<u64>) -> Result<Vec<Bytes>> {
-    let mismatch = || {
-        MpiError::new(
-            c::MPI_ERR_TRUNCATE,
-            "mismatched sizes in a collective: a node sent blocks of unexpected lengths",
-        )
-    };
+    let reason = "mismatched sizes in a collective: a node sent blocks of unexpected lengths";
+    let mismatch = || MpiError::new(c::MPI_ERR_TRUNCATE, reason);
     let (lens, mut rest) = match uniform_len {
         Some(len) => (vec![len; count], bundle.clone()),
         None => {
@@ -70,10 +66,10 @@ mod tests {
         let bundle = join(&blocks, None).unwrap();
         assert_eq!(bundle.len() as u64, len([3, 0, 2], None));
         assert_eq!(split(&bundle, 3, None).unwrap(), blocks);
-        let uniform_len = ["ab", "cd"].map(|text| Bytes::from_static(text.as_bytes()));
-        let bundle = join(&uniform_len, Some(2)).unwrap();
+        let uniform = ["ab", "cd"].map(|text| Bytes::from_static(text.as_bytes()));
+        let bundle = join(&uniform, Some(2)).unwrap();
         assert_eq!((bundle.len() as u64, len([2, 2], Some(2))), (4, 4));
-        assert_eq!(split(&bundle, 2, Some(2)).unwrap(), uniform_len);
+        assert_eq!(split(&bundle, 2, Some(2)).unwrap(), uniform);
     }
 
     #[test]

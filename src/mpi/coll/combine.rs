@@ -57,20 +57,15 @@ impl Combiner {
     }
 
     /// Returns `input op inout`, element by element.
-    pub async fn apply(&self, input: &Bytes, inout: Vec<u8>) -> Result<Vec<u8>> {
-        let mut inout = inout;
+    pub async fn apply(&self, input: &Bytes, mut inout: Vec<u8>) -> Result<Vec<u8>> {
         match self {
             Self::Builtin(op, basic) => op.apply(*basic, input, &mut inout),
             Self::User(user) if !inout.is_empty() => {
                 let (request, reply) = UserOpRequest::new(user.clone(), input.clone(), inout);
                 user.queue.push(request);
-                let rank_exited = || {
-                    MpiError::new(
-                        c::MPI_ERR_OTHER,
-                        "the rank exited before it ran the user-defined operation",
-                    )
-                };
-                return reply.await.map_err(|_| rank_exited())?.map_err(|class| {
+                let exited = "the rank exited before it ran the user-defined operation";
+                let result = reply.await.map_err(|_| MpiError::new(c::MPI_ERR_OTHER, exited))?;
+                return result.map_err(|class| {
                     MpiError::new(class, "failed to call the user-defined operation")
                 });
             }

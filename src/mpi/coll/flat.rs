@@ -1,9 +1,10 @@
 //! Flat collectives, in which all ranks exchange messages regardless of their nodes.
 
+use bytes::Bytes;
+
+use super::CollectiveRoot::Rank;
 use super::buffers::{pack, unpack};
-use super::{
-    CollectiveOperation, CollectivePeers, CollectivePlan, CollectiveRoot, ring, selection, tree,
-};
+use super::{CollectiveOperation, CollectivePeers, CollectivePlan, ring, selection, tree};
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::Result;
 
@@ -12,20 +13,15 @@ pub async fn run(plan: &CollectivePlan) -> Result<()> {
     let (me, size) = (peers.me, peers.size());
     match &plan.operation {
         CollectiveOperation::Barrier => tree::barrier(&peers).await,
-        CollectiveOperation::Bcast { root: CollectiveRoot::Rank(root), buffer } => {
+        CollectiveOperation::Bcast { root: Rank(root), buffer } => {
             let data = if me == *root { Some(pack(buffer)?) } else { None };
             let bytes = selection::bcast(&peers, *root, data, buffer.bytes()).await?;
             if me == *root { Ok(()) } else { unpack(buffer, &bytes) }
         }
-        CollectiveOperation::Gather {
-            root: CollectiveRoot::Rank(root),
-            send,
-            receive,
-            uniform_len,
-        } => {
+        CollectiveOperation::Gather { root: Rank(root), send, receive, uniform_len } => {
             let data = match send.as_ref().or_else(|| receive.get(me as usize)) {
                 Some(data) => pack(data)?,
-                None => bytes::Bytes::new(),
+                None => Bytes::new(),
             };
             let lens = block_lens(receive, *uniform_len, size);
             let blocks =
@@ -33,12 +29,7 @@ pub async fn run(plan: &CollectivePlan) -> Result<()> {
             let in_place = send.is_none().then_some(*root);
             unpack_blocks(receive, &blocks.unwrap_or_default(), in_place)
         }
-        CollectiveOperation::Scatter {
-            root: CollectiveRoot::Rank(root),
-            send,
-            receive,
-            uniform_len,
-        } => {
+        CollectiveOperation::Scatter { root: Rank(root), send, receive, uniform_len } => {
             let data = match me == *root {
                 true => Some(send.iter().map(pack).collect::<Result<Vec<_>>>()?),
                 false => None,
@@ -71,15 +62,12 @@ pub async fn run(plan: &CollectivePlan) -> Result<()> {
 
 async fn run_reduction(peers: &CollectivePeers, operation: &CollectiveOperation) -> Result<()> {
     match operation {
-        CollectiveOperation::Reduce {
-            root: CollectiveRoot::Rank(root),
-            send,
-            receive,
-            combine,
-        } => match (receive, selection::reduce(peers, *root, pack(send)?, combine).await?) {
-            (Some(span), Some(sum)) => unpack(span, &sum),
-            _ => Ok(()),
-        },
+        CollectiveOperation::Reduce { root: Rank(root), send, receive, combine } => {
+            match (receive, selection::reduce(peers, *root, pack(send)?, combine).await?) {
+                (Some(span), Some(sum)) => unpack(span, &sum),
+                _ => Ok(()),
+            }
+        }
         CollectiveOperation::Allreduce { send, receive, combine } => {
             unpack(receive, &selection::allreduce(peers, pack(send)?, combine).await?)
         }
@@ -112,7 +100,7 @@ fn block_lens(receive: &[MemorySpan], uniform_len: Option<u64>, size: u32) -> Ve
 /// Unpacks each block into its receive buffer, except the one that is in place.
 pub fn unpack_blocks(
     receive: &[MemorySpan],
-    blocks: &[bytes::Bytes],
+    blocks: &[Bytes],
     in_place: Option<u32>,
 ) -> Result<()> {
     for (rank, (span, bytes)) in (0..).zip(receive.iter().zip(blocks)) {

@@ -6,14 +6,15 @@
 
 use bytes::Bytes;
 
+use super::CollectiveRoot::Rank;
 use super::buffers::{copy, pack, unpack};
 use super::layout::GroupLayout;
 use super::local::{block_of, blocks_of, copy_block, wait_for_readers};
 use super::shared_memory::{CollectiveParticipant, ContributedBlock, Contribution, WaitCondition};
 use super::tree::split_blocks;
 use super::{
-    CollectiveOperation, CollectivePeers, CollectivePlan, CollectiveRoot, MAX_SMALL_BYTES, bundle,
-    local_reduce, ring, selection, traffic, tree,
+    CollectiveOperation, CollectivePeers, CollectivePlan, MAX_SMALL_BYTES, bundle, local_reduce,
+    ring, selection, traffic, tree,
 };
 use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
@@ -45,10 +46,10 @@ pub async fn run(
     participant: &CollectiveParticipant<'_>,
 ) -> Result<()> {
     let root = match &plan.operation {
-        CollectiveOperation::Bcast { root: CollectiveRoot::Rank(root), .. }
-        | CollectiveOperation::Gather { root: CollectiveRoot::Rank(root), .. }
-        | CollectiveOperation::Scatter { root: CollectiveRoot::Rank(root), .. }
-        | CollectiveOperation::Reduce { root: CollectiveRoot::Rank(root), .. } => Some(*root),
+        CollectiveOperation::Bcast { root: Rank(root), .. }
+        | CollectiveOperation::Gather { root: Rank(root), .. }
+        | CollectiveOperation::Scatter { root: Rank(root), .. }
+        | CollectiveOperation::Reduce { root: Rank(root), .. } => Some(*root),
         _ => None,
     };
     let leaders = layout.leaders(root);
@@ -96,32 +97,24 @@ impl HierarchicalRun<'_> {
             CollectiveOperation::Gather { send: Some(send), .. } => {
                 participant.contribute(Contribution::from_blocks(vec![block_of(send)?]));
                 // The leader reads a large buffer in place, until it publishes the result.
-                if send.bytes() <= MAX_SMALL_BYTES {
-                    Ok(())
-                } else {
-                    participant.wait_for_result().await.map(drop)
+                if send.bytes() > MAX_SMALL_BYTES {
+                    participant.wait_for_result().await?;
                 }
+                Ok(())
             }
             CollectiveOperation::Scatter { receive, .. } => {
-                participant.contribute(Contribution {
-                    receive_buffer: receive.clone(),
-                    ..Contribution::default()
-                });
+                let receive_buffer = receive.clone();
+                participant.contribute(Contribution { receive_buffer, ..Contribution::default() });
                 unpack_result(&*participant.wait_for_result().await?, local_index, receive.as_ref())
             }
             CollectiveOperation::Allgather { send, receive, uniform_len } => {
                 self.contribute_own_block(send.as_ref(), receive)?;
-                self.unpack_allgather(
-                    &*participant.wait_for_result().await?,
-                    receive,
-                    *uniform_len,
-                    send.is_none(),
-                )
+                let result = participant.wait_for_result().await?;
+                self.unpack_allgather(&result, receive, *uniform_len, send.is_none())
             }
             CollectiveOperation::Alltoall { send, receive, uniform_len } => {
-                participant.contribute(Contribution::from_blocks(blocks_of(
-                    send.as_ref().unwrap_or(receive),
-                )?));
+                let blocks = blocks_of(send.as_ref().unwrap_or(receive))?;
+                participant.contribute(Contribution::from_blocks(blocks));
                 self.unpack_alltoall(&*participant.wait_for_result().await?, receive, *uniform_len)
             }
             CollectiveOperation::Reduce { send, combine, .. } => {
@@ -146,24 +139,20 @@ impl HierarchicalRun<'_> {
                 self.participant.publish_result(Contribution::default());
                 Ok(())
             }
-            CollectiveOperation::Bcast { root: CollectiveRoot::Rank(root), buffer } => {
+            CollectiveOperation::Bcast { root: Rank(root), buffer } => {
                 self.bcast(peers, *root, buffer).await
             }
-            CollectiveOperation::Gather {
-                root: CollectiveRoot::Rank(root),
-                send,
-                receive,
-                uniform_len,
-            } => self.gather(peers, *root, send.as_ref(), receive, *uniform_len).await,
-            CollectiveOperation::Scatter {
-                root: CollectiveRoot::Rank(root),
-                send,
-                receive,
-                uniform_len,
-            } => match self.me == *root {
-                true => self.scatter_from_root(peers, send, receive.as_ref(), *uniform_len).await,
-                false => self.receive_scatter(peers, receive.as_ref(), *uniform_len).await,
-            },
+            CollectiveOperation::Gather { root: Rank(root), send, receive, uniform_len } => {
+                self.gather(peers, *root, send.as_ref(), receive, *uniform_len).await
+            }
+            CollectiveOperation::Scatter { root: Rank(root), send, receive, uniform_len } => {
+                match self.me == *root {
+                    true => {
+                        self.scatter_from_root(peers, send, receive.as_ref(), *uniform_len).await
+                    }
+                    false => self.receive_scatter(peers, receive.as_ref(), *uniform_len).await,
+                }
+            }
             CollectiveOperation::Allgather { send, receive, uniform_len } => {
                 self.allgather(peers, send.as_ref(), receive, *uniform_len).await
             }
@@ -187,9 +176,7 @@ impl HierarchicalRun<'_> {
             CollectiveOperation::Allreduce { send, receive, combine } => {
                 let sum = local_reduce::reduce_for_leader(participant, true, send, combine).await?;
                 let sum = selection::allreduce(peers, sum, combine).await?;
-                participant.publish_result(Contribution::from_blocks(vec![
-                    ContributedBlock::Bytes(sum.clone()),
-                ]));
+                participant.publish_result(Contribution::from_bytes([sum.clone()]));
                 unpack(receive, &sum)
             }
             CollectiveOperation::ReduceScatter { send, receive, counts, combine } => {
@@ -202,10 +189,8 @@ impl HierarchicalRun<'_> {
                 let lens = self.layout.by_node(&lens);
                 let node_lens: Vec<u64> = lens.iter().map(|lens| lens.iter().sum()).collect();
                 let part = ring::reduce_scatter(peers, &sum, &node_lens, combine).await?;
-                self.publish_blocks(
-                    split_blocks(&part, &lens[self.layout.local_node() as usize]),
-                    Some(receive),
-                )
+                let local_lens = &lens[self.layout.local_node() as usize];
+                self.publish_blocks(split_blocks(&part, local_lens), Some(receive))
             }
             _ => Ok(()),
         }
@@ -214,9 +199,7 @@ impl HierarchicalRun<'_> {
     async fn bcast(&self, peers: &CollectivePeers, root: u32, buffer: &MemorySpan) -> Result<()> {
         self.participant.contribute(Contribution::default());
         let publish = |bytes: &Bytes| {
-            self.participant.publish_result(Contribution::from_blocks(vec![
-                ContributedBlock::Bytes(bytes.clone()),
-            ]))
+            self.participant.publish_result(Contribution::from_bytes([bytes.clone()]))
         };
         if self.me == root {
             let bytes = pack(buffer)?;
@@ -306,10 +289,8 @@ impl HierarchicalRun<'_> {
         receive: Option<&MemorySpan>,
         uniform_len: Option<u64>,
     ) -> Result<()> {
-        self.participant.contribute(Contribution {
-            receive_buffer: receive.cloned(),
-            ..Contribution::default()
-        });
+        let receive_buffer = receive.cloned();
+        self.participant.contribute(Contribution { receive_buffer, ..Contribution::default() });
         let here = self.layout.local_node() as usize;
         let mut lens = self.bundle_lens(&[], uniform_len);
         lens[self.root_node as usize] = 0;
@@ -337,11 +318,9 @@ impl HierarchicalRun<'_> {
         self.contribute_own_block(send, receive)?;
         self.participant.wait_until(WaitCondition::AllArrived).await?;
         let own_bundle = bundle::join(&self.local_blocks()?, uniform_len)?;
-        let bundles =
-            selection::allgather(peers, own_bundle, &self.bundle_lens(receive, uniform_len))
-                .await?;
-        let result =
-            Contribution::from_blocks(bundles.into_iter().map(ContributedBlock::Bytes).collect());
+        let lens = self.bundle_lens(receive, uniform_len);
+        let bundles = selection::allgather(peers, own_bundle, &lens).await?;
+        let result = Contribution::from_bytes(bundles);
         let unpacked = self.unpack_allgather(&result, receive, uniform_len, send.is_none());
         self.participant.publish_result(result);
         unpacked
@@ -370,8 +349,7 @@ impl HierarchicalRun<'_> {
             .map(|lens| bundle::len(lens, uniform_len))
             .collect();
         let received = ring::alltoall(peers, bundles, &lens).await?;
-        let result =
-            Contribution::from_blocks(received.into_iter().map(ContributedBlock::Bytes).collect());
+        let result = Contribution::from_bytes(received);
         let unpacked = self.unpack_alltoall(&result, receive, uniform_len);
         self.participant.publish_result(result);
         unpacked
@@ -390,29 +368,23 @@ impl HierarchicalRun<'_> {
 
     /// Returns a copy of the block that each rank on this node has published.
     fn local_blocks(&self) -> Result<Vec<Bytes>> {
-        self.participant
-            .contributions()
-            .iter()
-            .map(|contribution| packed_bytes(contribution.block_for(0)))
-            .collect()
+        let contributions = self.participant.contributions();
+        contributions.iter().map(|contribution| packed_bytes(contribution.block_for(0))).collect()
     }
 
     /// Returns the size of each node's bundle.
     fn bundle_lens(&self, receive: &[MemorySpan], uniform_len: Option<u64>) -> Vec<u64> {
         let lens = |ranks: &Vec<u32>| {
             let of = |rank: &u32| receive.get(*rank as usize).map_or(0, MemorySpan::bytes);
-            bundle::len(
-                ranks.iter().map(|rank| uniform_len.unwrap_or_else(|| of(rank))),
-                uniform_len,
-            )
+            let lens = ranks.iter().map(|rank| uniform_len.unwrap_or_else(|| of(rank)));
+            bundle::len(lens, uniform_len)
         };
         self.layout.nodes().iter().map(lens).collect()
     }
 
     /// Publishes one block for each rank on this node, and unpacks the leader's own.
     fn publish_blocks(&self, parts: Vec<Bytes>, into: Option<&MemorySpan>) -> Result<()> {
-        let contribution =
-            Contribution::from_blocks(parts.into_iter().map(ContributedBlock::Bytes).collect());
+        let contribution = Contribution::from_bytes(parts);
         let unpacked = unpack_result(&contribution, self.layout.position(self.me).1, into);
         self.participant.publish_result(contribution);
         unpacked
@@ -427,14 +399,8 @@ impl HierarchicalRun<'_> {
         in_place: bool,
     ) -> Result<()> {
         let skip = in_place.then_some(self.me);
-        for (node, bundle_block) in (0..).zip(&result.blocks) {
-            self.unpack_bundle(
-                node,
-                &packed_bytes(Some(bundle_block))?,
-                receive,
-                uniform_len,
-                skip,
-            )?;
+        for (node, block) in (0..).zip(&result.blocks) {
+            self.unpack_bundle(node, &packed_bytes(Some(block))?, receive, uniform_len, skip)?;
         }
         Ok(())
     }
@@ -466,11 +432,8 @@ impl HierarchicalRun<'_> {
         let (here, local_index) = self.layout.position(self.me);
         let local_count = self.layout.ranks(here).len();
         for (ranks, bundle_block) in self.layout.nodes().iter().zip(&result.blocks) {
-            let blocks = bundle::split(
-                &packed_bytes(Some(bundle_block))?,
-                ranks.len() * local_count,
-                uniform_len,
-            )?;
+            let packed = packed_bytes(Some(bundle_block))?;
+            let blocks = bundle::split(&packed, ranks.len() * local_count, uniform_len)?;
             for (from, blocks) in ranks.iter().zip(blocks.chunks(local_count)) {
                 if let (Some(into), Some(block)) =
                     (receive.get(*from as usize), blocks.get(local_index as usize))

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use super::CollectiveRoot::Rank;
 use super::buffers::{copy, pack, unpack};
 use super::shared_memory::{CollectiveParticipant, ContributedBlock, Contribution, WaitCondition};
-use super::{CollectiveOperation, CollectiveRoot, MAX_SMALL_BYTES};
+use super::{CollectiveOperation, MAX_SMALL_BYTES};
 use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{MpiError, Result};
@@ -23,25 +24,20 @@ pub async fn run(
             participant.contribute(Contribution::default());
             participant.wait_until(WaitCondition::AllArrived).await
         }
-        CollectiveOperation::Bcast { root: CollectiveRoot::Rank(root), buffer } if *root == me => {
-            publish(participant, buffer).await.map(drop)?;
+        CollectiveOperation::Bcast { root: Rank(root), buffer } if *root == me => {
+            publish(participant, buffer)?;
             wait_for_readers(participant, [buffer]).await
         }
-        CollectiveOperation::Bcast { root: CollectiveRoot::Rank(root), buffer } => {
+        CollectiveOperation::Bcast { root: Rank(root), buffer } => {
             participant.contribute(Contribution::default());
             read_from(participant, *root, me, buffer).await
         }
-        CollectiveOperation::Gather { root: CollectiveRoot::Rank(root), send, receive, .. } => {
+        CollectiveOperation::Gather { root: Rank(root), send, receive, .. } => {
             gather(participant, me, *root, send.as_ref(), receive).await
         }
-        CollectiveOperation::Scatter {
-            root: CollectiveRoot::Rank(root), send, receive, ..
-        } => {
-            if *root == me {
-                participant.contribute(Contribution::from_blocks(blocks_of(send)?));
-            } else {
-                participant.contribute(Contribution::default());
-            }
+        CollectiveOperation::Scatter { root: Rank(root), send, receive, .. } => {
+            let blocks = if *root == me { blocks_of(send)? } else { Vec::new() };
+            participant.contribute(Contribution::from_blocks(blocks));
             if let Some(receive) = receive {
                 read_from(participant, *root, me, receive).await?;
             }
@@ -50,7 +46,7 @@ pub async fn run(
         CollectiveOperation::Allgather { send, receive, .. } => {
             let own = send.as_ref().or_else(|| receive.get(me as usize));
             if let Some(own) = own {
-                publish(participant, own).await?;
+                publish(participant, own)?;
             }
             read_from_all(participant, me, receive, send.is_none()).await?;
             wait_for_readers(participant, own).await
@@ -62,9 +58,8 @@ pub async fn run(
         }
         CollectiveOperation::Alltoall { send: None, receive, .. } => {
             // In place: the received blocks overwrite the sent ones, so publish copies.
-            let copies: Result<Vec<_>> =
-                receive.iter().map(|span| pack(span).map(ContributedBlock::Bytes)).collect();
-            participant.contribute(Contribution::from_blocks(copies?));
+            let copies: Result<Vec<_>> = receive.iter().map(pack).collect();
+            participant.contribute(Contribution::from_bytes(copies?));
             read_from_all(participant, me, receive, false).await
         }
         CollectiveOperation::Neighbours { send, receive } => {
@@ -83,7 +78,7 @@ async fn gather(
 ) -> Result<()> {
     if me != root {
         if let Some(send) = send {
-            publish(participant, send).await?;
+            publish(participant, send)?;
             if send.bytes() > MAX_SMALL_BYTES {
                 participant.wait_until(WaitCondition::Finished(root)).await?;
             }
@@ -91,15 +86,16 @@ async fn gather(
         return Ok(());
     }
     match send {
-        Some(send) => drop(publish(participant, send).await?),
+        Some(send) => publish(participant, send)?,
         None => drop(participant.contribute(Contribution::default())),
     }
     read_from_all(participant, me, receive, send.is_none()).await
 }
 
-/// Publishes one block for all ranks. Returns whether this rank is the last to arrive.
-async fn publish(participant: &CollectiveParticipant<'_>, span: &MemorySpan) -> Result<bool> {
-    Ok(participant.contribute(Contribution::from_blocks(vec![block_of(span)?])))
+/// Publishes one block for all ranks.
+fn publish(participant: &CollectiveParticipant<'_>, span: &MemorySpan) -> Result<()> {
+    participant.contribute(Contribution::from_blocks(vec![block_of(span)?]));
+    Ok(())
 }
 
 /// Returns a copy of a small buffer, or a reference to a large one.
@@ -129,23 +125,16 @@ async fn neighbours(
     send: &[(u32, MemorySpan)],
     receive: &[(u32, MemorySpan)],
 ) -> Result<()> {
-    let pieces = blocks_of(send.iter().map(|(_, span)| span))?;
-    participant.contribute(Contribution {
-        destinations: send.iter().map(|(to, _)| *to).collect(),
-        ..Contribution::from_blocks(pieces)
-    });
+    let blocks = blocks_of(send.iter().map(|(_, span)| span))?;
+    let destinations = send.iter().map(|(to, _)| *to).collect();
+    participant.contribute(Contribution { blocks, destinations, receive_buffer: None });
     let mut blocks_read = BTreeMap::new();
     for (from, into) in receive {
         participant.wait_until(WaitCondition::Arrived(*from)).await?;
         let contribution = participant.contribution(*from)?;
         let nth: &mut usize = blocks_read.entry(from).or_default();
-        // The neighbour has no further block for this rank, so their topologies differ.
-        let missing = || {
-            MpiError::new(
-                c::MPI_ERR_TOPOLOGY,
-                "mismatched topologies: a neighbour sent no block to this rank",
-            )
-        };
+        let reason = "mismatched topologies: a neighbour sent no block to this rank";
+        let missing = || MpiError::new(c::MPI_ERR_TOPOLOGY, reason);
         copy_block(contribution.blocks_addressed_to(me).nth(*nth).ok_or_else(missing)?, into)?;
         *nth += 1;
     }

@@ -23,7 +23,7 @@ use crate::mpi::error::{MpiError, Result};
 const SEGMENT_BYTES: u64 = 16 << 10;
 
 /// How the result is distributed.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResultDistribution<'w> {
     /// Every rank with a receive buffer gets the whole result.
     All,
@@ -53,11 +53,9 @@ pub async fn run(participant: &CollectiveParticipant<'_>, reduction: &Reduction<
         ResultDistribution::Counts(_) => ContributedBlock::Bytes(pack(reduction.send)?),
         _ => block_of(reduction.send)?,
     };
-    let into = reduction.receive.cloned();
-    let is_last = participant.contribute(Contribution {
-        receive_buffer: into,
-        ..Contribution::from_blocks(vec![block])
-    });
+    let mut contribution = Contribution::from_blocks(vec![block]);
+    contribution.receive_buffer = reduction.receive.cloned();
+    let is_last = participant.contribute(contribution);
     if len <= MAX_SMALL_BYTES {
         if is_last {
             reduce_segment(participant, reduction, 0, len).await?;
@@ -76,14 +74,10 @@ pub async fn reduce_for_leader(
     participant: &CollectiveParticipant<'_>,
     is_leader: bool,
     send: &MemorySpan,
-    combiner: &Combiner,
+    combine: &Combiner,
 ) -> Result<Bytes> {
-    let reduction = Reduction {
-        send,
-        receive: None,
-        combine: combiner,
-        distribution: ResultDistribution::Leader,
-    };
+    let distribution = ResultDistribution::Leader;
+    let reduction = Reduction { send, receive: None, combine, distribution };
     let len = send.bytes();
     participant.contribute(Contribution::from_blocks(vec![block_of(send)?]));
     match (len <= MAX_SMALL_BYTES, is_leader) {
@@ -116,13 +110,8 @@ async fn reduce_segments(
         if segment >= segment_count {
             break;
         }
-        reduce_segment(
-            participant,
-            reduction,
-            segment * segment_len,
-            segment_len.min(len - segment * segment_len),
-        )
-        .await?;
+        let offset = segment * segment_len;
+        reduce_segment(participant, reduction, offset, segment_len.min(len - offset)).await?;
         if shared.reduced_segments.fetch_add(1, Ordering::AcqRel) + 1 == segment_count {
             participant.mark_reduced();
         }
@@ -167,10 +156,14 @@ fn reduce_builtin(
         } else {
             // Read before writing, because the receive buffer may be the send buffer.
             read_operand(contribution, offset, reduction.send.bytes(), &mut next)?;
-            write_exclusive_prefix(reduction, contribution, offset, &sum)?;
+            if reduction.distribution == ResultDistribution::Scan(true) {
+                write_result(contribution, offset, &sum)?;
+            }
             op.apply(*basic, &next, &mut sum);
         }
-        write_inclusive_prefix(reduction, contribution, offset, &sum)?;
+        if reduction.distribution == ResultDistribution::Scan(false) {
+            write_result(contribution, offset, &sum)?;
+        }
     }
     distribute(participant, contributions, reduction, offset, &sum)
 }
@@ -189,40 +182,16 @@ async fn reduce_user_defined(
         if rank == 0 {
             sum = next;
         } else {
-            write_exclusive_prefix(reduction, contribution, offset, &sum)?;
+            if reduction.distribution == ResultDistribution::Scan(true) {
+                write_result(contribution, offset, &sum)?;
+            }
             sum = reduction.combine.apply(&sum.into(), next).await?;
         }
-        write_inclusive_prefix(reduction, contribution, offset, &sum)?;
+        if reduction.distribution == ResultDistribution::Scan(false) {
+            write_result(contribution, offset, &sum)?;
+        }
     }
     distribute(participant, contributions, reduction, offset, &sum)
-}
-
-/// Writes a rank's result of an exclusive scan, before its own operand is applied.
-fn write_exclusive_prefix(
-    reduction: &Reduction<'_>,
-    contribution: &Contribution,
-    offset: u64,
-    sum: &[u8],
-) -> Result<()> {
-    if matches!(reduction.distribution, ResultDistribution::Scan(true)) {
-        write_result(contribution, offset, sum)
-    } else {
-        Ok(())
-    }
-}
-
-/// Writes a rank's result of an inclusive scan, after its own operand is applied.
-fn write_inclusive_prefix(
-    reduction: &Reduction<'_>,
-    contribution: &Contribution,
-    offset: u64,
-    sum: &[u8],
-) -> Result<()> {
-    if matches!(reduction.distribution, ResultDistribution::Scan(false)) {
-        write_result(contribution, offset, sum)
-    } else {
-        Ok(())
-    }
 }
 
 /// Writes a segment of the result to the ranks that receive it.

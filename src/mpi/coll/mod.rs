@@ -174,10 +174,8 @@ impl CollectivePeers {
         let me = leaders.iter().position(|leader| *leader == plan.comm.rank)?;
         let world = leaders.iter().filter_map(|rank| plan.comm.group.world_rank(*rank)).collect();
         let me = u32::try_from(me).ok()?;
-        Some(Self {
-            me,
-            ..Self::new(&plan.endpoint, &plan.comm, plan.tag, ProcessGroup::new(world))
-        })
+        let group = ProcessGroup::new(world);
+        Some(Self { me, ..Self::new(&plan.endpoint, &plan.comm, plan.tag, group) })
     }
 
     pub fn new(
@@ -266,11 +264,9 @@ async fn wait_for_bytes(request: &RankRequest) -> Result<Bytes> {
 }
 
 fn message_failed(class: i32) -> MpiError {
-    MpiError::new(
-        class,
-        "a message of the collective failed: the ranks passed mismatched arguments, or a rank \
-         exited",
-    )
+    let reason = "a message of the collective failed: the ranks passed mismatched arguments, or a \
+                  rank exited";
+    MpiError::new(class, reason)
 }
 
 fn require_len(bytes: Bytes, len: u64) -> Result<Bytes> {
@@ -279,14 +275,11 @@ fn require_len(bytes: Bytes, len: u64) -> Result<Bytes> {
 
 /// Checks that a rank contributed as many bytes as expected.
 fn check_len(received: u64, expected: u64) -> Result<()> {
-    match received == expected {
-        true => Ok(()),
-        false => Err(MpiError::new(
-            c::MPI_ERR_TRUNCATE,
-            format!(
-                "mismatched sizes in a collective: received {}, expected {expected}",
-                counted(received, "byte")
-            ),
-        )),
+    if received == expected {
+        return Ok(());
     }
+    let received = counted(received, "byte");
+    let reason =
+        format!("mismatched sizes in a collective: received {received}, expected {expected}");
+    Err(MpiError::new(c::MPI_ERR_TRUNCATE, reason))
 }

@@ -90,13 +90,11 @@ impl UserOpQueue {
     /// Dequeues a request, or registers the task to be woken when there is one.
     pub fn poll(&self, context: &Context<'_>) -> Poll<UserOpRequest> {
         let mut state = self.state.lock();
-        match state.requests.pop_front() {
-            Some(request) => Poll::Ready(request),
-            None => {
-                state.waker = Some(context.waker().clone());
-                Poll::Pending
-            }
+        let request = state.requests.pop_front();
+        if request.is_none() {
+            state.waker = Some(context.waker().clone());
         }
+        request.map_or(Poll::Pending, Poll::Ready)
     }
 
     /// Fails all queued and future requests, because the rank can no longer run guest code.

@@ -67,11 +67,8 @@ pub async fn alltoall(
     for steps in others.chunks(16) {
         let send =
             steps.iter().map(|step| (me + step) % size).map(|to| (to, block_for(to))).collect();
-        let receive: Vec<_> = steps
-            .iter()
-            .map(|step| (me + size - step) % size)
-            .map(|from| (from, lens[from as usize]))
-            .collect();
+        let sources = steps.iter().map(|step| (me + size - step) % size);
+        let receive: Vec<_> = sources.map(|from| (from, lens[from as usize])).collect();
         let received = peers.exchange(send, &receive).await?;
         for ((from, _), bytes) in receive.iter().zip(received) {
             blocks[*from as usize] = bytes;
@@ -86,25 +83,19 @@ pub async fn reduce_scatter(
     peers: &CollectivePeers,
     data: &Bytes,
     lens: &[u64],
-    combiner: &Combiner,
+    combine: &Combiner,
 ) -> Result<Bytes> {
     let len = lens[peers.me as usize];
     let segments = split_blocks(data, lens);
     let blocks = alltoall(peers, segments, &vec![len; lens.len()]).await?;
-    for block in &blocks {
-        super::require_len(block.clone(), len)?;
-    }
-    combiner.reduce_all(blocks).await
+    blocks.iter().try_for_each(|block| super::check_len(block.len() as u64, len))?;
+    combine.reduce_all(blocks).await
 }
 
 /// Allreduce by a reduce-scatter and a ring allgather, so each element is reduced on one rank.
-pub async fn allreduce(
-    peers: &CollectivePeers,
-    data: &Bytes,
-    combiner: &Combiner,
-) -> Result<Bytes> {
-    let lens = segment_lens(data.len() as u64, combiner.element_size(), peers.size());
-    let segment = reduce_scatter(peers, data, &lens, combiner).await?;
+pub async fn allreduce(peers: &CollectivePeers, data: &Bytes, combine: &Combiner) -> Result<Bytes> {
+    let lens = segment_lens(data.len() as u64, combine.element_size(), peers.size());
+    let segment = reduce_scatter(peers, data, &lens, combine).await?;
     Ok(allgather(peers, segment, &lens).await?.concat().into())
 }
 

@@ -25,7 +25,7 @@ pub type CollectiveKey = (u64, i32, u32, u32);
 /// Data that one rank makes available to others.
 #[derive(Debug, Clone)]
 pub enum ContributedBlock {
-    /// @42xc
+    /// A copy, so that the rank need not wait for its readers.
     Bytes(Bytes),
     /// A reference to the rank's memory, which must not change until its readers have finished.
     Span(MemorySpan),
@@ -53,16 +53,18 @@ impl Contribution {
 
     /// Returns the blocks that are addressed to a rank.
     pub fn blocks_addressed_to(&self, rank: u32) -> impl Iterator<Item = &ContributedBlock> {
-        self.destinations
-            .iter()
-            .zip(&self.blocks)
-            .filter(move |(to, _)| **to == rank)
-            .map(|(_, block)| block)
+        let addressed = self.destinations.iter().zip(&self.blocks);
+        addressed.filter(move |(to, _)| **to == rank).map(|(_, block)| block)
     }
 
     /// Creates a contribution of one block for all ranks, or one block for each.
     pub fn from_blocks(blocks: Vec<ContributedBlock>) -> Self {
         Self { blocks, ..Self::default() }
+    }
+
+    /// Like [`Self::from_blocks`], for blocks that are all copies.
+    pub fn from_bytes(blocks: impl IntoIterator<Item = Bytes>) -> Self {
+        Self::from_blocks(blocks.into_iter().map(ContributedBlock::Bytes).collect())
     }
 }
 
@@ -151,14 +153,8 @@ impl SharedCollectives {
             let failed = self.exited.lock().clone();
             failed.iter().for_each(|(rank, class)| shared.on_rank_exit(*rank, *class));
         }
-        CollectiveParticipant {
-            collectives: self,
-            shared,
-            key,
-            me,
-            seen_changes: AtomicU64::new(u64::MAX),
-            has_left: false,
-        }
+        let seen_changes = AtomicU64::new(u64::MAX);
+        CollectiveParticipant { collectives: self, shared, key, me, seen_changes, has_left: false }
     }
 
     /// Records that a world rank has exited. Current and future collectives that need it fail with
@@ -369,13 +365,9 @@ impl CollectiveParticipant<'_> {
     /// Reports an error on this rank. The collective fails unless the rank has already published
     /// its contribution.
     pub fn report_error(&self, class: i32) {
-        let has_contributed = self
-            .shared
-            .state
-            .lock()
-            .contributions
-            .get(self.me as usize)
-            .is_some_and(Option::is_some);
+        let me = self.me as usize;
+        let has_contributed =
+            self.shared.state.lock().contributions.get(me).is_some_and(Option::is_some);
         if !has_contributed {
             self.shared.fail(class);
         }

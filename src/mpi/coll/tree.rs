@@ -207,9 +207,8 @@ pub async fn scatter(
     };
     // Split by the length that actually arrived, so that this rank's mismatch does not deprive the
     // ranks below it of their blocks.
-    let ratio =
-        LengthRatio { expected: sum_lens(&lens, me, subtree_size), received: all.len() as u64 };
-    let part = |from, count| ratio.scale(sum_lens(&lens, from, count));
+    let (expected, received) = (sum_lens(&lens, me, subtree_size), all.len() as u64);
+    let part = |from, count| scale(sum_lens(&lens, from, count), received, expected);
     let mut sends = Vec::new();
     let mut step = subtree_size / 2;
     while step > 0 {
@@ -225,18 +224,10 @@ pub async fn scatter(
     super::require_len(clamped_slice(&all, 0, part(me, 1)), sum_lens(&lens, me, 1))
 }
 
-/// The ratio of received to expected bytes.
-struct LengthRatio {
-    expected: u64,
-    received: u64,
-}
-
-impl LengthRatio {
-    fn scale(&self, expected: u64) -> u64 {
-        let scaled = u128::from(expected) * u128::from(self.received);
-        let scaled = scaled.checked_div(u128::from(self.expected)).unwrap_or(0);
-        u64::try_from(scaled).unwrap_or(u64::MAX)
-    }
+/// Returns `len * numerator / denominator`, or 0 if the denominator is 0.
+fn scale(len: u64, numerator: u64, denominator: u64) -> u64 {
+    let scaled = (u128::from(len) * u128::from(numerator)).checked_div(u128::from(denominator));
+    u64::try_from(scaled.unwrap_or(0)).unwrap_or(u64::MAX)
 }
 
 /// Rotates the lengths so that the root's comes first.

@@ -73,10 +73,7 @@ impl RankWorld {
         while sink.received < pull.max_bytes {
             let read =
                 tokio::time::timeout(STALL_TIMEOUT, stream.recv.read_chunks(&mut chunks)).await;
-            let count = match read {
-                Ok(Ok(Some(count))) => count,
-                _ => return Err(lost),
-            };
+            let Ok(Ok(Some(count))) = read else { return Err(lost) };
             for chunk in chunks.iter_mut().take(count) {
                 sink.write_chunk(std::mem::take(chunk))?;
             }
@@ -95,16 +92,17 @@ impl RankWorld {
         let Some(remote) = &self.remote else { return };
         let transfer_len = pull.max_bytes;
         remote.net.spawn(self.abort_on_panic(async move {
-            let class = match write_payload(&pending, transfer_len, &mut stream).await {
+            match write_payload(&pending, transfer_len, &mut stream).await {
                 Ok(()) => {
                     // This fails only if the stream has failed, which the receiver sees.
                     let _ = stream.send.finish();
-                    return pending.request.complete(RequestStatus::EMPTY, None);
+                    pending.request.complete(RequestStatus::EMPTY, None);
                 }
-                Err(class) => class,
-            };
-            let _ = stream.send.reset(1u32.into());
-            pending.request.fail(class);
+                Err(class) => {
+                    let _ = stream.send.reset(1u32.into());
+                    pending.request.fail(class);
+                }
+            }
         }));
     }
 }

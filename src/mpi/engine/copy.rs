@@ -74,10 +74,8 @@ impl MemorySpan {
     }
 
     fn pack(&self, offset: u64, len: u64) -> Result<Vec<u8>> {
-        if let Some(at) = self
-            .contiguous_address()
-            .filter(|_| len > 0 && offset.saturating_add(len) <= self.bytes())
-        {
+        let is_in_bounds = len > 0 && offset.saturating_add(len) <= self.bytes();
+        if is_in_bounds && let Some(at) = self.contiguous_address() {
             let mut bytes = allocate_empty(len)?;
             self.memory.append_to(at.saturating_add(offset), len, &mut bytes)?;
             return Ok(bytes);
@@ -125,10 +123,8 @@ pub fn allocate_zeroed(len: u64) -> Result<Vec<u8>> {
 /// Allocates an empty vector with this capacity, or fails with `MPI_ERR_NO_MEM`.
 pub fn allocate_empty(len: u64) -> Result<Vec<u8>> {
     let too_large = || MpiError::new(c::MPI_ERR_NO_MEM, "the message is too large to buffer");
-    let len = usize::try_from(len)
-        .ok()
-        .filter(|len| *len as u64 <= MAX_HOST_PAYLOAD)
-        .ok_or_else(too_large)?;
+    let len =
+        usize::try_from(len).ok().filter(|_| len <= MAX_HOST_PAYLOAD).ok_or_else(too_large)?;
     let mut bytes = Vec::new();
     bytes.try_reserve_exact(len).map_err(|_| too_large())?;
     Ok(bytes)

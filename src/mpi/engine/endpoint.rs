@@ -152,10 +152,8 @@ impl RankEndpoint {
         capacity: usize,
         before_polling: impl FnOnce(),
     ) -> Option<ShortMessage> {
-        if pattern
-            .world_source
-            .map_or(self.is_distributed(), |rank| self.world.local_rank(rank).is_none())
-        {
+        let is_remote = |rank| self.world.local_rank(rank).is_none();
+        if pattern.world_source.map_or(self.is_distributed(), is_remote) {
             return None;
         }
         if !self.has_activity() && self.can_busy_poll() {
@@ -313,11 +311,8 @@ impl RankEndpoint {
     /// Returns the requests of this rank's buffered sends, which are complete for the program but
     /// have not left this node.
     pub fn buffered_sends(&self) -> Vec<Arc<RankRequest>> {
-        self.world
-            .remote
-            .as_ref()
-            .map(|remote| remote.buffered_sends(self.rank))
-            .unwrap_or_default()
+        let Some(remote) = &self.world.remote else { return Vec::new() };
+        remote.buffered_sends(self.rank)
     }
 
     /// Cancels a send or a receive that has not matched, and returns whether it has now completed
@@ -445,14 +440,11 @@ impl RankEndpoint {
     /// Revokes a communicator on all nodes, so that its operations and collectives fail with
     /// `MPIX_ERR_REVOKED`. Returns `false` if too many have been revoked.
     pub fn revoke(&self, context: u64) -> bool {
-        match self.world.revoke(context) {
-            Some(true) => {
-                self.world.broadcast(&MpiMessageKind::Revoke(context));
-                true
-            }
-            Some(false) => true,
-            None => false,
+        let revoked = self.world.revoke(context);
+        if revoked == Some(true) {
+            self.world.broadcast(&MpiMessageKind::Revoke(context));
         }
+        revoked.is_some()
     }
 
     /// Returns an error class if the communicator was revoked or the job was aborted.

@@ -65,10 +65,7 @@ impl FailedCollectives {
 impl RankWorld {
     /// Returns the error class, if the rank has abandoned this collective.
     pub(super) fn collective_error(&self, rank: u32, context: u64, tag: i32) -> Option<i32> {
-        if !self.has_failures.load(Ordering::Acquire) {
-            return None;
-        }
-        self.failures.lock().abandoned_collectives.get(context, tag, rank)
+        self.lock_failures()?.abandoned_collectives.get(context, tag, rank)
     }
 
     /// Whether the receiver of a message has abandoned its collective. If the receiver is local,
@@ -87,12 +84,8 @@ impl RankWorld {
         class: i32,
     ) {
         if self.on_collective_abandoned(rank, context, tag, class) {
-            self.broadcast(&MpiMessageKind::CollectiveFailed(
-                rank,
-                context,
-                tag & SEQUENCE_MASK,
-                class,
-            ));
+            let sequence = tag & SEQUENCE_MASK;
+            self.broadcast(&MpiMessageKind::CollectiveFailed(rank, context, sequence, class));
         }
     }
 
@@ -110,12 +103,8 @@ impl RankWorld {
         }
         let class =
             if (1..=c::MPI_ERR_LASTCODE).contains(&class) { class } else { c::MPI_ERR_OTHER };
-        if !self
-            .failures
-            .lock()
-            .abandoned_collectives
-            .add((context, tag & SEQUENCE_MASK, rank), class)
-        {
+        let key = (context, tag & SEQUENCE_MASK, rank);
+        if !self.failures.lock().abandoned_collectives.add(key, class) {
             return false;
         }
         self.has_failures.store(true, Ordering::Release);

@@ -15,10 +15,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use parking_lot::MutexGuard;
+
+use super::MatchPattern;
 use super::failed_collectives::FailedCollectives;
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
+use super::remote_ranks::PendingRemoteSend;
 use super::world::{LocalRank, RankWorld, fail_all};
-use super::{MatchPattern, remote_ranks};
 use crate::id::NodeId;
 use crate::instance::{CallControl, TerminationReason};
 use crate::mpi::constants as c;
@@ -111,13 +114,15 @@ pub fn is_collective(context: u64) -> bool {
 }
 
 impl RankWorld {
+    /// Locks the failure state, or returns `None` without locking if it is still empty.
+    pub(super) fn lock_failures(&self) -> Option<MutexGuard<'_, FailureState>> {
+        self.has_failures.load(Ordering::Acquire).then(|| self.failures.lock())
+    }
+
     /// Returns an error class if a message cannot be sent. If the receiver is local, call this with
     /// its inbox locked.
     pub(super) fn send_error(&self, to: u32, context: u64) -> Option<i32> {
-        if !self.has_failures.load(Ordering::Acquire) {
-            return None;
-        }
-        let failures = self.failures.lock();
+        let failures = self.lock_failures()?;
         let lost = || failures.exited.contains_key(&to) || failures.is_broken_collective(context);
         failures.context_error(context).or_else(|| lost().then_some(c::MPIX_ERR_PROC_FAILED))
     }
@@ -125,40 +130,29 @@ impl RankWorld {
     /// Whether a message from another node can never be received. This ignores failed members of
     /// its communicator, because the local ranks may not have registered that communicator yet.
     pub(super) fn should_discard(&self, to: u32, context: u64) -> bool {
-        if !self.has_failures.load(Ordering::Acquire) {
-            return false;
-        }
-        let failures = self.failures.lock();
+        let Some(failures) = self.lock_failures() else { return false };
         failures.context_error(context).is_some() || failures.exited.contains_key(&to)
     }
 
     /// Returns an error class if nothing can be received in a context, not even a message that has
     /// already arrived.
     pub(super) fn context_error(&self, context: u64) -> Option<i32> {
-        if !self.has_failures.load(Ordering::Acquire) {
-            return None;
-        }
-        self.failures.lock().context_error(context)
+        self.lock_failures()?.context_error(context)
     }
 
     /// Returns an error class if no further message can match. Call this with the inbox locked.
     pub(super) fn receive_error(&self, pattern: &MatchPattern) -> Option<i32> {
-        if !self.has_failures.load(Ordering::Acquire) {
-            return None;
-        }
-        self.failures.lock().receive_error(pattern)
+        self.lock_failures()?.receive_error(pattern)
     }
 
     /// See [`FailureState::is_source_finalized`]. Call this with the inbox locked.
     pub(super) fn is_source_finalized(&self, pattern: &MatchPattern) -> bool {
-        self.has_failures.load(Ordering::Acquire)
-            && self.failures.lock().is_source_finalized(pattern)
+        self.lock_failures().is_some_and(|failures| failures.is_source_finalized(pattern))
     }
 
     /// See [`FailureState::has_pending_failure`]. Call this with the inbox locked.
     pub(super) fn has_pending_failure(&self, rank: u32, pattern: &MatchPattern) -> bool {
-        self.has_failures.load(Ordering::Acquire)
-            && self.failures.lock().has_pending_failure(rank, pattern)
+        self.lock_failures().is_some_and(|failures| failures.has_pending_failure(rank, pattern))
     }
 
     pub(super) fn local_ranks(&self) -> impl Iterator<Item = (u32, &Arc<LocalRank>)> {
@@ -208,15 +202,10 @@ impl RankWorld {
         }
         if let Some(remote) = &self.remote {
             let failures = self.failures.lock();
-            let lost = |to: u32| to == rank;
-            remote.fail_sends(
-                |pending| {
-                    lost(pending.to)
-                        || lost(pending.from)
-                        || failures.is_broken_collective(pending.context)
-                },
-                class,
-            );
+            let is_lost = |send: &PendingRemoteSend| {
+                send.to == rank || send.from == rank || failures.is_broken_collective(send.context)
+            };
+            remote.fail_sends(is_lost, class);
         }
         if !finalized {
             self.abort_unless_tolerated(reason);
@@ -240,9 +229,8 @@ impl RankWorld {
     pub(super) fn on_rank_start(self: &Arc<Self>, control: &CallControl) {
         let failed = self.failed_ranks().first().copied();
         if let Some(rank) = failed {
-            self.abort_unless_tolerated(&format!(
-                "rank {rank} of the MPI job exited without MPI_Finalize"
-            ));
+            let reason = format!("rank {rank} of the MPI job exited without MPI_Finalize");
+            self.abort_unless_tolerated(&reason);
         }
         if let Some((_, reason)) = &self.failures.lock().aborted {
             control.terminate_with_message(TerminationReason::JobAborted, reason);
@@ -252,11 +240,8 @@ impl RankWorld {
     /// Fails all ranks of a lost node.
     pub(super) fn on_node_lost(self: &Arc<Self>, node: NodeId) {
         for rank in self.ranks_of(node) {
-            self.on_rank_exit(
-                rank,
-                false,
-                &format!("rank {rank} of the MPI job was lost with its node {node}"),
-            );
+            let reason = format!("rank {rank} of the MPI job was lost with its node {node}");
+            self.on_rank_exit(rank, false, &reason);
         }
     }
 
@@ -266,7 +251,7 @@ impl RankWorld {
         if self.mark_aborted(code, reason) {
             // Send the abort before any local rank exits, or the other nodes would see that exit as
             // the cause.
-            let truncated = remote_ranks::truncate(reason, MAX_ABORT_REASON).to_owned();
+            let truncated = reason[..reason.floor_char_boundary(MAX_ABORT_REASON)].to_owned();
             self.broadcast(&MpiMessageKind::Abort(code, truncated));
             self.terminate_local_ranks(reason, initiator);
         }
@@ -291,16 +276,14 @@ impl RankWorld {
     }
 
     /// Terminates the local ranks except `initiator`, and fails all pending requests.
-    fn terminate_local_ranks(&self, reason: &str, initiator: Option<u32>) {
+    fn terminate_local_ranks(self: &Arc<Self>, reason: &str, initiator: Option<u32>) {
         for (rank, local) in self.local_ranks() {
             if Some(rank) != initiator
                 && let Some(control) = local.control.get()
             {
                 let blocked_in = rank_location_suffix(rank, *local.blocked_call.lock());
-                control.terminate_with_message(
-                    TerminationReason::JobAborted,
-                    &format!("{reason}{blocked_in}"),
-                );
+                let message = format!("{reason}{blocked_in}");
+                control.terminate_with_message(TerminationReason::JobAborted, &message);
             }
         }
         self.fail_requests_in(|_| true, c::MPI_ERR_PROC_ABORTED);
@@ -328,12 +311,16 @@ impl RankWorld {
     }
 
     /// Fails all pending sends and receives in the contexts that `is_affected` selects.
-    fn fail_requests_in(&self, is_affected: impl Fn(u64) -> bool, class: i32) {
-        for (_, local) in self.local_ranks() {
+    fn fail_requests_in(self: &Arc<Self>, is_affected: impl Fn(u64) -> bool, class: i32) {
+        for (rank, local) in self.local_ranks() {
             let mut inbox = local.mailbox.lock();
             let posted = inbox.drain_posted(|posted| is_affected(posted.pattern.context));
             let sent = inbox.drain_unexpected(|message| is_affected(message.envelope.context));
             drop(inbox);
+            // Other communicators share the credit of the discarded messages.
+            for message in sent.iter().filter(|message| message.credit > 0) {
+                self.release_credit(rank, message.from, message.credit);
+            }
             fail_all(posted, sent, class);
             local.mailbox.wake_probes();
         }

@@ -56,6 +56,11 @@ pub struct UnexpectedMessage {
 }
 
 impl UnexpectedMessage {
+    /// Creates a message from a local sender that does not wait for it.
+    pub fn local(envelope: Envelope, from: u32, body: MessageBody) -> Self {
+        Self { envelope, from, body, request: None, credit: 0, send_id: 0 }
+    }
+
     pub fn bytes(&self) -> u64 {
         match &self.body {
             MessageBody::Guest(span) => span.bytes(),
@@ -214,10 +219,8 @@ impl RankInbox {
         let is_same_request = |message: &UnexpectedMessage| {
             message.request.as_ref().is_some_and(|known| Arc::ptr_eq(known, request))
         };
-        self.unexpected
-            .get(slot)
-            .is_some_and(is_same_request)
-            .then(|| self.remove_unexpected(slot))?
+        self.unexpected.get(slot).filter(|message| is_same_request(message))?;
+        self.remove_unexpected(slot)
     }
 
     /// Removes the message of a remote sender.

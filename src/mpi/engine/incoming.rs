@@ -41,21 +41,19 @@ impl RankWorld {
             return Err(malformed("unexpected payload in a control message"));
         }
         match header {
-            MpiMessageKind::Eager(route, mark, send_id) => {
-                self.accept_eager(peer, route, mark, send_id, body)
+            MpiMessageKind::Eager(route, envelope, send_id) => {
+                self.accept_eager(peer, route, envelope, send_id, body)
             }
-            MpiMessageKind::RequestToSend(route, mark, bytes, send_id) => {
-                self.accept_rendezvous(peer, route, mark, bytes, send_id)
+            MpiMessageKind::RequestToSend(route, envelope, bytes, send_id) => {
+                self.accept_rendezvous(peer, route, envelope, bytes, send_id)
             }
             MpiMessageKind::Received(route, send_id) => {
                 self.complete_remote_send(peer, route, send_id, RequestStatus::EMPTY)
             }
-            MpiMessageKind::Rejected(route, send_id) => self.complete_remote_send(
-                peer,
-                route,
-                send_id,
-                RequestStatus::failed(c::MPI_ERR_NO_MEM),
-            ),
+            MpiMessageKind::Rejected(route, send_id) => {
+                let rejected = RequestStatus::failed(c::MPI_ERR_NO_MEM);
+                self.complete_remote_send(peer, route, send_id, rejected)
+            }
             MpiMessageKind::Cancelled(route, send_id) => {
                 let cancelled = RequestStatus { cancelled: true, ..RequestStatus::EMPTY };
                 self.complete_remote_send(peer, route, send_id, cancelled)
@@ -90,9 +88,9 @@ impl RankWorld {
             }
             MpiMessageKind::CollectiveFailed(rank, context, tag, class) => {
                 if self.nodes.get(rank as usize) != Some(&peer.node) {
-                    return Err(malformed(
-                        "the rank that abandoned the collective is not on the sending node",
-                    ));
+                    let reason =
+                        "the rank that abandoned the collective is not on the sending node";
+                    return Err(malformed(reason));
                 }
                 self.on_collective_abandoned(rank, context, tag, class);
                 Ok(())
@@ -119,31 +117,32 @@ impl RankWorld {
         }
     }
 
+    /// Charges the sender for an eager payload, and returns the cost in credit.
+    fn charge_sender(&self, route: RankRoute, body: &Bytes) -> Result<u64, MalformedMessage> {
+        if body.len() > MAX_EAGER {
+            return Err(malformed("the payload exceeds the eager limit"));
+        }
+        let (cost, limit) = (body.len() as u64 + MESSAGE_OVERHEAD, credit_limit(self.size()));
+        if let Some(remote) = &self.remote
+            && !remote.flow.lock().charge_peer(route.to, route.from, cost, limit)
+        {
+            return Err(malformed("the sender exceeded its flow-control credit"));
+        }
+        Ok(cost)
+    }
+
     /// Accepts an eager message with its payload, if the sender had the credit for it.
     fn accept_eager(
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
-        mark: MpiEnvelope,
+        envelope: MpiEnvelope,
         send_id: u64,
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
         self.check_route(peer, route)?;
-        if body.len() > MAX_EAGER {
-            return Err(malformed("the payload exceeds the eager limit"));
-        }
-        let cost = body.len() as u64 + MESSAGE_OVERHEAD;
-        if let Some(remote) = &self.remote
-            && !remote.flow.lock().charge_peer(
-                route.to,
-                route.from,
-                cost,
-                credit_limit(self.size()),
-            )
-        {
-            return Err(malformed("the sender exceeded its flow-control credit"));
-        }
-        self.accept_message(route, mark, MessageBody::Host(body), cost, send_id);
+        let cost = self.charge_sender(route, &body)?;
+        self.accept_message(route, envelope, MessageBody::Host(body), cost, send_id);
         Ok(())
     }
 
@@ -157,16 +156,8 @@ impl RankWorld {
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
         self.check_route(peer, route)?;
-        if body.len() > MAX_EAGER {
-            return Err(malformed("the payload exceeds the eager limit"));
-        }
-        let (Some(remote), Some(local)) = (&self.remote, self.local_rank(route.to)) else {
-            return Ok(());
-        };
-        let cost = body.len() as u64 + MESSAGE_OVERHEAD;
-        if !remote.flow.lock().charge_peer(route.to, route.from, cost, credit_limit(self.size())) {
-            return Err(malformed("the sender exceeded its flow-control credit"));
-        }
+        let cost = self.charge_sender(route, &body)?;
+        let Some(local) = self.local_rank(route.to) else { return Ok(()) };
         if !local.mailbox.lock().attach_payload(route.from, send_id, body, cost) {
             self.release_credit(route.to, route.from, cost);
         }
@@ -178,7 +169,7 @@ impl RankWorld {
         self: &Arc<Self>,
         peer: Peer,
         route: RankRoute,
-        mark: MpiEnvelope,
+        envelope: MpiEnvelope,
         bytes: u64,
         send_id: u64,
     ) -> Result<(), MalformedMessage> {
@@ -186,7 +177,7 @@ impl RankWorld {
         if send_id == 0 {
             return Err(malformed("the rendezvous has no send id"));
         }
-        self.accept_message(route, mark, MessageBody::Remote(bytes, send_id), 0, send_id);
+        self.accept_message(route, envelope, MessageBody::Remote(bytes, send_id), 0, send_id);
         Ok(())
     }
 
@@ -194,19 +185,23 @@ impl RankWorld {
     fn accept_message(
         self: &Arc<Self>,
         route: RankRoute,
-        mark: MpiEnvelope,
+        envelope: MpiEnvelope,
         body: MessageBody,
         credit: u64,
         send_id: u64,
     ) {
         let Some(local) = self.local_rank(route.to) else { return };
-        let MpiEnvelope { context, source, tag } = mark;
+        let MpiEnvelope { context, source, tag } = envelope;
         let envelope = Envelope { context, source, tag };
         let message =
             UnexpectedMessage { envelope, from: route.from, body, request: None, credit, send_id };
         let inbox = local.mailbox.lock();
         if self.should_discard(route.to, context) {
             // The sender's node learns of the same exit, revocation or abort, and fails the send.
+            drop(inbox);
+            if credit > 0 && self.is_revoked(context) {
+                self.release_credit(route.to, route.from, credit);
+            }
             return;
         }
         if self.is_abandoned_by(route.to, &envelope) {
@@ -215,13 +210,7 @@ impl RankWorld {
         }
         if let Err(message) = self.match_or_enqueue(route.to, local, inbox, message) {
             let reply_route = RankRoute { from: route.to, to: message.from };
-            if let Some(node) = self.nodes.get(message.from as usize) {
-                self.send_to_node(
-                    *node,
-                    MpiMessageKind::Rejected(reply_route, send_id),
-                    Bytes::new(),
-                );
-            }
+            self.send_control(reply_route, MpiMessageKind::Rejected(reply_route, send_id));
         }
     }
 
@@ -234,10 +223,8 @@ impl RankWorld {
         status: RequestStatus,
     ) -> Result<(), MalformedMessage> {
         self.check_route(peer, route)?;
-        let entry = self
-            .remote
-            .as_ref()
-            .and_then(|remote| remote.flow.lock().remove_send(send_id, route.to, route.from));
+        let Some(remote) = &self.remote else { return Ok(()) };
+        let entry = remote.flow.lock().remove_send(send_id, route.to, route.from);
         if let Some(pending) = entry {
             pending.request.complete(status, None);
         }
@@ -256,11 +243,7 @@ impl RankWorld {
         let removed = local.mailbox.lock().cancel_remote_send(route.from, send_id);
         if let Some(message) = removed {
             let reply_route = RankRoute { from: route.to, to: route.from };
-            self.send_to_node(
-                peer.node,
-                MpiMessageKind::Cancelled(reply_route, send_id),
-                Bytes::new(),
-            );
+            self.send_control(reply_route, MpiMessageKind::Cancelled(reply_route, send_id));
             // Return the credit without acknowledging the message.
             self.acknowledge_message(route.to, &UnexpectedMessage { send_id: 0, ..message });
         }

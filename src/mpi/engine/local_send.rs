@@ -54,7 +54,7 @@ impl RankWorld {
         send: SendOperation<'_>,
         payload: &SendPayload,
     ) {
-        let (to, bytes) = (send.route.to, payload.bytes());
+        let (to, from, bytes) = (send.route.to, send.route.from, payload.bytes());
         let packed = if bytes <= MAX_COPY_UNDER_LOCK {
             payload.pack(0, bytes)
         } else {
@@ -68,7 +68,7 @@ impl RankWorld {
             packed
         };
         let message = match packed {
-            Ok(packed) => send.message(MessageBody::Host(packed)),
+            Ok(packed) => UnexpectedMessage::local(send.envelope, from, MessageBody::Host(packed)),
             Err(error) => return send.request.fail(error.class().unwrap_or(c::MPI_ERR_BUFFER)),
         };
         match self.match_or_enqueue(to, receiver, inbox, message) {
@@ -94,15 +94,9 @@ impl RankWorld {
 }
 
 impl SendOperation<'_> {
-    /// Returns a message for which the sender does not wait.
-    fn message(self, body: MessageBody) -> UnexpectedMessage {
-        let (envelope, from) = (self.envelope, self.route.from);
-        UnexpectedMessage { envelope, from, body, request: None, credit: 0, send_id: 0 }
-    }
-
     /// Returns a message whose delivery completes the send.
     fn rendezvous_message(self, payload: SendPayload) -> UnexpectedMessage {
-        let mut message = self.message(payload.into());
+        let mut message = UnexpectedMessage::local(self.envelope, self.route.from, payload.into());
         message.request = Some(Arc::clone(self.request));
         message
     }

@@ -130,14 +130,7 @@ impl LockedInbox<'_> {
             for short in (0..RING_CELLS).map_while(|_| ring.take_if(|_, _| true)) {
                 let ShortMessage { envelope, from, .. } = short;
                 let body = MessageBody::Host(Bytes::copy_from_slice(short.bytes()));
-                let message = UnexpectedMessage {
-                    envelope,
-                    from,
-                    body,
-                    request: None,
-                    credit: 0,
-                    send_id: 0,
-                };
+                let message = UnexpectedMessage::local(envelope, from, body);
                 match self.inbox.match_posted(&envelope) {
                     Some(posted) => drop(super::world::complete_receive(&posted, &message)),
                     None => {

@@ -43,7 +43,7 @@
 //! A rendezvous payload stays in the sender's memory, and every other payload counts against a
 //! limit. An inbox stops accepting local eager messages at 8 MiB. A remote sender has 32 to 256 KiB
 //! of credit with each receiver, which the receiver's node enforces, and its own node buffers at
-//! most 16 MiB for it. Beyond `inbox::MAX_QUEUED_COMMITS` unmatched envelopes or receives, an operation
+//! most 16 MiB for it. Beyond `inbox::MAX_QUEUED` unmatched envelopes or receives, an operation
 //! fails with `MPI_ERR_NO_MEM`.
 //!
 //! # Files
@@ -89,7 +89,7 @@ use bytes::Bytes;
 pub use endpoint::RankEndpoint;
 pub use message_ring::MAX_SHORT_MESSAGE;
 pub use request::{RankRequest, RequestStatus};
-pub use world::{RankTraffic, RankWorld, sum_traffic};
+pub use world::{RankTraffic, RankWorld};
 pub use worlds::Worlds;
 
 use super::memory::RankMemory;
@@ -129,7 +129,6 @@ impl MatchPattern {
 #[derive(Debug, Clone)]
 pub struct MemorySpan {
     pub memory: RankMemory,
-    /// The buffer's address.
     pub address: u64,
     pub count: u64,
     pub datatype: Datatype,

@@ -132,14 +132,8 @@ impl SendOperation<'_> {
     /// Returns the entry under which this send waits for the receiver's response.
     fn pending(self, payload: Option<SendPayload>) -> PendingRemoteSend {
         let (RankRoute { from, to }, context) = (self.route, self.envelope.context);
-        PendingRemoteSend {
-            request: Arc::clone(self.request),
-            payload,
-            from,
-            to,
-            context,
-            reservation: None,
-        }
+        let request = Arc::clone(self.request);
+        PendingRemoteSend { request, payload, from, to, context, reservation: None }
     }
 }
 
@@ -204,14 +198,8 @@ impl FlowControl {
 
     /// Records that an eager message has been received. Credit is returned in batches: this yields
     /// the amount once half of the limit has accumulated.
-    fn release_peer_credit(
-        &mut self,
-        local: u32,
-        remote: u32,
-        cost: u64,
-        limit: u64,
-    ) -> Option<u64> {
-        let pair = self.pairs.entry((local, remote)).or_default();
+    fn release_peer_credit(&mut self, to: u32, from: u32, cost: u64, limit: u64) -> Option<u64> {
+        let pair = self.pairs.entry((to, from)).or_default();
         pair.returnable += cost;
         debug_assert!(
             pair.returnable <= pair.peer_spent,
@@ -312,21 +300,16 @@ impl RemoteRanks {
     /// complete.
     pub fn buffered_sends(&self, rank: u32) -> Vec<Arc<RankRequest>> {
         let flow = self.flow.lock();
-        let entry =
-            flow.sends.values().filter(|entry| entry.from == rank && entry.reservation.is_some());
-        entry.map(|entry| entry.request.clone()).collect()
+        let sends = flow.sends.values().filter(|send| send.from == rank);
+        sends.filter(|send| send.reservation.is_some()).map(|send| send.request.clone()).collect()
     }
 
     /// Fails the pending sends that satisfy a predicate.
     pub fn fail_sends(&self, predicate: impl Fn(&PendingRemoteSend) -> bool, class: i32) {
         let mut flow = self.flow.lock();
-        let failed: Vec<_> = flow
-            .sends
-            .extract_if(|_, pending| predicate(pending))
-            .map(|(_, removed)| removed)
-            .collect();
+        let failed: Vec<_> = flow.sends.extract_if(|_, pending| predicate(pending)).collect();
         drop(flow);
-        failed.iter().for_each(|pending| pending.request.fail(class));
+        failed.iter().for_each(|(_, pending)| pending.request.fail(class));
     }
 }
 
@@ -355,6 +338,11 @@ impl RankWorld {
                 false
             }
         }
+    }
+
+    /// Sends a message without a payload to the node of the route's destination.
+    pub(super) fn send_control(self: &Arc<Self>, route: RankRoute, header: MpiMessageKind) {
+        self.send_to_node(self.node_of(route.to), header, Bytes::new());
     }
 
     /// Sends a control message to all other nodes of the world.
@@ -406,6 +394,9 @@ impl RankWorld {
         // Check for failures only after registering the send, so that a concurrent failure is
         // either seen here or finds the send.
         if let Some(class) = self.send_error(to, send.envelope.context) {
+            if matches!(header, MpiMessageKind::Eager(..)) {
+                remote.flow.lock().restore_credit(from, to, bytes + MESSAGE_OVERHEAD);
+            }
             remote.flow.lock().remove_send(send_id, from, to);
             return request.fail(class);
         }
@@ -428,11 +419,8 @@ impl RankWorld {
             let mut flow = remote.flow.lock();
             let Some((send_id, body)) = flow.next_buffered_payload(route, limit) else { return };
             drop(flow);
-            if !self.send_to_node(
-                self.node_of(route.to),
-                MpiMessageKind::DeferredData(route, send_id),
-                body,
-            ) {
+            let header = MpiMessageKind::DeferredData(route, send_id);
+            if !self.send_to_node(self.node_of(route.to), header, body) {
                 return;
             }
         }
@@ -443,20 +431,17 @@ impl RankWorld {
         let Some(remote) = &self.remote else { return };
         let to = remote.flow.lock().sends.get(&send_id).filter(|s| s.from == from).map(|s| s.to);
         if let Some(to) = to {
-            self.send_to_node(
-                self.node_of(to),
-                MpiMessageKind::Cancel(RankRoute { from, to }, send_id),
-                Bytes::new(),
-            );
+            let route = RankRoute { from, to };
+            self.send_control(route, MpiMessageKind::Cancel(route, send_id));
         }
     }
 
     /// Responds to a remote sender whose message has been received: acknowledges it if the sender
     /// waits, and releases its credit.
     pub(super) fn acknowledge_message(self: &Arc<Self>, to: u32, message: &UnexpectedMessage) {
-        let (node, route) = (self.node_of(message.from), RankRoute { from: to, to: message.from });
+        let route = RankRoute { from: to, to: message.from };
         if message.send_id > 0 {
-            self.send_to_node(node, MpiMessageKind::Received(route, message.send_id), Bytes::new());
+            self.send_control(route, MpiMessageKind::Received(route, message.send_id));
         }
         if message.credit > 0 {
             self.release_credit(to, message.from, message.credit);
@@ -470,20 +455,7 @@ impl RankWorld {
             remote.flow.lock().release_peer_credit(to, from, cost, credit_limit(self.size()));
         if let Some(returned) = returned {
             let route = RankRoute { from: to, to: from };
-            self.send_to_node(
-                self.node_of(from),
-                MpiMessageKind::Credit(route, returned),
-                Bytes::new(),
-            );
+            self.send_control(route, MpiMessageKind::Credit(route, returned));
         }
     }
-}
-
-/// Truncates a string to at most `max_len` bytes, at a character boundary.
-pub fn truncate(text: &str, max_len: usize) -> &str {
-    let mut end = max_len.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
 }

@@ -125,14 +125,18 @@ impl RankRequest {
     }
 
     /// Records that the source has finalized. The request can still be tested and cancelled, but a
-    /// wait for it alone fails.
+    /// wait that nothing else can end fails it.
     pub(super) fn mark_source_finalized(&self) {
         self.set_flag_and_wake(&self.is_source_finalized);
     }
 
+    pub fn is_source_finalized(&self) -> bool {
+        self.is_source_finalized.load(Ordering::Acquire)
+    }
+
     /// Fails a receive whose source has finalized.
     pub fn fail_if_source_finalized(&self) {
-        if self.is_source_finalized.load(Ordering::Acquire) {
+        if self.is_source_finalized() {
             self.fail(c::MPIX_ERR_PROC_FAILED);
         }
     }
@@ -212,11 +216,7 @@ impl RankRequest {
 
     /// Waits until the request is complete.
     pub async fn done(&self) -> RequestStatus {
-        std::future::poll_fn(|cx| match self.poll(cx.waker()) {
-            Some(status) => Poll::Ready(status),
-            None => Poll::Pending,
-        })
-        .await
+        std::future::poll_fn(|cx| self.poll(cx.waker()).map_or(Poll::Pending, Poll::Ready)).await
     }
 }
 

@@ -1,7 +1,6 @@
 //! A world is the set of ranks of one attempt at a job. This is its state on one node, and the
 //! delivery of messages to its local ranks.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -14,7 +13,7 @@ use super::failure::FailureState;
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
 use super::mailbox::{LockedInbox, RankMailbox};
 use super::remote_ranks::RemoteRanks;
-use super::{RankRequest, ReceiveTarget, RequestStatus, copy};
+use super::{ReceiveTarget, RequestStatus, copy};
 use crate::actor::{catch_panic, panic_text};
 use crate::busy_poll::PollBackoff;
 use crate::id::{CallId, NodeId};
@@ -194,10 +193,7 @@ impl RankWorld {
     }
 
     pub(super) fn ranks_of(&self, node: NodeId) -> impl Iterator<Item = u32> {
-        (0..)
-            .zip(&self.nodes)
-            .filter(move |(_, placed_on)| **placed_on == node)
-            .map(|(rank, _)| rank)
+        (0..).zip(&self.nodes).filter_map(move |(rank, host)| (*host == node).then_some(rank))
     }
 
     pub(super) fn other_nodes(&self) -> Vec<NodeId> {
@@ -226,11 +222,10 @@ impl RankWorld {
     /// Returns the local ranks that have started and not exited.
     pub(super) fn running_ranks(&self) -> Vec<u32> {
         let exited = self.failures.lock().exited.clone();
-        let ranks = self.ranks_of(self.me);
-        let has_started = |rank: &u32| {
-            self.local_rank(*rank).is_some_and(|local| local.has_started.load(Ordering::Acquire))
-        };
-        ranks.filter(|rank| has_started(rank) && !exited.contains_key(rank)).collect()
+        let running = self.local_ranks().filter(|(rank, local)| {
+            local.has_started.load(Ordering::Acquire) && !exited.contains_key(rank)
+        });
+        running.map(|(rank, _)| rank).collect()
     }
 
     /// Delivers a message to a matching posted receive, or else enqueues it as unexpected. `inbox`
@@ -346,18 +341,5 @@ pub(super) fn complete_receive(
 pub(super) fn fail_all(posted: Vec<PostedReceive>, unexpected: Vec<UnexpectedMessage>, class: i32) {
     let receives = posted.into_iter().map(|posted| posted.request);
     let sends = unexpected.into_iter().filter_map(|message| message.request);
-    let all: Vec<Arc<RankRequest>> = receives.chain(sends).collect();
-    all.iter().for_each(|request| request.fail(class));
-}
-
-/// Sums traffic that was counted on several nodes.
-pub fn sum_traffic(parts: impl IntoIterator<Item = RankTraffic>) -> Vec<RankTraffic> {
-    let mut all: BTreeMap<(u32, u32), (u64, u64)> = BTreeMap::new();
-    for RankTraffic { from, to, messages, bytes } in parts {
-        let pair = all.entry((from, to)).or_default();
-        pair.0 = pair.0.saturating_add(messages);
-        pair.1 = pair.1.saturating_add(bytes);
-    }
-    let pair = |((from, to), (messages, bytes))| RankTraffic { from, to, messages, bytes };
-    all.into_iter().map(pair).collect()
+    receives.chain(sends).for_each(|request| request.fail(class));
 }

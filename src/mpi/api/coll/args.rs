@@ -11,21 +11,13 @@ use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{Result, error};
 use crate::mpi::types::Datatype;
 
-pub fn comm_arg(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    index: usize,
-) -> Result<Arc<Communicator>> {
-    cx.rank().comm(args.i32(index))
-}
+/// Parses one block per rank from the arguments that start at the given index.
+pub type BlockReader =
+    fn(&mut CallContext<'_>, &CallArguments, usize, u32) -> Result<Vec<MemorySpan>>;
 
 /// Returns the communicator of a collective that is not defined on intercommunicators.
-pub fn intracomm_arg(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    index: usize,
-) -> Result<Arc<Communicator>> {
-    let comm = comm_arg(cx, args, index)?;
+pub fn intracomm(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<Communicator>> {
+    let comm = cx.rank().comm(handle)?;
     match comm.remote.is_some() {
         true => error(c::MPI_ERR_COMM, "this collective is not defined on intercommunicators"),
         false => Ok(comm),
@@ -65,20 +57,15 @@ pub fn no_work(cx: &CallContext<'_>) -> CollectiveOperation {
 pub fn is_in_place(comm: &Communicator, args: &CallArguments, index: usize) -> Result<bool> {
     let in_place = args.i32(index) == c::MPI_IN_PLACE;
     if in_place && comm.remote.is_some() {
-        let reason = "MPI_IN_PLACE is not allowed on intercommunicators";
-        return error(c::MPI_ERR_BUFFER, reason);
+        return error(c::MPI_ERR_BUFFER, "MPI_IN_PLACE is not allowed on intercommunicators");
     }
     Ok(in_place)
 }
 
 /// Parses three consecutive arguments: a buffer, a count and a datatype.
-pub fn span_arg(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    index: usize,
-) -> Result<MemorySpan> {
-    let datatype = types::committed_datatype(cx, args.i32(index + 2))?;
-    checked_span(cx, args.ptr(index), args.int(index + 1), datatype)
+pub fn span_arg(cx: &mut CallContext<'_>, args: &CallArguments, at: usize) -> Result<MemorySpan> {
+    let datatype = types::committed_datatype(cx, args.i32(at + 2))?;
+    checked_span(cx, args.ptr(at), args.int(at + 1), datatype)
 }
 
 pub fn checked_span(
@@ -93,10 +80,7 @@ pub fn checked_span(
 }
 
 pub fn checked_count(count: i64) -> Result<u64> {
-    match u64::try_from(count) {
-        Ok(count) => Ok(count),
-        Err(_) => error(c::MPI_ERR_COUNT, format!("invalid count {count}")),
-    }
+    u64::try_from(count).or_else(|_| error(c::MPI_ERR_COUNT, format!("invalid count {count}")))
 }
 
 /// A null buffer is allowed with a derived datatype, whose displacements may be absolute addresses.
@@ -111,15 +95,10 @@ fn check_buffer(address: u32, count: u64, datatype: &Datatype) -> Result<()> {
     Ok(())
 }
 
-/// Rejects send and receive buffers that have the same address.
-pub fn check_not_aliased(
-    args: &CallArguments,
-    send_index: usize,
-    receive_index: usize,
-    count: u64,
-) -> Result<()> {
-    match args.ptr(send_index) == args.ptr(receive_index) && args.ptr(send_index) != 0 && count > 0
-    {
+/// Rejects a receive buffer, at this argument index, that has the address of the send buffer, which
+/// is the first argument.
+pub fn check_not_aliased(args: &CallArguments, receive_index: usize, count: u64) -> Result<()> {
+    match args.ptr(0) == args.ptr(receive_index) && args.ptr(0) != 0 && count > 0 {
         true => error(c::MPI_ERR_BUFFER, "the buffers are aliased; use MPI_IN_PLACE"),
         false => Ok(()),
     }
@@ -161,18 +140,11 @@ pub fn blocks_v(
 ) -> Result<Vec<MemorySpan>> {
     let datatype = types::committed_datatype(cx, args.i32(index + 3))?;
     let (counts, displacements) = read_counts_and_displacements(cx, args, index, block_count)?;
-    let extent = datatype.extent();
-    let all = counts.into_iter().zip(displacements);
-    all.map(|(count, displacement)| {
-        displaced_block(
-            cx,
-            args.ptr(index),
-            displacement.wrapping_mul(extent),
-            count,
-            datatype.clone(),
-        )
-    })
-    .collect()
+    let (address, extent) = (args.ptr(index), datatype.extent());
+    let block = |(count, displacement): (i64, i64)| {
+        displaced_block(cx, address, displacement.wrapping_mul(extent), count, datatype.clone())
+    };
+    counts.into_iter().zip(displacements).map(block).collect()
 }
 
 /// Parses the `w` form: a buffer, counts, displacements in bytes, and datatypes. An empty block may
@@ -219,14 +191,9 @@ fn read_counts_and_displacements(
 }
 
 /// Reads an array of integers, which have 64 bits if `wide` is set and 32 bits otherwise.
-pub fn read_array(
-    cx: &CallContext<'_>,
-    address: u32,
-    block_count: u32,
-    wide: bool,
-) -> Result<Vec<i64>> {
-    if address == 0 && block_count > 0 {
+pub fn read_array(cx: &CallContext<'_>, address: u32, len: u32, wide: bool) -> Result<Vec<i64>> {
+    if address == 0 && len > 0 {
         return error(c::MPI_ERR_ARG, "a count, displacement or datatype array is null");
     }
-    cx.memory().read_array(address, block_count as usize, wide)
+    cx.memory().read_array(address, len as usize, wide)
 }

@@ -13,11 +13,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Waker};
 
 use futures_util::FutureExt;
-use tokio::task::AbortHandle;
 
 pub use user_ops::{UserOpWaiters, apply_queued_op, apply_queued_ops};
 
-use super::p2p::{PersistentOperation, RequestEntry};
+use super::p2p::{PersistentOperation, RankTasks, RequestEntry};
 use crate::mpi::coll::combine::UserOp;
 use crate::mpi::coll::queue::UserOpQueue;
 use crate::mpi::coll::{CollectiveOperation, CollectivePlan};
@@ -80,7 +79,7 @@ pub const OP_TABLE: HandlerTable = &[
     ("MPI_Reduce_local", waits!(ops::reduce_local)),
 ];
 
-/// A rank's user-defined operations and running collectives.
+/// A rank's user-defined operations.
 #[derive(Debug)]
 pub struct CollectiveApiState {
     /// User-defined operations, from `MPI_Op_create`.
@@ -91,48 +90,35 @@ pub struct CollectiveApiState {
     pub waiters: Arc<UserOpWaiters>,
     /// Set when a user-defined operation traps or exits. The rank then terminates with this error.
     pub fatal_error: Option<MpiError>,
-    /// The tasks of nonblocking and persistent collectives.
-    tasks: Vec<AbortHandle>,
-    /// Finished tasks are removed when `tasks` reaches this length.
-    prune_at: usize,
 }
 
 impl Default for CollectiveApiState {
     fn default() -> Self {
-        let (queue, waiters, tasks) = (Arc::default(), Arc::default(), Vec::new());
-        Self { ops: HandleTable::new(6), queue, waiters, fatal_error: None, tasks, prune_at: 64 }
+        let (queue, waiters) = (Arc::default(), Arc::default());
+        Self { ops: HandleTable::new(6), queue, waiters, fatal_error: None }
     }
 }
 
 impl Drop for CollectiveApiState {
     fn drop(&mut self) {
         self.queue.close();
-        self.tasks.iter().for_each(AbortHandle::abort);
     }
 }
 
-impl CollectiveApiState {
-    fn track_task(&mut self, task: AbortHandle) {
-        if self.tasks.len() >= self.prune_at {
-            self.tasks.retain(|task| !task.is_finished());
-            self.prune_at = (self.tasks.len() * 2).max(64);
-        }
-        self.tasks.push(task);
-    }
-}
+/// A collective's communicator and operation, or the first error in its arguments.
+type Prepared = Result<(Arc<Communicator>, CollectiveOperation)>;
 
 /// Parses the arguments of a collective. It detects all argument errors, before anything is sent.
-type PrepareCollective =
-    fn(&mut CallContext<'_>, &CallArguments) -> Result<(Arc<Communicator>, CollectiveOperation)>;
+type PrepareCollective = fn(&mut CallContext<'_>, &CallArguments) -> Prepared;
 
 fn build_plan(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     prepare: PrepareCollective,
 ) -> Result<CollectivePlan> {
-    let (comm, work) = prepare(cx, args)?;
+    let (comm, operation) = prepare(cx, args)?;
     let (endpoint, tag) = (cx.rank().endpoint.clone(), comm.next_collective_tag());
-    Ok(CollectivePlan { endpoint, comm, tag, operation: work })
+    Ok(CollectivePlan { endpoint, comm, tag, operation })
 }
 
 async fn run_blocking(
@@ -168,12 +154,8 @@ fn init_persistent(
     let plan = Arc::new(build_plan(cx, args, prepare)?);
     let comm = plan.comm.clone();
     let operation = Arc::new(PersistentCollective { plan, starts: AtomicU32::new(0) });
-    write_request(
-        cx,
-        args.ptr(request_index),
-        &comm,
-        RequestEntry::Persistent { operation, active: None },
-    )
+    let entry = RequestEntry::Persistent { operation, active: None };
+    write_request(cx, args.ptr(request_index), &comm, entry)
 }
 
 /// Checks that the rank may create another request, and that the request pointer is valid.
@@ -212,8 +194,7 @@ fn launch(
         request.complete(status, None);
     });
     if task.poll_unpin(&mut Context::from_waker(Waker::noop())).is_pending() {
-        let task = cx.rank().endpoint.spawn(task);
-        cx.rank().coll.track_task(task);
+        RankTasks::spawn(cx, task);
     }
 }
 

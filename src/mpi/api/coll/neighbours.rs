@@ -1,8 +1,7 @@
 //! Parses the arguments of neighbourhood collectives.
 
-use std::sync::Arc;
-
-use super::args::{blocks_v, blocks_w, intracomm_arg, span_arg, uniform_blocks};
+use super::Prepared;
+use super::args::{BlockReader, blocks_v, blocks_w, intracomm, span_arg, uniform_blocks};
 use crate::mpi::coll::CollectiveOperation;
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
@@ -10,12 +9,6 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{Result, error};
 use crate::mpi::topology::Neighbours;
-
-type PreparedNeighbours = Result<(Arc<Communicator>, CollectiveOperation)>;
-
-/// Parses one block per neighbour from the arguments that start at the given index.
-type NeighbourBlockReader =
-    fn(&mut CallContext<'_>, &CallArguments, usize, u32) -> Result<Vec<MemorySpan>>;
 
 /// Returns this rank's neighbours in topology order, including `MPI_PROC_NULL` entries, and whether
 /// the topology is Cartesian, with two neighbours per dimension.
@@ -42,61 +35,56 @@ fn pair_with_ranks(
     if swap_pairs {
         all.chunks_mut(2).for_each(<[_]>::reverse);
     }
-    let present =
-        all.into_iter().filter_map(|(rank, span)| Some((u32::try_from(rank).ok()?, span)));
-    present.collect()
+    all.into_iter().filter_map(|(rank, span)| Some((u32::try_from(rank).ok()?, span))).collect()
 }
 
 fn count(ranks: &[i32]) -> u32 {
     u32::try_from(ranks.len()).unwrap_or(u32::MAX)
 }
 
-pub fn allgather(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
+pub fn allgather(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     prepare_allgather(cx, args, uniform_blocks, 6)
 }
 
-pub fn allgatherv(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
+pub fn allgatherv(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     prepare_allgather(cx, args, blocks_v, 7)
 }
 
 fn prepare_allgather(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    read_blocks: NeighbourBlockReader,
+    read_blocks: BlockReader,
     comm_index: usize,
-) -> PreparedNeighbours {
-    let comm = intracomm_arg(cx, args, comm_index)?;
+) -> Prepared {
+    let comm = intracomm(cx, args.i32(comm_index))?;
     let (neighbours, is_cartesian) = neighbours_of(&comm)?;
     let send_block = span_arg(cx, args, 0)?;
     let receive = read_blocks(cx, args, 3, count(&neighbours.sources))?;
-    let send = pair_with_ranks(
-        &neighbours.destinations,
-        vec![send_block; neighbours.destinations.len()],
-        false,
-    );
+    let send = vec![send_block; neighbours.destinations.len()];
+    let send = pair_with_ranks(&neighbours.destinations, send, false);
     let receive = pair_with_ranks(&neighbours.sources, receive, is_cartesian);
     Ok((comm, CollectiveOperation::Neighbours { send, receive }))
 }
 
-pub fn alltoall(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
+pub fn alltoall(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     prepare_alltoall(cx, args, uniform_blocks, [3, 6])
 }
 
-pub fn alltoallv(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
+pub fn alltoallv(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     prepare_alltoall(cx, args, blocks_v, [4, 8])
 }
 
-pub fn alltoallw(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedNeighbours {
+pub fn alltoallw(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     prepare_alltoall(cx, args, blocks_w, [4, 8])
 }
 
 fn prepare_alltoall(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    read_blocks: NeighbourBlockReader,
+    read_blocks: BlockReader,
     [receive_index, comm_index]: [usize; 2],
-) -> PreparedNeighbours {
-    let comm = intracomm_arg(cx, args, comm_index)?;
+) -> Prepared {
+    let comm = intracomm(cx, args.i32(comm_index))?;
     let (neighbours, is_cartesian) = neighbours_of(&comm)?;
     let send = read_blocks(cx, args, 0, count(&neighbours.destinations))?;
     let receive = read_blocks(cx, args, receive_index, count(&neighbours.sources))?;

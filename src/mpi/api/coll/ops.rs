@@ -47,7 +47,7 @@ pub async fn reduce_local(cx: &mut CallContext<'_>, args: &CallArguments) -> Res
     let (combine, datatype) = resolve_op(cx, args.i32(4), args.i32(3))?;
     let input = checked_span(cx, args.ptr(0), args.int(2), datatype.clone())?;
     let inout = checked_span(cx, args.ptr(1), args.int(2), datatype)?;
-    check_not_aliased(args, 0, 1, input.count)?;
+    check_not_aliased(args, 1, input.count)?;
     user_ops::reduce_local(cx, &combine, &input, &inout).await
 }
 

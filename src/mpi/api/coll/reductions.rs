@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use super::Prepared;
 use super::args::{
-    check_not_aliased, checked_count, checked_span, comm_arg, intracomm_arg, is_in_place,
-    is_lenient, is_root, no_work, read_array, root_arg,
+    check_not_aliased, checked_count, checked_span, intracomm, is_in_place, is_lenient, is_root,
+    no_work, read_array, root_arg,
 };
 use super::ops::resolve_op;
 use crate::mpi::coll::combine::Combiner;
@@ -15,10 +16,8 @@ use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::Result;
 
-type PreparedReduction = Result<(Arc<Communicator>, CollectiveOperation)>;
-
-pub fn reduce(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReduction {
-    let comm = comm_arg(cx, args, 6)?;
+pub fn reduce(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
+    let comm = cx.rank().comm(args.i32(6))?;
     let root = root_arg(&comm, args, 5)?;
     if root == CollectiveRoot::NonParticipant {
         return Ok((comm, no_work(cx)));
@@ -34,7 +33,7 @@ pub fn reduce(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReducti
     let send = match &receive {
         Some(receive) if in_place || root == CollectiveRoot::ThisRank => receive.clone(),
         Some(receive) => {
-            check_not_aliased(args, 0, 1, receive.count)?;
+            check_not_aliased(args, 1, receive.count)?;
             checked_span(cx, args.ptr(0), count, datatype)?
         }
         None => {
@@ -62,57 +61,53 @@ fn reduction_buffers(
         return Ok((receive.clone(), receive, combine));
     }
     if !allow_aliasing {
-        check_not_aliased(args, 0, 1, receive.count)?;
+        check_not_aliased(args, 1, receive.count)?;
     }
     let send = checked_span(cx, args.ptr(0), args.int(2), datatype)?;
     Ok((send, receive, combine))
 }
 
-pub fn allreduce(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReduction {
-    let comm = comm_arg(cx, args, 5)?;
+pub fn allreduce(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
+    let comm = cx.rank().comm(args.i32(5))?;
     let (send, receive, combine) = reduction_buffers(cx, args, &comm, false)?;
     Ok((comm, CollectiveOperation::Allreduce { send, receive, combine }))
 }
 
-pub fn scan(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReduction {
+pub fn scan(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     prepare_scan(cx, args, false)
 }
 
-pub fn exscan(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReduction {
+pub fn exscan(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
     prepare_scan(cx, args, true)
 }
 
-fn prepare_scan(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    exclusive: bool,
-) -> PreparedReduction {
-    let comm = intracomm_arg(cx, args, 5)?;
-    let (send, receive, combine) =
-        match exclusive && comm.rank == 0 && !is_in_place(&comm, args, 0)? {
-            // Rank 0 receives no result, so its receive buffer may be any address.
-            true => {
-                let (combine, datatype) = resolve_op(cx, args.i32(4), args.i32(3))?;
-                let send = checked_span(cx, args.ptr(0), args.int(2), datatype)?;
-                if !is_lenient(&comm) {
-                    check_not_aliased(args, 0, 1, send.count)?;
-                }
-                (send.clone(), send, combine)
+fn prepare_scan(cx: &mut CallContext<'_>, args: &CallArguments, exclusive: bool) -> Prepared {
+    let comm = intracomm(cx, args.i32(5))?;
+    let has_no_result = exclusive && comm.rank == 0 && !is_in_place(&comm, args, 0)?;
+    let (send, receive, combine) = match has_no_result {
+        // Rank 0 receives no result, so its receive buffer may be any address.
+        true => {
+            let (combine, datatype) = resolve_op(cx, args.i32(4), args.i32(3))?;
+            let send = checked_span(cx, args.ptr(0), args.int(2), datatype)?;
+            if !is_lenient(&comm) {
+                check_not_aliased(args, 1, send.count)?;
             }
-            false => reduction_buffers(cx, args, &comm, is_lenient(&comm))?,
-        };
+            (send.clone(), send, combine)
+        }
+        false => reduction_buffers(cx, args, &comm, is_lenient(&comm))?,
+    };
     Ok((comm, CollectiveOperation::Scan { send, receive, combine, exclusive }))
 }
 
-pub fn reduce_scatter(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReduction {
-    let comm = comm_arg(cx, args, 5)?;
+pub fn reduce_scatter(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
+    let comm = cx.rank().comm(args.i32(5))?;
     let counts = read_array(cx, args.ptr(2), comm.group.size(), args.large)?;
     let counts: Result<Vec<u64>> = counts.into_iter().map(checked_count).collect();
     prepare_reduce_scatter(cx, args, comm, counts?)
 }
 
-pub fn reduce_scatter_block(cx: &mut CallContext<'_>, args: &CallArguments) -> PreparedReduction {
-    let comm = comm_arg(cx, args, 5)?;
+pub fn reduce_scatter_block(cx: &mut CallContext<'_>, args: &CallArguments) -> Prepared {
+    let comm = cx.rank().comm(args.i32(5))?;
     let counts = vec![checked_count(args.int(2))?; comm.group.size() as usize];
     prepare_reduce_scatter(cx, args, comm, counts)
 }
@@ -122,7 +117,7 @@ fn prepare_reduce_scatter(
     args: &CallArguments,
     comm: Arc<Communicator>,
     counts: Vec<u64>,
-) -> PreparedReduction {
+) -> Prepared {
     let (combine, datatype) = resolve_op(cx, args.i32(4), args.i32(3))?;
     let own_count = counts.get(comm.rank as usize).copied().unwrap_or(0);
     let total = counts.iter().copied().fold(0, u64::saturating_add);
@@ -134,7 +129,7 @@ fn prepare_reduce_scatter(
         }
         false => {
             if !is_lenient(&comm) {
-                check_not_aliased(args, 0, 1, own_count)?;
+                check_not_aliased(args, 1, own_count)?;
             }
             let send = checked_span(cx, args.ptr(0), total, datatype.clone())?;
             (send, checked_span(cx, args.ptr(1), own_count.cast_signed(), datatype)?)

@@ -69,19 +69,16 @@ pub async fn apply_queued_ops(cx: &mut CallContext<'_>) {
 /// Applies one queued operation. If the function traps or exits, the rank terminates at the end of
 /// its current MPI call.
 pub async fn apply_queued_op(cx: &mut CallContext<'_>, request: UserOpRequest) {
-    let result = match apply_to_operands(cx, &request).await {
-        Ok(bytes) => Ok(bytes),
-        Err(error) => {
-            let class = error.class().unwrap_or(c::MPI_ERR_OTHER);
-            if let MpiError::Terminate(_) = error {
-                let rank = cx.rank();
-                rank.coll.queue.close();
-                rank.coll.fatal_error.get_or_insert(error);
-                rank.endpoint.exit(false);
-            }
-            Err(class)
+    let result = apply_to_operands(cx, &request).await.map_err(|error| {
+        let class = error.class().unwrap_or(c::MPI_ERR_OTHER);
+        if let MpiError::Terminate(_) = error {
+            let rank = cx.rank();
+            rank.coll.queue.close();
+            rank.coll.fatal_error.get_or_insert(error);
+            rank.endpoint.exit(false);
         }
-    };
+        class
+    });
     request.complete(result);
 }
 
@@ -156,8 +153,9 @@ async fn call_user_function(
         true => memory.write(at, &input.count.to_le_bytes())?,
         false => {
             let count = i32::try_from(input.count);
-            let why = "the count is too large for this operation; create it with MPI_Op_create_c";
-            let count = count.map_err(|_| MpiError::new(c::MPI_ERR_COUNT, why))?;
+            let reason =
+                "the count is too large for this operation; create it with MPI_Op_create_c";
+            let count = count.map_err(|_| MpiError::new(c::MPI_ERR_COUNT, reason))?;
             memory.write(at, &count.to_le_bytes())?;
         }
     }

@@ -18,6 +18,7 @@ use crate::mpi::error::{MpiError, Result, error};
 use super::RequestEntry;
 use super::check::{CheckedSend, check_non_null};
 use super::sendrecv::copy_to_host;
+use super::status::write_count;
 
 /// The maximum number of buffers that a rank may have attached.
 const MAX_BUFFERS: usize = 4096;
@@ -77,13 +78,9 @@ impl AttachedBuffers {
     /// Selects the buffer for a send: that of the communicator, or else of its session, or else of
     /// the process.
     fn select(&mut self, comm: &Communicator) -> Option<&mut AttachedBuffer> {
-        let mut owners = [
-            BufferOwner::Comm(comm.context),
-            BufferOwner::Session(comm.session),
-            BufferOwner::Process,
-        ]
-        .into_iter();
-        let owner = owners.find(|owner| self.by_owner.contains_key(owner))?;
+        use BufferOwner::{Comm, Process, Session};
+        let owners = [Comm(comm.context), Session(comm.session), Process];
+        let owner = owners.into_iter().find(|owner| self.by_owner.contains_key(owner))?;
         self.by_owner.get_mut(&owner)
     }
 
@@ -142,10 +139,10 @@ pub fn start_send(cx: &mut CallContext<'_>, message: CheckedSend) -> Result<Arc<
 /// requests were freed, and sends that completed locally but have not left the node. `MPI_Finalize`
 /// calls it.
 pub async fn drain(cx: &mut CallContext<'_>) {
-    let kept = cx.rank().endpoint.buffered_sends();
+    let buffered = cx.rank().endpoint.buffered_sends();
     let p2p = &mut cx.rank().p2p;
     let mut pending = std::mem::take(&mut p2p.orphans);
-    pending.extend(kept);
+    pending.extend(buffered);
     for buffer in p2p.buffers.by_owner.values_mut() {
         pending.extend(buffer.pending_requests());
     }
@@ -200,14 +197,7 @@ pub async fn detach(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     cx.memory().write_i32(args.ptr(first), buffer.address.cast_signed())?;
     // The size that was passed with `MPI_BUFFER_AUTOMATIC` is ignored.
     let size = if buffer.is_automatic() { 0 } else { buffer.size };
-    let size = i64::try_from(size).unwrap_or(i64::MAX);
-    match args.large {
-        true => cx.memory().write_i64(args.ptr(first + 1), size),
-        false => {
-            let size = i32::try_from(size).unwrap_or(c::MPI_UNDEFINED);
-            cx.memory().write_i32(args.ptr(first + 1), size)
-        }
-    }
+    write_count(cx, args.ptr(first + 1), Some(size), args.large)
 }
 
 /// `MPI_Buffer_flush` and its communicator and session variants.

@@ -90,7 +90,7 @@ pub fn check_receive(
 
 /// Builds the match pattern of a receive or probe. Returns `None` if the source is `MPI_PROC_NULL`.
 pub fn match_pattern(comm: &Communicator, source: i32, tag: i32) -> Result<Option<MatchPattern>> {
-    let world_source_filter = match source {
+    let world_source = match source {
         c::MPI_ANY_SOURCE => Some(None),
         _ => world_rank_of(comm, source)?.map(Some),
     };
@@ -98,13 +98,8 @@ pub fn match_pattern(comm: &Communicator, source: i32, tag: i32) -> Result<Optio
         return error(c::MPI_ERR_TAG, format!("invalid tag {tag}"));
     }
     let tag = Some(tag).filter(|tag| *tag != c::MPI_ANY_TAG);
-    let source = u32::try_from(source).ok();
-    Ok(world_source_filter.map(|world_source| MatchPattern {
-        context: comm.context,
-        source,
-        world_source,
-        tag,
-    }))
+    let (context, source) = (comm.context, u32::try_from(source).ok());
+    Ok(world_source.map(|world_source| MatchPattern { context, source, world_source, tag }))
 }
 
 /// Translates a rank of a communicator to a world rank. Returns `None` for `MPI_PROC_NULL`.
@@ -132,8 +127,8 @@ pub fn span_arg(
         return error(c::MPI_ERR_COUNT, format!("invalid count {count}"));
     };
     let datatype = types::committed_datatype(cx, args.i32(at.datatype))?;
-    let (memory, at) = (cx.memory().clone(), u64::from(args.ptr(at.buffer)));
-    Ok(MemorySpan { memory, address: at, count, datatype })
+    let (memory, address) = (cx.memory().clone(), u64::from(args.ptr(at.buffer)));
+    Ok(MemorySpan { memory, address, count, datatype })
 }
 
 /// Validates the address of a buffer. With a predefined datatype, it must not be a sentinel value
@@ -159,13 +154,9 @@ pub fn check_buffer(span: &MemorySpan, datatype: i32, is_send: bool) -> Result<(
 
 impl CheckedSend {
     pub fn start(self, cx: &mut CallContext<'_>, mode: SendCompletion) -> Arc<RankRequest> {
+        let payload = SendPayload::Guest(self.span);
         match self.destination {
-            Some(destination) => cx.rank().endpoint.send(
-                destination,
-                self.envelope,
-                SendPayload::Guest(self.span),
-                mode,
-            ),
+            Some(to) => cx.rank().endpoint.send(to, self.envelope, payload, mode),
             None => RankRequest::completed(RequestStatus::EMPTY),
         }
     }

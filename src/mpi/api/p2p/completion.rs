@@ -31,9 +31,10 @@ pub struct ResolvedRequest {
 #[derive(Debug)]
 pub struct CompletedRequest {
     pub status: RequestStatus,
-    comm: Option<Arc<Communicator>>,
+    /// The communicator whose error handler receives the error.
+    pub comm: Option<Arc<Communicator>>,
     /// Whether the error code came from a callback of a generalized request.
-    is_user_code: bool,
+    pub is_user_code: bool,
 }
 
 impl RequestRef {
@@ -62,9 +63,7 @@ pub fn progress(cx: &mut CallContext<'_>, handle: i32) -> Result<RequestProgress
 pub fn read_handles(cx: &mut CallContext<'_>, count: i64, address: u32) -> Result<Vec<i32>> {
     let count = match usize::try_from(count) {
         Ok(count) if count <= MAX_REQUESTS => count,
-        _ => {
-            return error(c::MPI_ERR_COUNT, format!("invalid array length {count}"));
-        }
+        _ => return error(c::MPI_ERR_COUNT, format!("invalid array length {count}")),
     };
     if count > 0 && address == 0 {
         return error(c::MPI_ERR_ARG, "`array_of_requests` is a null pointer");
@@ -136,15 +135,6 @@ pub async fn complete_one(
 }
 
 impl CompletedRequest {
-    pub fn new(status: RequestStatus, comm: Option<Arc<Communicator>>, is_user_code: bool) -> Self {
-        Self { status, comm, is_user_code }
-    }
-
-    /// The communicator whose error handler receives the error.
-    pub fn comm(self) -> Option<Arc<Communicator>> {
-        self.comm
-    }
-
     /// Converts the outcome to the result of the call, and directs an error to the request's
     /// communicator.
     pub fn into_result(self, cx: &mut CallContext<'_>) -> Result<()> {

@@ -73,17 +73,15 @@ pub enum RequestProgress {
 impl RegisteredRequest {
     pub fn progress(&self) -> RequestProgress {
         match &self.entry {
-            RequestEntry::Once(request) => RequestProgress::Single(request.clone()),
+            RequestEntry::Once(request)
+            | RequestEntry::Persistent { active: Some(request), .. } => {
+                RequestProgress::Single(request.clone())
+            }
             RequestEntry::Pair { send, receive } => {
                 RequestProgress::Pair(send.clone(), receive.clone())
             }
-            RequestEntry::Persistent { active: Some(request), .. } => {
-                RequestProgress::Single(request.clone())
-            }
             RequestEntry::Persistent { active: None, .. } => RequestProgress::Inactive,
-            RequestEntry::Generalized(generalized) => {
-                RequestProgress::Single(generalized.done.clone())
-            }
+            RequestEntry::Generalized(request) => RequestProgress::Single(request.done.clone()),
         }
     }
 }
@@ -91,6 +89,14 @@ impl RegisteredRequest {
 impl RequestProgress {
     pub fn is_inactive(&self) -> bool {
         matches!(self, Self::Inactive)
+    }
+
+    /// Returns the engine request, which for a pair is the receive.
+    pub fn request(&self) -> Option<&RankRequest> {
+        match self {
+            Self::Inactive => None,
+            Self::Single(request) | Self::Pair(_, request) => Some(request.as_ref()),
+        }
     }
 
     /// Whether a wait would return now: the request is complete, in doubt or inactive.
@@ -107,10 +113,7 @@ impl RequestProgress {
     /// Whether the request is still pending, but a potential sender has failed. A wait or test then
     /// reports `MPIX_ERR_PROC_FAILED_PENDING`.
     pub fn is_in_doubt(&self) -> bool {
-        match self {
-            Self::Inactive => false,
-            Self::Single(request) | Self::Pair(_, request) => request.has_pending_failure(),
-        }
+        self.request().is_some_and(RankRequest::has_pending_failure)
     }
 
     /// Returns the status that a wait would report now, or `None` if it would block. An inactive
@@ -145,8 +148,7 @@ impl RequestProgress {
     pub async fn done(&self) {
         std::future::poll_fn(|task| {
             let polled = self.poll(task.waker());
-            if let (Poll::Pending, Self::Single(request) | Self::Pair(_, request)) = (polled, self)
-            {
+            if let (Poll::Pending, Some(request)) = (polled, self.request()) {
                 request.fail_if_source_finalized();
             }
             if polled.is_pending() && self.is_done() { Poll::Ready(()) } else { polled }

@@ -16,18 +16,15 @@ use super::{RequestEntry, RequestKind};
 pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let reference = RequestRef::read(cx, args.ptr(0))?;
     let p2p = &mut cx.rank().p2p;
-    if let RequestEntry::Generalized(generalized_request) = &p2p.request(reference.handle)?.entry {
-        let generalized_request = generalized_request.clone();
-        return free_generalized(cx, reference, &generalized_request).await;
+    if let RequestEntry::Generalized(request) = &p2p.request(reference.handle)?.entry {
+        let request = request.clone();
+        return free_generalized(cx, reference, &request).await;
     }
-    let pending_send =
-        p2p.remove(reference.handle).and_then(|registered| match registered.progress() {
-            RequestProgress::Single(request) if registered.kind == RequestKind::Send => {
-                Some(request)
-            }
-            RequestProgress::Pair(send, _) => Some(send),
-            _ => None,
-        });
+    let pending_send = p2p.remove(reference.handle).and_then(|freed| match freed.progress() {
+        RequestProgress::Single(request) if freed.kind == RequestKind::Send => Some(request),
+        RequestProgress::Pair(send, _) => Some(send),
+        _ => None,
+    });
     if let Some(request) = pending_send.filter(|request| !request.is_done()) {
         p2p.track_orphan(request);
     }
@@ -38,12 +35,12 @@ pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
 async fn free_generalized(
     cx: &mut CallContext<'_>,
     reference: RequestRef,
-    generalized_request: &Arc<GeneralizedRequest>,
+    request: &Arc<GeneralizedRequest>,
 ) -> Result<()> {
     cx.memory().write_i32(reference.address, c::MPI_REQUEST_NULL)?;
-    generalized_request.freed.store(true, Ordering::Relaxed);
-    match generalized_request.done.is_done() {
-        true => generalized::release(cx, reference.handle, generalized_request).await,
+    request.freed.store(true, Ordering::Relaxed);
+    match request.done.is_done() {
+        true => generalized::release(cx, reference.handle, request).await,
         false => Ok(()),
     }
 }
@@ -52,9 +49,9 @@ async fn free_generalized(
 pub async fn cancel(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let reference = RequestRef::read(cx, args.ptr(0))?;
     let registered = cx.rank().p2p.request(reference.handle)?;
-    if let RequestEntry::Generalized(generalized_request) = &registered.entry {
-        let generalized_request = generalized_request.clone();
-        return generalized::cancel(cx, &generalized_request).await;
+    if let RequestEntry::Generalized(request) = &registered.entry {
+        let request = request.clone();
+        return generalized::cancel(cx, &request).await;
     }
     match registered.progress() {
         RequestProgress::Single(request) if registered.kind != RequestKind::Other => {

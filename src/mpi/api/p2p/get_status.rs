@@ -11,7 +11,7 @@ use super::completion::{
 };
 use super::status::write_status;
 use super::test::{report_pending, select_done};
-use super::wait::{all_inactive, completion_outputs, first_done};
+use super::wait::{first_done, read_some_args};
 use super::{RequestEntry, generalized};
 
 /// Returns the outcome of a request that is done.
@@ -21,10 +21,10 @@ async fn peek(cx: &mut CallContext<'_>, request: &ResolvedRequest) -> Result<Com
     if let RequestEntry::Generalized(generalized_request) = &registered.entry {
         let generalized_request = generalized_request.clone();
         let status = generalized::query(cx, &generalized_request).await?;
-        return Ok(CompletedRequest::new(status, comm, true));
+        return Ok(CompletedRequest { status, comm, is_user_code: true });
     }
     let status = request.progress.status().unwrap_or_else(RequestStatus::failure_pending);
-    Ok(CompletedRequest::new(status, comm, false))
+    Ok(CompletedRequest { status, comm, is_user_code: false })
 }
 
 /// `MPI_Request_get_status`
@@ -72,13 +72,7 @@ pub async fn all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 /// `MPI_Request_get_status_some`
 pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = read_requests(cx, args.int(0), args.ptr(1))?;
-    let outputs = completion_outputs(args);
-    check_non_null(outputs.count, "outcount")?;
-    if all_inactive(&items) {
-        return cx.memory().write_i32(outputs.count, c::MPI_UNDEFINED);
-    }
-    check_non_null(outputs.indices, "array_of_indices")?;
+    let Some((items, outputs)) = read_some_args(cx, args)? else { return Ok(()) };
     if first_done(&items).is_none() {
         return report_pending(cx, outputs.count).await;
     }
@@ -108,7 +102,7 @@ async fn report_all(
         let outcome = peek(cx, request).await?;
         all.push((outcome.status, false));
         if outcome.status.error != c::MPI_SUCCESS && error_comm.is_none() {
-            error_comm = Some(outcome.comm());
+            error_comm = Some(outcome.comm);
         }
     }
     write_statuses(cx, &all, statuses, error_comm)

@@ -42,6 +42,7 @@ pub use buffer::{BufferOwner, drain};
 pub use entry::{PersistentOperation, RegisteredRequest, RequestEntry, RequestKind};
 pub use fast_path::{FastPath, find_fast_path};
 pub use table::TABLE;
+pub use tasks::RankTasks;
 
 use super::super::comm::Communicator;
 use super::super::constants as c;
@@ -66,7 +67,7 @@ pub struct PointToPointApiState {
     buffers: buffer::AttachedBuffers,
     /// Sends whose requests were freed before they were complete.
     orphans: Vec<Arc<RankRequest>>,
-    tasks: tasks::RankTasks,
+    tasks: RankTasks,
     /// The number of partitioned channels that this rank has opened as the sender.
     channels: u32,
     /// The communicator whose error handler receives the error of the current call, if that error
@@ -83,7 +84,7 @@ impl Default for PointToPointApiState {
             messages: HandleTable::new(4),
             buffers: buffer::AttachedBuffers::default(),
             orphans: Vec::new(),
-            tasks: tasks::RankTasks::default(),
+            tasks: RankTasks::default(),
             channels: 0,
             error_comm: None,
         }
@@ -98,11 +99,7 @@ impl PointToPointApiState {
 
     /// Registers a request whose errors go to the handler of `comm`, and returns its handle.
     pub fn insert_on(&mut self, comm: &Arc<Communicator>, entry: RequestEntry) -> Result<i32> {
-        self.register(RegisteredRequest {
-            entry,
-            comm: Some(comm.clone()),
-            kind: RequestKind::Other,
-        })
+        self.insert_message(comm, entry, RequestKind::Other)
     }
 
     /// Registers a send or a receive, which can be cancelled.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::engine::RankRequest;
-use crate::mpi::error::{MpiError, Result, error};
+use crate::mpi::error::{Result, error};
 
 use super::check::{
     CheckedReceive, CheckedSend, STANDARD_POSITIONS, check_non_null, check_receive, check_send,
@@ -20,20 +20,15 @@ struct PersistentSend {
     mode: SendMode,
 }
 
-#[derive(Debug)]
-struct PersistentReceive {
-    message: CheckedReceive,
-}
-
 impl PersistentOperation for PersistentSend {
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
         start_send(cx, self.message.clone(), self.mode)
     }
 }
 
-impl PersistentOperation for PersistentReceive {
+impl PersistentOperation for CheckedReceive {
     fn start(&self, cx: &mut CallContext<'_>) -> Result<Arc<RankRequest>> {
-        Ok(self.message.clone().start(cx))
+        Ok(CheckedReceive::start(self.clone(), cx))
     }
 }
 
@@ -53,8 +48,7 @@ pub fn receive_init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     let message = check_receive(cx, args, STANDARD_POSITIONS)?;
     check_non_null(args.ptr(6), "request")?;
     let comm = message.comm.clone();
-    let operation = Arc::new(PersistentReceive { message });
-    let entry = RequestEntry::Persistent { operation, active: None };
+    let entry = RequestEntry::Persistent { operation: Arc::new(message), active: None };
     let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Receive)?;
     cx.memory().write_i32(args.ptr(6), handle)
 }
@@ -87,26 +81,15 @@ fn inactive_operation(
 }
 
 fn start_one(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
-    let operation = match inactive_operation(cx, handle) {
-        Ok(operation) => operation,
-        Err(error) => return Err(attribute_error(cx, handle, error)),
-    };
-    match operation.start(cx) {
-        Ok(request) => {
-            if let RequestEntry::Persistent { active, .. } =
-                &mut cx.rank().p2p.request_mut(handle)?.entry
-            {
-                *active = Some(request);
-            }
-            Ok(())
-        }
-        Err(error) => Err(attribute_error(cx, handle, error)),
-    }
-}
-
-/// Directs an error to the handler of the request's communicator.
-fn attribute_error(cx: &mut CallContext<'_>, handle: i32, error: MpiError) -> MpiError {
+    let started = inactive_operation(cx, handle).and_then(|operation| operation.start(cx));
     let p2p = &mut cx.rank().p2p;
-    p2p.error_comm = p2p.requests.get(handle).and_then(|registered| registered.comm.clone());
-    error
+    if started.is_err() {
+        // Direct the error to the handler of the request's communicator.
+        p2p.error_comm = p2p.requests.get(handle).and_then(|registered| registered.comm.clone());
+    }
+    let request = started?;
+    if let RequestEntry::Persistent { active, .. } = &mut p2p.request_mut(handle)?.entry {
+        *active = Some(request);
+    }
+    Ok(())
 }

@@ -49,18 +49,12 @@ fn probe_args(
 }
 
 fn try_probe(cx: &mut CallContext<'_>, pattern: &MatchPattern) -> Result<Option<ProbeResult>> {
-    match cx.rank().endpoint.checked_probe(pattern) {
-        Ok(found) => Ok(found),
-        Err(class) => error(class, describe_error(class)),
-    }
+    cx.rank().endpoint.checked_probe(pattern).or_else(|class| error(class, describe_error(class)))
 }
 
 async fn wait_for_message(cx: &mut CallContext<'_>, pattern: &MatchPattern) -> Result<ProbeResult> {
     let endpoint = cx.rank().endpoint.clone();
-    match cx.wait(endpoint.wait_probe(pattern)).await {
-        Ok(found) => Ok(found),
-        Err(class) => error(class, describe_error(class)),
-    }
+    cx.wait(endpoint.wait_probe(pattern)).await.or_else(|class| error(class, describe_error(class)))
 }
 
 /// `MPI_Probe`
@@ -102,13 +96,8 @@ pub async fn mprobe(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
         // Another thread or a failure may remove the message after the wait.
         wait_for_message(cx, &pattern).await?;
         if let Some((found, message)) = cx.rank().endpoint.matched_probe(&pattern) {
-            return write_message(
-                cx,
-                &found,
-                MatchedMessage { message, comm },
-                args.ptr(3),
-                args.ptr(4),
-            );
+            let matched = MatchedMessage { message, comm };
+            return write_message(cx, &found, matched, args.ptr(3), args.ptr(4));
         }
     }
 }
@@ -202,13 +191,11 @@ pub async fn mrecv(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
 pub fn imrecv(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     check_non_null(args.ptr(4), "request")?;
     let (request, comm) = start_receive(cx, args)?;
-    let p2p = &mut cx.rank().p2p;
+    let (p2p, entry) = (&mut cx.rank().p2p, RequestEntry::Once(request));
     let handle = match comm {
         // The message is already matched, so cancelling the request has no effect.
-        Some(comm) => {
-            p2p.insert_message(&comm, RequestEntry::Once(request), RequestKind::Receive)?
-        }
-        None => p2p.insert(RequestEntry::Once(request))?,
+        Some(comm) => p2p.insert_message(&comm, entry, RequestKind::Receive)?,
+        None => p2p.insert(entry)?,
     };
     cx.memory().write_i32(args.ptr(4), handle)
 }

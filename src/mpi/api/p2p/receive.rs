@@ -31,8 +31,7 @@ pub fn nonblocking(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     check_non_null(args.ptr(6), "request")?;
     cx.rank().p2p.check_capacity()?;
     let comm = message.comm.clone();
-    let request = message.start(cx);
-    let handle =
-        cx.rank().p2p.insert_message(&comm, RequestEntry::Once(request), RequestKind::Receive)?;
+    let entry = RequestEntry::Once(message.start(cx));
+    let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Receive)?;
     cx.memory().write_i32(args.ptr(6), handle)
 }

@@ -20,9 +20,9 @@ pub enum SendMode {
 pub fn start_send(
     cx: &mut CallContext<'_>,
     message: CheckedSend,
-    send_mode: SendMode,
+    mode: SendMode,
 ) -> Result<Arc<RankRequest>> {
-    match send_mode {
+    match mode {
         SendMode::Direct(completion) => Ok(message.start(cx, completion)),
         SendMode::Buffered => buffer::start_send(cx, message),
     }
@@ -32,10 +32,10 @@ pub fn start_send(
 pub fn start_blocking(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
-    send_mode: SendMode,
+    mode: SendMode,
 ) -> Result<Arc<RankRequest>> {
     let message = check_send(cx, args, STANDARD_POSITIONS)?;
-    start_send(cx, message, send_mode)
+    start_send(cx, message, mode)
 }
 
 /// Finishes a blocking send once its request is complete.
@@ -48,17 +48,12 @@ pub fn finish_blocking(
 }
 
 /// `MPI_Isend` and its variants.
-pub fn nonblocking(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-    send_mode: SendMode,
-) -> Result<()> {
+pub fn nonblocking(cx: &mut CallContext<'_>, args: &CallArguments, mode: SendMode) -> Result<()> {
     let message = check_send(cx, args, STANDARD_POSITIONS)?;
     check_non_null(args.ptr(6), "request")?;
     cx.rank().p2p.check_capacity()?;
     let comm = message.comm.clone();
-    let request = start_send(cx, message, send_mode)?;
-    let handle =
-        cx.rank().p2p.insert_message(&comm, RequestEntry::Once(request), RequestKind::Send)?;
+    let entry = RequestEntry::Once(start_send(cx, message, mode)?);
+    let handle = cx.rank().p2p.insert_message(&comm, entry, RequestKind::Send)?;
     cx.memory().write_i32(args.ptr(6), handle)
 }

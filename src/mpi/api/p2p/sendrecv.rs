@@ -37,10 +37,9 @@ fn check_arguments(
     args: &CallArguments,
     in_place: bool,
 ) -> Result<(CheckedSend, CheckedReceive)> {
-    let (send_args, receive_args) = if in_place {
-        (REPLACE_SEND_ARGS, REPLACE_RECEIVE_ARGS)
-    } else {
-        (SEND_ARGS, RECEIVE_ARGS)
+    let (send_args, receive_args) = match in_place {
+        true => (REPLACE_SEND_ARGS, REPLACE_RECEIVE_ARGS),
+        false => (SEND_ARGS, RECEIVE_ARGS),
     };
     Ok((check_send(cx, args, send_args)?, check_receive(cx, args, receive_args)?))
 }
@@ -49,10 +48,9 @@ type RequestPair = (std::sync::Arc<RankRequest>, std::sync::Arc<RankRequest>);
 
 fn start(
     cx: &mut CallContext<'_>,
-    messages: (CheckedSend, CheckedReceive),
+    (message, incoming): (CheckedSend, CheckedReceive),
     in_place: bool,
 ) -> Result<RequestPair> {
-    let (message, incoming) = messages;
     if !in_place {
         let receive = incoming.start(cx);
         return Ok((message.start(cx, SendCompletion::Standard), receive));
@@ -60,9 +58,8 @@ fn start(
     let Some(destination) = message.destination else {
         return Ok((RankRequest::completed(RequestStatus::EMPTY), incoming.start(cx)));
     };
-    let bytes = copy_to_host(&message)?;
+    let payload = SendPayload::Host(copy_to_host(&message)?);
     let receive = incoming.start(cx);
-    let payload = SendPayload::Host(bytes);
     let send =
         cx.rank().endpoint.send(destination, message.envelope, payload, SendCompletion::Standard);
     Ok((send, receive))
@@ -74,9 +71,7 @@ pub fn copy_to_host(message: &CheckedSend) -> Result<Bytes> {
     let len = span.bytes();
     let len = match usize::try_from(len) {
         Ok(bytes) if len <= MAX_HOST_COPY => bytes,
-        _ => {
-            return error(c::MPI_ERR_COUNT, format!("{len} bytes are too many to buffer"));
-        }
+        _ => return error(c::MPI_ERR_COUNT, format!("{len} bytes are too many to buffer")),
     };
     // The host must not allocate more than the size of the guest's memory.
     span.memory.read_vec(len as u64, 0)?;

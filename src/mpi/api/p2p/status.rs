@@ -76,12 +76,12 @@ pub fn read_status(memory: &RankMemory, at: u32) -> Result<RequestStatus> {
 }
 
 /// Writes a count, or `MPI_UNDEFINED` if it is `None` or does not fit the output type.
-fn write_count(cx: &CallContext<'_>, address: u32, count: Option<u64>, wide: bool) -> Result<()> {
+pub fn write_count(cx: &CallContext<'_>, at: u32, count: Option<u64>, wide: bool) -> Result<()> {
     let undefined = i64::from(c::MPI_UNDEFINED);
     let count = count.and_then(|count| i64::try_from(count).ok()).unwrap_or(undefined);
     match wide {
-        true => cx.memory().write_i64(address, count),
-        false => cx.memory().write_i32(address, i32::try_from(count).unwrap_or(c::MPI_UNDEFINED)),
+        true => cx.memory().write_i64(at, count),
+        false => cx.memory().write_i32(at, i32::try_from(count).unwrap_or(c::MPI_UNDEFINED)),
     }
 }
 

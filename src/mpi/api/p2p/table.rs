@@ -4,7 +4,7 @@ use crate::mpi::dispatch::MpiHandler::{Now, Request, Wait};
 use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::mpi::engine::SendCompletion;
 
-use super::send::SendMode;
+use super::send::{SendMode, finish_blocking, start_blocking};
 use super::{
     buffer, free, generalized, get_status, partitioned, persistent, probe, receive, send, sendrecv,
     status, test, wait,
@@ -18,22 +18,13 @@ const DETACH: MpiHandler = waits!(buffer::detach);
 const FLUSH: MpiHandler = waits!(buffer::flush);
 
 pub const TABLE: HandlerTable = &[
-    (
-        "MPI_Send",
-        Request(|cx, args| send::start_blocking(cx, args, STANDARD), send::finish_blocking),
-    ),
+    ("MPI_Send", Request(|cx, args| start_blocking(cx, args, STANDARD), finish_blocking)),
     (
         "MPI_Bsend",
-        Request(
-            |cx, args| send::start_blocking(cx, args, SendMode::Buffered),
-            send::finish_blocking,
-        ),
+        Request(|cx, args| start_blocking(cx, args, SendMode::Buffered), finish_blocking),
     ),
-    (
-        "MPI_Ssend",
-        Request(|cx, args| send::start_blocking(cx, args, SYNCHRONOUS), send::finish_blocking),
-    ),
-    ("MPI_Rsend", Request(|cx, args| send::start_blocking(cx, args, READY), send::finish_blocking)),
+    ("MPI_Ssend", Request(|cx, args| start_blocking(cx, args, SYNCHRONOUS), finish_blocking)),
+    ("MPI_Rsend", Request(|cx, args| start_blocking(cx, args, READY), finish_blocking)),
     ("MPI_Isend", Now(|cx, args| send::nonblocking(cx, args, STANDARD))),
     ("MPI_Ibsend", Now(|cx, args| send::nonblocking(cx, args, SendMode::Buffered))),
     ("MPI_Issend", Now(|cx, args| send::nonblocking(cx, args, SYNCHRONOUS))),

@@ -1,7 +1,5 @@
 //! Background tasks that advance requests while the program computes.
 
-use std::future::Future;
-
 use tokio::task::AbortHandle;
 
 use crate::mpi::context::CallContext;

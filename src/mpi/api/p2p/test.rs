@@ -11,7 +11,7 @@ use super::completion::{
     RequestRef, ResolvedRequest, complete_all, complete_one, complete_some, read_requests,
 };
 use super::status::write_status;
-use super::wait::{all_inactive, completion_outputs, first_done, reports_failure};
+use super::wait::{all_inactive, first_done, read_some_args, reports_failure};
 
 /// Writes 0 to `flag`, applies queued user-defined operations, and yields.
 pub async fn report_pending(cx: &mut CallContext<'_>, flag: u32) -> Result<()> {
@@ -70,13 +70,7 @@ pub(super) async fn select_done(
 
 /// `MPI_Testsome`
 pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = read_requests(cx, args.int(0), args.ptr(1))?;
-    let outputs = completion_outputs(args);
-    check_non_null(outputs.count, "outcount")?;
-    if all_inactive(&items) {
-        return cx.memory().write_i32(outputs.count, c::MPI_UNDEFINED);
-    }
-    check_non_null(outputs.indices, "array_of_indices")?;
+    let Some((items, outputs)) = read_some_args(cx, args)? else { return Ok(()) };
     if first_done(&items).is_none() {
         return report_pending(cx, outputs.count).await;
     }

@@ -7,7 +7,7 @@ use futures_util::stream::FuturesUnordered;
 
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::engine::RequestStatus;
+use crate::mpi::engine::{RankRequest, RequestStatus};
 use crate::mpi::error::Result;
 
 use super::check::check_non_null;
@@ -50,13 +50,7 @@ pub async fn any(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 /// `MPI_Waitsome`
 pub async fn some(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let items = read_requests(cx, args.int(0), args.ptr(1))?;
-    let outputs = completion_outputs(args);
-    check_non_null(outputs.count, "outcount")?;
-    if all_inactive(&items) {
-        return cx.memory().write_i32(outputs.count, c::MPI_UNDEFINED);
-    }
-    check_non_null(outputs.indices, "array_of_indices")?;
+    let Some((items, outputs)) = read_some_args(cx, args)? else { return Ok(()) };
     // As in `any`, the condition that ended a wait may no longer hold.
     while first_done(&items).is_none() {
         cx.wait(any_done(&items)).await;
@@ -73,9 +67,20 @@ pub async fn all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     complete_all(cx, &items, args.ptr(2)).await
 }
 
-/// Returns the output arguments of the `some` calls.
-pub fn completion_outputs(args: &CallArguments) -> CompletionOutputs {
-    CompletionOutputs { count: args.ptr(2), indices: args.ptr(3), statuses: args.ptr(4) }
+/// Parses the arguments of the `some` calls. If no request is active, writes `MPI_UNDEFINED` as the
+/// count and returns `None`.
+pub fn read_some_args(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+) -> Result<Option<(Vec<ResolvedRequest>, CompletionOutputs)>> {
+    let items = read_requests(cx, args.int(0), args.ptr(1))?;
+    let [count, indices, statuses] = [2, 3, 4].map(|index| args.ptr(index));
+    check_non_null(count, "outcount")?;
+    if all_inactive(&items) {
+        return cx.memory().write_i32(count, c::MPI_UNDEFINED).map(|()| None);
+    }
+    check_non_null(indices, "array_of_indices")?;
+    Ok(Some((items, CompletionOutputs { count, indices, statuses })))
 }
 
 pub fn all_inactive(items: &[ResolvedRequest]) -> bool {
@@ -90,13 +95,21 @@ pub fn first_done(items: &[ResolvedRequest]) -> Option<(i32, &ResolvedRequest)> 
     Some((i32::try_from(index).ok()?, items.get(index)?))
 }
 
-/// Waits until an active request is done.
+/// Waits until an active request is done. If the sources of all of them have finalized, the first
+/// one fails instead of blocking forever.
 async fn any_done(items: &[ResolvedRequest]) {
     std::future::poll_fn(|task| {
         let active = items.iter().filter(|request| !request.progress.is_inactive());
         // Do not short-circuit, so that every request registers the waker.
         let done = active.filter(|request| request.progress.poll(task.waker()).is_ready()).count();
-        if done > 0 { Poll::Ready(()) } else { Poll::Pending }
+        let mut requests = items.iter().filter_map(|request| request.progress.request());
+        if done == 0
+            && requests.clone().all(RankRequest::is_source_finalized)
+            && let Some(first) = requests.next()
+        {
+            first.fail_if_source_finalized();
+        }
+        if done > 0 || first_done(items).is_some() { Poll::Ready(()) } else { Poll::Pending }
     })
     .await;
 }

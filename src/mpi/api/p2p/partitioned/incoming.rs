@@ -35,8 +35,6 @@ struct ReceiveChannel {
     /// The first partition.
     first: MemorySpan,
     partitions: u64,
-    /// Whether the datatype is contiguous, so that bytes can be received without unpacking.
-    is_contiguous: bool,
     /// The sender's rank in the communicator.
     source: u32,
     tag: i32,
@@ -44,7 +42,7 @@ struct ReceiveChannel {
     /// The receive of the sender's setup message.
     setup: Arc<RankRequest>,
     /// The decoded setup message; `None` inside if it was malformed.
-    sender_partitions: OnceLock<Option<SenderPartitions>>,
+    sender: OnceLock<Option<SenderPartitions>>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -72,18 +70,16 @@ impl PartitionedReceive {
             let tag = pattern.tag?;
             let pattern = MatchPattern { context: pattern.context | PARTITIONED_SETUP, ..pattern };
             let setup = endpoint.receive(pattern, ReceiveTarget::Host(24));
-            let (first, sender_partitions) = (message.span, OnceLock::new());
-            let is_contiguous = first.datatype.is_contiguous();
+            let (first, sender) = (message.span, OnceLock::new());
             let channel = ReceiveChannel {
                 endpoint,
                 first,
                 partitions,
-                is_contiguous,
                 source,
                 tag,
                 world_source,
                 setup,
-                sender_partitions,
+                sender,
             };
             Some(Arc::new(channel))
         });
@@ -125,18 +121,16 @@ impl PartitionedOperation for PartitionedReceive {
             return Ok(true);
         }
         let Some(channel) = &self.channel else { return Ok(true) };
-        let (Some(Some(sender_partitions)), Some(arrived)) =
-            (channel.sender_partitions.get(), round.arrived.get())
+        let (Some(Some(sender)), Some(arrived)) = (channel.sender.get(), round.arrived.get())
         else {
             return Ok(false);
         };
         let partition_bytes = channel.first.bytes();
-        if partition_bytes == 0 || sender_partitions.bytes == 0 {
+        if partition_bytes == 0 || sender.bytes == 0 {
             // An empty partition counts as arrived only when the whole request completes.
             return Ok(false);
         }
-        let at =
-            |bytes: u64| usize::try_from(bytes / sender_partitions.bytes).unwrap_or(usize::MAX);
+        let at = |bytes: u64| usize::try_from(bytes / sender.bytes).unwrap_or(usize::MAX);
         let (first, last) =
             (at(partition_bytes * partition), at(partition_bytes * (partition + 1) - 1));
         let overlapping = arrived.get(first..=last).unwrap_or_default();
@@ -156,24 +150,20 @@ impl ReceiveChannel {
         if setup_status.error != c::MPI_SUCCESS {
             return RequestStatus::failed(setup_status.error);
         }
-        let sender_partitions = *self
-            .sender_partitions
-            .get_or_init(|| self.setup.take_bytes().and_then(|b| decode_setup(&b)));
-        let Some(sender_partitions) = sender_partitions
-            .filter(|sender_partitions| sender_partitions.partitions <= MAX_PARTITIONS)
-        else {
+        let decode = || self.setup.take_bytes().and_then(|bytes| decode_setup(&bytes));
+        let sender = *self.sender.get_or_init(decode);
+        let Some(sender) = sender.filter(|sender| sender.partitions <= MAX_PARTITIONS) else {
             return RequestStatus::failed(c::MPI_ERR_OTHER);
         };
         let total = self.first.bytes().saturating_mul(self.partitions);
-        let sent = sender_partitions.bytes.saturating_mul(sender_partitions.partitions);
+        let sent = sender.bytes.saturating_mul(sender.partitions);
         if sent > total {
             return RequestStatus::failed(c::MPI_ERR_TRUNCATE);
         }
-        let arrived = round
-            .arrived
-            .get_or_init(|| (0..sender_partitions.partitions).map(|_| false.into()).collect());
+        let no_arrivals = || (0..sender.partitions).map(|_| AtomicBool::new(false)).collect();
+        let arrived = round.arrived.get_or_init(no_arrivals);
         let partitions = arrived.iter().enumerate().map(|(partition, arrived)| async move {
-            let error = self.receive_partition(&sender_partitions, partition as u64).await;
+            let error = self.receive_partition(&sender, partition as u64).await;
             arrived.store(true, Ordering::Release);
             error
         });
@@ -187,18 +177,18 @@ impl ReceiveChannel {
     }
 
     /// Receives one of the sender's partitions, and returns its error class.
-    async fn receive_partition(&self, sender_partitions: &SenderPartitions, partition: u64) -> i32 {
+    async fn receive_partition(&self, sender: &SenderPartitions, partition: u64) -> i32 {
         let pattern = MatchPattern {
-            context: PARTITIONS | sender_partitions.channel,
+            context: PARTITIONS | sender.channel,
             source: Some(self.world_source),
             world_source: Some(self.world_source),
             tag: i32::try_from(partition).ok(),
         };
-        let skip = partition * sender_partitions.bytes;
-        if let Some(span) = self.span_of(sender_partitions, partition) {
+        let skip = partition * sender.bytes;
+        if let Some(span) = self.span_of(sender, partition) {
             return self.endpoint.receive(pattern, ReceiveTarget::Guest(span)).done().await.error;
         }
-        let request = self.endpoint.receive(pattern, ReceiveTarget::Host(sender_partitions.bytes));
+        let request = self.endpoint.receive(pattern, ReceiveTarget::Host(sender.bytes));
         let status = request.done().await;
         let Some(bytes) = request.take_bytes().filter(|_| status.error == c::MPI_SUCCESS) else {
             return status.error;
@@ -212,23 +202,20 @@ impl ReceiveChannel {
 
     /// Returns the destination of one of the sender's partitions, if it can be received directly:
     /// either both sides partition alike, or the datatype is contiguous.
-    fn span_of(&self, sender_partitions: &SenderPartitions, partition: u64) -> Option<MemorySpan> {
+    fn span_of(&self, sender: &SenderPartitions, partition: u64) -> Option<MemorySpan> {
         let MemorySpan { memory, address: at, count, datatype } = &self.first;
-        if sender_partitions.partitions == self.partitions
-            && sender_partitions.bytes == self.first.bytes()
-        {
+        if sender.partitions == self.partitions && sender.bytes == self.first.bytes() {
             let offset = i128::from(datatype.extent()) * i128::from(*count) * i128::from(partition);
             let at = u64::try_from(i128::from(*at) + offset).ok()?;
             return Some(MemorySpan { address: at, ..self.first.clone() });
         }
-        let (at, count) =
-            (at.checked_add(partition * sender_partitions.bytes)?, sender_partitions.bytes);
-        let memory = memory.clone();
-        self.is_contiguous.then(|| MemorySpan {
+        let (address, count) = (at.checked_add(partition * sender.bytes)?, sender.bytes);
+        let (memory, datatype) = (memory.clone(), Datatype::byte());
+        self.first.datatype.is_contiguous().then_some(MemorySpan {
             memory,
-            address: at,
+            address,
             count,
-            datatype: Datatype::byte(),
+            datatype,
         })
     }
 }

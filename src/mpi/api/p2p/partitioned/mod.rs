@@ -68,7 +68,6 @@ pub fn send_init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 /// `MPI_Precv_init`
 pub fn receive_init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(6))?;
     let message = check::check_receive(cx, args, INIT_POSITIONS)?;
     if args.i32(4) == c::MPI_ANY_SOURCE {
         return error(c::MPI_ERR_RANK, "MPI_ANY_SOURCE is not allowed in a partitioned receive");
@@ -80,6 +79,7 @@ pub fn receive_init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     check::check_buffer(&whole_message(&message.span, partitions)?, args.i32(3), false)?;
     check_non_null(args.ptr(8), "request")?;
     cx.rank().p2p.check_capacity()?;
+    let comm = message.comm.clone();
     let operation = Arc::new(incoming::PartitionedReceive::open(cx, message, partitions));
     let handle =
         cx.rank().p2p.insert_on(&comm, RequestEntry::Persistent { operation, active: None })?;

@@ -45,30 +45,18 @@ impl PartitionedSend {
         let rank = cx.rank();
         let channel = rank.p2p.channels;
         rank.p2p.channels = channel.wrapping_add(1);
-        let envelope = Envelope {
-            context: PARTITIONS | u64::from(channel),
-            source: rank.endpoint.rank(),
-            tag: 0,
-        };
+        let context = PARTITIONS | u64::from(channel);
+        let envelope = Envelope { context, source: rank.endpoint.rank(), tag: 0 };
         if let Some(destination) = message.destination {
             let setup = [u64::from(channel), partitions, message.span.bytes()];
             let setup: Vec<u8> = setup.iter().flat_map(|word| word.to_le_bytes()).collect();
             let context = message.envelope.context | PARTITIONED_SETUP;
             let envelope = Envelope { context, ..message.envelope };
-            rank.endpoint.send(
-                destination,
-                envelope,
-                SendPayload::Host(Bytes::from(setup)),
-                SendCompletion::Standard,
-            );
+            let payload = SendPayload::Host(Bytes::from(setup));
+            rank.endpoint.send(destination, envelope, payload, SendCompletion::Standard);
         }
-        Self {
-            destination: message.destination,
-            first: message.span,
-            partitions,
-            envelope,
-            round: Mutex::default(),
-        }
+        let check::CheckedSend { destination, span: first, .. } = message;
+        Self { destination, first, partitions, envelope, round: Mutex::default() }
     }
 }
 
@@ -109,12 +97,8 @@ impl PartitionedOperation for PartitionedSend {
         let span = MemorySpan { address: at, ..self.first.clone() };
         let tag = i32::try_from(partition).unwrap_or(i32::MAX);
         let envelope = Envelope { tag, ..self.envelope };
-        *slot = Some(cx.rank().endpoint.send(
-            destination,
-            envelope,
-            SendPayload::Guest(span),
-            SendCompletion::Standard,
-        ));
+        let (payload, mode) = (SendPayload::Guest(span), SendCompletion::Standard);
+        *slot = Some(cx.rank().endpoint.send(destination, envelope, payload, mode));
         *remaining -= 1;
         if *remaining == 0
             && let Some(round) = round.take()
