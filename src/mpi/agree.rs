@@ -150,12 +150,7 @@ impl AgreementParticipant {
         let queries =
             others.flat_map(|rank| [(rank, CONTRIBUTION, DECISION), (rank, QUERY, CONTRIBUTION)]);
         let queries: Vec<_> = queries
-            .map(|(rank, kind, reply_kind)| {
-                let request = self
-                    .endpoint
-                    .receive(self.pattern(rank, kind), ReceiveTarget::Host(MAX_MESSAGE_BYTES));
-                (rank, reply_kind, PostedGuard { endpoint: self.endpoint.clone(), request })
-            })
+            .map(|(rank, kind, reply_kind)| (rank, reply_kind, self.post(rank, kind)))
             .collect();
         let replies = queries.iter().map(|(rank, reply_kind, posted)| async {
             if posted.request.done().await.error == c::MPI_SUCCESS {
@@ -169,13 +164,13 @@ impl AgreementParticipant {
         self.comm.group.world_rank(rank).expect("participants are members of the group")
     }
 
-    fn pattern(&self, rank: u32, kind: i32) -> MatchPattern {
-        MatchPattern {
-            context: self.comm.context | AGREEMENTS,
-            source: Some(rank),
-            world_source: self.comm.group.world_rank(rank),
-            tag: Some(self.tag(kind)),
-        }
+    /// Posts a receive for one kind of message from a rank.
+    fn post(&self, rank: u32, kind: i32) -> PostedGuard {
+        let (context, tag) = (self.comm.context | AGREEMENTS, Some(self.tag(kind)));
+        let world_source = self.comm.group.world_rank(rank);
+        let pattern = MatchPattern { context, source: Some(rank), world_source, tag };
+        let request = self.endpoint.receive(pattern, ReceiveTarget::Host(MAX_MESSAGE_BYTES));
+        PostedGuard { endpoint: self.endpoint.clone(), request }
     }
 
     fn tag(&self, kind: i32) -> i32 {
@@ -186,18 +181,12 @@ impl AgreementParticipant {
         let to = self.world_rank(rank);
         let context = self.comm.context | AGREEMENTS;
         let envelope = Envelope { context, source: self.comm.rank, tag: self.tag(kind) };
-        self.endpoint.send(
-            to,
-            envelope,
-            SendPayload::Host(encode(value)),
-            SendCompletion::Standard,
-        );
+        let payload = SendPayload::Host(encode(value));
+        self.endpoint.send(to, envelope, payload, SendCompletion::Standard);
     }
 
     async fn receive(&self, rank: u32, kind: i32) -> Result<AgreedValue> {
-        let request =
-            self.endpoint.receive(self.pattern(rank, kind), ReceiveTarget::Host(MAX_MESSAGE_BYTES));
-        let posted = PostedGuard { endpoint: self.endpoint.clone(), request };
+        let posted = self.post(rank, kind);
         let status = posted.request.done().await;
         match (status.error, posted.request.take_bytes().and_then(|bytes| decode(&bytes))) {
             (c::MPI_SUCCESS, Some(value)) => Ok(value),

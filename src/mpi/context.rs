@@ -1,6 +1,5 @@
 //! The context of an MPI call in progress: the calling instance, its rank and its memory.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
@@ -245,18 +244,14 @@ impl<'a> CallContext<'a> {
             }
         };
         let Some(Ref::Func(Some(function))) = found else {
-            return Err(terminate_rank(
-                "failed to run a callback: the pointer is not a function of the module",
-            ));
+            let reason = "failed to run a callback: the pointer is not a function of the module";
+            return Err(terminate_rank(reason));
+        };
+        let Some(args) = fit_arguments(args, function.ty(&self.caller).params().len()) else {
+            let reason = "failed to run a callback: the function has the wrong signature";
+            return Err(terminate_rank(reason));
         };
         self.restore_rank();
-        let (args, fits) = fit_arguments(args, function.ty(&self.caller).params().len());
-        if !fits {
-            self.take_rank();
-            return Err(terminate_rank(
-                "failed to run a callback: the function has the wrong signature",
-            ));
-        }
         let mut results = [Val::I32(0)];
         let results = if returns_int { &mut results[..] } else { &mut [] };
         let called = heap::call_back_any(&mut self.caller, &function, &args, results).await;
@@ -340,15 +335,14 @@ impl<'a> CallContext<'a> {
     }
 }
 
-/// Returns the arguments for a function with this many parameters, and whether they fit. A variadic
-/// function has one extra parameter for its variable arguments, of which there are none.
-fn fit_arguments(args: &[Val], parameters: usize) -> (Vec<Val>, bool) {
+/// Returns the arguments for a function with this many parameters, if they fit. A variadic function
+/// has one extra parameter for its variable arguments, of which there are none.
+fn fit_arguments(args: &[Val], parameters: usize) -> Option<Vec<Val>> {
     let mut args = args.to_vec();
     if parameters == args.len() + 1 {
         args.push(Val::I32(0));
     }
-    let fits = parameters == args.len();
-    (args, fits)
+    (parameters == args.len()).then_some(args)
 }
 
 /// Returns an error that terminates the rank for this reason.
@@ -361,6 +355,6 @@ pub fn terminate_rank(reason: &str) -> MpiError {
 pub fn new_rank_state(endpoint: Arc<RankEndpoint>) -> Box<dyn std::any::Any + Send + Sync> {
     let node = endpoint.node_of(endpoint.rank());
     let here = (0..endpoint.size()).filter(|rank| endpoint.node_of(*rank) == node).count();
-    let ranks_here = u32::try_from(here).unwrap_or(u32::MAX);
-    Box::new(AttachedRank { rank: Box::new(MpiRank::new(endpoint)), local_ranks: ranks_here })
+    let local_ranks = u32::try_from(here).unwrap_or(u32::MAX);
+    Box::new(AttachedRank { rank: Box::new(MpiRank::new(endpoint)), local_ranks })
 }

@@ -223,10 +223,8 @@ impl MpiImport {
             Some(MpiHandler::Request(begin, end)) => {
                 let started = self.check_allowed(cx).and_then(|()| begin(cx, args));
                 match started.map(|request| (cx.busy_poll(request.done()), request)) {
-                    Ok((Some(status), _)) => match end(cx, args, &status) {
-                        Ok(()) => CallProgress::Done(0),
-                        Err(error) => CallProgress::Failed(error),
-                    },
+                    Ok((Some(status), _)) => end(cx, args, &status)
+                        .map_or_else(CallProgress::Failed, |()| CallProgress::Done(0)),
                     Ok((None, request)) => CallProgress::Pending(request),
                     Err(error) => CallProgress::Failed(error),
                 }
@@ -250,10 +248,7 @@ impl MpiImport {
             }
             None => Err(MpiError::unsupported(self.function.name)),
         };
-        match result {
-            Ok(()) => CallProgress::Done(0),
-            Err(error) => CallProgress::Failed(error),
-        }
+        result.map_or_else(CallProgress::Failed, |()| CallProgress::Done(0))
     }
 
     /// Completes a call that may block. `pending` is its request, if it has already started one.
@@ -267,12 +262,9 @@ impl MpiImport {
             Box::pin(api::coll::apply_queued_ops(&mut cx)).await;
         }
         let result = match (self.handler, pending) {
-            (Some(MpiHandler::Request(_, end)), Some(request)) => {
-                let status = wait_for_request(&mut cx, &request).await;
-                end(&mut cx, &args, &status).map(|()| 0)
-            }
-            (Some(MpiHandler::Request(begin, end)), None) => {
-                match self.check_allowed(&mut cx).and_then(|()| begin(&mut cx, &args)) {
+            (Some(MpiHandler::Request(begin, end)), pending) => {
+                let start = || self.check_allowed(&mut cx).and_then(|()| begin(&mut cx, &args));
+                match pending.map_or_else(start, Ok) {
                     Ok(request) => {
                         let status = wait_for_request(&mut cx, &request).await;
                         end(&mut cx, &args, &status).map(|()| 0)
@@ -322,8 +314,8 @@ async fn wait_for_request(cx: &mut CallContext<'_>, request: &Arc<RankRequest>) 
     cx.wait(endpoint.wait_for_receive(request)).await
 }
 
-fn value_type(pass: PassingMode) -> ValType {
-    match pass {
+fn value_type(mode: PassingMode) -> ValType {
+    match mode {
         PassingMode::Int | PassingMode::Address | PassingMode::Aint => ValType::I32,
         PassingMode::Long => ValType::I64,
         PassingMode::Double => ValType::F64,

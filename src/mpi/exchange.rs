@@ -162,12 +162,8 @@ impl ExchangeGroup {
             return RankRequest::completed(super::engine::RequestStatus::failed(c::MPI_ERR_RANK));
         };
         let envelope = Envelope { context: self.context, source, tag: self.tag };
-        self.endpoint.send(
-            world,
-            envelope,
-            SendPayload::Host(encode_payload(outgoing)),
-            SendCompletion::Standard,
-        )
+        let payload = SendPayload::Host(encode_payload(outgoing));
+        self.endpoint.send(world, envelope, payload, SendCompletion::Standard)
     }
 
     fn receive(&self, from: u32) -> Arc<RankRequest> {
@@ -228,10 +224,8 @@ pub async fn allgather_comm(
     contribution: ExchangePayload,
 ) -> Result<GatheredPayloads> {
     let Some(remote) = &comm.remote else {
-        return Ok(GatheredPayloads {
-            local: participants.allgather(contribution).await?,
-            remote: Vec::new(),
-        });
+        let local = participants.allgather(contribution).await?;
+        return Ok(GatheredPayloads { local, remote: Vec::new() });
     };
     let payload = if participants.is_leader() {
         let local = participants.gather(contribution).await.map(|all| encode_list(&all));
@@ -283,10 +277,8 @@ pub fn decode_list(bytes: &Bytes) -> Result<Vec<Bytes>> {
 
 /// The error for a payload that a rank in the same MPI call cannot have sent.
 pub fn mismatched_calls() -> MpiError {
-    MpiError::new(
-        c::MPI_ERR_OTHER,
-        "the ranks of the communicator made mismatched collective calls",
-    )
+    let reason = "the ranks of the communicator made mismatched collective calls";
+    MpiError::new(c::MPI_ERR_OTHER, reason)
 }
 
 /// Returns the error class to report to other ranks.

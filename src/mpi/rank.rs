@@ -44,7 +44,7 @@ pub struct MpiRank {
     /// Requests and messages.
     pub p2p: api::p2p::PointToPointApiState,
     pub types: api::types::DatatypeApiState,
-    /// Reduction operations and collectives in progress.
+    /// User-defined reduction operations.
     pub coll: api::coll::CollectiveApiState,
     /// Attribute keys and topologies.
     pub comm: api::comm::CommApiState,

@@ -183,15 +183,6 @@ impl SharedCollectives {
     pub fn is_disabled(&self) -> bool {
         self.disabled.load(Ordering::Relaxed)
     }
-
-    /// Returns the number of collectives in progress.
-    pub fn len(&self) -> usize {
-        self.active.lock().len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
 }
 
 impl SharedCollective {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use wasmtime::Val;
 
-use super::{non_null, predefined, support};
+use super::{non_null, predefined};
 use crate::mpi::attributes::{AttributeKey, AttributeOwner, AttributeValues};
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
@@ -27,7 +27,7 @@ impl AttributeHolder {
     }
 
     fn datatype(cx: &mut CallContext<'_>, handle: i32) -> Result<Self> {
-        support::check_datatype(cx, handle)?;
+        crate::mpi::api::types::any_datatype(cx, handle)?;
         Ok(Self::Type(handle))
     }
 
@@ -68,13 +68,10 @@ fn find_key(
     object: &AttributeHolder,
     number: i32,
 ) -> Result<Arc<AttributeKey>> {
-    match cx.rank().comm.keys.find(object.owner(), number) {
-        Some(key) => Ok(key),
-        None => {
-            let reason = format!("invalid attribute key {number} for this kind of object");
-            error(c::MPI_ERR_KEYVAL, reason)
-        }
-    }
+    cx.rank().comm.keys.find(object.owner(), number).ok_or_else(|| {
+        let reason = format!("invalid attribute key {number} for this kind of object");
+        MpiError::new(c::MPI_ERR_KEYVAL, reason)
+    })
 }
 
 fn callback_result(code: Option<i32>) -> Result<()> {
@@ -276,18 +273,6 @@ pub async fn delete_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
 }
 
 /// Windows are not supported, so every window handle is invalid.
-fn invalid_window(args: &CallArguments) -> Result<()> {
+pub fn invalid_window(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     error(c::MPI_ERR_WIN, format!("invalid window {:#x}", args.i32(0)))
-}
-
-pub fn set_win(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    invalid_window(args)
-}
-
-pub fn get_win(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    invalid_window(args)
-}
-
-pub fn delete_win(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    invalid_window(args)
 }

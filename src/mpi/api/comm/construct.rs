@@ -13,7 +13,7 @@ use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::context::CallContext;
 use crate::mpi::engine::RankEndpoint;
-use crate::mpi::error::{MpiError, Result};
+use crate::mpi::error::{Result, error};
 use crate::mpi::exchange::{self, ExchangeGroup};
 use crate::mpi::group::ProcessGroup;
 
@@ -166,9 +166,7 @@ pub fn intracomm(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<Communicat
     let comm = cx.rank().comm(handle)?;
     match comm.remote {
         None => Ok(comm),
-        Some(_) => {
-            Err(MpiError::new(c::MPI_ERR_COMM, "intercommunicators are not allowed in this call"))
-        }
+        Some(_) => error(c::MPI_ERR_COMM, "intercommunicators are not allowed in this call"),
     }
 }
 

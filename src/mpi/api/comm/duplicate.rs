@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use super::attributes::{self, AttributeHolder, CopiedAttributes};
 use super::construct::{self, CommPlan, CommPlans, clear_handle, exchange_plans, insert};
 use super::support::{self, InfoHints};
+use crate::mpi::api::p2p::RequestEntry;
 use crate::mpi::attributes::AttributeValues;
 use crate::mpi::comm::Communicator;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -55,19 +56,19 @@ fn build_duplicate(
     values: CopiedAttributes,
     info: InfoHints,
 ) -> Communicator {
-    let mut duplicate_comm =
+    let mut new_comm =
         Communicator::new(context, comm.group.clone(), comm.rank, comm.remote.clone());
-    duplicate_comm.topology = comm.topology.clone();
-    duplicate_comm.session = comm.session;
+    new_comm.topology = comm.topology.clone();
+    new_comm.session = comm.session;
     let mut attributes = AttributeValues::default();
     for (key, value) in values {
         attributes.set(key, value);
     }
-    let mut state = duplicate_comm.state.lock();
+    let mut state = new_comm.state.lock();
     state.errhandler = comm.state.lock().errhandler;
     (state.attributes, state.info) = (attributes, info);
     drop(state);
-    duplicate_comm
+    new_comm
 }
 
 pub async fn idup(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -119,8 +120,8 @@ async fn start_duplicate(
     if let Some(error) = failed {
         return Err(error);
     }
-    let duplicate_comm = construct::insert_unregistered(cx, placeholder)?;
-    let request = support::insert_request(cx, &parent, request)?;
-    cx.memory().write_i32(address, duplicate_comm)?;
+    let new_comm = construct::insert_unregistered(cx, placeholder)?;
+    let request = cx.rank().p2p.insert_on(&parent, RequestEntry::Once(request))?;
+    cx.memory().write_i32(address, new_comm)?;
     cx.memory().write_i32(request_address, request)
 }

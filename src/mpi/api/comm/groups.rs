@@ -93,59 +93,43 @@ pub fn difference(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     combine(cx, args, ProcessGroup::difference)
 }
 
-/// Parses a group and an array of ranks. The ranks must be distinct, so the group's size bounds
-/// their number.
-fn parse_ranks(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<(ProcessGroup, Vec<i64>)> {
+/// Parses a group and an array of ranks or ranges, of `width` integers each. The ranks must be
+/// distinct, so the group's size bounds the length of the array.
+fn parse_array(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    what: &str,
+    width: usize,
+) -> Result<(ProcessGroup, Vec<i64>)> {
     let group = cx.rank().group(args.i32(0))?;
-    let max = group.members().len();
     let class = if args.int(1) < 0 { c::MPI_ERR_ARG } else { c::MPI_ERR_RANK };
-    let count = checked_count(args.int(1), max, class, "ranks")?;
-    let ranks = match count {
+    let numbers = match checked_count(args.int(1), group.members().len(), class, what)? {
         0 => Vec::new(),
-        _ => cx.memory().read_array(non_null(args.ptr(2))?, count, false)?,
+        count => cx.memory().read_array(non_null(args.ptr(2))?, count * width, false)?,
     };
-    Ok((group, ranks))
+    Ok((group, numbers))
 }
 
 pub fn incl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = parse_ranks(cx, args)?;
-    let new_group = group.incl(&ranks)?;
-    write_group(cx, args.ptr(3), new_group)
+    let (group, ranks) = parse_array(cx, args, "ranks", 1)?;
+    write_group(cx, args.ptr(3), group.incl(&ranks)?)
 }
 
 pub fn excl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = parse_ranks(cx, args)?;
-    let new_group = group.excl(&ranks)?;
-    write_group(cx, args.ptr(3), new_group)
-}
-
-fn parse_ranges(
-    cx: &mut CallContext<'_>,
-    args: &CallArguments,
-) -> Result<(ProcessGroup, Vec<i64>)> {
-    let group = cx.rank().group(args.i32(0))?;
-    let max = group.members().len();
-    let class = if args.int(1) < 0 { c::MPI_ERR_ARG } else { c::MPI_ERR_RANK };
-    let count = checked_count(args.int(1), max, class, "ranges")?;
-    let numbers = match count {
-        0 => Vec::new(),
-        _ => cx.memory().read_array(non_null(args.ptr(2))?, count * 3, false)?,
-    };
-    let ranges: Vec<[i64; 3]> = numbers.as_chunks::<3>().0.to_vec();
-    let ranks = group.expand_ranges(&ranges)?;
-    Ok((group, ranks))
+    let (group, ranks) = parse_array(cx, args, "ranks", 1)?;
+    write_group(cx, args.ptr(3), group.excl(&ranks)?)
 }
 
 pub fn range_incl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = parse_ranges(cx, args)?;
-    let new_group = group.incl(&ranks)?;
-    write_group(cx, args.ptr(3), new_group)
+    let (group, ranges) = parse_array(cx, args, "ranges", 3)?;
+    let ranks = group.expand_ranges(ranges.as_chunks::<3>().0)?;
+    write_group(cx, args.ptr(3), group.incl(&ranks)?)
 }
 
 pub fn range_excl(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (group, ranks) = parse_ranges(cx, args)?;
-    let new_group = group.excl(&ranks)?;
-    write_group(cx, args.ptr(3), new_group)
+    let (group, ranges) = parse_array(cx, args, "ranges", 3)?;
+    let ranks = group.expand_ranges(ranges.as_chunks::<3>().0)?;
+    write_group(cx, args.ptr(3), group.excl(&ranks)?)
 }
 
 /// Freeing `MPI_GROUP_EMPTY` is allowed, and only resets the program's handle.

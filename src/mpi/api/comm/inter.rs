@@ -122,10 +122,9 @@ async fn exchange_groups(
     let plans =
         decode_list(&broadcast)?.iter().map(CommPlan::decode).collect::<Result<Vec<_>>>()?;
     match &plans[..] {
-        [local_plan, remote_plan] => Ok((
-            local_plan.context.min(remote_plan.context),
-            ProcessGroup::new(remote_plan.group.clone()),
-        )),
+        [ours, theirs] => {
+            Ok((ours.context.min(theirs.context), ProcessGroup::new(theirs.group.clone())))
+        }
         _ => Err(mismatched_calls()),
     }
 }
@@ -158,8 +157,7 @@ pub async fn merge(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
     };
     // If both groups pass the same `high`, the one whose first member has the lower world rank is
     // first.
-    let order =
-        |plan: &super::CommPlan, group: &ProcessGroup| (plan.numbers.0, group.world_rank(0));
+    let order = |plan: &CommPlan, group: &ProcessGroup| (plan.numbers.0, group.world_rank(0));
     let group = match order(local_plan, &comm.group) < order(remote_plan, &remote) {
         true => comm.group.union(&remote),
         false => remote.union(&comm.group),

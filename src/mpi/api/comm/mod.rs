@@ -77,15 +77,15 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Keyval_free", MpiHandler::Now(keys::free_comm)),
     ("MPI_Comm_set_attr", waits!(attributes::set_comm)),
     ("MPI_Type_set_attr", waits!(attributes::set_type)),
-    ("MPI_Win_set_attr", MpiHandler::Now(attributes::set_win)),
+    ("MPI_Win_set_attr", MpiHandler::Now(attributes::invalid_window)),
     ("MPI_Attr_put", waits!(attributes::set_comm)),
     ("MPI_Comm_get_attr", waits!(attributes::get_comm)),
     ("MPI_Type_get_attr", waits!(attributes::get_type)),
-    ("MPI_Win_get_attr", MpiHandler::Now(attributes::get_win)),
+    ("MPI_Win_get_attr", MpiHandler::Now(attributes::invalid_window)),
     ("MPI_Attr_get", waits!(attributes::get_comm)),
     ("MPI_Comm_delete_attr", waits!(attributes::delete_comm)),
     ("MPI_Type_delete_attr", waits!(attributes::delete_type)),
-    ("MPI_Win_delete_attr", MpiHandler::Now(attributes::delete_win)),
+    ("MPI_Win_delete_attr", MpiHandler::Now(attributes::invalid_window)),
     ("MPI_Attr_delete", waits!(attributes::delete_comm)),
 ];
 

@@ -24,9 +24,7 @@ pub fn get_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
         handle => cx.rank().comm(handle)?.state.lock().name.clone(),
     };
     let (address, len_address) = (non_null(args.ptr(1))?, non_null(args.ptr(2))?);
-    let capacity = c::MPI_MAX_OBJECT_NAME.cast_unsigned() as usize;
-    cx.memory().write_string(address, &name, capacity)?;
-    cx.memory().write_i32(len_address, i32::try_from(name.len().min(capacity - 1)).unwrap_or(0))
+    cx.write_string_with_len(address, len_address, &name, c::MPI_MAX_OBJECT_NAME)
 }
 
 /// Merges the given hints into the existing ones.

@@ -1,14 +1,9 @@
 //! Wrappers around the functions of other sections that communicators need.
 
-use std::sync::Arc;
-
 use crate::mpi::abi::HandleKind;
 use crate::mpi::api::env::{handlers, info};
-use crate::mpi::api::p2p::RequestEntry;
-use crate::mpi::api::types;
-use crate::mpi::comm::{Communicator, Errhandler};
+use crate::mpi::comm::Errhandler;
 use crate::mpi::context::CallContext;
-use crate::mpi::engine::RankRequest;
 use crate::mpi::error::Result;
 
 pub use info::{InfoHints, hints, set_hint};
@@ -31,17 +26,4 @@ pub fn lowest_local_rank(cx: &mut CallContext<'_>, ranks: &[u32]) -> (u32, bool)
     let local_ranks: Vec<_> =
         ranks.iter().filter(|rank| endpoint.node_of(**rank) == this_node).collect();
     (local_ranks.iter().copied().min().copied().unwrap_or(0), local_ranks.len() == ranks.len())
-}
-
-pub fn check_datatype(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
-    types::any_datatype(cx, handle).map(drop)
-}
-
-/// Registers a request whose errors go to the handler of `comm`, and returns its handle.
-pub fn insert_request(
-    cx: &mut CallContext<'_>,
-    comm: &Arc<Communicator>,
-    request: Arc<RankRequest>,
-) -> Result<i32> {
-    cx.rank().p2p.insert_on(comm, RequestEntry::Once(request))
 }

@@ -2,27 +2,19 @@
 
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler};
+use crate::mpi::dispatch::HandlerTable;
+use crate::mpi::dispatch::MpiHandler::Now;
 use crate::mpi::error::{Result, error};
 
 pub const TABLE: HandlerTable = &[
-    ("MPI_Error_class", MpiHandler::Now(class)),
-    ("MPI_Error_string", MpiHandler::Now(string)),
-    ("MPI_Add_error_class", MpiHandler::Now(add_class)),
-    ("MPI_Add_error_code", MpiHandler::Now(add_code)),
-    ("MPI_Add_error_string", MpiHandler::Now(add_string)),
-    (
-        "MPI_Remove_error_class",
-        MpiHandler::Now(|cx, args| cx.rank().env.classes.remove_class(args.i32(0))),
-    ),
-    (
-        "MPI_Remove_error_code",
-        MpiHandler::Now(|cx, args| cx.rank().env.classes.remove_code(args.i32(0))),
-    ),
-    (
-        "MPI_Remove_error_string",
-        MpiHandler::Now(|cx, args| cx.rank().env.classes.remove_text(args.i32(0))),
-    ),
+    ("MPI_Error_class", Now(class)),
+    ("MPI_Error_string", Now(string)),
+    ("MPI_Add_error_class", Now(add_class)),
+    ("MPI_Add_error_code", Now(add_code)),
+    ("MPI_Add_error_string", Now(add_string)),
+    ("MPI_Remove_error_class", Now(|cx, args| cx.rank().env.classes.remove_class(args.i32(0)))),
+    ("MPI_Remove_error_code", Now(|cx, args| cx.rank().env.classes.remove_code(args.i32(0)))),
+    ("MPI_Remove_error_string", Now(|cx, args| cx.rank().env.classes.remove_text(args.i32(0)))),
 ];
 
 fn class(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {

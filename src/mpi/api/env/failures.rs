@@ -47,8 +47,7 @@ fn is_revoked(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(1), i32::from(revoked))
 }
 
-/// Returns the failed members of a communicator as world ranks, in the order in which this rank
-/// learned of them.
+/// Returns the failed members of a communicator as world ranks, in ascending order.
 fn failed_members(cx: &mut CallContext<'_>, comm: &Communicator) -> Vec<u32> {
     let failed = cx.rank().endpoint.failed_ranks();
     let remote = comm.remote.as_ref();
@@ -87,7 +86,6 @@ fn ack_failed(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     if count > acknowledged.len() {
         *acknowledged = failed.into_iter().take(count).collect();
     }
-    let acknowledged = acknowledged.clone();
     let count = i32::try_from(acknowledged.len()).unwrap_or(i32::MAX);
     cx.memory().write_i32(args.ptr(2), count)
 }
@@ -156,12 +154,8 @@ async fn shrink(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let value = cx.wait(agree(endpoint, comm.clone(), contribution)).await?;
     let survivors = comm.group.members().iter().filter(|rank| !value.failed.contains(rank));
     let group = ProcessGroup::new(survivors.copied().collect());
-    let world_rank = cx.rank().endpoint.rank();
-    let Some(rank) = group.rank_of(world_rank) else {
-        return error(c::MPIX_ERR_PROC_FAILED, "the other ranks consider this rank to have failed");
-    };
-    let mut shrunk = Communicator::new(value.context, group, rank, None);
-    shrunk.session = comm.session;
-    shrunk.state.lock().errhandler = comm.state.lock().errhandler;
-    construct::write_comm(cx, args.ptr(1), Some(shrunk))
+    match construct::ParentComm(comm).create_child(cx, value.context, group, None) {
+        Some(shrunk) => construct::write_comm(cx, args.ptr(1), Some(shrunk)),
+        None => error(c::MPIX_ERR_PROC_FAILED, "the other ranks consider this rank to have failed"),
+    }
 }

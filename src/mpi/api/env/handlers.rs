@@ -6,28 +6,26 @@ use crate::mpi::abi::{AbiFunction, HandleKind};
 use crate::mpi::comm::Errhandler;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext, terminate_rank};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::mpi::dispatch::MpiHandler::Now;
+use crate::mpi::dispatch::{HandlerTable, waits};
 use crate::mpi::error::{MpiError, Result, error};
 use crate::mpi::handles::HandleTable;
 use crate::mpi::rank::{InitPhase, MpiRank};
 
 pub const TABLE: HandlerTable = &[
-    ("MPI_Comm_create_errhandler", MpiHandler::Now(|cx, args| create(cx, args, HandleKind::Comm))),
-    ("MPI_Win_create_errhandler", MpiHandler::Now(|cx, args| create(cx, args, HandleKind::Win))),
-    ("MPI_File_create_errhandler", MpiHandler::Now(|cx, args| create(cx, args, HandleKind::File))),
-    (
-        "MPI_Session_create_errhandler",
-        MpiHandler::Now(|cx, args| create(cx, args, HandleKind::Session)),
-    ),
-    ("MPI_Errhandler_free", MpiHandler::Now(free)),
-    ("MPI_Comm_set_errhandler", MpiHandler::Now(comm_set)),
-    ("MPI_Comm_get_errhandler", MpiHandler::Now(comm_get)),
+    ("MPI_Comm_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Comm))),
+    ("MPI_Win_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Win))),
+    ("MPI_File_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::File))),
+    ("MPI_Session_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Session))),
+    ("MPI_Errhandler_free", Now(free)),
+    ("MPI_Comm_set_errhandler", Now(comm_set)),
+    ("MPI_Comm_get_errhandler", Now(comm_get)),
     ("MPI_Comm_call_errhandler", waits!(comm_call)),
-    ("MPI_Session_set_errhandler", MpiHandler::Now(session_set)),
-    ("MPI_Session_get_errhandler", MpiHandler::Now(session_get)),
+    ("MPI_Session_set_errhandler", Now(session_set)),
+    ("MPI_Session_get_errhandler", Now(session_get)),
     ("MPI_Session_call_errhandler", waits!(session_call)),
-    ("MPI_File_set_errhandler", MpiHandler::Now(file_set)),
-    ("MPI_File_get_errhandler", MpiHandler::Now(file_get)),
+    ("MPI_File_set_errhandler", Now(file_set)),
+    ("MPI_File_get_errhandler", Now(file_get)),
     ("MPI_File_call_errhandler", waits!(file_call)),
 ];
 
@@ -108,9 +106,8 @@ pub async fn raise(
         (None, ErrorSubject::Nothing) => c::MPI_COMM_NULL,
     };
     match invoke_handler(cx, handler, handle, code, &text).await {
-        Ok(()) => Ok(code),
         Err(MpiError::Terminate(error)) => Err(error),
-        Err(_) => Ok(code),
+        _ => Ok(code),
     }
 }
 
@@ -156,9 +153,8 @@ async fn invoke_handler(
         Errhandler::Fatal | Errhandler::Abort if is_peer_failure(code) => {
             let endpoint = cx.rank().endpoint.clone();
             endpoint.abort(c::MPIX_ERR_PROC_FAILED, text);
-            Err(terminate_rank(
-                &endpoint.abort_status().map_or_else(String::new, |(_, reason)| reason),
-            ))
+            let reason = endpoint.abort_status().map_or_else(String::new, |(_, reason)| reason);
+            Err(terminate_rank(&reason))
         }
         Errhandler::Fatal | Errhandler::Abort => {
             let rank = cx.rank().endpoint.rank();
@@ -253,15 +249,10 @@ fn acquire_handle(rank: &mut MpiRank, handler: Errhandler, kind: HandleKind) -> 
         Errhandler::Guest(function, handle) => (function, handle),
     };
     let user_defined = &mut rank.env.handlers.user_defined;
-    let same = |user_defined: &UserErrhandler| {
-        user_defined.function == function && user_defined.kind == kind
-    };
+    let same = |user: &UserErrhandler| user.function == function && user.kind == kind;
     let known = match user_defined.get(set_by) {
         Some(found) if same(found) => Some(set_by),
-        _ => user_defined
-            .iter()
-            .find(|(_, user_defined)| same(user_defined))
-            .map(|(handle, _)| handle),
+        _ => user_defined.iter().find(|(_, user)| same(user)).map(|(handle, _)| handle),
     };
     if let Some(handle) = known {
         if let Some(found) = user_defined.get_mut(handle) {
@@ -276,11 +267,9 @@ fn acquire_handle(rank: &mut MpiRank, handler: Errhandler, kind: HandleKind) -> 
 fn comm_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().comm(args.i32(0))?;
     let handler = resolve(cx.rank(), args.i32(1), HandleKind::Comm)?;
-    if !matches!(handler, Errhandler::Fatal | Errhandler::Abort) {
-        cx.state().host.on_rank_event(crate::instance::RankEvent::ToleratesFailures);
-    }
     comm.state.lock().errhandler = handler;
     if !matches!(handler, Errhandler::Fatal | Errhandler::Abort) {
+        cx.state().host.on_rank_event(crate::instance::RankEvent::ToleratesFailures);
         cx.rank().endpoint.set_fault_tolerant(true);
     }
     Ok(())

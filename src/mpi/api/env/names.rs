@@ -27,12 +27,8 @@ fn version(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 fn library_version(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let text = format!("faasm {}, MPI 5.0", env!("CARGO_PKG_VERSION"));
-    cx.write_string_with_len(
-        args.ptr(0),
-        args.ptr(1),
-        text.as_bytes(),
-        c::MPI_MAX_LIBRARY_VERSION_STRING,
-    )
+    let capacity = c::MPI_MAX_LIBRARY_VERSION_STRING;
+    cx.write_string_with_len(args.ptr(0), args.ptr(1), text.as_bytes(), capacity)
 }
 
 fn processor_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {

@@ -69,11 +69,8 @@ pub async fn sub(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let remain: Vec<bool> = remain.iter().map(|remains| *remains != 0).collect();
     let (sub, color, key) = cart.subgrid(&remain, comm.rank);
     let new_comm = split_by_color(cx, comm, color.cast_signed(), key.cast_signed()).await?;
-    write_comm(
-        cx,
-        args.ptr(2),
-        new_comm.map(|new_comm| new_comm.with_topology(Topology::Cart(sub))),
-    )
+    let new_comm = new_comm.map(|new_comm| new_comm.with_topology(Topology::Cart(sub)));
+    write_comm(cx, args.ptr(2), new_comm)
 }
 
 pub fn dim_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -84,12 +81,10 @@ pub fn dim_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 /// Checks that the program's output arrays have an element for each dimension.
 fn check_maxdims(maxdims: i64, cart: &CartesianGrid) -> Result<()> {
-    match usize::try_from(maxdims).is_ok_and(|maxdims| maxdims >= cart.dims.len()) {
+    let needed = cart.dims.len();
+    match usize::try_from(maxdims).is_ok_and(|maxdims| maxdims >= needed) {
         true => Ok(()),
-        false => Err(MpiError::arg(format!(
-            "`maxdims` is {maxdims}, but the grid needs {}",
-            cart.dims.len()
-        ))),
+        false => Err(MpiError::arg(format!("`maxdims` is {maxdims}, but the grid needs {needed}"))),
     }
 }
 

@@ -1,7 +1,5 @@
 //! Handlers for graph topologies, in which every rank stores the whole graph.
 
-use std::sync::Arc;
-
 use super::{
     checked_count, checked_rank, clear_handle, create_with_topology, intracomm, missing_topology,
     non_null, read_ints, write_comm, write_ints,
@@ -15,24 +13,10 @@ use crate::mpi::topology::{GraphTopology, Topology};
 /// The maximum number of edges that one rank may specify.
 pub const MAX_EDGES: usize = 1 << 24;
 
-/// Returns a communicator and its topology, which must be a graph.
-fn graph_topology_of(
-    cx: &mut CallContext<'_>,
-    handle: i32,
-) -> Result<(Arc<Communicator>, Arc<Topology>)> {
-    let comm = cx.rank().comm(handle)?;
-    match &comm.topology {
-        Some(topology) if matches!(**topology, Topology::Graph(_)) => {
-            let topology = topology.clone();
-            Ok((comm, topology))
-        }
-        _ => missing_topology("graph"),
-    }
-}
-
-fn as_graph(topology: &Topology) -> Result<&GraphTopology> {
-    match topology {
-        Topology::Graph(graph) => Ok(graph),
+/// Returns a communicator's graph topology.
+fn graph_of(comm: &Communicator) -> Result<&GraphTopology> {
+    match comm.topology.as_deref() {
+        Some(Topology::Graph(graph)) => Ok(graph),
         _ => missing_topology("graph"),
     }
 }
@@ -80,8 +64,8 @@ pub fn map(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 pub fn dims_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, topology) = graph_topology_of(cx, args.i32(0))?;
-    let graph = as_graph(&topology)?;
+    let comm = cx.rank().comm(args.i32(0))?;
+    let graph = graph_of(&comm)?;
     let len = |len: usize| i32::try_from(len).unwrap_or(i32::MAX);
     cx.memory().write_i32(non_null(args.ptr(1))?, len(graph.index.len()))?;
     cx.memory().write_i32(non_null(args.ptr(2))?, len(graph.edges.len()))
@@ -89,8 +73,8 @@ pub fn dims_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 /// Writes no more entries than the program's arrays can hold.
 pub fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (_, topology) = graph_topology_of(cx, args.i32(0))?;
-    let graph = as_graph(&topology)?;
+    let comm = cx.rank().comm(args.i32(0))?;
+    let graph = graph_of(&comm)?;
     let nodes = checked_count(args.int(1), usize::MAX, c::MPI_ERR_ARG, "nodes")?;
     let edges = checked_count(args.int(2), usize::MAX, c::MPI_ERR_ARG, "edges")?;
     write_ints(cx, args.ptr(3), graph.index.iter().take(nodes).map(|end| end.cast_signed()))?;
@@ -98,19 +82,14 @@ pub fn get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 }
 
 pub fn neighbours_count(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, topology) = graph_topology_of(cx, args.i32(0))?;
-    let rank = checked_rank(&comm, args.int(1))?;
-    let count = as_graph(&topology)?.neighbours(rank).len();
+    let comm = cx.rank().comm(args.i32(0))?;
+    let count = graph_of(&comm)?.neighbours(checked_rank(&comm, args.int(1))?).len();
     cx.memory().write_i32(non_null(args.ptr(2))?, i32::try_from(count).unwrap_or(i32::MAX))
 }
 
 pub fn neighbours(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (comm, topology) = graph_topology_of(cx, args.i32(0))?;
-    let rank = checked_rank(&comm, args.int(1))?;
+    let comm = cx.rank().comm(args.i32(0))?;
+    let neighbours = graph_of(&comm)?.neighbours(checked_rank(&comm, args.int(1))?);
     let capacity = checked_count(args.int(2), usize::MAX, c::MPI_ERR_ARG, "neighbours")?;
-    write_ints(
-        cx,
-        args.ptr(3),
-        as_graph(&topology)?.neighbours(rank).iter().take(capacity).copied(),
-    )
+    write_ints(cx, args.ptr(3), neighbours.iter().take(capacity).copied())
 }

@@ -53,13 +53,8 @@ pub(super) fn structure(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
 pub(super) fn subarray(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let sizes = read_counts(cx, args, 1, 0)?;
     let (subsizes, starts) = (read_counts(cx, args, 2, 0)?, read_counts(cx, args, 3, 0)?);
-    let order = args.i32(4);
-    derive_from_arg(
-        cx,
-        args,
-        TypeRecipe::Subarray(SubarrayArgs { sizes, subsizes, starts, order }),
-        5,
-    )
+    let array = SubarrayArgs { sizes, subsizes, starts, order: args.i32(4) };
+    derive_from_arg(cx, args, TypeRecipe::Subarray(array), 5)
 }
 
 pub(super) fn darray(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -140,12 +135,9 @@ pub(super) fn match_size(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
 }
 
 pub(super) fn value_index(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let (value, index) =
-        (super::any_datatype(cx, args.i32(0))?, super::any_datatype(cx, args.i32(1))?);
-    let pair = value
-        .as_predefined()
-        .zip(index.as_predefined())
-        .and_then(|(v, i)| BasicType::pair_of(v, i));
+    let value = super::any_datatype(cx, args.i32(0))?.as_predefined();
+    let index = super::any_datatype(cx, args.i32(1))?.as_predefined();
+    let pair = value.zip(index).and_then(|(value, index)| BasicType::pair_of(value, index));
     let handle = pair.map_or(c::MPI_DATATYPE_NULL, BasicType::handle);
     write_output(cx, args.ptr(2), i64::from(handle), false)
 }
