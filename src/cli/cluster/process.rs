@@ -3,7 +3,7 @@
 
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -184,7 +184,7 @@ mod tests {
         assert!(!running.wait_until(Instant::now()) && !process.wait_released(Instant::now()));
         assert!(recycled.wait_released(Instant::now()), "another process is not waited for");
         running.terminate();
-        assert!(running.wait_until(Instant::now() + Duration::from_secs(10)));
+        assert!(running.wait_until(Instant::now() + std::time::Duration::from_secs(10)));
         assert!(process.running().is_none(), "a zombie does not run");
         assert!(process.wait_released(Instant::now()), "nor does it hold anything");
         child.wait().unwrap();

@@ -99,7 +99,7 @@ fn large_deep_tree_is_copied_packed_and_deleted() {
     let list = format!("curl -fsS '{}/v1/files/alice/b?pack' | tar -t | wc -l", cluster.base(1));
     assert_eq!(shell(dir.path(), &list), "1902\n");
     assert_eq!(ask(&cluster, "DELETE", "b?recursive", b"").status, 200);
-    assert_eq!(usage(&cluster, "").folders, 1_902);
+    assert_eq!(usage(&cluster, "").directories, 1_902);
 }
 
 #[test]
