@@ -14,6 +14,7 @@ mod raft;
 
 mod accepted;
 mod blobs;
+mod busy_poll;
 mod calls;
 mod cli;
 mod faasm_functions;
