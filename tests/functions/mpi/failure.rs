@@ -51,3 +51,11 @@ fn ranks_that_bring_different_lengths_to_a_collective_do_not_wait_for_ever() {
         apart.passes_with("mpi/coll_lengths", 5, &[count]);
     }
 }
+
+#[test]
+fn every_form_of_wait_fails_when_its_sources_have_finalized() {
+    Ranks::new().passes("mpi/p2p_finalized", 2);
+    let mut nodes = Ranks::linked(2);
+    nodes.place(&[1, 2]);
+    nodes.passes("mpi/p2p_finalized", 2);
+}
