@@ -28,7 +28,8 @@ static HUGE_PAGES_SUSPENDED: Mutex<bool> = Mutex::new(false);
 
 /// Turns transparent huge pages off for this process whenever no guest has run for a period. The
 /// allocator returns memory in pieces of 64 KiB, and the kernel would fill those holes again to make
-/// huge pages of 2 MiB, so that an idle node would stay near its peak size.
+/// huge pages of 2 MiB, so that an idle node would stay near its peak size. The allocator itself
+/// does not ask for huge pages, so this matters where the kernel is set to use them `always`.
 pub fn suspend_huge_pages_when_idle(control: &Handle) {
     // They stay off if the administrator has turned them off.
     if rustix::thread::transparent_huge_pages_are_disabled() != Ok(false) {

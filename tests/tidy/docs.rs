@@ -90,7 +90,8 @@ fn scripts_in_the_documents_can_be_run() {
         let named = words.find(|word| {
             let command = word.starts_with("scripts/") || word.starts_with("sdk/c/faasm-c");
             let path = Path::new(ROOT).join(word);
-            command && !path.is_dir() && !is_program(&path) && !word.ends_with(".sh")
+            let is_data = word.ends_with(".sh") || word.ends_with(".toml");
+            command && !path.is_dir() && !is_program(&path) && !is_data
         });
         named.map(str::to_owned)
     });

@@ -69,7 +69,7 @@ async fn a_missing_blob_reports_every_node_that_was_tried() {
     let BlobError::NotFound(of, reason) = &error else { panic!("{error}") };
     assert_eq!(*of, hash);
     assert!(
-        reason.contains("n2: blob not found") && reason.contains("n3 is not reach"),
+        reason.contains("n2: blob not found") && reason.contains("n3 is unreachable"),
         "{reason}"
     );
 }

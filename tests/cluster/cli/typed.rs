@@ -165,7 +165,7 @@ fn clusters_are_used_by_name() {
     assert!(listed.contains("*       prod") && !listed.contains("faasm_"), "{listed}");
     assert_eq!(faasm("invoke alice/echo --input there"), "there");
     assert!(faasm("ps --cluster empty").contains(&format!("{}/none", home.path().display())));
-    assert!(faasm("use prdo").contains("only Empty, local, prod"));
+    assert!(faasm("use prdo").contains("available: Empty, local, prod"));
     faasm("use empty");
     assert_eq!(faasm("invoke alice/echo --input named --cluster prod"), "named");
     assert_eq!(faasm(&format!("invoke alice/echo --input typed --data-dir {dir}")), "typed");
