@@ -5,7 +5,8 @@
 //! supported interfaces are the command line, the HTTP API and the SDKs in `sdk/`.
 //!
 //! Maintainers should start with `ARCHITECTURE.md`.
-#![doc(hidden)]
+// rustdoc does not check all links of hidden items, so `scripts/check` sets `internal_docs`.
+#![cfg_attr(not(internal_docs), doc(hidden))]
 #![allow(rustdoc::private_intra_doc_links)]
 
 pub mod actor;

@@ -1,5 +1,5 @@
 //! Reconciles the Raft configuration on the leader: tracks the health of the nodes, gets the next
-//! step from [`voters`](super::voters), and proposes it. It performs no I/O.
+//! step from [`voters`], and proposes it. It performs no I/O.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,5 +1,5 @@
 //! Reconciles the shard table on the leader: tracks the health of the nodes, gets the next changes
-//! from [`plan`](crate::consensus::shards::plan), and proposes them. Only one batch is in flight at
+//! from [`plan`], and proposes them. Only one batch is in flight at
 //! a time. Planning runs at each tick, and whenever sessions, members or shards change.
 
 use std::collections::BTreeMap;

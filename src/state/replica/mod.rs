@@ -16,7 +16,7 @@
 //!   Every node that can become primary therefore has all acknowledged writes.
 //! - A new primary surveys the members' logs, adopts the most up-to-date one, appends an empty
 //!   record in its own epoch, and serves only when that record is committed.
-//! - Records and messages carry a [`ReplicaEpoch`](crate::wire::replicas::ReplicaEpoch), which
+//! - Records and messages carry a [`ReplicaEpoch`], which
 //!   extends the shard's epoch with the primary's incarnation and attempt. A primary that restarts
 //!   within one shard epoch thus gets a higher epoch, and repeats the takeover.
 //! - A follower ignores messages from an epoch older than any that it has seen or logged. It
