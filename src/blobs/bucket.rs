@@ -1,5 +1,5 @@
 //! The client of an S3 bucket that all nodes share. An object has the same
-//! [`format`] as a blob file, and is verified in the same way.
+//! [format](mod@format) as a blob file, and is verified in the same way.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Stores each blob as a file `dir/a/abcd…` in the [`format`] of blobs. Writes are
+//! Stores each blob as a file `dir/a/abcd…` in the [format](mod@format) of blobs. Writes are
 //! atomic, and reads are verified.
 
 use std::error::Error;
