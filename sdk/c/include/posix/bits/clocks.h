@@ -1,0 +1,15 @@
+// The clocks of time.h.
+#ifndef FAASM_POSIX_BITS_CLOCKS_H
+#define FAASM_POSIX_BITS_CLOCKS_H
+
+extern const struct __clockid faasm_processor_clock, faasm_thread_clock;
+#undef CLOCK_PROCESS_CPUTIME_ID
+#undef CLOCK_THREAD_CPUTIME_ID
+#define CLOCK_PROCESS_CPUTIME_ID (&faasm_processor_clock)
+#define CLOCK_THREAD_CPUTIME_ID (&faasm_thread_clock)
+#define CLOCK_MONOTONIC_RAW CLOCK_MONOTONIC
+#define CLOCK_MONOTONIC_COARSE CLOCK_MONOTONIC
+#define CLOCK_BOOTTIME CLOCK_MONOTONIC
+#define CLOCK_REALTIME_COARSE CLOCK_REALTIME
+
+#endif
