@@ -179,6 +179,8 @@ const UNSAFE: &[&str] = &[
     "src/net/port/steering.rs",
     "src/instance/host/guest.rs",
     "src/instance/host/heap.rs",
+    "src/instance/network/readiness.rs",
+    "src/instance/network/resolve.rs",
     "src/instance/threads/futex.rs",
     "src/telemetry/allocator.rs",
 ];
