@@ -6,17 +6,7 @@
 #include_next <time.h>
 
 #include <sys/types.h>
-
-// How long the program itself has run, without its waits, as `clock` tells it; and the thread that asks.
-extern const struct __clockid faasm_processor_clock, faasm_thread_clock;
-#undef CLOCK_PROCESS_CPUTIME_ID
-#undef CLOCK_THREAD_CPUTIME_ID
-#define CLOCK_PROCESS_CPUTIME_ID (&faasm_processor_clock)
-#define CLOCK_THREAD_CPUTIME_ID (&faasm_thread_clock)
-#define CLOCK_MONOTONIC_RAW CLOCK_MONOTONIC
-#define CLOCK_MONOTONIC_COARSE CLOCK_MONOTONIC
-#define CLOCK_BOOTTIME CLOCK_MONOTONIC
-#define CLOCK_REALTIME_COARSE CLOCK_REALTIME
+#include <bits/clocks.h>
 
 #ifdef __cplusplus
 extern "C" {

@@ -8,13 +8,6 @@
 extern "C" {
 #endif
 
-typedef struct ucontext_t {
-    unsigned long uc_flags;
-    struct ucontext_t *uc_link;
-    stack_t uc_stack;
-    sigset_t uc_sigmask;
-} ucontext_t;
-
 int getcontext(ucontext_t *into);
 int setcontext(const ucontext_t *to);
 void makecontext(ucontext_t *context, void (*run)(void), int count, ...);

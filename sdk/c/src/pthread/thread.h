@@ -57,7 +57,7 @@ struct Deadline {
     clockid_t clock;
     const struct timespec *time;
 };
-#define NEVER ((struct Deadline){NULL, NULL})
+#define NEVER ((struct Deadline){.time = NULL})
 
 // The time of CLOCK_MONOTONIC so long from now.
 struct timespec __faasm_time_after(const struct timespec *time);
