@@ -3,6 +3,8 @@
 #ifndef FAASM_POSIX_PTHREAD_H
 #define FAASM_POSIX_PTHREAD_H
 
+#include <limits.h>
+
 #if __has_include_next(<pthread.h>)
 #include_next <pthread.h>
 #else
@@ -45,7 +47,6 @@ extern "C" {
 #define PTHREAD_PROCESS_PRIVATE 0
 #define PTHREAD_PROCESS_SHARED 1
 #define PTHREAD_BARRIER_SERIAL_THREAD (-1)
-#define PTHREAD_STACK_MIN 2048
 #define PTHREAD_CANCEL_ENABLE 0
 #define PTHREAD_CANCEL_DISABLE 1
 #define PTHREAD_CANCEL_DEFERRED 0

@@ -9,14 +9,17 @@ extern "C" {
 #endif
 
 void *rawmemchr(const void *memory, int byte);
+#ifdef _GNU_SOURCE
+const char *strerrordesc_np(int error);
+#endif
 
 #ifdef __cplusplus
 }
 #endif
 
-// GNU's, which changes nothing. That of libgen.h takes a `char *` and goes before it, as does a program's own.
+// The GNU basename, which does not modify its argument. It is an overload, so that a program can define its own.
 // Old C needs no declaration, and may have one without parameters.
-#if defined(__cplusplus) || __STDC_VERSION__ >= 199901L
+#if !defined(basename) && (defined(__cplusplus) || __STDC_VERSION__ >= 199901L)
 #ifdef __cplusplus
 extern "C++" {
 #endif

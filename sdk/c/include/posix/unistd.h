@@ -5,6 +5,7 @@
 
 #include_next <unistd.h>
 
+#include <bits/posix_options.h>
 #include <stddef.h>
 #include <sys/types.h>
 
@@ -81,6 +82,7 @@ int eaccess(const char *path, int mode);
 int euidaccess(const char *path, int mode);
 char *get_current_dir_name(void);
 char *getwd(char *into);
+int lockf(int fd, int command, off_t size);
 int syncfs(int fd);
 long syscall(long number, ...);
 

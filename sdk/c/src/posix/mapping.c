@@ -32,6 +32,8 @@ struct Block {
     size_t pages;
     // How many are still mapped.
     size_t left;
+    // For each page, the number of further mappings that share it. NULL until there is one.
+    uint32_t *aliases;
     unsigned char state[];
 };
 
@@ -44,6 +46,9 @@ struct View {
     char *found, *allocated;
     int fd, owns_fd;
     off_t offset;
+    // The identity of the file.
+    dev_t device;
+    ino_t inode;
 };
 
 static struct Block *blocks;
@@ -141,6 +146,7 @@ static void unmap(uintptr_t first, uintptr_t end)
         } else {
             free(each->at);
         }
+        free(each->aliases);
         free(each);
     }
 }
@@ -222,21 +228,24 @@ static int cut_views(uintptr_t first, uintptr_t end)
     return 0;
 }
 
-// Copies a part of a file into mapped memory.
-static int fill(char *at, size_t size, int protection, int flags, int fd, off_t offset)
+// Checks that a file can be mapped as requested, and returns its status.
+static int check_file(int fd, int protection, int flags, struct stat *status)
 {
-    struct stat about;
-    if ((flags & (MAP_SHARED | MAP_PRIVATE)) == 0 || offset % PAGE != 0 || offset < 0)
-        return refuse(EINVAL);
-    if (fstat(fd, &about) != 0)
+    if (fstat(fd, status) != 0)
         return -1;
-    if (S_ISDIR(about.st_mode))
-        return refuse(ENODEV);
-    if (pread(fd, at, size, offset) < 0)
-        return -1;
-    const int is_written = (flags & MAP_SHARED) && (protection & PROT_WRITE);
-    if (is_written && pwrite(fd, "", 0, 0) < 0)
+    const int mode = fcntl(fd, F_GETFL) & O_ACCMODE;
+    if (mode == O_WRONLY || ((flags & MAP_SHARED) && (protection & PROT_WRITE) && mode != O_RDWR))
         return refuse(EACCES);
+    return S_ISDIR(status->st_mode) || S_ISFIFO(status->st_mode) || S_ISSOCK(status->st_mode) ? refuse(ENODEV) : 0;
+}
+
+// Copies a part of a file into mapped memory, and registers the view.
+static int fill(struct View view, int is_written)
+{
+    char *const at = view.at;
+    const size_t size = view.size;
+    if (pread(view.fd, at, size, view.offset) < 0)
+        return errno == ESPIPE ? refuse(ENODEV) : -1;
     struct View *const made = calloc(1, sizeof *made);
     char *const found = is_written ? malloc(size) : NULL;
     if (made == NULL || (is_written && found == NULL)) {
@@ -246,8 +255,75 @@ static int fill(char *at, size_t size, int protection, int flags, int fd, off_t 
     }
     if (is_written)
         memcpy(found, at, size);
-    *made = (struct View){views, at, size, found, found, is_written ? fd : -1, 0, offset};
+    *made = view;
+    made->next = views;
+    made->found = made->allocated = found;
+    made->fd = is_written ? view.fd : -1;
     views = made;
+    return 0;
+}
+
+static struct Block *block_of(uintptr_t address)
+{
+    struct Block *block = blocks;
+    while (block != NULL && address - (uintptr_t)block->at >= block->pages * PAGE)
+        block = block->next;
+    return block;
+}
+
+// Returns a writable shared view that contains the requested part of the same file, or NULL.
+static struct View *find_containing(const struct View *request)
+{
+    for (struct View *each = views; each != NULL; each = each->next)
+        if (each->found != NULL && each->device == request->device && each->inode == request->inode &&
+            each->offset <= request->offset &&
+            request->offset + (off_t)request->size <= each->offset + (off_t)each->size)
+            return each;
+    return NULL;
+}
+
+// WebAssembly cannot map a page at two addresses. To be coherent with an existing mapping, a new one gets its address.
+static void *alias(struct View *view, const struct View *request)
+{
+    const size_t start = (size_t)(request->offset - view->offset);
+    char *const at = view->at + start;
+    struct Block *const block = block_of((uintptr_t)at);
+    if (block->aliases == NULL && (block->aliases = calloc(block->pages, sizeof *block->aliases)) == NULL)
+        return MAP_FAILED;
+    // The new mapping must also show what was written through descriptors.
+    if (msync(at, request->size, MS_SYNC) != 0)
+        return MAP_FAILED;
+    char current[PAGE];
+    for (size_t page = start; page < start + request->size; page += PAGE) {
+        const ssize_t count = pread(request->fd, current, PAGE, view->offset + (off_t)page);
+        if (count < 0)
+            return MAP_FAILED;
+        memset(current + count, 0, PAGE - (size_t)count);
+        // Other threads may be writing, so only the bytes that changed in the file are stored.
+        for (size_t byte = 0; byte < PAGE; byte++)
+            if (current[byte] != view->found[page + byte])
+                view->at[page + byte] = view->found[page + byte] = current[byte];
+    }
+    for (size_t page = 0; page < request->size / PAGE; page++)
+        block->aliases[(size_t)(at - block->at) / PAGE + page]++;
+    return at;
+}
+
+// Removes one of several mappings of a page. Returns 0 if the page has at most one.
+static int drop_alias(uintptr_t page)
+{
+    struct Block *const block = block_of(page);
+    if (block == NULL || block->aliases == NULL || block->aliases[(page - (uintptr_t)block->at) / PAGE] == 0)
+        return 0;
+    block->aliases[(page - (uintptr_t)block->at) / PAGE]--;
+    return 1;
+}
+
+static int has_aliases(uintptr_t first, uintptr_t end)
+{
+    for (const struct Block *each = blocks; each != NULL; each = each->next)
+        if (each->aliases != NULL && first < (uintptr_t)each->at + each->pages * PAGE && (uintptr_t)each->at < end)
+            return 1;
     return 0;
 }
 
@@ -256,11 +332,21 @@ void *mmap(void *address, size_t length, int protection, int flags, int fd, off_
     LOCKED(mappings);
     const uintptr_t first = (uintptr_t)address;
     const size_t size = pages_of(length) * PAGE;
-    if (length == 0 || length > SIZE_MAX - PAGE ||
+    if (length > SIZE_MAX - PAGE) {
+        errno = ENOMEM;
+        return MAP_FAILED;
+    }
+    if (length == 0 || offset % PAGE != 0 || offset < 0 || (flags & (MAP_SHARED | MAP_PRIVATE | MAP_ANONYMOUS)) == 0 ||
         ((flags & MAP_FIXED) && (first % PAGE != 0 || first == 0 || size > UINTPTR_MAX - first))) {
         errno = EINVAL;
         return MAP_FAILED;
     }
+    struct stat status = {0};
+    if (!(flags & MAP_ANONYMOUS) && check_file(fd, protection, flags, &status) != 0)
+        return MAP_FAILED;
+    struct View view = {.size = size, .fd = fd, .offset = offset, .device = status.st_dev, .inode = status.st_ino};
+    if ((flags & (MAP_SHARED | MAP_FIXED)) == MAP_SHARED && S_ISREG(status.st_mode) && find_containing(&view) != NULL)
+        return alias(find_containing(&view), &view);
     char *at = address;
     if (flags & MAP_FIXED) {
         // Over what is mapped already: there is no other place of which it is known that nothing is there.
@@ -273,7 +359,8 @@ void *mmap(void *address, size_t length, int protection, int flags, int fd, off_
             return MAP_FAILED;
         at = made->at;
     }
-    if (!(flags & MAP_ANONYMOUS) && fill(at, size, protection, flags, fd, offset) != 0) {
+    view.at = at;
+    if (!(flags & MAP_ANONYMOUS) && fill(view, (flags & MAP_SHARED) && (protection & PROT_WRITE)) != 0) {
         const int why = errno;
         unmap((uintptr_t)at, (uintptr_t)at + size);
         errno = why;
@@ -332,10 +419,10 @@ static int write_back(struct View *of, size_t from, size_t to)
 int msync(void *address, size_t length, int flags)
 {
     LOCKED(mappings);
-    (void)flags;
     const uintptr_t first = (uintptr_t)address;
     int result = 0;
-    if (first % PAGE != 0 || length > UINTPTR_MAX - first)
+    if (first % PAGE != 0 || length > UINTPTR_MAX - first || (flags & ~(MS_SYNC | MS_ASYNC | MS_INVALIDATE)) != 0 ||
+        ((flags & MS_SYNC) && (flags & MS_ASYNC)))
         return refuse(EINVAL);
     for (struct View *each = views; each != NULL; each = each->next)
         if (write_back(each, before(each->at, each->size, first), before(each->at, each->size, first + length)) != 0)
@@ -351,9 +438,14 @@ int munmap(void *address, size_t length)
         return refuse(EINVAL);
     const uintptr_t end = first + pages_of(length) * PAGE;
     const int result = msync(address, end - first, MS_SYNC);
-    if (cut_views(first, end) != 0)
-        return -1;
-    unmap(first, end);
+    const size_t step = has_aliases(first, end) ? PAGE : end - first;
+    for (uintptr_t at = first; at < end; at += step) {
+        if (step == PAGE && drop_alias(at))
+            continue;
+        if (cut_views(at, at + step) != 0)
+            return -1;
+        unmap(at, at + step);
+    }
     return result;
 }
 

@@ -23,7 +23,6 @@
 #include <termios.h>
 #include <time.h>
 #include <ucontext.h>
-#include <ulimit.h>
 #include <unistd.h>
 #include <wordexp.h>
 
@@ -64,19 +63,6 @@ int posix_spawnp(pid_t *__restrict, const char *__restrict, const posix_spawn_fi
     return ENOSYS;
 }
 
-// What only describes a process that is never made.
-#define DESCRIBED(name, ...)                                                                      \
-    int name(__VA_ARGS__) { return 0; }
-DESCRIBED(posix_spawnattr_init, posix_spawnattr_t *)
-DESCRIBED(posix_spawnattr_destroy, posix_spawnattr_t *)
-DESCRIBED(posix_spawnattr_setflags, posix_spawnattr_t *, short)
-DESCRIBED(posix_spawn_file_actions_init, posix_spawn_file_actions_t *)
-DESCRIBED(posix_spawn_file_actions_destroy, posix_spawn_file_actions_t *)
-DESCRIBED(posix_spawn_file_actions_addopen, posix_spawn_file_actions_t *__restrict, int,
-          const char *__restrict, int, mode_t)
-DESCRIBED(posix_spawn_file_actions_addclose, posix_spawn_file_actions_t *, int)
-DESCRIBED(posix_spawn_file_actions_adddup2, posix_spawn_file_actions_t *, int, int)
-
 // Memory and messages that processes share.
 FAILS(-1, ENOSYS, key_t, ftok, const char *, int)
 REFUSED(shmget, key_t, size_t, int)
@@ -98,11 +84,10 @@ REFUSED(mq_setattr, mqd_t, const struct mq_attr *__restrict, struct mq_attr *__r
 REFUSED(mq_notify, mqd_t, const struct sigevent *)
 REFUSED(mq_send, mqd_t, const char *, size_t, unsigned)
 FAILS(-1, ENOSYS, ssize_t, mq_receive, mqd_t, char *, size_t, unsigned *)
-REFUSED(memfd_create, const char *, unsigned)
 REFUSED(mincore, void *, size_t, unsigned char *)
 
 // Pairs of sockets, and the machine's interfaces.
-REFUSED(socketpair, int, int, int, int *)
+__attribute__((weak)) REFUSED(socketpair, int, int, int, int *)
 REFUSED(getifaddrs, struct ifaddrs **)
 void freeifaddrs(struct ifaddrs *) {}
 FAILS(0, ENODEV, unsigned, if_nametoindex, const char *)
@@ -140,12 +125,11 @@ int clock_getcpuclockid(pid_t, clockid_t *) { return ENOSYS; }
 // The machine and its file system.
 NOT_ALLOWED(sethostname, const char *, size_t)
 NOT_ALLOWED(chroot, const char *)
-REFUSED(fchdir, int)
+__attribute__((weak)) REFUSED(fchdir, int)
 __attribute__((weak)) REFUSED(statvfs, const char *__restrict, struct statvfs *__restrict)
 __attribute__((weak)) REFUSED(fstatvfs, int, struct statvfs *)
-REFUSED(statfs, const char *, struct statfs *)
-REFUSED(fstatfs, int, struct statfs *)
-FAILS(-1, ENOSYS, long, ulimit, int, ...)
+__attribute__((weak)) REFUSED(statfs, const char *, struct statfs *)
+__attribute__((weak)) REFUSED(fstatfs, int, struct statfs *)
 unsigned long getauxval(unsigned long) { return 0; }
 
 // Other stacks, and what is on this one.

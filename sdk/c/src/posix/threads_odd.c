@@ -10,9 +10,17 @@
 
 WEAK int pthread_atfork(void (*prepare)(void), void (*parent)(void), void (*child)(void)) { return 0; }
 
-WEAK int pthread_setconcurrency(int level) { return 0; }
+static int concurrency;
 
-WEAK int pthread_getconcurrency(void) { return 0; }
+WEAK int pthread_setconcurrency(int level)
+{
+    if (level < 0)
+        return EINVAL;
+    concurrency = level;
+    return 0;
+}
+
+WEAK int pthread_getconcurrency(void) { return concurrency; }
 
 WEAK int pthread_attr_setaffinity_np(pthread_attr_t *attributes, size_t size, const cpu_set_t *set) { return 0; }
 
@@ -23,13 +31,13 @@ WEAK int pthread_setschedprio(pthread_t thread, int priority) { return priority 
 WEAK int pthread_getschedparam(pthread_t thread, int *__restrict policy,
                                struct sched_param *__restrict how)
 {
-    *policy = SCHED_OTHER;
+    *policy = sched_getscheduler(0);
     return sched_getparam(0, how);
 }
 
 WEAK int pthread_setschedparam(pthread_t thread, int policy, const struct sched_param *how)
 {
-    return sched_setscheduler(0, policy, how) == 0 ? 0 : EPERM;
+    return sched_setscheduler(0, policy, how) == 0 ? 0 : errno;
 }
 
 WEAK int pthread_yield(void) { return sched_yield(); }

@@ -12,4 +12,20 @@ extern const struct __clockid faasm_processor_clock, faasm_thread_clock;
 #define CLOCK_BOOTTIME CLOCK_MONOTONIC
 #define CLOCK_REALTIME_COARSE CLOCK_REALTIME
 
+#ifdef _GNU_SOURCE
+#define __NEED_locale_t
+#include <bits/alltypes.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+char *strptime_l(const char *__restrict input, const char *__restrict format, struct tm *__restrict time,
+                 locale_t locale);
+
+#ifdef __cplusplus
+}
+#endif
+#endif
+
 #endif

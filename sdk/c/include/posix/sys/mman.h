@@ -19,6 +19,10 @@
 #define MREMAP_FIXED 2
 #endif
 
+#ifndef MFD_CLOEXEC
+#define MFD_CLOEXEC 0x0001U
+#endif
+
 #ifdef __cplusplus
 extern "C" {
 #endif
