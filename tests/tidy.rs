@@ -170,6 +170,7 @@ const BELOW_BASE: &[&str] = &[
 const UNSAFE: &[&str] = &[
     "src/instance/deserialize.rs",
     "src/instance/memory/mapping.rs",
+    "src/instance/memory/native_stack.rs",
     "src/instance/memory/touched.rs",
     "src/instance/memory/reset.rs",
     "src/instance/memory/copying.rs",
