@@ -27,6 +27,11 @@ int mkostemps(char *name, int suffix, int flags);
 char *canonicalize_file_name(const char *path);
 void qsort_r(void *items, size_t count, size_t size,
              int (*compare)(const void *, const void *, void *), void *argument);
+#if defined(_GNU_SOURCE) || defined(_BSD_SOURCE)
+int rpmatch(const char *response);
+long long strtoq(const char *__restrict text, char **__restrict end, int base);
+unsigned long long strtouq(const char *__restrict text, char **__restrict end, int base);
+#endif
 int on_exit(void (*run)(int, void *), void *argument);
 
 struct random_data {

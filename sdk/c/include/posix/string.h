@@ -11,6 +11,14 @@ extern "C" {
 void *rawmemchr(const void *memory, int byte);
 #ifdef _GNU_SOURCE
 const char *strerrordesc_np(int error);
+#define strndupa(text, max)                                                                       \
+    (__extension__({                                                                              \
+        const char *__text = (text);                                                              \
+        const size_t __length = strnlen(__text, (max));                                           \
+        char *__copy = (char *)__builtin_alloca(__length + 1);                                    \
+        __copy[__length] = '\0';                                                                  \
+        (char *)memcpy(__copy, __text, __length);                                                 \
+    }))
 #endif
 
 #ifdef __cplusplus

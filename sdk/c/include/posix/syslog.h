@@ -18,7 +18,16 @@ extern "C" {
 #define LOG_DEBUG 7
 #define LOG_KERN (0 << 3)
 #define LOG_USER (1 << 3)
+#define LOG_MAIL (2 << 3)
 #define LOG_DAEMON (3 << 3)
+#define LOG_AUTH (4 << 3)
+#define LOG_SYSLOG (5 << 3)
+#define LOG_LPR (6 << 3)
+#define LOG_NEWS (7 << 3)
+#define LOG_UUCP (8 << 3)
+#define LOG_CRON (9 << 3)
+#define LOG_AUTHPRIV (10 << 3)
+#define LOG_FTP (11 << 3)
 #define LOG_LOCAL0 (16 << 3)
 #define LOG_LOCAL1 (17 << 3)
 #define LOG_LOCAL2 (18 << 3)
@@ -33,6 +42,10 @@ extern "C" {
 #define LOG_NDELAY 8
 #define LOG_NOWAIT 16
 #define LOG_PERROR 32
+#define LOG_PRIMASK 7
+#define LOG_FACMASK 0x3f8
+#define LOG_FAC(priority) (((priority) & LOG_FACMASK) >> 3)
+#define LOG_MAKEPRI(facility, priority) ((facility) | (priority))
 #define LOG_PRI(priority) ((priority) & 7)
 #define LOG_MASK(priority) (1 << (priority))
 #define LOG_UPTO(priority) ((1 << ((priority) + 1)) - 1)

@@ -86,6 +86,25 @@ int lockf(int fd, int command, off_t size);
 int syncfs(int fd);
 long syscall(long number, ...);
 
+#ifdef _GNU_SOURCE
+int getresuid(uid_t *real, uid_t *effective, uid_t *saved);
+int getresgid(gid_t *real, gid_t *effective, gid_t *saved);
+int setresuid(uid_t real, uid_t effective, uid_t saved);
+int setresgid(gid_t real, gid_t effective, gid_t saved);
+int group_member(gid_t gid);
+void closefrom(int lowest);
+ssize_t copy_file_range(int from, off_t *from_offset, int to, off_t *to_offset, size_t length, unsigned flags);
+
+#define TEMP_FAILURE_RETRY(call)                                                                  \
+    (__extension__({                                                                              \
+        __typeof__(call) __result;                                                                \
+        do                                                                                        \
+            __result = (call);                                                                    \
+        while (__result == -1 && errno == EINTR);                                                 \
+        __result;                                                                                 \
+    }))
+#endif
+
 #ifdef __cplusplus
 }
 #endif

@@ -92,6 +92,12 @@ pid_t waitpid(pid_t pid, int *status, int options)
     return refuse(ECHILD);
 }
 
+int waitid(idtype_t type, id_t id, siginfo_t *info, int options)
+{
+    (void)type, (void)id, (void)info;
+    return refuse(options & (WEXITED | WSTOPPED | WCONTINUED) ? ECHILD : EINVAL);
+}
+
 // Each rank has a number of its own.
 pid_t getpid(void)
 {

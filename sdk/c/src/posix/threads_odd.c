@@ -2,7 +2,6 @@
 #define _GNU_SOURCE
 #include <errno.h>
 #include <pthread.h>
-#include <semaphore.h>
 
 #pragma clang diagnostic ignored "-Wunused-parameter"
 // Some libcs have these.
@@ -59,22 +58,4 @@ WEAK int pthread_getcpuclockid(pthread_t thread, clockid_t *clock)
         return ENOENT;
     *clock = CLOCK_THREAD_CPUTIME_ID;
     return 0;
-}
-
-WEAK sem_t *sem_open(const char *name, int flags, ...)
-{
-    errno = ENOSYS;
-    return SEM_FAILED;
-}
-
-WEAK int sem_close(sem_t *semaphore)
-{
-    errno = EINVAL;
-    return -1;
-}
-
-WEAK int sem_unlink(const char *name)
-{
-    errno = ENOENT;
-    return -1;
 }

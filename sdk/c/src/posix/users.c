@@ -1,4 +1,5 @@
 // The one user and the one group.
+#define _GNU_SOURCE
 #include <errno.h>
 #include <grp.h>
 #include <pwd.h>
@@ -27,9 +28,36 @@ int seteuid(uid_t uid) { return setuid(uid); }
 
 int setegid(gid_t gid) { return setgid(gid); }
 
-int setreuid(uid_t real, uid_t effective) { return setuid(real) == 0 ? setuid(effective) : -1; }
+// An id of -1 leaves the current one unchanged.
+static int is_kept(id_t id, id_t current) { return id == (id_t)-1 || id == current; }
 
-int setregid(gid_t real, gid_t effective) { return setgid(real) == 0 ? setgid(effective) : -1; }
+int setresuid(uid_t real, uid_t effective, uid_t saved)
+{
+    return is_kept(real, getuid()) && is_kept(effective, getuid()) && is_kept(saved, getuid()) ? 0 : refuse(EPERM);
+}
+
+int setresgid(gid_t real, gid_t effective, gid_t saved)
+{
+    return is_kept(real, getgid()) && is_kept(effective, getgid()) && is_kept(saved, getgid()) ? 0 : refuse(EPERM);
+}
+
+int setreuid(uid_t real, uid_t effective) { return setresuid(real, effective, (uid_t)-1); }
+
+int setregid(gid_t real, gid_t effective) { return setresgid(real, effective, (gid_t)-1); }
+
+int getresuid(uid_t *real, uid_t *effective, uid_t *saved)
+{
+    *real = *effective = *saved = getuid();
+    return 0;
+}
+
+int getresgid(gid_t *real, gid_t *effective, gid_t *saved)
+{
+    *real = *effective = *saved = getgid();
+    return 0;
+}
+
+int group_member(gid_t gid) { return gid == getgid(); }
 
 int getgroups(int count, gid_t *into)
 {

@@ -10,9 +10,13 @@ extern "C" {
 
 #define MSG_NOERROR 010000
 
+typedef unsigned long msgqnum_t, msglen_t;
 struct msqid_ds {
     struct ipc_perm msg_perm;
-    unsigned long msg_qnum, msg_qbytes;
+    msgqnum_t msg_qnum;
+    msglen_t msg_qbytes;
+    pid_t msg_lspid, msg_lrpid;
+    time_t msg_stime, msg_rtime, msg_ctime;
 };
 
 int msgget(key_t key, int flags);

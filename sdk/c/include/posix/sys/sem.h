@@ -9,10 +9,19 @@ extern "C" {
 #endif
 
 #define SEM_UNDO 0x1000
+#define GETPID 11
 #define GETVAL 12
 #define GETALL 13
+#define GETNCNT 14
+#define GETZCNT 15
 #define SETVAL 16
 #define SETALL 17
+
+struct semid_ds {
+    struct ipc_perm sem_perm;
+    unsigned short sem_nsems;
+    time_t sem_otime, sem_ctime;
+};
 
 struct sembuf {
     unsigned short sem_num;

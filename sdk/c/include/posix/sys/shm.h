@@ -13,6 +13,7 @@ extern "C" {
 #define SHM_W 0200
 #define SHM_RDONLY 010000
 #define SHM_RND 020000
+#define SHMLBA 4096
 
 typedef unsigned long shmatt_t;
 struct shmid_ds {

@@ -1,0 +1,64 @@
+// strtol and its variants. As in glibc, errno is unchanged if there are no digits; the libc's would set EINVAL, which
+// programs take for a malformed number where they expect the end of a list.
+#include <ctype.h>
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdbool.h>
+#include <stdlib.h>
+
+#define MAX_BASE 36
+
+static int digit_value(char character)
+{
+    const unsigned digit = (unsigned)character - '0', letter = (unsigned)(character | 0x20) - 'a';
+    return digit < 10 ? (int)digit : letter < 26 ? (int)letter + 10 : MAX_BASE;
+}
+
+// `max` is the greatest value of the result type.
+static unsigned long long scan(const char *text, char **end, int base, unsigned long long max, bool is_signed)
+{
+    if (end != NULL)
+        *end = (char *)text;
+    if (base < 0 || base == 1 || base > MAX_BASE) {
+        errno = EINVAL;
+        return 0;
+    }
+    while (isspace((unsigned char)*text))
+        text++;
+    const bool is_negative = *text == '-';
+    text += *text == '-' || *text == '+';
+    if ((base == 0 || base == 16) && text[0] == '0' && (text[1] | 0x20) == 'x' && digit_value(text[2]) < 16) {
+        text += 2;
+        base = 16;
+    } else if (base == 0) {
+        base = *text == '0' ? 8 : 10;
+    }
+    const char *const digits = text;
+    const unsigned long long limit = max + (is_signed && is_negative), cutoff = limit / (unsigned)base;
+    unsigned long long value = 0;
+    bool overflows = false;
+    for (int digit; (digit = digit_value(*text)) < base; text++) {
+        overflows |= value > cutoff || (unsigned)digit > limit - value * (unsigned)base;
+        value = value * (unsigned)base + (unsigned)digit;
+    }
+    if (end != NULL && text != digits)
+        *end = (char *)text;
+    if (overflows) {
+        errno = ERANGE;
+        return limit;
+    }
+    return is_negative ? -value : value;
+}
+
+#define CONVERSION(type, name, max, is_signed)                                                    \
+    type name(const char *__restrict text, char **__restrict end, int base)                       \
+    {                                                                                             \
+        return (type)scan(text, end, base, max, is_signed);                                       \
+    }
+CONVERSION(long, strtol, LONG_MAX, true)
+CONVERSION(long long, strtoll, LLONG_MAX, true)
+CONVERSION(intmax_t, strtoimax, INTMAX_MAX, true)
+CONVERSION(unsigned long, strtoul, ULONG_MAX, false)
+CONVERSION(unsigned long long, strtoull, ULLONG_MAX, false)
+CONVERSION(uintmax_t, strtoumax, UINTMAX_MAX, false)
