@@ -1,4 +1,4 @@
-// pthread_create for a program without threads. threads.sh knows by its text that a program would make some.
+// pthread_create for a program that is linked without threads.
 #include <errno.h>
 #include <pthread.h>
 #include <unistd.h>
@@ -7,8 +7,8 @@
 int pthread_create(pthread_t *__restrict thread, const pthread_attr_t *__restrict attributes,
                    void *(*run)(void *), void *__restrict argument)
 {
-    static const char text[] = "pthread_create: cannot create a thread: this program was built without threads. "
-                               "Compile and link it with -pthread\n";
+    static const char text[] = "pthread_create: cannot create a thread: this program was linked without threads; "
+                               "see the warning from the link step\n";
     static int told;
     (void)thread, (void)attributes, (void)run, (void)argument;
     if (!told)

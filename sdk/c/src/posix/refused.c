@@ -17,8 +17,6 @@
 #include <sys/sem.h>
 #include <sys/shm.h>
 #include <sys/socket.h>
-#include <sys/statfs.h>
-#include <sys/statvfs.h>
 #include <sys/time.h>
 #include <termios.h>
 #include <time.h>
@@ -125,11 +123,6 @@ int clock_getcpuclockid(pid_t, clockid_t *) { return ENOSYS; }
 // The machine and its file system.
 NOT_ALLOWED(sethostname, const char *, size_t)
 NOT_ALLOWED(chroot, const char *)
-__attribute__((weak)) REFUSED(fchdir, int)
-__attribute__((weak)) REFUSED(statvfs, const char *__restrict, struct statvfs *__restrict)
-__attribute__((weak)) REFUSED(fstatvfs, int, struct statvfs *)
-__attribute__((weak)) REFUSED(statfs, const char *, struct statfs *)
-__attribute__((weak)) REFUSED(fstatfs, int, struct statfs *)
 unsigned long getauxval(unsigned long) { return 0; }
 
 // Other stacks, and what is on this one.

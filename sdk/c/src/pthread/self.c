@@ -51,16 +51,6 @@ void _pthread_cleanup_pop(struct __ptcb *cleanup, int now)
         cleanup->__f(cleanup->__x);
 }
 
-int pthread_cancel(pthread_t thread)
-{
-    thread->is_cancelled = 1;
-    if (thread != __faasm_self)
-        __faasm_interrupt(thread);
-    else if (thread->cancel_type == PTHREAD_CANCEL_ASYNCHRONOUS)
-        pthread_testcancel();
-    return 0;
-}
-
 void pthread_testcancel(void)
 {
     if (__faasm_self->is_cancelled && __faasm_self->cancel_state == PTHREAD_CANCEL_ENABLE)
