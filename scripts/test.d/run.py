@@ -80,6 +80,13 @@ def build() -> dict[str, Path]:
     return binaries
 
 
+def build_sdk_library() -> None:
+    """Compiles the SDK library now, so that no test with a deadline waits for it."""
+    for options in ([], ["-pthread"]):
+        command = [str(ROOT / "sdk/c/faasm-cc"), *options, "-x", "c", "-", "-o", os.devnull]
+        subprocess.run(command, input=b"int main(void) { return 0; }", check=True)
+
+
 def tests_of(binary: str, path: Path) -> list[Test]:
     """All tests of a binary."""
     done = subprocess.run([path, "--list", "--format", "terse"], cwd=ROOT, capture_output=True, text=True, check=True)
@@ -187,6 +194,7 @@ def main() -> int:
     for name in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
         signal.signal(name, signal.SIG_DFL)
     binaries = build()
+    build_sdk_library()
     # What building leaves to be written would be in the way of each fsync that the tests wait for.
     os.sync()
     tests = [test for binary, path in binaries.items() for test in tests_of(binary, path)]

@@ -10,7 +10,7 @@ set(CMAKE_CXX_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpicxx")
 set(MPIEXEC_EXECUTABLE "${CMAKE_CURRENT_LIST_DIR}/bin/mpiexec" CACHE FILEPATH "")
 set(CMAKE_CROSSCOMPILING_EMULATOR "${CMAKE_CURRENT_LIST_DIR}/bin/mpiexec")
 
-# Else FindThreads finds pthread_create in the libc, which makes no thread, and gives no option.
+# Makes FindThreads add -pthread, with which a program that also uses dlopen keeps its threads.
 set(CMAKE_HAVE_LIBC_PTHREAD FALSE CACHE INTERNAL "")
 set(THREADS_PREFER_PTHREAD_FLAG TRUE)
 

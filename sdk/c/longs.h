@@ -1,4 +1,4 @@
-// For faasm-cc alone: has clang say where longs are read from files and written to them.
+// The compiler driver includes this to find where longs are read from files and written to them.
 #include <stdio.h>
 
 #define FAASM_WARNS                                                                               \

@@ -61,6 +61,7 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use self::exit::{CliResult, ExitCodes};
+use self::sdk::cc::Wrapper;
 use crate::api::calls::ErrorBody;
 
 /// Run WebAssembly functions on a cluster of peer nodes.
@@ -176,7 +177,11 @@ enum Command {
 
 /// Parses and runs the command line. [`exit::HELP`] lists the exit codes.
 pub fn main() -> ExitCode {
-    let line = compat::normalize_args(&mut Cli::command(), std::env::args_os().collect());
+    let line: Vec<_> = std::env::args_os().collect();
+    if let Some(code) = sdk::compile_directly(&line) {
+        return ExitCode::from(code);
+    }
+    let line = compat::normalize_args(&mut Cli::command(), line);
     let cli = match parse(line) {
         Ok(cli) => cli,
         Err(error) => {
@@ -248,10 +253,10 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Run(args) => return project::run::run(globals, &args),
         Command::Dev(args) => project::dev::run(globals, &args),
         Command::Setup(args) => sdk::setup(&args),
-        Command::Cc(args) => sdk::compile("faasm-cc", &args),
-        Command::Cxx(args) => sdk::compile("faasm-c++", &args),
-        Command::Mpicc(args) => sdk::compile("faasm-mpicc", &args),
-        Command::Mpicxx(args) => sdk::compile("faasm-mpic++", &args),
+        Command::Cc(args) => return Ok(sdk::compile(Wrapper::CC, &args)),
+        Command::Cxx(args) => return Ok(sdk::compile(Wrapper::CXX, &args)),
+        Command::Mpicc(args) => return Ok(sdk::compile(Wrapper::MPICC, &args)),
+        Command::Mpicxx(args) => return Ok(sdk::compile(Wrapper::MPICXX, &args)),
         Command::Sdk(args) => sdk::locate(&args),
         Command::Completion(args) => manual::completion(Cli::command(), &args),
         Command::Man(args) => manual::man(Cli::command(), &args),

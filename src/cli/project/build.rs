@@ -61,6 +61,8 @@ fn build_with_clang(project: &Project, sources: &[PathBuf]) -> CliResult<Vec<u8>
     let module = scratch.path().join(format!("{}.wasm", project.name.name));
     let wrapper = if project.ranks.is_some() { "sdk/c/faasm-mpicc" } else { "sdk/c/faasm-cc" };
     let mut command = sdk::script(wrapper)?;
+    // If the build is interrupted, its temporary files are removed with the scratch directory.
+    command.env("TMPDIR", scratch.path());
     command.args(console::colors_enabled_stderr().then_some("-fcolor-diagnostics"));
     // Prevent file names from being parsed as options.
     command.args(sources.iter().map(|source| Path::new(".").join(source)));
@@ -100,6 +102,7 @@ fn build_with_shell(project: &Project, line: &str) -> CliResult<Vec<u8>> {
     let mpi = if project.ranks.is_some() { "mpi" } else { "" };
     let mut command = Command::new("sh");
     command.args(["-c", line]).stdout(std::io::stderr()).stderr(Stdio::inherit());
+    command.env("FAASM", sdk::files::this_program()?);
     command.env("CC", sdk.join(format!("faasm-{mpi}cc")));
     command.env("CXX", sdk.join(format!("faasm-{mpi}c++")));
     run_tool(project, &mut command)?;

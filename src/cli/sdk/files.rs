@@ -6,10 +6,12 @@ use std::os::unix::fs::{OpenOptionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use super::cache::{self, ScratchDirectory};
-use crate::cli::exit::CliResult;
+use crate::cli::exit::{CliError, CliResult};
 
 // `FILES` and `LINKS`, by their paths in the repository: see `scripts/package.d/embed_sdk.rs`.
 include!(concat!(env!("OUT_DIR"), "/sdk.rs"));
+
+const PROGRAM_LINK: &str = "faasm";
 
 /// The embedded files under a directory, with paths relative to it.
 pub fn files_under(directory: &str) -> impl Iterator<Item = (&'static str, &'static [u8])> {
@@ -19,13 +21,14 @@ pub fn files_under(directory: &str) -> impl Iterator<Item = (&'static str, &'sta
 }
 
 /// Unpacks any missing files and returns their root directory. Its name is a hash of the contents,
-/// so that different versions of faasm do not conflict.
+/// so that different versions of faasm do not conflict. It also holds a link to this program, by
+/// which the SDK's wrappers find it.
 pub fn ensure_unpacked() -> CliResult<PathBuf> {
     let root = cache::cache_dir()?.join(format!("sdk-{:016x}", fingerprint()));
     let is_missing = |path: &str| fs::symlink_metadata(root.join(path)).is_err();
     let files: Vec<_> = FILES.iter().filter(|(path, _)| is_missing(path)).collect();
     let links: Vec<_> = LINKS.iter().filter(|(path, _)| is_missing(path)).collect();
-    if files.is_empty() && links.is_empty() {
+    if files.is_empty() && links.is_empty() && root.join(PROGRAM_LINK).exists() {
         return Ok(root);
     }
     // Each file is written to a temporary path and renamed, because `make -j` runs many of these
@@ -41,7 +44,13 @@ pub fn ensure_unpacked() -> CliResult<PathBuf> {
     };
     files.iter().try_for_each(|(path, bytes)| install(path, write(&temporary, bytes)))?;
     links.iter().try_for_each(|(path, target)| install(path, symlink(target, &temporary)))?;
+    install(PROGRAM_LINK, symlink(this_program()?, &temporary))?;
     Ok(root)
+}
+
+pub fn this_program() -> CliResult<PathBuf> {
+    std::env::current_exe()
+        .map_err(|error| CliError::local(format!("failed to locate this program: {error}")))
 }
 
 /// Scripts are recognized by their shebang, because not every source distribution preserves the

@@ -1,7 +1,8 @@
-//! `faasm cc`, `c++`, `mpicc`, `mpic++`, `setup` and `sdk`. These run scripts of the SDK, which is
-//! embedded in this binary ([`files`]) and unpacked into the [`cache`].
+//! `faasm cc`, `c++`, `mpicc`, `mpic++`, `setup` and `sdk`. The SDK is embedded in this binary
+//! ([`files`]) and unpacked into the [`cache`], where the compiler driver ([`cc`]) uses it.
 
 pub mod cache;
+pub mod cc;
 pub mod files;
 
 use std::ffi::OsString;
@@ -12,6 +13,7 @@ use clap::{Args, ValueEnum};
 
 use super::exit::{CliError, CliResult};
 use super::out;
+use cc::Wrapper;
 
 /// The language of a function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -27,8 +29,14 @@ pub enum Language {
 /// Arguments of `faasm cc` and the other compilers.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The default optimization level is -O2; -g keeps debug information. --print-toolchain shows which
-compiler and libc are used.
+The options are those of gcc and clang; options for native processors and linkers are ignored. The
+defaults are -O2 and SIMD (-mno-simd128 disables it), and -g keeps debug information.
+
+  -###                print the commands instead of running them
+  --print-toolchain   print which compiler and libc are used; WASI_SDK_PATH selects a wasi-sdk
+  -show, --showme     print the underlying compiler command (mpicc and mpic++ only)
+
+A program that starts threads gets them. FAASM_CC_THREADS=yes or no overrides this.
 
 Examples:
   faasm cc hello.c -o hello.wasm
@@ -79,7 +87,7 @@ pub struct SdkArgs {}
 /// A command that runs an embedded script, given its path in the repository.
 pub fn script(path: &str) -> CliResult<Command> {
     let mut command = Command::new(files::ensure_unpacked()?.join(path));
-    command.env("FAASM_CACHE", cache::cache_dir()?);
+    command.env("FAASM_CACHE", cache::cache_dir()?).env("FAASM", files::this_program()?);
     Ok(command)
 }
 
@@ -87,9 +95,26 @@ pub fn spawn_error(command: &Command, error: &std::io::Error) -> CliError {
     CliError::local(format!("failed to run {}: {error}", command.get_program().display()))
 }
 
-/// Replaces this process with a compiler wrapper from `sdk/c`; returns only on failure.
-pub fn compile(wrapper: &str, args: &CompilerArgs) -> CliResult<()> {
-    replace_process(script(&format!("sdk/c/{wrapper}"))?.args(&args.args))
+/// Runs the compiler driver and returns its exit code.
+pub fn compile(wrapper: Wrapper, args: &CompilerArgs) -> u8 {
+    cc::main(wrapper, &args.args)
+}
+
+/// Runs a compiler command without building the parser for all other commands, because a build may
+/// run thousands. Returns `None` for other commands, and for those that may start with an option of
+/// faasm itself.
+pub fn compile_directly(line: &[OsString]) -> Option<u8> {
+    let [_, command, args @ ..] = line else { return None };
+    let wrapper = match command.to_str()? {
+        "cc" => Wrapper::CC,
+        "c++" => Wrapper::CXX,
+        "mpicc" => Wrapper::MPICC,
+        "mpic++" => Wrapper::MPICXX,
+        _ => return None,
+    };
+    let first = args.first()?;
+    let is_ours = first == "-h" || first.as_encoded_bytes().starts_with(b"--");
+    (!is_ours).then(|| cc::main(wrapper, args))
 }
 
 /// Replaces this process with the toolchain installer; returns only on failure.

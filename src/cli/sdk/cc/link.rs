@@ -1,0 +1,365 @@
+//! Links a program or a shared library.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use super::args::{Stage, response_file};
+use super::common_symbols;
+use super::dynamic::{self, LinkInputs};
+use super::error::{CcError, CcResult};
+use super::flags::BuildContext;
+use super::library::{LibraryVariant, ObjectGroup, SdkLibrary};
+use super::objects::symbols::{self, ObjectSymbols};
+use super::objects::{self, LinkerInputs, ThreadLocals, archive};
+use super::process::{Invocation, joined, read_file, write_file};
+use super::threading::{OPENMP_PREFIX, ThreadFacts};
+
+/// The size of the main thread's stack, which is that of Linux. `--stack-first` puts the stack at
+/// address 0, so that an overflow traps. The extra 66 KiB put its top into the same page as the
+/// first data, which saves a small function a page and a page table.
+const STACK_BYTES: u32 = (8 << 20) + (66 << 10);
+
+/// The runtime needs these exports: calls are chained through the table, libraries are loaded
+/// beside the program, and the host allocates with the program's `malloc`.
+const PROGRAM_OPTIONS: &str =
+    "-Wl,--export-all,--export=__stack_pointer,--export-table,--growable-table,--stack-first";
+/// The interface of wasi-threads. The node limits the growth of the memory.
+const THREAD_OPTIONS: &str = "-Wl,--import-memory,--export-memory,--shared-memory,\
+    --max-memory=4294967296,--undefined=sysconf,--wrap=sysconf";
+/// A library takes the libc and the C++ library from the program that loads it.
+const SHARED_LIBRARY_OPTIONS: &str = "-Wl,--no-entry,--experimental-pic,\
+    --unresolved-symbols=import-dynamic,--export-dynamic,--export-if-defined=__wasm_call_ctors";
+const SYSTEM_LIBRARIES: [&str; 7] =
+    ["-lc", "-lm", "-lrt", "-lutil", "-lpthread", "-lc++", "-lc++abi"];
+const EMULATIONS: [&str; 4] = [
+    "-lwasi-emulated-signal",
+    "-lwasi-emulated-process-clocks",
+    "-lwasi-emulated-getpid",
+    "-lwasi-emulated-mman",
+];
+/// Makes undefined functions imports. Calling one aborts the call with an error that names it.
+const IMPORT_UNDEFINED: &str = "-Wl,--import-undefined";
+
+/// The objects of the SDK that libraries cannot use, because linking them changes how a program
+/// starts.
+const PRIVATE_OBJECTS: [&str; 5] = ["main.c", "main_of_three.c", "jump.c", "tags.c", "streams.cpp"];
+
+pub struct LinkStep<'a> {
+    context: &'a BuildContext,
+    inputs: LinkerInputs,
+    mode: LinkMode,
+    /// Commands that generate objects for the link.
+    preparations: Vec<Invocation>,
+    linker: Invocation,
+    /// The functions that may stay undefined without a warning, if others are tolerated at all.
+    expected_imports: Option<BTreeSet<String>>,
+}
+
+/// What the objects and the options require of a link.
+#[derive(Debug, Clone, Copy)]
+struct LinkMode {
+    threaded: bool,
+    exceptions: bool,
+    /// Whether the program loads libraries, which may need anything from the libc and the SDK.
+    loads_libraries: bool,
+    has_serial_openmp: bool,
+}
+
+impl<'a> LinkStep<'a> {
+    pub fn new(
+        context: &'a BuildContext,
+        mut inputs: LinkerInputs,
+        exceptions: bool,
+    ) -> CcResult<Self> {
+        let (request, toolchain) = (&context.request, &context.toolchain);
+        let objects = inputs.resolve(request);
+        let has_libraries = !inputs.shared_libraries().is_empty();
+        let decision =
+            ThreadFacts::new(request, &objects, toolchain.threads.is_some(), has_libraries)
+                .decide()?;
+        decision.warning.inspect(|warning| context.warn(warning));
+        let threaded = decision.threaded;
+        let mode = LinkMode {
+            threaded,
+            exceptions: exceptions && request.has_cxx(),
+            loads_libraries: !threaded
+                && (has_libraries || objects.needs_any(&["dlopen", "dlsym"])),
+            has_serial_openmp: !threaded && objects.needs_prefix(OPENMP_PREFIX),
+        };
+        let common_symbols = common_symbols::largest_definitions(&objects.uneven_common_symbols());
+        let linker = context
+            .user_clang(threaded, exceptions)
+            .args_if(toolchain.has_recent_linker(), &["--no-wasm-opt"])
+            .args_if(!request.debug_info, &["-Wl,--strip-debug"])
+            // As with shared system libraries, a program may define what they also define.
+            .args_if(
+                toolchain.has_recent_linker() && !objects.has_duplicates,
+                &["-Wl,--allow-multiple-definition"],
+            )
+            // The node repairs such a call, for which it needs the otherwise unused callee.
+            .args_if(objects.find(|it| it.has_invalid_calls).is_some(), &["-Wl,--no-gc-sections"])
+            .arg("-o")
+            .arg(request.module_path());
+        if mode.has_serial_openmp {
+            for (_, path) in SdkLibrary::get(context, LibraryVariant::SerialOpenmp)?.objects() {
+                inputs.add_object(&path)?;
+            }
+        }
+        let mut step = Self {
+            context,
+            inputs,
+            mode,
+            preparations: Vec::new(),
+            linker,
+            expected_imports: None,
+        };
+        if !common_symbols.is_empty() {
+            let source = context.temporary.join("common.c");
+            write_file(&source, common_symbols)?;
+            step.add_generated(&source);
+        }
+        if request.stage == Stage::SharedLibrary { step.shared_library() } else { step.program() }
+    }
+
+    fn add(&mut self, args: impl IntoIterator<Item = impl Into<OsString>>) {
+        self.linker.extend(args);
+    }
+
+    /// Compiles a source that the driver has generated, and links its object.
+    fn add_generated(&mut self, source: &Path) {
+        let object = source.with_extension("o");
+        let is_library = self.context.request.stage == Stage::SharedLibrary;
+        let clang =
+            self.context.clang(self.mode.threaded, false).args(["-w", "-fvisibility=default"]);
+        let clang = clang.args_if(is_library, &["-fPIC"]);
+        self.preparations.push(clang.arg("-c").arg(source).arg("-o").arg(&object));
+        self.add([object]);
+    }
+
+    /// The user's library directories, objects, libraries and linker options.
+    fn user_arguments(&self, thread_locals: ThreadLocals) -> CcResult<Vec<OsString>> {
+        let directories = self.context.request.library_directories.iter();
+        let inputs = self.inputs.arguments(thread_locals, &self.context.temporary)?;
+        Ok(directories.map(|directory| joined("-L", directory)).chain(inputs).collect())
+    }
+
+    fn shared_library(mut self) -> CcResult<Self> {
+        self.add(["-shared", "-nostdlib", SHARED_LIBRARY_OPTIONS]);
+        let mut args = self.user_arguments(ThreadLocals::GlobalOffsetTable)?;
+        args.retain(|arg| !SYSTEM_LIBRARIES.iter().any(|library| arg == library));
+        self.add(args);
+        Ok(self)
+    }
+
+    fn program(mut self) -> CcResult<Self> {
+        let (request, toolchain) = (&self.context.request, &self.context.toolchain);
+        let threaded = self.mode.threaded;
+        let variant =
+            if threaded { LibraryVariant::Threaded } else { LibraryVariant::SingleThreaded };
+        let library = SdkLibrary::get(self.context, variant)?;
+        self.add([PROGRAM_OPTIONS, &format!("-Wl,-z,stack-size={STACK_BYTES}")]);
+        // No function pointer is then a small number, which a program may use as a marker.
+        self.add(toolchain.archiver.is_none().then_some("-Wl,--table-base=16"));
+        self.allow_undefined(&library)?;
+        if let Some(startup) = toolchain.startup_object() {
+            self.add(["-nostartfiles".into(), startup]);
+        }
+        if toolchain.debian.as_ref().is_some_and(|debian| debian.builtins.is_some()) {
+            self.add([joined("-resource-dir=", library.resources())]);
+        }
+        let exception_libraries =
+            toolchain.exception_libraries(threaded).filter(|_| self.mode.exceptions);
+        if self.mode.exceptions {
+            self.add([format!("-Wl,--wrap={}", toolchain.main_symbol())]);
+            match &exception_libraries {
+                Some(directory) => self.add([joined("-L", directory)]),
+                None => self.add(throwing_functions().map(|name| format!("-Wl,--wrap={name}"))),
+            }
+        }
+        match &toolchain.threads {
+            Some(threads) if threaded => {
+                self.add([
+                    "-pthread".into(),
+                    joined("-L", &threads.directory),
+                    THREAD_OPTIONS.into(),
+                ]);
+            }
+            _ => self.add(["-Wl,--wrap=calloc"]),
+        }
+
+        // Bitcode cannot be patched, and the linker handles its thread-local variables correctly
+        // only if no other object has been patched either.
+        let keeps = threaded || self.inputs.any(|object| object.is_bitcode);
+        self.add(self.user_arguments(if keeps {
+            ThreadLocals::Keep
+        } else {
+            ThreadLocals::Absolute
+        })?);
+        self.add(toolchain.extra_library_directory().map(|directory| joined("-L", directory)));
+        self.add_sdk(&library)?;
+        self.add(EMULATIONS);
+        if request.has_cxx() {
+            self.add(
+                ["-lc++", "-lc++abi"].into_iter().chain(exception_libraries.map(|_| "-lunwind")),
+            );
+        }
+        // Without this, printing a `long double` aborts the program.
+        self.add(
+            (!(threaded && toolchain.uses_sdk_pthreads())).then_some("-lc-printscan-long-double"),
+        );
+        Ok(self)
+    }
+
+    /// A function may reference what does not exist, as Faasm's do. In an MPI program or in the
+    /// test program of a build system, that is an error.
+    fn allow_undefined(&mut self, library: &SdkLibrary) -> CcResult<()> {
+        let request = &self.context.request;
+        self.add(["-Xlinker".into(), joined("--allow-undefined-file=", library.host_names())]);
+        if request.wrapper.mpi || request.is_probe {
+            return Ok(());
+        }
+        self.add(["-Wl,--warn-unresolved-symbols", IMPORT_UNDEFINED]);
+        if !request.dry_run {
+            let host_names = read_file(&library.host_names())?;
+            let host_names = String::from_utf8_lossy(&host_names);
+            let objects = self.inputs.resolve(request).included;
+            let explicit =
+                objects.iter().flat_map(|it| it.symbols.explicit_imports.iter().cloned());
+            self.expected_imports =
+                Some(host_names.lines().map(Into::into).chain(explicit).collect());
+        }
+        Ok(())
+    }
+
+    /// Adds the SDK library, which precedes the libc so that its definitions take precedence.
+    fn add_sdk(&mut self, library: &SdkLibrary) -> CcResult<()> {
+        let (request, mode) = (&self.context.request, self.mode);
+        let (mut paths, mut exported) = (Vec::new(), Vec::new());
+        for (object, path) in library.objects() {
+            let is_usable = match object.group {
+                ObjectGroup::All => {
+                    !(mode.has_serial_openmp && object.source.ends_with("openmp.c"))
+                }
+                ObjectGroup::CxxWithExceptions => mode.exceptions,
+                ObjectGroup::CxxWithoutExceptions => !mode.exceptions && request.has_cxx(),
+            };
+            if object.source.ends_with("start.c") {
+                self.add([path]);
+            } else if is_usable {
+                let is_private = PRIVATE_OBJECTS.iter().any(|name| object.source.ends_with(name));
+                exported.extend((!is_private).then(|| path.clone()));
+                paths.push(path);
+            }
+        }
+        let mut args = match self.context.toolchain.archiver {
+            Some(_) => vec![library.archive()],
+            None => [vec!["-Wl,--start-lib".into()], paths, vec!["-Wl,--end-lib".into()]].concat(),
+        };
+        if mode.loads_libraries && !request.dry_run {
+            let symbols = self.add_library_support(exported)?;
+            args.extend(symbols.iter().map(|name| format!("-Wl,-u,{name}").into()));
+        }
+        let list = self.context.temporary.join("sdk.rsp");
+        write_file(&list, response_file::format(args))?;
+        self.add([joined("@", list)]);
+        Ok(())
+    }
+
+    /// Adds what a program needs to load libraries, and returns the symbols that it must include:
+    /// all of these objects of the SDK, and all of the system libraries.
+    fn add_library_support(&mut self, mut system: Vec<PathBuf>) -> CcResult<BTreeSet<String>> {
+        let (request, toolchain) = (&self.context.request, &self.context.toolchain);
+        let clang = self.context.clang(false, false);
+        let cxx = ["libc++.a", "libc++abi.a"].into_iter().filter(|_| request.has_cxx());
+        let query = |name| clang.clone().arg(format!("-print-file-name={name}")).query_path();
+        let mut archives =
+            ["libc.a"].into_iter().chain(cxx).map(query).collect::<CcResult<Vec<_>>>()?;
+        archives.push(match toolchain.debian.as_ref().and_then(|debian| debian.builtins.clone()) {
+            Some(builtins) => builtins,
+            None => clang.arg("-print-libgcc-file-name").query_path()?,
+        });
+        let mut names = BTreeSet::new();
+        for path in &archives {
+            let bytes = read_file(path)?;
+            let symbols =
+                archive::indexed_symbols(&bytes).map_err(objects::invalid(path.display()))?;
+            names.extend(symbols.into_iter().map(str::to_owned));
+        }
+        for path in &system {
+            let object = ObjectSymbols::read(&read_file(path)?, &[]);
+            let definitions = object.map_err(objects::invalid(path.display()))?.definitions;
+            names.extend(definitions.into_iter().map(|definition| definition.name));
+        }
+        names.retain(|name| name != "main" && name != "_start" && !name.starts_with("__main_"));
+
+        system.extend(archives);
+        let glue = self.with_dynamic_inputs(|inputs| {
+            dynamic::program_glue(inputs, &system, &self.context.temporary)
+        })?;
+        self.add_generated(&glue.assembly);
+        self.add(glue.objects);
+        names.extend(glue.undefined);
+        Ok(names)
+    }
+
+    fn with_dynamic_inputs<T>(
+        &self,
+        operation: impl FnOnce(&LinkInputs<'_>) -> anyhow::Result<T>,
+    ) -> CcResult<T> {
+        let (objects, libraries) = (self.inputs.object_paths(), self.inputs.shared_libraries());
+        let options = &self.context.request.elf_options;
+        operation(&LinkInputs { options, objects: &objects, libraries: &libraries })
+            .map_err(CcError::DynamicLinking)
+    }
+
+    pub fn run(&self) -> CcResult<()> {
+        self.preparations.iter().try_for_each(Invocation::run)?;
+        let mut output = self.linker.capture_stderr()?;
+        let module = self.context.request.module_path();
+        // There is no module after `-o /dev/null` or `-Wl,--version`.
+        if output.code != 0 || !module.is_file() {
+            return output.report();
+        }
+        if self.context.request.stage == Stage::SharedLibrary {
+            self.with_dynamic_inputs(|inputs| dynamic::describe_library(inputs, module))?;
+        } else if self.has_undefined_functions(module)? {
+            // The linker names them, with the objects that need them, only if it does not import them.
+            let linker = self.linker.clone().without(IMPORT_UNDEFINED);
+            let linker = linker.arg("-o").arg(self.context.temporary.join("undefined.wasm"));
+            output.stderr = linker.capture_stderr()?.stderr;
+        }
+        output.report()
+    }
+
+    fn has_undefined_functions(&self, module: &Path) -> CcResult<bool> {
+        let Some(expected) = &self.expected_imports else { return Ok(false) };
+        let bytes = read_file(module)?;
+        let imports = symbols::env_imports(&bytes).map_err(objects::invalid(module.display()))?;
+        Ok(imports.into_iter().any(|name| !expected.contains(name)))
+    }
+}
+
+impl fmt::Display for LinkStep<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.preparations.iter().try_for_each(|clang| writeln!(f, "{clang}"))?;
+        self.linker.fmt(f)
+    }
+}
+
+/// The functions that abort instead of throwing in a C++ library that was built without exceptions.
+/// The SDK wraps them.
+fn throwing_functions() -> impl Iterator<Item = String> {
+    const STRING: &str = "12basic_stringIcNS_11char_traitsIcEENS_9allocatorIcEEE";
+    let integers = ["4stoi", "4stol", "5stoul", "5stoll", "6stoull"];
+    let integers = integers.map(|name| format!("_ZNSt3__2{name}ERKNS_{STRING}EPmi"));
+    let floats =
+        ["4stof", "4stod", "5stold"].map(|name| format!("_ZNSt3__2{name}ERKNS_{STRING}EPm"));
+    let at = ["_ZN", "_ZNK"].map(|prefix| format!("{prefix}St3__2{STRING}2atEm"));
+    integers
+        .into_iter()
+        .chain(floats)
+        .chain(at)
+        .chain(["_ZNSt3__220__throw_system_errorEiPKc".into()])
+}

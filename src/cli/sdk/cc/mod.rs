@@ -1,0 +1,91 @@
+//! The compiler driver behind `faasm cc`, `c++`, `mpicc` and `mpic++`. It accepts the command lines
+//! that build systems write for gcc, and runs clang and wasm-ld.
+//!
+//! The arguments are parsed into a [`Request`], from which [`plan`] derives the steps to run.
+//!
+//! | file or directory | responsibility |
+//! |---|---|
+//! | `args` | Parsing the command line |
+//! | `toolchain`, `flags` | Finding clang and a libc, and the options that they need |
+//! | `plan` | The steps of a build, their execution and `-###` |
+//! | `compile` | Compiling one source |
+//! | `diagnostics`, `longs` | Clang's serialized diagnostics, and the corrections for a 32-bit `long` |
+//! | `exceptions`, `threading` | Whether a program gets exceptions and threads |
+//! | `common_symbols` | `-fcommon` |
+//! | `objects` | Reading, resolving and patching the linker's inputs |
+//! | `link`, `dynamic` | Linking programs and shared libraries |
+//! | `library` | Building and caching the SDK library |
+//! | `process`, `error` | Running tools, and errors |
+//!
+//! There is one kind of object file. It always has atomic instructions and thread-local storage if
+//! the toolchain supports threads, and the link step lowers the latter for programs without threads.
+
+mod args;
+mod common_symbols;
+mod compile;
+mod diagnostics;
+mod dynamic;
+mod error;
+mod exceptions;
+mod flags;
+mod library;
+mod link;
+mod longs;
+mod objects;
+mod plan;
+mod process;
+mod threading;
+mod toolchain;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+pub use args::Wrapper;
+use args::{Command, Request};
+use error::{CcError, CcResult};
+use flags::BuildContext;
+use plan::Plan;
+use toolchain::Toolchain;
+
+use crate::cli::out;
+
+/// Names the `sdk/c` directory of a checkout, whose wrappers use it instead of the embedded SDK.
+const SDK_VARIABLE: &str = "FAASM_SDK_DIR";
+
+/// Runs a compiler command and returns its exit code.
+pub fn main(wrapper: Wrapper, args: &[OsString]) -> u8 {
+    match run(wrapper, args) {
+        Ok(()) => 0,
+        Err(CcError::ToolFailed(code)) => code,
+        Err(error) => {
+            out::note(format_args!("faasm-cc: {error}"));
+            1
+        }
+    }
+}
+
+fn run(wrapper: Wrapper, args: &[OsString]) -> CcResult<()> {
+    let sdk = match std::env::var_os(SDK_VARIABLE) {
+        Some(directory) => PathBuf::from(directory),
+        None => super::files::ensure_unpacked()?.join("sdk/c"),
+    };
+    let cache = super::cache::cache_dir()?;
+    match args::parse(wrapper, args, &sdk)? {
+        Command::Print(text) => Ok(out::line(text)?),
+        Command::PrintToolchain => Ok(out::line(Toolchain::find(&sdk, &cache)?.summary())?),
+        Command::Build(request) => build(*request, sdk, cache),
+    }
+}
+
+fn build(request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
+    let toolchain = Toolchain::find(&sdk, &cache)?;
+    if request.has_cxx() {
+        toolchain.require_cxx()?;
+    }
+    let temporary = tempfile::Builder::new().prefix("faasm-cc-").tempdir();
+    let temporary = temporary.map_err(CcError::file(&std::env::temp_dir()))?;
+    let context =
+        BuildContext { request, toolchain, sdk, cache, temporary: temporary.path().to_owned() };
+    let plan = Plan::new(&context)?;
+    if context.request.dry_run { plan.print() } else { plan.execute() }
+}

@@ -1,0 +1,281 @@
+//! The linker's input files: finding and reading them, and writing patched copies.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `archive` | The members of static libraries |
+//! | `symbols` | What an object defines and needs |
+//! | `resolve` | Which objects the linker will include |
+//! | `patch` | Thread-local variables in modules without threads, and OpenMP's locks |
+
+pub mod archive;
+mod patch;
+mod resolve;
+pub mod symbols;
+
+use std::ffi::{OsStr, OsString};
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+use patch::PatchError;
+pub use patch::ThreadLocals;
+use resolve::LinkCandidate;
+pub use resolve::SymbolResolution;
+use symbols::ObjectSymbols;
+
+use super::args::{LinkArg, Request};
+use super::dynamic::{self, SharedLibrary};
+use super::error::{CcError, CcResult};
+use super::process::{joined, read_file, write_file};
+use super::threading::DECIDING_SYMBOLS;
+
+/// The symbols that the startup code needs, one of which the program defines.
+const MAIN_SYMBOLS: [&str; 4] = ["main", "__main_argc_argv", "__main_void", "__original_main"];
+
+/// The arguments of the linker, in their order.
+#[derive(Default)]
+pub struct LinkerInputs(Vec<LinkerInput>);
+
+enum LinkerInput {
+    /// An option, or a file that only the linker needs to understand.
+    Opaque(OsString),
+    /// The object of the source with this index, which has not been compiled yet.
+    Pending(usize),
+    Objects(ObjectFile),
+    Shared(SharedLibrary),
+}
+
+/// An object file or an archive.
+struct ObjectFile {
+    path: PathBuf,
+    bytes: Vec<u8>,
+    objects: Vec<InputObject>,
+    is_lazy: bool,
+}
+
+struct InputObject {
+    name: String,
+    range: Range<usize>,
+    symbols: ObjectSymbols,
+}
+
+impl LinkerInputs {
+    /// Reads the files that a request names.
+    pub fn read(request: &Request) -> CcResult<Self> {
+        let (mut inputs, mut is_whole_archive) = (Self::default(), false);
+        for arg in &request.link_args {
+            match arg {
+                LinkArg::Source(index) => inputs.0.push(LinkerInput::Pending(*index)),
+                LinkArg::File(path) => inputs.add_file(path, true, is_whole_archive)?,
+                LinkArg::Library(name) => match find_library(name, &request.library_directories) {
+                    Some(path) => inputs.add_file(&path, false, is_whole_archive)?,
+                    None => inputs.add_opaque(joined("-l", name)),
+                },
+                LinkArg::Linker(option) => {
+                    match option.to_string_lossy().trim_start_matches('-') {
+                        "whole-archive" => is_whole_archive = true,
+                        "no-whole-archive" => is_whole_archive = false,
+                        _ => {}
+                    }
+                    inputs.add_opaque("-Xlinker");
+                    inputs.add_opaque(option);
+                }
+            }
+        }
+        Ok(inputs)
+    }
+
+    fn add_opaque(&mut self, arg: impl Into<OsString>) {
+        self.0.push(LinkerInput::Opaque(arg.into()));
+    }
+
+    /// Appends an object file of the SDK.
+    pub fn add_object(&mut self, path: &Path) -> CcResult<()> {
+        self.add_file(path, true, false)
+    }
+
+    fn add_file(&mut self, path: &Path, by_path: bool, is_whole_archive: bool) -> CcResult<()> {
+        if dynamic::is_shared_library(path) {
+            self.0.push(LinkerInput::Shared(SharedLibrary { path: path.to_owned(), by_path }));
+            return Ok(());
+        }
+        // Clang reports a missing file, and the linker reports one of an unknown kind.
+        let bytes = if path.is_file() { read_file(path)? } else { Vec::new() };
+        if archive::is_thin(&bytes) {
+            let directory = path.parent().unwrap_or(path);
+            let marker =
+                |option: &str| (!is_whole_archive).then(|| LinkerInput::Opaque(option.into()));
+            self.0.extend(marker("-Wl,--start-lib"));
+            for member in archive::parse(&bytes).map_err(invalid(path.display()))?.members {
+                let path = directory.join(member.name);
+                let file = ObjectFile::parse(&path, read_file(&path)?, !is_whole_archive)?;
+                self.0.push(LinkerInput::Objects(file));
+            }
+            self.0.extend(marker("-Wl,--end-lib"));
+        } else if archive::is_archive(&bytes) || symbols::is_object(&bytes) {
+            let is_lazy = archive::is_archive(&bytes) && !is_whole_archive;
+            self.0.push(LinkerInput::Objects(ObjectFile::parse(path, bytes, is_lazy)?));
+        } else {
+            self.add_opaque(path);
+        }
+        Ok(())
+    }
+
+    /// Reads the objects that the sources were compiled into. A dry run has only their paths.
+    pub fn add_compiled(&mut self, request: &Request, objects: &[PathBuf]) -> CcResult<()> {
+        for input in &mut self.0 {
+            let LinkerInput::Pending(index) = *input else { continue };
+            let path = &objects[index];
+            *input = if request.dry_run {
+                LinkerInput::Opaque(path.into())
+            } else {
+                let mut file = ObjectFile::parse(path, read_file(path)?, false)?;
+                for object in &mut file.objects {
+                    object.name = request.sources[index].path.display().to_string();
+                }
+                LinkerInput::Objects(file)
+            };
+        }
+        Ok(())
+    }
+
+    fn files(&self) -> impl Iterator<Item = &ObjectFile> {
+        self.0.iter().filter_map(|input| match input {
+            LinkerInput::Objects(file) => Some(file),
+            _ => None,
+        })
+    }
+
+    /// The paths of the objects and archives.
+    pub fn object_paths(&self) -> Vec<PathBuf> {
+        self.files().map(|file| file.path.clone()).collect()
+    }
+
+    pub fn shared_libraries(&self) -> Vec<SharedLibrary> {
+        let libraries = self.0.iter().filter_map(|input| match input {
+            LinkerInput::Shared(library) => Some(library.clone()),
+            _ => None,
+        });
+        libraries.collect()
+    }
+
+    /// Whether any object has a property, whether or not it will be included.
+    pub fn any(&self, property: impl Fn(&ObjectSymbols) -> bool) -> bool {
+        self.files().flat_map(|file| &file.objects).any(|object| property(&object.symbols))
+    }
+
+    pub fn resolve<'a>(&'a self, request: &'a Request) -> SymbolResolution<'a> {
+        let mut candidates = Vec::new();
+        for file in self.files() {
+            candidates.extend(file.objects.iter().map(|object| LinkCandidate {
+                name: &object.name,
+                symbols: &object.symbols,
+                is_lazy: file.is_lazy,
+            }));
+        }
+        let options: Vec<_> = request.linker_options().collect();
+        let separate = options.windows(2).filter(|pair| ["-u", "--undefined"].contains(&pair[0]));
+        let attached = options.iter().filter_map(|option| {
+            ["--undefined=", "--export="].iter().find_map(|prefix| option.strip_prefix(prefix))
+        });
+        let roots = separate.map(|pair| pair[1]).chain(attached).chain(MAIN_SYMBOLS);
+        SymbolResolution::new(&candidates, roots)
+    }
+
+    /// The arguments for clang. Files that need patches are copied into `directory`. Shared
+    /// libraries are left out unless the output is one too, because a program loads them itself.
+    pub fn arguments(
+        &self,
+        thread_locals: ThreadLocals,
+        directory: &Path,
+    ) -> CcResult<Vec<OsString>> {
+        let mut args = Vec::new();
+        for (index, input) in self.0.iter().enumerate() {
+            match input {
+                LinkerInput::Opaque(arg) => args.push(arg.clone()),
+                LinkerInput::Pending(_) => unreachable!("sources are compiled before linking"),
+                LinkerInput::Shared(library) => {
+                    let is_library = thread_locals == ThreadLocals::GlobalOffsetTable;
+                    args.extend(is_library.then(|| library.path.clone().into()));
+                }
+                LinkerInput::Objects(file) => {
+                    let directory = directory.join(format!("patched-{index}"));
+                    args.push(file.patched(thread_locals, &directory)?.into());
+                }
+            }
+        }
+        Ok(args)
+    }
+}
+
+impl ObjectFile {
+    fn parse(path: &Path, bytes: Vec<u8>, is_lazy: bool) -> CcResult<Self> {
+        let mut members = vec![(path.display().to_string(), 0..bytes.len())];
+        if archive::is_archive(&bytes) {
+            let contents = archive::parse(&bytes).map_err(invalid(path.display()))?;
+            let name = |member: &Path| format!("{}({})", path.display(), member.display());
+            members = contents.members.into_iter().map(|it| (name(&it.name), it.range)).collect();
+        }
+        let mut objects = Vec::new();
+        for (name, range) in members {
+            if symbols::is_object(&bytes[range.clone()]) {
+                let symbols = ObjectSymbols::read(&bytes[range.clone()], &DECIDING_SYMBOLS);
+                objects.push(InputObject {
+                    symbols: symbols.map_err(invalid(&name))?,
+                    name,
+                    range,
+                });
+            }
+        }
+        Ok(Self { path: path.to_owned(), bytes, objects, is_lazy })
+    }
+
+    /// The path of this file, or of a patched copy in `directory`. The copy has the same name, for
+    /// the sake of the linker's messages.
+    fn patched(&self, thread_locals: ThreadLocals, directory: &Path) -> CcResult<PathBuf> {
+        let mut copy = None;
+        for InputObject { name, range, symbols } in &self.objects {
+            let lowers = symbols.has_thread_locals && thread_locals != ThreadLocals::Keep;
+            if !lowers && !symbols.has_critical_sections {
+                continue;
+            }
+            let patches = match patch::patches(&self.bytes[range.clone()], thread_locals) {
+                Ok(patches) => patches,
+                Err(PatchError::Invalid(error)) => return Err(invalid(name)(error)),
+                Err(PatchError::NotPositionIndependent) => {
+                    return Err(CcError::NotPositionIndependent(name.clone()));
+                }
+            };
+            let copy = copy.get_or_insert_with(|| self.bytes.clone());
+            for (offset, byte) in patches {
+                copy[range.start + offset] = byte;
+            }
+        }
+        let (Some(copy), Some(name)) = (copy, self.path.file_name()) else {
+            return Ok(self.path.clone());
+        };
+        std::fs::create_dir_all(directory).map_err(CcError::file(directory))?;
+        write_file(&directory.join(name), copy)?;
+        Ok(directory.join(name))
+    }
+}
+
+/// Searches the user's directories for the library that `-l` names.
+fn find_library(name: &OsStr, directories: &[PathBuf]) -> Option<PathBuf> {
+    let with_extension = |directory: &Path, extension: &str| {
+        let mut file = joined("lib", name);
+        file.push(extension);
+        directory.join(file)
+    };
+    directories.iter().find_map(|directory| match name.as_bytes().strip_prefix(b":") {
+        Some(file) => Some(directory.join(OsStr::from_bytes(file))).filter(|path| path.is_file()),
+        None => Some(with_extension(directory, ".so"))
+            .filter(|path| dynamic::is_shared_library(path))
+            .or_else(|| Some(with_extension(directory, ".a")).filter(|path| path.is_file())),
+    })
+}
+
+/// Returns a function that attributes a parse error to a file.
+pub fn invalid<E: ToString>(name: impl ToString) -> impl Fn(E) -> CcError {
+    move |error| CcError::InvalidObject { name: name.to_string(), cause: error.to_string() }
+}

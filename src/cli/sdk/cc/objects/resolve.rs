@@ -1,0 +1,147 @@
+//! Predicts which objects the linker will include. Like wasm-ld, it takes an archive member when
+//! any input needs it, whether that input comes earlier or later.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use super::symbols::{CRITICAL_LOCK_PREFIX, ObjectSymbols, SymbolBinding};
+
+/// An object or an archive member, in the order of the command line.
+#[derive(Clone, Copy)]
+pub struct LinkCandidate<'a> {
+    /// The name for messages.
+    pub name: &'a str,
+    pub symbols: &'a ObjectSymbols,
+    /// Whether it is included only if it defines a symbol that is needed.
+    pub is_lazy: bool,
+}
+
+/// The user's objects in a module, before the SDK and the system libraries are searched.
+#[derive(Default)]
+pub struct SymbolResolution<'a> {
+    pub included: Vec<LinkCandidate<'a>>,
+    defined: HashMap<&'a str, SymbolBinding>,
+    undefined: HashSet<&'a str>,
+    /// Whether two objects have strong definitions of one symbol.
+    pub has_duplicates: bool,
+}
+
+impl<'a> SymbolResolution<'a> {
+    /// Resolves the candidates, given the symbols that are needed from the start.
+    pub fn new(candidates: &[LinkCandidate<'a>], roots: impl IntoIterator<Item = &'a str>) -> Self {
+        let mut resolution = Self { undefined: roots.into_iter().collect(), ..Self::default() };
+        let mut providers: HashMap<&str, usize> = HashMap::new();
+        let mut is_included = vec![false; candidates.len()];
+        for (index, candidate) in candidates.iter().enumerate() {
+            // The contents of bitcode are unknown, so it is assumed to be needed.
+            let mut is_needed = !candidate.is_lazy || candidate.symbols.is_bitcode;
+            for definition in &candidate.symbols.definitions {
+                is_needed |= resolution.undefined.contains(&*definition.name);
+                providers.entry(&definition.name).or_insert(index);
+            }
+            let mut queue = Vec::from_iter(is_needed.then_some(index));
+            while let Some(next) = queue.pop() {
+                if std::mem::replace(&mut is_included[next], true) {
+                    continue;
+                }
+                resolution.include(candidates[next]);
+                for name in &candidates[next].symbols.references {
+                    if !resolution.defined.contains_key(&**name) {
+                        resolution.undefined.insert(name);
+                        queue.extend(providers.get(&**name));
+                    }
+                }
+            }
+        }
+        resolution
+    }
+
+    fn include(&mut self, candidate: LinkCandidate<'a>) {
+        self.included.push(candidate);
+        for definition in &candidate.symbols.definitions {
+            self.undefined.remove(&*definition.name);
+            let known = self.defined.entry(&definition.name).or_insert(SymbolBinding::Weak);
+            let is_strong = definition.binding == SymbolBinding::Strong;
+            if *known != SymbolBinding::Strong {
+                *known = definition.binding;
+            } else if is_strong && !definition.name.starts_with(CRITICAL_LOCK_PREFIX) {
+                self.has_duplicates = true;
+            }
+        }
+    }
+
+    /// Whether the objects need any of these symbols from the SDK or the system libraries.
+    pub fn needs_any(&self, names: &[&str]) -> bool {
+        names.iter().any(|name| self.undefined.contains(name))
+    }
+
+    pub fn needs_prefix(&self, prefix: &str) -> bool {
+        self.undefined.iter().any(|name| name.starts_with(prefix))
+    }
+
+    /// The name of the first included object that has a property.
+    pub fn find(&self, property: impl Fn(&ObjectSymbols) -> bool) -> Option<&'a str> {
+        self.included.iter().find(|object| property(object.symbols)).map(|object| object.name)
+    }
+
+    /// The common symbols that have different sizes in different objects, each with its largest
+    /// size and alignment. The linker would take the first definition.
+    pub fn uneven_common_symbols(&self) -> Vec<(&'a str, u32, u32)> {
+        let mut symbols: BTreeMap<&str, Vec<(u32, u32)>> = BTreeMap::new();
+        for definition in self.included.iter().flat_map(|object| &object.symbols.definitions) {
+            if let SymbolBinding::Common { size, alignment } = definition.binding {
+                symbols.entry(&definition.name).or_default().push((size, alignment));
+            }
+        }
+        let largest = |(name, layouts): (&'a str, Vec<(u32, u32)>)| {
+            let size = layouts.iter().map(|layout| layout.0).max()?;
+            let alignment = layouts.iter().map(|layout| layout.1).max()?;
+            layouts.iter().any(|layout| layout.0 != size).then_some((name, size, alignment))
+        };
+        symbols.into_iter().filter_map(largest).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::symbols::SymbolDefinition;
+    use super::*;
+
+    fn object(defines: &[&str], references: &[&str]) -> ObjectSymbols {
+        let strong =
+            |name: &&str| SymbolDefinition { name: (*name).into(), binding: SymbolBinding::Strong };
+        ObjectSymbols {
+            definitions: defines.iter().map(strong).collect(),
+            references: references.iter().map(|&name| name.into()).collect(),
+            ..ObjectSymbols::default()
+        }
+    }
+
+    #[test]
+    fn a_member_is_included_only_if_it_is_needed_wherever_its_archive_stands() {
+        let objects = [
+            ("early", object(&["early"], &["dlopen"]), true),
+            ("unused", object(&["unused", "main"], &["pthread_create"]), true),
+            ("program", object(&["start"], &["late"]), false),
+            ("late", object(&["late"], &["early"]), true),
+        ];
+        let candidates = objects.each_ref().map(|(name, symbols, is_lazy)| LinkCandidate {
+            name,
+            symbols,
+            is_lazy: *is_lazy,
+        });
+        let resolution = SymbolResolution::new(&candidates, []);
+        let names: Vec<_> = resolution.included.iter().map(|object| object.name).collect();
+        assert_eq!(names, ["program", "late", "early"]);
+        assert!(resolution.needs_any(&["dlopen"]));
+        assert!(!resolution.needs_any(&["pthread_create", "late"]));
+        assert!(SymbolResolution::new(&candidates, ["main"]).needs_any(&["pthread_create"]));
+    }
+
+    #[test]
+    fn two_strong_definitions_are_duplicates() {
+        let symbols = object(&["twice"], &[]);
+        let candidate = |is_lazy| LinkCandidate { name: "", symbols: &symbols, is_lazy };
+        assert!(SymbolResolution::new(&[candidate(false), candidate(false)], []).has_duplicates);
+        assert!(!SymbolResolution::new(&[candidate(false), candidate(true)], []).has_duplicates);
+    }
+}

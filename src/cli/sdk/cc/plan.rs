@@ -1,0 +1,124 @@
+//! The steps of a build: compiling each source, and then linking.
+
+use rayon::prelude::*;
+
+use super::args::Stage;
+use super::compile::{self, CompileStep};
+use super::error::{CcError, CcResult};
+use super::flags::BuildContext;
+use super::link::LinkStep;
+use super::objects::LinkerInputs;
+use super::process::{Invocation, ToolOutput};
+use super::threading::ThreadWarning;
+use super::{args, exceptions};
+use crate::cli::out;
+
+pub enum Plan<'a> {
+    /// One run of clang that needs nothing from the driver but its options.
+    Forward(Invocation),
+    Build(BuildPlan<'a>),
+}
+
+pub struct BuildPlan<'a> {
+    context: &'a BuildContext,
+    compilations: Vec<CompileStep<'a>>,
+    /// The link command depends on what the objects contain, so it is derived from these only after
+    /// the compilations.
+    inputs: LinkerInputs,
+    exceptions: bool,
+}
+
+impl<'a> Plan<'a> {
+    pub fn new(context: &'a BuildContext) -> CcResult<Self> {
+        let request = &context.request;
+        // Clang rejects a single output for several sources.
+        let is_ambiguous = request.output.is_some() && request.sources.len() > 1;
+        let is_forwarded = match request.stage {
+            Stage::Preprocess => true,
+            Stage::Compile => is_ambiguous || request.sources.is_empty(),
+            Stage::SharedLibrary | Stage::Program => false,
+        };
+        if is_forwarded {
+            return Ok(Self::Forward(forwarded(context)));
+        }
+        if request.sources.iter().any(|source| source.is_stdin()) {
+            let path = compile::stdin_path(context);
+            let file = std::fs::File::create(&path);
+            let copied = file.and_then(|mut file| std::io::copy(&mut std::io::stdin(), &mut file));
+            copied.map_err(CcError::file(&path))?;
+        }
+        let inputs =
+            if request.links() { LinkerInputs::read(request)? } else { Default::default() };
+        let exceptions = exceptions::decide(context, &inputs)?;
+        let step = |index| CompileStep::new(context, index, exceptions);
+        let compilations = (0..request.sources.len()).map(step).collect();
+        Ok(Self::Build(BuildPlan { context, compilations, inputs, exceptions }))
+    }
+
+    /// Prints the commands to stderr, as clang does for `-###`.
+    pub fn print(self) -> CcResult<()> {
+        let print = |line: &dyn std::fmt::Display| out::stderr(format!("{line}\n").as_bytes());
+        match self {
+            Self::Forward(clang) => print(&clang),
+            Self::Build(plan) => {
+                plan.compilations.iter().for_each(|step| print(&step.invocation()));
+                if let Some(link) = plan.into_link_step()? {
+                    print(&link);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub fn execute(self) -> CcResult<()> {
+        match self {
+            Self::Forward(clang) => clang.run(),
+            Self::Build(plan) => {
+                plan.compile()?;
+                plan.into_link_step()?.map_or(Ok(()), |link| link.run())
+            }
+        }
+    }
+}
+
+impl<'a> BuildPlan<'a> {
+    /// Compiles all sources, even after one has failed, and prints their messages in order.
+    fn compile(&self) -> CcResult<()> {
+        let (request, toolchain) = (&self.context.request, &self.context.toolchain);
+        let wants_threads = request.thread_setting.unwrap_or(request.asks_for_threads);
+        if wants_threads && toolchain.threads.is_none() && !request.links() {
+            self.context.warn(ThreadWarning::Toolchain);
+        }
+        let outputs: Vec<CcResult<ToolOutput>> = match &self.compilations[..] {
+            [step] => vec![step.run()],
+            steps => steps.par_iter().map(CompileStep::run).collect(),
+        };
+        let results: Vec<_> = outputs.into_iter().map(|output| output?.report()).collect();
+        results.into_iter().collect()
+    }
+
+    fn into_link_step(mut self) -> CcResult<Option<LinkStep<'a>>> {
+        let request = &self.context.request;
+        if !request.links() {
+            return Ok(None);
+        }
+        let objects: Vec<_> =
+            self.compilations.into_iter().filter_map(|step| step.object).collect();
+        self.inputs.add_compiled(request, &objects)?;
+        LinkStep::new(self.context, self.inputs, self.exceptions).map(Some)
+    }
+}
+
+fn forwarded(context: &BuildContext) -> Invocation {
+    let request = &context.request;
+    let mut clang =
+        context.compiler(request.exceptions != Some(false)).args(&request.output_options);
+    for arg in &request.link_args {
+        clang = match arg {
+            args::LinkArg::Source(index) => clang.args(request.sources[*index].args()),
+            args::LinkArg::File(path) => clang.args(["-x", "none"]).arg(path),
+            args::LinkArg::Library(_) | args::LinkArg::Linker(_) => clang,
+        };
+    }
+    clang.args(request.output.iter().flat_map(|path| ["-o".as_ref(), path.as_os_str()]))
+}

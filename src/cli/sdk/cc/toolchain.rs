@@ -1,0 +1,274 @@
+//! Finds a compiler and a libc for WebAssembly, and describes what they support.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use super::error::{CcError, CcResult};
+use super::process::{Invocation, find_program, joined};
+
+/// The directory of the libraries for threads, which `scripts/setup.d/libraries` builds.
+const THREADED_DIRECTORY: &str = "threads-1";
+const DEBIAN_LIBRARIES: &str = "/usr/lib/wasm32-wasi";
+const DEBIAN_HEADERS: &str = "/usr/include/wasm32-wasi";
+const DEBIAN_BUILTINS: &str = "lib/wasi/libclang_rt.builtins-wasm32.a";
+const LLVM_VERSIONS: std::ops::RangeInclusive<u32> = 14..=22;
+
+#[derive(Debug, Clone, Default)]
+pub struct Toolchain {
+    pub description: String,
+    pub clang: PathBuf,
+    /// The major version of LLVM.
+    llvm: u32,
+    target: &'static str,
+    /// Options that select the headers and libraries.
+    pub search_options: Vec<OsString>,
+    /// The directory that contains the headers of the libc and the C++ library.
+    pub headers: PathBuf,
+    /// The directory of the C++ library that was built with exceptions.
+    exception_libraries: Option<PathBuf>,
+    pub threads: Option<ThreadLibraries>,
+    /// Linkers before LLVM 19 need an archive with an index, which this program writes.
+    pub archiver: Option<PathBuf>,
+    pub debian: Option<DebianLibraries>,
+}
+
+/// The libc and C++ library for programs with threads.
+#[derive(Debug, Clone)]
+pub struct ThreadLibraries {
+    pub directory: PathBuf,
+    /// Whether the libc relies on the SDK for pthreads and `malloc`. A wasi-sdk has its own.
+    pub uses_sdk_pthreads: bool,
+}
+
+/// The properties of Debian's older libraries.
+#[derive(Debug, Clone)]
+pub struct DebianLibraries {
+    pub has_cxx: bool,
+    /// Whether the C++ library lacks `std::mutex` and related types, which the SDK then provides.
+    pub lacks_cxx_threads: bool,
+    /// The compiler's runtime library, if clang cannot find it by itself.
+    pub builtins: Option<PathBuf>,
+}
+
+impl Toolchain {
+    /// Returns the first toolchain that exists, in the order that `sdk/c/README.md` lists.
+    pub fn find(sdk: &Path, cache: &Path) -> CcResult<Self> {
+        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+        if let Some(root) = variable("WASI_SDK_PATH") {
+            return Self::wasi_sdk(Path::new(&root));
+        }
+        if variable("FAASM_TOOLCHAIN").is_none_or(|name| name != "debian") {
+            if cache.join("toolchain/ready").exists() {
+                return Self::cached(&cache.join("toolchain"), sdk);
+            }
+            if Path::new("/opt/wasi-sdk/bin/clang").exists() {
+                return Self::wasi_sdk(Path::new("/opt/wasi-sdk"));
+            }
+        }
+        Self::debian(sdk)
+    }
+
+    fn wasi_sdk(root: &Path) -> CcResult<Self> {
+        let (clang, sysroot) = (root.join("bin/clang"), root.join("share/wasi-sysroot"));
+        if !clang.is_file() {
+            return Err(CcError::InvalidWasiSdk(root.display().to_string()));
+        }
+        // The resource directory is named after the version, which saves starting clang.
+        let version = match children(&root.join("lib/clang")).pop() {
+            Some(resources) => resources,
+            None => Invocation::new(&clang).arg("-dumpversion").query_path()?,
+        };
+        let version = version.file_name().map(|name| name.to_string_lossy().into_owned());
+        let llvm = version.and_then(|text| text.split('.').next()?.parse().ok());
+        let llvm = llvm.unwrap_or(*LLVM_VERSIONS.end());
+        let has_new_target = sysroot.join("lib/wasm32-wasip1").is_dir();
+        Ok(Self {
+            description: format!("wasi-sdk in {}", root.display()),
+            clang,
+            llvm,
+            target: if has_new_target { "wasm32-wasip1" } else { "wasm32-wasi" },
+            archiver: (llvm < 19).then(|| root.join("bin/llvm-ar")),
+            ..Self::with_sysroot(&sysroot)
+        })
+    }
+
+    /// The toolchain that `faasm setup` assembles.
+    fn cached(root: &Path, sdk: &Path) -> CcResult<Self> {
+        let clang = find_program("clang-22").ok_or(CcError::MissingPackage("clang-22".into()))?;
+        let mut toolchain = Self {
+            description: format!("clang-22 with the libc in {}", root.display()),
+            clang,
+            llvm: 22,
+            target: "wasm32-wasip1",
+            ..Self::with_sysroot(&root.join("sysroot"))
+        };
+        toolchain.search_options.extend([
+            joined("-resource-dir=", root.join("resource")),
+            "-cxx-isystem".into(),
+            sdk.join("include/cxx").into(),
+        ]);
+        Ok(toolchain)
+    }
+
+    fn with_sysroot(sysroot: &Path) -> Self {
+        let libraries = sysroot.join("lib/wasm32-wasip1");
+        let threads = [
+            (libraries.join(THREADED_DIRECTORY), true),
+            (sysroot.join("lib/wasm32-wasip1-threads"), false),
+        ];
+        let threads = threads.into_iter().find(|(directory, _)| directory.join("libc.a").exists());
+        Self {
+            search_options: vec![joined("--sysroot=", sysroot)],
+            headers: sysroot.join("include"),
+            exception_libraries: exception_libraries_in(&libraries),
+            threads: threads.map(|(directory, uses_sdk_pthreads)| ThreadLibraries {
+                directory,
+                uses_sdk_pthreads,
+            }),
+            ..Self::default()
+        }
+    }
+
+    fn debian(sdk: &Path) -> CcResult<Self> {
+        let (llvm, clang) = newest_debian_clang().ok_or(CcError::NoToolchain)?;
+        let missing = |package: String| CcError::MissingPackage(package);
+        let archiver = match llvm {
+            19.. => None,
+            _ => Some(
+                find_program(&format!("llvm-ar-{llvm}")).ok_or(missing(format!("llvm-{llvm}")))?,
+            ),
+        };
+        // From version 20, clang knows the target only by its newer name, and may lack a runtime
+        // library for it. That of an older version works.
+        let builtins = match llvm {
+            20.. => LLVM_VERSIONS.rev().find_map(debian_builtins),
+            _ => debian_builtins(llvm),
+        };
+        let package = format!("libclang-rt-{}-dev-wasm32", llvm.min(19));
+        let builtins = builtins.ok_or(missing(package))?;
+        let cxx_headers = Path::new(DEBIAN_HEADERS).join("c++/v1");
+        let cxx_config = std::fs::read_to_string(cxx_headers.join("__config_site")).ok();
+        let has_cxx = cxx_config.is_some();
+        let lacks_cxx_threads = llvm >= 19
+            && cxx_config.is_some_and(|text| text.contains("\n#define _LIBCPP_HAS_NO_THREADS"));
+        // By default, Debian's clang would find the host's headers where the libc lacks one.
+        let mut search_options: Vec<OsString> = vec!["-nostdlibinc".into()];
+        for directory in [sdk.join("include/cxx"), cxx_headers] {
+            search_options.extend(["-cxx-isystem".into(), directory.into()]);
+        }
+        search_options.extend(["-idirafter".into(), DEBIAN_HEADERS.into()]);
+        search_options.extend((llvm >= 20).then(|| joined("-B", DEBIAN_LIBRARIES)));
+        let suffix = if has_cxx { "" } else { ", without C++" };
+        Ok(Self {
+            description: format!("Debian's clang-{llvm} and wasi-libc{suffix}"),
+            clang,
+            llvm,
+            target: if llvm >= 20 { "wasm32-wasip1" } else { "wasm32-wasi" },
+            search_options,
+            headers: DEBIAN_HEADERS.into(),
+            archiver,
+            debian: Some(DebianLibraries {
+                has_cxx,
+                lacks_cxx_threads,
+                builtins: (llvm >= 20).then_some(builtins),
+            }),
+            ..Self::default()
+        })
+    }
+
+    /// The text of `--print-toolchain`.
+    pub fn summary(&self) -> String {
+        let exceptions = match (&self.exception_libraries, self.has_exceptions()) {
+            (Some(_), _) => "full C++ exceptions",
+            (None, true) => "exceptions (few from the C++ library)",
+            (None, false) => "no exceptions",
+        };
+        let threads = if self.threads.is_some() { "threads" } else { "no threads" };
+        format!("{}; it has {exceptions} and {threads}", self.description)
+    }
+
+    pub fn has_cxx(&self) -> bool {
+        self.debian.as_ref().is_none_or(|debian| debian.has_cxx)
+    }
+
+    pub fn require_cxx(&self) -> CcResult<()> {
+        let package = || format!("libc++-{}-dev-wasm32", self.llvm.min(19));
+        if self.has_cxx() { Ok(()) } else { Err(CcError::MissingPackage(package())) }
+    }
+
+    /// Older compilers generate a form of exceptions that WebAssembly has abandoned.
+    pub fn has_exceptions(&self) -> bool {
+        self.llvm >= 20
+    }
+
+    /// Whether the linker has `--allow-multiple-definition`, and clang has `--no-wasm-opt`.
+    pub fn has_recent_linker(&self) -> bool {
+        self.llvm >= 20
+    }
+
+    /// The directory of the C++ library with exceptions, for a program with or without threads.
+    pub fn exception_libraries(&self, threaded: bool) -> Option<PathBuf> {
+        match &self.threads {
+            Some(threads) if threaded => exception_libraries_in(&threads.directory),
+            _ => self.exception_libraries.clone(),
+        }
+    }
+
+    pub fn uses_sdk_pthreads(&self) -> bool {
+        self.threads.as_ref().is_some_and(|threads| threads.uses_sdk_pthreads)
+    }
+
+    pub fn target(&self, threaded: bool) -> &'static str {
+        if threaded && !self.uses_sdk_pthreads() { "wasm32-wasip1-threads" } else { self.target }
+    }
+
+    /// The startup object to use instead of the default one. That of Debian's libc leaves the
+    /// constructors to wrappers, which the linker omits when the constructors are exported.
+    pub fn startup_object(&self) -> Option<PathBuf> {
+        self.debian.as_ref().map(|_| Path::new(DEBIAN_LIBRARIES).join("crt1.o"))
+    }
+
+    /// The function that `_start` calls.
+    pub fn main_symbol(&self) -> &'static str {
+        let startup = self.startup_object().and_then(|path| std::fs::read(path).ok());
+        let is_old = |bytes: Vec<u8>| memchr::memmem::find(&bytes, b"__original_main").is_some();
+        if startup.is_some_and(is_old) { "__original_main" } else { "__main_void" }
+    }
+
+    /// A library directory that clang does not search by itself.
+    pub fn extra_library_directory(&self) -> Option<&'static Path> {
+        (self.debian.is_some() && self.llvm >= 20).then(|| Path::new(DEBIAN_LIBRARIES))
+    }
+}
+
+fn exception_libraries_in(directory: &Path) -> Option<PathBuf> {
+    Some(directory.join("eh")).filter(|directory| directory.join("libc++.a").exists())
+}
+
+/// The newest clang that works with Debian's libraries. A C++ library before version 19 works only
+/// with its own clang.
+fn newest_debian_clang() -> Option<(u32, PathBuf)> {
+    if !Path::new(DEBIAN_LIBRARIES).join("crt1.o").exists() {
+        return None;
+    }
+    let has_cxx =
+        |v: &u32| Path::new(&format!("/usr/lib/llvm-{v}/include/wasm32-wasi/c++")).is_dir();
+    let versions = (14..=18).rev().find(has_cxx).map_or(LLVM_VERSIONS, |version| version..=version);
+    versions.rev().find_map(|version| {
+        find_program(&format!("wasm-ld-{version}"))?;
+        Some((version, find_program(&format!("clang-{version}"))?))
+    })
+}
+
+fn debian_builtins(llvm: u32) -> Option<PathBuf> {
+    let resources = children(Path::new(&format!("/usr/lib/llvm-{llvm}/lib/clang")));
+    resources.into_iter().map(|path| path.join(DEBIAN_BUILTINS)).find(|path| path.exists())
+}
+
+/// The sorted entries of a directory that need not exist.
+fn children(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
+}
