@@ -9,7 +9,8 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `task`, `ranks` | the traits through which an instance uses calls and MPI; those for state are in [`crate::state::access`] |
-//! | `engine`, `module`, `bridges`, `deserialize` | compilation, and which native code is trusted |
+//! | `engine`, `module`, `deserialize` | compilation, and which native code is trusted |
+//! | `bridges` | calls whose type differs from that of the function |
 //! | `pruning`, `exports`, `patch` | dead code elimination before compilation |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
 //! | `loader`, `cache`, `artifact` | loading and caching compiled modules |
@@ -67,6 +68,7 @@ use std::sync::Arc;
 
 use tracing::Instrument;
 
+pub use bridges::CallbackValues;
 pub use ranks::{AttachedRank, RankEvent, RankProvider};
 pub use resources::CallResources;
 pub use run_next::{ReceiveUntil, has_waiting_guests, offer_woken, skip_busy_poll};

@@ -14,7 +14,9 @@ use super::memory::RankMemory;
 use super::rank::MpiRank;
 use crate::coop::yield_now;
 use crate::instance::host::{guest, heap, waits};
-use crate::instance::{AttachedRank, GuestStop, GuestThread, InstanceState, skip_busy_poll};
+use crate::instance::{
+    AttachedRank, CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll,
+};
 
 /// An upper bound on the number of arguments of an MPI function.
 const MAX_ARGUMENTS: usize = 16;
@@ -247,17 +249,14 @@ impl<'a> CallContext<'a> {
             let reason = "failed to run a callback: the pointer is not a function of the module";
             return Err(terminate_rank(reason));
         };
-        let Some(args) = fit_arguments(args, function.ty(&self.caller).params().len()) else {
-            let reason = "failed to run a callback: the function has the wrong signature";
-            return Err(terminate_rank(reason));
-        };
+        let mut values = CallbackValues::new(&function.ty(&self.caller), args, returns_int)
+            .map_err(|error| terminate_rank(&format!("failed to run a callback: {error}")))?;
         self.restore_rank();
-        let mut results = [Val::I32(0)];
-        let results = if returns_int { &mut results[..] } else { &mut [] };
-        let called = heap::call_back_any(&mut self.caller, &function, &args, results).await;
+        let CallbackValues { args, results } = &mut values;
+        let called = heap::call_back_any(&mut self.caller, &function, args, results).await;
         self.take_rank();
         called?;
-        Ok(results.first().and_then(Val::i32))
+        Ok(returns_int.then(|| values.int_result()))
     }
 
     /// Allocates guest memory. Returns `None` if the guest is out of memory.
@@ -333,16 +332,6 @@ impl<'a> CallContext<'a> {
         // The guest's memory may have grown in the meantime.
         drop(heap::memory_handle(&mut self.caller));
     }
-}
-
-/// Returns the arguments for a function with this many parameters, if they fit. A variadic function
-/// has one extra parameter for its variable arguments, of which there are none.
-fn fit_arguments(args: &[Val], parameters: usize) -> Option<Vec<Val>> {
-    let mut args = args.to_vec();
-    if parameters == args.len() + 1 {
-        args.push(Val::I32(0));
-    }
-    (parameters == args.len()).then_some(args)
 }
 
 /// Returns an error that terminates the rank for this reason.

@@ -38,6 +38,12 @@ async fn each_misbehaviour_has_its_own_error() {
         ("recurse", &[], Errno::Limit, "stack"),
         ("recurse_native", &[], Errno::Limit, "stack"),
         ("trap", &[], Errno::Failed, "unreachable"),
+        (
+            "trap",
+            &["signature"],
+            Errno::Failed,
+            "`half` has type (f64) -> f64, but was called as (i32)",
+        ),
         ("output_endless", &[], Errno::Limit, "output"),
         ("log_endless", &[], Errno::Limit, "log"),
         ("unknown_import", &["call"], Errno::NoSys, "make_tea"),

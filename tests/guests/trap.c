@@ -3,9 +3,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-static int two_arguments(int a, int b)
+static double half(double x)
 {
-    return a + b;
+    return x / 2;
 }
 
 int main(int argc, char **argv)
@@ -19,8 +19,8 @@ int main(int argc, char **argv)
     if (strcmp(how, "memory") == 0)
         return *(volatile int *)0xfffffff0u;
     if (strcmp(how, "signature") == 0) {
-        int (*volatile wrong)(void) = (int (*)(void))(void *)two_arguments;
-        return wrong();
+        int (*volatile wrong)(int) = (int (*)(int))(void *)half;
+        return wrong(1);
     }
     if (strcmp(how, "abort") == 0)
         abort();

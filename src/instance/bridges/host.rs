@@ -1,0 +1,118 @@
+//! The host's part: calls from the host through a guest's function pointer, and the error for a
+//! call that cannot be bridged.
+
+use futures_util::FutureExt;
+use wasmtime::{Error, Func, FuncType, Ref, Store, Trap, Val, ValType, WasmBacktrace};
+
+use super::dispatcher::{BRIDGE_PREFIX, FAILED_POINTER};
+use super::signature::{Scalar, Signature};
+use crate::instance::state::InstanceState;
+
+const FUNCTION_TABLE: &str = "__indirect_function_table";
+
+#[derive(Debug, thiserror::Error)]
+#[error("indirect call type mismatch: {function} has type {defined}, but was called as {called}")]
+pub struct TypeMismatch {
+    function: String,
+    defined: String,
+    called: String,
+}
+
+impl TypeMismatch {
+    fn new(name: Option<String>, defined: &FuncType, called: String) -> Self {
+        let function = name.map_or_else(|| "the function".to_owned(), |name| format!("`{name}`"));
+        let defined = signature(defined).map_or_else(|| defined.to_string(), |it| it.to_string());
+        Self { function, defined, called }
+    }
+}
+
+fn scalar(ty: ValType) -> Option<Scalar> {
+    match ty {
+        ValType::I32 => Some(Scalar::I32),
+        ValType::I64 => Some(Scalar::I64),
+        ValType::F32 => Some(Scalar::F32),
+        ValType::F64 => Some(Scalar::F64),
+        _ => None,
+    }
+}
+
+fn signature(ty: &FuncType) -> Option<Signature> {
+    Signature::new(ty.params().map(scalar), ty.results().map(scalar))
+}
+
+/// The arguments and the space for the result of a call from the host, in the callee's types.
+pub struct CallbackValues {
+    pub args: Vec<Val>,
+    pub results: Vec<Val>,
+}
+
+impl CallbackValues {
+    /// Converts integer arguments by the same rules as a bridge.
+    pub fn new(callee: &FuncType, args: &[Val], returns_int: bool) -> Result<Self, TypeMismatch> {
+        let width = |arg: &Val| if arg.i64().is_some() { Scalar::I64 } else { Scalar::I32 };
+        let params = args.iter().map(width).collect();
+        let caller = Signature { params, result: returns_int.then_some(Scalar::I32) };
+        let Some(callee) = signature(callee).filter(|it| caller.can_call(it, true)) else {
+            return Err(TypeMismatch::new(None, callee, caller.to_string()));
+        };
+        let mut integers = args.iter().filter_map(integer);
+        let next = |ty: &Scalar| match ty {
+            Scalar::I32 => Val::I32(integers.next().unwrap_or(0) as i32),
+            Scalar::I64 => Val::I64(integers.next().unwrap_or(0)),
+            Scalar::F32 => Val::F32(0),
+            Scalar::F64 => Val::F64(0),
+        };
+        let args = callee.params.iter().map(next).collect();
+        Ok(Self { args, results: callee.result.iter().map(|_| Val::I32(0)).collect() })
+    }
+
+    /// The result of the completed call, or zero if the callee returns no integer.
+    pub fn int_result(&self) -> i32 {
+        self.results.first().and_then(integer).map_or(0, |result| result as i32)
+    }
+}
+
+fn integer(value: &Val) -> Option<i64> {
+    value.i64().or(value.i32().map(i64::from))
+}
+
+/// Adds the callee and both types to the trap of a bridge, and returns other errors unchanged. The
+/// store must not run guest code afterwards.
+pub fn explain_mismatch(store: &mut Store<InstanceState>, error: Error) -> Error {
+    let Some(mismatch) = find_mismatch(store, &error) else { return error };
+    match error.downcast::<WasmBacktrace>() {
+        Ok(backtrace) => Error::new(mismatch).context(backtrace),
+        Err(error) => error,
+    }
+}
+
+fn find_mismatch(store: &mut Store<InstanceState>, error: &Error) -> Option<TypeMismatch> {
+    if !matches!(error.downcast_ref::<Trap>(), Some(Trap::BadSignature)) {
+        return None;
+    }
+    let bridge = error.downcast_ref::<WasmBacktrace>()?.frames().first()?;
+    let called = bridge.func_name()?.strip_prefix(BRIDGE_PREFIX)?.to_owned();
+    let pointer = store.data().libraries.program.into_iter().find_map(|instance| {
+        let pointer = instance.get_global(&mut *store, FAILED_POINTER)?.get(&mut *store).i32()?;
+        (pointer != 0).then_some(pointer.cast_unsigned())
+    })?;
+    let program = store.data().libraries.program?;
+    let table = program.get_table(&mut *store, FUNCTION_TABLE)?;
+    let Some(Ref::Func(Some(callee))) = table.get(&mut *store, pointer.into()) else { return None };
+    let name = function_name(store, callee);
+    Some(TypeMismatch::new(name, &callee.ty(&*store), called))
+}
+
+/// wasmtime reveals the name of a function only in a backtrace. This calls the function with an
+/// expired epoch deadline, which interrupts it before its first instruction. A host import has no
+/// name and does run, with zeros as arguments, but the guest could have made that call itself.
+fn function_name(store: &mut Store<InstanceState>, function: Func) -> Option<String> {
+    let ty = function.ty(&*store);
+    let args: Vec<Val> = ty.params().map(|ty| Val::default_for_ty(&ty)).collect::<Option<_>>()?;
+    let mut results: Vec<Val> = ty.results().map(|_| Val::I32(0)).collect();
+    store.epoch_deadline_trap();
+    store.set_epoch_deadline(0);
+    let error = function.call_async(store, &args, &mut results).now_or_never()?.err()?;
+    let entered = error.downcast_ref::<WasmBacktrace>()?.frames().first()?;
+    entered.func_name().map(str::to_owned)
+}

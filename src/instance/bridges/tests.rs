@@ -1,0 +1,100 @@
+//! The calls that C programs make are tested against Linux, in `tests/guests/linux/casts`.
+
+use wasmtime::{
+    Engine, FuncType, Instance, Module, Result, Store, Trap, Val, ValType, WasmBacktrace,
+};
+
+use super::{CallbackValues, add_bridges, bridge_indirect_calls};
+
+const CLANG: &str = r#"(@producers (processed-by "clang" "22"))"#;
+
+fn module(parts: &str) -> Vec<u8> {
+    wat::parse_str(format!("(module {parts})")).unwrap()
+}
+
+fn bridged(parts: &str) -> Option<Vec<u8>> {
+    let wasm = module(parts);
+    bridge_indirect_calls(&wasm, &wasm).unwrap()
+}
+
+fn call(wasm: &[u8], name: &str, argument: i32) -> Result<i32> {
+    let engine = Engine::default();
+    let mut store = Store::new(&engine, ());
+    let instance = Instance::new(&mut store, &Module::from_binary(&engine, wasm)?, &[])?;
+    instance.get_typed_func::<i32, i32>(&mut store, name)?.call(&mut store, argument)
+}
+
+fn trap(result: Result<i32>) -> Trap {
+    *result.unwrap_err().downcast_ref::<Trap>().unwrap()
+}
+
+#[test]
+fn direct_calls_convert_integers_and_other_mismatches_name_both_types() {
+    let plain = module(
+        r#"(func $stub (@name "signature_mismatch:time") (param i32 i32) (result i32) unreachable)
+        (func $other (@name "signature_mismatch:real") (result i32) unreachable)
+        (func $within (@name ".Ltime_bitcast_invalid.2") (param i32) (result i32) unreachable)
+        (func (export "time") (param i64) (result i64)
+            (i64.add (local.get 0) (i64.const 0x700000001)))
+        (func (export "real") (result f64) (f64.const 1))
+        (func (export "calls") (param i32) (result i32) (call $stub (local.get 0) (i32.const 9)))
+        (func (export "within") (param i32) (result i32) (call $within (local.get 0)))
+        (func (export "fails") (param i32) (result i32) (call $other))"#,
+    );
+    let bridged = add_bridges(&plain).unwrap();
+    assert_eq!(call(&bridged, "calls", -3).unwrap(), -2);
+    assert_eq!(call(&bridged, "within", 4).unwrap(), 5);
+    let error = call(&bridged, "fails", 0).unwrap_err();
+    let stub = &error.downcast_ref::<WasmBacktrace>().unwrap().frames()[0];
+    assert_eq!(stub.func_name(), Some("`real`, which has type () -> f64, called as () -> i32"));
+    assert!(add_bridges(&module("")).is_none());
+    assert!(add_bridges(b"nothing").is_none());
+}
+
+const POINTERS: &str = r#"(table 5 funcref) (elem (i32.const 1) $same $fewer $real $single)
+    (func $same (param i32) (result i32) (local.get 0))
+    (func $fewer (result i64) (i64.const 2))
+    (func $real (param f64) (result i32) (i32.const 3))
+    (func $single (param i32) (result f32) (f32.const 4))
+    (func (export "call") (param i32) (result i32)
+        (call_indirect (param i32) (result i32) (i32.const 1) (local.get 0)))
+    (func (export "tail") (param i32) (result i32)
+        (return_call_indirect (param i32) (result i32) (i32.const 1) (local.get 0)))"#;
+
+#[test]
+fn indirect_calls_that_cannot_work_raise_their_usual_traps() {
+    let wasm = bridged(&format!("{POINTERS} {CLANG}")).unwrap();
+    for name in ["call", "tail"] {
+        assert_eq!(trap(call(&wasm, name, 0)), Trap::IndirectCallToNull);
+        assert_eq!(call(&wasm, name, 1).unwrap(), 1);
+        assert_eq!(call(&wasm, name, 2).unwrap(), 2);
+        assert_eq!(trap(call(&wasm, name, 3)), Trap::BadSignature);
+        assert_eq!(trap(call(&wasm, name, 4)), Trap::BadSignature);
+        assert_eq!(trap(call(&wasm, name, 5)), Trap::TableOutOfBounds);
+    }
+}
+
+#[test]
+fn only_valid_c_modules_with_indirect_calls_are_changed() {
+    let rust = r#"(@producers (language "Rust" "") (processed-by "clang" "22"))"#;
+    assert_eq!(bridged(POINTERS), None);
+    assert_eq!(bridged(&format!("{POINTERS} {rust}")), None);
+    assert_eq!(bridged(&format!("(table 1 funcref) (func) {CLANG}")), None);
+    assert_eq!(bridged(&format!("{POINTERS} (func (call 99)) {CLANG}")), None);
+    assert_eq!(bridge_indirect_calls(b"nothing", b"nothing").unwrap(), None);
+}
+
+#[test]
+fn the_host_converts_the_arguments_of_callbacks_as_bridges_do() {
+    let engine = Engine::default();
+    let args = [Val::I32(-1), Val::I32(2)];
+    let values = |params: &[ValType], results: &[ValType]| {
+        let callee = FuncType::new(&engine, params.to_vec(), results.to_vec());
+        CallbackValues::new(&callee, &args, true)
+    };
+    let wider = values(&[ValType::I64, ValType::I32, ValType::I32], &[]).unwrap();
+    assert!(matches!(wider.args[..], [Val::I64(-1), Val::I32(2), Val::I32(0)]));
+    assert_eq!((wider.results.len(), wider.int_result()), (0, 0));
+    let error = values(&[ValType::F64], &[ValType::I32]).err().unwrap().to_string();
+    assert!(error.ends_with("type (f64) -> i32, but was called as (i32, i32) -> i32"), "{error}");
+}
