@@ -46,6 +46,10 @@ const IMPORT_UNDEFINED: &str = "-Wl,--import-undefined";
 /// starts.
 const PRIVATE_OBJECTS: [&str; 5] = ["main.c", "main_of_three.c", "jump.c", "tags.c", "streams.cpp"];
 
+/// The same for the system libraries: the entry points, and a function for native unwinding.
+const PRIVATE_SYMBOLS: [&str; 5] =
+    ["_start", "main", "__main_void", "__main_argc_argv", "__gcc_personality_v0"];
+
 pub struct LinkStep<'a> {
     context: &'a BuildContext,
     inputs: LinkerInputs,
@@ -281,18 +285,23 @@ impl<'a> LinkStep<'a> {
             None => clang.arg("-print-libgcc-file-name").query_path()?,
         });
         let mut names = BTreeSet::new();
-        for path in &archives {
-            let bytes = read_file(path)?;
-            let symbols =
-                archive::indexed_symbols(&bytes).map_err(objects::invalid(path.display()))?;
-            names.extend(symbols.into_iter().map(str::to_owned));
-        }
         for path in &system {
             let object = ObjectSymbols::read(&read_file(path)?, &[]);
             let definitions = object.map_err(objects::invalid(path.display()))?.definitions;
             names.extend(definitions.into_iter().map(|definition| definition.name));
         }
-        names.retain(|name| name != "main" && name != "_start" && !name.starts_with("__main_"));
+        for path in &archives {
+            let bytes = read_file(path)?;
+            for symbols in
+                archive::indexed_symbols(&bytes).map_err(objects::invalid(path.display()))?
+            {
+                // An older linker would reject a member that the SDK replaces.
+                if toolchain.has_recent_linker() || !symbols.iter().any(|it| names.contains(*it)) {
+                    names.extend(symbols.into_iter().map(str::to_owned));
+                }
+            }
+        }
+        names.retain(|name| !PRIVATE_SYMBOLS.contains(&name.as_str()));
 
         system.extend(archives);
         let glue = self.with_dynamic_inputs(|inputs| {

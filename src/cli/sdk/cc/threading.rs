@@ -5,12 +5,13 @@ use super::error::{CcError, CcResult};
 use super::objects::SymbolResolution;
 
 const THREAD_STARTERS: [&str; 2] = ["pthread_create", "thrd_create"];
-/// Functions that run their callbacks on threads if there are any, but also work without.
-const THREAD_USERS: [&str; 1] = ["timer_create"];
+/// Functions that work in the background if there are threads, but also work without.
+const THREAD_USERS: [&str; 4] = ["timer_create", "aio_read", "aio_write", "lio_listio"];
 pub const OPENMP_PREFIX: &str = "__kmpc_";
 /// The undefined symbols on which the way of linking depends.
-pub const DECIDING_SYMBOLS: [&str; 5] =
-    [THREAD_STARTERS[0], THREAD_STARTERS[1], THREAD_USERS[0], "dlopen", "dlsym"];
+pub fn deciding_symbols() -> Vec<&'static str> {
+    [&THREAD_STARTERS[..], &THREAD_USERS, &["dlopen", "dlsym"]].concat()
+}
 
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ThreadFacts<'a> {

@@ -1,5 +1,6 @@
 //! Reads the members and the symbol index of an `ar` archive in the GNU or BSD format.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
@@ -73,15 +74,22 @@ pub fn parse(bytes: &[u8]) -> Result<ArchiveContents, DamagedArchive> {
     Ok(contents)
 }
 
-/// The names in an archive's symbol index, which has a count, an offset for each name, and then
-/// the names.
-pub fn indexed_symbols(bytes: &[u8]) -> Result<Vec<&str>, DamagedArchive> {
+/// The names in an archive's symbol index, grouped by member. The index has a count, the offset of
+/// a member for each name, and then the names.
+pub fn indexed_symbols(bytes: &[u8]) -> Result<Vec<Vec<&str>>, DamagedArchive> {
     let Some((count, rest)) = bytes[parse(bytes)?.index].split_first_chunk() else {
         return Ok(Vec::new());
     };
     let count = u32::from_be_bytes(*count) as usize;
-    let names = rest.get(4 * count..).ok_or(DamagedArchive)?.split(|byte| *byte == 0).take(count);
-    names.map(|name| std::str::from_utf8(name).map_err(|_| DamagedArchive)).collect()
+    let (offsets, names) = rest.split_at_checked(4 * count).ok_or(DamagedArchive)?;
+    let mut members: BTreeMap<&[u8], Vec<&str>> = BTreeMap::new();
+    for (offset, name) in offsets.chunks(4).zip(names.split(|byte| *byte == 0)) {
+        members
+            .entry(offset)
+            .or_default()
+            .push(std::str::from_utf8(name).map_err(|_| DamagedArchive)?);
+    }
+    Ok(members.into_values().collect())
 }
 
 #[cfg(test)]
@@ -108,7 +116,7 @@ mod tests {
         let members: Vec<_> =
             members.iter().map(|it| (it.name.to_str().unwrap(), &text[it.range.clone()])).collect();
         assert_eq!(members, [("a.o", "odd"), ("a rather long name.o", "second"), ("c.o", "third")]);
-        assert_eq!(indexed_symbols(text.as_bytes()).unwrap(), ["main"]);
+        assert_eq!(indexed_symbols(text.as_bytes()).unwrap(), [["main"]]);
         assert!(parse(&text.as_bytes()[..text.len() - 4]).is_err());
     }
 }

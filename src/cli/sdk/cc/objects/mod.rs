@@ -27,7 +27,7 @@ use super::args::{LinkArg, Request};
 use super::dynamic::{self, SharedLibrary};
 use super::error::{CcError, CcResult};
 use super::process::{joined, read_file, write_file};
-use super::threading::DECIDING_SYMBOLS;
+use super::threading::deciding_symbols;
 
 /// The symbols that the startup code needs, one of which the program defines.
 const MAIN_SYMBOLS: [&str; 4] = ["main", "__main_argc_argv", "__main_void", "__original_main"];
@@ -219,7 +219,7 @@ impl ObjectFile {
         let mut objects = Vec::new();
         for (name, range) in members {
             if symbols::is_object(&bytes[range.clone()]) {
-                let symbols = ObjectSymbols::read(&bytes[range.clone()], &DECIDING_SYMBOLS);
+                let symbols = ObjectSymbols::read(&bytes[range.clone()], &deciding_symbols());
                 objects.push(InputObject {
                     symbols: symbols.map_err(invalid(&name))?,
                     name,
