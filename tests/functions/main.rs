@@ -12,8 +12,10 @@ mod memory;
 #[path = "../common/ranks.rs"]
 mod ranks;
 
+mod driver;
 mod files;
 mod libraries;
+mod linux;
 mod mpi;
 mod sdk;
 mod shared_state;

@@ -37,9 +37,7 @@ impl Project {
 
     fn new() -> Self {
         let project = Self { folder: tempfile::tempdir().unwrap(), node: Ranks::new() };
-        // Objects are known by their bytes: these are of no other test.
-        let name = project.folder.path().display();
-        project.write("part.c", &format!("{PART}const char folder[] = \"{name}\";\n"));
+        project.write("part.c", PART);
         project.write("main.c", MAIN);
         project
     }
@@ -83,7 +81,8 @@ impl Project {
     /// Whether the program ends well, and its log.
     fn run(&self, args: &[&str]) -> (bool, String) {
         let outcome = self.node.run_module("a.out", &self.module(), 1, args).remove(0);
-        (outcome.result == Ok(0), String::from_utf8_lossy(&outcome.log).into_owned())
+        let error = outcome.result.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        (outcome.result == Ok(0), format!("{}{error}", String::from_utf8_lossy(&outcome.log)))
     }
 
     #[track_caller]
@@ -119,6 +118,16 @@ fn threads_end_in_all_ways_and_one_that_overflows_its_stack_is_named() {
 }
 
 #[test]
+fn every_kind_of_stack_overflow_traps() {
+    let Some(project) = Project::with_threads() else { return };
+    project.passes("stack_overflow.c");
+    for way in ["frame", "array", "alloca", "supplied"] {
+        project.fails(way, "pthread_attr_setstacksize");
+    }
+    project.fails("main", "the function's C stack overflowed");
+}
+
+#[test]
 fn threads_share_the_heap_streams_and_mappings() {
     let Some(project) = Project::with_threads() else { return };
     project.passes("pthread_libc.c");
@@ -132,50 +141,56 @@ fn the_cplusplus_library_has_threads_and_each_has_its_exceptions() {
 }
 
 #[test]
-fn the_option_for_threads_may_be_given_only_to_compile_or_only_to_link() {
+fn a_program_that_starts_threads_gets_them_with_or_without_the_option() {
     let Some(project) = Project::with_threads() else { return };
-    project.cc("-pthread -c main.c part.c");
-    assert_eq!(project.cc("main.o part.o"), "");
-    project.prints("counted 1");
-
     project.cc("-c main.c part.c");
     let mut archive = Command::new("ar");
     archive.current_dir(project.folder.path()).args(["rcs", "libpart.a", "part.o"]);
     assert!(archive.status().unwrap().success());
-    let said = project.cc("main.o -L. -lpart -lpthread");
-    assert!(said.contains("recompiling libpart.a(part.o)"), "{said}");
-    project.prints("counted 1");
-    assert_eq!(project.cc("main.o part.o -pthread"), "", "it is compiled again only once");
-    project.prints("counted 1");
+    // Linking needs no sources.
+    std::fs::remove_file(project.folder.path().join("part.c")).unwrap();
+    for options in ["main.o -L. -lpart", "main.c part.o -lpthread", "main.o part.o -pthread"] {
+        assert_eq!(project.cc(options), "");
+        project.prints("counted 1");
+    }
 }
 
 #[test]
-fn an_object_whose_source_has_changed_is_not_compiled_again() {
+fn an_object_without_support_for_threads_is_named() {
     let Some(project) = Project::with_threads() else { return };
-    project.cc("-c part.c");
-    project.cc("-pthread -c main.c");
-    project.write("part.c", "int count(void) { return 77; }\n");
-    let refused = project.try_cc("main.o part.o", &[]);
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success(), "{said}");
-    assert!(said.contains("part.o was compiled without -pthread"), "{said}");
-
-    let said = project.cc("main.c part.o -lpthread");
+    project.cc("-mno-atomics -c part.c");
+    let said = project.cc("main.c part.o");
     assert!(said.contains("be single-threaded: part.o was compiled without"), "{said}");
     project.prints("one thread");
+
+    let rejected = project.try_cc("main.c part.o", &[("FAASM_CC_THREADS", "yes")]);
+    let said = String::from_utf8_lossy(&rejected.stderr);
+    assert!(!rejected.status.success() && said.contains("part.o was compiled without"), "{said}");
 }
 
 #[test]
-fn a_program_that_makes_no_thread_or_asks_for_none_has_one() {
+fn a_program_that_starts_no_thread_or_asks_for_none_has_one() {
     let project = Project::new();
     project.write("idle.c", "int main(void) { return 0; }\n");
     assert_eq!(project.cc("idle.c -lpthread"), "");
     assert!(!project.shares_memory());
 
-    project.cc("main.c part.c");
+    assert!(project.try_cc("main.c part.c", &[("FAASM_CC_THREADS", "no")]).status.success());
     let (_, log) = project.run(&[]);
-    assert_eq!(log.matches("link it with -pthread").count(), 1, "{log}");
+    assert_eq!(log.matches("cannot create a thread").count(), 1, "{log}");
     assert!(log.contains("one thread") && !project.shares_memory(), "{log}");
+}
+
+#[test]
+fn a_program_that_starts_threads_and_loads_libraries_has_threads_only_if_it_asks() {
+    let Some(project) = Project::with_threads() else { return };
+    project.write("loads.c", "#include <dlfcn.h>\nvoid *load(void) { return dlopen(0, 1); }\n");
+    let said = project.cc("main.c part.c loads.c");
+    assert!(said.contains("single-threaded because it uses dlopen"), "{said}");
+    assert!(!project.shares_memory());
+    project.cc("-pthread -c main.c");
+    assert!(project.cc("main.o part.c loads.c").contains("dlopen fails in a multithreaded"));
+    project.prints("counted 1");
 }
 
 #[test]

@@ -1,0 +1,166 @@
+//! The compiler driver: its plan, and the decisions that it derives from sources and objects.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use wasmparser::{Parser, Payload};
+
+use crate::ranks::Ranks;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+
+struct Build(tempfile::TempDir);
+
+impl Build {
+    fn with(files: &[(&str, &str)]) -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            std::fs::write(directory.path().join(name), text).unwrap();
+        }
+        Self(directory)
+    }
+
+    /// Runs a shell command in which `cc` is the driver.
+    fn try_shell(&self, line: &str) -> Output {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &format!("cc() {{ \"$DRIVER\" \"$@\"; }}; {line}")]);
+        shell.env("DRIVER", Path::new(ROOT).join("sdk/c/faasm-cc"));
+        shell.current_dir(self.0.path()).output().unwrap()
+    }
+
+    /// Runs a command that must succeed, and returns its stderr.
+    #[track_caller]
+    fn shell(&self, line: &str) -> String {
+        let output = self.try_shell(line);
+        let messages = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{line}: {messages}");
+        messages
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        std::fs::read(self.0.path().join(name)).unwrap()
+    }
+
+    /// Runs `a.out`, and returns its result and what it printed.
+    fn run(&self) -> (String, String) {
+        let module = self.read("a.out").into();
+        let outcome = Ranks::new().run_module("a.out", &module, 1, &[]).remove(0);
+        (format!("{:?}", outcome.result), String::from_utf8_lossy(&outcome.log).into_owned())
+    }
+
+    /// Checks that a command builds the same program with the driver and with gcc.
+    #[track_caller]
+    fn agrees_with_gcc(&self, line: &str) {
+        let native =
+            self.try_shell(&format!("cc() {{ gcc \"$@\"; }}; {line}; ./a.out; rm -f *.[oa]"));
+        assert!(native.status.success(), "{native:?}");
+        assert_eq!(self.shell(line), "");
+        assert_eq!(
+            self.run(),
+            ("Ok(0)".into(), String::from_utf8(native.stdout).unwrap()),
+            "{line}"
+        );
+    }
+}
+
+fn has_full_toolchain() -> bool {
+    let toolchain = Build::with(&[]).try_shell("cc --print-toolchain").stdout;
+    let is_full = toolchain.ends_with(b"full C++ exceptions and threads\n");
+    if !is_full {
+        eprintln!("skipped: the toolchain lacks threads; run `faasm setup --toolchain clang-22`");
+    }
+    is_full
+}
+
+#[test]
+fn a_dry_run_prints_the_commands_and_creates_nothing() {
+    let build = Build::with(&[("a b.c", "int main(void) { return 0; }")]);
+    let plan = build.shell("cc -### 'a b.c' -march=native -lm -o out; test ! -e out");
+    let [compile, link] = plan.lines().collect::<Vec<_>>()[..] else { panic!("{plan}") };
+    assert!(compile.contains(" 'a b.c' -c -o ") && !compile.contains("-march"), "{compile}");
+    assert!(link.contains(" -o out ") && link.contains(" -lm "), "{link}");
+}
+
+#[test]
+fn thread_local_variables_and_errno_work_without_threads() {
+    let part = "#include <errno.h>\n#include <unistd.h>\n_Thread_local int five = 5, zeros[3];\n\
+                int fails(void) { zeros[2] += five++; return close(-1) && errno == EBADF; }\n";
+    let main = "#include <stdio.h>\nextern _Thread_local int five, zeros[]; int fails(void);\n\
+                int main(void) { int count = fails() + fails();\n\
+                printf(\"%d %d %d\\n\", count, five, zeros[2]); }\n";
+    let build = Build::with(&[("part.c", part), ("main.c", main)]);
+    for line in [
+        "cc main.c part.c",
+        "cc -fPIC -g -c part.c; ar rcs libpart.a part.o; cc main.c -Wl,-L.,-lpart",
+        "cc -c part.c main.c; ar rcsT thin.a part.o; cc main.o thin.a",
+        "cc -O2 -flto -c part.c; cc -c main.c; cc -O2 -flto main.o part.o",
+    ] {
+        build.agrees_with_gcc(line);
+    }
+}
+
+#[test]
+fn formats_for_a_64_bit_long_print_what_they_do_on_linux() {
+    let header = "static void show(int64_t it) { printf(\"%12ld %lx\\n\", it, (uint64_t)it); }\n";
+    let main = "#include <stdint.h>\n#include <stdio.h>\n#include \"show.h\"\n\
+                int main(void) { long small = 7; show(5000000000); printf(\"%lld %d\\n\", small, 8); }\n";
+    let build = Build::with(&[("show.h", header), ("main.c", main)]);
+    build.agrees_with_gcc("cc main.c");
+    build.agrees_with_gcc("cc -w -c main.c; cc main.o");
+    assert_eq!(build.read("show.h"), header.as_bytes());
+}
+
+#[test]
+fn a_program_may_replace_a_function_of_the_libc_but_not_define_one_twice() {
+    if !has_full_toolchain() {
+        return;
+    }
+    let main = "#include <stdio.h>\n#include <stdlib.h>\nint rand(void) { return 4; }\n\
+                int main(void) { srand(1); printf(\"%d\\n\", rand()); }\n";
+    let build = Build::with(&[("main.c", main), ("again.c", "int rand(void) { return 5; }\n")]);
+    build.agrees_with_gcc("cc main.c");
+    let twice = build.try_shell("cc main.c again.c");
+    assert!(String::from_utf8_lossy(&twice.stderr).contains("duplicate symbol: rand"), "{twice:?}");
+    assert!(!twice.status.success());
+}
+
+#[test]
+fn an_undefined_function_is_named_when_it_is_linked_and_when_it_is_called() {
+    let build =
+        Build::with(&[("main.c", "int absent(void);\nint main(void) { return absent(); }")]);
+    assert!(build.shell("cc main.c").contains("undefined symbol: absent"));
+    assert!(build.run().0.contains("absent"), "{:?}", build.run());
+}
+
+#[test]
+fn only_a_program_that_catches_is_linked_with_exceptions() {
+    if !has_full_toolchain() {
+        return;
+    }
+    let main = "#include \"guard.h\"\n// This catch is in a comment.\nconst char *text(const char *);\n\
+                struct S { ~S(); }; S::~S() { text(\"catch\"); }\n\
+                __attribute__((weak)) const char *text(const char *it) { return it; }\n\
+                int main() { S s; GUARD(text(\"\")); }\n";
+    let header = "#ifdef CATCH\n#define GUARD(it) try { it; } catch (...) {}\n#else\n\
+                  #define GUARD(it) it\n#endif\n";
+    let build = Build::with(&[("main.cpp", main), ("guard.h", header)]);
+    for (line, expected) in [("cc main.cpp", false), ("cc -DCATCH main.cpp", true)] {
+        build.shell(line);
+        let module = build.read("a.out");
+        let mut sections = Parser::new(0).parse_all(&module);
+        let has_tags = sections.any(|section| matches!(section, Ok(Payload::TagSection(_))));
+        assert_eq!(has_tags, expected, "{line}");
+    }
+}
+
+#[test]
+fn a_dependency_file_is_named_as_by_gcc_and_a_damaged_object_is_named() {
+    let build = Build::with(&[("main.c", "#include \"a.h\"\nint main(void) {}"), ("a.h", "")]);
+    build.shell("cc -MMD main.c -o program; cc -c main.c; head -c 40 main.o > cut.o");
+    assert_eq!(build.read("program.d"), b"program: main.c a.h\n");
+    let cut = build.try_shell("cc cut.o");
+    assert!(
+        String::from_utf8_lossy(&cut.stderr).contains("cut.o is not a valid object"),
+        "{cut:?}"
+    );
+}

@@ -1,0 +1,100 @@
+//! Runs each program in `tests/guests/linux` on Linux and as a function, and compares its stdout and
+//! exit code. In a program's source, a line `// cc: OPTIONS` adds compiler options, and a line
+//! `// run: OPTIONS` adds options of `faasm run`.
+
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const TIMEOUT: &str = "120s";
+
+fn options(source: &Path, prefix: &str) -> Vec<String> {
+    let text = std::fs::read_to_string(source).unwrap();
+    let lines = text.lines().filter_map(|line| line.strip_prefix(prefix));
+    lines.flat_map(|line| shlex::split(line).expect("options should be quoted correctly")).collect()
+}
+
+fn compile(compiler: &Path, source: &Path, output: &Path) {
+    let mut command = Command::new(compiler);
+    command.arg("-O2").arg(source).args(options(source, "// cc: ")).args(["-lm", "-o"]).arg(output);
+    let result = command.output().unwrap();
+    assert!(result.status.success(), "{command:?}: {}", String::from_utf8_lossy(&result.stderr));
+}
+
+/// What a program printed, and its exit code as a shell reports it.
+fn observed(output: &Output) -> Vec<String> {
+    use std::os::unix::process::ExitStatusExt;
+    let code = output.status.code().or(output.status.signal().map(|signal| 128 + signal));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    stdout.lines().map(str::to_owned).chain([format!("exit code {code:?}")]).collect()
+}
+
+/// Returns a description of the first difference, if there is one.
+fn compare(source: &Path) -> Option<String> {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name);
+    let is_cxx = source.extension().is_some_and(|extension| extension == "cpp");
+    let (native, ours) = if is_cxx { ("g++", "faasm-c++") } else { ("gcc", "faasm-cc") };
+    compile(Path::new(native), source, &path("native"));
+    compile(&Path::new(ROOT).join("sdk/c").join(ours), source, &path("test.wasm"));
+
+    std::fs::create_dir(path("work")).unwrap();
+    let mut linux = Command::new("timeout");
+    linux.args([TIMEOUT, "../native"]).current_dir(path("work"));
+    let expected = observed(&linux.stdin(Stdio::null()).output().unwrap());
+    let mut function = Command::new(env!("CARGO_BIN_EXE_faasm"));
+    function.args(["run", "--temporary", "test.wasm", "--output", "stdout", "--dir", "work"]);
+    function.args(["--timeout", TIMEOUT]).args(options(source, "// run: "));
+    let output = function.current_dir(directory.path()).stdin(Stdio::null()).output().unwrap();
+    let actual = observed(&output);
+
+    assert!(expected.len() > 1, "{} prints nothing on Linux", source.display());
+    let (linux, faasm) = expected.iter().zip(&actual).find(|(linux, faasm)| linux != faasm)?;
+    let log = String::from_utf8_lossy(&output.stderr);
+    Some(format!("{}:\nLinux: {linux}\nfaasm: {faasm}\n{log}", source.display()))
+}
+
+fn compare_all(area: &str) {
+    let mut compiler = Command::new(Path::new(ROOT).join("sdk/c/faasm-cc"));
+    let toolchain = compiler.arg("--print-toolchain").output().unwrap().stdout;
+    if !toolchain.ends_with(b"full C++ exceptions and threads\n") {
+        eprintln!("skipped: the toolchain lacks threads; run `faasm setup --toolchain clang-22`");
+        return;
+    }
+    let entries = std::fs::read_dir(Path::new(ROOT).join("tests/guests/linux").join(area)).unwrap();
+    let mut sources: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    sources.retain(|path| path.extension().is_some_and(|it| it == "c" || it == "cpp"));
+    assert!(!sources.is_empty(), "there are no programs for {area}");
+    let differences: Vec<_> = sources.iter().filter_map(|source| compare(source)).collect();
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+#[test]
+fn calls_through_pointers_of_other_types_behave_as_on_linux() {
+    compare_all("casts");
+}
+
+#[test]
+fn files_and_time_zones_behave_as_on_linux() {
+    compare_all("files");
+}
+
+#[test]
+fn the_libc_behaves_as_on_linux() {
+    compare_all("libc");
+}
+
+#[test]
+fn signals_and_cancellation_behave_as_on_linux() {
+    compare_all("signals");
+}
+
+#[test]
+fn sockets_behave_as_on_linux() {
+    compare_all("sockets");
+}
+
+#[test]
+fn stacks_behave_as_on_linux() {
+    compare_all("stacks");
+}
