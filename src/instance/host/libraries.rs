@@ -5,7 +5,9 @@ use wasmtime::{Linker, Result};
 
 use super::{guest, imports};
 use crate::errno::Errno;
-use crate::instance::libraries::{self, BindOptions, LibraryResult, MAX_LIBRARY_SIZE, SymbolScope};
+use crate::instance::libraries::{
+    self, BindOptions, LibraryResult, LinkedObject, MAX_LIBRARY_SIZE, SymbolScope,
+};
 use crate::instance::{Guest, InstanceState};
 
 /// The maximum length of a symbol name, in bytes. Mangled C++ template names can be very long.
@@ -16,6 +18,10 @@ const MAX_ERROR_LEN: usize = 1000;
 const MAX_DEPENDENCIES: u32 = 256;
 /// Flag of `library_bind`: an undefined function is an error only when it is called.
 const LAZY: u32 = 1;
+/// Flag of `library_bind`: the guest binds the symbols afterwards, with `library_resolve`.
+const GUEST_RESOLVES: u32 = 2;
+/// Identifies the program where a library is expected.
+const PROGRAM: i32 = -1;
 /// Special scopes of `library_find`. Non-negative values identify a library.
 const RTLD_DEFAULT: i32 = -1;
 const RTLD_NEXT: i32 = -2;
@@ -61,8 +67,32 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
         sync "library_link"(at: u32, len: u32) -> () => link(&mut caller, at, len);
         sync "library_needed"(library: u32, into: u32, capacity: u32) -> i32 =>
             write_dependencies(&mut caller, library, into, capacity);
-        sync "library_find"(scope: i32, at: u32, len: u32) -> i64 =>
-            find(&mut caller, scope, at, len);
+        sync "library_references"(library: u32, into: u32, capacity: u32) -> i32 => {
+            match caller.data().libraries.encoded_references(library as usize) {
+                Some(references) => write_truncated(&mut caller, &references, into, capacity),
+                None => Ok(Errno::Inval.code()),
+            }
+        };
+        sync "library_resolve"(library: u32, index: u32, object: i32, at: u32, len: u32) -> i32 =>
+            resolve(&mut caller, (library as usize, index as usize), object, at, len);
+        sync "library_find"(scope: i32, at: u32, len: u32) -> i64 => {
+            let scope = match scope {
+                RTLD_DEFAULT => SymbolScope::Global,
+                RTLD_NEXT => SymbolScope::Next,
+                library => SymbolScope::Library(library as usize),
+            };
+            find(&mut caller, scope, at, len)
+        };
+        sync "library_symbol"(object: i32, at: u32, len: u32) -> i64 => {
+            match linked_object(object) {
+                Some(object) => find(&mut caller, SymbolScope::Object(object), at, len),
+                None => Ok(-1),
+            }
+        };
+        sync "library_caller"() -> i32 => {
+            let library = libraries::calling_library(&caller);
+            Ok(library.and_then(|it| i32::try_from(it).ok()).unwrap_or(PROGRAM))
+        };
         sync "library_about"(address: u32, info: u32, into: u32, capacity: u32) -> i32 =>
             describe_address(&mut caller, address, info, into, capacity);
         sync "library_said"(into: u32, capacity: u32) -> i32 => {
@@ -95,14 +125,30 @@ fn write_dependencies(
     write_truncated(caller, &names.unwrap_or_default(), into, capacity)
 }
 
-/// Returns the address of a symbol, or -1 if it is not defined.
-fn find(caller: &mut Guest<'_>, scope: i32, ptr: u32, len: u32) -> Result<i64> {
+/// Returns `None` for the other negative numbers, which stand for no object.
+fn linked_object(object: i32) -> Option<LinkedObject> {
+    match object {
+        PROGRAM => Some(LinkedObject::Program),
+        library => usize::try_from(library).ok().map(LinkedObject::Library),
+    }
+}
+
+fn resolve(
+    caller: &mut Guest<'_>,
+    reference: (usize, usize),
+    object: i32,
+    ptr: u32,
+    len: u32,
+) -> Result<i32> {
     let name = guest::read(caller, ptr, len.min(MAX_SYMBOL_LEN))?;
-    let scope = match scope {
-        RTLD_DEFAULT => SymbolScope::Global,
-        RTLD_NEXT => SymbolScope::Next,
-        library => SymbolScope::Library(library as usize),
-    };
+    let name = String::from_utf8_lossy(&name);
+    let resolved = libraries::resolve(caller, reference, linked_object(object), &name);
+    return_code(caller, resolved.map(|resolution| resolution as i32))
+}
+
+/// Returns the address of a symbol, or -1 if it is not defined.
+fn find(caller: &mut Guest<'_>, scope: SymbolScope, ptr: u32, len: u32) -> Result<i64> {
+    let name = guest::read(caller, ptr, len.min(MAX_SYMBOL_LEN))?;
     let found = match std::str::from_utf8(&name) {
         Ok(name) => libraries::find(caller, scope, name),
         Err(_) => Ok(None),
@@ -149,9 +195,13 @@ async fn bind(
     for index in 0..count.min(MAX_DEPENDENCIES) {
         dependencies.push(guest::read_u32(caller, needed.wrapping_add(4 * index))? as usize);
     }
-    let lazy = flags & LAZY != 0;
-    let options =
-        BindOptions { library: library as usize, memory_base: memory, dependencies, lazy };
+    let options = BindOptions {
+        library: library as usize,
+        memory_base: memory,
+        dependencies,
+        lazy: flags & LAZY != 0,
+        guest_resolves: flags & GUEST_RESOLVES != 0,
+    };
     match libraries::bind(caller, options).await? {
         Ok(entries) => {
             guest::write_u32(caller, into, entries.relocations)?;

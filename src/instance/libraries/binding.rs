@@ -2,11 +2,14 @@
 //! libraries, to host functions, or to entries of the global offset table (GOT), which hold the
 //! addresses of data and functions.
 
+use std::collections::HashMap;
+
 use wasmtime::{
     AsContextMut, Extern, ExternType, Func, FuncType, Global, GlobalType, Instance, Module,
     Mutability, Ref, Tag, Trap, Val, ValType,
 };
 
+use super::references::{self, LibraryImport, ReferenceKind, SymbolReference};
 use super::symbols::{index_table, table_slot};
 use super::{LibraryRequirements, LibraryResult, SymbolProvider, TABLE_EXPORT, function_table};
 use crate::errno::{CallError, Errno};
@@ -35,6 +38,9 @@ pub struct BindOptions {
     pub dependencies: Vec<usize>,
     /// Whether an undefined function is an error only when it is called, as with `RTLD_LAZY`.
     pub lazy: bool,
+    /// Whether the guest resolves the library's [references](super::references) afterwards. The GOT
+    /// then stays empty, and no symbol counts as undefined yet.
+    pub guest_resolves: bool,
 }
 
 /// Function pointers that the guest must call before it uses a library. 0 means none.
@@ -58,6 +64,7 @@ pub async fn bind(
     caller: &mut Guest<'_>,
     options: BindOptions,
 ) -> LibraryResult<LibraryInitializers> {
+    let guest_resolves = options.guest_resolves;
     let plan = match LibraryPlan::of(caller, options) {
         Ok(plan) => plan,
         Err(reason) => return Ok(Err(reason)),
@@ -78,11 +85,24 @@ pub async fn bind(
         SymbolProvider { instance, memory_base: plan.memory_base, library: Some(plan.library) };
     if let Some(library) = caller.data_mut().libraries.loaded.get_mut(plan.library) {
         library.bound = Some(own);
+        library.table_range = plan.table_range.0..plan.table_range.1;
     }
     let (from, end) = plan.table_range;
-    Ok(index_table(caller, from, end)
-        .and_then(|()| fill_got(caller, own, &plan.scope, plan.got_entries))
-        .and_then(|()| initializers(caller, own)))
+    let linked = index_table(caller, from, end).and_then(|()| match guest_resolves {
+        true => keep_references(caller, own, plan),
+        false => fill_got(caller, own, &plan.scope, plan.got_entries),
+    });
+    Ok(linked.and_then(|()| initializers(caller, own)))
+}
+
+fn keep_references(
+    caller: &mut Guest<'_>,
+    own: SymbolProvider,
+    plan: LibraryPlan,
+) -> Result<(), String> {
+    let recorded = references::record(caller, own, plan.got_entries, &plan.function_imports)?;
+    caller.data_mut().libraries.loaded[plan.library].references = recorded;
+    Ok(())
 }
 
 /// Everything needed to instantiate a library.
@@ -94,12 +114,13 @@ struct LibraryPlan {
     table_range: (u64, u64),
     imports: Vec<Extern>,
     scope: Vec<SymbolProvider>,
-    got_entries: Vec<GotEntry>,
+    got_entries: Vec<SymbolReference>,
+    function_imports: HashMap<String, LibraryImport>,
 }
 
 impl LibraryPlan {
     fn of(caller: &mut Guest<'_>, options: BindOptions) -> Result<Self, String> {
-        let BindOptions { library, memory_base, lazy, dependencies } = options;
+        let BindOptions { library, memory_base, lazy, dependencies, guest_resolves } = options;
         let libraries = &mut caller.data_mut().libraries;
         let new = libraries.loaded.get_mut(library).filter(|it| !it.bind_attempted);
         let new = new.ok_or("the library is not loaded, or is already bound")?;
@@ -113,6 +134,8 @@ impl LibraryPlan {
             memory_base,
             table_base,
             lazy,
+            guest_resolves,
+            function_imports: HashMap::new(),
             requirements: &requirements,
             module: &module,
             got_entries: Vec::new(),
@@ -124,14 +147,23 @@ impl LibraryPlan {
             let found = binder.resolve_import(caller, import.module(), import.name(), import.ty());
             imports.extend(found?);
         }
-        let LibraryBinder { scope, got_entries, missing, .. } = binder;
+        let LibraryBinder { scope, got_entries, function_imports, missing, .. } = binder;
         if !missing.is_empty() {
             let listed = missing[..missing.len().min(MAX_REPORTED_SYMBOLS)].join(", ");
             let more = if missing.len() > MAX_REPORTED_SYMBOLS { ", …" } else { "" };
             return Err(format!("undefined symbol: {listed}{more}"));
         }
         let table_range = (table_base, table_base + u64::from(requirements.table_size));
-        Ok(Self { library, module, memory_base, table_range, imports, scope, got_entries })
+        Ok(Self {
+            library,
+            module,
+            memory_base,
+            table_range,
+            imports,
+            scope,
+            got_entries,
+            function_imports,
+        })
     }
 }
 
@@ -151,22 +183,19 @@ fn reserve_table_slots(caller: &mut Guest<'_>, count: u32, align: u32) -> Result
     Ok(first)
 }
 
-/// A GOT entry, whose value is set after the library has been instantiated.
-struct GotEntry {
-    name: String,
-    is_function: bool,
-    global: Global,
-}
-
 /// Resolves the imports of one library.
 struct LibraryBinder<'a> {
     scope: Vec<SymbolProvider>,
     memory_base: u32,
     table_base: u64,
     lazy: bool,
+    guest_resolves: bool,
     requirements: &'a LibraryRequirements,
     module: &'a Module,
-    got_entries: Vec<GotEntry>,
+    /// Their values are set after the library has been instantiated.
+    got_entries: Vec<SymbolReference>,
+    /// Empty unless the guest resolves the symbols.
+    function_imports: HashMap<String, LibraryImport>,
     missing: Vec<String>,
     /// One stub for each function type.
     placeholders: Vec<(FuncType, Extern)>,
@@ -241,17 +270,31 @@ impl LibraryBinder<'_> {
             None
         };
         let modules = caller.data().libraries.modules.clone();
-        let found = found.or_else(|| modules.host_import(caller.as_context_mut(), module, name));
+        let from_host = match found {
+            Some(_) => None,
+            None => modules.host_import(caller.as_context_mut(), module, name),
+        };
+        let is_optional = from_host.is_some()
+            || self.requirements.weak_imports.contains(name)
+            || THROW_FUNCTIONS.contains(&name);
+        let found = found.or(from_host);
+        if self.guest_resolves && module == "env" {
+            // The guest may choose another definition, so one of the wrong type is not an error.
+            let function = found.and_then(Extern::into_func);
+            let function = match function.filter(|it| FuncType::eq(&it.ty(&*caller), &ty)) {
+                Some(function) => function,
+                None => undefined_stub(caller, name, ty)?,
+            };
+            self.function_imports.insert(name.to_owned(), LibraryImport { function, is_optional });
+            return Ok(function.into());
+        }
         if let Some(found) = found {
             return Ok(found);
         }
-        let is_optional = self.lazy
-            || self.requirements.weak_imports.contains(name)
-            || THROW_FUNCTIONS.contains(&name);
-        if !is_optional {
+        if !is_optional && !self.lazy {
             self.missing.push(name.to_owned());
         }
-        undefined_stub(caller, name, ty)
+        undefined_stub(caller, name, ty).map(Extern::Func)
     }
 
     /// Returns a stub for an import that is never called, because the library defines it too.
@@ -264,7 +307,7 @@ impl LibraryBinder<'_> {
         if let Some((_, found)) = self.placeholders.iter().find(|it| FuncType::eq(&it.0, &ty)) {
             return Ok(found.clone());
         }
-        let created = undefined_stub(caller, name, ty.clone())?;
+        let created = Extern::Func(undefined_stub(caller, name, ty.clone())?);
         self.placeholders.push((ty, created.clone()));
         Ok(created)
     }
@@ -284,11 +327,15 @@ impl LibraryBinder<'_> {
             true => |it| matches!(it, Extern::Func(_)),
             false => |it| matches!(it, Extern::Global(_)),
         };
-        if self.module.get_export(name).is_some()
+        let is_optional = self.requirements.weak_imports.contains(name);
+        if self.guest_resolves
+            || self.module.get_export(name).is_some()
             || self.find_export(caller, name, filter).is_some()
         {
-            self.got_entries.push(GotEntry { name: name.to_owned(), is_function, global });
-        } else if !self.requirements.weak_imports.contains(name) {
+            let kind = if is_function { ReferenceKind::Pointer } else { ReferenceKind::Data };
+            let name = name.to_owned();
+            self.got_entries.push(SymbolReference { name, kind, global, is_optional });
+        } else if !is_optional {
             self.missing.push(name.to_owned());
         }
         Ok(Extern::Global(global))
@@ -331,7 +378,7 @@ fn shared_tag(
 }
 
 /// Creates a function that fails the call if it is called.
-fn undefined_stub(caller: &mut Guest<'_>, name: &str, ty: FuncType) -> Result<Extern, String> {
+fn undefined_stub(caller: &mut Guest<'_>, name: &str, ty: FuncType) -> Result<Func, String> {
     charge_host_object(caller)?;
     let name = &name[..name.floor_char_boundary(MAX_REPORTED_NAME)];
     let detail =
@@ -339,7 +386,7 @@ fn undefined_stub(caller: &mut Guest<'_>, name: &str, ty: FuncType) -> Result<Ex
     let abort = move |_: Guest<'_>, _: &[Val], _: &mut [Val]| {
         Err(abort_call(CallError::new(Errno::NoSys, detail.clone())))
     };
-    Ok(Func::new(caller.as_context_mut(), ty, abort).into())
+    Ok(Func::new(caller.as_context_mut(), ty, abort))
 }
 
 /// Whether all definitions of a C++ symbol must resolve to one address: type information, vtables,
@@ -354,9 +401,10 @@ fn fill_got(
     caller: &mut Guest<'_>,
     library: SymbolProvider,
     scope: &[SymbolProvider],
-    got_entries: Vec<GotEntry>,
+    got_entries: Vec<SymbolReference>,
 ) -> Result<(), String> {
-    for GotEntry { name, is_function, global } in got_entries {
+    for SymbolReference { name, kind, global, .. } in got_entries {
+        let is_function = matches!(kind, ReferenceKind::Pointer);
         let mut order = scope.to_vec();
         let prefer_scope =
             has_vague_linkage(&name) || caller.data().libraries.linked.contains(&name);

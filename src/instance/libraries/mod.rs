@@ -5,18 +5,27 @@
 //! |---|---|
 //! | `dylink` | Parsing a library's `dylink` section and data segments |
 //! | `self_imports` | Binding a library's calls to its own functions before compilation |
+//! | `plt` | Making a library's calls interposable before compilation |
 //! | `binding` | Resolving imports and instantiating a library |
+//! | `references` | Binding single references at the guest's request |
 //! | `symbols` | Symbol lookup by name and by address |
+//!
+//! As on Linux, the search for files and symbols is done in the guest, by the SDK's equivalent of
+//! `ld.so`. Programs from earlier SDKs leave the symbol search to the host, in which a library's own
+//! definitions take precedence.
 //!
 //! A wasm instance cannot be freed before the call completes. A library that the program has closed
 //! therefore stays loaded, and its data is reset if it is opened again.
 
 mod binding;
 mod dylink;
+mod plt;
+mod references;
 mod self_imports;
 mod symbols;
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -24,9 +33,9 @@ use wasmtime::{AsContextMut, Instance, Result, Tag};
 
 pub use binding::{BindOptions, bind};
 pub use dylink::LibraryRequirements;
-pub use self_imports::bind_self_imports;
-pub use symbols::{SymbolScope, find, symbol_at};
+pub use symbols::{SymbolScope, calling_library, find, symbol_at};
 
+use self::references::{SymbolReference, SymbolResolution};
 use super::Guest;
 use super::host::calls::suspend;
 use super::host::guest;
@@ -83,10 +92,21 @@ struct LoadedLibrary {
     /// Whether instantiation was attempted, successfully or not.
     bind_attempted: bool,
     bound: Option<SymbolProvider>,
+    /// Its own entries in the function table.
+    table_range: Range<u64>,
     /// Indices of its direct dependencies.
     dependencies: Vec<usize>,
     /// Whether its symbols are in the global scope, as with `RTLD_GLOBAL`.
     is_global: bool,
+    /// Empty unless the guest resolves its symbols.
+    references: Vec<SymbolReference>,
+}
+
+/// The program or one of its libraries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LinkedObject {
+    Program,
+    Library(usize),
 }
 
 /// An instance that exports symbols: the program or a library.
@@ -124,6 +144,27 @@ impl LoadedLibraries {
         self.loaded.get(library).map(|it| &it.requirements)
     }
 
+    /// The instances of the program and of its libraries.
+    pub fn instances(&self) -> Vec<Instance> {
+        let libraries = self.loaded.iter().filter_map(|it| Some(it.bound?.instance));
+        self.program.into_iter().chain(libraries).collect()
+    }
+
+    /// Returns a library's symbol references, encoded for the guest.
+    pub fn encoded_references(&self, library: usize) -> Option<String> {
+        self.loaded.get(library).map(|it| references::encode(&it.references))
+    }
+
+    /// Returns `None` for a library that has not been instantiated.
+    fn provider(&self, object: LinkedObject) -> Option<SymbolProvider> {
+        match object {
+            LinkedObject::Program => {
+                Some(SymbolProvider { instance: self.program?, memory_base: 0, library: None })
+            }
+            LinkedObject::Library(library) => self.loaded.get(library)?.bound,
+        }
+    }
+
     /// Adds a library and its dependencies to the global scope.
     pub fn make_global(&mut self, library: usize) {
         for provider in self.local_scope(Some(library)) {
@@ -156,8 +197,7 @@ impl LoadedLibraries {
     /// `library`.
     fn scope(&self, library: Option<usize>) -> Vec<SymbolProvider> {
         let shared = self.loaded.iter().filter(|it| it.is_global).filter_map(|it| it.bound);
-        let as_provider = |instance| SymbolProvider { instance, memory_base: 0, library: None };
-        let program = self.program.map(as_provider);
+        let program = self.provider(LinkedObject::Program);
         program.into_iter().chain(shared).chain(self.local_scope(library)).collect()
     }
 
@@ -182,6 +222,26 @@ impl Drop for LoadedLibraries {
     fn drop(&mut self) {
         self.permits.release(self.loaded.len() as u64);
     }
+}
+
+/// Prepares a library for compilation. Returns `None` if it cannot be parsed, which the compiler
+/// then reports.
+pub fn bind_self_imports(wasm: &[u8]) -> Option<Vec<u8>> {
+    let wasm = plt::add_plt(wasm).ok()?;
+    Some(self_imports::bind_self_imports(&wasm).unwrap_or(wasm))
+}
+
+/// Points a reference, given as a library and an index, at the symbol `name` of `object`. Without
+/// an object, the reference becomes null.
+pub fn resolve(
+    caller: &mut Guest<'_>,
+    reference: (usize, usize),
+    object: Option<LinkedObject>,
+    name: &str,
+) -> Result<SymbolResolution, String> {
+    let provider = |object| caller.data().libraries.provider(object).ok_or("no such library");
+    let provider = object.map(provider).transpose()?;
+    references::resolve(caller, reference, provider, name)
 }
 
 /// Compiles a library unless it is cached, and returns its index. None of its code runs yet.
@@ -228,8 +288,10 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
         requirements,
         bind_attempted: false,
         bound: None,
+        table_range: 0..0,
         dependencies: Vec::new(),
         is_global: false,
+        references: Vec::new(),
     });
     Ok(Ok(libraries.loaded.len() - 1))
 }
@@ -268,3 +330,7 @@ fn function_table(caller: &mut Guest<'_>) -> Result<wasmtime::Table, String> {
 }
 
 const TABLE_EXPORT: &str = "__indirect_function_table";
+/// The exports that the host adds to a library start with this, which no C identifier does.
+const HOST_EXPORT_PREFIX: &str = "faasm.";
+/// A PLT slot is exported under this prefix and the name of its symbol.
+const SLOT_PREFIX: &str = "faasm.slot.";

@@ -1,6 +1,7 @@
 //! The linker makes a library import those of its own functions that other modules may also define,
-//! such as C++ inline functions and template members. All definitions are equivalent, so this
-//! module rewrites such calls to use the library's own, like `-Bsymbolic-functions`.
+//! such as C++ inline functions and template members. An instance cannot import its own
+//! exports, so this module rewrites such calls to use the library's own definitions. Another
+//! definition can still interpose through the [PLT](super::plt).
 
 use std::collections::HashMap;
 use std::ops::Range;

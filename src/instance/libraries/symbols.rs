@@ -1,8 +1,8 @@
 //! Symbol lookup, by name for `dlsym` and by address for `dladdr`.
 
-use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Ref};
+use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Module, Ref, WasmBacktrace};
 
-use super::{SymbolProvider, function_table};
+use super::{HOST_EXPORT_PREFIX, LinkedObject, SymbolProvider, function_table};
 use crate::instance::Guest;
 
 /// Where to look up a symbol.
@@ -14,6 +14,8 @@ pub enum SymbolScope {
     Next,
     /// A library and its dependencies.
     Library(usize),
+    /// One object without its dependencies.
+    Object(LinkedObject),
 }
 
 /// The result of `dladdr`.
@@ -21,7 +23,7 @@ pub enum SymbolScope {
 pub struct SymbolInfo {
     /// The library's index, or `None` for the program.
     pub library: Option<usize>,
-    /// The nearest symbol at or below the requested address.
+    /// The nearest symbol at or below the requested address. Empty if there is none.
     pub name: String,
     pub address: u32,
 }
@@ -40,6 +42,7 @@ pub fn find(
         }
         SymbolScope::Library(_) if libraries.linked.contains(name) => libraries.scope(None),
         SymbolScope::Library(library) => libraries.local_scope(Some(library)),
+        SymbolScope::Object(object) => libraries.provider(object).into_iter().collect(),
     };
     for provider in scope {
         if let Some(pointer) = provider.pointer(caller, name)? {
@@ -47,6 +50,16 @@ pub fn find(
         }
     }
     Ok(None)
+}
+
+/// Returns the library that called the function that called the host, or `None` if the program
+/// did. This replaces the return address, from which `dlopen` and `dlsym` learn their caller on
+/// Linux. Libraries with identical contents cannot be told apart.
+pub fn calling_library(caller: &Guest<'_>) -> Option<usize> {
+    let trace = WasmBacktrace::force_capture(caller);
+    let module = trace.frames().get(1)?.module();
+    let mut loaded = caller.data().libraries.loaded.iter();
+    loaded.rposition(|it| it.bound.is_some() && Module::same(&it.module.module, module))
 }
 
 impl SymbolProvider {
@@ -121,11 +134,14 @@ pub fn symbol_at(caller: &mut Guest<'_>, address: u32) -> Result<Option<SymbolIn
     let providers: Vec<_> =
         program.chain(libraries.loaded.iter().filter_map(|it| it.bound)).collect();
     if u64::from(address) < table.size(&*caller) {
+        let library =
+            libraries.loaded.iter().position(|it| it.table_range.contains(&u64::from(address)));
         let Some(Ref::Func(Some(function))) = table.get(caller.as_context_mut(), address.into())
         else {
             return Ok(None);
         };
-        return Ok(function_symbol(caller, &providers, function, address));
+        let unnamed = SymbolInfo { library, name: String::new(), address: 0 };
+        return Ok(Some(function_symbol(caller, &providers, function, address).unwrap_or(unnamed)));
     }
     let contains = |it: &&SymbolProvider| {
         let needs = it.library.and_then(|library| libraries.requirements(library));
@@ -173,7 +189,7 @@ fn data_symbol(
             nearest = Some(SymbolInfo { library: provider.library, name, address: start });
         }
     }
-    nearest
+    nearest.or(Some(SymbolInfo { library: provider.library, name: String::new(), address: 0 }))
 }
 
 fn export_names(
@@ -182,5 +198,6 @@ fn export_names(
     filter: fn(&ExternType) -> bool,
 ) -> Vec<String> {
     let module = provider.instance.module(&*caller);
-    module.exports().filter(|it| filter(&it.ty())).map(|it| it.name().to_owned()).collect()
+    let symbols = module.exports().filter(|it| !it.name().starts_with(HOST_EXPORT_PREFIX));
+    symbols.filter(|it| filter(&it.ty())).map(|it| it.name().to_owned()).collect()
 }
