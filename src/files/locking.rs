@@ -42,28 +42,36 @@ impl TreeMount {
         request: &LockRequest,
         deadline: Instant,
     ) -> Result<SessionId, FileError> {
-        let (file, mut delay) = (request.file, POLL_INTERVAL.0);
-        let mut is_free = true;
+        let file = request.file;
+        loop {
+            let lock = self.lock_for_request(request)?;
+            let (owner, start, end) = (lock.owner, lock.start, lock.end);
+            // As on Linux, `flock` unlocks first, so that two upgrades cannot deadlock.
+            let converts = request.range == FLOCK && request.session.is_some();
+            let unlock = converts.then_some(TreeChange::Unlock { file, owner, start, end });
+            let changes = unlock.into_iter().chain([TreeChange::Lock { file, lock }]).collect();
+            match self.commit_changes(changes, Vec::new(), None).await?.pop() {
+                Some(Ok(_)) => return Ok(owner.session),
+                Some(Err(FileError::Locked)) => {}
+                Some(Err(error)) => return Err(error),
+                None => return Err(FileError::Unavailable),
+            }
+            self.wait_for_unlock(request, deadline).await?;
+        }
+    }
+
+    /// Waits until no lock conflicts with the request, or fails with `Locked` at the deadline. It
+    /// acquires nothing, so it can be abandoned at any time.
+    pub async fn wait_for_unlock(
+        &self,
+        request: &LockRequest,
+        deadline: Instant,
+    ) -> Result<(), FileError> {
+        let mut delay = POLL_INTERVAL.0;
         loop {
             let unlocked = self.unlocked.notified();
-            if is_free {
-                let lock = self.lock_for_request(request)?;
-                let (owner, start, end) = (lock.owner, lock.start, lock.end);
-                // As on Linux, `flock` unlocks first, so that two upgrades cannot deadlock.
-                let converts = request.range == FLOCK && request.session.is_some();
-                let unlock = converts.then_some(TreeChange::Unlock { file, owner, start, end });
-                let changes = unlock.into_iter().chain([TreeChange::Lock { file, lock }]).collect();
-                match self.commit_changes(changes, Vec::new(), None).await?.pop() {
-                    Some(Ok(_)) => return Ok(owner.session),
-                    Some(Err(FileError::Locked)) => {}
-                    Some(Err(error)) => return Err(error),
-                    None => return Err(FileError::Unavailable),
-                }
-            }
-            // Waiting only reads the log.
-            is_free = self.conflicting_lock(request).await?.is_none();
-            if is_free {
-                continue;
+            if self.conflicting_lock(request).await?.is_none() {
+                return Ok(());
             }
             if clock::now() >= deadline {
                 return Err(FileError::Locked);
