@@ -319,11 +319,10 @@ impl FileTree {
         if entry.attributes.links == 0 {
             return Err(FileError::NotFound);
         }
-        let entries = self.directory_mut(directory)?;
-        if entries.get(name).is_some() {
+        if self.directory(directory)?.get(name).is_some() {
             return Err(FileError::Exists);
         }
-        entries.add(name, file);
+        self.directory_mut(directory)?.add(name, file);
         let now = self.now;
         let attributes = &mut self.entry_mut(file)?.attributes;
         (attributes.links, attributes.changed) = (attributes.links + 1, now);
