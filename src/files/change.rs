@@ -99,7 +99,7 @@ pub enum TreeChange {
     Resize { file: Inode, len: u64 },
     /// Sets the access and modification times, in nanoseconds since the Unix epoch.
     Times { entry: Inode, accessed: Option<u64>, modified: Option<u64> },
-    /// Sets the permission bits, which are stored but not enforced.
+    /// Sets the permission bits, which the tree stores but does not enforce.
     Mode { entry: Inode, mode: u32 },
     /// These unlinked files are still open, so the next [`Reclaim`](Self::Reclaim) keeps them.
     Hold { files: Vec<Inode> },

@@ -2,8 +2,8 @@
 //! no log and exists only in this node's memory.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -48,6 +48,8 @@ pub struct TreeMount {
     /// A background task panicked.
     broken: AtomicBool,
     pub first_change: FirstChangeNotifier,
+    /// The storage quota of the tree's user in bytes, if it has one. The log enforces it.
+    pub quota: OnceLock<u64>,
     /// Present for the tree of a job.
     pub(super) content_cache: Option<ContentCacheIndex>,
     pub(super) read_ahead: Mutex<ReadAheadCache>,
@@ -103,6 +105,7 @@ impl TreeMount {
             unlocked: Notify::new(),
             broken: AtomicBool::new(false),
             first_change: FirstChangeNotifier::default(),
+            quota: OnceLock::new(),
             content_cache: None,
             read_ahead: Mutex::default(),
         }
@@ -168,6 +171,17 @@ impl TreeMount {
 
     pub fn budget(&self) -> &Arc<ByteBudget> {
         &self.budget
+    }
+
+    /// Returns the bytes that the tree may hold, and the bytes that it holds now.
+    pub fn capacity_and_usage(&self) -> (u64, u64) {
+        if self.is_private() {
+            return (self.budget.limit(), self.budget.used());
+        }
+        let used = self.with_tree(|tree| {
+            tree.usage().in_log() + tree.usage().pieces().map(|(_, live)| live).sum::<u64>()
+        });
+        (self.quota.get().copied().unwrap_or(u64::MAX), used)
     }
 
     /// Whether the tree has no log, and is therefore visible only on this node.

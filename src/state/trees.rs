@@ -111,6 +111,7 @@ impl StateTrees {
             (TreeMount::with_content_cache(Arc::new(log), cache, budget, &self.handle), now)
         });
         *last_used = now;
+        mount.quota.get_or_init(|| self.state.user_bytes());
         mount.clone()
     }
 }

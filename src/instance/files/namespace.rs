@@ -6,16 +6,19 @@ use super::synthetic::{SyntheticEntry, SyntheticKind};
 use super::walk::{InodeRef, PathMode, PathStart, ResolvedPath};
 use crate::budget::ByteBudget;
 use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
-use crate::files::tree::EntryKind;
+use crate::files::tree::{EntryKind, MAX_ENTRIES};
 use crate::files::{
     CachedFile, FileError, FileKind, FileMetadata, FileWriter, JobDirectory, TreeMount,
 };
 
 /// The maximum number of entries in an in-memory tree.
 const MAX_IN_MEMORY_ENTRIES: usize = 20_000;
-/// The permissions of new files and directories.
+/// The permissions of new files and directories if the program specifies none.
 const FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
+/// The permission bits of a file's owner.
+const OWNER_READ: u32 = 0o400;
+const OWNER_WRITE: u32 = 0o200;
 /// Bounds the retries of an `O_CREAT` open while others keep creating and removing the same file.
 const MAX_OPEN_ATTEMPTS: usize = 10;
 
@@ -25,7 +28,7 @@ pub struct FileNamespace {
     pub workdir: JobDirectory,
     /// The instance's private in-memory `/tmp`, if it has one.
     pub(super) tmp: Option<Arc<TreeMount>>,
-    pub(super) path_mode: PathMode,
+    pub path_mode: PathMode,
 }
 
 /// An open regular file in one of the trees.
@@ -84,6 +87,11 @@ pub struct OpenFlags {
     pub truncate: bool,
     /// `O_WRONLY` or `O_RDWR`.
     pub write: bool,
+    /// `O_RDONLY` or `O_RDWR`.
+    pub read: bool,
+    /// The permissions of a new file. `None` for a WASI open, which has no concept of permissions,
+    /// and therefore does not check those of an existing file either.
+    pub mode: Option<u32>,
 }
 
 impl FileNamespace {
@@ -148,7 +156,7 @@ impl FileNamespace {
                 false => self.resolve(start, path, flags.follow)?,
             };
             match resolved.entry {
-                _ if flags.create && resolved.can_create() => {}
+                _ if flags.create && self.can_create(&resolved) => {}
                 Some(_) if is_new => return Err(FileError::Exists),
                 Some(existing) => return self.open_existing(existing, flags).await,
                 None => return Err(FileError::NotFound),
@@ -156,7 +164,7 @@ impl FileNamespace {
             if resolved.has_trailing_slash {
                 return Err(FileError::IsDirectory);
             }
-            match self.create(&resolved, NewEntry::File).await {
+            match self.create(&resolved, NewEntry::File, flags.mode).await {
                 // Someone else created it after the lookup, so look it up again.
                 Err(FileError::Exists) if !is_new => {}
                 created => return self.open_file(created?, flags.write).map(OpenedPath::File),
@@ -170,20 +178,23 @@ impl FileNamespace {
         existing: InodeRef,
         flags: OpenFlags,
     ) -> Result<OpenedPath, FileError> {
-        let modifies = flags.truncate
-            || flags.create
-            || flags.write && (!flags.directory || self.uses_linux_errors());
+        let modifies = flags.truncate || flags.create || flags.write;
         if let InodeRef::Synthetic(entry) = existing {
             return match entry.kind() {
                 SyntheticKind::Directory if modifies => Err(FileError::IsDirectory),
                 SyntheticKind::Device(_) | SyntheticKind::File(_) if flags.directory => {
                     Err(FileError::NotDirectory)
                 }
-                SyntheticKind::File(_) if flags.write => Err(FileError::Outside),
+                SyntheticKind::File(_) if flags.write || flags.truncate => Err(FileError::Outside),
                 _ => Ok(OpenedPath::Synthetic(entry)),
             };
         }
-        match self.metadata(existing)?.kind {
+        let metadata = self.metadata(existing)?;
+        let lacks = |permission: u32| metadata.attributes.mode & permission == 0;
+        let is_forbidden = flags.mode.is_some()
+            && ((flags.read && lacks(OWNER_READ))
+                || ((flags.write || flags.truncate) && lacks(OWNER_WRITE)));
+        match metadata.kind {
             FileKind::Link if flags.directory && self.uses_linux_errors() => {
                 Err(FileError::NotDirectory)
             }
@@ -193,6 +204,8 @@ impl FileNamespace {
             FileKind::Directory if self.is_partial(existing) => Err(FileError::Outside),
             FileKind::Directory => Ok(OpenedPath::Directory(existing)),
             FileKind::File if flags.directory => Err(FileError::NotDirectory),
+            // `Outside` is the error that maps to `EACCES`.
+            FileKind::File if is_forbidden => Err(FileError::Outside),
             FileKind::File => {
                 let file = self.open_file(existing, flags.write)?;
                 if flags.truncate {
@@ -212,13 +225,15 @@ impl FileNamespace {
     }
 
     /// Creates an entry at a path that did not exist when it was resolved.
-    pub async fn create(
+    async fn create(
         &self,
         resolved: &ResolvedPath,
         kind: NewEntry,
+        mode: Option<u32>,
     ) -> Result<InodeRef, FileError> {
-        let (mount, directory) = self.parent_for_create(resolved)?;
-        let mode = if kind == NewEntry::Directory { DIRECTORY_MODE } else { FILE_MODE };
+        let (mount, directory) = self.parent_for_create(resolved).await?;
+        let mode =
+            mode.unwrap_or(if kind == NewEntry::Directory { DIRECTORY_MODE } else { FILE_MODE });
         let change = TreeChange::Create { directory, name: resolved.name.clone(), kind, mode };
         let number = mount.commit_change(change).await?;
         Ok(match resolved.parent {
@@ -227,35 +242,42 @@ impl FileNamespace {
         })
     }
 
-    /// Creates a directory or a symbolic link. Fails if the path exists.
+    /// Creates a directory or a symbolic link. Fails if the path exists. Without a `mode`, the entry
+    /// gets the default permissions.
     pub async fn create_new(
         &self,
         resolved: &ResolvedPath,
         kind: NewEntry,
+        mode: Option<u32>,
     ) -> Result<(), FileError> {
-        if !resolved.can_create() {
+        if !self.can_create(resolved) {
             return Err(FileError::Exists);
         }
         // Only the path of a directory may end with a slash.
         if resolved.has_trailing_slash && kind != NewEntry::Directory {
             return Err(FileError::NotFound);
         }
-        self.create(resolved, kind).await.map(drop)
+        self.create(resolved, kind, mode).await.map(drop)
     }
 
     /// Returns the tree and the directory in which to create an entry, if one may be created there.
-    fn parent_for_create(
+    async fn parent_for_create(
         &self,
         resolved: &ResolvedPath,
     ) -> Result<(&Arc<TreeMount>, Inode), FileError> {
-        let (mount, directory) = match self.locate(resolved.parent) {
-            Err(FileError::Denied) => return Err(FileError::Outside),
-            tree => tree?,
+        let (mount, directory) = match resolved.parent {
+            InodeRef::Synthetic(parent) => (&self.workdir.mount, self.copy_up(parent).await?),
+            parent => self.locate(parent)?,
         };
         if mount.is_private() && mount.with_tree(|tree| tree.len()) >= MAX_IN_MEMORY_ENTRIES {
             return Err(FileError::NoSpace);
         }
         Ok((mount, directory))
+    }
+
+    /// Returns the maximum number of entries in one of the trees.
+    pub fn max_entries(mount: &TreeMount) -> usize {
+        if mount.is_private() { MAX_IN_MEMORY_ENTRIES } else { MAX_ENTRIES }
     }
 
     /// Unlinks a file or removes an empty directory. Open descriptors can still read and write the
@@ -289,7 +311,7 @@ impl FileNamespace {
         from: &ResolvedPath,
         to: &ResolvedPath,
     ) -> Option<Result<(), FileError>> {
-        let validate = || {
+        let validate = async {
             let existing = from.existing()?;
             if from.name.is_empty() || to.name.is_empty() {
                 return Err(FileError::Invalid);
@@ -297,10 +319,11 @@ impl FileNamespace {
             if from.has_trailing_slash || to.has_trailing_slash {
                 self.check_directory(existing)?;
             }
-            Ok((self.locate(existing)?, self.locate(from.parent)?, self.parent_for_create(to)?))
+            let (entry, parent) = (self.locate(existing)?, self.locate(from.parent)?);
+            Ok((entry, parent, self.parent_for_create(to).await?))
         };
         let ((entry_mount, moved), (mount, directory), (target_mount, target_directory)) =
-            match validate() {
+            match validate.await {
                 Ok(trees) => trees,
                 Err(error) => return Some(Err(error)),
             };
@@ -316,12 +339,14 @@ impl FileNamespace {
 
     /// Creates a hard link. Returns `None` if the link would be in another tree (`EXDEV`).
     pub async fn link(&self, file: InodeRef, to: &ResolvedPath) -> Option<Result<(), FileError>> {
-        let validate = || match to.can_create() {
-            false => Err(FileError::Exists),
-            true if to.has_trailing_slash => Err(FileError::NotFound),
-            true => Ok((self.locate(file)?, self.parent_for_create(to)?)),
+        let validate = async {
+            match self.can_create(to) {
+                false => Err(FileError::Exists),
+                true if to.has_trailing_slash => Err(FileError::NotFound),
+                true => Ok((self.locate(file)?, self.parent_for_create(to).await?)),
+            }
         };
-        let ((mount, file), (target_mount, directory)) = match validate() {
+        let ((mount, file), (target_mount, directory)) = match validate.await {
             Ok(trees) => trees,
             Err(error) => return Some(Err(error)),
         };
@@ -343,6 +368,25 @@ impl FileNamespace {
         mount.set_times(number, (accessed, modified)).await
     }
 
+    /// Sets the permission bits.
+    pub async fn set_mode(&self, inode: InodeRef, mode: u32) -> Result<(), FileError> {
+        let (mount, entry) = self.locate(inode)?;
+        mount.commit_change(TreeChange::Mode { entry, mode }).await.map(drop)
+    }
+
+    /// Returns the absolute path of a directory, as the program sees it.
+    pub fn path_of(&self, directory: InodeRef) -> Result<String, FileError> {
+        let (prefix, root) = match directory {
+            InodeRef::Synthetic(entry) => return Ok(entry.path()),
+            InodeRef::Tmp(_) => ("/tmp", ROOT),
+            InodeRef::Tree(number) if number == self.visible_root() => return Ok("/".to_owned()),
+            InodeRef::Tree(_) => ("", self.visible_root()),
+        };
+        let (mount, number) = self.locate(directory)?;
+        let path = mount.with_tree(|tree| tree.path_of(root, number))?;
+        Ok(format!("{prefix}{path}"))
+    }
+
     /// Visits the entries of a directory that follow position `after`, until `visit` returns
     /// `false`. It receives each entry's position, name, inode number and kind.
     pub fn list(
@@ -353,10 +397,13 @@ impl FileNamespace {
     ) -> Result<(), FileError> {
         if let InodeRef::Synthetic(entry) = directory {
             let children = (1..).zip(entry.children());
-            for (position, (name, child)) in children.skip_while(|it| it.0 <= after) {
-                let is_directory = child.kind() == SyntheticKind::Directory;
-                let kind = is_directory.then_some(FileKind::Directory);
-                if !visit(position, name, child.inode(), kind) {
+            for (position, child) in children.skip_while(|it| it.0 <= after) {
+                let kind = match child.kind() {
+                    SyntheticKind::Directory => Some(FileKind::Directory),
+                    SyntheticKind::File(_) => Some(FileKind::File),
+                    SyntheticKind::Device(_) => None,
+                };
+                if !visit(position, child.name(), child.inode(), kind) {
                     break;
                 }
             }

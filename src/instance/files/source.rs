@@ -42,7 +42,7 @@ impl FileSource {
             None => TreeMount::in_memory(budget.clone()),
         };
         mount.refresh().await?;
-        let directory = ensure_directory(&mount, &self.working_directory).await?;
+        let directory = ensure_directory(&mount, ROOT, &self.working_directory, true).await?;
         let directory = JobDirectory { mount, working_dir: directory, client_paths: None };
         Ok(FileNamespace::with_private_tmp(directory, self.path_mode, budget))
     }
@@ -59,12 +59,18 @@ impl FileSource {
     }
 }
 
-/// Returns the directory at `path`, creating missing components like `mkdir -p`.
-async fn ensure_directory(mount: &Arc<TreeMount>, path: &str) -> Result<Inode, FileError> {
-    let mut current = ROOT;
+/// Returns the directory at `path` below `start`, creating missing components like `mkdir -p`.
+/// Symbolic links are followed only if `follow` is set.
+pub(super) async fn ensure_directory(
+    mount: &Arc<TreeMount>,
+    start: Inode,
+    path: &str,
+    follow: bool,
+) -> Result<Inode, FileError> {
+    let mut current = start;
     for name in path.split('/').filter(|part| !part.is_empty() && *part != ".") {
         let lookup =
-            || mount.with_tree(|tree| tree.resolve((ROOT, current), name, true)?.existing());
+            || mount.with_tree(|tree| tree.resolve((ROOT, current), name, follow)?.existing());
         let (kind, mode) = (NewEntry::Directory, DIRECTORY_MODE);
         let create = TreeChange::Create { directory: current, name: name.to_owned(), kind, mode };
         current = match lookup() {

@@ -30,7 +30,7 @@ fn files(path_mode: PathMode, directory: &str) -> Arc<FileNamespace> {
 }
 
 fn create(files: &FileNamespace, path: &str, kind: NewEntry) -> Result<(), FileError> {
-    now(files.create_new(&files.resolve_nofollow(None, path)?, kind))
+    now(files.create_new(&files.resolve_nofollow(None, path)?, kind, None))
 }
 
 fn open(files: &FileNamespace, path: &str, flags: OpenFlags) -> Result<RegularFile, FileError> {
@@ -166,6 +166,48 @@ fn confined_programs_cannot_leave_the_working_directory() {
     }
     assert!(files.resolve(None, "sub/../a", true).unwrap().existing().is_ok());
     assert_eq!(files.working_directory(), "/");
+}
+
+fn entry(files: &FileNamespace, path: &str) -> Result<InodeRef, FileError> {
+    files.resolve(None, path, true)?.existing()
+}
+
+#[test]
+fn user_files_in_usr_coexist_with_the_zone_database() {
+    let files = files(PathMode::Absolute, "");
+    let tokyo = entry(&files, "usr/share/zoneinfo/Asia/Tokyo").unwrap();
+    write(&files, "usr/share/own", b"1").unwrap();
+    assert_eq!(read(&files, "usr/share/zoneinfo/../own").unwrap(), b"1");
+    assert_eq!(entry(&files, "usr/share/zoneinfo/Asia/Tokyo"), Ok(tokyo));
+    assert_eq!(write(&files, "usr/share/zoneinfo/UTC", b""), Err(FileError::Outside));
+    assert_eq!(write(&files, "usr/share/zoneinfo/new", b""), Err(FileError::Outside));
+    assert_eq!(create(&files, "usr/share/zoneinfo", NewEntry::Directory), Err(FileError::Exists));
+}
+
+#[test]
+fn confined_programs_have_tmp_and_synthetic_files_in_their_working_directory() {
+    let files = files(PathMode::Confined, "data/run");
+    write(&files, "tmp/a", b"1").unwrap();
+    assert!(matches!(entry(&files, "tmp/a"), Ok(InodeRef::Tmp(_))));
+    assert_eq!(create(&files, "tmp", NewEntry::Directory), Err(FileError::Exists));
+    for path in ["dev/null", "etc/hosts", "usr/share/zoneinfo/UTC"] {
+        assert!(matches!(entry(&files, path), Ok(InodeRef::Synthetic(_))), "{path}");
+    }
+    for directory in ["tmp", "dev", "usr"] {
+        assert_eq!(entry(&files, &format!("{directory}/..")), entry(&files, "."));
+        assert_eq!(entry(&files, &format!("{directory}/../..")), Err(FileError::Denied));
+    }
+}
+
+#[test]
+fn confined_programs_can_create_their_own_tmp_and_dev() {
+    let files = files(PathMode::Confined, "data/run");
+    create(&files, "tmp", NewEntry::Directory).unwrap();
+    for path in ["tmp/a", "dev/a"] {
+        write(&files, path, b"1").unwrap();
+        assert!(matches!(entry(&files, path), Ok(InodeRef::Tree(_))), "{path}");
+    }
+    assert!(matches!(entry(&files, "dev/null"), Ok(InodeRef::Synthetic(_))));
 }
 
 /// Returns the private files of a rank whose input contains a few files.

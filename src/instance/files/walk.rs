@@ -6,10 +6,13 @@ use super::namespace::FileNamespace;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
 use crate::files::change::{Inode, ROOT};
 use crate::files::tree::{EntryKind, MAX_NAME};
-use crate::files::{FileError, MAX_PATH};
+use crate::files::{ClientPaths, FileError, MAX_PATH};
 
 /// The maximum number of symbolic links followed in one path, as on Linux.
 const MAX_SYMLINKS: usize = 40;
+/// Faasm functions write `faasm://x` for `/x`. Their libc prepends the working directory and may
+/// merge the slashes, so this name leads to the root from every directory that has no such entry.
+const FAASM_SCHEME: &str = "faasm:";
 
 /// Identifies a file, directory or symbolic link in an instance's namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,8 +33,8 @@ pub enum PathMode {
     /// It is either relative to the working directory, or an absolute path that lost its leading
     /// slash. MPI programs built with earlier SDKs behave this way.
     Ambiguous,
-    /// It is relative to the working directory, and nothing else is visible. As WASI specifies, a
-    /// path cannot escape from the directory in which it starts.
+    /// It is relative to the working directory, and the rest of the tree is invisible. As WASI
+    /// specifies, a path cannot escape from the directory in which it starts.
     Confined,
 }
 
@@ -52,18 +55,6 @@ pub struct ResolvedPath {
 impl ResolvedPath {
     fn of_directory(parent: InodeRef, has_trailing_slash: bool) -> Self {
         Self { parent, name: String::new(), entry: Some(parent), has_trailing_slash }
-    }
-
-    /// Whether an entry can be created at this path. A user may shadow `/etc` and its synthetic
-    /// files.
-    pub fn can_create(&self) -> bool {
-        match (self.parent, self.entry) {
-            (_, None) => true,
-            (InodeRef::Tree(_), Some(InodeRef::Synthetic(entry))) => {
-                entry == SyntheticEntry::ETC || matches!(entry.kind(), SyntheticKind::File(_))
-            }
-            _ => false,
-        }
     }
 
     /// Returns the entry, or fails if it does not exist.
@@ -87,7 +78,12 @@ impl FileNamespace {
             path if path.len() > MAX_PATH => return Err(FileError::NameTooLong),
             _ => {}
         }
-        let start = start.unwrap_or_else(|| self.default_start(path));
+        let start = match start {
+            // It may have been copied up since it was opened.
+            Some(InodeRef::Synthetic(directory)) => self.upper_directory(directory),
+            Some(directory) => directory,
+            None => self.default_start(path),
+        };
         let mut current = if path.starts_with('/') { self.root()? } else { start };
         let mut has_trailing_slash = path.ends_with('/');
         let (mut expanded, mut offset, mut links) = (path.to_owned(), 0, 0);
@@ -114,6 +110,13 @@ impl FileNamespace {
                 return Err(FileError::NameTooLong);
             }
             let entry = self.lookup(current, component)?;
+            if entry.is_none() && component == FAASM_SCHEME {
+                // A confined path may not leave the open directory in which it starts.
+                let is_confined = self.path_mode == PathMode::Confined;
+                current = if is_confined { start } else { InodeRef::Tree(ROOT) };
+                resolved = ResolvedPath::of_directory(current, has_trailing_slash);
+                continue;
+            }
             let rest = &expanded[component_end..];
             let is_last = rest.bytes().all(|byte| byte == b'/');
             let Some(existing) = entry else {
@@ -180,10 +183,17 @@ impl FileNamespace {
                 .with_tree(|tree| tree.resolve((ROOT, ROOT), path, true)?.existing())
                 .is_ok()
         };
-        let client = workdir.client_paths.as_ref();
+        let was_absolute = |client: &ClientPaths| {
+            // A bare `usr` or `etc` is more likely a name in the working directory.
+            let is_synthetic = SyntheticEntry::find(path)
+                .is_some_and(|entry| entry.parent() != SyntheticEntry::ROOT);
+            let first = path.trim_start_matches("./").split('/').next().unwrap_or(path);
+            client.was_absolute(path, exists)
+                || (is_synthetic && !exists(&format!("{}/{first}", client.path())))
+        };
         InodeRef::Tree(match self.path_mode {
             PathMode::Absolute => ROOT,
-            PathMode::Ambiguous if client.is_some_and(|it| it.was_absolute(path, exists)) => ROOT,
+            PathMode::Ambiguous if workdir.client_paths.as_ref().is_some_and(was_absolute) => ROOT,
             PathMode::Ambiguous | PathMode::Confined => workdir.working_dir,
         })
     }
@@ -194,7 +204,8 @@ impl FileNamespace {
             return Err(FileError::Denied);
         }
         match inode {
-            InodeRef::Tree(ROOT) | InodeRef::Tmp(ROOT) => Ok(InodeRef::Tree(ROOT)),
+            InodeRef::Tree(ROOT) => Ok(inode),
+            InodeRef::Tmp(ROOT) => Ok(InodeRef::Tree(self.visible_root())),
             InodeRef::Tree(_) | InodeRef::Tmp(_) => {
                 let (mount, number) = self.locate(inode)?;
                 let parent = mount.with_tree(|tree| tree.directory(number).map(|it| it.parent))?;
@@ -205,7 +216,7 @@ impl FileNamespace {
             }
             InodeRef::Synthetic(entry) => {
                 self.check_directory(inode)?;
-                Ok(entry.parent().map_or(InodeRef::Tree(ROOT), InodeRef::Synthetic))
+                Ok(self.upper_directory(entry.parent()))
             }
         }
     }
@@ -226,32 +237,18 @@ impl FileNamespace {
 
     /// Looks up one name in a directory.
     fn lookup(&self, inode: InodeRef, name: &str) -> Result<Option<InodeRef>, FileError> {
-        let synthetic = |directory: SyntheticEntry| directory.child(name).map(InodeRef::Synthetic);
         match inode {
-            InodeRef::Synthetic(entry) => self.check_directory(inode).map(|_| synthetic(entry)),
+            InodeRef::Synthetic(entry) => {
+                self.check_directory(inode)?;
+                Ok(entry.child(name).map(InodeRef::Synthetic))
+            }
             InodeRef::Tmp(number) => {
                 let (mount, _) = self.locate(inode)?;
                 let child =
                     mount.with_tree(|tree| tree.directory(number).map(|it| it.get(name)))?;
                 Ok(child.map(InodeRef::Tmp))
             }
-            InodeRef::Tree(ROOT) if matches!(name, "dev" | "proc") => {
-                Ok(synthetic(SyntheticEntry::ROOT))
-            }
-            InodeRef::Tree(ROOT) if name == "tmp" && self.tmp.is_some() => {
-                Ok(Some(InodeRef::Tmp(ROOT)))
-            }
-            InodeRef::Tree(number) => self.workdir.mount.with_tree(|tree| {
-                if let Some(own) = tree.directory(number)?.get(name) {
-                    return Ok(Some(InodeRef::Tree(own)));
-                }
-                Ok(match number {
-                    ROOT => synthetic(SyntheticEntry::ROOT).filter(|_| name == "etc"),
-                    // The user's `/etc` has no such file, so fall back to the synthetic one.
-                    _ if tree.child(ROOT, "etc") == Ok(number) => synthetic(SyntheticEntry::ETC),
-                    _ => None,
-                })
-            }),
+            InodeRef::Tree(number) => self.lookup_in_tree(number, name),
         }
     }
 
@@ -270,8 +267,16 @@ impl FileNamespace {
     /// Fails if a missing name might exist on the user's machine. Directories outside a job's
     /// working directory are uploaded only in part.
     fn check_absence_is_known(&self, inode: InodeRef, name: &str) -> Result<(), FileError> {
-        let (Some(client), InodeRef::Tree(number)) = (&self.workdir.client_paths, inode) else {
-            return Ok(());
+        let Some(client) = &self.workdir.client_paths else { return Ok(()) };
+        let number = match inode {
+            InodeRef::Tree(number) => number,
+            // The synthetic `/usr` has only the time zone database.
+            InodeRef::Synthetic(entry)
+                if SyntheticEntry::ZONE_DATABASE.parent().is_within(entry) =>
+            {
+                return Err(FileError::Outside);
+            }
+            InodeRef::Synthetic(_) | InodeRef::Tmp(_) => return Ok(()),
         };
         let directory = self.workdir.mount.with_tree(|tree| tree.path_of(ROOT, number))?;
         match client.is_partial(&directory) && !client.is_named(&format!("{directory}/{name}")) {

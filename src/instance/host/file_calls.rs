@@ -1,14 +1,13 @@
-//! Imports of module `faasm` for file operations that WASI lacks: versions, atomic conditional
-//! writes and permissions.
+//! Imports of module `faasm` for file operations that WASI lacks: versions and atomic
+//! conditional writes.
 
 use bytes::Bytes;
 use wasmtime::Linker;
 
 use super::wasi::files::wait_io;
-use super::wasi::{self, WasiFailure, WasiResult, errno, return_errno};
+use super::wasi::{self, WasiFailure, WasiResult, errno};
 use super::{guest, imports};
 use crate::errno::Errno;
-use crate::files::change::TreeChange;
 use crate::files::{FileError, MAX_PATCH_RANGES};
 use crate::instance::files::RegularFile;
 use crate::instance::{Guest, InstanceState};
@@ -32,18 +31,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             let write = file.mount.patch_file(&file.cached, version, (parts, len));
             Ok(version_or_error(wait_io(&mut caller, write).await))
         };
-        async "file_mode"(fd: u32, mode: u32) -> i32 =>
-            return_errno(set_mode(&mut caller, fd, mode).await);
     });
-    Ok(())
-}
-
-/// Sets a file's permission bits. This does nothing for directories, streams and devices.
-async fn set_mode(caller: &mut Guest<'_>, fd: u32, mode: u32) -> WasiResult<()> {
-    let open = wasi::wasi_state(caller).table.get(fd)?;
-    let Some(RegularFile { mount, cached, .. }) = open.file() else { return Ok(()) };
-    let change = TreeChange::Mode { entry: cached.inode, mode };
-    wait_io(caller, mount.commit_change(change)).await?;
     Ok(())
 }
 

@@ -84,8 +84,8 @@ fn there_are_clocks_randomness_an_environment_and_a_root() {
                 (if (i64.eqz (i64.or (i64.load (i32.const 64)) (i64.load (i32.const 70048))))
                     (then unreachable))
                 (if (call $environ (i32.const 8) (i32.const 12)) (then unreachable))
-                ;; USER, HOME and PWD.
-                (if (i32.ne (i32.load (i32.const 8)) (i32.const 3)) (then unreachable))
+                ;; USER, HOME, ZONEINFO and PWD.
+                (if (i32.ne (i32.load (i32.const 8)) (i32.const 4)) (then unreachable))
                 (if (call $prestat (i32.const 3) (i32.const 8)) (then unreachable))
                 (if (i32.ne (call $prestat (i32.const 4) (i32.const 8)) (i32.const 8))
                     (then unreachable))

@@ -156,9 +156,20 @@ impl OpenFile {
 pub struct DescriptorTable {
     /// Empty until first use, which opens the standard streams and the preopened directory.
     open: Vec<Option<Arc<OpenFile>>>,
+    /// The program's `RLIMIT_NOFILE`, if it has set one.
+    limit: Option<u32>,
 }
 
 impl DescriptorTable {
+    /// Limits the numbers of new descriptors. Those that are already open stay open.
+    pub fn set_limit(&mut self, limit: u32) {
+        self.limit = Some(limit);
+    }
+
+    fn limit(&self) -> usize {
+        self.limit.map_or(MAX_DESCRIPTORS, |limit| MAX_DESCRIPTORS.min(limit as usize))
+    }
+
     fn entries(&mut self) -> &mut Vec<Option<Arc<OpenFile>>> {
         if self.open.is_empty() {
             let devices = [DeviceFile::Stdin, DeviceFile::Stdout, DeviceFile::Stderr];
@@ -176,7 +187,7 @@ impl DescriptorTable {
     pub fn add(&mut self, file: Arc<OpenFile>, min_fd: usize) -> WasiResult<u32> {
         let free = self.entries().iter().skip(min_fd).position(Option::is_none);
         let index = free.map_or(self.open.len().max(min_fd), |free| min_fd + free);
-        if index >= MAX_DESCRIPTORS {
+        if index >= self.limit() {
             return Err(errno::MFILE.into());
         }
         self.put(file, index);
@@ -198,7 +209,7 @@ impl DescriptorTable {
 
     /// Assigns a specific descriptor, and returns the open file that it referred to before.
     pub fn replace(&mut self, file: Arc<OpenFile>, fd: u32) -> WasiResult<Option<Arc<OpenFile>>> {
-        if fd as usize >= MAX_DESCRIPTORS {
+        if fd as usize >= self.limit() {
             return Err(errno::BADF.into());
         }
         Ok(self.put(file, fd as usize))

@@ -3,7 +3,8 @@
 use wasmtime::{Linker, Result};
 
 use super::{MODULE, errno};
-use crate::instance::files::InstanceFiles;
+use crate::instance::files::synthetic::ZONE_DATABASE_PATH;
+use crate::instance::files::{InstanceFiles, PathMode};
 use crate::instance::host::{guest, imports};
 use crate::instance::{Guest, InstanceState};
 
@@ -57,18 +58,22 @@ pub fn write_strings(
 fn environment(state: &InstanceState, extra: ExtraVariables) -> Vec<String> {
     let wasi = &state.wasi;
     let mut all = vec![format!("USER={}", state.call.key.user)];
-    let directory = match &wasi.files {
+    let (directory, path_mode) = match &wasi.files {
         InstanceFiles::Unmounted(source) => {
             all.push("HOME=/".to_owned());
-            source.working_directory()
+            (source.working_directory(), source.path_mode)
         }
         InstanceFiles::Mounted(namespace) => {
             if state.mpi.is_none() {
                 all.push("HOME=/".to_owned());
             }
-            namespace.working_directory()
+            (namespace.working_directory(), namespace.path_mode)
         }
     };
+    // On WASI, Go has no default path for the database. Programs built with the SDK do.
+    if path_mode != PathMode::Absolute {
+        all.push(format!("ZONEINFO={ZONE_DATABASE_PATH}"));
+    }
     all.extend(extra(state));
     let settings = wasi.settings.environment.iter().chain(&wasi.settings.secrets);
     all.extend(settings.map(|(name, value)| format!("{name}={value}")));

@@ -9,9 +9,9 @@ use super::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD, flags, rights};
 use super::errors::{WasiResult, errno, return_errno};
 use super::{MODULE, locks, wasi_state};
 use crate::clock::now_ns;
-use crate::files::change::InodeAttributes;
+use crate::files::change::{InodeAttributes, ROOT};
 use crate::files::{FileKind, FileMetadata};
-use crate::instance::files::synthetic::SyntheticKind;
+use crate::instance::files::synthetic::{SyntheticEntry, SyntheticKind};
 use crate::instance::files::{FileNamespace, InodeRef, InstanceFiles};
 use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::rules::NetworkProtocol;
@@ -30,6 +30,10 @@ const TYPE_FILE: u8 = 4;
 const TYPE_DATAGRAM_SOCKET: u8 = 5;
 const TYPE_STREAM_SOCKET: u8 = 6;
 const TYPE_SYMLINK: u8 = 7;
+/// The user and group id of the program, as in `/etc/passwd`.
+const USER_ID: u32 = 1000;
+/// The times of synthetic files whose contents do not change: 2026-01-01, in nanoseconds.
+const BUILT_IN_TIME: u64 = 1_767_225_600_000_000_000;
 /// WASI's `fstflags` bits.
 const ACCESSED: u32 = 1;
 const ACCESSED_NOW: u32 = 2;
@@ -107,6 +111,10 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         });
     }
     imports!(linker, "faasm", |caller| {
+        sync "descriptor_limit"(limit: u32) -> i32 => {
+            wasi_state(&mut caller).table.set_limit(limit);
+            Ok(errno::SUCCESS)
+        };
         async "close_keeping_locks"(fd: u32) -> i32 => {
             let file = wasi_state(&mut caller).table.take(fd).map(|open| open.file().cloned());
             // The library only truncates through it, so it has no data of its own to flush.
@@ -244,9 +252,13 @@ async fn filestat(caller: &mut Guest<'_>, fd: u32, into: u32) -> WasiResult<()> 
     let open = wasi_state(caller).table.get(fd)?;
     open.check_right(rights::FILESTAT_GET)?;
     let stat = match &open.kind {
-        OpenFileKind::Device(_) => Stat { kind: TYPE_DEVICE, ..Stat::default() },
-        OpenFileKind::Pipe(_) => Stat::default(),
-        OpenFileKind::Socket(socket) => Stat { kind: kind_of_socket(socket), ..Stat::default() },
+        OpenFileKind::Device(device) => {
+            Stat::synthetic(InodeRef::Synthetic(SyntheticEntry::of_device(*device)))
+        }
+        OpenFileKind::Pipe(_) => Stat { mode: 0o600, owner: USER_ID, ..Stat::default() },
+        OpenFileKind::Socket(socket) => {
+            Stat { kind: kind_of_socket(socket), mode: 0o777, owner: USER_ID, ..Stat::default() }
+        }
         OpenFileKind::File(file) => {
             wait_io(caller, file.mount.refresh()).await?;
             Stat::of(file.inode, &file.mount.metadata(file.cached.inode)?)
@@ -268,14 +280,16 @@ async fn filestat(caller: &mut Guest<'_>, fd: u32, into: u32) -> WasiResult<()> 
     Ok(())
 }
 
-/// WASI's `filestat`.
+/// WASI's `filestat`, extended with the permissions and the owner.
 #[derive(Default)]
 pub struct Stat {
     device: u64,
     inode: u64,
     kind: u8,
+    mode: u16,
+    owner: u32,
     links: u64,
-    size: u64,
+    pub size: u64,
     times: [u64; 3],
 }
 
@@ -293,6 +307,12 @@ impl Stat {
             device: if let InodeRef::Tmp(_) = inode { 2 } else { 1 },
             inode: metadata.inode,
             kind: kind_of(Some(metadata.kind)),
+            mode: match metadata.kind {
+                FileKind::Link => 0o777,
+                FileKind::Directory if inode == InodeRef::Tmp(ROOT) => 0o1777,
+                FileKind::Directory | FileKind::File => (attributes.mode & 0o7777) as u16,
+            },
+            owner: USER_ID,
             links: u64::from(attributes.links),
             size: metadata.size,
             times: [attributes.accessed, attributes.modified, attributes.changed],
@@ -311,19 +331,22 @@ impl Stat {
         let InodeRef::Synthetic(entry) = inode else {
             unreachable!("callers pass only synthetic inodes")
         };
-        let kind = match entry.kind() {
-            SyntheticKind::Directory => TYPE_DIRECTORY,
-            SyntheticKind::Device(_) => TYPE_DEVICE,
-            SyntheticKind::File(_) => TYPE_FILE,
+        let (kind, mode) = match entry.kind() {
+            SyntheticKind::Directory => (TYPE_DIRECTORY, 0o755),
+            SyntheticKind::Device(_) => (TYPE_DEVICE, 0o666),
+            SyntheticKind::File(_) => (TYPE_FILE, 0o644),
         };
-        let times = [now_ns(); 3];
-        Self { device: 3, inode: entry.inode(), kind, links: 1, size: 0, times }
+        let time = if entry.is_within(SyntheticEntry::PROC) { now_ns() } else { BUILT_IN_TIME };
+        let (inode, times) = (entry.inode(), [time; 3]);
+        Self { device: 3, inode, kind, mode, owner: 0, links: 1, size: 0, times }
     }
 
-    /// Encodes it in WASI's memory layout.
+    /// Encodes it in WASI's memory layout. The permissions and the owner occupy the padding after
+    /// the file type, where only the SDK reads them.
     pub fn to_bytes(&self) -> [u8; 64] {
+        let kind = u64::from(self.kind) | u64::from(self.mode) << 16 | u64::from(self.owner) << 32;
         let mut stat = [0; 64];
-        let fields = [self.device, self.inode, u64::from(self.kind), self.links, self.size];
+        let fields = [self.device, self.inode, kind, self.links, self.size];
         for (into, word) in stat.chunks_exact_mut(8).zip(fields.into_iter().chain(self.times)) {
             into.copy_from_slice(&word.to_le_bytes());
         }

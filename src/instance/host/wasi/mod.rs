@@ -9,9 +9,11 @@
 //! | `paths` | Operations on paths |
 //! | `poll` | Waiting for descriptors and clocks |
 //! | `locks`, `held_locks` | Extension: `flock` and `fcntl` locks |
+//! | `attributes` | Extension: permissions, `statvfs` and `chdir` |
 //! | `pipes` | Extension: `dup` and pipes |
 //! | `errors` | Error numbers |
 
+mod attributes;
 pub mod descriptors;
 pub mod environment;
 mod errors;
@@ -70,6 +72,9 @@ pub struct WasiState {
     /// Counts the opens that were denied because the path was not uploaded with the job.
     logged_denials: usize,
     pub locks: HeldLocks,
+    /// The latest results of the S3 count imports, by query. They are the sizes of the arrays that
+    /// the guest passes to the corresponding list imports.
+    pub s3_counts: Vec<(String, usize)>,
 }
 
 impl WasiState {
@@ -89,6 +94,7 @@ impl WasiState {
             unflushed: Vec::new(),
             logged_denials: 0,
             locks: HeldLocks::default(),
+            s3_counts: Vec::new(),
         }
     }
 
@@ -113,6 +119,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     streams::add(linker)?;
     files::add(linker)?;
     paths::add(linker)?;
+    attributes::add(linker)?;
     poll::add(linker)?;
     pipes::add(linker)?;
     locks::add(linker)?;

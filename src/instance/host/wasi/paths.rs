@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
@@ -10,7 +11,9 @@ use super::files::{NewTimes, mounted_namespace, parse_times, stat_of, wait_io};
 use super::{MODULE, process, wasi_state};
 use crate::files::MAX_PATH;
 use crate::files::change::NewEntry;
-use crate::instance::files::synthetic::{GuestProcessInfo, SyntheticEntry, SyntheticKind};
+use crate::instance::files::synthetic::{
+    GuestProcessInfo, SyntheticEntry, SyntheticFile, SyntheticKind,
+};
 use crate::instance::files::{FileNamespace, InodeRef, OpenFlags, OpenedPath, PathStart};
 use crate::instance::host::{guest, imports};
 use crate::instance::{Guest, InstanceState};
@@ -18,7 +21,7 @@ use crate::instance::{Guest, InstanceState};
 /// Limits the log lines about denied paths, because a program may retry forever.
 const MAX_LOGGED_DENIALS: usize = 10;
 /// WASI's `lookupflags`: follow a symbolic link in the last component.
-const FOLLOW: u32 = 1;
+pub(super) const FOLLOW: u32 = 1;
 /// WASI's `oflags` bits.
 const CREATE: u32 = 1;
 const DIRECTORY: u32 = 2;
@@ -26,9 +29,9 @@ const EXCLUSIVE: u32 = 4;
 const TRUNCATE: u32 = 8;
 
 /// The address and length of a path in guest memory.
-type GuestPath = (u32, u32);
+pub(super) type GuestPath = (u32, u32);
 
-fn read_path(caller: &mut Guest<'_>, (ptr, len): GuestPath) -> WasiResult<String> {
+pub(super) fn read_path(caller: &mut Guest<'_>, (ptr, len): GuestPath) -> WasiResult<String> {
     if len as usize > MAX_PATH {
         return Err(errno::NAMETOOLONG.into());
     }
@@ -49,7 +52,7 @@ fn start_directory(caller: &mut Guest<'_>, fd: u32, right: u64) -> WasiResult<Pa
 
 /// Returns the namespace and the start directory for a lookup. The namespace is refreshed first, so
 /// that the lookup sees all acknowledged changes (close-to-open consistency).
-async fn prepare_lookup(
+pub(super) async fn prepare_lookup(
     caller: &mut Guest<'_>,
     fd: u32,
     right: u64,
@@ -66,12 +69,8 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             fd: u32, follow: u32, path: u32, len: u32, how: u32, rights: u64, inherited: u64,
             flags: u32, into: u32,
         ) -> i32 => {
-            let args = PathOpenArgs { fd, lookup_flags: follow, open_flags: how, rights, inherited, fd_flags: flags };
-            let opened = match read_path(&mut caller, (path, len)) {
-                Ok(path) => open(&mut caller, &path, args).await,
-                Err(error) => Err(error),
-            };
-            return_errno(opened.and_then(|fd| Ok(guest::write_u32(&mut caller, into, fd)?)))
+            let args = PathOpenArgs { fd, lookup_flags: follow, open_flags: how, rights, inherited, fd_flags: flags, mode: None };
+            return_errno(open_into(&mut caller, (path, len), args, into).await)
         };
         async "path_filestat_get"(fd: u32, how: u32, path: u32, len: u32, into: u32) -> i32 =>
             return_errno(filestat(&mut caller, fd, how, (path, len), into).await);
@@ -82,7 +81,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
             return_errno(set_times(&mut caller, fd, how, (path, len), times).await)
         };
         async "path_create_directory"(fd: u32, path: u32, len: u32) -> i32 =>
-            return_errno(create(&mut caller, fd, (path, len), NewEntry::Directory).await);
+            return_errno(create(&mut caller, fd, (path, len), NewEntry::Directory, None).await);
         async "path_remove_directory"(fd: u32, path: u32, len: u32) -> i32 =>
             return_errno(remove(&mut caller, fd, (path, len), true).await);
         async "path_unlink_file"(fd: u32, path: u32, len: u32) -> i32 =>
@@ -95,12 +94,24 @@ pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
         async "path_symlink"(target: u32, n: u32, fd: u32, path: u32, len: u32) -> i32 =>
             return_errno(match read_path(&mut caller, (target, n)) {
                 Ok(target) if target.is_empty() => Err(errno::NOENT.into()),
-                Ok(target) => create(&mut caller, fd, (path, len), NewEntry::Link(target)).await,
+                Ok(target) => create(&mut caller, fd, (path, len), NewEntry::Link(target), None).await,
                 Err(error) => Err(error),
             });
         async "path_readlink"(
             fd: u32, path: u32, len: u32, into: u32, capacity: u32, used: u32,
         ) -> i32 => return_errno(read_link(&mut caller, fd, (path, len), (into, capacity), used).await);
+    });
+    // Like `path_open` and `path_create_directory`, but with permissions.
+    imports!(linker, "faasm", |caller| {
+        async "path_open_with_mode"(
+            fd: u32, follow: u32, path: u32, len: u32, how: u32, rights: u64, flags: u32, mode: u32,
+            into: u32,
+        ) -> i32 => {
+            let args = PathOpenArgs { fd, lookup_flags: follow, open_flags: how, rights, inherited: 0, fd_flags: flags, mode: Some(mode) };
+            return_errno(open_into(&mut caller, (path, len), args, into).await)
+        };
+        async "path_create_directory_with_mode"(fd: u32, path: u32, len: u32, mode: u32) -> i32 =>
+            return_errno(create(&mut caller, fd, (path, len), NewEntry::Directory, Some(mode)).await);
     });
     Ok(())
 }
@@ -112,6 +123,19 @@ struct PathOpenArgs {
     rights: u64,
     inherited: u64,
     fd_flags: u32,
+    mode: Option<u32>,
+}
+
+/// Opens a path, and writes the new descriptor to `into`.
+async fn open_into(
+    caller: &mut Guest<'_>,
+    path: GuestPath,
+    args: PathOpenArgs,
+    into: u32,
+) -> WasiResult<()> {
+    let name = read_path(caller, path)?;
+    let fd = open(caller, &name, args).await?;
+    Ok(guest::write_u32(caller, into, fd)?)
 }
 
 /// Implements `path_open`, and returns the new descriptor.
@@ -138,10 +162,15 @@ async fn open(caller: &mut Guest<'_>, name: &str, args: PathOpenArgs) -> WasiRes
         directory: has(DIRECTORY),
         truncate: has(TRUNCATE),
         write: args.rights & rights::WRITE != 0,
+        read: args.rights & rights::READ != 0,
+        mode: args.mode,
     };
     let opened =
         wait_io(caller, namespace.open(start, name, open_flags)).await.map_err(WasiFailure::from);
-    if let Err(WasiFailure::Errno(errno::ACCES)) = &opened {
+    // Permissions cause the same error, but only for an existing file.
+    if let Err(WasiFailure::Errno(errno::ACCES)) = &opened
+        && !is_existing_file(&namespace, start, name)
+    {
         log_not_uploaded(caller, &namespace, name);
     }
     let kind = match opened? {
@@ -156,14 +185,22 @@ async fn open(caller: &mut Guest<'_>, name: &str, args: PathOpenArgs) -> WasiRes
     wasi_state(caller).table.add(file, 0)
 }
 
+fn is_existing_file(namespace: &FileNamespace, start: PathStart, name: &str) -> bool {
+    let entry = namespace.resolve(start, name, true).and_then(|resolved| resolved.existing());
+    entry.is_ok_and(|entry| namespace.check_directory(entry).is_err())
+}
+
 /// Opens a synthetic entry. The contents of a file are generated now.
 fn open_synthetic(caller: &mut Guest<'_>, entry: SyntheticEntry) -> WasiResult<OpenFileKind> {
     let inode = InodeRef::Synthetic(entry);
-    let text = match entry.kind() {
-        SyntheticKind::Directory => return Ok(OpenFileKind::Directory(inode)),
-        SyntheticKind::Device(device) => return Ok(OpenFileKind::Device(device)),
-        SyntheticKind::File(text) => text,
-    };
+    Ok(match entry.kind() {
+        SyntheticKind::Directory => OpenFileKind::Directory(inode),
+        SyntheticKind::Device(device) => OpenFileKind::Device(device),
+        SyntheticKind::File(file) => OpenFileKind::Synthetic(inode, generate(caller, file)?),
+    })
+}
+
+fn generate(caller: &mut Guest<'_>, file: SyntheticFile) -> WasiResult<Bytes> {
     let memory = guest::memory(caller)?.size as u64;
     let state = caller.data();
     let info = GuestProcessInfo {
@@ -173,7 +210,7 @@ fn open_synthetic(caller: &mut Guest<'_>, entry: SyntheticEntry) -> WasiResult<O
         arguments: &process::args(state),
         clock: process::clock(state, 1).expect("clock 1 is the monotonic clock"),
     };
-    Ok(OpenFileKind::Synthetic(inode, text.contents(&info).into()))
+    Ok(file.contents(&info))
 }
 
 /// Logs that a path outside a job's working directory was not uploaded, because many programs do
@@ -210,7 +247,12 @@ async fn filestat(
     let name = read_path(caller, path)?;
     let (namespace, start) = prepare_lookup(caller, fd, rights::PATH_FILESTAT_GET).await?;
     let inode = namespace.resolve(start, &name, lookup_flags & FOLLOW != 0)?.existing()?;
-    let stat = stat_of(&namespace, inode)?;
+    let mut stat = stat_of(&namespace, inode)?;
+    if let InodeRef::Synthetic(entry) = inode
+        && let SyntheticKind::File(file) = entry.kind()
+    {
+        stat.size = generate(caller, file)?.len() as u64;
+    }
     guest::write(caller, into, &stat.to_bytes())?;
     Ok(())
 }
@@ -233,13 +275,14 @@ async fn create(
     fd: u32,
     path: GuestPath,
     kind: NewEntry,
+    mode: Option<u32>,
 ) -> WasiResult<()> {
     let name = read_path(caller, path)?;
     let right =
         if kind == NewEntry::Directory { rights::CREATE_DIRECTORY } else { rights::SYMLINK };
     let (namespace, start) = prepare_lookup(caller, fd, right).await?;
     let resolved = namespace.resolve_nofollow(start, &name)?;
-    Ok(wait_io(caller, namespace.create_new(&resolved, kind)).await?)
+    Ok(wait_io(caller, namespace.create_new(&resolved, kind, mode)).await?)
 }
 
 async fn remove(
