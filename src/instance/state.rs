@@ -55,6 +55,8 @@ pub struct InstanceState {
     pub control_runtime: Handle,
     /// Set if the module uses threads.
     pub thread: Option<GuestThread>,
+    /// When the guest's next timer expires. From then on, its interruptible waits fail.
+    pub interrupt_deadline: Option<tokio::time::Instant>,
     resources: Option<Box<CallResources>>,
     /// The number of the job's ranks on this node; 1 for an ordinary function.
     local_ranks: u32,
@@ -123,6 +125,7 @@ impl InstanceState {
             workers: runner.workers.clone(),
             control_runtime: runner.control.clone(),
             thread: None,
+            interrupt_deadline: None,
             resources: Some(Box::new(resources)),
             local_ranks: local_ranks.unwrap_or(1),
             slices: SliceCounter::default(),
@@ -146,6 +149,7 @@ impl InstanceState {
             workers: self.workers.clone(),
             control_runtime: self.control_runtime.clone(),
             thread: None,
+            interrupt_deadline: None,
             resources: None,
             local_ranks: self.local_ranks,
             slices: SliceCounter::default(),

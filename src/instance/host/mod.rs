@@ -7,6 +7,7 @@
 //! | `sockets`, `socket_options` | Module `faasm`: networking |
 //! | `wasi` | WASI preview 1 |
 //! | `file_calls` | Module `faasm`: file operations that WASI lacks |
+//! | `interrupts` | Module `faasm`: what signals and thread cancellation need |
 //! | `faasm_compat` | Module `env`, for existing Faasm functions |
 //! | `libraries`, `mappings` | Module `faasm`: dynamic loading and memory mapping |
 //! | `guest`, `heap`, `waits` | Helpers: guest memory, allocation and blocking |
@@ -21,6 +22,7 @@ pub mod faasm_compat;
 mod file_calls;
 pub mod guest;
 pub mod heap;
+pub(in crate::instance) mod interrupts;
 mod libraries;
 pub(in crate::instance) mod mappings;
 mod register;
@@ -47,6 +49,7 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     sockets::add(&mut linker)?;
     state::add(&mut linker)?;
     threads::imports::add(&mut linker)?;
+    interrupts::add(&mut linker)?;
     file_calls::add(&mut linker)?;
     faasm_compat::calls::add(&mut linker)?;
     faasm_compat::state::add(&mut linker)?;

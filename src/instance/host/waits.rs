@@ -2,8 +2,14 @@
 
 use std::sync::Arc;
 
-use super::calls;
-use crate::instance::{CallHost, Guest};
+use futures_util::future::OptionFuture;
+
+use super::{calls, interrupts};
+use crate::instance::{CallHost, Guest, InstanceState};
+
+/// A wait was abandoned so that the guest can handle a signal or a thread cancellation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Interrupted;
 
 /// Marks a call as blocked until it is dropped, which also happens if the call is cancelled.
 pub struct BlockedGuard(Arc<dyn CallHost>);
@@ -28,4 +34,27 @@ pub async fn block<T>(caller: &mut Guest<'_>, future: impl Future<Output = T>) -
     let is_unthreaded = caller.data().thread.is_none();
     let _guard = is_unthreaded.then(|| BlockedGuard::begin(caller.data().host.clone()));
     calls::suspend(caller, future).await
+}
+
+/// Like [`block`], but drops the future if the guest's thread is interrupted before it is ready.
+/// The future must not lose data when it is dropped.
+pub async fn interruptible<T>(
+    caller: &mut Guest<'_>,
+    future: impl Future<Output = T>,
+) -> Result<T, Interrupted> {
+    let interrupt = OptionFuture::from(interrupts::next_interrupt(caller.data()));
+    let raced = async move {
+        tokio::select! {
+            biased;
+            result = future => Ok(result),
+            Some(()) = interrupt => Err(Interrupted),
+        }
+    };
+    block(caller, raced).await
+}
+
+/// Whether a wait for something inside the instance, such as a pipe, can ever end. That takes
+/// another thread or a timer.
+pub fn can_block(state: &InstanceState) -> bool {
+    state.thread.is_some() || state.interrupt_deadline.is_some()
 }

@@ -25,7 +25,7 @@ pub enum FutexResult {
     TimedOut = 2,
 }
 
-/// The wait queues of one call. A thread waits on at most one address.
+/// The wait queues of one call. A thread waits on at most one address, and on its interrupt flag.
 #[derive(Default)]
 pub struct FutexTable {
     waiters: Mutex<FutexWaiters>,
@@ -36,6 +36,20 @@ struct FutexWaiters {
     /// Keyed by address, then by order of arrival.
     queued: BTreeMap<(u64, u64), oneshot::Sender<()>>,
     last_ticket: u64,
+}
+
+/// Removes a waiter from its queue if its wait is abandoned.
+struct QueuedWaiter<'a> {
+    table: &'a FutexTable,
+    key: Option<(u64, u64)>,
+}
+
+impl Drop for QueuedWaiter<'_> {
+    fn drop(&mut self) {
+        if let Some(key) = self.key {
+            self.table.waiters.lock().queued.remove(&key);
+        }
+    }
 }
 
 impl FutexTable {
@@ -61,10 +75,12 @@ impl FutexTable {
             waiters.queued.insert(key, wake);
             (key, woken)
         };
+        let mut queued = QueuedWaiter { table: self, key: Some(key) };
         let timed_out = match timeout {
             Some(timeout) => tokio::time::timeout(timeout, woken).await.is_err(),
             None => woken.await.is_err(),
         };
+        queued.key.take();
         // A waiter that is no longer in the table has been counted as woken.
         Ok(match timed_out && self.waiters.lock().queued.remove(&key).is_some() {
             true => FutexResult::TimedOut,

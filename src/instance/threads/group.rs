@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use wasmtime::{MemoryType, ResourceLimiter, SharedMemory};
 
-use super::futex::FutexTable;
+use super::futex::{FutexTable, FutexValue};
 use super::lock::ResourceLock;
 use super::scheduler::{ThreadClock, ThreadScheduler, ThreadedCallResult};
 use super::state_locks::ThreadStateLocks;
@@ -22,7 +23,7 @@ use crate::instance::termination::{ThreadExit, result_from_error, result_from_ex
 use crate::instance::wasm_instance::WasmInstance;
 use crate::memfd::PAGE;
 use crate::quota::{MappingPermit, MappingQuota};
-use crate::wire::function::FunctionSettings;
+use crate::wire::function::{FunctionLimits, FunctionSettings};
 
 /// Bytes charged to the node's budget per thread, for its instance and its typical native stack
 /// use.
@@ -38,6 +39,8 @@ pub struct ThreadGroup {
     pub state_locks: ThreadStateLocks,
     /// The number of threads that the function may run in parallel.
     pub count: u32,
+    /// Limits the native stacks of all threads together, within the node's budget.
+    pub stack_budget: Arc<ByteBudget>,
     resources: ResourceLock<Box<CallResources>>,
     scheduler: Arc<ThreadScheduler>,
     module: Arc<ReadyModule>,
@@ -61,10 +64,26 @@ pub struct GuestThread {
     /// 0 for the main thread.
     pub id: u32,
     pub(in crate::instance) group: Arc<ThreadGroup>,
+    /// The address of the flag that interrupts the thread's waits while it is not zero.
+    pub interrupt_flag: Option<u32>,
     clock: Arc<ThreadClock>,
 }
 
 impl GuestThread {
+    fn new(id: u32, group: Arc<ThreadGroup>, clock: Arc<ThreadClock>) -> Self {
+        Self { id, group, interrupt_flag: None, clock }
+    }
+
+    /// Returns a future that completes when the thread's interrupt flag is set, if it has one.
+    pub fn flagged(&self) -> Option<BoxFuture<'static, ()>> {
+        let clear = (u64::from(self.interrupt_flag?), FutexValue::U32(0));
+        let group = self.group.clone();
+        Some(Box::pin(async move {
+            // A flag at an invalid address counts as set.
+            let _ = group.futexes.wait(&group.memory, clear, None).await;
+        }))
+    }
+
     /// Whether this is currently the call's only thread.
     pub fn is_alone(&self) -> bool {
         self.group.scheduler.live() == 1
@@ -104,7 +123,7 @@ impl ThreadGroup {
         self.module.exports.thread_start.as_ref()?;
         let mut instance = self.acquire_instance(parent)?;
         let (id, clock) = (self.scheduler.allocate_id(), Arc::<ThreadClock>::default());
-        instance.assign_thread(GuestThread { id, group: self.clone(), clock: clock.clone() });
+        instance.assign_thread(GuestThread::new(id, self.clone(), clock.clone()));
         let group = self.clone();
         let thread = async move {
             let result = call_result(instance.run_thread(id, argument).await.map(|()| None));
@@ -184,6 +203,10 @@ impl ThreadedInstance {
             futexes: FutexTable::default(),
             state_locks: ThreadStateLocks::default(),
             count,
+            stack_budget: ByteBudget::within(
+                &runner.budget,
+                state.limits.memory.max(FunctionLimits::MAX_STACK),
+            ),
             resources: ResourceLock::new(None),
             scheduler: ThreadScheduler::new(runner, call, count),
             module: module.clone(),
@@ -193,7 +216,7 @@ impl ThreadedInstance {
         });
         let (start, clock) = (state.call.start, Arc::<ThreadClock>::default());
         let mut instance = WasmInstance::for_thread(module.clone(), state);
-        instance.assign_thread(GuestThread { id: 0, group: group.clone(), clock: clock.clone() });
+        instance.assign_thread(GuestThread::new(0, group.clone(), clock.clone()));
         let thread = async move {
             let exit = async {
                 let instantiated = instance.instantiate_thread().await?;

@@ -4,12 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use wasmtime::{AsContextMut, Linker, ResourceLimiter, Result};
 
-use super::futex::FutexValue;
+use super::futex::{FutexResult, FutexValue};
 use super::group::ThreadGroup;
 use super::rewrite::HOOK_MODULE;
 use crate::instance::host::imports;
+use crate::instance::host::interrupts::next_interrupt;
 use crate::instance::host::wasi::errno;
 use crate::instance::termination::ThreadExit;
 use crate::instance::{Guest, GuestStop, InstanceState};
@@ -31,6 +33,8 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
             Some(_) => wasmtime::Error::new(ThreadExit),
             None => wasmtime::Error::new(GuestStop::Exit(0)),
         });
+        async "futex_wait"(at: u32, value: u32, ns: i64) -> i32 =>
+            wait_interruptibly(caller, (address(at, 0), FutexValue::U32(value)), ns).await;
     });
     Ok(())
 }
@@ -97,6 +101,22 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
         caller.as_context_mut().set_epoch_deadline(1);
     }
     Ok(result as i32)
+}
+
+/// Like [`wait`], but also returns when the thread is interrupted. It may then have
+/// consumed a notification.
+async fn wait_interruptibly(
+    mut caller: Guest<'_>,
+    expected: (u64, FutexValue),
+    ns: i64,
+) -> Result<i32> {
+    caller.data_mut().release_resources();
+    let interrupt = OptionFuture::from(next_interrupt(caller.data()));
+    tokio::select! {
+        biased;
+        result = wait(caller, expected, ns) => result,
+        Some(()) = interrupt => Ok(FutexResult::Woken as i32),
+    }
 }
 
 fn address(at: u32, offset: u32) -> u64 {

@@ -1,6 +1,7 @@
 //! WASI errors. A failed import either returns an error number or traps.
 
 use crate::files::FileError;
+use crate::instance::host::waits::Interrupted;
 
 /// The WASI error numbers that are used here.
 pub mod errno {
@@ -12,6 +13,7 @@ pub mod errno {
     pub const EXIST: i32 = 20;
     pub const FBIG: i32 = 22;
     pub const ILSEQ: i32 = 25;
+    pub const INTR: i32 = 27;
     pub const INVAL: i32 = 28;
     pub const IO: i32 = 29;
     pub const ISDIR: i32 = 31;
@@ -52,6 +54,12 @@ impl From<i32> for WasiFailure {
 impl From<wasmtime::Error> for WasiFailure {
     fn from(error: wasmtime::Error) -> Self {
         Self::Trap(error)
+    }
+}
+
+impl From<Interrupted> for WasiFailure {
+    fn from(_: Interrupted) -> Self {
+        Self::Errno(errno::INTR)
     }
 }
 

@@ -45,6 +45,10 @@ impl PipeEnd {
         [end(false), end(true)]
     }
 
+    pub fn is_writer(&self) -> bool {
+        self.is_writer
+    }
+
     /// Reads without blocking. Fails with `EAGAIN` if the pipe is empty and the write end is open.
     pub fn read(&self, into: &mut [u8]) -> WasiResult<usize> {
         let mut pipe = self.pipe.lock();
@@ -99,7 +103,7 @@ impl PipeEnd {
     }
 
     /// Returns how many bytes can be transferred now, and whether the other end is closed.
-    fn availability(&self) -> (usize, bool) {
+    pub fn availability(&self) -> (usize, bool) {
         let pipe = self.pipe.lock();
         match self.is_writer {
             true => (PIPE_CAPACITY - pipe.bytes.len(), !pipe.open[0]),

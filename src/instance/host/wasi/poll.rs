@@ -7,12 +7,13 @@ use futures_util::future::{BoxFuture, select_all};
 use wasmtime::{Linker, Result};
 
 use super::descriptors::{OpenFile, OpenFileKind, rights};
-use super::errors::{WasiFailure, WasiResult, errno};
+use super::errors::{WasiFailure, WasiResult, errno, return_errno};
 use super::pipes::PipeEnd;
 use super::process::clock;
 use super::{MODULE, streams, wasi_state};
 use crate::instance::files::synthetic::DeviceFile;
-use crate::instance::host::{guest, imports, waits};
+use crate::instance::host::waits::{self, Interrupted};
+use crate::instance::host::{guest, imports};
 use crate::instance::network::socket::{GuestSocket, SocketEvent};
 use crate::instance::{Guest, InstanceState};
 
@@ -49,7 +50,10 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
             if !(1..=MAX_SUBSCRIPTIONS).contains(&n) {
                 return Ok(errno::INVAL);
             }
-            let found = poll(&mut caller, subscriptions, n).await?;
+            let found = match poll(&mut caller, subscriptions, n).await {
+                Ok(found) => found,
+                Err(failure) => return return_errno(Err(failure)),
+            };
             guest::write(&mut caller, events, &found.concat())?;
             guest::write_u32(&mut caller, stored, u32::try_from(found.len()).unwrap_or(u32::MAX))?;
             Ok(errno::SUCCESS)
@@ -58,23 +62,30 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     Ok(())
 }
 
-async fn poll(caller: &mut Guest<'_>, subscriptions: u32, n: u32) -> Result<Vec<[u8; EVENT_SIZE]>> {
+async fn poll(
+    caller: &mut Guest<'_>,
+    subscriptions: u32,
+    n: u32,
+) -> WasiResult<Vec<[u8; EVENT_SIZE]>> {
     let bytes = guest::read(caller, subscriptions, n * SUBSCRIPTION_SIZE as u32)?;
     let requested: Vec<_> =
         bytes.chunks_exact(SUBSCRIPTION_SIZE).map(PollSubscription::parse).collect();
     let (events, wait_set) = ready_events(caller, &requested);
     let timeout = requested.iter().filter_map(|item| item.remaining(caller.data())).min();
     if events.is_empty() && !(wait_set.sockets.is_empty() && wait_set.pipes.is_empty()) {
-        if wait_for_streams(caller, &wait_set, timeout).await {
+        if wait_for_streams(caller, &wait_set, timeout).await? {
             return Ok(ready_events(caller, &requested).0);
         }
     } else if wait_set.stdin {
-        let within = if events.is_empty() { timeout } else { Some(Duration::ZERO) };
-        if streams::wait_for_stdin(caller, within).await {
+        let is_ready = match events.is_empty() {
+            true => streams::wait_for_stdin_interruptibly(caller, timeout).await?,
+            false => streams::wait_for_stdin(caller, Some(Duration::ZERO)).await,
+        };
+        if is_ready {
             return Ok(ready_events(caller, &requested).0);
         }
     } else if events.is_empty() {
-        sleep(caller, timeout.unwrap_or_default()).await;
+        sleep(caller, timeout.unwrap_or_default()).await?;
     }
     if !events.is_empty() {
         return Ok(events);
@@ -91,28 +102,29 @@ async fn wait_for_streams(
     caller: &mut Guest<'_>,
     wait_set: &PollWaitSet,
     timeout: Option<Duration>,
-) -> bool {
+) -> Result<bool, Interrupted> {
     let deadline = tokio::time::Instant::now() + timeout.unwrap_or(MAX_SLEEP).min(MAX_SLEEP);
     loop {
         let remaining = deadline.saturating_duration_since(tokio::time::Instant::now());
         if remaining.is_zero() {
-            return false;
+            return Ok(false);
         }
         let interval = if wait_set.stdin { remaining.min(STDIN_POLL_INTERVAL) } else { remaining };
-        let woken = waits::block(caller, tokio::time::timeout(interval, wait_set.wait_any())).await;
+        let wait = tokio::time::timeout(interval, wait_set.wait_any());
+        let woken = waits::interruptible(caller, wait).await?;
         if woken.is_ok() && wait_set.is_any_ready() {
-            return true;
+            return Ok(true);
         }
         if wait_set.stdin && streams::wait_for_stdin(caller, Some(Duration::ZERO)).await {
-            return true;
+            return Ok(true);
         }
     }
 }
 
-/// Sleeps without holding the run permit. Cancelling the call interrupts the sleep.
-async fn sleep(caller: &mut Guest<'_>, time: Duration) {
+/// Sleeps without holding the run permit.
+async fn sleep(caller: &mut Guest<'_>, time: Duration) -> Result<(), Interrupted> {
     // This uses the control runtime's timer, because the guest runtime has none.
-    waits::block(caller, tokio::time::sleep(time.min(MAX_SLEEP))).await;
+    waits::interruptible(caller, tokio::time::sleep(time.min(MAX_SLEEP))).await
 }
 
 /// The streams that are not ready yet.
@@ -171,10 +183,10 @@ fn ready_events(
                 Ok(Readiness::Now(bytes)) => events.push(subscription.ready_event(bytes)),
                 Ok(Readiness::Stdin) => wait_set.stdin = true,
                 Ok(Readiness::Socket(socket, event)) => wait_set.sockets.push((socket, event)),
-                Ok(Readiness::Pipe(open)) if caller.data().thread.is_some() => {
+                Ok(Readiness::Pipe(open)) if waits::can_block(caller.data()) => {
                     wait_set.pipes.push(open);
                 }
-                // Without other threads, the pipe can never become ready.
+                // Without other threads or a timer, the pipe can never become ready.
                 Ok(Readiness::Pipe(_)) => {}
                 Err(WasiFailure::Errno(error)) => events.push(subscription.event(error)),
                 Err(WasiFailure::Trap(_)) => events.push(subscription.event(errno::INVAL)),

@@ -17,7 +17,8 @@ use super::{MODULE, StdinPrefetch, stdout, wasi_state};
 use crate::coop::yield_now;
 use crate::instance::files::RegularFile;
 use crate::instance::files::synthetic::DeviceFile;
-use crate::instance::host::{guest, imports, sockets, waits};
+use crate::instance::host::waits::{self, Interrupted};
+use crate::instance::host::{guest, imports, sockets};
 use crate::instance::{Guest, InstanceState};
 
 /// The maximum number of buffers in one read or write.
@@ -131,8 +132,10 @@ async fn read(
         OpenFileKind::Device(DeviceFile::Stdin) | OpenFileKind::Pipe(_) if offset.is_some() => {
             return Err(errno::SPIPE.into());
         }
-        OpenFileKind::Device(DeviceFile::Stdin) => refill_stdin(caller).await,
-        OpenFileKind::Pipe(pipe) => drop(wait_for_pipe(caller, &open, pipe, 1).await),
+        OpenFileKind::Device(DeviceFile::Stdin) => refill_stdin(caller).await?,
+        OpenFileKind::Pipe(pipe) => {
+            wait_for_pipe(caller, &open, pipe, 1).await?;
+        }
         _ => {}
     }
     let mut bytes = std::mem::take(&mut wasi_state(caller).buffer);
@@ -324,22 +327,21 @@ async fn write_chunk(
 }
 
 /// Waits until `bytes` bytes can be transferred, or the pipe's other end is closed. Returns `false`
-/// without waiting if the descriptor is non-blocking, or if the module has no threads that could
-/// make the pipe ready.
+/// without waiting if the descriptor is non-blocking, or if nothing could end the wait.
 async fn wait_for_pipe(
     caller: &mut Guest<'_>,
     open: &OpenFile,
     pipe: &PipeEnd,
     bytes: usize,
-) -> bool {
-    if caller.data().thread.is_none() || open.state.lock().flags & flags::NONBLOCK != 0 {
-        return false;
+) -> Result<bool, Interrupted> {
+    if !waits::can_block(caller.data()) || open.state.lock().flags & flags::NONBLOCK != 0 {
+        return Ok(false);
     }
     // Another thread may use the pipe before this one reacquires the call's resources.
     while !pipe.is_ready(bytes) {
-        waits::block(caller, pipe.wait_ready(bytes)).await;
+        waits::interruptible(caller, pipe.wait_ready(bytes)).await?;
     }
-    true
+    Ok(true)
 }
 
 /// Writes to a pipe. A blocking write transfers everything, atomically up to [`PIPE_BUF`] bytes.
@@ -351,7 +353,10 @@ async fn write_pipe(
 ) -> WasiResult<usize> {
     let mut done = 0;
     while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {
-        let blocking = wait_for_pipe(caller, open, pipe, rest.len().min(PIPE_BUF)).await;
+        let blocking = match wait_for_pipe(caller, open, pipe, rest.len().min(PIPE_BUF)).await {
+            Err(Interrupted) if done > 0 => break,
+            blocking => blocking?,
+        };
         match pipe.write(rest) {
             Err(_) if done > 0 => break,
             written => done += written?,
@@ -396,12 +401,12 @@ fn seek(
 }
 
 /// Waits for more stdin if the buffered input has been consumed.
-async fn refill_stdin(caller: &mut Guest<'_>) {
+async fn refill_stdin(caller: &mut Guest<'_>) -> Result<(), Interrupted> {
     // Loop, because another thread may consume the new input first.
-    while let Some((offset, mut prefetch)) = request_stdin(caller) {
-        let more = waits::block(caller, &mut prefetch.0).await.unwrap_or_else(propagate_panic);
-        accept_stdin(caller, offset, more);
+    while would_stdin_block(caller.data()) {
+        wait_for_stdin_interruptibly(caller, None).await?;
     }
+    Ok(())
 }
 
 /// Starts a request for more stdin, or takes the one in flight, and returns it with its offset in
@@ -437,23 +442,32 @@ pub fn would_stdin_block(state: &InstanceState) -> bool {
     state.stdin.is_empty() && state.stdin_received.is_some()
 }
 
-/// Waits up to `timeout` for stdin to become readable, and returns whether it is.
+/// Like [`wait_for_stdin_interruptibly`], but an interrupt counts as a timeout.
 pub async fn wait_for_stdin(caller: &mut Guest<'_>, timeout: Option<Duration>) -> bool {
+    wait_for_stdin_interruptibly(caller, timeout).await == Ok(true)
+}
+
+/// Waits up to `timeout` for stdin to become readable, and returns whether it is.
+pub async fn wait_for_stdin_interruptibly(
+    caller: &mut Guest<'_>,
+    timeout: Option<Duration>,
+) -> Result<bool, Interrupted> {
     let is_new = caller.data().wasi.stdin_prefetch.is_none();
-    let Some((offset, mut prefetch)) = request_stdin(caller) else { return true };
+    let Some((offset, mut prefetch)) = request_stdin(caller) else { return Ok(true) };
     // A program that polls with a zero timeout must still see input that has already arrived.
     let min_wait = if is_new { MIN_STDIN_WAIT } else { Duration::ZERO };
     let timeout = timeout.map_or(MAX_SLEEP, |timeout| timeout.clamp(min_wait, MAX_SLEEP));
-    match waits::block(caller, tokio::time::timeout(timeout, &mut prefetch.0)).await {
-        Ok(more) => {
+    let waited = waits::interruptible(caller, tokio::time::timeout(timeout, &mut prefetch.0)).await;
+    match waited {
+        Ok(Ok(more)) => {
             accept_stdin(caller, offset, more.unwrap_or_else(propagate_panic));
-            true
+            Ok(true)
         }
-        Err(_) => {
+        unready => {
             let state = caller.data_mut();
             state.wasi.stdin_prefetch =
                 Some(prefetch).filter(|_| state.stdin_received == Some(offset));
-            false
+            unready.map(|_| false)
         }
     }
 }
