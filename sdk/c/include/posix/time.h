@@ -1,5 +1,4 @@
-// What programs expect of time.h beyond the libc's: times are UTC, or as TZ has it in
-// the form of POSIX (CET-1CEST,M3.5.0,M10.5.0/3): there are no files of zones.
+// What programs expect of time.h beyond the libc's: time zones, further clocks, and timers.
 #ifndef FAASM_POSIX_TIME_H
 #define FAASM_POSIX_TIME_H
 
@@ -13,13 +12,13 @@ extern "C" {
 #endif
 
 void tzset(void);
+time_t timelocal(struct tm *fields);
 extern long timezone;
 extern int daylight;
 extern char *tzname[2];
 int clock_settime(clockid_t clock, const struct timespec *time);
 int clock_getcpuclockid(pid_t pid, clockid_t *clock);
 
-// Timers would ring by signals, which do not come: they cannot be made.
 struct sigevent;
 typedef void *timer_t;
 int timer_create(clockid_t clock, struct sigevent *__restrict event, timer_t *__restrict timer);

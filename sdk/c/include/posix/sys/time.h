@@ -1,4 +1,4 @@
-// What programs expect of sys/time.h beyond the libc's: timers, which never ring.
+// What programs expect of sys/time.h beyond the libc's: the interval timers.
 #ifndef FAASM_POSIX_SYS_TIME_H
 #define FAASM_POSIX_SYS_TIME_H
 
@@ -19,6 +19,8 @@ struct itimerval {
 int getitimer(int which, struct itimerval *value);
 int setitimer(int which, const struct itimerval *__restrict value,
               struct itimerval *__restrict old);
+int futimes(int fd, const struct timeval times[2]);
+int lutimes(const char *path, const struct timeval times[2]);
 struct timezone;
 int settimeofday(const struct timeval *time, const struct timezone *zone);
 
