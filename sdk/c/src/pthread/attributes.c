@@ -12,13 +12,14 @@
 
 extern char __stack_low, __stack_high;
 
-static atomic_size_t chosen_default;
+// 0 unless pthread_setattr_default_np has set it.
+atomic_size_t __faasm_chosen_stack_size;
 
-size_t __faasm_default_stack(void)
+WEAK size_t __faasm_default_stack(void)
 {
     const size_t whole = (size_t)(&__stack_high - &__stack_low);
-    if (chosen_default != 0)
-        return chosen_default;
+    if (__faasm_chosen_stack_size != 0)
+        return __faasm_chosen_stack_size;
     const size_t others = (size_t)__faasm_threads - 1, with_whole = (WHOLE_STACKS_BYTES + whole - 1) / whole;
     return others < with_whole ? whole : others < 4 * with_whole ? whole / 4 : whole / 16;
 }
@@ -123,6 +124,6 @@ int pthread_setattr_default_np(const pthread_attr_t *attributes)
 {
     if (OF(attributes)->stack != NULL)
         return EINVAL;
-    chosen_default = OF(attributes)->stack_size;
+    __faasm_chosen_stack_size = OF(attributes)->stack_size;
     return 0;
 }
