@@ -26,6 +26,13 @@ enum { MAX_LISTED = 16 };
 // By so many loops with `nowait` a thread may be ahead of the slowest. A power of two.
 enum { LOOP_SLOTS = 8 };
 
+// FAASM_ONE_THREAD builds the runtime for programs without threads, in which every team has one member.
+#ifdef FAASM_ONE_THREAD
+enum { HAS_THREADS = 0 };
+#else
+enum { HAS_THREADS = 1 };
+#endif
+
 typedef struct task task_t;
 typedef struct member member_t;
 typedef struct team team_t;

@@ -242,7 +242,7 @@ static void read_environment(void)
     const bool nested = boolean_of("OMP_NESTED", settings->listed > 1);
     const int levels = number_of("OMP_MAX_ACTIVE_LEVELS", 0, nested ? MAX_LEVELS : 1);
     controls->max_levels = levels < MAX_LEVELS ? levels : MAX_LEVELS;
-    controls->thread_limit = number_of("OMP_THREAD_LIMIT", 1, INT_MAX);
+    controls->thread_limit = HAS_THREADS ? number_of("OMP_THREAD_LIMIT", 1, INT_MAX) : 1;
     controls->device = number_of("OMP_DEFAULT_DEVICE", 0, 0);
     const int allocator = choice_of("OMP_ALLOCATOR", allocators, "a predefined allocator");
     controls->allocator = allocator < 0 ? omp_default_mem_alloc : (omp_allocator_handle_t)(allocator + 1);

@@ -140,7 +140,7 @@ static int reserve_workers(const task_t *task, int threads)
 {
     const team_t *outer = task->member->team;
     const controls_t *controls = &task->controls;
-    if (threads <= 1 || outer->active_level >= controls->max_levels)
+    if (HAS_THREADS == 0 || threads <= 1 || outer->active_level >= controls->max_levels)
         return 0;
     const int free_processors = __omp_settings.processors - (int)all_workers;
     if (controls->dynamic && threads > free_processors)
