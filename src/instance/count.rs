@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use wasmtime::Engine;
 
 use super::engine;
+use super::memory::native_stack;
 use super::metrics::INSTANCES;
 use crate::quota::MappingQuota;
 use crate::telemetry::allocator;
@@ -137,6 +138,7 @@ fn tick(engines: &[Engine], count: &InstanceCount) {
     let mut idle = 0;
     while !(count.stop.load(Ordering::SeqCst) && count.live() == 0) {
         std::thread::sleep(TICK);
+        native_stack::note_tick();
         engines.iter().for_each(Engine::increment_epoch);
         idle = if count.live() == 0 { idle + 1 } else { 0 };
         allocator::note_activity();

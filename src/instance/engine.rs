@@ -8,11 +8,9 @@ use wasmtime::{
 };
 
 use super::libraries::MAX_NODE_LIBRARIES;
+use super::memory::native_stack::{FIBER_STACK, GUEST_STACK};
 use crate::wire::function::FunctionLimits;
 
-/// Bytes of fiber stack reserved for host calls, in addition to the guest's stack. A debug build
-/// needs most of it to print a panic. Untouched pages cost only address space.
-const STACK_MARGIN: usize = 256 << 10;
 /// The host page size that the warm pool requires, in bytes.
 pub const WARM_PAGE_SIZE: usize = 4096;
 /// The most pages that a free slot of the warm pool keeps resident: about what a small function
@@ -29,6 +27,9 @@ pub const MAX_TABLE_ELEMENTS: usize = 1 << 16;
 /// larger table, wasmtime would scan for dirty pages and miss those that the kernel is swapping out
 /// or migrating.
 pub const MAX_WARM_TABLE_ELEMENTS: usize = WARM_PAGE_SIZE / size_of::<usize>();
+/// The limit on an instance's metadata, in bytes. A large library has tens of thousands of
+/// functions and globals.
+const MAX_INSTANCE_SIZE: usize = 4 << 20;
 /// Stacks in addition to one per instance. A host call that calls back into its guest (for
 /// `malloc`) needs a second stack for a few microseconds.
 const SPARE_STACKS: u32 = 256;
@@ -95,6 +96,7 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
         // Each GC heap occupies a memory slot.
         .total_memories(count.saturating_add(throwing))
         .total_gc_heaps(throwing)
+        .max_core_instance_size(MAX_INSTANCE_SIZE)
         .total_tables(count)
         .total_stacks(count.saturating_add(SPARE_STACKS))
         .max_memory_size(usize::try_from(FunctionLimits::MAX_MEMORY).unwrap_or(usize::MAX))
@@ -121,12 +123,10 @@ pub fn build_for_threads() -> wasmtime::Result<Engine> {
 
 /// The configuration that all engines share, so that they accept the same artifacts.
 fn config() -> Config {
-    let stack = usize::try_from(FunctionLimits::MAX_STACK).unwrap_or(usize::MAX);
     let mut config = Config::new();
     config
-        // This applies to the whole engine, so a function's smaller `stack` limit is not enforced.
-        .max_wasm_stack(stack)
-        .async_stack_size(stack + STACK_MARGIN)
+        .max_wasm_stack(GUEST_STACK)
+        .async_stack_size(FIBER_STACK)
         .epoch_interruption(true)
         .memory_init_cow(true)
         .memory_reservation(FunctionLimits::MAX_MEMORY)
@@ -143,7 +143,7 @@ fn config() -> Config {
 
 /// The version of the transformations applied before compilation. Increment it when they change, so
 /// that artifacts from older nodes are not reused.
-const TRANSFORM_VERSION: u32 = 4;
+const TRANSFORM_VERSION: u32 = 5;
 
 /// Identifies the artifacts that this engine produces and accepts. It is equal on nodes with the
 /// same build and CPU.
@@ -159,6 +159,7 @@ mod tests {
     use wasmtime::{Instance, Module, Ref, Store};
 
     use super::*;
+    use crate::instance::memory::native_stack;
 
     #[test]
     fn instances_are_lowered_to_what_the_kernel_can_map() {
@@ -219,6 +220,14 @@ mod tests {
                 assert!(matches!(table.get(&mut store, at), Some(Ref::Func(None))), "{at}");
             }
         }
+    }
+
+    #[test]
+    fn the_stacks_of_a_pool_are_found_among_the_mappings() {
+        let _engine = build(PoolKind::Cold, 1).unwrap();
+        // Concurrent tests unmap their pools, which makes an attempt fail.
+        let found = (0..20).find_map(|_| native_stack::disable_huge_pages().ok());
+        assert!(found >= Some(SPARE_STACKS as usize), "{found:?}");
     }
 
     /// A GC heap would occupy a slot that `memory::reset` cannot reach.

@@ -21,8 +21,12 @@ pub const FLUSH: &str = "fflush";
 pub const MALLOC: &str = "malloc";
 pub const FREE: &str = "free";
 pub const STACK_POINTER: &str = "__stack_pointer";
+/// The globals that [bound](super::memory::stack_checks) the stack pointer: its lowest valid value,
+/// and the distance from there to the top of the stack.
+pub const STACK_LOW: &str = "_faasm_stack_low";
+pub const STACK_SIZE: &str = "_faasm_stack_size";
 
-pub const ALL: [&str; 13] = [
+pub const ALL: [&str; 15] = [
     START,
     INITIALIZE,
     CONSTRUCTORS,
@@ -36,4 +40,6 @@ pub const ALL: [&str; 13] = [
     MALLOC,
     FREE,
     STACK_POINTER,
+    STACK_LOW,
+    STACK_SIZE,
 ];

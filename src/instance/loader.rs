@@ -19,6 +19,7 @@ use super::artifact::ArtifactDirectory;
 use super::cache::SizedCache;
 use super::deserialize::TrustedArtifact;
 use super::libraries::{self, LibraryRequirements};
+use super::memory::stack_checks::add_stack_checks;
 use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
 use super::state::InstanceState;
@@ -276,6 +277,8 @@ impl ModuleLoader {
         let bytes = changed.as_deref().unwrap_or(bytes);
         let pruned = if is_library { None } else { pruning::prune(bytes) };
         let bytes = pruned.as_deref().unwrap_or(bytes);
+        let checked = add_stack_checks(bytes).map_err(invalid)?;
+        let bytes = checked.as_deref().unwrap_or(bytes);
         let threaded = rewrite::for_threads(bytes).map_err(invalid)?;
         if threaded.is_some() && self.threaded.is_none() {
             return Err(threads_disabled());

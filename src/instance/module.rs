@@ -32,6 +32,8 @@ pub struct ModuleExports {
     /// `_faasm_begins_in_pwd`: the libc starts in the working directory, and so passes absolute
     /// paths.
     pub uses_absolute_paths: bool,
+    /// `_faasm_stack_size`: the program declares the bounds of its C stack.
+    pub has_stack_bounds: bool,
 }
 
 /// A module linked for the warm pool.
@@ -157,6 +159,7 @@ impl ModuleExports {
             thread_start: function(exports::THREAD_START),
             flush: function(exports::FLUSH),
             uses_absolute_paths: module.get_export(exports::BEGINS_IN_PWD).is_some(),
+            has_stack_bounds: module.get_export(exports::STACK_SIZE).is_some(),
         }
     }
 }

@@ -30,8 +30,9 @@ use crate::id::BlobHash;
 use crate::wire::calls::CallTimes;
 
 /// An instance with more memory than this is dropped on the control runtime's blocking threads,
-/// because returning a gibibyte to the kernel takes about 50 ms.
-const LARGE_MEMORY_BYTES: u64 = 8 << 20;
+/// because returning a gibibyte to the kernel takes about 50 ms. Of these bytes, 8 MiB are
+/// usually an untouched C stack.
+const LARGE_MEMORY_BYTES: u64 = 12 << 20;
 
 /// The services that all instances share.
 pub struct InstanceRunner {
@@ -149,10 +150,13 @@ impl InstanceRunner {
             (false, false) => PathMode::Confined,
         };
         // Rare paths are boxed, so that they do not enlarge this future.
-        let state = match task.rank.is_some() {
+        let mut state = match task.rank.is_some() {
             true => Box::pin(self.rank_state(task, path_mode)).await?,
             false => self.function_state(task, path_mode),
         };
+        if module.exports.has_stack_bounds {
+            state.memory_account.exempt_main_stack();
+        }
         if let ModuleImports::Threaded(_, memory) = &module.imports {
             let started = ThreadedInstance::start(self, (module.clone(), memory.clone()), state)?;
             return Box::pin(instances.threads.insert(started).run()).await;

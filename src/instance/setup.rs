@@ -12,6 +12,7 @@ use super::count::{EpochTicker, InstanceCount};
 use super::engine::{self, PoolKind};
 use super::libraries::MAX_NODE_LIBRARIES;
 use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
+use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
 use super::runner::InstanceRunner;
@@ -117,10 +118,16 @@ impl Functions {
             }),
             None => None,
         };
+        if native_stack::huge_pages_are_default()
+            && let Err(error) = native_stack::disable_huge_pages()
+        {
+            tracing::warn!(%error, "failed to disable huge pages for stacks");
+        }
         // No other engine can create a shared memory.
         let threaded = options.threads.then(|| {
             let mut threaded = linker(&engine::build_for_threads()?)?;
             threads::imports::add_hooks(&mut threaded)?;
+            threads::stacks::add(&mut threaded)?;
             Ok(threaded)
         });
         let threaded = threaded.transpose().map_err(failed)?;

@@ -3,6 +3,7 @@
 use wasmtime::{Trap, UnknownImportError, WasmBacktrace};
 
 use super::memory::budget::MemoryDenial;
+use super::memory::native_stack::NativeStackError;
 use crate::errno::{CallError, Errno};
 use crate::wire::function::FunctionLimits;
 
@@ -53,7 +54,14 @@ pub fn result_from_error(
         return Err(CallError::new(Errno::Full, format!("this node is at capacity: {full}")));
     }
     if let Some(Trap::StackOverflow) = error.downcast_ref::<Trap>() {
-        return Err(stack_overflow(error));
+        return Err(native_stack_overflow(error));
+    }
+    if let Some(failure) = error.downcast_ref::<NativeStackError>() {
+        let code = match failure {
+            NativeStackError::Budget => Errno::NoMem,
+            NativeStackError::Kernel(_) => Errno::Failed,
+        };
+        return Err(CallError::new(code, failure.to_string()));
     }
     // A guest that is denied memory usually traps by itself, as in abort(), and an instance that is
     // denied its initial memory never starts. Report the denial in both cases.
@@ -69,18 +77,38 @@ pub fn unknown_import(module: &str, name: &str) -> CallError {
     CallError::new(Errno::NoSys, detail)
 }
 
-/// The error for an overflow of the C stack, which is in guest memory.
-pub fn c_stack_overflow() -> CallError {
-    let text = "the function's C stack overflowed; check for infinite recursion, or link with a \
-                larger stack: -Wl,-z,stack-size=BYTES";
+/// A C stack, which is in guest memory.
+#[derive(Debug, Clone, Copy)]
+pub enum CStack {
+    Main,
+    Thread,
+}
+
+/// The error for a trap that an overflow of `stack` caused.
+pub fn c_stack_overflow(trap: &wasmtime::Error, stack: CStack) -> CallError {
+    let (cause, remedy) = match stack {
+        CStack::Main => (
+            "the function's C stack overflowed",
+            "link with a larger stack: -Wl,-z,stack-size=BYTES",
+        ),
+        CStack::Thread => (
+            "a thread has overflowed its stack",
+            "enlarge the stack with pthread_attr_setstacksize, OMP_STACKSIZE or \
+             -Wl,-z,stack-size=BYTES",
+        ),
+    };
+    let frames = format_backtrace(trap);
+    let text =
+        format!("stack overflow{frames}: {cause}; check for infinite recursion, or {remedy}");
     CallError::new(Errno::Limit, text)
 }
 
-fn stack_overflow(error: &wasmtime::Error) -> CallError {
+fn native_stack_overflow(error: &wasmtime::Error) -> CallError {
     let text = format!(
-        "the function's stack of {} bytes overflowed{}; check for infinite recursion",
+        "stack overflow{}: the native stack of {} bytes is exhausted; check for infinite \
+         recursion, or reduce the depth of the recursion",
+        format_backtrace(error),
         FunctionLimits::MAX_STACK,
-        format_backtrace(error)
     );
     CallError::new(Errno::Limit, text)
 }

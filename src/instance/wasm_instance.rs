@@ -10,11 +10,14 @@ use wasmtime::{
 };
 
 use super::exports;
+use super::memory::native_stack::NativeStacks;
 use super::memory::reset;
 use super::module::{ModuleImports, ReadyModule};
 use super::outputs::InstanceOutputs;
 use super::state::InstanceState;
-use super::termination::{GuestStop, c_stack_overflow, result_from_error, result_from_exit_code};
+use super::termination::{
+    CStack, GuestStop, c_stack_overflow, result_from_error, result_from_exit_code,
+};
 use super::threads::GuestThread;
 use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
@@ -38,7 +41,7 @@ impl WasmInstance {
         warm: Option<OwnedSemaphorePermit>,
         state: InstanceState,
     ) -> Self {
-        let mut store = Store::new(module.module.engine(), state);
+        let mut store = new_store(&module, state);
         store.limiter(|state| &mut state.memory_account);
         store.epoch_deadline_callback(InstanceState::on_slice_end);
         store.set_epoch_deadline(1);
@@ -47,7 +50,7 @@ impl WasmInstance {
 
     /// Creates the store for one thread. Its lane decides what runs after each time slice.
     pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
-        let mut store = Store::new(module.module.engine(), state);
+        let mut store = new_store(&module, state);
         store.limiter_async(|state| state);
         store
             .epoch_deadline_callback(|_| Ok(UpdateDeadline::YieldCustom(1, Box::pin(yield_now()))));
@@ -97,6 +100,7 @@ impl WasmInstance {
         })?;
         let start = self.exported_function(instance, &start)?;
         let result = self.call::<(u32, i32), ()>(start, (id, argument)).await;
+        let result = result.map_err(|error| self.explain_trap(error, instance, CStack::Thread));
         // The thread may have exited inside a callback from a host call.
         let state = self.store.data_mut();
         state.release_resources();
@@ -148,27 +152,44 @@ impl WasmInstance {
             CallEntry::Main => self.run_main(module, instance).await,
             CallEntry::Table(index) => self.run_table_entry(module, instance, index).await,
         };
-        match result {
-            Err(error) if self.c_stack_overflowed(&error, instance) => {
-                Err(wasmtime::Error::new(GuestStop::Fail(c_stack_overflow())))
-            }
-            result => result,
-        }
+        result.map_err(|error| self.explain_trap(error, instance, CStack::Main))
     }
 
-    /// Whether the C stack in guest memory overflowed. The linker puts the stack at the start of
-    /// the memory, so on overflow the stack pointer wraps below 0 and points past the end of the
-    /// memory.
-    fn c_stack_overflowed(&mut self, error: &wasmtime::Error, instance: Instance) -> bool {
-        if !matches!(error.downcast_ref::<Trap>(), Some(Trap::MemoryOutOfBounds)) {
-            return false;
+    /// Replaces a trap that an overflow of the C stack caused with an error that says so.
+    fn explain_trap(
+        &mut self,
+        error: wasmtime::Error,
+        instance: Instance,
+        stack: CStack,
+    ) -> wasmtime::Error {
+        let may_be_overflow = matches!(
+            error.downcast_ref::<Trap>(),
+            Some(Trap::MemoryOutOfBounds | Trap::UnreachableCodeReached)
+        );
+        if may_be_overflow && self.is_stack_pointer_out_of_bounds(instance) {
+            return wasmtime::Error::new(GuestStop::Fail(c_stack_overflow(&error, stack)));
         }
-        let pointer = instance.get_global(&mut self.store, exports::STACK_POINTER);
-        let state = self.store.data();
-        let unshared = state.memory.map(|memory| memory.data_size(&self.store));
-        let size = unshared.or_else(|| Some(state.thread.as_ref()?.group.memory.data_size()));
-        let (Some(pointer), Some(size)) = (pointer, size) else { return false };
-        pointer.get(&mut self.store).i32().unwrap_or(0).cast_unsigned() as usize > size
+        error
+    }
+
+    fn is_stack_pointer_out_of_bounds(&mut self, instance: Instance) -> bool {
+        let names = [exports::STACK_POINTER, exports::STACK_LOW, exports::STACK_SIZE];
+        let values = names.map(|name| {
+            let global = instance.get_global(&mut self.store, name)?;
+            global.get(&mut self.store).i32().map(i32::cast_unsigned)
+        });
+        match values {
+            [Some(pointer), Some(low), Some(size)] => pointer.wrapping_sub(low) > size,
+            // The program has no checks. Its stack is at the start of the memory, so an overflow
+            // wraps below 0, and the pointer is then past the end of the memory.
+            [Some(pointer), ..] => {
+                let state = self.store.data();
+                let unshared = state.memory.map(|memory| memory.data_size(&self.store));
+                let shared = || Some(state.thread.as_ref()?.group.memory.data_size());
+                unshared.or_else(shared).is_some_and(|size| pointer as usize > size)
+            }
+            [None, ..] => false,
+        }
     }
 
     pub fn take_outputs(&mut self) -> InstanceOutputs {
@@ -312,6 +333,21 @@ impl Drop for WasmInstance {
             std::process::abort();
         }
     }
+}
+
+/// Creates a store whose native stacks are accounted for.
+fn new_store(module: &ReadyModule, state: InstanceState) -> Store<InstanceState> {
+    let mut store = Store::new(module.module.engine(), state);
+    let mut stacks = NativeStacks::default();
+    store.call_hook(move |context, transition| {
+        let state = context.data();
+        let budget = || match &state.thread {
+            Some(thread) => &thread.group.stack_budget,
+            None => state.memory_account.budget(),
+        };
+        stacks.on_transition(transition, budget).map_err(wasmtime::Error::new)
+    });
+    store
 }
 
 fn guest_error(code: Errno, detail: String) -> wasmtime::Error {

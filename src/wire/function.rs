@@ -36,7 +36,8 @@ pub struct FunctionLimits {
 
 impl FunctionLimits {
     /// The native stack size of every instance, in bytes. The engine supports only one size.
-    pub const MAX_STACK: u64 = 512 << 10;
+    /// Recursion that fits Linux's 8 MiB must fit, and Cranelift's frames are several times gcc's.
+    pub const MAX_STACK: u64 = 64 << 20;
     /// The highest output limit that a function may have, in bytes.
     pub const MAX_OUTPUT: u64 = 1 << 30;
     /// Largest linear memory, in bytes: all of a 32-bit address space.

@@ -8,6 +8,17 @@ void __wasi_init_tp(void);
 __attribute__((constructor(0))) static void begin_thread(void) { __wasi_init_tp(); }
 #endif
 
+#if !defined(__wasm_atomics__) || defined(FAASM_OWN_THREADS)
+// The bounds of the current thread's stack. If a module exports these globals, the host initializes them for the main
+// thread and checks the stack pointer against them. A wasi-sdk's threads would not set them.
+__asm__(".globaltype _faasm_stack_low, i32\n"
+        ".globl _faasm_stack_low\n"
+        "_faasm_stack_low:\n"
+        ".globaltype _faasm_stack_size, i32\n"
+        ".globl _faasm_stack_size\n"
+        "_faasm_stack_size:\n");
+#endif
+
 // Makes the libc claim its first heap now. Some libcs take all memory up to its present end as
 // heap at the first malloc, and would hand out what the host mapped there before. Before this
 // constructor the host has mapped nothing. The pointer is volatile, since the compiler removes a

@@ -12,6 +12,13 @@ use crate::wire::function::FunctionLimits;
 /// The private memory of each instance that is not charged to the node's budget. An idle instance
 /// touches little of its 4 MiB stack and its data, and ten thousand instances must fit.
 const UNCHARGED_BYTES: u64 = 5 << 20;
+/// The same for a program that declares the bounds of its stack, which has 8 MiB by default.
+const UNCHARGED_WITH_STACK_BOUNDS: u64 = 9 << 20;
+/// The part of the main thread's C stack that does not count towards the function's limit.
+const EXEMPT_MAIN_STACK: u64 = 8 << 20;
+/// The most bytes of threads' stacks that are exempt however little address space the function's
+/// limit leaves, and however much of the node's budget is in use: about 32 default stacks.
+const ASSURED_THREAD_STACKS: u64 = 264 << 20;
 
 /// The limit that denied a request for memory. It explains the trap that often follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +51,12 @@ impl MemoryDenial {
 /// Tracks the memory of one instance.
 pub struct MemoryAccount {
     limit: u64,
+    /// Bytes of C stacks that are allowed in addition to `limit`. Most are never touched.
+    main_stack: u64,
+    thread_stacks: u64,
     private: u64,
+    /// The part of `private` that is not charged to `budget`.
+    uncharged: u64,
     charged: u64,
     budget: Arc<ByteBudget>,
     last_denial: Option<MemoryDenial>,
@@ -56,12 +68,44 @@ impl MemoryAccount {
     pub fn new(limit: u64, budget: Arc<ByteBudget>) -> Self {
         Self {
             limit,
+            main_stack: 0,
+            thread_stacks: 0,
             private: 0,
+            uncharged: UNCHARGED_BYTES,
             charged: 0,
             budget,
             last_denial: None,
             is_growing_for_region: false,
         }
+    }
+
+    /// The node's budget.
+    pub fn budget(&self) -> &Arc<ByteBudget> {
+        &self.budget
+    }
+
+    /// Allows the main thread's stack in addition to the function's limit. Must precede any growth.
+    pub fn exempt_main_stack(&mut self) {
+        debug_assert_eq!(self.private, 0, "the memory has already been charged");
+        self.uncharged = UNCHARGED_WITH_STACK_BOUNDS;
+        self.main_stack = EXEMPT_MAIN_STACK;
+    }
+
+    /// Allows `bytes` for a thread's stack in addition to the function's limit, until the call
+    /// completes. They are still charged to the node, because the guest can use them for anything.
+    ///
+    /// Returns `false` if the stacks would exceed twice the limit, take address space that the
+    /// limit promises to the heap, or come from the second half of the node's budget.
+    pub fn exempt_thread_stack(&mut self, bytes: u64) -> bool {
+        let stacks = self.thread_stacks + bytes;
+        let has_capacity = self.limit.saturating_add(stacks) <= FunctionLimits::MAX_MEMORY
+            && self.budget.used() + bytes <= self.budget.limit() / 2;
+        let is_exempt = stacks <= self.limit.saturating_mul(2)
+            && (has_capacity || stacks <= ASSURED_THREAD_STACKS);
+        if is_exempt {
+            self.thread_stacks = stacks;
+        }
+        is_exempt
     }
 
     pub fn last_denial(&self) -> Option<MemoryDenial> {
@@ -88,9 +132,9 @@ impl MemoryAccount {
 
     /// Reverses [`add_private`](Self::add_private).
     pub fn remove_private(&mut self, bytes: u64) {
-        let before = self.private.max(UNCHARGED_BYTES);
+        let before = self.private.max(self.uncharged);
         self.private = self.private.saturating_sub(bytes);
-        self.discharge(before - self.private.max(UNCHARGED_BYTES));
+        self.discharge(before - self.private.max(self.uncharged));
     }
 
     /// Charges the node's budget for bytes that the host holds for the guest. Returns `false` if
@@ -110,10 +154,10 @@ impl MemoryAccount {
 
     fn grow(&mut self, bytes: u64) -> Result<(), MemoryDenial> {
         let private = self.private.saturating_add(bytes);
-        if private > self.limit {
+        if private.saturating_sub(self.main_stack + self.thread_stacks) > self.limit {
             return Err(MemoryDenial::Function(self.limit));
         }
-        let before = self.private.max(UNCHARGED_BYTES);
+        let before = self.private.max(self.uncharged);
         let chargeable = private.saturating_sub(before);
         if !self.charge(chargeable) {
             return Err(MemoryDenial::Node(self.budget.limit()));
@@ -170,6 +214,24 @@ mod tests {
         assert!(account.grow(2 * MIB).is_ok());
         assert_eq!(account.grow(2 * MIB), Err(MemoryDenial::Function(3 * MIB)));
         assert!(account.grow(MIB).is_ok());
+    }
+
+    #[test]
+    fn stacks_are_exempt_from_the_functions_limit_up_to_twice_its_size() {
+        let mut account = MemoryAccount::new(10 * MIB, ByteBudget::new(100 * MIB));
+        account.exempt_main_stack();
+        assert!(account.exempt_thread_stack(20 * MIB) && !account.exempt_thread_stack(1));
+        assert!(account.grow(EXEMPT_MAIN_STACK + 30 * MIB).is_ok());
+        assert_eq!(account.grow(1), Err(MemoryDenial::Function(10 * MIB)));
+    }
+
+    #[test]
+    fn few_stacks_are_exempt_if_address_space_or_the_nodes_memory_is_scarce() {
+        for (limit, node) in [(4096, 100_000), (1024, 1)] {
+            let mut account = MemoryAccount::new(limit * MIB, ByteBudget::new(node * MIB));
+            assert!(account.exempt_thread_stack(ASSURED_THREAD_STACKS));
+            assert!(!account.exempt_thread_stack(MIB), "{limit} of {node} MiB");
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The linear memory of an instance.
+//! The linear memory and the stacks of an instance.
 //!
 //! | file | responsibility |
 //! |---|---|
@@ -7,13 +7,17 @@
 //! | `copying` | Large copies between two memories |
 //! | `budget` | Limits on growth |
 //! | `reset`, `touched` | Resetting the memory for the next instance |
+//! | `stack_checks` | Overflow checks for the C stack |
+//! | `native_stack` | Accounting for the pages of fiber stacks |
 
 pub(super) mod budget;
 mod copying;
 pub mod handle;
 pub(super) mod mapping;
+pub(super) mod native_stack;
 pub(super) mod pins;
 pub mod regions;
 pub(super) mod reset;
+pub(super) mod stack_checks;
 pub(super) mod sync;
 mod touched;

@@ -1,8 +1,11 @@
 //! A guest that exceeds a limit fails with an error that names the limit.
 
-use super::support::{FunctionFixture, TestCall, error, options};
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::support::{FunctionFixture, TestCall, error, options, wait_until};
 use crate::errno::Errno;
-use crate::instance::InstanceState;
+use crate::instance::{InstanceState, TerminationReason};
 use crate::wire::function::FunctionLimits;
 
 const PAGE: u64 = 64 << 10;
@@ -133,7 +136,55 @@ fn a_recursion_without_end_names_the_stack() {
     let world = FunctionFixture::new(2);
     let failed = error(world.main(r#"(module (func $down (export "_start") (call $down)))"#));
     assert_eq!(failed.code, Errno::Limit);
-    assert!(failed.detail.contains("stack of 524288 bytes"), "{failed}");
+    assert!(failed.detail.contains("stack of 67108864 bytes"), "{failed}");
+}
+
+/// A module that recurses 500,000 times, in frames of at least 16 bytes, and then loops forever.
+const DEEP_LOOP: &str = r#"(module (import "test" "note_address" (func $note_address))
+    (func $down (param $depth i32)
+        (if (local.get $depth)
+            (then (call $down (i32.sub (local.get $depth) (i32.const 1))))
+            (else (call $note_address) (loop $forever (br $forever)))))
+    (func (export "_start") (call $down (i32.const 500000))))"#;
+
+/// Whether the page at an address of this process is resident.
+fn is_resident(address: usize) -> bool {
+    let (mut entry, page) = ([0; 8], address / rustix::param::page_size());
+    let pagemap = std::fs::File::open("/proc/self/pagemap").unwrap();
+    pagemap.read_exact_at(&mut entry, page as u64 * 8).unwrap();
+    u64::from_ne_bytes(entry) >> 63 == 1
+}
+
+#[test]
+fn a_deep_stack_is_charged_until_its_call_is_aborted() {
+    static DEEPEST: AtomicUsize = AtomicUsize::new(0);
+    let world = FunctionFixture::with(options(2), |linker| {
+        linker.func_wrap("test", "note_address", || {
+            let local = 0u8;
+            DEEPEST.store(std::ptr::from_ref(&local).addr(), Ordering::SeqCst);
+        })?;
+        Ok(())
+    });
+    let call = world.start(TestCall::main(world.module(DEEP_LOOP)));
+    wait_until("the stack is charged", || {
+        DEEPEST.load(Ordering::SeqCst) != 0 && world.functions.memory_used() >= 7 << 20
+    });
+    assert!(is_resident(DEEPEST.load(Ordering::SeqCst)));
+    call.control.terminate(TerminationReason::Cancelled);
+    assert!(call.wait().result.is_err());
+    assert!(!is_resident(DEEPEST.load(Ordering::SeqCst)));
+    assert_eq!(world.functions.memory_used(), 0);
+}
+
+#[test]
+fn a_deep_stack_fails_its_call_if_the_node_budget_is_exhausted() {
+    let mut options = options(2);
+    options.memory_percent = 0;
+    let world = FunctionFixture::with(options, |linker| {
+        linker.func_wrap("test", "note_address", || ())?;
+        Ok(())
+    });
+    assert_eq!(error(world.main(DEEP_LOOP)).code, Errno::NoMem);
 }
 
 #[test]

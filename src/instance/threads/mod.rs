@@ -10,6 +10,7 @@
 //! | `lock` | mutual exclusion for the call's resources |
 //! | `futex` | wait queues for addresses |
 //! | `limiter` | limits on the growth of threads' heaps and tables |
+//! | `stacks` | the exemption of threads' C stacks from the memory limit |
 //! | `state_locks` | which thread holds each of the call's state locks |
 
 mod futex;
@@ -20,6 +21,7 @@ mod lock;
 pub(super) mod rewrite;
 mod run_queue;
 mod scheduler;
+pub(super) mod stacks;
 pub(super) mod state_locks;
 
 pub use group::{GuestThread, ThreadedInstance};

@@ -46,10 +46,11 @@ const GROW: u32 = 5;
 const FUNCTION_TYPE: u8 = 0x60;
 
 /// Imports that do not use the call's resources, so that threads can call them concurrently.
-const WITHOUT_RESOURCES: [(&str, &str); 7] = [
+const WITHOUT_RESOURCES: [(&str, &str); 8] = [
     ("wasi", "thread-spawn"),
     ("faasm", "thread_exit"),
     ("faasm", "thread_count"),
+    ("faasm", "futex_wait"),
     ("wasi_snapshot_preview1", "sched_yield"),
     ("wasi_snapshot_preview1", "clock_time_get"),
     ("env", "MPI_Wtime"),
