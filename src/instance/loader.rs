@@ -266,7 +266,7 @@ impl ModuleLoader {
         if BlobHash::of(bytes) != wasm {
             return Err(ModuleError::Unavailable("its content does not match its hash".into()));
         }
-        let start = Instant::now();
+        let (start, original) = (Instant::now(), bytes);
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
         let is_library = LibraryRequirements::parse(bytes).is_ok();
         let changed = if is_library {
@@ -284,8 +284,11 @@ impl ModuleLoader {
             return Err(threads_disabled());
         }
         let bytes = threaded.as_deref().unwrap_or(bytes);
-        let module = Module::from_binary(&self.engine, bytes).map_err(invalid)?;
+        // Decided first, because bridges use GC instructions, although they need no GC heap.
         let allows_warm_pool = !is_library && pool_selection::is_warm_pool_eligible(bytes);
+        let bridged = bridges::bridge_indirect_calls(original, bytes).map_err(invalid)?;
+        let bytes = bridged.as_deref().unwrap_or(bytes);
+        let module = Module::from_binary(&self.engine, bytes).map_err(invalid)?;
         let trusted = TrustedArtifact::from_module(&module, allows_warm_pool).map_err(invalid)?;
         let ready = self.link(&module, &trusted)?;
         let artifact = trusted.bytes().clone();

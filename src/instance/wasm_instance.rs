@@ -9,7 +9,6 @@ use wasmtime::{
     WasmResults,
 };
 
-use super::exports;
 use super::memory::native_stack::NativeStacks;
 use super::memory::reset;
 use super::module::{ModuleImports, ReadyModule};
@@ -19,6 +18,7 @@ use super::termination::{
     CStack, GuestStop, c_stack_overflow, result_from_error, result_from_exit_code,
 };
 use super::threads::GuestThread;
+use super::{bridges, exports};
 use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallEntry;
@@ -313,7 +313,8 @@ impl WasmInstance {
             let detail = format!("the module's entry point has the wrong type: {error}");
             guest_error(Errno::Failed, detail)
         })?;
-        function.call_async(&mut self.store, params).await
+        let result = function.call_async(&mut self.store, params).await;
+        result.map_err(|error| bridges::explain_mismatch(&mut self.store, error))
     }
 }
 
