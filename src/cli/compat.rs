@@ -1,23 +1,13 @@
-//! Rewrites the command line to accept two common spellings: the single-dash long options of other
-//! MPI launchers (`-np 4`, `-hostfile F`), and a space after a comma in a list.
+//! Rewrites the command line to accept two common spellings: the options of other MPI launchers
+//! (`-np 4`, `-genv A 1`), and a space after a comma in a list.
 
 use std::ffi::OsString;
 
 use clap::{ArgAction, Command};
 
-/// Single-dash options of `mpirun` and their canonical names.
-const MPIRUN_ALIASES: &[(&str, &str)] = &[
-    ("-np", "--np"),
-    ("-host", "--hosts"),
-    ("-hosts", "--hosts"),
-    ("-hostfile", "--hostfile"),
-    ("-machinefile", "--hostfile"),
-    ("-map-by", "--map-by"),
-    ("-tag-output", "--tag-output"),
-    ("-oversubscribe", "--oversubscribe"),
-];
+use super::mpirun::dialects::{self, OptionRewrite};
 
-/// Replaces single-dash options with their canonical names and joins each list into one word. The
+/// Translates the options of other MPI launchers and joins each list into one word. The
 /// arguments after the program of `mpirun` are left unchanged.
 pub fn normalize_args(root: &mut Command, mut words: Vec<OsString>) -> Vec<OsString> {
     root.build();
@@ -30,11 +20,18 @@ pub fn normalize_args(root: &mut Command, mut words: Vec<OsString>) -> Vec<OsStr
         } else if word == "--" || is_mpirun && !word.starts_with('-') {
             break;
         } else if word.starts_with('-') {
-            if let Some((_, canonical)) =
-                MPIRUN_ALIASES.iter().find(|(alias, _)| is_mpirun && *alias == word)
-            {
-                word = (*canonical).to_owned();
-                words[index] = canonical.into();
+            match is_mpirun.then(|| dialects::translate(&words[index..])).flatten() {
+                Some(OptionRewrite::Rename(canonical)) => {
+                    words[index] = canonical.as_str().into();
+                    word = canonical;
+                }
+                Some(OptionRewrite::Replace { consumed, words: new }) => {
+                    let end = index + new.len();
+                    words.splice(index..index + consumed, new.into_iter().map(OsString::from));
+                    index = end;
+                    continue;
+                }
+                None => {}
             }
             let option = find_option(command, word.split('=').next().unwrap_or_default());
             let is_list = option.is_some_and(|option| option.get_value_delimiter().is_some());
@@ -90,10 +87,14 @@ mod tests {
                 "faasm --json mpirun -np 4 -x -np -hostfile f ./p -np 5",
                 "faasm --json mpirun --np 4 -x -np --hostfile f ./p -np 5",
             ),
+            (
+                "faasm mpirun -q -genv A 1 -pernode p -q",
+                "faasm mpirun --genv=A=1 --npernode=1 p -q",
+            ),
             ("faasm --data-dir mpirun invoke -np", "faasm --data-dir mpirun invoke -np"),
             (
                 "faasm mpirun -n 2 --tag-output p -host x",
-                "faasm mpirun -n 2 --tag-output p -host x",
+                "faasm mpirun --np=2 --tag-output p -host x",
             ),
             ("faasm mpirun -n2 -H n1 -host n2 -- p", "faasm mpirun -n2 -H n1 --hosts n2 -- p"),
             (

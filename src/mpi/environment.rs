@@ -19,10 +19,17 @@ fn variables(state: &InstanceState) -> Vec<String> {
     let rank = state.mpi.as_ref().and_then(|mpi| mpi.downcast_ref::<MpiRank>());
     let Some(endpoint) = rank.map(|rank| &rank.endpoint) else { return Vec::new() };
     let (rank, size) = (endpoint.rank(), endpoint.size());
+    let node = endpoint.node_of(rank);
+    let local_below = |end: u32| (0..end).filter(|other| endpoint.node_of(*other) == node).count();
+    let (local_rank, local_size) = (local_below(rank), local_below(size));
     let mut entries = vec![
         format!("HOSTNAME={}", endpoint.node_name()),
         format!("OMPI_COMM_WORLD_RANK={rank}"),
         format!("OMPI_COMM_WORLD_SIZE={size}"),
+        format!("OMPI_COMM_WORLD_LOCAL_RANK={local_rank}"),
+        format!("OMPI_COMM_WORLD_LOCAL_SIZE={local_size}"),
+        format!("MPI_LOCALRANKID={local_rank}"),
+        format!("MPI_LOCALNRANKS={local_size}"),
         format!("PMI_RANK={rank}"),
         format!("PMI_SIZE={size}"),
     ];

@@ -1,4 +1,17 @@
 //! `faasm mpirun`: packs a job's input, starts the job, streams its output and retrieves its files.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `dialects` | The options of other MPI launchers |
+//! | `policy`, `placement` | The placement options, and the hosts that follow from them; pure |
+//! | `environment` | The variables that the ranks receive |
+//! | `mpiexec` | What the SDK's `mpirun` adds |
+
+pub mod dialects;
+mod environment;
+mod mpiexec;
+mod placement;
+mod policy;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -8,11 +21,13 @@ use std::time::Duration;
 use clap::Args;
 use parking_lot::Mutex;
 
+use self::environment::RankEnvironmentArgs;
+use self::placement::{AvailableNode, JobPlacement};
+use self::policy::{RankPlacementArgs, RankPolicy};
 use super::bundle::InputSelection;
 use super::client::{CallStream, ClusterClient, MpiOptions};
-use super::exit::{CliError, CliResult};
+use super::exit::{CliError, CliResult, file_error};
 use super::follow::{self, PrintOutcome};
-use super::hosts::{self, HostEntry};
 use super::invoke::timeout;
 use super::live_sync::WorkdirSync;
 use super::progress::Progress;
@@ -20,12 +35,17 @@ use super::signals::{self, TerminationSignal};
 use super::stdin::MpirunStdin;
 use super::upload::flags::thread_count_parser;
 use super::workdir::JobWorkdir;
-use super::{GlobalArgs, bundle, job_output, lazy_upload, out, program};
+use super::{GlobalArgs, bundle, hosts, job_output, lazy_upload, out, program};
 use crate::api::calls::CallView;
+use crate::api::monitor::{ClusterUsageView, NodeUsageView};
 use crate::calls::MAX_DEADLINE;
-use crate::jobs::RankMapping;
+use crate::id::FunctionKey;
+use crate::jobs::HostSpec;
 use crate::plural::counted;
 use crate::wire::function::FunctionSettings;
+
+/// The exit code with which the SDK's `mpirun` rejects its list of programs.
+const MPIEXEC_USAGE: u8 = 2;
 
 /// Arguments of `faasm mpirun`.
 #[derive(Debug, Args)]
@@ -40,26 +60,18 @@ exits early, the job is cancelled; on SIGINT, SIGTERM or SIGHUP, its files are r
 Use --in-place or --save to download the files that the ranks wrote. Otherwise they stay on the
 cluster for 10 minutes, and a message on stderr says how to download them.
 
+The options of Open MPI and MPICH are accepted as well, such as -np, -ppn, -pernode and -genv.
+
 Examples:
   faasm mpirun -n 8 ./jacobi.wasm 1024 400
   faasm mpirun -n 8 alice/jacobi
   faasm mpirun -n 8 --map-by node --tag-output -x DEBUG=1 alice/jacobi -- 1024 400
+  faasm mpirun --map-by ppr:2:node:PE=4 ./hybrid.wasm
   faasm mpirun -n 4 --file in.lj --file pots --save results ./md.wasm -i in.lj
   faasm mpirun -n 6 --hosts n1,n2:4 --stdin input.txt alice/solver")]
 pub struct MpirunArgs {
-    /// Number of ranks.
-    #[arg(short = 'n', short_alias = 'c', long = "np", value_name = "N")]
-    ranks: u32,
-    /// How to assign ranks to nodes: `slot` fills one node after another, `node` is round-robin.
-    #[arg(long, value_name = "POLICY")]
-    map_by: Option<RankMapping>,
-    /// Use only these nodes, in this order. n2:4, or n2 listed 4 times, allows at most 4 ranks on
-    /// n2.
-    #[arg(short = 'H', long, alias = "host", value_name = "HOSTS", value_delimiter = ',')]
-    hosts: Vec<HostEntry>,
-    /// File that lists one node per line: n2, n2:4 or n2 slots=4.
-    #[arg(long, alias = "machinefile", value_name = "FILE")]
-    hostfile: Option<PathBuf>,
+    #[command(flatten)]
+    placement: RankPlacementArgs,
     /// Prefix each line of output with its rank.
     #[arg(long)]
     tag_output: bool,
@@ -75,10 +87,11 @@ pub struct MpirunArgs {
     /// Make the whole working directory visible to the ranks, except for hidden directories.
     #[arg(long = "folder")]
     include_workdir: bool,
-    /// Set an environment variable for all ranks; NAME alone forwards its local value, if set. Can
-    /// be repeated.
-    #[arg(short = 'x', value_name = "NAME[=VALUE]")]
-    environment: Vec<String>,
+    /// Change to this directory first.
+    #[arg(long, value_name = "DIR")]
+    wdir: Option<PathBuf>,
+    #[command(flatten)]
+    environment: RankEnvironmentArgs,
     /// Maximum number of concurrent threads per rank [default: the rank's share of its node's
     /// cores].
     #[arg(long, value_name = "N", value_parser = thread_count_parser())]
@@ -90,16 +103,14 @@ pub struct MpirunArgs {
     /// outside it that the command line mentions.
     #[arg(long, conflicts_with = "save")]
     in_place: bool,
-    /// Accepted for compatibility; running more ranks than cores is always allowed.
+    /// Behave as the SDK's `mpirun`: share the working directory and the paths that the arguments
+    /// name, default to one rank, and pass everything after the program to it.
     #[arg(long, hide = true)]
-    oversubscribe: bool,
-    /// Accepted for compatibility.
-    #[arg(long, hide = true)]
-    allow_run_as_root: bool,
+    mpiexec: bool,
     /// The function as USER/NAME, or a module file, which is uploaded if necessary, followed by the
     /// arguments for `main`. If the arguments contain --, those before it are options of mpirun.
     #[arg(
-        required = true,
+        required_unless_present = "mpiexec",
         trailing_var_arg = true,
         allow_hyphen_values = true,
         num_args = 1..,
@@ -112,6 +123,9 @@ impl MpirunArgs {
     /// Moves options that are between the program and a `--` in front of the program. Returns
     /// `None` if there are none.
     pub fn reordered(&self, words: &[OsString]) -> Option<Vec<OsString>> {
+        if self.mpiexec {
+            return None;
+        }
         let options = self.command.iter().skip(1).position(|word| word == "--")?;
         let (before, command) =
             words.split_at_checked(words.len().checked_sub(self.command.len())?)?;
@@ -124,10 +138,34 @@ impl MpirunArgs {
     }
 
     /// Returns the environment variables of the ranks.
-    fn variables(&self) -> Vec<String> {
+    fn variables(&self, policy: &RankPolicy) -> Vec<String> {
         let name = FunctionSettings::THREADS_VARIABLE;
-        let threads = self.threads.map(|threads| format!("{name}={threads}"));
-        self.environment.iter().cloned().chain(threads).collect()
+        let threads = self.threads.or(policy.cores_per_rank);
+        // A variable that is not UTF-8 is an error only if it is requested by name.
+        let local = std::env::vars_os().filter(|(_, value)| value.to_str().is_some());
+        let mut entries = self.environment.entries(local.filter_map(|it| it.0.into_string().ok()));
+        entries.extend(threads.map(|threads| format!("{name}={threads}")));
+        entries
+    }
+
+    /// Returns the number of ranks, or `None` if it follows from the placement.
+    fn ranks(&self, policy: &RankPolicy, listed: &[HostSpec]) -> CliResult<Option<u32>> {
+        match self.placement.ranks {
+            Some(ranks) => Ok(Some(ranks)),
+            None if policy.implies_ranks(listed) => Ok(None),
+            None if self.mpiexec => Ok(Some(1)),
+            None => Err(CliError::usage(
+                "missing number of ranks: specify -n, or a placement such as -N 2 or --hosts n1:4",
+            )),
+        }
+    }
+
+    fn writes_in_place(&self) -> bool {
+        self.in_place || self.mpiexec && self.save.is_none()
+    }
+
+    fn returns_files(&self) -> bool {
+        self.writes_in_place() || self.save.is_some()
     }
 
     fn time_limit(&self) -> Duration {
@@ -147,7 +185,7 @@ impl MpirunArgs {
             return Err(CliError::usage(message));
         }
         match args {
-            [dashes, rest @ ..] if dashes == "--" => Ok((program, rest)),
+            [dashes, rest @ ..] if dashes == "--" && !self.mpiexec => Ok((program, rest)),
             all => Ok((program, all)),
         }
     }
@@ -155,23 +193,96 @@ impl MpirunArgs {
 
 /// Runs a job and returns its exit code.
 pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
+    if let Some(directory) = &args.wdir {
+        std::env::set_current_dir(directory).map_err(file_error(directory))?;
+    }
+    if args.mpiexec {
+        if args.command.is_empty() {
+            out::note("mpirun: no program was specified");
+            return Ok(MPIEXEC_USAGE);
+        }
+        let (program, program_args) = args.program()?;
+        if args.placement.ranks.unwrap_or(1) == 1 && mpiexec::is_script(program) {
+            return Err(mpiexec::exec_script(program, program_args));
+        }
+        if program_args.iter().any(|word| word == ":") {
+            out::note("mpirun: running several programs separated by \":\" is not supported");
+            return Ok(MPIEXEC_USAGE);
+        }
+    }
+    run_job(globals, args)
+}
+
+fn warn(warnings: &[String]) {
+    warnings.iter().for_each(|warning| out::note(format_args!("faasm: warning: {warning}")));
+}
+
+/// Places the ranks. This queries the cluster only if the policy depends on its nodes.
+fn place(
+    client: &ClusterClient,
+    function: &FunctionKey,
+    policy: &RankPolicy,
+    ranks: Option<u32>,
+    listed: &[HostSpec],
+) -> CliResult<JobPlacement> {
+    if let Some(placement) = ranks.and_then(|ranks| policy.delegate(ranks, listed)) {
+        return Ok(placement);
+    }
+    let available = available_nodes(client, function)?;
+    let placement = policy.place(ranks, listed, &available).map_err(CliError::usage)?;
+    warn(&placement.warnings);
+    Ok(placement)
+}
+
+/// Returns the nodes that can run a function, the least busy first.
+fn available_nodes(
+    client: &ClusterClient,
+    function: &FunctionKey,
+) -> CliResult<Vec<AvailableNode>> {
+    let pin = client.function(function)?.pin;
+    let mut nodes = client.node_usage::<ClusterUsageView>()?.nodes;
+    nodes.retain(|NodeUsageView { member, .. }| {
+        let is_up = member.session.is_some() && member.connected && !member.draining;
+        is_up && (pin.is_empty() || pin.contains(&member.node))
+    });
+    // A node that was too slow to report its usage counts as busy, with one core.
+    nodes.sort_by_key(|view| view.usage.as_ref().map_or(u32::MAX, |usage| usage.running));
+    let available = |view: NodeUsageView| {
+        let node = view.member.node.parse().map_err(CliError::local)?;
+        Ok(AvailableNode { node, cores: view.usage.map_or(1, |usage| usage.cores) })
+    };
+    nodes.into_iter().map(available).collect()
+}
+
+fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let (program, program_args) = args.program()?;
-    let hosts = hosts::resolve(&args.hosts, args.hostfile.as_deref())?;
+    let policy = args.placement.policy().map_err(CliError::usage)?;
+    warn(&policy.warnings);
+    let listed = hosts::resolve(&args.placement.hosts, args.placement.hostfile.as_deref())?;
+    let ranks = args.ranks(&policy, &listed)?;
     program::check(program)?;
     let client = Arc::new(ClusterClient::find(globals)?);
     let stdin = MpirunStdin::open(args.stdin.as_deref())?;
     let function = program::function(&client, program)?;
-    let mut workdir = JobWorkdir::current(program_args, &args.files)?;
-    let returns_files = args.in_place || args.save.is_some();
-    let paths =
-        InputSelection { named: &args.files, include_workdir: args.include_workdir, returns_files };
+    let placement = place(&client, &function, &policy, ranks, &listed)?;
+    let mut named = args.files.clone();
+    if args.mpiexec {
+        named.extend(mpiexec::named_paths(program_args));
+    }
+    let mut workdir = JobWorkdir::current(program_args, &named)?;
+    let paths = InputSelection {
+        named: &named,
+        include_workdir: args.include_workdir || args.mpiexec,
+        returns_files: args.returns_files(),
+    };
     let packing = Progress::step("collecting input files");
-    let input = bundle::pack_input(&args.variables(), (&paths, &mut workdir), stdin.initial)?;
+    let input =
+        bundle::pack_input(&args.variables(&policy), (&paths, &mut workdir), stdin.initial)?;
     drop(packing);
     let options = MpiOptions {
-        ranks: args.ranks,
-        map_by: args.map_by,
-        hosts: &hosts,
+        ranks: placement.ranks,
+        map_by: placement.map_by,
+        hosts: &placement.hosts,
         tag_output: args.tag_output,
         has_more_stdin: stdin.rest.is_some(),
         timeout: args.time_limit(),
@@ -185,7 +296,7 @@ pub fn run(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     }
     lazy_upload::spawn_uploader(client.clone(), call.clone(), input.lazy_files);
     let workdir = Arc::new(Mutex::new(workdir));
-    let live = args.in_place.then(|| {
+    let live = args.writes_in_place().then(|| {
         WorkdirSync::start(client.clone(), call.clone(), workdir.clone(), signals.clone())
     });
     let mut waiting = Some(follow::show_progress(&client, &call));
@@ -240,7 +351,7 @@ fn retrieve_files(
     args: &MpirunArgs,
     workdir: &JobWorkdir,
 ) -> CliResult<()> {
-    if !(args.in_place || args.save.is_some()) {
+    if !args.returns_files() {
         job_output::print_download_hint(record);
         return Ok(());
     }
@@ -286,7 +397,9 @@ mod tests {
         let given = |line: &[&str]| parse(line).unwrap().program().unwrap().1.join(" ");
         let set = parse(&["-c", "2", "-x", "A=1", "-x", "B", "a/b", "-x", "c"]).unwrap();
         assert_eq!(set.time_limit(), MAX_DEADLINE);
-        assert_eq!((set.ranks, set.environment), (2, vec!["A=1".to_owned(), "B".to_owned()]));
+        assert_eq!(set.placement.ranks, Some(2));
+        assert_eq!(set.environment.entries(std::iter::empty()), ["A=1", "B"]);
+        assert_eq!(given(&["--mpiexec", "a/b", "--", "-s"]), "-- -s");
         assert_eq!(given(&["--np", "2", "./b", "-s", "30"]), "-s 30");
         let own = "-n 9 -- --help";
         assert_eq!(given(&["-n", "2", "a/b", "--", "-n", "9", "--", "--help"]), own);
@@ -313,12 +426,23 @@ mod tests {
     }
 
     #[test]
+    fn the_number_of_ranks_is_required_unless_the_options_imply_it() {
+        let ranks = |line: &[&str]| {
+            let args = parse(line).unwrap();
+            args.ranks(&args.placement.policy().unwrap(), &[]).ok()
+        };
+        assert_eq!(ranks(&["a/b"]), None);
+        assert_eq!(ranks(&["-N", "2", "a/b"]), Some(None));
+        assert_eq!(ranks(&["--mpiexec", "a/b"]), Some(Some(1)));
+    }
+
+    #[test]
     fn invalid_arguments_are_rejected() {
         for line in [
-            &["a/b"][..],
+            &["-n", "2"][..],
             &["-n", "x", "a/b"],
             &["-n", "2", "--hosts", "n0:x", "a/b"],
-            &["-n", "2", "--map-by", "core", "a/b"],
+            &["-n", "2", "--ppn", "0", "a/b"],
             &["-n", "2", "-x"],
         ] {
             assert!(parse(line).is_err(), "{line:?} should be rejected");
