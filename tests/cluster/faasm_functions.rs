@@ -49,6 +49,22 @@ async fn faasm_functions_for_state_run_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn buckets_and_faasm_paths_refer_to_the_users_files() {
+    let cluster = with(&["faasm_storage", "files"]).await;
+    output(&cluster, 0, "faasm_storage", "", &[]).await;
+    assert_eq!(output(&cluster, 1, "files", "", &["read", "/photos/b"]).await, "three");
+    for (failure, code, word) in [
+        ("missing", Errno::NoEnt, "faasm://photos/absent"),
+        ("escape", Errno::Inval, "../outside"),
+        ("self-test", Errno::Failed, "__faasm_host_interface_test"),
+    ] {
+        let done = cluster.invoke(2, "faasm_storage", b"", &[failure]).await.expect("accepted");
+        let error = done.result.expect_err("the call should fail");
+        assert!(error.code == code && error.detail.contains(word), "{failure}: {}", error.detail);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_is_not_offered_ends_the_call_with_an_error_that_names_it() {
     let cluster = with(&["throws"]).await;
     for (name, word) in [("throws", "__cxa_")] {

@@ -2,8 +2,11 @@
 #include <faasm/core.h>
 #include <faasm/host_interface.h>
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
 size_t faasmReadStateSize(const char* key)
 {
@@ -57,12 +60,23 @@ void faasmWriteStateOffset(const char* key, long totalLen, long offset, const ui
     __faasm_write_state_offset(key, totalLen, offset, data, dataLen);
 }
 
-// A file that cannot be read is the host's to tell of: it ends the call.
+// The host does not know where `chdir` has led, so it gets an absolute path.
+static unsigned long write_from_file_in_host(const char* key, const char* path)
+{
+    char directory[PATH_MAX], absolute[2 * PATH_MAX];
+    if (path[0] != '/' && strncmp(path, "faasm://", 8) != 0 && getcwd(directory, sizeof directory)) {
+        snprintf(absolute, sizeof absolute, "%s/%s", directory[1] ? directory : "", path);
+        path = absolute;
+    }
+    return __faasm_write_state_from_file(key, path);
+}
+
+// libc can also read devices and generated files. If it fails, the host fails the call with the cause.
 unsigned long faasmWriteStateFromFile(const char* key, const char* filePath)
 {
     FILE* file = fopen(filePath, "rb");
     if (!file)
-        return __faasm_write_state_from_file(key, filePath);
+        return write_from_file_in_host(key, filePath);
     uint8_t* bytes = NULL;
     size_t room = 0, len = 0, got = 1;
     while (got > 0) {
@@ -80,7 +94,7 @@ unsigned long faasmWriteStateFromFile(const char* key, const char* filePath)
     fclose(file);
     if (bad) {
         free(bytes);
-        return __faasm_write_state_from_file(key, filePath);
+        return write_from_file_in_host(key, filePath);
     }
     faasmWriteState(key, bytes, (long)len);
     free(bytes);

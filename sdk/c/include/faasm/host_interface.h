@@ -1,7 +1,6 @@
 // The imports of Faasm's host interface, in wasm module `env`, as existing functions know them.
-// The calls are a second door to what <faasm.h> offers. Those for shared memory of threads, Python,
-// migration and S3 are declared so that programs compile; the host ends a call that uses
-// one it does not offer, with an error that names it.
+// They wrap what <faasm.h> offers. __faasm_chain_py is only declared, so that programs compile;
+// calling it fails the call with an error that names it.
 #ifndef FAASM_FAASM_HOST_INTERFACE_H
 #define FAASM_FAASM_HOST_INTERFACE_H
 
@@ -80,7 +79,12 @@ void FAASM_ENV(__faasm_sm_critical_local_end)(void);
 // Migration.
 void FAASM_ENV(__faasm_migrate_point)(FaasmMigrateEntryPoint f, int arg);
 
-// S3.
+// S3, over the function's files: a bucket is a top-level directory, and a key is the path of a file
+// beneath it. A missing bucket is empty, and is created with its first key. An error fails the call.
+//
+// A list function fills an array of `char*` and an array of lengths, in byte order of the names.
+// Both must have as many elements as the corresponding count function last returned. The caller
+// frees each name.
 int FAASM_ENV(__faasm_s3_get_num_buckets)(void);
 void FAASM_ENV(__faasm_s3_list_buckets)(void* bucketsBuffer, int* bucketsBufferLens);
 int FAASM_ENV(__faasm_s3_get_num_keys)(const char* bucketName);
@@ -89,9 +93,13 @@ void FAASM_ENV(__faasm_s3_list_keys)(const char* bucketName, void* keysBuffer,
                                      int* keysBufferLens);
 void FAASM_ENV(__faasm_s3_list_keys_with_prefix)(const char* bucketName, const char* prefix,
                                                  void* keysBuffer, int* keysBufferLens);
+// Stores the bytes atomically and returns 0. Without `overwrite`, an existing key is left unchanged,
+// and the result is FAASM_EEXIST.
 int FAASM_ENV(__faasm_s3_add_key_bytes)(const char* bucketName, const char* keyName,
                                         void* keyBuffer, int keyBufferLen,
                                         bool overwrite FAASM_DEFAULT(false));
+// Returns 0. `keyBuffer` is the address of a pointer, which receives a buffer that the caller frees.
+// With `tolerateMissing`, a missing key gives NULL and length 0 instead of failing the call.
 int FAASM_ENV(__faasm_s3_get_key_bytes)(const char* bucketName, const char* keyName,
                                         void* keyBuffer, int* keyBufferLen,
                                         bool tolerateMissing FAASM_DEFAULT(false));

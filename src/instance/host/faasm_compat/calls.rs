@@ -35,6 +35,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
             await_output(&mut caller, call, output, len).await;
         sync "__faasm_conf_flag"(key: u32) -> u32 => conf_flag(caller, key);
         sync "__faasm_backtrace"(depth: i32) -> () => backtrace(caller, depth);
+        sync "__faasm_host_interface_test"(number: i32) -> () => host_interface_test(number);
         sync "__faasm_get_py_user"(at: u32, len: u32) -> () => empty_string(caller, at, len);
         sync "__faasm_get_py_func"(at: u32, len: u32) -> () => empty_string(caller, at, len);
         sync "__faasm_get_py_entry"(at: u32, len: u32) -> () => empty_string(caller, at, len);
@@ -48,7 +49,19 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
         sync "__faasm_sm_var"(_var: u32, _kind: u32) -> () => Ok(());
         sync "__faasm_migrate_point"(_entry: u32, _arg: u32) -> () => Ok(());
     });
-    Ok(())
+    super::s3::add(linker)
+}
+
+/// Runs a self-test of the host interface, numbered as in `faasm/host_interface_test.h`. Test 1
+/// checks that an error in the host unwinds the guest and fails the call.
+fn host_interface_test(number: i32) -> Result<()> {
+    let (code, outcome) = match number {
+        0 => return Ok(()),
+        1 => (Errno::Failed, "raised an error in the host, as requested"),
+        _ => (Errno::Inval, "is not a known test"),
+    };
+    let detail = format!("__faasm_host_interface_test({number}) {outcome}");
+    Err(calls::abort_call(CallError::new(code, detail)))
 }
 
 fn empty_string(mut caller: Guest<'_>, ptr: u32, len: u32) -> Result<()> {

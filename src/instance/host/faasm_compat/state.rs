@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use wasmtime::{Linker, Result};
 
+use super::reading::{WholeFileReader, abort_on_file, current_namespace};
 use crate::errno::{CallError, Errno};
+use crate::files::FileError;
+use crate::instance::files::InodeRef;
 use crate::instance::host::state::{self, ImportOutcome};
 use crate::instance::host::state_key::GuestKey;
 use crate::instance::host::{calls, guest, imports, state_windows};
@@ -98,12 +101,10 @@ fn add_writes(linker: &mut Linker<InstanceState>) -> Result<()> {
             };
             or_abort("write_state_offset", key.as_ref(), set)
         };
-        async "__faasm_write_state_from_file"(key: u32, path: u32) -> i32 => {
-            // There are no host files to read. Both arguments are still read, so that a bad pointer
-            // traps.
+        async "__faasm_write_state_from_file"(key: u32, path: u32) -> u32 => {
             let key = GuestKey::read_c_string(&mut caller, key)?;
-            guest::read_string(&mut caller, path)?;
-            or_abort("write_state_from_file", key.as_ref(), Err(Errno::NoEnt))
+            let written = write_from_file(&mut caller, key.as_ref(), path).await?;
+            or_abort("write_state_from_file", key.as_ref(), written)
         };
         async "__faasm_append_state"(key: u32, at: u32, len: u32) -> () => {
             let key = GuestKey::read_c_string(&mut caller, key)?;
@@ -206,6 +207,45 @@ fn add_locks(linker: &mut Linker<InstanceState>) -> Result<()> {
         });
     }
     Ok(())
+}
+
+/// Replaces the cached value with the contents of a file, and returns their size.
+async fn write_from_file(
+    caller: &mut Guest<'_>,
+    key: Option<&GuestKey>,
+    path: u32,
+) -> ImportOutcome<u32> {
+    let path = guest::read_string(caller, path)?;
+    let Some(key) = key else { return Ok(Err(Errno::Inval)) };
+    let failed = |path: &str, error| abort_on_file("write_state_from_file", path, error);
+    let path = path.and_then(|bytes| String::from_utf8(bytes).ok());
+    let path = path.ok_or_else(|| failed("its path", FileError::Invalid))?;
+    let reader = current_namespace(caller).await?.and_then(|namespace| {
+        // As from libc, an absolute path is relative to the preopened directory.
+        let start = (!path.starts_with('/')).then(|| InodeRef::Tree(namespace.workdir.working_dir));
+        let inode = namespace.resolve(start, path.trim_start_matches('/'), true)?.existing()?;
+        let (mount, inode) = namespace.locate(inode)?;
+        WholeFileReader::open(mount, inode)
+    });
+    let mut reader = reader.map_err(|error| failed(&path, error))?;
+    let host = match state::state_host(caller) {
+        Ok(host) => host,
+        Err(error) => return Ok(Err(error)),
+    };
+    let begin = host.begin_write(key.as_str(), ValueWriteScope::All(reader.len.into()));
+    let mut writer = match state::block_if_pending(caller, begin).await {
+        Ok(writer) => writer,
+        Err(error) => return Ok(Err(error)),
+    };
+    while let Some((offset, chunk)) =
+        reader.next_chunk(caller).await.map_err(|error| failed(&path, error))?
+    {
+        if let Err(error) = writer.write(offset.into(), &chunk) {
+            return Ok(Err(error));
+        }
+    }
+    writer.finish();
+    Ok(Ok(reader.len))
 }
 
 /// Updates the cached value. A value that has not been pushed yet is left unchanged.
@@ -345,7 +385,7 @@ fn or_abort<T>(import: &str, key: Option<&GuestKey>, result: Result<T, Errno>) -
 fn describe_error(error: Errno) -> &'static str {
     match error {
         Errno::Inval => "a length or offset is negative or outside the value",
-        Errno::NoEnt => "no such value or file",
+        Errno::NoEnt => "no such value",
         Errno::Exist => "the value already exists",
         Errno::NoMem => "the node's state cache is full of mapped or unpushed values",
         Errno::Limit => "the function uses too many values, or is out of memory",
