@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::net::sockopt;
+use rustix::net::{SocketType, sockopt};
 
 use crate::instance::network::errors::wasi_errno;
 use crate::instance::network::rules::NetworkProtocol;
-use crate::instance::network::socket::GuestSocket;
+use crate::instance::network::socket::{GuestSocket, PAIR_BUFFER, SocketDomain};
 
 /// `SO_ERROR`, as a WASI error number, or 0 if no error is pending.
 const ERROR: u32 = 1;
-/// 6 for TCP, 17 for UDP.
+/// 6 for TCP, 17 for UDP, 0 for a socket pair.
 const PROTOCOL: u32 = 2;
-/// 4 or 6.
+/// 4, 6, or 0 for a socket pair.
 const IP_VERSION: u32 = 3;
 /// Whether operations fail instead of blocking.
 const NONBLOCKING: u32 = 4;
@@ -38,6 +38,17 @@ const KEEP_IDLE: u32 = 15;
 const KEEP_INTERVAL: u32 = 16;
 const KEEP_COUNT: u32 = 17;
 const BROADCAST: u32 = 18;
+/// One of [`SOCKET_TYPES`], by its index.
+const TYPE: u32 = 19;
+/// `FIONREAD`: the number of unread bytes, or the size of the next datagram.
+const READABLE_BYTES: u32 = 20;
+/// `TCP_USER_TIMEOUT`, in milliseconds.
+const USER_TIMEOUT: u32 = 21;
+const QUICK_ACK: u32 = 22;
+const CORK: u32 = 23;
+
+pub const SOCKET_TYPES: [SocketType; 3] =
+    [SocketType::STREAM, SocketType::DGRAM, SocketType::SEQPACKET];
 
 /// The largest kernel buffer that a guest may request, in bytes.
 const MAX_BUFFER: i64 = 4 << 20;
@@ -45,6 +56,7 @@ const MAX_BUFFER: i64 = 4 << 20;
 pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
     let fd = socket.fd();
     let settings = socket.settings();
+    let is_v6 = socket.domain == SocketDomain::Ipv6;
     let micros = |duration: Option<Duration>| {
         i64::try_from(duration.unwrap_or_default().as_micros()).unwrap_or(i64::MAX)
     };
@@ -52,11 +64,12 @@ pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
     let bytes = |size: usize| i64::try_from(size).unwrap_or(i64::MAX);
     Ok(match option {
         ERROR => sockopt::socket_error(fd)?.err().map_or(0, |error| wasi_errno(error).into()),
+        PROTOCOL | IP_VERSION if !socket.is_internet() => 0,
         PROTOCOL => match socket.protocol {
             NetworkProtocol::Tcp => 6,
             NetworkProtocol::Udp => 17,
         },
-        IP_VERSION if socket.is_v6 => 6,
+        IP_VERSION if is_v6 => 6,
         IP_VERSION => 4,
         NONBLOCKING => settings.nonblocking.into(),
         RECEIVE_TIMEOUT => micros(settings.receive_timeout),
@@ -68,12 +81,20 @@ pub fn get(socket: &GuestSocket, option: u32) -> Result<i64, Errno> {
         SEND_BUFFER => bytes(sockopt::socket_send_buffer_size(fd)?),
         RESET_ON_CLOSE => sockopt::socket_linger(fd)?.is_some().into(),
         ONLY_V6 => sockopt::ipv6_v6only(fd)?.into(),
-        HOP_LIMIT if socket.is_v6 => sockopt::ipv6_unicast_hops(fd)?.into(),
+        HOP_LIMIT if is_v6 => sockopt::ipv6_unicast_hops(fd)?.into(),
         HOP_LIMIT => sockopt::ip_ttl(fd)?.into(),
         KEEP_IDLE => seconds(sockopt::tcp_keepidle(fd)?),
         KEEP_INTERVAL => seconds(sockopt::tcp_keepintvl(fd)?),
         KEEP_COUNT => sockopt::tcp_keepcnt(fd)?.into(),
         BROADCAST => 0,
+        TYPE => {
+            let kind = sockopt::socket_type(fd)?;
+            bytes(SOCKET_TYPES.iter().position(|known| *known == kind).ok_or(Errno::PROTOTYPE)?)
+        }
+        READABLE_BYTES => i64::try_from(rustix::io::ioctl_fionread(fd)?).unwrap_or(i64::MAX),
+        USER_TIMEOUT => sockopt::tcp_user_timeout(fd)?.into(),
+        QUICK_ACK => sockopt::tcp_quickack(fd)?.into(),
+        CORK => sockopt::tcp_cork(fd)?.into(),
         _ => return Err(Errno::NOPROTOOPT),
     })
 }
@@ -96,10 +117,14 @@ pub fn set(socket: &GuestSocket, option: u32, value: i64) -> Result<(), Errno> {
         KEEP_ALIVE => sockopt::set_socket_keepalive(fd, is_on)?,
         NO_DELAY => sockopt::set_tcp_nodelay(fd, is_on)?,
         RECEIVE_BUFFER => sockopt::set_socket_recv_buffer_size(fd, buffer)?,
+        // A pair's buffer must not outgrow its memory charge. The kernel doubles the value.
+        SEND_BUFFER if socket.domain == SocketDomain::Unix => {
+            sockopt::set_socket_send_buffer_size(fd, buffer.min(PAIR_BUFFER / 2))?;
+        }
         SEND_BUFFER => sockopt::set_socket_send_buffer_size(fd, buffer)?,
         RESET_ON_CLOSE => sockopt::set_socket_linger(fd, is_on.then_some(Duration::ZERO))?,
         ONLY_V6 => sockopt::set_ipv6_v6only(fd, is_on)?,
-        HOP_LIMIT if socket.is_v6 => {
+        HOP_LIMIT if socket.domain == SocketDomain::Ipv6 => {
             let hops = u8::try_from(value).map_err(|_| Errno::INVAL)?;
             sockopt::set_ipv6_unicast_hops(fd, Some(hops))?;
         }
@@ -109,6 +134,9 @@ pub fn set(socket: &GuestSocket, option: u32, value: i64) -> Result<(), Errno> {
         KEEP_COUNT => sockopt::set_tcp_keepcnt(fd, as_u32()?)?,
         BROADCAST if is_on => return Err(Errno::ACCESS),
         BROADCAST => {}
+        USER_TIMEOUT => sockopt::set_tcp_user_timeout(fd, as_u32()?)?,
+        QUICK_ACK => sockopt::set_tcp_quickack(fd, is_on)?,
+        CORK => sockopt::set_tcp_cork(fd, is_on)?,
         _ => return Err(Errno::NOPROTOOPT),
     }
     Ok(())

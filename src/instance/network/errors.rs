@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 
 use rustix::io::Errno;
 
-const WASI_ERRNOS: [(Errno, i32); 36] = [
+const WASI_ERRNOS: [(Errno, i32); 37] = [
     (Errno::ACCESS, 2),
     (Errno::ADDRINUSE, 3),
     (Errno::ADDRNOTAVAIL, 4),
@@ -34,6 +34,7 @@ const WASI_ERRNOS: [(Errno, i32); 36] = [
     (Errno::NOMEM, 48),
     (Errno::NOPROTOOPT, 50),
     (Errno::NOTCONN, 53),
+    (Errno::NOTRECOVERABLE, 56),
     (Errno::NOTSOCK, 57),
     (Errno::OPNOTSUPP, 58),
     (Errno::PERM, 63),

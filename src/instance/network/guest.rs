@@ -1,19 +1,21 @@
 //! The network state of one instance.
 
 use std::collections::HashSet;
-use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustix::io::Errno;
+use rustix::net::SocketType;
 
 use super::access::NetworkAccess;
+use super::local::is_local;
 use super::rules::NetworkProtocol;
-use super::socket::{GuestSocket, SocketAccounting};
+use super::socket::{GuestSocket, PAIR_MEMORY, SocketAccounting};
 use super::usage::ByteRateLimiter;
 use super::{NetworkPolicy, NodeNetwork, resolve, rules};
 use crate::id::Name;
+use crate::instance::memory::budget::MemoryAccount;
 use crate::quota::MappingPermit;
 use crate::wire::function::FunctionEntry;
 
@@ -56,6 +58,9 @@ struct ActiveNetwork {
     limiter: Arc<Mutex<ByteRateLimiter>>,
     allowed: HashSet<(SocketAddr, NetworkProtocol)>,
     denials: usize,
+    /// One entry for each [`PAIR_MEMORY`] that was charged to the call. Both ends of a socket pair
+    /// hold a clone, so an entry without clones can be reused.
+    pair_charges: Vec<Arc<()>>,
 }
 
 impl GuestNetwork {
@@ -77,15 +82,50 @@ impl GuestNetwork {
             limiter: self.node.users.for_user(self.user.as_str()),
             allowed: HashSet::new(),
             denials: 0,
+            pair_charges: Vec::new(),
         }));
     }
 
     /// Creates a socket, within the user's socket quota.
     pub fn open(&mut self, protocol: NetworkProtocol, is_v6: bool) -> Result<GuestSocket, Errno> {
+        GuestSocket::open(protocol, is_v6, self.admit_socket(None)?)
+    }
+
+    /// Creates a socket pair, which counts as two sockets. Its buffers are charged to the node's
+    /// memory budget. Like guest memory, the charge is reused, and released when the call completes.
+    pub fn open_pair(
+        &mut self,
+        kind: SocketType,
+        memory: &mut MemoryAccount,
+    ) -> Result<[GuestSocket; 2], Errno> {
+        let charges = &mut self.active.as_mut().ok_or(Errno::IO)?.pair_charges;
+        let charge = match charges.iter().find(|charge| Arc::strong_count(charge) == 1).cloned() {
+            Some(unused) => unused,
+            None if memory.charge(PAIR_MEMORY) => {
+                let charge = Arc::new(());
+                charges.push(charge.clone());
+                charge
+            }
+            None => return Err(Errno::NOBUFS),
+        };
+        let ends = [self.admit_socket(Some(charge.clone()))?, self.admit_socket(Some(charge))?];
+        GuestSocket::open_pair(kind, ends)
+    }
+
+    /// Creates an `eventfd`, which counts as a socket.
+    pub fn open_event_counter(
+        &mut self,
+        initial: u32,
+        is_semaphore: bool,
+    ) -> Result<GuestSocket, Errno> {
+        GuestSocket::open_event_counter(initial, is_semaphore, self.admit_socket(None)?)
+    }
+
+    fn admit_socket(&self, pair_charge: Option<Arc<()>>) -> Result<SocketAccounting, Errno> {
         let active = self.active.as_ref().ok_or(Errno::IO)?;
         let permit = self.node.sockets.try_acquire(self.user.as_str()).ok_or(Errno::MFILE)?;
         let (limiter, metrics) = (active.limiter.clone(), self.node.metrics.clone());
-        GuestSocket::open(protocol, is_v6, SocketAccounting { permit, limiter, metrics })
+        Ok(SocketAccounting { permit, limiter, metrics, pair_charge })
     }
 
     /// Checks a destination against the rules, and returns the address to connect to.
@@ -159,15 +199,6 @@ fn effective_destination(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(ip, address.port())
 }
 
-/// Whether the address belongs to this machine, which is tested by binding a socket to it.
-fn is_local(address: IpAddr) -> bool {
-    match UdpSocket::bind((rules::canonical_ip(address), 0)) {
-        Ok(_) => true,
-        // Any other error is inconclusive, so fail closed and require an explicit rule.
-        Err(error) => error.kind() != ErrorKind::AddrNotAvailable,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,12 +215,5 @@ mod tests {
             let expected: SocketAddr = expected.parse().unwrap();
             assert_eq!(effective_destination(requested.parse().unwrap()), expected);
         }
-    }
-
-    #[test]
-    fn local_addresses_are_detected() {
-        assert!(is_local("127.0.0.1".parse().unwrap()));
-        assert!(is_local("::ffff:127.0.0.1".parse().unwrap()));
-        assert!(!is_local("192.0.2.1".parse().unwrap()), "reserved for documentation");
     }
 }

@@ -6,7 +6,9 @@
 //! | `rules` | Parsing rules and matching them against addresses |
 //! | `access` | Combining the rules of a function and its user, and explaining denials |
 //! | `usage` | Per-user rate limits, and metrics |
-//! | `socket` | Non-blocking socket operations, and waiting for them |
+//! | `local` | Recognizing the addresses of this machine |
+//! | `socket` | Non-blocking operations on sockets and event counters |
+//! | `readiness` | Waiting for those operations |
 //! | `resolve` | Name resolution |
 //! | `guest` | The network state of one instance |
 //! | `errors` | Translating host errors to WASI error numbers |
@@ -17,6 +19,8 @@
 pub mod access;
 pub mod errors;
 pub mod guest;
+mod local;
+mod readiness;
 pub mod resolve;
 pub mod rules;
 pub mod socket;

@@ -1,5 +1,6 @@
-//! A function's socket, backed by a non-blocking host socket. An operation that would block returns
-//! [`Errno::AGAIN`]. Its `wait_` counterpart then waits without occupying a thread.
+//! A function's socket or `eventfd`, backed by a non-blocking host descriptor. An operation that
+//! would block returns [`Errno::AGAIN`]. Its `wait_` counterpart then waits without occupying a
+//! thread.
 
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
@@ -7,24 +8,36 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use metrics::Counter;
 use parking_lot::Mutex;
-use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, Shutdown, SocketFlags, SocketType};
-use tokio::io::Interest;
-use tokio::net::{TcpStream, UdpSocket};
 
-use super::errors::from_io_error;
+use super::readiness::ReactorRegistration;
 use super::rules::NetworkProtocol;
 use super::usage::{ByteRateLimiter, NetworkMetrics};
 use crate::busy_poll::BusyPoll;
 use crate::quota::MappingPermit;
 
-/// The maximum number of bytes in one receive, which is enough for any datagram.
+/// The maximum number of bytes in one receive from the network, which is enough for any datagram.
 const MAX_RECEIVED: usize = 64 << 10;
-/// After this many consecutive spurious wake-ups, a wait sleeps for [`SPURIOUS_WAKEUP_BACKOFF`].
-const MAX_SPURIOUS_WAKEUPS: u32 = 16;
-const SPURIOUS_WAKEUP_BACKOFF: Duration = Duration::from_millis(1);
+/// The send buffer of each end of a socket pair, which is Linux's default. It also bounds the size
+/// of a message.
+pub const PAIR_BUFFER: usize = 208 << 10;
+/// The kernel memory that is charged for a socket pair. The kernel accepts a message while the
+/// buffer has any capacity, so each direction can hold twice its buffer.
+pub const PAIR_MEMORY: u64 = 4 * PAIR_BUFFER as u64;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SocketDomain {
+    Ipv4,
+    Ipv6,
+    /// One end of a socket pair. It has no name, so nothing else can reach it.
+    Unix,
+    /// An `eventfd`, which is read, written and polled like a datagram socket.
+    EventCounter,
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SocketEvent {
@@ -34,12 +47,23 @@ pub enum SocketEvent {
     Writable,
 }
 
+impl SocketEvent {
+    fn flags(self) -> PollFlags {
+        match self {
+            Self::Readable => PollFlags::IN,
+            Self::Writable => PollFlags::OUT,
+        }
+    }
+}
+
 /// The quota, rate limit and metrics that a socket is counted against.
 pub struct SocketAccounting {
     pub permit: MappingPermit,
     /// Shared by all of the user's sockets on this node.
     pub limiter: Arc<Mutex<ByteRateLimiter>>,
     pub metrics: Arc<NetworkMetrics>,
+    /// Marks the memory charge of a socket pair as in use.
+    pub pair_charge: Option<Arc<()>>,
 }
 
 /// Socket options that the host implements itself, instead of passing them to the kernel.
@@ -54,58 +78,18 @@ pub struct ReceivedBytes {
     pub bytes: Vec<u8>,
     /// The sender of a datagram.
     pub from: Option<SocketAddr>,
-    /// Whether the datagram was larger than the buffer.
-    pub is_truncated: bool,
-}
-
-/// A duplicate of the socket, registered with the control runtime for readiness events.
-enum ReactorSocket {
-    Tcp(TcpStream),
-    Udp(UdpSocket),
-}
-
-impl ReactorSocket {
-    fn new(fd: &OwnedFd, protocol: NetworkProtocol) -> std::io::Result<Self> {
-        let fd = fd.try_clone()?;
-        Ok(match protocol {
-            NetworkProtocol::Tcp => Self::Tcp(TcpStream::from_std(fd.into())?),
-            NetworkProtocol::Udp => Self::Udp(UdpSocket::from_std(fd.into())?),
-        })
-    }
-
-    /// Waits for an event and tries the operation once. Returns [`Errno::AGAIN`] on a spurious
-    /// wake-up.
-    async fn when_ready<T>(
-        &self,
-        event: SocketEvent,
-        operation: impl Fn() -> Result<T, Errno>,
-    ) -> Result<T, Errno> {
-        let interest = match event {
-            SocketEvent::Readable => Interest::READABLE,
-            SocketEvent::Writable => Interest::WRITABLE,
-        };
-        let operation = || operation().map_err(std::io::Error::from);
-        let done = match self {
-            Self::Tcp(socket) => match socket.ready(interest).await {
-                Ok(_) => socket.try_io(interest, operation),
-                Err(error) => Err(error),
-            },
-            Self::Udp(socket) => match socket.ready(interest).await {
-                Ok(_) => socket.try_io(interest, operation),
-                Err(error) => Err(error),
-            },
-        };
-        done.map_err(|error| from_io_error(&error))
-    }
+    /// The length of the whole datagram, which may exceed that of `bytes`.
+    pub full_len: usize,
 }
 
 pub struct GuestSocket {
     fd: OwnedFd,
     /// Created on the first wait, and again after each `connect`, because tokio never clears the
     /// readiness of a closed connection.
-    registration: Mutex<Option<Arc<ReactorSocket>>>,
+    registration: Mutex<Option<Arc<ReactorRegistration>>>,
+    /// Outside the Internet domains, TCP stands for a byte stream and UDP for messages.
     pub protocol: NetworkProtocol,
-    pub is_v6: bool,
+    pub domain: SocketDomain,
     settings: Mutex<SocketSettings>,
     /// Set if the last reply arrived quickly.
     should_busy_poll: AtomicBool,
@@ -119,17 +103,62 @@ impl GuestSocket {
         is_v6: bool,
         accounting: SocketAccounting,
     ) -> Result<Self, Errno> {
-        let family = if is_v6 { AddressFamily::INET6 } else { AddressFamily::INET };
+        let (family, domain) = match is_v6 {
+            true => (AddressFamily::INET6, SocketDomain::Ipv6),
+            false => (AddressFamily::INET, SocketDomain::Ipv4),
+        };
         let kind = match protocol {
             NetworkProtocol::Tcp => SocketType::STREAM,
             NetworkProtocol::Udp => SocketType::DGRAM,
         };
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-        let fd = net::socket_with(family, kind, flags, None)?;
+        Ok(Self::new(net::socket_with(family, kind, flags, None)?, protocol, domain, accounting))
+    }
+
+    /// Creates two Unix sockets that are connected to each other.
+    pub fn open_pair(
+        kind: SocketType,
+        accounting: [SocketAccounting; 2],
+    ) -> Result<[Self; 2], Errno> {
+        let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+        let (first, second) = net::socketpair(AddressFamily::UNIX, kind, flags, None)?;
+        let protocol =
+            if kind == SocketType::STREAM { NetworkProtocol::Tcp } else { NetworkProtocol::Udp };
+        let end = |fd: OwnedFd, accounting| -> Result<Self, Errno> {
+            // The host's default may be larger. The kernel doubles the requested size.
+            net::sockopt::set_socket_send_buffer_size(&fd, PAIR_BUFFER / 2)?;
+            Ok(Self::new(fd, protocol, SocketDomain::Unix, accounting))
+        };
+        let [first_accounting, second_accounting] = accounting;
+        Ok([end(first, first_accounting)?, end(second, second_accounting)?])
+    }
+
+    pub fn open_event_counter(
+        initial: u32,
+        is_semaphore: bool,
+        accounting: SocketAccounting,
+    ) -> Result<Self, Errno> {
+        let mut flags = EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC;
+        flags.set(EventfdFlags::SEMAPHORE, is_semaphore);
+        let fd = rustix::event::eventfd(initial, flags)?;
+        Ok(Self::new(fd, NetworkProtocol::Udp, SocketDomain::EventCounter, accounting))
+    }
+
+    fn new(
+        fd: OwnedFd,
+        protocol: NetworkProtocol,
+        domain: SocketDomain,
+        accounting: SocketAccounting,
+    ) -> Self {
         accounting.metrics.sockets.increment(1.0);
         let (registration, settings) = (Mutex::default(), Mutex::default());
         let should_busy_poll = AtomicBool::new(false);
-        Ok(Self { fd, registration, protocol, is_v6, settings, should_busy_poll, accounting })
+        Self { fd, registration, protocol, domain, settings, should_busy_poll, accounting }
+    }
+
+    /// Whether data leaves the call. Only such traffic is metered and rate-limited.
+    pub fn is_internet(&self) -> bool {
+        matches!(self.domain, SocketDomain::Ipv4 | SocketDomain::Ipv6)
     }
 
     /// Returns the host descriptor, for socket options.
@@ -168,7 +197,7 @@ impl GuestSocket {
             Err(Errno::ISCONN) => Ok(()),
             done => done,
         };
-        match self.when_ready(SocketEvent::Writable, timeout, connected).await {
+        match self.when_ready(PollFlags::OUT, timeout, connected).await {
             Err(Errno::AGAIN) => Err(Errno::INPROGRESS),
             result => result,
         }
@@ -185,7 +214,7 @@ impl GuestSocket {
     /// Like [`send`](Self::send), but waits until the socket is writable.
     pub async fn wait_send(&self, bytes: &[u8], to: Option<SocketAddr>) -> Result<usize, Errno> {
         let timeout = self.settings().send_timeout;
-        self.when_ready(SocketEvent::Writable, timeout, || self.send_now(bytes, to)).await
+        self.when_ready(PollFlags::OUT, timeout, || self.send_now(bytes, to)).await
     }
 
     /// Receives up to `max_len` bytes, or one datagram. With `peek`, the data stays queued.
@@ -200,7 +229,7 @@ impl GuestSocket {
     /// any arrived.
     pub fn busy_poll_readable(&self) -> bool {
         let is_readable = self.should_busy_poll.load(Ordering::Relaxed)
-            && self.poll(SocketEvent::Readable, BusyPoll::current().local()).is_ok();
+            && self.poll(PollFlags::IN, BusyPoll::current().local()).is_ok();
         self.should_busy_poll.store(is_readable, Ordering::Relaxed);
         is_readable
     }
@@ -210,10 +239,11 @@ impl GuestSocket {
         let timeout = self.settings().receive_timeout;
         let started = Instant::now();
         let receive = || self.receive_now(max_len, peek);
-        let received = self.when_ready(SocketEvent::Readable, timeout, receive).await;
+        let received = self.when_ready(PollFlags::IN, timeout, receive).await;
         // The threshold allows for the wake-ups in this wait, which busy-polling would avoid.
-        self.should_busy_poll
-            .store(started.elapsed() < BusyPoll::current().remote(), Ordering::Relaxed);
+        // A local sender is a thread of the same call, which busy-polling would only delay.
+        let was_quick = self.is_internet() && started.elapsed() < BusyPoll::current().remote();
+        self.should_busy_poll.store(was_quick, Ordering::Relaxed);
         received
     }
 
@@ -232,74 +262,99 @@ impl GuestSocket {
 
     /// Whether an operation would complete without blocking.
     pub fn is_ready(&self, event: SocketEvent) -> bool {
-        self.throttle_delay().is_zero() && self.poll(event, Duration::ZERO) != Err(Errno::AGAIN)
+        self.events(event.flags()) != Ok(PollFlags::empty())
     }
 
     pub async fn wait_ready(&self, event: SocketEvent) {
         // The next operation reports any error.
-        let _result = self.when_ready(event, None, || self.poll(event, Duration::ZERO)).await;
+        let _result = self.wait_events(event.flags()).await;
+    }
+
+    /// Returns the `revents` of `poll`. Nothing is reported while the user's rate limit applies.
+    pub fn events(&self, requested: PollFlags) -> Result<PollFlags, Errno> {
+        if !self.throttle_delay().is_zero() {
+            return Ok(PollFlags::empty());
+        }
+        match self.poll(requested, Duration::ZERO) {
+            Err(Errno::AGAIN | Errno::INTR) => Ok(PollFlags::empty()),
+            result => result,
+        }
+    }
+
+    /// Waits for one of the `requested` events, an error or a hang-up.
+    pub async fn wait_events(&self, requested: PollFlags) -> Result<(), Errno> {
+        self.when_ready(requested, None, || self.poll(requested, Duration::ZERO).map(drop)).await
     }
 
     /// Returns how long the user's rate limit delays the next transfer.
     fn throttle_delay(&self) -> Duration {
-        self.accounting.limiter.lock().delay(Instant::now())
+        match self.is_internet() {
+            true => self.accounting.limiter.lock().delay(Instant::now()),
+            false => Duration::ZERO,
+        }
+    }
+
+    fn record_transfer(&self, direction: &Counter, bytes: usize) {
+        if self.is_internet() {
+            direction.increment(bytes as u64);
+            self.accounting.limiter.lock().record(bytes, Instant::now());
+        }
     }
 
     fn send_now(&self, bytes: &[u8], to: Option<SocketAddr>) -> Result<usize, Errno> {
         let sent = match to {
             Some(to) => net::sendto(&self.fd, bytes, SendFlags::NOSIGNAL, &to),
+            None if self.domain == SocketDomain::EventCounter => rustix::io::write(&self.fd, bytes),
             None => net::send(&self.fd, bytes, SendFlags::NOSIGNAL),
         }?;
-        self.accounting.metrics.sent.increment(sent as u64);
-        self.accounting.limiter.lock().record(sent, Instant::now());
+        self.record_transfer(&self.accounting.metrics.sent, sent);
         Ok(sent)
     }
 
     fn receive_now(&self, max_len: usize, peek: bool) -> Result<ReceivedBytes, Errno> {
-        let mut bytes = vec![0; max_len.min(MAX_RECEIVED)];
+        let limit = if self.domain == SocketDomain::Unix { PAIR_BUFFER } else { MAX_RECEIVED };
+        let mut bytes = vec![0; max_len.min(limit)];
         let mut flags = if peek { RecvFlags::PEEK } else { RecvFlags::empty() };
         if self.protocol == NetworkProtocol::Udp {
             // Makes `recvfrom` return the datagram's full length.
             flags |= RecvFlags::TRUNC;
         }
-        let (_, len, from) = net::recvfrom(&self.fd, bytes.as_mut_slice(), flags)?;
-        bytes.truncate(len);
-        self.accounting.metrics.received.increment(bytes.len() as u64);
-        self.accounting.limiter.lock().record(bytes.len(), Instant::now());
-        let from = from.and_then(|from| from.try_into().ok());
-        Ok(ReceivedBytes { bytes, from, is_truncated: len > max_len })
+        let (full_len, from) = if self.domain == SocketDomain::EventCounter {
+            (rustix::io::read(&self.fd, bytes.as_mut_slice())?, None)
+        } else {
+            let (_, full_len, from) = net::recvfrom(&self.fd, bytes.as_mut_slice(), flags)?;
+            (full_len, from.and_then(|from| SocketAddr::try_from(from).ok()))
+        };
+        bytes.truncate(full_len);
+        self.record_transfer(&self.accounting.metrics.received, bytes.len());
+        Ok(ReceivedBytes { bytes, from, full_len })
     }
 
-    /// Returns [`Errno::AGAIN`] unless the event occurs within `timeout`, which must be under a
-    /// second.
-    fn poll(&self, event: SocketEvent, timeout: Duration) -> Result<(), Errno> {
+    /// Returns the events that occur within `timeout`, which must be under a second, or
+    /// [`Errno::AGAIN`] if there are none.
+    fn poll(&self, requested: PollFlags, timeout: Duration) -> Result<PollFlags, Errno> {
         debug_assert!(timeout < Duration::from_secs(1), "poll ignores whole seconds");
-        let flags = match event {
-            SocketEvent::Readable => PollFlags::IN,
-            SocketEvent::Writable => PollFlags::OUT,
-        };
         let timeout = Timespec { tv_sec: 0, tv_nsec: timeout.subsec_nanos().into() };
-        match rustix::event::poll(&mut [PollFd::new(&self.fd, flags)], Some(&timeout)) {
-            Ok(0) => Err(Errno::AGAIN),
-            _ => Ok(()),
+        let mut entries = [PollFd::new(&self.fd, requested)];
+        match rustix::event::poll(&mut entries, Some(&timeout))? {
+            0 => Err(Errno::AGAIN),
+            _ => Ok(entries[0].revents()),
         }
     }
 
-    fn registration(&self) -> Result<Arc<ReactorSocket>, Errno> {
+    fn registration(&self) -> Result<Arc<ReactorRegistration>, Errno> {
         let mut registration = self.registration.lock();
         if let Some(registration) = &*registration {
             return Ok(registration.clone());
         }
-        let new =
-            ReactorSocket::new(&self.fd, self.protocol).map_err(|error| from_io_error(&error))?;
-        Ok(registration.insert(Arc::new(new)).clone())
+        Ok(registration.insert(Arc::new(ReactorRegistration::new(&self.fd)?)).clone())
     }
 
     /// Retries an operation until it no longer returns [`Errno::AGAIN`]. Returns that error on
     /// timeout.
     async fn when_ready<T>(
         &self,
-        event: SocketEvent,
+        events: PollFlags,
         timeout: Option<Duration>,
         operation: impl Fn() -> Result<T, Errno>,
     ) -> Result<T, Errno> {
@@ -309,18 +364,7 @@ impl GuestSocket {
                 tokio::time::sleep(delay).await;
             }
             let registration = self.registration()?;
-            for attempt in 1u32.. {
-                match registration.when_ready(event, &operation).await {
-                    Err(Errno::AGAIN | Errno::INTR) => {}
-                    done => return done,
-                }
-                // A half-closed socket is reported as ready forever, even if the operation would
-                // block.
-                if attempt.is_multiple_of(MAX_SPURIOUS_WAKEUPS) {
-                    tokio::time::sleep(SPURIOUS_WAKEUP_BACKOFF).await;
-                }
-            }
-            Err(Errno::AGAIN)
+            registration.retry(events, &operation).await
         };
         match timeout {
             None => done.await,

@@ -10,7 +10,8 @@ fn socket(protocol: NetworkProtocol, rate: u64) -> GuestSocket {
     let permit = MappingQuota::new(2).try_acquire("alice").unwrap();
     let limiter = Arc::new(Mutex::new(ByteRateLimiter::new(rate, Instant::now())));
     let metrics = Arc::new(NetworkMetrics::register());
-    GuestSocket::open(protocol, false, SocketAccounting { permit, limiter, metrics }).unwrap()
+    let accounting = SocketAccounting { permit, limiter, metrics, pair_charge: None };
+    GuestSocket::open(protocol, false, accounting).unwrap()
 }
 
 async fn connect(socket: &GuestSocket, address: SocketAddr) -> Result<(), Errno> {
@@ -66,12 +67,9 @@ async fn truncated_datagrams_are_flagged() {
         peer.send_to(b"answer", from).unwrap();
     }
     let whole = socket.wait_receive(9, false).await.unwrap();
-    assert_eq!(
-        (whole.bytes.as_slice(), whole.from, whole.is_truncated),
-        (&b"answer"[..], Some(to), false)
-    );
+    assert_eq!((whole.bytes.as_slice(), whole.from, whole.full_len), (&b"answer"[..], Some(to), 6));
     let truncated = socket.wait_receive(3, false).await.unwrap();
-    assert_eq!((truncated.bytes.as_slice(), truncated.is_truncated), (&b"ans"[..], true));
+    assert_eq!((truncated.bytes.as_slice(), truncated.full_len), (&b"ans"[..], 6));
 }
 
 #[tokio::test]

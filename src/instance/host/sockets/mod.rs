@@ -1,4 +1,8 @@
 //! Imports of module `faasm` for client sockets. Errors are returned as negated WASI error numbers.
+//! `pairs` adds `socketpair` and `eventfd`, and `poll` waits for descriptors.
+
+mod pairs;
+mod poll;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::sync::Arc;
@@ -7,7 +11,6 @@ use rustix::io::Errno;
 use rustix::net::Shutdown;
 use wasmtime::Linker;
 
-use super::wasi::descriptors::{OpenFile, OpenFileKind};
 use super::wasi::streams::IOV_MAX;
 use super::wasi::{WasiFailure, WasiResult, return_errno};
 use super::{guest, imports, socket_options, waits, wasi};
@@ -15,25 +18,30 @@ use crate::instance::network::errors::wasi_errno;
 use crate::instance::network::guest::{NameLookup, NetworkDenial};
 use crate::instance::network::resolve;
 use crate::instance::network::rules::{NetworkProtocol, normalize_name};
-use crate::instance::network::socket::GuestSocket;
-use crate::instance::{CallResources, Guest, InstanceState};
+use crate::instance::network::socket::{GuestSocket, SocketDomain};
+use crate::instance::{Guest, InstanceState};
 
 /// The size of a socket address in guest memory: the IP address (16 bytes), the scope id (4), the
 /// port (2), the IP version (4, 6, or 0 for none), and a flag for a truncated datagram.
 const ADDRESS_SIZE: usize = 24;
 /// The maximum number of bytes copied in one send or receive system call.
 const MAX_COPY: usize = 256 << 10;
+/// The maximum number of bytes in one send, so that the count fits its result.
+const MAX_SENT: usize = i32::MAX as usize;
 const MAX_HOST_NAME: u32 = 255;
 /// Functions may not bind to the well-known ports below this one.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// The `MSG_*` flags of the guest's libc.
 const PEEK: u32 = 1;
 const WAIT_ALL: u32 = 2;
+const FULL_LENGTH: u32 = 0x20;
 const DONT_WAIT: u32 = 0x40;
 
 type SocketCode = wasmtime::Result<i32>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
+    pairs::add(linker)?;
+    poll::add(linker)?;
     imports!(linker, "faasm", |caller| {
         sync "socket"(version: u32, protocol: u32) -> i32 => Ok(open(caller, version, protocol));
         sync "socket_bind"(fd: u32, at: u32) -> i32 => bind(caller, fd, at);
@@ -131,7 +139,8 @@ fn wasi_failure(error: Errno) -> WasiFailure {
 
 fn socket_of(caller: &mut Guest<'_>, fd: u32) -> Result<Arc<GuestSocket>, Errno> {
     let open = wasi::wasi_state(caller).table.get(fd).map_err(|_| Errno::BADF)?;
-    open.socket().cloned().ok_or(Errno::NOTSOCK)
+    let socket = open.socket().filter(|socket| socket.domain != SocketDomain::EventCounter);
+    socket.cloned().ok_or(Errno::NOTSOCK)
 }
 
 /// Reads an `iovec` array as pairs of address and length.
@@ -181,12 +190,8 @@ fn open(mut caller: Guest<'_>, version: u32, protocol: u32) -> i32 {
         return -wasi_errno(Errno::AFNOSUPPORT);
     }
     init_network(&mut caller);
-    let CallResources { network, wasi, .. } = &mut **caller.data_mut();
-    let opened = network.open(protocol, version == 6).and_then(|socket| {
-        let open = OpenFile::new(OpenFileKind::Socket(Arc::new(socket)), 0, 0);
-        wasi.table.add(open, 0).map_err(|_| Errno::MFILE)
-    });
-    count_or_error(opened)
+    let socket = caller.data_mut().network.open(protocol, version == 6);
+    count_or_error(socket.and_then(|socket| pairs::add_descriptor(&mut caller, socket)))
 }
 
 fn bind(mut caller: Guest<'_>, fd: u32, ptr: u32) -> SocketCode {
@@ -202,13 +207,15 @@ fn bind(mut caller: Guest<'_>, fd: u32, ptr: u32) -> SocketCode {
 }
 
 fn write_address(mut caller: Guest<'_>, fd: u32, peer: u32, into: u32) -> SocketCode {
-    let found = socket_of(&mut caller, fd)
-        .and_then(|socket| if peer == 0 { socket.address() } else { socket.peer() });
+    let found = socket_of(&mut caller, fd).and_then(|socket| match peer {
+        // The ends of a socket pair have no address.
+        _ if !socket.is_internet() => Ok(None),
+        0 => socket.address().map(Some),
+        _ => socket.peer().map(Some),
+    });
     match found {
         Err(error) => Ok(-wasi_errno(error)),
-        Ok(address) => {
-            guest::write(&mut caller, into, &encode_address(Some(address), false)).map(|()| 0)
-        }
+        Ok(address) => guest::write(&mut caller, into, &encode_address(address, false)).map(|()| 0),
     }
 }
 
@@ -234,15 +241,26 @@ async fn connect(caller: &mut Guest<'_>, fd: u32, ptr: u32) -> SocketCode {
         },
     };
     let connected = match (socket.connect(address), address) {
-        (Err(Errno::INPROGRESS), Some(address)) if !socket.settings().nonblocking => {
-            waits::block(caller, socket.wait_connected(address)).await
+        // A connect that a signal has interrupted is still in progress when it is repeated.
+        (Err(Errno::INPROGRESS | Errno::ALREADY), Some(address))
+            if !socket.settings().nonblocking =>
+        {
+            wait(caller, socket.wait_connected(address)).await
         }
         (result, _) => result,
     };
     Ok(status_code(connected))
 }
 
-/// Sends the contents of an `iovec` array. A blocking TCP socket sends all of it.
+/// Waits for a socket operation. Fails with `EINTR` if a signal arrives first.
+async fn wait<T>(
+    caller: &mut Guest<'_>,
+    operation: impl Future<Output = Result<T, Errno>>,
+) -> Result<T, Errno> {
+    waits::interruptible(caller, operation).await.unwrap_or(Err(Errno::INTR))
+}
+
+/// Sends the contents of an `iovec` array. A blocking stream socket sends all of it.
 async fn send(
     caller: &mut Guest<'_>,
     socket: &GuestSocket,
@@ -262,46 +280,52 @@ async fn send(
         },
     };
     let blocking = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
-    if socket.protocol == NetworkProtocol::Udp {
-        let mut datagram = Vec::new();
-        for (ptr, len) in buffers {
-            if datagram.len() + len as usize > MAX_COPY {
-                return Ok(Err(Errno::MSGSIZE));
-            }
-            datagram.extend(guest::read(caller, ptr, len)?);
-        }
-        return Ok(send_some(caller, socket, &datagram, to, blocking).await);
+    let total = total_len(&buffers).min(MAX_SENT);
+    if socket.protocol == NetworkProtocol::Udp && total > MAX_COPY {
+        return Ok(Err(Errno::MSGSIZE));
     }
-    let mut sent = 0u32;
-    for (mut ptr, mut len) in buffers {
-        while len > 0 {
-            let chunk = guest::read(caller, ptr, len.min(MAX_COPY as u32))?;
-            match send_some(caller, socket, &chunk, None, blocking).await {
-                Err(error) if sent == 0 => return Ok(Err(error)),
-                Err(_) => return Ok(Ok(sent)),
-                // The address wraps only after a buffer that ends at the top of a 4 GiB memory.
-                Ok(written) => {
-                    (ptr, len, sent) =
-                        (ptr.wrapping_add(written), len - written, sent.saturating_add(written));
-                }
-            }
+    let mut sent = 0;
+    loop {
+        let chunk = gather(caller, &buffers, sent, (total - sent).min(MAX_COPY))?;
+        let result = match socket.send(&chunk, to) {
+            Err(Errno::AGAIN) if blocking => wait(caller, socket.wait_send(&chunk, to)).await,
+            result => result,
+        };
+        match result {
+            Ok(count) => sent += count,
+            Err(error) if sent == 0 => return Ok(Err(error)),
+            Err(_) => break,
+        }
+        if sent == total || socket.protocol == NetworkProtocol::Udp {
+            break;
         }
     }
-    Ok(Ok(sent))
+    Ok(Ok(u32::try_from(sent).expect("at most MAX_SENT bytes are sent")))
 }
 
-async fn send_some(
+fn total_len(buffers: &[(u32, u32)]) -> usize {
+    buffers.iter().map(|(_, len)| *len as usize).sum()
+}
+
+/// Reads up to `max_len` bytes from the buffers, starting `offset` bytes into them.
+fn gather(
     caller: &mut Guest<'_>,
-    socket: &GuestSocket,
-    bytes: &[u8],
-    to: Option<SocketAddr>,
-    blocking: bool,
-) -> Result<u32, Errno> {
-    let sent = match socket.send(bytes, to) {
-        Err(Errno::AGAIN) if blocking => waits::block(caller, socket.wait_send(bytes, to)).await,
-        result => result,
-    };
-    sent.map(|sent| u32::try_from(sent).unwrap_or(u32::MAX))
+    buffers: &[(u32, u32)],
+    mut offset: usize,
+    max_len: usize,
+) -> wasmtime::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(max_len);
+    for (ptr, len) in buffers {
+        let skipped = offset.min(*len as usize);
+        offset -= skipped;
+        let count = (*len as usize - skipped).min(max_len - bytes.len());
+        if count > 0 {
+            // Both numbers are at most `len`, so they fit in 32 bits. An out-of-bounds read traps.
+            let from = ptr.saturating_add(skipped as u32);
+            guest::read_append(caller, from, count as u32, &mut bytes)?;
+        }
+    }
+    Ok(bytes)
 }
 
 /// Receives into an `iovec` array. Writes the sender's address to `from`, unless that is 0.
@@ -316,7 +340,7 @@ async fn receive(
         Ok(buffers) => buffers,
         Err(error) => return Ok(Err(error)),
     };
-    let capacity = buffers.iter().fold(0usize, |sum, (_, len)| sum + *len as usize);
+    let capacity = total_len(&buffers);
     let blocking = flags & DONT_WAIT == 0 && !socket.settings().nonblocking;
     let peek = flags & PEEK != 0;
     let is_stream = socket.protocol == NetworkProtocol::Tcp;
@@ -332,9 +356,7 @@ async fn receive(
             received = socket.receive(max_len, peek);
         }
         let received = match received {
-            Err(Errno::AGAIN) if blocking => {
-                waits::block(caller, socket.wait_receive(max_len, peek)).await
-            }
+            Err(Errno::AGAIN) if blocking => wait(caller, socket.wait_receive(max_len, peek)).await,
             result => result,
         };
         let received = match received {
@@ -355,7 +377,11 @@ async fn receive(
         scatter(caller, &buffers, total, &received.bytes)?;
         total += received.bytes.len();
         if from != 0 {
-            guest::write(caller, from, &encode_address(received.from, received.is_truncated))?;
+            let is_truncated = received.full_len > received.bytes.len();
+            guest::write(caller, from, &encode_address(received.from, is_truncated))?;
+        }
+        if !is_stream && flags & FULL_LENGTH != 0 {
+            total = received.full_len;
         }
         if !wait_all || received.bytes.is_empty() || total == capacity {
             break;
