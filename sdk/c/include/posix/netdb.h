@@ -16,10 +16,13 @@ struct hostent {
     char **h_addr_list;
 };
 #define h_addr h_addr_list[0]
+#define NETDB_INTERNAL (-1)
+#define NETDB_SUCCESS 0
 #define HOST_NOT_FOUND 1
 #define TRY_AGAIN 2
 #define NO_RECOVERY 3
 #define NO_DATA 4
+#define NO_ADDRESS NO_DATA
 
 struct hostent *gethostbyname(const char *name);
 struct hostent *gethostbyaddr(const void *address, socklen_t length, int type);
@@ -28,6 +31,11 @@ int gethostbyname2_r(const char *name, int family, struct hostent *host, char *r
                      struct hostent **found, int *error);
 int gethostbyname_r(const char *name, struct hostent *host, char *room, size_t size,
                     struct hostent **found, int *error);
+int gethostbyaddr_r(const void *address, socklen_t length, int family, struct hostent *host,
+                    char *buffer, size_t size, struct hostent **found, int *error);
+struct hostent *gethostent(void);
+void sethostent(int stay_open);
+void endhostent(void);
 extern __thread int h_errno;
 const char *hstrerror(int error);
 void herror(const char *message);
@@ -43,10 +51,32 @@ struct protoent {
     char **p_aliases;
     int p_proto;
 };
+struct netent {
+    char *n_name;
+    char **n_aliases;
+    int n_addrtype;
+    uint32_t n_net;
+};
 
 struct servent *getservbyname(const char *name, const char *protocol);
 struct servent *getservbyport(int port, const char *protocol);
+int getservbyname_r(const char *name, const char *protocol, struct servent *into, char *buffer,
+                    size_t size, struct servent **found);
+int getservbyport_r(int port, const char *protocol, struct servent *into, char *buffer, size_t size,
+                    struct servent **found);
+struct servent *getservent(void);
+void setservent(int stay_open);
+void endservent(void);
 struct protoent *getprotobyname(const char *name);
+struct protoent *getprotobynumber(int number);
+struct protoent *getprotoent(void);
+void setprotoent(int stay_open);
+void endprotoent(void);
+struct netent *getnetbyname(const char *name);
+struct netent *getnetbyaddr(uint32_t network, int family);
+struct netent *getnetent(void);
+void setnetent(int stay_open);
+void endnetent(void);
 
 struct addrinfo {
     int ai_flags, ai_family, ai_socktype, ai_protocol;
@@ -67,15 +97,17 @@ struct addrinfo {
 #define NI_NOFQDN 0x04
 #define NI_NAMEREQD 0x08
 #define NI_DGRAM 0x10
-#define NI_MAXHOST 255
+#define NI_MAXHOST 1025
 #define NI_MAXSERV 32
 #define EAI_BADFLAGS (-1)
 #define EAI_NONAME (-2)
 #define EAI_AGAIN (-3)
 #define EAI_FAIL (-4)
+#define EAI_NODATA (-5)
 #define EAI_FAMILY (-6)
 #define EAI_SOCKTYPE (-7)
 #define EAI_SERVICE (-8)
+#define EAI_ADDRFAMILY (-9)
 #define EAI_MEMORY (-10)
 #define EAI_SYSTEM (-11)
 #define EAI_OVERFLOW (-12)

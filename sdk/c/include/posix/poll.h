@@ -11,6 +11,9 @@
 #ifndef POLLPRI
 #define POLLPRI 0x0200
 #endif
+#define POLLRDBAND 0x0080
+#define POLLWRBAND 0x0100
+#define POLLRDHUP 0x0800
 
 #ifdef __cplusplus
 extern "C" {

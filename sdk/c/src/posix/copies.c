@@ -37,6 +37,11 @@ int pipe(int ends[2]) { return result(host_pipe_make(ends)); }
 
 int pipe2(int ends[2], int flags)
 {
-    (void)flags;
-    return pipe(ends);
+    if ((flags & ~(O_CLOEXEC | O_NONBLOCK)) != 0)
+        return result(-EINVAL);
+    if (pipe(ends) != 0)
+        return -1;
+    for (int end = 0; end < 2 && (flags & O_NONBLOCK) != 0; ++end)
+        fcntl(ends[end], F_SETFL, O_NONBLOCK);
+    return 0;
 }

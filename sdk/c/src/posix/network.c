@@ -1,4 +1,4 @@
-// Names of hosts, services and protocols. Hosts are looked up by the resolver of the node.
+// Host names, which the node's resolver looks up.
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <errno.h>
@@ -33,82 +33,76 @@ WEAK char *inet_ntoa(struct in_addr address)
     return text;
 }
 
-// The services that programs name, on the same port with TCP and UDP.
-static const struct {
-    const char *name;
-    int port;
-} services[] = {
-    {"ftp", 21},    {"ssh", 22},    {"telnet", 23},      {"smtp", 25},  {"domain", 53},
-    {"http", 80},   {"pop3", 110},  {"ntp", 123},        {"imap", 143}, {"snmp", 161},
-    {"ldap", 389},  {"https", 443}, {"submission", 587}, {"ldaps", 636}, {"imaps", 993},
-    {"pop3s", 995}, {"mysql", 3306}, {"postgresql", 5432},
-};
-#define SERVICES (sizeof services / sizeof *services)
+// The host's limit on the length of a name.
+#define MAX_NAME_LENGTH 255
 
-static struct servent *service(size_t at, const char *protocol)
-{
-    static struct servent found;
-    static char *none[] = {NULL};
-    if (at >= SERVICES)
-        return NULL;
-    const char *given = protocol == NULL ? "tcp" : protocol;
-    found = (struct servent){(char *)services[at].name, none, htons((uint16_t)services[at].port),
-                             (char *)given};
-    return &found;
-}
-
-struct servent *getservbyname(const char *name, const char *protocol)
-{
-    size_t at = 0;
-    while (at < SERVICES && strcmp(services[at].name, name) != 0)
-        ++at;
-    return service(at, protocol);
-}
-
-struct servent *getservbyport(int port, const char *protocol)
-{
-    size_t at = 0;
-    while (at < SERVICES && services[at].port != ntohs((uint16_t)port))
-        ++at;
-    return service(at, protocol);
-}
-
-struct protoent *getprotobyname(const char *name)
-{
-    static char *none[] = {NULL};
-    static struct protoent known[] = {
-        {"ip", none, IPPROTO_IP}, {"tcp", none, IPPROTO_TCP}, {"udp", none, IPPROTO_UDP}};
-    for (size_t at = 0; at < sizeof known / sizeof *known; ++at)
-        if (strcmp(known[at].p_name, name) == 0)
-            return &known[at];
-    return NULL;
-}
-
-// The addresses of a name, of this family or of any: how many, or an error of getaddrinfo.
-static int addresses_of(const char *name, int family, int flags, struct host_address *into)
+// Parses an IPv4 address, or an IPv6 address with an optional numeric scope. Returns whether `name` is one.
+static int parse_address(const char *name, struct host_address *into)
 {
     struct in_addr v4;
-    int count = 1;
     memset(into, 0, sizeof *into);
     if (inet_aton(name, &v4) != 0) {
         memcpy(into->address, &v4, sizeof v4);
         into->version = 4;
-    } else if (inet_pton(AF_INET6, name, into->address) == 1) {
-        into->version = 6;
-    } else if ((flags & AI_NUMERICHOST) != 0) {
+        return 1;
+    }
+    char text[INET6_ADDRSTRLEN] = "";
+    const size_t length = strcspn(name, "%");
+    if (length >= sizeof text || inet_pton(AF_INET6, memcpy(text, name, length), into->address) != 1)
+        return 0;
+    into->version = 6;
+    if (name[length] == '\0')
+        return 1;
+    const char *scope = name + length + 1;
+    into->scope = (uint32_t)strtoul(scope, NULL, 10);
+    return scope[0] != '\0' && scope[strspn(scope, "0123456789")] == '\0';
+}
+
+// Returns the number of addresses, or an error of getaddrinfo.
+static int resolve(const char *name, struct host_address *into)
+{
+    const size_t length = strlen(name);
+    if (length == 0 || length > MAX_NAME_LENGTH)
         return EAI_NONAME;
-    } else {
-        count = host_resolve(name, strlen(name), into, MOST);
+    const int count = host_resolve(name, length, into, MOST);
+    switch (count) {
+    case -ENOENT: return EAI_NONAME;
+    case -EAGAIN: return EAI_AGAIN;
+    case -ENOTRECOVERABLE: return EAI_FAIL;
+    case -ENOMEM: return EAI_MEMORY;
     }
-    if (count < 0) {
-        errno = -count;
-        return errno == ENOENT ? EAI_NONAME : errno == EAGAIN ? EAI_AGAIN : EAI_SYSTEM;
-    }
-    int kept = 0;
+    if (count >= 0)
+        return count;
+    errno = -count;
+    return EAI_SYSTEM;
+}
+
+static void map_to_v6(struct host_address *address)
+{
+    memcpy(address->address + 12, address->address, 4);
+    memset(address->address, 0, 10);
+    memset(address->address + 10, 0xff, 2);
+    address->version = 6;
+}
+
+// Finds the addresses of a name in one family, or in all. Returns their number, or an error of getaddrinfo.
+static int addresses_of(const char *name, int family, int flags, struct host_address *into)
+{
+    const int is_numeric = parse_address(name, into);
+    const int count = is_numeric ? 1 : (flags & AI_NUMERICHOST) != 0 ? EAI_NONAME : resolve(name, into);
+    if (count < 0)
+        return count;
+    int has_v6 = 0, kept = 0;
     for (int at = 0; at < count; ++at)
+        has_v6 |= into[at].version == 6;
+    const int maps = family == AF_INET6 && (flags & AI_V4MAPPED) != 0 && (!has_v6 || (flags & AI_ALL) != 0);
+    for (int at = 0; at < count; ++at) {
+        if (maps && into[at].version == 4)
+            map_to_v6(&into[at]);
         if (family == AF_UNSPEC || into[at].version == (family == AF_INET ? 4 : 6))
             into[kept++] = into[at];
-    return kept > 0 ? kept : EAI_NONAME;
+    }
+    return kept > 0 ? kept : is_numeric ? EAI_ADDRFAMILY : EAI_NODATA;
 }
 
 // One entry, with its address and its name behind it.
@@ -135,35 +129,66 @@ static struct addrinfo *entry(const struct host_address *address, int type, cons
     return &made->info;
 }
 
-static int port_of(const char *name, int flags)
+// The two kinds of socket for which getaddrinfo returns entries.
+enum { TRANSPORT_COUNT = 2 };
+static const struct transport {
+    int type, protocol;
+    const char *name;
+} transports[TRANSPORT_COUNT] = {{SOCK_STREAM, IPPROTO_TCP, "tcp"}, {SOCK_DGRAM, IPPROTO_UDP, "udp"}};
+
+// Returns the port of a service, or an error of getaddrinfo.
+static int port_of(const char *name, const struct transport *transport, int flags)
 {
     if (name == NULL)
         return 0;
     char *end;
     const long port = strtol(name, &end, 10);
-    if (*name != '\0' && *end == '\0')
+    if (*end == '\0')
         return port >= 0 && port <= 65535 ? (int)port : EAI_SERVICE;
-    const struct servent *known = (flags & AI_NUMERICSERV) != 0 ? NULL : getservbyname(name, NULL);
-    return known == NULL ? EAI_SERVICE : ntohs((uint16_t)known->s_port);
+    if ((flags & AI_NUMERICSERV) != 0)
+        return EAI_NONAME;
+    struct servent storage, *service;
+    getservbyname_r(name, transport->name, &storage, NULL, 0, &service);
+    return service == NULL ? EAI_SERVICE : ntohs((uint16_t)service->s_port);
+}
+
+// Finds the service's port for each transport, which is negative if the transport does not apply. Returns 0 if any
+// applies, and otherwise an error of getaddrinfo.
+static int find_ports(const char *name, const struct addrinfo *hints, int ports[TRANSPORT_COUNT])
+{
+    int error = EAI_SOCKTYPE;
+    for (int kind = 0; kind < TRANSPORT_COUNT; ++kind) {
+        const struct transport *transport = &transports[kind];
+        ports[kind] = -1;
+        if ((hints->ai_socktype != 0 && hints->ai_socktype != transport->type) ||
+            (hints->ai_protocol != 0 && hints->ai_protocol != transport->protocol))
+            continue;
+        ports[kind] = port_of(name, transport, hints->ai_flags);
+        error = error == 0 || ports[kind] >= 0 ? 0 : ports[kind];
+    }
+    return error;
 }
 
 int getaddrinfo(const char *__restrict name, const char *__restrict service_name,
                 const struct addrinfo *__restrict hints, struct addrinfo **__restrict found)
 {
     static const struct addrinfo any = {0};
+    const int known_flags = AI_PASSIVE | AI_CANONNAME | AI_NUMERICHOST | AI_V4MAPPED | AI_ALL |
+                            AI_ADDRCONFIG | AI_NUMERICSERV;
     const struct addrinfo *asked = hints == NULL ? &any : hints;
-    const int type = asked->ai_socktype, family = asked->ai_family, flags = asked->ai_flags;
+    const int family = asked->ai_family, flags = asked->ai_flags;
     struct host_address addresses[MOST];
+    int ports[TRANSPORT_COUNT];
     *found = NULL;
     if (name == NULL && service_name == NULL)
         return EAI_NONAME;
+    if ((flags & ~known_flags) != 0 || (name == NULL && (flags & AI_CANONNAME) != 0))
+        return EAI_BADFLAGS;
     if (family != AF_UNSPEC && family != AF_INET && family != AF_INET6)
         return EAI_FAMILY;
-    if (type != 0 && type != SOCK_STREAM && type != SOCK_DGRAM)
-        return EAI_SOCKTYPE;
-    const int port = port_of(service_name, flags);
-    if (port < 0)
-        return port;
+    const int error = find_ports(service_name, asked, ports);
+    if (error != 0)
+        return error;
     int count;
     if (name != NULL) {
         count = addresses_of(name, family, flags, addresses);
@@ -180,14 +205,11 @@ int getaddrinfo(const char *__restrict name, const char *__restrict service_name
     const char *canonical = (flags & AI_CANONNAME) != 0 ? name : NULL;
     struct addrinfo **last = found;
     for (int at = 0; at < count; ++at) {
-        addresses[at].port = (uint16_t)port;
-        for (int kind = 0; kind < 2; ++kind) {
-            const int this_type = kind == 0 ? SOCK_STREAM : SOCK_DGRAM;
-            const int protocol = kind == 0 ? IPPROTO_TCP : IPPROTO_UDP;
-            if ((type != 0 && type != this_type) ||
-                (asked->ai_protocol != 0 && asked->ai_protocol != protocol))
+        for (int kind = 0; kind < TRANSPORT_COUNT; ++kind) {
+            if (ports[kind] < 0)
                 continue;
-            *last = entry(&addresses[at], this_type, canonical);
+            addresses[at].port = (uint16_t)ports[kind];
+            *last = entry(&addresses[at], transports[kind].type, canonical);
             if (*last == NULL) {
                 freeaddrinfo(*found);
                 *found = NULL;
@@ -197,7 +219,7 @@ int getaddrinfo(const char *__restrict name, const char *__restrict service_name
             last = &(*last)->ai_next;
         }
     }
-    return *found == NULL ? EAI_SOCKTYPE : 0;
+    return 0;
 }
 
 void freeaddrinfo(struct addrinfo *found)
@@ -209,47 +231,97 @@ void freeaddrinfo(struct addrinfo *found)
     }
 }
 
-// Addresses have no names here: they are shown as numbers.
+// Only these addresses have a name. A reverse lookup would be a query that no network rule covers.
+static int is_localhost(const void *address, int family)
+{
+    return family == AF_INET ? memcmp(address, (const unsigned char[]){127, 0, 0, 1}, 4) == 0
+                             : memcmp(address, &in6addr_loopback, sizeof in6addr_loopback) == 0;
+}
+
+static int copy_name(const char *name, char *into, socklen_t size)
+{
+    if (strlen(name) >= size)
+        return EAI_OVERFLOW;
+    strcpy(into, name);
+    return 0;
+}
+
+static int format_host(const struct sockaddr *address, char *into, socklen_t size, int flags)
+{
+    const int family = address->sa_family;
+    const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)address;
+    const void *bytes = &v6->sin6_addr;
+    if (family == AF_INET)
+        bytes = &((const struct sockaddr_in *)address)->sin_addr;
+    if ((flags & NI_NUMERICHOST) == 0 && is_localhost(bytes, family))
+        return copy_name("localhost", into, size);
+    if ((flags & NI_NAMEREQD) != 0)
+        return EAI_NONAME;
+    char text[INET6_ADDRSTRLEN + sizeof "%4294967295"];
+    inet_ntop(family, bytes, text, sizeof text);
+    if (family == AF_INET6 && v6->sin6_scope_id != 0)
+        sprintf(text + strlen(text), "%%%u", (unsigned)v6->sin6_scope_id);
+    return copy_name(text, into, size);
+}
+
+static int format_service(in_port_t port, char *into, socklen_t size, int flags)
+{
+    struct servent storage, *service = NULL;
+    if ((flags & NI_NUMERICSERV) == 0)
+        getservbyport_r(port, (flags & NI_DGRAM) != 0 ? "udp" : "tcp", &storage, NULL, 0, &service);
+    char number[sizeof "65535"];
+    snprintf(number, sizeof number, "%d", ntohs(port));
+    return copy_name(service != NULL ? service->s_name : number, into, size);
+}
+
 int getnameinfo(const struct sockaddr *__restrict address, socklen_t length,
                 char *__restrict name, socklen_t name_size, char *__restrict service_name,
                 socklen_t service_size, int flags)
 {
+    if ((flags & ~(NI_NUMERICHOST | NI_NUMERICSERV | NI_NOFQDN | NI_NAMEREQD | NI_DGRAM)) != 0)
+        return EAI_BADFLAGS;
     const int is_v4 = length >= sizeof(struct sockaddr_in) && address->sa_family == AF_INET;
-    const int is_v6 = length >= sizeof(struct sockaddr_in6) && address->sa_family == AF_INET6;
-    const struct sockaddr_in *v4 = (const struct sockaddr_in *)address;
-    const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)address;
+    // The libc pads this structure to 32 bytes.
+    const int is_v6 = length >= offsetof(struct sockaddr_in6, sin6_scope_id) + sizeof(uint32_t) &&
+                      address->sa_family == AF_INET6;
     if (!is_v4 && !is_v6)
         return EAI_FAMILY;
-    if ((flags & NI_NAMEREQD) != 0)
-        return EAI_NONAME;
-    const void *bytes = is_v4 ? (const void *)&v4->sin_addr : &v6->sin6_addr;
-    if (name != NULL && name_size > 0 &&
-        inet_ntop(address->sa_family, bytes, name, name_size) == NULL)
-        return EAI_OVERFLOW;
-    if (service_name == NULL || service_size == 0)
-        return 0;
-    const int port = is_v4 ? v4->sin_port : v6->sin6_port;
-    const struct servent *known =
-        (flags & NI_NUMERICSERV) != 0 ? NULL : getservbyport(port, NULL);
-    const int written = known != NULL
-                            ? snprintf(service_name, service_size, "%s", known->s_name)
-                            : snprintf(service_name, service_size, "%d", ntohs((uint16_t)port));
-    return written < (int)service_size ? 0 : EAI_OVERFLOW;
+    const int error = name != NULL && name_size > 0 ? format_host(address, name, name_size, flags) : 0;
+    if (error != 0 || service_name == NULL || service_size == 0)
+        return error;
+    const in_port_t port = is_v4 ? ((const struct sockaddr_in *)address)->sin_port
+                                 : ((const struct sockaddr_in6 *)address)->sin6_port;
+    return format_service(port, service_name, service_size, flags);
 }
 
 const char *gai_strerror(int error)
 {
     switch (error) {
     case 0: return "Success";
+    case EAI_BADFLAGS: return "Bad value for ai_flags";
     case EAI_NONAME: return "Name or service not known";
     case EAI_AGAIN: return "Temporary failure in name resolution";
-    case EAI_FAMILY: return "Address family not supported";
-    case EAI_SOCKTYPE: return "Socket type not supported";
-    case EAI_SERVICE: return "Service not known";
-    case EAI_MEMORY: return "Out of memory";
-    case EAI_SYSTEM: return "System error (see errno)";
-    case EAI_OVERFLOW: return "Argument buffer overflow";
-    default: return "Name resolution failed";
+    case EAI_FAIL: return "Non-recoverable failure in name resolution";
+    case EAI_NODATA: return "No address associated with hostname";
+    case EAI_FAMILY: return "ai_family not supported";
+    case EAI_SOCKTYPE: return "ai_socktype not supported";
+    case EAI_SERVICE: return "Servname not supported for ai_socktype";
+    case EAI_ADDRFAMILY: return "Address family for hostname not supported";
+    case EAI_MEMORY: return "Memory allocation failure";
+    case EAI_SYSTEM: return "System error";
+    case EAI_OVERFLOW: return "Result too large for supplied buffer";
+    default: return "Unknown error";
+    }
+}
+
+static int h_errno_of(int error)
+{
+    switch (error) {
+    case EAI_NONAME:
+    case EAI_ADDRFAMILY: return HOST_NOT_FOUND;
+    case EAI_AGAIN: return TRY_AGAIN;
+    case EAI_NODATA: return NO_DATA;
+    default: return NO_RECOVERY;
     }
 }
 
@@ -261,14 +333,16 @@ int gethostbyname2_r(const char *name, int family, struct hostent *host, char *r
     const size_t each = family == AF_INET ? 4 : 16, text = strlen(name) + 1;
     *found = NULL;
     if (count < 0) {
-        *error = count == EAI_NONAME ? HOST_NOT_FOUND : count == EAI_AGAIN ? TRY_AGAIN : NO_RECOVERY;
-        return 0;
+        *error = h_errno_of(count);
+        return count == EAI_AGAIN ? EAGAIN : 0;
     }
     // The lists, which must be aligned; the addresses; the name.
     const size_t skipped = -(uintptr_t)room % sizeof(char *);
     const size_t lists = ((size_t)count + 2) * sizeof(char *);
-    if (size < skipped + lists + (size_t)count * each + text)
-        return ERANGE;
+    if (size < skipped + lists + (size_t)count * each + text) {
+        *error = NETDB_INTERNAL;
+        return errno = ERANGE;
+    }
     char **list = (char **)(room + skipped), *bytes = room + skipped + lists;
     for (int at = 0; at < count; ++at)
         list[at] = memcpy(bytes + (size_t)at * each, addresses[at].address, each);
@@ -290,25 +364,67 @@ struct hostent *gethostbyname2(const char *name, int family)
     static struct hostent host;
     static char room[4096];
     struct hostent *found;
-    if (gethostbyname2_r(name, family, &host, room, sizeof room, &found, &h_errno) != 0)
-        h_errno = NO_RECOVERY;
+    gethostbyname2_r(name, family, &host, room, sizeof room, &found, &h_errno);
     return found;
 }
 
 struct hostent *gethostbyname(const char *name) { return gethostbyname2(name, AF_INET); }
 
-struct hostent *gethostbyaddr(const void *address, socklen_t length, int type)
+static int has_host_name(const void *address, socklen_t length, int family)
 {
-    (void)address, (void)length, (void)type;
+    const int is_valid = (family == AF_INET && length == 4) || (family == AF_INET6 && length == 16);
+    return is_valid && is_localhost(address, family);
+}
+
+int gethostbyaddr_r(const void *address, socklen_t length, int family, struct hostent *host,
+                    char *buffer, size_t size, struct hostent **found, int *error)
+{
+    if (has_host_name(address, length, family))
+        return gethostbyname2_r("localhost", family, host, buffer, size, found, error);
+    *found = NULL;
+    *error = HOST_NOT_FOUND;
+    return 0;
+}
+
+struct hostent *gethostbyaddr(const void *address, socklen_t length, int family)
+{
+    if (has_host_name(address, length, family))
+        return gethostbyname2("localhost", family);
     h_errno = HOST_NOT_FOUND;
     return NULL;
 }
 
-const char *hstrerror(int error)
+static int has_listed_hosts;
+
+struct hostent *gethostent(void)
 {
-    return error == HOST_NOT_FOUND ? "Unknown host"
-           : error == TRY_AGAIN    ? "Host name lookup failure"
-                                   : "Unknown server error";
+    struct hostent *next = has_listed_hosts ? NULL : gethostbyname("localhost");
+    has_listed_hosts = 1;
+    return next;
 }
 
-void herror(const char *message) { fprintf(stderr, "%s: %s\n", message, hstrerror(h_errno)); }
+void endhostent(void) { has_listed_hosts = 0; }
+
+void sethostent(int stay_open)
+{
+    (void)stay_open;
+    endhostent();
+}
+
+const char *hstrerror(int error)
+{
+    switch (error) {
+    case NETDB_SUCCESS: return "Resolver Error 0 (no error)";
+    case HOST_NOT_FOUND: return "Unknown host";
+    case TRY_AGAIN: return "Host name lookup failure";
+    case NO_RECOVERY: return "Unknown server error";
+    case NO_DATA: return "No address associated with name";
+    default: return error < 0 ? "Resolver internal error" : "Unknown resolver error";
+    }
+}
+
+void herror(const char *message)
+{
+    const int has_prefix = message != NULL && *message != '\0';
+    fprintf(stderr, "%s%s%s\n", has_prefix ? message : "", has_prefix ? ": " : "", hstrerror(h_errno));
+}

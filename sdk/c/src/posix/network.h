@@ -38,9 +38,15 @@ enum {
     HOST_KEEP_INTERVAL = 16,
     HOST_KEEP_COUNT = 17,
     HOST_BROADCAST = 18,
+    HOST_TYPE = 19, // 0 for a stream, 1 for datagrams, 2 for sequenced packets
+    HOST_READABLE_BYTES = 20,
+    HOST_USER_TIMEOUT = 21,
+    HOST_QUICK_ACK = 22,
+    HOST_CORK = 23,
 };
 
 FAASM_IMPORT("socket") int32_t host_socket(int version, int protocol);
+FAASM_IMPORT("socket_pair") int32_t host_socket_pair(int type, int ends[2]);
 FAASM_IMPORT("socket_connect") int32_t host_connect(int fd, const struct host_address *to);
 FAASM_IMPORT("socket_bind") int32_t host_bind(int fd, const struct host_address *at);
 FAASM_IMPORT("socket_send")

@@ -5,7 +5,9 @@
 #include <netinet/tcp.h>
 #include <string.h>
 #include <sys/time.h>
+#include <unistd.h>
 
+#include "../interrupts.h"
 #include "network.h"
 
 // Some libcs have these, and fail.
@@ -90,10 +92,32 @@ int socket(int family, int type, int protocol)
     return fd;
 }
 
+// The socket types, in the order of the host's numbers for them.
+static const int socket_types[] = {SOCK_STREAM, SOCK_DGRAM, SOCK_SEQPACKET};
+enum { SOCKET_TYPE_COUNT = sizeof socket_types / sizeof *socket_types };
+
+int socketpair(int family, int type, int protocol, int ends[2])
+{
+    if (family != AF_UNIX)
+        return refuse(family == AF_INET || family == AF_INET6 ? EOPNOTSUPP : EAFNOSUPPORT);
+    if (protocol != 0 && protocol != PF_UNIX)
+        return refuse(EPROTONOSUPPORT);
+    int index = 0;
+    while (index < SOCKET_TYPE_COUNT && socket_types[index] != (type & ~(SOCK_NONBLOCK | SOCK_CLOEXEC)))
+        ++index;
+    if (result(host_socket_pair(index, ends)) != 0)
+        return -1;
+    for (int end = 0; end < 2 && (type & SOCK_NONBLOCK) != 0; ++end)
+        host_socket_set(ends[end], HOST_NONBLOCKING, 1);
+    return 0;
+}
+
 int connect(int fd, const struct sockaddr *address, socklen_t length)
 {
     struct host_address to;
-    return take_address(address, length, &to) != 0 ? -1 : result(host_connect(fd, &to));
+    if (take_address(address, length, &to) != 0)
+        return -1;
+    return result(FAASM_BLOCKING(fd, HOST_SEND_TIMEOUT, host_connect(fd, &to)));
 }
 
 int bind(int fd, const struct sockaddr *address, socklen_t length)
@@ -128,9 +152,17 @@ static int address_of(int fd, int of_peer, struct sockaddr *address, socklen_t *
 {
     struct host_address found;
     const int32_t done = host_socket_address(fd, of_peer, &found);
-    if (done == 0)
+    if (done != 0)
+        return result(done);
+    if (found.version != 0) {
         faasm_show_address(&found, address, length);
-    return result(done);
+    } else if (address != NULL && length != NULL) {
+        // An end of a socket pair has only a family.
+        const sa_family_t family = AF_UNIX;
+        memcpy(address, &family, *length < sizeof family ? *length : sizeof family);
+        *length = sizeof family;
+    }
+    return 0;
 }
 
 int getsockname(int fd, struct sockaddr *__restrict address, socklen_t *__restrict length)
@@ -145,19 +177,31 @@ int getpeername(int fd, struct sockaddr *__restrict address, socklen_t *__restri
 
 ssize_t sendmsg(int fd, const struct msghdr *message, int flags)
 {
+    // MSG_MORE is only a hint for TCP, but UDP would have to join the datagrams.
+    if ((flags & MSG_OOB) != 0 || (message->msg_control != NULL && message->msg_controllen > 0) ||
+        ((flags & MSG_MORE) != 0 && host_socket_get(fd, HOST_PROTOCOL) == IPPROTO_UDP))
+        return refuse(EOPNOTSUPP);
     struct host_address to;
     const int has_address = message->msg_name != NULL && message->msg_namelen > 0;
     if (has_address && take_address(message->msg_name, message->msg_namelen, &to) != 0)
         return -1;
-    return result(host_send(fd, message->msg_iov, (size_t)message->msg_iovlen, flags,
-                            has_address ? &to : NULL));
+    const int32_t sent = FAASM_BLOCKING(
+        fd, HOST_SEND_TIMEOUT,
+        host_send(fd, message->msg_iov, (size_t)message->msg_iovlen, flags, has_address ? &to : NULL));
+    if (sent == -EPIPE && (flags & MSG_NOSIGNAL) == 0 && host_socket_get(fd, HOST_TYPE) == 0)
+        faasm_broken_pipe();
+    return result(sent);
 }
 
 ssize_t recvmsg(int fd, struct msghdr *message, int flags)
 {
+    // This is Linux's error if no urgent data is pending.
+    if ((flags & MSG_OOB) != 0)
+        return refuse(EINVAL);
     struct host_address from = {0};
     const int32_t length =
-        host_receive(fd, message->msg_iov, (size_t)message->msg_iovlen, flags, &from);
+        FAASM_BLOCKING(fd, HOST_RECEIVE_TIMEOUT,
+                       host_receive(fd, message->msg_iov, (size_t)message->msg_iovlen, flags, &from));
     if (length < 0)
         return result(length);
     faasm_show_address(&from, message->msg_name, &message->msg_namelen);
@@ -165,6 +209,52 @@ ssize_t recvmsg(int fd, struct msghdr *message, int flags)
     message->msg_flags = from.is_cut != 0 ? MSG_TRUNC : 0;
     return length;
 }
+
+int sendmmsg(int fd, struct mmsghdr *messages, unsigned count, unsigned flags)
+{
+    unsigned done = 0;
+    for (; done < count; ++done) {
+        const ssize_t sent = sendmsg(fd, &messages[done].msg_hdr, (int)flags);
+        if (sent < 0)
+            return done > 0 ? (int)done : -1;
+        messages[done].msg_len = (unsigned)sent;
+    }
+    return (int)done;
+}
+
+// As on Linux, the timeout is checked only after each message.
+int recvmmsg(int fd, struct mmsghdr *messages, unsigned count, unsigned flags,
+             struct timespec *timeout)
+{
+    const int64_t started = timeout != NULL ? faasm_monotonic_ns() : 0;
+    unsigned done = 0;
+    while (done < count) {
+        const ssize_t received = recvmsg(fd, &messages[done].msg_hdr, (int)flags);
+        if (received < 0)
+            return done > 0 ? (int)done : -1;
+        messages[done++].msg_len = (unsigned)received;
+        if ((flags & MSG_WAITFORONE) != 0)
+            flags |= MSG_DONTWAIT;
+        if (timeout != NULL &&
+            (faasm_monotonic_ns() - started - timeout->tv_nsec) / 1e9 >= (double)timeout->tv_sec)
+            break;
+    }
+    return (int)done;
+}
+
+struct cmsghdr *faasm_next_control_message(const struct msghdr *message,
+                                           const struct cmsghdr *header)
+{
+    char *const start = message->msg_control;
+    const size_t remaining = message->msg_controllen - (size_t)((const char *)header - start);
+    if (header->cmsg_len < sizeof *header || header->cmsg_len > remaining ||
+        CMSG_ALIGN(header->cmsg_len) + sizeof *header > remaining)
+        return NULL;
+    return (struct cmsghdr *)((char *)header + CMSG_ALIGN(header->cmsg_len));
+}
+
+// Urgent data is never delivered, so no socket is at its mark.
+int sockatmark(int fd) { return result(host_socket_get(fd, HOST_TYPE)) < 0 ? -1 : 0; }
 
 ssize_t sendto(int fd, const void *data, size_t size, int flags, const struct sockaddr *address,
                socklen_t length)
@@ -178,24 +268,25 @@ ssize_t sendto(int fd, const void *data, size_t size, int flags, const struct so
 ssize_t recvfrom(int fd, void *__restrict data, size_t size, int flags,
                  struct sockaddr *__restrict address, socklen_t *__restrict length)
 {
-    const struct iovec part = {data, size};
-    struct host_address from = {0};
-    const int32_t received = host_receive(fd, &part, 1, flags, &from);
-    if (received >= 0)
-        faasm_show_address(&from, address, length);
-    return result(received);
+    struct iovec part = {data, size};
+    struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1};
+    const int wants_address = address != NULL && length != NULL;
+    if (wants_address)
+        message.msg_name = address, message.msg_namelen = *length;
+    const ssize_t received = recvmsg(fd, &message, flags);
+    if (received >= 0 && wants_address)
+        *length = message.msg_namelen;
+    return received;
 }
 
 WEAK ssize_t send(int fd, const void *data, size_t size, int flags)
 {
-    const struct iovec part = {(void *)data, size};
-    return result(host_send(fd, &part, 1, flags, NULL));
+    return sendto(fd, data, size, flags, NULL, 0);
 }
 
 WEAK ssize_t recv(int fd, void *data, size_t size, int flags)
 {
-    const struct iovec part = {data, size};
-    return result(host_receive(fd, &part, 1, flags, NULL));
+    return recvfrom(fd, data, size, flags, NULL, NULL);
 }
 
 // The host's number of an option; 0 if there is none.
@@ -215,6 +306,9 @@ static int option_of(int level, int option)
         {IPPROTO_TCP, TCP_KEEPIDLE, HOST_KEEP_IDLE},
         {IPPROTO_TCP, TCP_KEEPINTVL, HOST_KEEP_INTERVAL},
         {IPPROTO_TCP, TCP_KEEPCNT, HOST_KEEP_COUNT},
+        {IPPROTO_TCP, TCP_USER_TIMEOUT, HOST_USER_TIMEOUT},
+        {IPPROTO_TCP, TCP_QUICKACK, HOST_QUICK_ACK},
+        {IPPROTO_TCP, TCP_CORK, HOST_CORK},
         {IPPROTO_IP, IP_TTL, HOST_HOPS},
         {IPPROTO_IPV6, IPV6_UNICAST_HOPS, HOST_HOPS},
         {IPPROTO_IPV6, IPV6_V6ONLY, HOST_ONLY_V6},
@@ -238,17 +332,45 @@ static int give(const void *value, size_t size, void *into, socklen_t *length)
     return 0;
 }
 
+static int give_int(int value, void *into, socklen_t *length)
+{
+    return give(&value, sizeof value, into, length);
+}
+
+// Reads an option of SOL_SOCKET that follows from the kind of the socket.
+static int get_fixed_option(int fd, int option, void *into, socklen_t *length)
+{
+    const int found = result(host_socket_get(fd, option == SO_TYPE ? HOST_TYPE : HOST_VERSION));
+    if (found < 0)
+        return -1;
+    switch (option) {
+    case SO_TYPE: return give_int(socket_types[found], into, length);
+    case SO_DOMAIN:
+        return give_int(found == 4 ? AF_INET : found == 6 ? AF_INET6 : AF_UNIX, into, length);
+    case SO_RCVLOWAT:
+    case SO_SNDLOWAT: return give_int(1, into, length);
+    case SO_ACCEPTCONN:
+    case SO_DEBUG:
+    case SO_DONTROUTE:
+    case SO_OOBINLINE:
+    case SO_REUSEPORT: return give_int(0, into, length);
+    case SO_PEERCRED: {
+        const struct ucred peer = found == 0 ? (struct ucred){getpid(), geteuid(), getegid()}
+                                             : (struct ucred){0, (uid_t)-1, (gid_t)-1};
+        return give(&peer, sizeof peer, into, length);
+    }
+    default: return refuse(ENOPROTOOPT);
+    }
+}
+
 WEAK int getsockopt(int fd, int level, int option, void *__restrict into,
                     socklen_t *__restrict length)
 {
-    const int is_own = level == SOL_SOCKET;
-    const int is_type = is_own && option == SO_TYPE, is_family = is_own && option == SO_DOMAIN;
-    const int is_linger = is_own && option == SO_LINGER;
-    const int number = is_type     ? HOST_PROTOCOL
-                       : is_family ? HOST_VERSION
-                       : is_linger ? HOST_DROP_AT_CLOSE
-                                   : option_of(level, option);
-    const int64_t found = number == 0 ? -ENOPROTOOPT : host_socket_get(fd, number);
+    const int is_linger = level == SOL_SOCKET && option == SO_LINGER;
+    const int number = is_linger ? HOST_DROP_AT_CLOSE : option_of(level, option);
+    if (number == 0 && level == SOL_SOCKET)
+        return get_fixed_option(fd, option, into, length);
+    const int64_t found = host_socket_get(fd, number);
     if (found < 0)
         return result(found);
     if (is_linger)
@@ -257,18 +379,16 @@ WEAK int getsockopt(int fd, int level, int option, void *__restrict into,
         const struct timeval time = {found / 1000000, found % 1000000};
         return give(&time, sizeof time, into, length);
     }
-    const int value = is_type     ? (found == IPPROTO_TCP ? SOCK_STREAM : SOCK_DGRAM)
-                      : is_family ? (found == 4 ? AF_INET : AF_INET6)
-                                  : (int)found;
-    return give(&value, sizeof value, into, length);
+    return give_int((int)found, into, length);
 }
 
 int setsockopt(int fd, int level, int option, const void *value, socklen_t length)
 {
     const int is_linger = level == SOL_SOCKET && option == SO_LINGER;
     const int number = is_linger ? HOST_DROP_AT_CLOSE : option_of(level, option);
+    // The host fails with ENOPROTOOPT, after it has checked the descriptor.
     if (number == 0 || number == HOST_ERROR || number == HOST_PROTOCOL)
-        return refuse(ENOPROTOOPT);
+        return result(host_socket_set(fd, 0, 0));
     if (is_linger) {
         // Closing never waits: what was sent goes on its way, unless the time is 0.
         const struct linger *linger = value;
@@ -281,7 +401,10 @@ int setsockopt(int fd, int level, int option, const void *value, socklen_t lengt
         const struct timeval *time = value;
         if (length < sizeof *time)
             return refuse(EINVAL);
-        return result(host_socket_set(fd, number, time->tv_sec * 1000000 + time->tv_usec));
+        if (time->tv_usec < 0 || time->tv_usec >= 1000000)
+            return refuse(EDOM);
+        const int64_t seconds = time->tv_sec < INT32_MAX ? time->tv_sec : INT32_MAX;
+        return result(host_socket_set(fd, number, seconds * 1000000 + time->tv_usec));
     }
     if (length < sizeof(int))
         return refuse(EINVAL);

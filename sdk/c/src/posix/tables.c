@@ -7,6 +7,8 @@
 #include <string.h>
 #include <sys/ioctl.h>
 
+#include "network.h"
+
 int plain_ioctl(int fd, int request, ...) __asm__("ioctl");
 
 int ioctl(int fd, int request, ...)
@@ -15,6 +17,16 @@ int ioctl(int fd, int request, ...)
     va_start(arguments, request);
     void *argument = va_arg(arguments, void *);
     va_end(arguments);
+    // The libc's FIONREAD handles pipes and files, but reports 0 for every socket.
+    const int64_t unread = request == FIONREAD ? host_socket_get(fd, HOST_READABLE_BYTES) : -ENOTSOCK;
+    if (unread >= 0) {
+        *(int *)argument = (int)unread;
+        return 0;
+    }
+    if (unread != -ENOTSOCK) {
+        errno = (int)-unread;
+        return -1;
+    }
     if (request == FIONREAD || request == FIONBIO)
         return plain_ioctl(fd, request, argument);
     if (fcntl(fd, F_GETFD) >= 0)

@@ -1,95 +1,175 @@
-// select and ppoll by poll. The libc's select refuses every set of exceptional conditions; here none ever comes.
+// poll and select. The libc's versions use WASI's poll_oneoff, which cannot report errors and hang-ups as Linux does.
 #define _GNU_SOURCE
 #include <errno.h>
-#include <limits.h>
 #include <poll.h>
-#include <stdlib.h>
+#include <string.h>
 #include <sys/select.h>
 #include <sys/time.h>
-#include <time.h>
+
+#include "../imports.h"
+#include "../interrupts.h"
 
 #define WEAK __attribute__((weak))
+#define NS_PER_SECOND INT64_C(1000000000)
+// Deadlines are nanoseconds on the monotonic clock, or one of these.
+#define NO_DEADLINE INT64_MAX
+#define IMMEDIATELY 0
 
-// A time in milliseconds, not shorter than it; -1 for none.
-static int millis(const struct timespec *time)
+// A negative timeout means none. Returns the number of entries with events, or a negated errno.
+FAASM_IMPORT("descriptor_poll")
+int32_t host_poll(struct pollfd *entries, nfds_t count, int64_t timeout_ns);
+
+static int fail(int error)
 {
-    if (time == NULL)
+    errno = error;
+    return -1;
+}
+
+static int is_valid(const struct timespec *timeout)
+{
+    return timeout == NULL ||
+           (timeout->tv_sec >= 0 && timeout->tv_nsec >= 0 && timeout->tv_nsec < NS_PER_SECOND);
+}
+
+static int64_t deadline_after(const struct timespec *timeout)
+{
+    if (timeout == NULL)
+        return NO_DEADLINE;
+    if (timeout->tv_sec == 0 && timeout->tv_nsec == 0)
+        return IMMEDIATELY;
+    // The limit prevents an overflow, and is far beyond the deadline of any call.
+    const int64_t seconds = timeout->tv_sec < INT32_MAX ? timeout->tv_sec : INT32_MAX;
+    return faasm_monotonic_ns() + seconds * NS_PER_SECOND + timeout->tv_nsec;
+}
+
+static int64_t time_until(int64_t deadline)
+{
+    if (deadline == NO_DEADLINE)
         return -1;
-    if (time->tv_sec >= INT_MAX / 1000)
-        return INT_MAX;
-    return (int)(time->tv_sec * 1000 + (time->tv_nsec + 999999) / 1000000);
+    const int64_t remaining = deadline == IMMEDIATELY ? 0 : deadline - faasm_monotonic_ns();
+    return remaining > 0 ? remaining : 0;
 }
 
-int ppoll(struct pollfd *asked, nfds_t count, const struct timespec *time, const sigset_t *mask)
+static int poll_until(struct pollfd *entries, nfds_t count, int64_t deadline)
 {
-    (void)mask;
-    return poll(asked, count, millis(time));
+    const int32_t ready =
+        FAASM_BLOCKING(-1, FAASM_NO_RESTART, host_poll(entries, count, time_until(deadline)));
+    return ready < 0 ? fail(-ready) : ready;
 }
 
-// Adds what a set asks for.
-static size_t ask(const fd_set *set, int most, short events, struct pollfd *into)
+WEAK int poll(struct pollfd *entries, nfds_t count, int timeout_ms)
 {
-    size_t count = 0;
-    for (size_t at = 0; set != NULL && at < set->__nfds; ++at)
-        if (set->__fds[at] < most)
-            into[count++] = (struct pollfd){.fd = set->__fds[at], .events = events};
-    return count;
+    const struct timespec timeout = {timeout_ms / 1000, timeout_ms % 1000 * 1000000};
+    return poll_until(entries, count, deadline_after(timeout_ms < 0 ? NULL : &timeout));
 }
 
-// Leaves in a set what came.
-static int answer(fd_set *set, const struct pollfd *came, size_t count)
+int ppoll(struct pollfd *entries, nfds_t count, const struct timespec *timeout,
+          const sigset_t *mask)
 {
-    if (set == NULL)
-        return 0;
-    FD_ZERO(set);
-    for (size_t at = 0; at < count; ++at)
-        if (came[at].revents != 0)
-            FD_SET(came[at].fd, set);
-    return (int)set->__nfds;
+    if (!is_valid(timeout))
+        return fail(EINVAL);
+    sigset_t saved;
+    faasm_begin_masked_wait(mask, &saved);
+    const int ready = poll_until(entries, count, deadline_after(timeout));
+    faasm_end_masked_wait(mask, &saved);
+    return ready;
 }
 
-WEAK int pselect(int most, fd_set *__restrict reads, fd_set *__restrict writes,
-                 fd_set *__restrict others, const struct timespec *__restrict time,
-                 const sigset_t *__restrict mask)
+// For select's three sets: the event that is requested, and the events that make a descriptor ready.
+enum { SET_COUNT = 3 };
+static const short requested_by_set[SET_COUNT] = {POLLIN, POLLOUT, POLLPRI};
+static const short ready_for_set[SET_COUNT] = {POLLIN | POLLHUP | POLLERR, POLLOUT | POLLERR,
+                                               POLLPRI};
+
+static int is_ready(const struct pollfd *entry, int set)
 {
-    (void)mask;
-    const size_t room = (reads == NULL ? 0 : reads->__nfds) + (writes == NULL ? 0 : writes->__nfds);
-    if (others != NULL)
-        FD_ZERO(others);
-    if (room == 0 && time != NULL) {
-        answer(reads, NULL, 0);
-        answer(writes, NULL, 0);
-        return nanosleep(time, NULL);
+    return (entry->events & requested_by_set[set]) != 0 &&
+           (entry->revents & ready_for_set[set]) != 0;
+}
+
+// Polls until a descriptor is ready for one of its sets. Returns the result of select.
+static int poll_for_sets(struct pollfd *entries, nfds_t count, int64_t deadline)
+{
+    for (;;) {
+        const int reported = poll_until(entries, count, deadline);
+        if (reported <= 0)
+            return reported;
+        int total = 0;
+        for (struct pollfd *entry = entries; entry < entries + count; ++entry) {
+            if ((entry->revents & POLLNVAL) != 0)
+                return fail(EBADF);
+            for (int set = 0; set < SET_COUNT; ++set)
+                total += is_ready(entry, set);
+        }
+        if (total > 0)
+            return total;
+        // poll reports every hang-up and error, but select ignores those that no set asks for.
+        for (struct pollfd *entry = entries; entry < entries + count; ++entry)
+            if (entry->revents != 0)
+                *entry = (struct pollfd){.fd = -1};
     }
-    struct pollfd *asked = calloc(room + 1, sizeof *asked);
-    if (asked == NULL) {
-        errno = ENOMEM;
-        return -1;
-    }
-    const size_t first = ask(reads, most, POLLIN, asked);
-    const size_t second = ask(writes, most, POLLOUT, asked + first);
-    int count = poll(asked, first + second, millis(time));
-    for (size_t at = 0; count > 0 && at < first + second; ++at) {
-        if ((asked[at].revents & POLLNVAL) != 0) {
-            errno = EBADF;
-            count = -1;
+}
+
+// The libc's fd_set is a list of descriptors. The sets are unchanged after a failure.
+static int select_until(int limit, fd_set *const sets[SET_COUNT], int64_t deadline)
+{
+    if (limit < 0)
+        return fail(EINVAL);
+    limit = limit < FD_SETSIZE ? limit : FD_SETSIZE;
+    struct pollfd entries[limit + 1];
+    memset(entries, 0, sizeof entries);
+    for (int set = 0; set < SET_COUNT; ++set) {
+        for (size_t index = 0; sets[set] != NULL && index < sets[set]->__nfds; ++index) {
+            const int fd = sets[set]->__fds[index];
+            if (fd >= 0 && fd < limit)
+                entries[fd].events |= requested_by_set[set];
         }
     }
-    if (count >= 0)
-        count = answer(reads, asked, first) + answer(writes, asked + first, second);
-    free(asked);
-    return count;
+    nfds_t count = 0;
+    for (int fd = 0; fd < limit; ++fd)
+        if (entries[fd].events != 0)
+            entries[count++] = (struct pollfd){.fd = fd, .events = entries[fd].events};
+
+    const int total = poll_for_sets(entries, count, deadline);
+    for (int set = 0; total >= 0 && set < SET_COUNT; ++set) {
+        if (sets[set] == NULL)
+            continue;
+        FD_ZERO(sets[set]);
+        for (nfds_t index = 0; index < count; ++index)
+            if (is_ready(&entries[index], set))
+                FD_SET(entries[index].fd, sets[set]);
+    }
+    return total;
 }
 
-WEAK int select(int most, fd_set *__restrict reads, fd_set *__restrict writes,
-                fd_set *__restrict others, struct timeval *__restrict time)
+WEAK int pselect(int limit, fd_set *__restrict reads, fd_set *__restrict writes,
+                 fd_set *__restrict exceptions, const struct timespec *__restrict timeout,
+                 const sigset_t *__restrict mask)
 {
-    if (time == NULL)
-        return pselect(most, reads, writes, others, NULL, NULL);
-    if (time->tv_sec < 0 || time->tv_usec < 0 || time->tv_usec >= 1000000) {
-        errno = EINVAL;
-        return -1;
-    }
-    const struct timespec exact = {time->tv_sec, (long)time->tv_usec * 1000};
-    return pselect(most, reads, writes, others, &exact, NULL);
+    if (!is_valid(timeout))
+        return fail(EINVAL);
+    fd_set *const sets[SET_COUNT] = {reads, writes, exceptions};
+    sigset_t saved;
+    faasm_begin_masked_wait(mask, &saved);
+    const int total = select_until(limit, sets, deadline_after(timeout));
+    faasm_end_masked_wait(mask, &saved);
+    return total;
+}
+
+// As on Linux, the timeout may have more than a million microseconds, and is updated to the time that remains.
+WEAK int select(int limit, fd_set *__restrict reads, fd_set *__restrict writes,
+                fd_set *__restrict exceptions, struct timeval *__restrict timeout)
+{
+    fd_set *const sets[SET_COUNT] = {reads, writes, exceptions};
+    if (timeout == NULL)
+        return select_until(limit, sets, NO_DEADLINE);
+    if (timeout->tv_sec < 0 || timeout->tv_usec < 0)
+        return fail(EINVAL);
+    const struct timespec duration = {timeout->tv_sec + timeout->tv_usec / 1000000,
+                                      (long)(timeout->tv_usec % 1000000) * 1000};
+    const int64_t deadline = deadline_after(&duration);
+    const int total = select_until(limit, sets, deadline);
+    const int64_t remaining = time_until(deadline);
+    *timeout = (struct timeval){remaining / NS_PER_SECOND, remaining % NS_PER_SECOND / 1000};
+    return total;
 }

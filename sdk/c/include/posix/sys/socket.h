@@ -36,6 +36,19 @@
 #define SO_RCVTIMEO 66
 #define SO_SNDTIMEO 67
 #endif
+#ifndef SO_ACCEPTCONN
+#define SO_ACCEPTCONN 30
+#endif
+#define SO_DEBUG 1
+#define SO_DONTROUTE 5
+#define SO_OOBINLINE 10
+#define SO_PEERCRED 17
+#define SO_RCVLOWAT 18
+#define SO_SNDLOWAT 19
+#ifndef SOL_IP
+#define SOL_IP 0
+#define SOL_IPV6 41
+#endif
 #ifndef MSG_NOSIGNAL
 #define MSG_DONTWAIT 0x0040
 #define MSG_NOSIGNAL 0x4000
@@ -46,6 +59,12 @@
 #ifndef MSG_CTRUNC
 #define MSG_CTRUNC 0x0008
 #endif
+#define MSG_DONTROUTE 0x0004
+#define MSG_OOB 0x0010
+#define MSG_EOR 0x0080
+#define MSG_MORE 0x8000
+#define MSG_WAITFORONE 0x10000
+#define MSG_CMSG_CLOEXEC 0x40000000
 #ifndef PF_UNSPEC
 #define PF_UNSPEC AF_UNSPEC
 #endif
@@ -63,11 +82,30 @@
 #ifndef SOCK_RAW
 #define SOCK_RAW 3
 #endif
+#define SOCK_SEQPACKET 7
+
+// Control messages can be built and parsed, but sendmsg rejects them and recvmsg returns none.
+struct cmsghdr {
+    socklen_t cmsg_len;
+    int cmsg_level;
+    int cmsg_type;
+};
+#define SCM_RIGHTS 1
+#define CMSG_ALIGN(size) (((size) + sizeof(size_t) - 1) & ~(sizeof(size_t) - 1))
+#define CMSG_LEN(size) (sizeof(struct cmsghdr) + (size))
+#define CMSG_SPACE(size) CMSG_LEN(CMSG_ALIGN(size))
+#define CMSG_DATA(header) ((unsigned char *)((struct cmsghdr *)(header) + 1))
+#define CMSG_FIRSTHDR(message) \
+    ((struct cmsghdr *)((message)->msg_controllen >= CMSG_LEN(0) ? (message)->msg_control : 0))
+#define CMSG_NXTHDR(message, header) faasm_next_control_message(message, header)
 
 #ifdef __cplusplus
 extern "C" {
 #endif
 
+struct cmsghdr *faasm_next_control_message(const struct msghdr *message,
+                                           const struct cmsghdr *header);
+int sockatmark(int fd);
 int socket(int family, int type, int protocol);
 int socketpair(int family, int type, int protocol, int ends[2]);
 int connect(int fd, const struct sockaddr *address, socklen_t length);
