@@ -36,7 +36,8 @@ int gethostbyaddr_r(const void *address, socklen_t length, int family, struct ho
 struct hostent *gethostent(void);
 void sethostent(int stay_open);
 void endhostent(void);
-extern __thread int h_errno;
+int *__h_errno_location(void);
+#define h_errno (*__h_errno_location())
 const char *hstrerror(int error);
 void herror(const char *message);
 

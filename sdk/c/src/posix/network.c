@@ -14,7 +14,12 @@
 #define MOST 64
 #define WEAK __attribute__((weak))
 
+// Objects that were compiled with earlier headers refer to the variable itself.
+#undef h_errno
 _Thread_local int h_errno;
+
+int *__h_errno_location(void) { return &h_errno; }
+
 const struct in6_addr in6addr_any = IN6ADDR_ANY_INIT;
 const struct in6_addr in6addr_loopback = IN6ADDR_LOOPBACK_INIT;
 
