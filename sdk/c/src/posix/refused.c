@@ -84,8 +84,7 @@ REFUSED(mq_send, mqd_t, const char *, size_t, unsigned)
 FAILS(-1, ENOSYS, ssize_t, mq_receive, mqd_t, char *, size_t, unsigned *)
 REFUSED(mincore, void *, size_t, unsigned char *)
 
-// Pairs of sockets, and the machine's interfaces.
-__attribute__((weak)) REFUSED(socketpair, int, int, int, int *)
+// The machine's interfaces.
 REFUSED(getifaddrs, struct ifaddrs **)
 void freeifaddrs(struct ifaddrs *) {}
 FAILS(0, ENODEV, unsigned, if_nametoindex, const char *)

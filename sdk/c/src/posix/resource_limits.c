@@ -7,6 +7,7 @@
 #include <ulimit.h>
 #include <unistd.h>
 
+#include "../imports.h"
 #include "../locked.h"
 #include "errors.h"
 
@@ -14,6 +15,8 @@
 #define MAX_DESCRIPTORS 1024
 // The unit of ulimit.
 #define BLOCK_SIZE 512
+
+FAASM_IMPORT("descriptor_limit") int32_t host_descriptor_limit(uint32_t limit);
 
 // Linkers before LLVM 16 do not define these.
 extern char __stack_low __attribute__((weak)), __stack_high __attribute__((weak));
@@ -60,6 +63,8 @@ int setrlimit(int resource, const struct rlimit *limit)
         return fail_with(EINVAL);
     if (limit->rlim_max > current.rlim_max)
         return fail_with(EPERM);
+    if (resource == RLIMIT_NOFILE && status_of(-host_descriptor_limit((uint32_t)limit->rlim_cur)) != 0)
+        return -1;
     limits[resource].limit = *limit;
     limits[resource].is_set = true;
     return 0;

@@ -25,6 +25,14 @@ static void limits(void)
     SHOW_CALL(getrlimit(RLIM_NLIMITS, &limit));
     SHOW_CALL(prlimit(0, RLIMIT_NOFILE, &(struct rlimit){20, 100}, &limit));
     SHOW(sysconf(_SC_OPEN_MAX));
+    int last = -1;
+    for (int fd; (fd = open(".", O_RDONLY)) >= 0;)
+        last = fd;
+    SHOW_ERROR(errno);
+    SHOW(last);
+    SHOW_CALL(dup2(0, 20));
+    SHOW_CALL(setrlimit(RLIMIT_NOFILE, &(struct rlimit){100, 100}));
+    SHOW(dup(0));
 }
 
 static void configuration(void)
