@@ -111,6 +111,18 @@ fn formats_for_a_64_bit_long_print_what_they_do_on_linux() {
 }
 
 #[test]
+fn a_64_bit_buffer_that_is_sent_as_mpi_long_arrives_whole() {
+    let main = "#include <mpi.h>\n#include <stdint.h>\n#include <stdio.h>\n\
+                #define CHECK(call) if (call) return 1\n\
+                int main(void) { int64_t sent = 5000000000, sum = 0; MPI_Init(0, 0);\n\
+                CHECK(MPI_Allreduce(&sent, &sum, 1, MPI_LONG, MPI_SUM, MPI_COMM_WORLD));\n\
+                printf(\"%ld\", sum); MPI_Finalize(); }\n";
+    let build = Build::with(&[("main.c", main)]);
+    assert_eq!(build.shell("cc --mpi main.c"), "");
+    assert_eq!(build.run().1, "5000000000");
+}
+
+#[test]
 fn a_program_may_replace_a_function_of_the_libc_but_not_define_one_twice() {
     if !has_full_toolchain() {
         return;

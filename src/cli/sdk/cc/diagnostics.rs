@@ -40,7 +40,8 @@ pub struct SourceLocation {
     pub offset: usize,
 }
 
-/// The start of a range, and the location after its end.
+/// The start of a range, and the location after its end. Of the latter, only the line and column
+/// are exact.
 pub type SourceRange = (SourceLocation, SourceLocation);
 
 /// Runs clang and returns its output and its diagnostics, which pass through `file`.

@@ -101,13 +101,16 @@ pub fn corrected_files(diagnostics: &[Diagnostic]) -> BTreeMap<PathBuf, Vec<u8>>
 
 /// Returns `None` if no correction applies.
 fn apply(text: &[u8], corrections: &[(&SourceRange, Correction<'_>)]) -> Option<Vec<u8>> {
-    let lines: Vec<_> = memchr::memchr_iter(b'\n', text).collect();
-    let is_real = |location: &SourceLocation| {
-        lines.partition_point(|end| *end < location.offset) + 1 == location.line
+    let line_ends = memchr::memchr_iter(b'\n', text);
+    let line_starts: Vec<_> = std::iter::once(0).chain(line_ends.map(|end| end + 1)).collect();
+    let offset = |location: &SourceLocation| {
+        Some(line_starts.get(location.line.checked_sub(1)?)? + location.column.checked_sub(1)?)
     };
     let mut edits = BTreeSet::new();
     for ((start, end), correction) in corrections {
-        let Some(old) = text.get(start.offset..end.offset).filter(|_| is_real(start)) else {
+        // The offsets differ if a `#line` directive applies.
+        let end = offset(end).filter(|_| offset(start) == Some(start.offset));
+        let Some((end, old)) = end.and_then(|end| Some((end, text.get(start.offset..end)?))) else {
             continue;
         };
         match *correction {
@@ -118,7 +121,7 @@ fn apply(text: &[u8], corrections: &[(&SourceRange, Correction<'_>)]) -> Option<
                 let has_modifier = |text| !length_modifier(text).is_empty();
                 let pair = [old, new.as_bytes()];
                 if pair.into_iter().all(is_integer) && pair.into_iter().any(has_modifier) {
-                    edits.insert((start.offset, end.offset, new));
+                    edits.insert((start.offset, end, new));
                 }
             }
             // If the datatype is in the arguments of a macro, the range covers the whole macro.
@@ -196,7 +199,10 @@ mod tests {
     use super::*;
 
     fn range(text: &str, part: &str, line: usize) -> SourceRange {
-        let at = |offset| SourceLocation { line, offset, ..SourceLocation::default() };
+        let at = |offset: usize| {
+            let column = offset - text[..offset].rfind('\n').map_or(0, |end| end + 1) + 1;
+            SourceLocation { line, column, offset, ..SourceLocation::default() }
+        };
         let start = text.find(part).unwrap();
         (at(start), at(start + part.len()))
     }
