@@ -234,6 +234,13 @@ fn two_thousand_chained_calls_are_right_while_nodes_are_killed() {
                 });
                 cluster.kill(victim);
                 cluster.restart();
+                // Two elections in a row can outlast the coordinator's session, so it gets time to
+                // renew the session before the next kill.
+                assert_rejoined(&cluster, victim);
+                let before = ended.load(Ordering::SeqCst);
+                wait_for("two more call trees complete", 2 * PATIENCE, || {
+                    (ended.load(Ordering::SeqCst) >= before + 2).then_some(())
+                });
             }
         });
         let killed = killing.join();
