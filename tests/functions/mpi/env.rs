@@ -53,9 +53,8 @@ fn programs_find_more_of_what_they_know() {
     let outcome = node.run("mpi/port_signals", 1, &["handled"]).remove(0);
     let log = String::from_utf8_lossy(&outcome.log);
     assert!(outcome.result == Ok(0) && log.contains("SIGABRT is 6"), "{log}");
-    for how in ["abort", "term"] {
-        assert!(node.run("mpi/port_signals", 1, &[how]).remove(0).result.is_err(), "{how}");
-    }
+    assert!(node.run("mpi/port_signals", 1, &["abort"]).remove(0).result.is_err());
+    assert_eq!(node.run("mpi/port_signals", 1, &["term"]).remove(0).result, Ok(128 + 15));
 }
 
 /// Parts of it go back to the node, and past the limit there is none.

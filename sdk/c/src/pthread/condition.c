@@ -3,6 +3,7 @@
 #define _GNU_SOURCE
 #include <sched.h>
 
+#include "../posix/clocks.h"
 #include "locks.h"
 
 // Bits of a waiter's state. CLAIMED: it is out of the queue, and about to be woken. LEAVING: it gave up first.
@@ -86,7 +87,7 @@ static void enqueue(struct Condition *condition, struct Waiter *waiter)
 static int give_up(struct Condition *condition, struct Waiter *self)
 {
     if (!decide(self, LEAVING)) {
-        await_wake(self, NEVER, __faasm_wait);
+        await_wake(self, NEVER, __faasm_wait_uninterruptibly);
         return 0;
     }
     lock(&condition->lock);
@@ -142,11 +143,41 @@ int pthread_cond_signal(pthread_cond_t *condition) { return signal_some((struct 
 
 int pthread_cond_broadcast(pthread_cond_t *condition) { return signal_some((struct Condition *)condition, INT_MAX); }
 
+struct ConditionWait {
+    struct Condition *condition;
+    pthread_mutex_t *mutex;
+    struct Waiter *waiter;
+};
+
+// Cleanup handlers expect to hold the mutex, so not even an asynchronous cancellation interrupts this.
+static int relock(pthread_mutex_t *mutex)
+{
+    const int state = __faasm_self->cancel_state;
+    __faasm_self->cancel_state = PTHREAD_CANCEL_DISABLE;
+    const int error = pthread_mutex_lock(mutex);
+    __faasm_self->cancel_state = state;
+    return error;
+}
+
+// Runs if the thread exits from a signal handler during the wait.
+static void abandon_condition(void *argument)
+{
+    const struct ConditionWait *const wait = argument;
+    if (!give_up(wait->condition, wait->waiter))
+        signal_some(wait->condition, 1);
+    relock(wait->mutex);
+}
+
 int pthread_cond_clockwait(pthread_cond_t *__restrict given, pthread_mutex_t *__restrict mutex, clockid_t clock,
                            const struct timespec *__restrict until)
 {
     struct Condition *const condition = (struct Condition *)given;
     struct Waiter self = {0};
+    clock = __faasm_base_clock(clock);
+    if (clock != CLOCK_REALTIME && clock != CLOCK_MONOTONIC)
+        return EINVAL;
+    if (until != NULL && (until->tv_nsec < 0 || until->tv_nsec >= NS_PER_SECOND))
+        return EINVAL;
     pthread_testcancel();
     enqueue(condition, &self);
     int error = pthread_mutex_unlock(mutex);
@@ -155,11 +186,14 @@ int pthread_cond_clockwait(pthread_cond_t *__restrict given, pthread_mutex_t *__
             signal_some(condition, 1);
         return error;
     }
+    struct ConditionWait wait = {condition, mutex, &self};
+    pthread_cleanup_push(abandon_condition, &wait);
     error = await_wake(&self, (struct Deadline){clock, until}, __faasm_wait_cancellable);
+    pthread_cleanup_pop(0);
     // No signal is lost with a thread that was cancelled: that ends at its next cancellation point then.
     if (error != 0 && !give_up(condition, &self))
         error = 0;
-    const int locked = pthread_mutex_lock(mutex);
+    const int locked = relock(mutex);
     if (error == ECANCELED)
         pthread_exit(PTHREAD_CANCELED);
     return locked != 0 ? locked : error;
@@ -189,6 +223,32 @@ int pthread_barrier_init(pthread_barrier_t *__restrict barrier, const pthread_ba
 
 int pthread_barrier_destroy(pthread_barrier_t *barrier) { return ((struct Barrier *)barrier)->arrived == 0 ? 0 : EBUSY; }
 
+struct BarrierWait {
+    struct Barrier *barrier;
+    struct Waiter *waiter;
+};
+
+// Runs if the thread is cancelled asynchronously, or exits from a signal handler, during the wait.
+static void abandon_barrier(void *argument)
+{
+    const struct BarrierWait *const wait = argument;
+    struct Barrier *const barrier = wait->barrier;
+    if (wait->waiter->state & WOKEN)
+        return;
+    lock(&barrier->lock);
+    struct Waiter **link = &barrier->waiters;
+    while (*link != NULL && *link != wait->waiter)
+        link = &(*link)->next;
+    const int is_queued = *link != NULL;
+    if (is_queued) {
+        *link = wait->waiter->next;
+        barrier->arrived--;
+    }
+    unlock(&barrier->lock);
+    if (!is_queued)
+        await_wake(wait->waiter, NEVER, __faasm_wait_uninterruptibly);
+}
+
 int pthread_barrier_wait(pthread_barrier_t *given)
 {
     struct Barrier *const barrier = (struct Barrier *)given;
@@ -199,8 +259,14 @@ int pthread_barrier_wait(pthread_barrier_t *given)
     if (is_last)
         barrier->arrived = 0;
     unlock(&barrier->lock);
-    if (!is_last)
-        return await_wake(&self, NEVER, __faasm_wait);
-    wake_all(self.next);
-    return PTHREAD_BARRIER_SERIAL_THREAD;
+    if (is_last) {
+        wake_all(self.next);
+        return PTHREAD_BARRIER_SERIAL_THREAD;
+    }
+    struct BarrierWait wait = {barrier, &self};
+    int error;
+    pthread_cleanup_push(abandon_barrier, &wait);
+    error = await_wake(&self, NEVER, __faasm_wait);
+    pthread_cleanup_pop(error != 0);
+    return error;
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "../imports.h"
+#include "../posix/clocks.h"
 #include "thread.h"
 
 // Each is there only if the program uses what it is for.
@@ -10,10 +11,12 @@ WEAK void __faasm_destroy_thread_locals(void);
 WEAK void __faasm_destroy_keys(void);
 WEAK void __faasm_abandon_mutexes(void);
 WEAK void __faasm_empty_cache(void);
+#pragma weak __faasm_disable_signals
+#pragma weak __faasm_release_streams
+#pragma weak faasm_stop_waiting
 
 static void destroy_what_it_has(pthread_t self)
 {
-    __faasm_check_stack();
     self->cancel_state = PTHREAD_CANCEL_DISABLE;
     if (__faasm_destroy_thread_locals != NULL)
         __faasm_destroy_thread_locals();
@@ -26,6 +29,8 @@ static void destroy_what_it_has(pthread_t self)
         __faasm_abandon_mutexes();
     if (--__faasm_threads == 0)
         exit(0);
+    if (__faasm_disable_signals != NULL)
+        __faasm_disable_signals();
     if (__faasm_empty_cache != NULL)
         __faasm_empty_cache();
 }
@@ -46,6 +51,10 @@ void pthread_exit(void *result)
     const pthread_t self = __faasm_self;
     self->result = result;
     self->cancel_state = PTHREAD_CANCEL_DISABLE;
+    if (faasm_stop_waiting != NULL)
+        faasm_stop_waiting();
+    if (result == PTHREAD_CANCELED && __faasm_release_streams != NULL)
+        __faasm_release_streams();
     while (self->cleanups != NULL)
         _pthread_cleanup_pop(self->cleanups, 1);
     __faasm_end(self);
@@ -66,23 +75,43 @@ static int await_end(pthread_t thread, struct Deadline until, int (*wait)(atomic
     return 0;
 }
 
-int pthread_timedjoin_np(pthread_t thread, void **result, const struct timespec *until)
+static void abandon_join(void *thread)
 {
-    if (thread == __faasm_self)
-        return EDEADLK;
-    if ((thread->state & DETACHED) || (atomic_fetch_or(&thread->state, JOINED) & JOINED))
+    __faasm_self->joins = NULL;
+    ((pthread_t)thread)->state &= ~JOINED;
+}
+
+int pthread_clockjoin_np(pthread_t thread, void **result, clockid_t clock, const struct timespec *until)
+{
+    clock = __faasm_base_clock(clock);
+    if (clock != CLOCK_REALTIME && clock != CLOCK_MONOTONIC)
         return EINVAL;
-    const int error = await_end(thread, (struct Deadline){CLOCK_REALTIME, until}, __faasm_wait_cancellable);
-    if (error != 0) {
-        thread->state &= ~JOINED;
-        if (error == ECANCELED)
-            pthread_exit(PTHREAD_CANCELED);
+    if (thread->state & DETACHED)
+        return EINVAL;
+    if (thread == __faasm_self || thread->joins == __faasm_self)
+        return EDEADLK;
+    const int state = atomic_fetch_or(&thread->state, JOINED);
+    if (state & JOINED)
+        return state & ENDED ? ESRCH : EINVAL;
+    int error;
+    __faasm_self->joins = thread;
+    pthread_cleanup_push(abandon_join, thread);
+    error = await_end(thread, (struct Deadline){clock, until}, __faasm_wait_cancellable);
+    pthread_cleanup_pop(error != 0);
+    if (error == ECANCELED)
+        pthread_exit(PTHREAD_CANCELED);
+    if (error != 0)
         return error;
-    }
+    __faasm_self->joins = NULL;
     if (result != NULL)
         *result = thread->result;
     __faasm_release(thread);
     return 0;
+}
+
+int pthread_timedjoin_np(pthread_t thread, void **result, const struct timespec *until)
+{
+    return pthread_clockjoin_np(thread, result, CLOCK_REALTIME, until);
 }
 
 int pthread_join(pthread_t thread, void **result) { return pthread_timedjoin_np(thread, result, NULL); }
@@ -94,11 +123,14 @@ int pthread_tryjoin_np(pthread_t thread, void **result)
 
 int pthread_detach(pthread_t thread)
 {
+    // A thread that is being joined is released by its joiner.
+    if (thread->state & JOINED)
+        return thread->state & ENDED ? ESRCH : 0;
     const int state = atomic_fetch_or(&thread->state, DETACHED);
     if (state & DETACHED)
         return EINVAL;
     if (state & ENDING) {
-        await_end(thread, NEVER, __faasm_wait);
+        await_end(thread, NEVER, __faasm_wait_uninterruptibly);
         __faasm_release(thread);
     }
     return 0;

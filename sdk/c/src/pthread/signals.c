@@ -1,51 +1,41 @@
-// Signals between threads. A thread takes one that was sent to it when it is at a cancellation point that waits.
-#include "../posix/signals.h"
-
+// The signal state of threads, and signals that are sent to a thread.
+#define _GNU_SOURCE
 #include "thread.h"
 
-int __faasm_handle_signals(void);
+struct ThreadSignals *faasm_own_signals(void) { return &__faasm_self->signals; }
 
-// Counts the signals that were left for whichever thread takes them.
-static atomic_int arrivals;
-
-int pthread_kill(pthread_t thread, int number)
+void __faasm_enable_signals(pthread_t thread)
 {
-    sigset_t set = 0;
-    if (number == 0)
-        return 0;
-    if (sigaddset(&set, number) != 0)
-        return EINVAL;
-    if (thread == __faasm_self)
-        return raise(number);
-    thread->signals |= set;
-    __faasm_interrupt(thread);
-    return 0;
+    faasm_lock_signals();
+    if (thread->signals.listing == THREAD_UNLISTED)
+        faasm_list_thread(&thread->signals, thread->first_mask);
+    faasm_unlock_signals();
 }
 
-int __faasm_handle_signals(void) { return faasm_receive_signals(atomic_exchange(&__faasm_self->signals, 0)); }
+// Other threads do this when they set their first mask, or when they are sent a signal before that.
+__attribute__((constructor(2))) static void enable_main_thread(void) { __faasm_enable_signals(__faasm_self); }
 
-void faasm_announce_signal(void)
+void __faasm_disable_signals(void)
 {
-    arrivals++;
-    wake(&arrivals, INT_MAX);
+    // Linux would have delivered these already.
+    faasm_poll_interrupts();
+    faasm_lock_signals();
+    if (faasm_own_signals()->listing == THREAD_LISTED)
+        faasm_unlist_thread(faasm_own_signals());
+    faasm_unlock_signals();
 }
 
-int faasm_await_signal(int (*take)(const sigset_t *), const sigset_t *set, const struct timespec *within)
+static int send_to(pthread_t thread, int number, int code, union sigval value)
 {
-    struct timespec end;
-    if (within != NULL)
-        end = __faasm_time_after(within);
-    for (;;) {
-        const int seen = arrivals, number = take(set);
-        if (number != 0)
-            return number;
-        const struct Deadline until = {CLOCK_MONOTONIC, within != NULL ? &end : NULL};
-        const int error = __faasm_wait_cancellable(&arrivals, seen, until);
-        if (error == ECANCELED)
-            pthread_exit(PTHREAD_CANCELED);
-        if (error != 0) {
-            errno = error == ETIMEDOUT ? EAGAIN : error;
-            return -1;
-        }
-    }
+    if ((thread->state & ENDED) && (thread->state & JOINED))
+        return ESRCH;
+    __faasm_enable_signals(thread);
+    return faasm_send_signal(&thread->signals, number, code, value);
+}
+
+int pthread_kill(pthread_t thread, int number) { return send_to(thread, number, SI_TKILL, (union sigval){0}); }
+
+int pthread_sigqueue(pthread_t thread, int number, const union sigval value)
+{
+    return send_to(thread, number, SI_QUEUE, value);
 }

@@ -10,6 +10,8 @@
 #include <stdint.h>
 #include <time.h>
 
+#include "../posix/signals.h"
+
 #define WEAK __attribute__((weak))
 #define INLINE static inline __attribute__((always_inline))
 // The longest name of a thread, with its NUL, as on Linux.
@@ -41,11 +43,11 @@ struct __pthread {
 
     atomic_int is_cancelled;
     int cancel_state, cancel_type;
-    // The mask that it begins with, and the signals that others have sent to it.
+    // The signal mask that it inherits.
     sigset_t first_mask;
-    _Atomic sigset_t signals;
-    // The word at which it waits while a cancel or a signal would end that.
-    atomic_int *_Atomic waits_at;
+    struct ThreadSignals signals;
+    // The thread that it is joining, if any.
+    _Atomic pthread_t joins;
 };
 
 extern _Thread_local pthread_t __faasm_self;
@@ -59,33 +61,45 @@ struct Deadline {
 };
 #define NEVER ((struct Deadline){.time = NULL})
 
-// The time of CLOCK_MONOTONIC so long from now.
-struct timespec __faasm_time_after(const struct timespec *time);
 // Waits while a word has this value, and may return earlier. 0, ETIMEDOUT, or EINVAL for what is no time.
+// It runs signal handlers, and does not return if the thread is cancelled asynchronously.
 int __faasm_wait(atomic_int *word, int value, struct Deadline until);
-// The same at a cancellation point: ECANCELED if the thread is to end, EINTR if it has handled a signal.
+// The same at a cancellation point: ECANCELED if the thread is to end, EINTR if a handler interrupts the call.
 int __faasm_wait_cancellable(atomic_int *word, int value, struct Deadline until);
-// Ends such a wait of a thread, after it was cancelled or sent a signal.
-void __faasm_interrupt(pthread_t thread);
 // Looks for a few microseconds whether a word loses this value, if another thread can be running; whether it has.
 int __faasm_spin(atomic_int *word, int value);
-// Ends the program if this thread has overflowed its stack.
-void __faasm_check_stack(void);
 
 // The word may have been freed by now: who waits at its place then only looks once more.
 INLINE void wake(atomic_int *word, int count) { __builtin_wasm_memory_atomic_notify((int *)word, (unsigned)count); }
+
+// Ends a thread's current or next wait, after it was cancelled or sent a signal.
+INLINE void __faasm_interrupt(struct ThreadSignals *thread)
+{
+    if (!atomic_exchange(&thread->flag, 1))
+        wake(&thread->flag, 1);
+}
 
 // A lock is a word with one of these.
 enum { FREE, HELD, WANTED };
 
 int __faasm_lock_slowly(atomic_int *word, struct Deadline until);
 
+// The SDK's own locks and handshakes use these, which run no handlers and act on no cancellation.
+#ifdef FAASM_OWN_THREADS
+int __faasm_wait_uninterruptibly(atomic_int *word, int value, struct Deadline until);
+void __faasm_lock_uninterruptibly(atomic_int *word);
+#else
+// With one thread, neither ever has to wait.
+#define __faasm_wait_uninterruptibly __faasm_wait
+#define __faasm_lock_uninterruptibly(word) __builtin_trap()
+#endif
+
 INLINE int try_lock(atomic_int *word) { return atomic_compare_exchange_strong(word, &(int){FREE}, HELD); }
 
 INLINE void lock(atomic_int *word)
 {
     if (!try_lock(word))
-        __faasm_lock_slowly(word, NEVER);
+        __faasm_lock_uninterruptibly(word);
 }
 
 INLINE void unlock(atomic_int *word)
@@ -112,5 +126,11 @@ pthread_t __faasm_allocate(const struct Attributes *asked);
 void __faasm_release(pthread_t thread);
 // All that a thread does once it has its result.
 void __faasm_end(pthread_t self);
+// Makes a thread a receiver of signals, unless it is one already or has exited.
+void __faasm_enable_signals(pthread_t thread);
+// From now on, signals go to other threads than the calling one.
+void __faasm_disable_signals(void);
+// Unlocks the streams that the calling thread was using when it was cancelled.
+void __faasm_release_streams(void);
 
 #endif

@@ -1,80 +1,96 @@
 // How threads wait: by WebAssembly's instructions for that, at which the host lets another thread run.
-#include <sched.h>
-
 #include "../imports.h"
+#include "../posix/clocks.h"
 #include "thread.h"
 
-#define BILLION 1000000000
+// These exist only in programs that use signals, timers or pthread_cancel.
+#pragma weak faasm_begin_wait
+#pragma weak faasm_end_wait
+#pragma weak faasm_run_handlers
+
 // Two or three microseconds: about what it costs to sleep and be woken.
 #define LOOKS 4000
 // A lock that was lost to others so often after it became free is waited for asleep.
 #define LOCK_TRIES 4
+// A result of memory.atomic.wait32.
+#define TIMED_OUT 2
 
-// Only in programs that use signals. Calls the handlers of those that were sent to this thread; whether there were any.
-WEAK int __faasm_handle_signals(void);
+// Like memory.atomic.wait32, but also returns when the thread is interrupted, and may then have consumed a wake-up.
+FAASM_IMPORT("futex_wait") int host_futex_wait(atomic_int *word, int value, int64_t ns);
 
-// Nanoseconds until a deadline, 0 if it has passed, -1 for never.
-static int64_t time_left(struct Deadline until)
+// Sets the nanoseconds until a deadline, or NO_LIMIT. Returns 0, ETIMEDOUT or EINVAL.
+static int time_left(struct Deadline until, int64_t *left)
 {
-    struct timespec now;
-    if (until.time == NULL || clock_gettime(until.clock, &now) != 0)
-        return -1;
-    if (until.time->tv_sec < now.tv_sec)
+    *left = NO_LIMIT;
+    if (until.time == NULL)
         return 0;
-    const int64_t seconds = until.time->tv_sec - now.tv_sec;
-    if (seconds >= INT64_MAX / BILLION / 2)
-        return -1;
-    const int64_t left = seconds * BILLION + until.time->tv_nsec - now.tv_nsec;
-    return left > 0 ? left : 0;
+    if (until.time->tv_nsec < 0 || until.time->tv_nsec >= NS_PER_SECOND)
+        return EINVAL;
+    *left = time_to_ns(until.time) - faasm_clock_ns(__faasm_base_clock(until.clock));
+    return *left > 0 ? 0 : ETIMEDOUT;
 }
 
-struct timespec __faasm_time_after(const struct timespec *time)
+int __faasm_wait_uninterruptibly(atomic_int *word, int value, struct Deadline until)
 {
-    struct timespec end;
-    clock_gettime(CLOCK_MONOTONIC, &end);
-    end.tv_nsec += time->tv_nsec;
-    end.tv_sec += (time->tv_sec < INT32_MAX ? time->tv_sec : INT32_MAX) + end.tv_nsec / BILLION;
-    end.tv_nsec %= BILLION;
-    return end;
+    int64_t left;
+    const int error = time_left(until, &left);
+    // Whether the time is up its own clock says, when the caller comes again.
+    if (error == 0)
+        __builtin_wasm_memory_atomic_wait32((int *)word, value, left);
+    return error;
+}
+
+static int is_to_end(void)
+{
+    // Either pthread_cancel sees that cancellation has been enabled, or this thread sees the request.
+    atomic_thread_fence(memory_order_seq_cst);
+    return __faasm_self->cancel_state == PTHREAD_CANCEL_ENABLE && __faasm_self->is_cancelled;
+}
+
+static int wait_interruptibly(atomic_int *word, int value, struct Deadline until, int is_cancellation_point)
+{
+    if (faasm_begin_wait == NULL)
+        return __faasm_wait_uninterruptibly(word, value, until);
+    if (is_cancellation_point && is_to_end())
+        return ECANCELED;
+    int64_t left;
+    const int error = time_left(until, &left);
+    if (error != 0)
+        return error;
+    faasm_begin_wait(0);
+    if (!faasm_end_wait(host_futex_wait(word, value, left) != TIMED_OUT))
+        return 0;
+    // A handler may take long or never return, so another waiter gets the wake-up that this one may have taken.
+    wake(word, 1);
+    if (is_cancellation_point && is_to_end())
+        return ECANCELED;
+    // Linux restarts only a wait without a timeout.
+    const enum HandlerOutcome outcome = faasm_run_handlers();
+    return outcome == HANDLER_INTERRUPTS || (outcome == HANDLER_RESTARTS && until.time != NULL) ? EINTR : 0;
 }
 
 int __faasm_wait(atomic_int *word, int value, struct Deadline until)
 {
-    if (until.time != NULL && (until.time->tv_nsec < 0 || until.time->tv_nsec >= BILLION))
-        return EINVAL;
-    __faasm_check_stack();
-    const int64_t left = time_left(until);
-    if (left == 0)
-        return ETIMEDOUT;
-    // Whether the time is up its own clock says, when the caller comes again.
-    __builtin_wasm_memory_atomic_wait32((int *)word, value, left);
-    return 0;
-}
-
-static int is_to_end(pthread_t thread)
-{
-    return thread->cancel_state == PTHREAD_CANCEL_ENABLE && thread->is_cancelled;
+    const int error = wait_interruptibly(word, value, until, 0);
+    return error == EINTR ? 0 : error;
 }
 
 int __faasm_wait_cancellable(atomic_int *word, int value, struct Deadline until)
 {
-    const pthread_t self = __faasm_self;
-    // Either this thread sees what another has set for it, or that one sees where this one waits.
-    self->waits_at = word;
-    const int error = is_to_end(self) || self->signals != 0 ? 0 : __faasm_wait(word, value, until);
-    self->waits_at = NULL;
-    if (is_to_end(self))
-        return ECANCELED;
-    return self->signals != 0 && __faasm_handle_signals() ? EINTR : error;
+    return wait_interruptibly(word, value, until, 1);
 }
 
-void __faasm_interrupt(pthread_t thread)
+int faasm_sleep_ns(int64_t ns)
 {
-    // It may be about to wait, and miss a wake. One that has left its wait takes the signal, or does not wait again.
-    for (atomic_int *word; (word = thread->waits_at) != NULL && (is_to_end(thread) || thread->signals != 0);) {
-        wake(word, INT_MAX);
-        sched_yield();
+    atomic_int unchanging = 0;
+    // Who sleeps for no time wants to let others run.
+    if (ns == 0) {
+        faasm_yield();
+        return 0;
     }
+    if (faasm_begin_wait != NULL)
+        return host_futex_wait(&unchanging, 0, ns) != TIMED_OUT;
+    return __builtin_wasm_memory_atomic_wait32((int *)&unchanging, 0, ns) != TIMED_OUT;
 }
 
 int __faasm_spin(atomic_int *word, int value)
@@ -90,44 +106,19 @@ int __faasm_spin(atomic_int *word, int value)
     return 0;
 }
 
-int __faasm_lock_slowly(atomic_int *word, struct Deadline until)
+static int lock_by(atomic_int *word, struct Deadline until, int (*wait)(atomic_int *, int, struct Deadline))
 {
     for (int tries = 0; tries < LOCK_TRIES && *word != WANTED && __faasm_spin(word, HELD); tries++)
         if (try_lock(word))
             return 0;
     while (atomic_exchange(word, WANTED) != FREE) {
-        const int error = __faasm_wait(word, WANTED, until);
+        const int error = wait(word, WANTED, until);
         if (error != 0)
             return error;
     }
     return 0;
 }
 
-// The libc's nanosleep, usleep and sleep come here. They are cancellation points.
-int clock_nanosleep(clockid_t clock, int flags, const struct timespec *time, struct timespec *left)
-{
-    struct timespec end = *time;
-    if (time->tv_sec < 0 || time->tv_nsec < 0 || time->tv_nsec >= BILLION || (flags & ~TIMER_ABSTIME) != 0)
-        return EINVAL;
-    if (clock != CLOCK_REALTIME && clock != CLOCK_MONOTONIC)
-        return ENOTSUP;
-    if (flags == 0) {
-        clock = CLOCK_MONOTONIC;
-        end = __faasm_time_after(time);
-    }
-    const struct Deadline until = {clock, &end};
-    atomic_int unchanging = 0;
-    int error, waits = 0;
-    while ((error = __faasm_wait_cancellable(&unchanging, 0, until)) == 0)
-        waits++;
-    if (error == ECANCELED)
-        pthread_exit(PTHREAD_CANCELED);
-    if (error == EINTR && flags == 0 && left != NULL) {
-        const int64_t rest = time_left(until);
-        *left = (struct timespec){rest / BILLION, (long)(rest % BILLION)};
-    }
-    // Who sleeps for no time wants to let others run.
-    if (waits == 0)
-        sched_yield();
-    return error == ETIMEDOUT ? 0 : error;
-}
+int __faasm_lock_slowly(atomic_int *word, struct Deadline until) { return lock_by(word, until, __faasm_wait); }
+
+void __faasm_lock_uninterruptibly(atomic_int *word) { lock_by(word, NEVER, __faasm_wait_uninterruptibly); }
