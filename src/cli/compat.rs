@@ -89,14 +89,14 @@ mod tests {
             ),
             (
                 "faasm mpirun -q -genv A 1 -pernode p -q",
-                "faasm mpirun --genv=A=1 --npernode=1 p -q",
+                "faasm mpirun --genv A=1 --npernode=1 p -q",
             ),
             ("faasm --data-dir mpirun invoke -np", "faasm --data-dir mpirun invoke -np"),
             (
                 "faasm mpirun -n 2 --tag-output p -host x",
                 "faasm mpirun --np=2 --tag-output p -host x",
             ),
-            ("faasm mpirun -n2 -H n1 -host n2 -- p", "faasm mpirun -n2 -H n1 --hosts n2 -- p"),
+            ("faasm mpirun -n2 -H n1 -host n2 -- p", "faasm mpirun -n 2 -H n1 --hosts n2 -- p"),
             (
                 "faasm mpirun -host n1, n2 -np 2 p -H a, b",
                 "faasm mpirun --hosts n1,n2 --np 2 p -H a, b",

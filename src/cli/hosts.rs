@@ -36,6 +36,45 @@ impl FromStr for HostEntry {
     }
 }
 
+/// An entry of `--hosts`, where `localhost` stands for the node that the client connects to.
+#[derive(Debug, Clone, Copy)]
+pub enum HostArgument {
+    Node(HostEntry),
+    Local { slots: Option<u32> },
+}
+
+impl FromStr for HostArgument {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, slots) = text.split_once(':').map_or((text, None), |it| (it.0, Some(it.1)));
+        if !matches!(name, "localhost" | "127.0.0.1") {
+            return text.parse().map(Self::Node);
+        }
+        let count = |word: &str| word.parse().map_err(|_| format!("invalid slot count `{word}`"));
+        Ok(Self::Local { slots: slots.map(count).transpose()? })
+    }
+}
+
+/// Replaces `localhost` with the result of `local_node`, which is called at most once.
+pub fn entries(
+    arguments: &[HostArgument],
+    local_node: impl Fn() -> CliResult<NodeId>,
+) -> CliResult<Vec<HostEntry>> {
+    let (mut entries, mut local) = (Vec::new(), None);
+    for argument in arguments {
+        entries.push(match *argument {
+            HostArgument::Node(entry) => entry,
+            HostArgument::Local { slots } => {
+                let node = local.map_or_else(&local_node, Ok)?;
+                local = Some(node);
+                HostEntry { node, slots }
+            }
+        });
+    }
+    Ok(entries)
+}
+
 /// Returns the nodes of a job with their slot counts. If both the command line and the file list
 /// nodes, the file only supplies missing slot counts.
 pub fn resolve(named: &[HostEntry], file: Option<&Path>) -> CliResult<Vec<HostSpec>> {

@@ -50,8 +50,8 @@ const OPTIONS: &[(&[&str], Meaning)] = &[
     (&["n"], Meaning::Wrap("--np=", "")),
     (&["npersocket"], Meaning::Wrap("--map-by=ppr:", ":socket")),
     (&["ppr"], Meaning::Wrap("--map-by=ppr:", "")),
-    (&["genv"], Meaning::Variable("--genv=")),
-    (&["env"], Meaning::Variable("-x=")),
+    (&["genv"], Meaning::Variable("--genv")),
+    (&["env"], Meaning::Variable("-x")),
     (&["genvlist", "envlist"], Meaning::VariableList),
     (&["timeout"], Meaning::Timeout),
     (&["mca", "gmca", "prtemca", "pmixmca"], Meaning::Mca),
@@ -70,7 +70,7 @@ const OPTIONS: &[(&[&str], Meaning)] = &[
 pub enum OptionRewrite {
     /// The first word becomes this one. A separate value, if the option has one, stays in place.
     Rename(String),
-    /// The first `consumed` words become these, each of which includes its value.
+    /// The first `consumed` words become these, which include all values.
     Replace { consumed: usize, words: Vec<String> },
 }
 
@@ -81,7 +81,9 @@ pub fn translate(words: &[OsString]) -> Option<OptionRewrite> {
     let word = word.to_str()?;
     let option = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
     let (name, attached) = option.split_once('=').map_or((option, None), |(n, v)| (n, Some(v)));
-    let (_, meaning) = OPTIONS.iter().find(|(names, _)| names.contains(&name))?;
+    let Some((_, meaning)) = OPTIONS.iter().find(|(names, _)| names.contains(&name)) else {
+        return split_count(word);
+    };
     let following = rest.iter().map_while(|word| word.to_str());
     let values: Vec<&str> = attached.into_iter().chain(following).take(2).collect();
     let ignored = |values: &[&str]| {
@@ -98,9 +100,11 @@ pub fn translate(words: &[OsString]) -> Option<OptionRewrite> {
             (1, vec![format!("{prefix}{value}{suffix}")])
         }
         (Meaning::Variable(option), [pair, ..]) if pair.contains('=') => {
-            (1, vec![format!("{option}{pair}")])
+            (1, vec![option.to_owned(), (*pair).to_owned()])
         }
-        (Meaning::Variable(option), [name, value]) => (2, vec![format!("{option}{name}={value}")]),
+        (Meaning::Variable(option), [name, value]) => {
+            (2, vec![option.to_owned(), format!("{name}={value}")])
+        }
         (Meaning::VariableList, [list, ..]) => (1, variables(list, ',')),
         (Meaning::Timeout, [time, ..]) => {
             let unit = if time.parse::<u64>().is_ok() { "s" } else { "" };
@@ -122,6 +126,14 @@ pub fn translate(words: &[OsString]) -> Option<OptionRewrite> {
     // A flag with an attached value is invalid.
     let consumed = 1 + count.checked_sub(usize::from(attached.is_some()))?;
     Some(OptionRewrite::Replace { consumed, words })
+}
+
+/// Splits a word such as `-n4`, which the parser would take for the program.
+fn split_count(word: &str) -> Option<OptionRewrite> {
+    let (option, count) = word.split_at_checked(2)?;
+    let is_count = matches!(option, "-n" | "-N" | "-c") && count.parse::<u32>().is_ok();
+    let words = vec![option.to_owned(), count.to_owned()];
+    is_count.then_some(OptionRewrite::Replace { consumed: 1, words })
 }
 
 fn variables(list: &str, separator: char) -> Vec<String> {
@@ -156,8 +168,9 @@ mod tests {
             ("-pernode p", 1, &["--npernode=1"][..]),
             ("-npersocket 2 p", 2, &["--map-by=ppr:2:socket"]),
             ("-n=2 p", 1, &["--np=2"]),
-            ("-genv A -1 p", 3, &["--genv=A=-1"]),
-            ("-env A=1 p", 2, &["-x=A=1"]),
+            ("-genv A -1 p", 3, &["--genv", "A=-1"]),
+            ("-env A=1 p", 2, &["-x", "A=1"]),
+            ("-n2 p", 1, &["-n", "2"]),
             ("-genvlist A,B p", 2, &["--genv=A", "--genv=B"]),
             ("-timeout 30 p", 2, &["--timeout=30s"]),
             ("--timeout=2m p", 1, &["--timeout=2m"]),
@@ -178,7 +191,7 @@ mod tests {
 
     #[test]
     fn unknown_and_incomplete_options_are_left_to_the_parser() {
-        for line in ["--bogus", "-n2", "-genv A", "--mca btl", "-rf", "-pernode=2", "p", "--"] {
+        for line in ["--bogus", "-N", "-genv A", "--mca btl", "-rf", "-pernode=2", "p", "--"] {
             assert_eq!(translated(line), None, "{line}");
         }
     }

@@ -76,6 +76,6 @@ mod tests {
 
     #[test]
     fn explicit_values_come_last() {
-        assert_eq!(entries("-x=A=1 --genv=A=2"), ["OMP_NUM_THREADS", "A=2", "A=1"]);
+        assert_eq!(entries("-x A=1 --genv A=2"), ["OMP_NUM_THREADS", "A=2", "A=1"]);
     }
 }

@@ -258,7 +258,10 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let (program, program_args) = args.program()?;
     let policy = args.placement.policy().map_err(CliError::usage)?;
     warn(&policy.warnings);
-    let listed = hosts::resolve(&args.placement.hosts, args.placement.hostfile.as_deref())?;
+    let local_node =
+        || ClusterClient::find(globals)?.nodes()?.answered_by.parse().map_err(CliError::local);
+    let entries = hosts::entries(&args.placement.hosts, local_node)?;
+    let listed = hosts::resolve(&entries, args.placement.hostfile.as_deref())?;
     let ranks = args.ranks(&policy, &listed)?;
     program::check(program)?;
     let client = Arc::new(ClusterClient::find(globals)?);

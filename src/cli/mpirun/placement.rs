@@ -205,7 +205,8 @@ mod tests {
     /// Places a job on three nodes with four cores each.
     fn place(line: &str) -> Result<JobPlacement, RankPlacementError> {
         let args = parse(line);
-        let listed = hosts::resolve(&args.hosts, None).unwrap();
+        let named = hosts::entries(&args.hosts, || Ok(NodeId(3))).unwrap();
+        let listed = hosts::resolve(&named, None).unwrap();
         let available = [1, 2, 3].map(|id| AvailableNode { node: NodeId(id), cores: 4 });
         args.policy().unwrap().place(args.ranks, &listed, &available)
     }
@@ -228,6 +229,7 @@ mod tests {
         assert_eq!(layout("--map-by ppr:1:node"), "n1:1,n2:1,n3:1 by slot");
         assert_eq!(layout("--map-by ppr:2:core -H n2"), "n2:8 by slot");
         assert_eq!(layout("--map-by slot:PE=2"), "n1:2,n2:2,n3:2 by slot");
+        assert_eq!(layout("-H localhost:2,localhost"), "n3:3 by slot");
         assert_eq!(layout("-H n2:3,n1"), "n2:3,n1:1 by slot");
     }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 
-use crate::cli::hosts::HostEntry;
+use crate::cli::hosts::HostArgument;
 use crate::cli::upload::flags::thread_count_parser;
 use crate::jobs::RankMapping;
 use crate::wire::function::FunctionSettings;
@@ -46,7 +46,7 @@ pub struct RankPlacementArgs {
     /// Use only these nodes, in this order. n2:4, or n2 listed 4 times, allows at most 4 ranks on
     /// n2.
     #[arg(short = 'H', long, alias = "host", value_name = "HOSTS", value_delimiter = ',')]
-    pub hosts: Vec<HostEntry>,
+    pub hosts: Vec<HostArgument>,
     /// File that lists one node per line: n2, n2:4 or n2 slots=4.
     #[arg(long, alias = "machinefile", value_name = "FILE")]
     pub hostfile: Option<PathBuf>,

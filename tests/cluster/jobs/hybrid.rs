@@ -23,7 +23,7 @@ fn placement_options_and_openmp_variables_take_effect() {
         ("-H n1,n2 -ppn 2 --threads 3", "n1/0/3/5 n1/1/3/5 n2/0/3/5 n2/1/3/5"),
         ("-H n2,n1 --map-by ppr:1:node:PE=2 -genvnone", "n2/0/2/2 n1/0/2/2"),
         (
-            "-H n1:2,n2 -bynode -n 3 -cpus-per-proc 1 -genv OMP_NUM_THREADS 4",
+            "-H n1:2,n2 -bynode -n3 -cpus-per-proc 1 -env OMP_NUM_THREADS 4",
             "n1/0/1/4 n2/0/1/4 n1/1/1/4",
         ),
     ] {
