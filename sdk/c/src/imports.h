@@ -69,31 +69,6 @@ FAASM_IMPORT("thread_exit") _Noreturn void host_thread_exit(void);
 // How many threads the function may run at once.
 FAASM_IMPORT("thread_count") int32_t host_thread_count(void);
 
-// Libraries that a program loads while it runs; negative numbers are errors, of which `library_said` has the text.
-// `library_load` compiles one and writes 12 bytes: how much memory it needs for its data, how that is aligned,
-// and how long the names are of the libraries that it needs, each with its NUL.
-FAASM_IMPORT("library_load") int32_t host_library_load(const void *bytes, size_t len, void *wants);
-FAASM_IMPORT("library_needed") int32_t host_library_needed(int id, char *into, size_t room);
-#define HOST_LIBRARY_LAZY 1
-// Writes two function pointers: what puts addresses into its data, and its constructors.
-FAASM_IMPORT("library_bind")
-int32_t host_library_bind(int id, void *memory, const int *needs, size_t count, int how,
-                          void (**entries)(void));
-// Has its data be as in the beginning, if these are still its bytes.
-FAASM_IMPORT("library_renew") int32_t host_library_renew(int id, const void *bytes, size_t len);
-// Whether all find what it and those that it needs have, or only those that need it.
-FAASM_IMPORT("library_share") void host_library_share(int id, int is_open);
-// From now on all use what the program has of this name, as its copy of a library's data.
-FAASM_IMPORT("library_link") void host_library_link(const char *name, size_t len);
-// The pointer of what has a name in a library or in one of these; -1 if there is none.
-#define HOST_EVERYWHERE (-1)
-#define HOST_BEHIND (-2)
-FAASM_IMPORT("library_find") int64_t host_library_find(int place, const char *name, size_t len);
-// Writes the library (-1 for the program) and the address of the last name at or before an address.
-FAASM_IMPORT("library_about")
-int32_t host_library_about(const void *address, uint32_t *about, char *name, size_t room);
-FAASM_IMPORT("library_said") int32_t host_library_said(char *into, size_t room);
-
 // What WASI lacks for descriptors: they give one, or an errno below 0.
 FAASM_IMPORT("descriptor_copy")
 int32_t host_descriptor_copy(int32_t fd, int32_t least, int32_t exact);

@@ -14,6 +14,10 @@
 #define RTLD_NEXT ((void *)-1)
 #define RTLD_DEFAULT ((void *)0)
 #endif
+// glibc's value is that of RTLD_LOCAL here.
+#ifndef RTLD_DEEPBIND
+#define RTLD_DEEPBIND 16
+#endif
 
 #ifdef __cplusplus
 extern "C" {

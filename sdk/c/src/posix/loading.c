@@ -1,453 +1,381 @@
-// dlopen and its kin: reads a library's file, has the host make an instance of it beside the program's, and
-// calls its constructors. Whoever refers to these is linked with all of the libc, since libraries take it from
-// the program: see faasm-cc.
+// dlopen and related functions, and the lifetime of libraries. A program that refers to them is linked with the
+// whole libc, because its libraries have none of their own.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdarg.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
-#include "../imports.h"
 #include "../locked.h"
+#include "libraries.h"
 
-#define WEAK __attribute__((weak))
-// What is at least so large the host maps, and goes back to it.
-#define LARGE (1 << 18)
-// As many as the host binds one to.
-#define MOST_NEEDED 256
+// A function that calls `host_library_caller` needs a frame of its own.
+#define ENTRY_POINT __attribute__((weak, noinline))
+#define MAX_SYMBOL_LENGTH 1024
 
-// What is to be done at the end of a library, or of the program if that comes first.
-struct Ending {
-    struct Ending *next;
+int __cxa_atexit(void (*function)(void *), void *argument, void *object);
+// A library gets these in place of __cxa_atexit and atexit.
+int faasm_library_atexit(void (*function)(void *), void *argument, void *object);
+int faasm_library_plain_atexit(void (*function)(void));
+
+// Runs when its library is unloaded, or when the program exits.
+struct ExitHandler {
+    struct ExitHandler *next;
+    // NULL once it has run.
     void (*function)(void *);
     void *argument;
+    // Whether it runs the library's `destructor` functions, which are in .fini_array on Linux.
+    bool is_finalizer;
 };
 
-struct Library {
-    struct Library *next;
-    char *path;
-    dev_t device;
-    ino_t inode;
-    // The host's number for it.
-    int id;
-    // Its data.
-    char *at;
-    // How often it was opened, also by those that need it, and not closed. At 0 it is as if it were not there.
-    int uses;
-    int stays;
-    void (*relocate)(void), (*construct)(void);
-    struct Ending *endings;
-    size_t needed;
-    struct Library *needs[];
-};
-
-// The handle of the program.
-static struct Library program = {.path = "main", .id = HOST_EVERYWHERE, .uses = 1};
-static struct Library *libraries;
-// Those whose files are being read: one that needs itself is among them.
-struct Opening {
-    const struct Opening *before;
-    const char *path;
-};
-static const struct Opening *opening;
+struct Library faasm_dl_program = {.id = HOST_PROGRAM, .is_loaded = true, .is_initialized = true};
+struct Library faasm_dl_system = {.id = HOST_PROGRAM, .path = "libc.so", .is_loaded = true, .is_initialized = true};
+struct Scope faasm_dl_global = {2, {&faasm_dl_program, &faasm_dl_system}};
+struct Scope faasm_dl_loaded;
 
 static _Thread_local char error[1200];
-static _Thread_local int failed;
+static _Thread_local bool has_error;
 LOCK(loader);
 
-__attribute__((format(printf, 1, 2))) static void *fail(const char *format, ...)
+void *faasm_dl_fail(const char *format, ...)
 {
     va_list values;
     va_start(values, format);
     vsnprintf(error, sizeof error, format, values);
     va_end(values);
-    failed = 1;
+    has_error = true;
     return NULL;
 }
 
-// What the host has to say of a library.
-static void *fail_of(const char *path)
+void *faasm_dl_fail_in_host(const char *subject)
 {
-    char said[1024];
-    const int len = host_library_said(said, sizeof said - 1);
-    said[len < (int)sizeof said ? len : (int)sizeof said - 1] = 0;
-    return fail("%s: %s", path, said);
+    char reason[1024];
+    const int len = host_library_error(reason, sizeof reason);
+    return faasm_dl_fail("%s: %.*s", subject, len < (int)sizeof reason ? len : (int)sizeof reason, reason);
 }
 
-static int is_open(const struct Library *handle)
+// Returns the program for an id that is not that of a loaded library.
+static struct Library *object_with_id(int id)
 {
-    const struct Library *each = libraries;
-    while (each != NULL && each != handle)
-        each = each->next;
-    return handle == &program || (each != NULL && each->uses > 0);
+    for (size_t i = 0; i < faasm_dl_loaded.count; i++)
+        if (faasm_dl_loaded.objects[i]->id == id)
+            return faasm_dl_loaded.objects[i];
+    return &faasm_dl_program;
 }
 
-// What a library's `__cxa_atexit` is. `object` is where its data begins.
-int faasm_library_atexit(void (*function)(void *), void *argument, void *object);
-int __cxa_atexit(void (*function)(void *), void *argument, void *object);
-
-static void end_with_program(void *given)
+static bool is_valid_handle(const struct Library *handle)
 {
-    struct Ending *const ending = given;
-    void (*const function)(void *) = ending->function;
-    ending->function = NULL;
+    return handle == &faasm_dl_program || handle == &faasm_dl_system || scope_contains(&faasm_dl_loaded, handle);
+}
+
+static void run_exit_handler(void *argument)
+{
+    struct ExitHandler *const handler = argument;
+    void (*const function)(void *) = handler->function;
+    handler->function = NULL;
     if (function != NULL)
-        function(ending->argument);
+        function(handler->argument);
 }
 
+static bool is_finalizer(const struct Library *library, void (*function)(void *))
+{
+    for (int number = 0;; number++) {
+        char name[32];
+        const int len = snprintf(name, sizeof name, "faasm.finalizer.%d", number);
+        const int64_t address = host_library_symbol(library->id, name, (size_t)len);
+        if (address < 0 || address == (int64_t)(uintptr_t)function)
+            return address >= 0;
+    }
+}
+
+static int add_exit_handler(struct Library *library, void (*function)(void *), void *argument)
+{
+    if (library == &faasm_dl_program)
+        return __cxa_atexit(function, argument, NULL);
+    struct ExitHandler *const handler = malloc(sizeof *handler);
+    if (handler == NULL)
+        return -1;
+    *handler = (struct ExitHandler){library->exit_handlers, function, argument, is_finalizer(library, function)};
+    library->exit_handlers = handler;
+    return handler->is_finalizer ? 0 : __cxa_atexit(run_exit_handler, handler, NULL);
+}
+
+// `object` is the library's __dso_handle, which is the start of its data.
 int faasm_library_atexit(void (*function)(void *), void *argument, void *object)
 {
-    struct Library *of = libraries;
-    while (of != NULL && (of->at != object || of->uses == 0))
-        of = of->next;
-    if (of == NULL)
-        return __cxa_atexit(function, argument, object);
-    struct Ending *const ending = malloc(sizeof *ending);
-    if (ending == NULL)
-        return -1;
-    *ending = (struct Ending){of->endings, function, argument};
-    of->endings = ending;
-    return __cxa_atexit(end_with_program, ending, NULL);
+    struct Library *library = &faasm_dl_program;
+    for (size_t i = 0; i < faasm_dl_loaded.count; i++)
+        if (faasm_dl_loaded.objects[i]->data == object)
+            library = faasm_dl_loaded.objects[i];
+    return add_exit_handler(library, function, argument);
 }
 
-static void release(struct Library *library)
+static void call_plain_handler(void *function) { ((void (*)(void))function)(); }
+
+ENTRY_POINT int faasm_library_plain_atexit(void (*function)(void))
 {
-    if (--library->uses > 0 || library->stays) {
-        library->uses += library->uses == 0;
+    return add_exit_handler(object_with_id(host_library_caller()), call_plain_handler, (void *)function);
+}
+
+static bool is_bound_to(const struct Library *user, const struct Library *provider)
+{
+    return provider->id >= 0 && (user->bound_to[provider->id / 8] >> provider->id % 8 & 1);
+}
+
+// A depth-first traversal of dependencies.
+struct Traversal {
+    // Whether a library to which symbols are bound counts as a dependency.
+    bool follows_bindings;
+    struct Scope visited;
+    // Each object comes after its dependencies, unless they form a cycle.
+    struct Scope order;
+};
+
+static void visit(struct Traversal *traversal, struct Library *object)
+{
+    if (scope_contains(&traversal->visited, object))
         return;
-    }
-    // While they run it is still there.
-    library->uses = 1;
-    while (library->endings != NULL) {
-        struct Ending *const ending = library->endings;
-        library->endings = ending->next;
-        end_with_program(ending);
-    }
-    library->uses = 0;
-    host_library_share(library->id, 0);
-    for (size_t each = library->needed; each-- > 0;)
-        release(library->needs[each]);
+    scope_add(&traversal->visited, object);
+    for (size_t i = 0; i < object->need_count; i++)
+        visit(traversal, object->needs[i]);
+    for (size_t i = 0; traversal->follows_bindings && i < faasm_dl_loaded.count; i++)
+        if (is_bound_to(object, faasm_dl_loaded.objects[i]))
+            visit(traversal, faasm_dl_loaded.objects[i]);
+    scope_add(&traversal->order, object);
 }
 
-// Reads a whole file.
-static char *read_file(const char *path, struct stat *about, size_t *size)
+// The order is glibc's: of independent libraries, the last one is initialized first, and `root` is always last.
+void faasm_dl_initialize(struct Library *root)
 {
-    const int fd = open(path, O_RDONLY);
-    if (fd < 0)
-        return NULL;
-    char *bytes = NULL;
-    if (fstat(fd, about) == 0)
-        errno = S_ISDIR(about->st_mode) ? EISDIR : ENOEXEC;
-    if (S_ISREG(about->st_mode) && about->st_size > 0 && about->st_size < INT32_MAX)
-        bytes = malloc((size_t)about->st_size);
-    *size = 0;
-    for (ssize_t got = 1; bytes != NULL && got > 0; *size += (size_t)got) {
-        got = read(fd, bytes + *size, (size_t)about->st_size - *size);
-        if (got < 0) {
-            free(bytes);
-            bytes = NULL;
-            break;
+    struct Scope scope;
+    local_scope(root, &scope);
+    struct Traversal traversal = {0};
+    for (size_t i = scope.count; i-- > 0;)
+        visit(&traversal, scope.objects[i]);
+    for (size_t i = 0; i <= traversal.order.count; i++) {
+        const bool is_last = i == traversal.order.count;
+        struct Library *const library = is_last ? root : traversal.order.objects[i];
+        if (library->is_initialized || (library == root && !is_last))
+            continue;
+        library->is_initialized = true;
+        if (library->construct != NULL)
+            library->construct();
+    }
+}
+
+static void finalize(struct Library *library)
+{
+    library->is_initialized = false;
+    // A handler may register others.
+    while (library->exit_handlers != NULL) {
+        struct ExitHandler **link = &library->exit_handlers;
+        while (*link != NULL && !(*link)->is_finalizer)
+            link = &(*link)->next;
+        link = *link != NULL ? link : &library->exit_handlers;
+        struct ExitHandler *const handler = *link;
+        *link = handler->next;
+        run_exit_handler(handler);
+        // The libc still refers to the others.
+        if (handler->is_finalizer)
+            free(handler);
+    }
+}
+
+// Finalizes the libraries that are not in `kept`, each before its dependencies. Returns whether there were any.
+static bool finalize_others(const struct Scope *kept)
+{
+    // Bindings only order the libraries that named dependencies leave unordered, hence the two passes.
+    struct Traversal by_bindings = {.follows_bindings = true}, by_needs = {0};
+    for (size_t i = faasm_dl_loaded.count; i-- > 0;)
+        visit(&by_bindings, faasm_dl_loaded.objects[i]);
+    for (size_t i = 0; i < by_bindings.order.count; i++)
+        visit(&by_needs, by_bindings.order.objects[i]);
+    bool has_run = false;
+    for (size_t i = by_needs.order.count; i-- > 0;) {
+        struct Library *const library = by_needs.order.objects[i];
+        if (library->id >= 0 && library->is_initialized && !scope_contains(kept, library)) {
+            finalize(library);
+            has_run = true;
         }
     }
-    const int why = errno;
-    close(fd);
-    errno = why;
-    return bytes;
+    return has_run;
 }
 
-// The path of a file in one of these folders, which are separated by colons.
-static char *path_in(const char *folders, const char *file)
+// Set while destructors run, which may call dlclose.
+static bool is_finalizing;
+
+void faasm_dl_finalize_all(void *unused)
 {
-    while (folders != NULL && *folders != 0) {
-        const size_t len = strcspn(folders, ":;");
-        char *path = NULL;
-        if (asprintf(&path, "%.*s%s%s", (int)len, folders, len > 0 ? "/" : "", file) < 0)
-            return NULL;
-        if (access(path, F_OK) == 0)
-            return path;
-        free(path);
-        folders += len + (folders[len] != 0);
+    (void)unused;
+    is_finalizing = true;
+    finalize_others(&(struct Scope){0});
+}
+
+static void scope_remove(struct Scope *scope, const struct Library *library)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < scope->count; i++)
+        if (scope->objects[i] != library)
+            scope->objects[kept++] = scope->objects[i];
+    scope->count = kept;
+}
+
+static void unload(struct Library *library)
+{
+    scope_remove(&faasm_dl_loaded, library);
+    scope_remove(&faasm_dl_global, library);
+    for (size_t i = 0; i < faasm_dl_loaded.count; i++)
+        if (faasm_dl_loaded.objects[i]->root == library)
+            faasm_dl_loaded.objects[i]->root = NULL;
+    for (size_t i = 0; i < library->attribute_count; i++)
+        if (*library->attributes[i] == TAG_UNIQUE_CHOSEN)
+            *library->attributes[i] = TAG_UNIQUE;
+    free(library->needs);
+    library->needs = NULL;
+    library->need_count = 0;
+    library->is_loaded = library->has_unbound_calls = false;
+    memset(library->bound_to, 0, sizeof library->bound_to);
+}
+
+// Unloads the libraries that neither a handle nor another library refers to.
+static void unload_unused(void)
+{
+    if (is_finalizing)
+        return;
+    is_finalizing = true;
+    struct Traversal used;
+    do {
+        used = (struct Traversal){.follows_bindings = true};
+        visit(&used, &faasm_dl_program);
+        for (size_t i = 0; i < faasm_dl_loaded.count; i++)
+            if (faasm_dl_loaded.objects[i]->handles > 0 || faasm_dl_loaded.objects[i]->is_nodelete)
+                visit(&used, faasm_dl_loaded.objects[i]);
+    } while (finalize_others(&used.visited));
+    for (size_t i = faasm_dl_loaded.count; i-- > 0;)
+        if (!scope_contains(&used.visited, faasm_dl_loaded.objects[i]))
+            unload(faasm_dl_loaded.objects[i]);
+    is_finalizing = false;
+}
+
+bool faasm_dl_relocate(size_t first, int flags)
+{
+    // Dependencies come first, as with glibc. This decides whose definition of a unique symbol is used.
+    for (size_t i = faasm_dl_loaded.count; i-- > first;) {
+        struct Library *const library = faasm_dl_loaded.objects[i];
+        if (!faasm_dl_bind(library, flags))
+            return false;
+        if (library->relocate != NULL)
+            library->relocate();
     }
-    return NULL;
+    return true;
 }
 
-// The program has the libc's libraries within it.
-static int is_of_libc(const char *file)
+static bool make_global(struct Library *library)
 {
-    static const char *const names[] = {"c", "m", "dl", "pthread", "rt", "util", "c++", "stdc++"};
-    for (size_t each = 0; each < sizeof names / sizeof *names; each++) {
-        const size_t len = strlen(names[each]);
-        if (strncmp(file, "lib", 3) == 0 && strncmp(file + 3, names[each], len) == 0 &&
-            strncmp(file + 3 + len, ".so", 3) == 0)
-            return 1;
-    }
-    return 0;
+    struct Scope scope;
+    local_scope(library, &scope);
+    for (size_t i = 0; i < scope.count; i++)
+        scope_add(&faasm_dl_global, scope.objects[i]);
+    for (size_t i = 0; i < faasm_dl_loaded.count; i++)
+        if (!faasm_dl_bind_late(faasm_dl_loaded.objects[i]))
+            return false;
+    return true;
 }
 
-static char *find_path(const char *file)
-{
-    if (strchr(file, '/') != NULL)
-        return strdup(file);
-    char *path = path_in(getenv("LD_LIBRARY_PATH"), file);
-    return path != NULL ? path : path_in("/lib:/usr/lib:/usr/local/lib:.", file);
-}
-
-static struct Library *open_one(const char *file, int flags);
-
-// Opens what a library needs, as its names say, one after the other; how many, or -1.
-static int open_needed(const char *names, size_t len, int flags, struct Library **into)
-{
-    int count = 0;
-    for (const char *name = names; name < names + len && count < MOST_NEEDED; name += strlen(name) + 1) {
-        into[count] = open_one(name, flags & ~RTLD_NODELETE);
-        if (into[count] != NULL) {
-            count += into[count] != &program;
-            continue;
-        }
-        while (count-- > 0)
-            release(into[count]);
-        return -1;
-    }
-    return count;
-}
-
-// Room for a library's data, which is zeros.
-static char *room_for(uint32_t size, uint32_t align)
-{
-    if (size >= LARGE && align <= 1 << 16) {
-        const int64_t at = host_memory_map(size);
-        return at < 0 ? NULL : (char *)(uintptr_t)at;
-    }
-    align = align < 16 ? 16 : align;
-    size = (size + align) / align * align;
-    char *const at = aligned_alloc(align, size);
-    return at == NULL ? NULL : memset(at, 0, size);
-}
-
-static struct Library *load(const char *path, const char *bytes, size_t size, int flags)
-{
-    struct {
-        uint32_t size, align, names;
-    } wants = {0};
-    struct Library *needs[MOST_NEEDED];
-    int ids[MOST_NEEDED];
-    const int id = host_library_load(bytes, size, &wants);
-    if (id < 0)
-        return fail_of(path);
-    char *const names = malloc(wants.names + 1);
-    if (names == NULL)
-        return fail("%s: %s", path, strerror(errno));
-    host_library_needed(id, names, wants.names);
-    const int needed = open_needed(names, wants.names, flags, needs);
-    free(names);
-    if (needed < 0)
-        return NULL;
-    struct Library *const made = calloc(1, sizeof *made + (size_t)needed * sizeof *needs);
-    char *const at = room_for(wants.size, wants.align);
-    char *const own_path = strdup(path);
-    void (*entries[2])(void) = {NULL, NULL};
-    int bound = -1;
-    for (int each = 0; each < needed; each++)
-        ids[each] = needs[each]->id;
-    if (made == NULL || at == NULL || own_path == NULL)
-        fail("%s: cannot allocate %u bytes for its data", path, wants.size);
-    else if ((bound = host_library_bind(id, at, ids, (size_t)needed, flags & RTLD_NOW ? 0 : HOST_LIBRARY_LAZY,
-                                        entries)) < 0)
-        fail_of(path);
-    if (bound < 0) {
-        // Its data may be in use: the host may have made it before it found what is wrong.
-        for (int each = needed; each-- > 0;)
-            release(needs[each]);
-        free(own_path);
-        free(made);
-        return NULL;
-    }
-    made->path = own_path;
-    made->id = id;
-    made->at = at;
-    made->relocate = entries[0];
-    made->construct = entries[1];
-    made->needed = (size_t)needed;
-    memcpy(made->needs, needs, (size_t)needed * sizeof *needs);
-    made->next = libraries;
-    libraries = made;
-    return made;
-}
-
-static struct Library *known(const char *path, const struct stat *about)
-{
-    for (struct Library *each = libraries; each != NULL; each = each->next)
-        if (strcmp(each->path, path) == 0 ||
-            (about->st_ino != 0 && each->inode == about->st_ino && each->device == about->st_dev))
-            return each;
-    return NULL;
-}
-
-// Has a library that was closed be as new; 0 if its file is another one by now.
-static int renew(struct Library *library, const char *bytes, size_t size, int flags)
-{
-    if (host_library_renew(library->id, bytes, size) != 0)
-        return 0;
-    for (size_t each = 0; each < library->needed; each++) {
-        // It is where it was: nothing is compiled or bound anew, only its data and those of what it needs.
-        if (open_one(library->needs[each]->path, flags) == library->needs[each])
-            continue;
-        while (each-- > 0)
-            release(library->needs[each]);
-        return 0;
-    }
-    return 1;
-}
-
-// Of programs that are linked with libraries: takes over their data.
-WEAK void faasm_fill_linked(void);
-
-static struct Library *start(struct Library *library, int flags)
-{
-    library->uses = 1;
-    if (library->relocate != NULL)
-        library->relocate();
-    if (flags & RTLD_GLOBAL)
-        host_library_share(library->id, 1);
-    if (faasm_fill_linked != NULL)
-        faasm_fill_linked();
-    if (library->construct != NULL)
-        library->construct();
-    return library;
-}
-
-static struct Library *open_path(const char *path, int flags)
-{
-    struct stat about = {0};
-    size_t size;
-    struct Library *found;
-    if (stat(path, &about) == 0 && (found = known(path, &about)) != NULL && found->uses > 0) {
-        found->uses++;
-        if (flags & RTLD_GLOBAL)
-            host_library_share(found->id, 1);
-        return found;
-    }
-    if (flags & RTLD_NOLOAD)
-        return NULL;
-    for (const struct Opening *each = opening; each != NULL; each = each->before)
-        if (strcmp(each->path, path) == 0)
-            return fail("%s: circular library dependency", path);
-    char *const bytes = read_file(path, &about, &size);
-    if (bytes == NULL)
-        return fail("%s: cannot open shared object file: %s", path, strerror(errno));
-    const struct Opening self = {opening, path};
-    opening = &self;
-    found = known(path, &about);
-    if (found == NULL || !renew(found, bytes, size, flags))
-        found = load(path, bytes, size, flags);
-    opening = self.before;
-    free(bytes);
-    if (found == NULL)
-        return NULL;
-    found->device = about.st_dev;
-    found->inode = about.st_ino;
-    return start(found, flags);
-}
-
-static struct Library *open_one(const char *file, int flags)
-{
-    char *const path = find_path(file);
-    if (path == NULL && is_of_libc(file))
-        return &program;
-    if (path == NULL)
-        return fail("%s: cannot open shared object file: %s", file, strerror(ENOENT));
-    struct Library *const found = open_path(path, flags);
-    if (found != NULL)
-        found->stays |= (flags & RTLD_NODELETE) != 0;
-    free(path);
-    return found;
-}
-
-WEAK void *dlopen(const char *file, int flags)
+ENTRY_POINT void *dlopen(const char *file, int flags)
 {
     LOCKED(loader);
     if (!(flags & (RTLD_NOW | RTLD_LAZY)))
-        return fail("%s: invalid mode for dlopen(): %s", file == NULL ? "" : file, strerror(EINVAL));
-    return file == NULL || *file == 0 ? &program : open_one(file, flags);
+        return faasm_dl_fail("%s: invalid mode for dlopen(): %s", file == NULL ? "" : file, strerror(EINVAL));
+    if (file == NULL || *file == 0)
+        return &faasm_dl_program;
+    const size_t first = faasm_dl_loaded.count;
+    struct Library *const library = faasm_dl_map(file, object_with_id(host_library_caller()), flags);
+    if (library == NULL)
+        return NULL;
+    if (!faasm_dl_map_dependencies(library, flags) || !faasm_dl_relocate(first, flags) ||
+        ((flags & RTLD_GLOBAL) && !make_global(library))) {
+        while (faasm_dl_loaded.count > first)
+            unload(faasm_dl_loaded.objects[faasm_dl_loaded.count - 1]);
+        return NULL;
+    }
+    library->handles++;
+    library->is_nodelete |= (flags & RTLD_NODELETE) != 0;
+    if (faasm_dl_loaded.count > first)
+        faasm_dl_initialize(library);
+    return library;
 }
 
-WEAK void *dlsym(void *__restrict handle, const char *__restrict name)
+ENTRY_POINT void *dlsym(void *__restrict handle, const char *__restrict name)
 {
     LOCKED(loader);
-    const struct Library *const library = handle;
-    int place = HOST_EVERYWHERE;
-    if (handle == RTLD_NEXT)
-        place = HOST_BEHIND;
-    else if (handle != RTLD_DEFAULT && !is_open(library))
-        return fail("dlsym: invalid library handle");
-    else if (handle != RTLD_DEFAULT)
-        place = library->id;
-    const int64_t found = host_library_find(place, name, strlen(name));
-    if (found < -1)
-        return fail_of(name);
-    if (found == -1)
-        return fail("%s: undefined symbol: %s", place < 0 ? program.path : library->path, name);
-    return (void *)(uintptr_t)found;
+    if (handle == RTLD_DEFAULT || handle == RTLD_NEXT)
+        return faasm_dl_lookup(handle, name, object_with_id(host_library_caller()));
+    if (!is_valid_handle(handle))
+        return faasm_dl_fail("dlsym: invalid library handle");
+    return faasm_dl_lookup(handle, name, NULL);
 }
 
-WEAK int dlclose(void *handle)
+ENTRY_POINT int dlclose(void *handle)
 {
     LOCKED(loader);
-    if (handle == NULL || !is_open(handle)) {
-        fail("dlclose: invalid library handle");
+    struct Library *const library = handle;
+    if (library == &faasm_dl_program || library == &faasm_dl_system)
+        return 0;
+    if (!is_valid_handle(library) || (library->handles == 0 && !library->is_nodelete)) {
+        faasm_dl_fail("dlclose: invalid library handle");
         return -1;
     }
-    if (handle != &program)
-        release(handle);
+    if (library->handles > 0 && --library->handles == 0)
+        unload_unused();
     return 0;
 }
 
-WEAK char *dlerror(void)
+ENTRY_POINT char *dlerror(void)
 {
-    char *const said = failed ? error : NULL;
-    failed = 0;
-    return said;
+    char *const message = has_error ? error : NULL;
+    has_error = false;
+    return message;
 }
 
-// Names are there for as long as the program: each address is asked for once.
-struct Named {
-    struct Named *next;
-    const void *address;
-    Dl_info info;
-    char name[];
-};
-static struct Named *named;
+// Returns a copy of a symbol's name that lasts as long as the program.
+static const char *intern(const char *name)
+{
+    static struct InternedName {
+        struct InternedName *next;
+        char text[];
+    } *names;
+    struct InternedName *found = names;
+    while (found != NULL && strcmp(found->text, name) != 0)
+        found = found->next;
+    if (found == NULL && (found = malloc(sizeof *found + strlen(name) + 1)) != NULL) {
+        strcpy(found->text, name);
+        found->next = names;
+        names = found;
+    }
+    return found == NULL ? NULL : found->text;
+}
 
-WEAK int dladdr(const void *address, Dl_info *into)
+ENTRY_POINT int dladdr(const void *address, Dl_info *into)
 {
     LOCKED(loader);
-    struct Named *found = named;
-    while (found != NULL && found->address != address)
-        found = found->next;
-    if (found == NULL) {
-        uint32_t about[2];
-        char name[1024];
-        const int len = host_library_about(address, about, name, sizeof name);
-        if (len < 0 || (found = malloc(sizeof *found + sizeof name + 1)) == NULL)
-            return 0;
-        const size_t kept = (size_t)len < sizeof name ? (size_t)len : sizeof name;
-        memcpy(found->name, name, kept);
-        found->name[kept] = 0;
-        const struct Library *of = libraries;
-        while (of != NULL && of->id != (int)about[0])
-            of = of->next;
-        of = of == NULL ? &program : of;
-        found->info = (Dl_info){of->path, of->at, found->name, (void *)(uintptr_t)about[1]};
-        found->address = address;
-        found->next = named;
-        named = found;
+    struct host_symbol symbol;
+    char name[MAX_SYMBOL_LENGTH + 1] = "";
+    if (host_library_about(address, &symbol, name, MAX_SYMBOL_LENGTH) < 0)
+        return 0;
+    const struct Library *object = object_with_id(symbol.object);
+    if (object->id != symbol.object)
+        return 0;
+    if (object == &faasm_dl_program) {
+        const struct ProgramSymbol *const own = faasm_dl_program_symbol(name);
+        void *unused;
+        const bool is_stub = own != NULL && own->kind == SYMBOL_STUB;
+        const struct Library *const original = is_stub ? faasm_dl_original(name, &unused) : NULL;
+        object = original != NULL ? original : object;
     }
-    *into = found->info;
+    const char *const path = object == &faasm_dl_program ? faasm_dl_program_path() : object->path;
+    *into = (Dl_info){path, object->data, *name == 0 ? NULL : intern(name), symbol.address};
     return 1;
 }
