@@ -16,8 +16,10 @@ use super::wasi_state;
 use crate::files::locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
 use crate::files::{FileError, LockRequest};
 use crate::instance::host::state::block_if_pending;
+use crate::instance::host::waits::{self, Interrupted};
 use crate::instance::host::{guest, imports};
 use crate::instance::{Guest, InstanceState};
+use crate::wire::consensus::SessionId;
 
 /// The lock types of `fcntl`.
 const READ: i32 = 0;
@@ -167,22 +169,50 @@ async fn set_lock(caller: &mut Guest<'_>, lock: GuestLock, timeout: Duration) ->
         flushed?;
     }
     wasi_state(caller).locks.begin_request(&lock.open, &target, lock.scope, id);
+    let mut interrupted = None;
     let result = match (lock.lock_type, request.session) {
         (UNLOCK, None) => Ok(None),
         (UNLOCK, Some(session)) => {
             let unlock = mount.unlock_file(target.file, LockOwner { session, id }, lock.range);
             wait_io(caller, unlock).await.map(|()| None)
         }
-        _ => block_if_pending(caller, mount.lock_file(&request, Instant::now() + timeout))
-            .await
-            .map(Some),
+        _ => {
+            let acquired = acquire(caller, &target, &request, timeout).await;
+            interrupted = acquired.err();
+            acquired.unwrap_or(Err(FileError::Locked)).map(Some)
+        }
     };
     wasi_state(caller).locks.end_request(&lock.open, id, result);
     // Another thread may have closed the descriptor while this one waited.
     release_ended(caller, None).await?;
+    if let Some(interrupted) = interrupted {
+        return Err(interrupted.into());
+    }
     match flushed.and(result) {
         Err(FileError::NoSpace) if flushed.is_ok() => Err(errno::NOLCK.into()),
         result => Ok(result.map(drop)?),
+    }
+}
+
+/// Acquires a lock. Only the waits between attempts are interruptible, because an abandoned attempt
+/// might still take effect.
+async fn acquire(
+    caller: &mut Guest<'_>,
+    target: &LockTarget,
+    request: &LockRequest,
+    timeout: Duration,
+) -> Result<Result<SessionId, FileError>, Interrupted> {
+    let deadline = Instant::now() + timeout;
+    loop {
+        let attempt = target.mount.lock_file(request, Instant::now());
+        match block_if_pending(caller, attempt).await {
+            Err(FileError::Locked) if !timeout.is_zero() => {}
+            result => return Ok(result),
+        }
+        let unlocked = target.mount.wait_for_unlock(request, deadline);
+        if let Err(error) = waits::interruptible(caller, unlocked).await? {
+            return Ok(Err(error));
+        }
     }
 }
 
