@@ -106,11 +106,10 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
 /// Like [`wait`], but also returns when the thread is interrupted. It may then have
 /// consumed a notification.
 async fn wait_interruptibly(
-    mut caller: Guest<'_>,
+    caller: Guest<'_>,
     expected: (u64, FutexValue),
     ns: i64,
 ) -> Result<i32> {
-    caller.data_mut().release_resources();
     let interrupt = OptionFuture::from(next_interrupt(caller.data()));
     tokio::select! {
         biased;
