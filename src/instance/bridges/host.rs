@@ -92,7 +92,7 @@ fn find_mismatch(store: &mut Store<InstanceState>, error: &Error) -> Option<Type
     }
     let bridge = error.downcast_ref::<WasmBacktrace>()?.frames().first()?;
     let called = bridge.func_name()?.strip_prefix(BRIDGE_PREFIX)?.to_owned();
-    let pointer = store.data().libraries.program.into_iter().find_map(|instance| {
+    let pointer = store.data().libraries.instances().into_iter().find_map(|instance| {
         let pointer = instance.get_global(&mut *store, FAILED_POINTER)?.get(&mut *store).i32()?;
         (pointer != 0).then_some(pointer.cast_unsigned())
     })?;
