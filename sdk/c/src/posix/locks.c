@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "../imports.h"
+#include "../interrupts.h"
 
 static int fail(int error)
 {
@@ -32,6 +33,14 @@ static off_t origin(int fd, int whence)
     }
 }
 
+// Returns an errno. A signal can interrupt only a request that waits.
+static int request_lock(int fd, int owner, int command, struct host_lock *lock)
+{
+    if (command != HOST_LOCK_WAIT)
+        return host_file_lock(fd, owner, command, lock);
+    return -FAASM_BLOCKING(fd, FAASM_RESTART, -host_file_lock(fd, owner, command, lock));
+}
+
 static int lock_range(int fd, int owner, int command, struct flock *lock)
 {
     struct host_lock asked = {.length = lock->l_len, .type = lock->l_type, .pid = getpid()};
@@ -50,7 +59,7 @@ static int lock_range(int fd, int owner, int command, struct flock *lock)
     }
     if (owner == HOST_LOCK_OPEN_FILE && lock->l_pid != 0)
         return fail(EINVAL);
-    int error = host_file_lock(fd, owner, command, &asked);
+    int error = request_lock(fd, owner, command, &asked);
     if (error != 0)
         return fail(error);
     if (command != HOST_LOCK_TEST)
@@ -122,6 +131,6 @@ __attribute__((weak)) int flock(int fd, int what)
     if (kind != LOCK_SH && kind != LOCK_EX && kind != LOCK_UN)
         return fail(EINVAL);
     struct host_lock asked = {.type = kind == LOCK_SH ? F_RDLCK : kind == LOCK_EX ? F_WRLCK : F_UNLCK};
-    int error = host_file_lock(fd, HOST_LOCK_FLOCK, what & LOCK_NB ? HOST_LOCK_TRY : HOST_LOCK_WAIT, &asked);
+    int error = request_lock(fd, HOST_LOCK_FLOCK, what & LOCK_NB ? HOST_LOCK_TRY : HOST_LOCK_WAIT, &asked);
     return error == 0 ? 0 : fail(error);
 }
