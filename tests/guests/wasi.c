@@ -100,6 +100,7 @@ static void listings(void)
     IS(2 + 4, count);
     IS(__WASI_ERRNO_BADF, __wasi_fd_seek(folder, 0, 0, &cookie));
     OK(__wasi_fd_close(folder));
+    IS(__WASI_ERRNO_ISDIR, opens(ROOT, "s", __WASI_OFLAGS_DIRECTORY, both, &folder));
 }
 
 static void others(void)

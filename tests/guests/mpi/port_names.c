@@ -153,7 +153,7 @@ static void files(void)
         entries += found == &entry && strcmp(entry.d_name, name) == 0;
     CHECK(closedir(folder) == 0 && entries == 1 && unlink(name) == 0);
     struct statvfs room;
-    CHECK(statvfs(".", &room) == -1 && errno == ENOSYS);
+    CHECK(statvfs(".", &room) == 0 && room.f_bavail > 0);
 }
 
 /* Each fails and says why. */

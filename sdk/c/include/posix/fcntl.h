@@ -1,4 +1,4 @@
-// What programs expect of fcntl.h beyond the libc's: each rank has its files for itself.
+// What programs expect of fcntl.h beyond the libc's.
 #ifndef FAASM_POSIX_FCNTL_H
 #define FAASM_POSIX_FCNTL_H
 
@@ -6,6 +6,12 @@
 
 #ifndef O_LARGEFILE
 #define O_LARGEFILE 0
+#endif
+#ifndef O_NDELAY
+#define O_NDELAY O_NONBLOCK
+#endif
+#ifndef O_FSYNC
+#define O_FSYNC O_SYNC
 #endif
 #ifndef F_DUPFD
 #define F_DUPFD 0
@@ -33,13 +39,20 @@
 #define F_OFD_SETLKW 38
 #endif
 
+// On WASI, SQLite assumes that fcntl locks do not exist, and defaults to lock directories, which outlive a call that is
+// aborted. It includes this header after it defines SQLITE_WASI, and before it chooses that default.
+#if defined(SQLITE_WASI) && !defined(SQLITE_DEFAULT_UNIX_VFS)
+#define SQLITE_DEFAULT_UNIX_VFS "unix"
+#endif
+
 #ifdef __cplusplus
 extern "C" {
 #endif
 
-// The libc's own want a bit for reading, which is 0 elsewhere.
+// The libc's own functions ignore the mode, and reject an access mode of 0, which is O_RDONLY on Linux.
 int open(const char *path, int flags, ...) __asm__("faasm_open");
 int openat(int folder, const char *path, int flags, ...) __asm__("faasm_openat");
+int creat(const char *path, mode_t mode) __asm__("faasm_creat");
 // The libc's own knows of no locks.
 int fcntl(int fd, int what, ...) __asm__("faasm_fcntl");
 int lockf(int fd, int what, off_t size);

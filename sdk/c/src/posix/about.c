@@ -1,39 +1,116 @@
-// stat and its kin, which say that all may read, and the program write: there are no permissions. A link has all
-// bits, as programs print and compare them.
-#include <errno.h>
+// stat and access, with the permissions and the owner that the host adds to WASI's filestat.
+#include <fcntl.h>
 #include <sys/stat.h>
+#include <unistd.h>
+#include <wasi/api.h>
 
-int plain_stat(const char *path, struct stat *about) __asm__("stat");
-int plain_lstat(const char *path, struct stat *about) __asm__("lstat");
-int plain_fstat(int fd, struct stat *about) __asm__("fstat");
-int plain_fstatat(int folder, const char *path, struct stat *about, int flags) __asm__("fstatat");
+#include "file_imports.h"
 
-static int allowed(int result, struct stat *about)
+#define NANOSECONDS 1000000000
+// The unit of st_blocks.
+#define SECTOR_SIZE 512
+
+// The host stores two fields in the padding after the file type.
+union host_status {
+    __wasi_filestat_t wasi;
+    struct {
+        uint8_t before[18];
+        uint16_t mode;
+        uint32_t owner;
+    };
+};
+
+// These replace the libc's own, through which its stat and access and the C++ library reach the host.
+int __wasilibc_nocwd_fstatat(int directory, const char *path, struct stat *status, int flags);
+int __wasilibc_nocwd_faccessat(int directory, const char *path, int mode, int flags);
+int plain_fstat(int fd, struct stat *status) __asm__("fstat");
+
+static mode_t type_bits(__wasi_filetype_t type)
 {
-    if (result == 0)
-        about->st_mode |= S_ISLNK(about->st_mode) ? 0777 : S_ISDIR(about->st_mode) ? 0755 : 0644;
-    return result;
+    switch (type) {
+    case __WASI_FILETYPE_CHARACTER_DEVICE:
+        return S_IFCHR;
+    case __WASI_FILETYPE_DIRECTORY:
+        return S_IFDIR;
+    case __WASI_FILETYPE_REGULAR_FILE:
+        return S_IFREG;
+    case __WASI_FILETYPE_SOCKET_DGRAM:
+    case __WASI_FILETYPE_SOCKET_STREAM:
+        return S_IFSOCK;
+    case __WASI_FILETYPE_SYMBOLIC_LINK:
+        return S_IFLNK;
+    default:
+        // WASI has no type for pipes.
+        return S_IFIFO;
+    }
 }
 
-static int is_empty(const char *path)
+static struct timespec to_timespec(__wasi_timestamp_t time)
 {
-    errno = *path == '\0' ? ENOENT : errno;
-    return *path == '\0';
+    return (struct timespec){.tv_sec = (time_t)(time / NANOSECONDS), .tv_nsec = (long)(time % NANOSECONDS)};
 }
 
-int stat(const char *__restrict path, struct stat *__restrict about)
+static int convert(int error, const union host_status *from, struct stat *into)
 {
-    return is_empty(path) ? -1 : allowed(plain_stat(path, about), about);
+    if (error != 0)
+        return posix_result(error);
+    const __wasi_filestat_t *wasi = &from->wasi;
+    const int is_file = wasi->filetype == __WASI_FILETYPE_REGULAR_FILE;
+    const uint64_t blocks = is_file ? (wasi->size + FAASM_BLOCK_SIZE - 1) / FAASM_BLOCK_SIZE : 0;
+    *into = (struct stat){
+        .st_dev = wasi->dev,
+        .st_ino = wasi->ino,
+        .st_nlink = wasi->nlink,
+        .st_mode = type_bits(wasi->filetype) | from->mode,
+        .st_uid = from->owner,
+        .st_gid = from->owner,
+        .st_size = (off_t)wasi->size,
+        .st_blksize = FAASM_BLOCK_SIZE,
+        .st_blocks = (blkcnt_t)blocks * (FAASM_BLOCK_SIZE / SECTOR_SIZE),
+        .st_atim = to_timespec(wasi->atim),
+        .st_mtim = to_timespec(wasi->mtim),
+        .st_ctim = to_timespec(wasi->ctim),
+    };
+    return 0;
 }
 
-int lstat(const char *__restrict path, struct stat *__restrict about)
+int __wasilibc_nocwd_fstatat(int directory, const char *path, struct stat *status, int flags)
 {
-    return is_empty(path) ? -1 : allowed(plain_lstat(path, about), about);
+    const __wasi_lookupflags_t lookup = flags & AT_SYMLINK_NOFOLLOW ? 0 : __WASI_LOOKUPFLAGS_SYMLINK_FOLLOW;
+    union host_status host;
+    return convert(__wasi_path_filestat_get((__wasi_fd_t)directory, lookup, path, &host.wasi), &host, status);
 }
 
-int fstat(int fd, struct stat *about) { return allowed(plain_fstat(fd, about), about); }
-
-int fstatat(int folder, const char *__restrict path, struct stat *__restrict about, int flags)
+int fstat(int fd, struct stat *status)
 {
-    return is_empty(path) ? -1 : allowed(plain_fstatat(folder, path, about, flags), about);
+    union host_status host;
+    return convert(__wasi_fd_filestat_get((__wasi_fd_t)fd, &host.wasi), &host, status);
+}
+
+__attribute__((weak)) int plain_fstat(int fd, struct stat *status) { return fstat(fd, status); }
+
+int fstatat(int directory, const char *__restrict path, struct stat *__restrict status, int flags)
+{
+    struct host_path at;
+    const int error = faasm_host_path(directory, path, &at);
+    return error == 0 ? __wasilibc_nocwd_fstatat(at.directory, at.name, status, flags) : posix_result(error);
+}
+
+int stat(const char *__restrict path, struct stat *__restrict status) { return fstatat(AT_FDCWD, path, status, 0); }
+
+int lstat(const char *__restrict path, struct stat *__restrict status)
+{
+    return fstatat(AT_FDCWD, path, status, AT_SYMLINK_NOFOLLOW);
+}
+
+int __wasilibc_nocwd_faccessat(int directory, const char *path, int mode, int flags)
+{
+    if ((mode & ~(R_OK | W_OK | X_OK)) != 0 || (flags & ~(AT_EACCESS | AT_SYMLINK_NOFOLLOW)) != 0)
+        return posix_result(EINVAL);
+    struct stat status;
+    if (__wasilibc_nocwd_fstatat(directory, path, &status, flags) != 0)
+        return -1;
+    // Root owns the built-in files, and the user owns all others.
+    const mode_t granted = status.st_uid == 0 ? status.st_mode : status.st_mode >> 6;
+    return posix_result((mode & ~granted) == 0 ? 0 : EACCES);
 }

@@ -1,4 +1,4 @@
-// Files that a program names itself, and their permissions, which nothing here looks at: a job's user finds them.
+// Temporary files, canonical paths and other file functions that the libc lacks.
 #define _GNU_SOURCE
 #include <dirent.h>
 #include <errno.h>
@@ -10,36 +10,54 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
+#include <sys/time.h>
 #include <unistd.h>
 
 #include "../imports.h"
 
-// Puts something new in place of the last six characters before a suffix of so many, which are X.
-static int fill_before(char *name, size_t suffix)
+#define TEMPLATE "XXXXXX"
+#define TEMPLATE_LENGTH (sizeof TEMPLATE - 1)
+// Six random characters collide so rarely that more attempts would not help.
+#define MAX_ATTEMPTS 100
+
+static int create_file(const char *name, int flags)
 {
-    static _Atomic unsigned count;
-    size_t length = strlen(name) - suffix;
-    if (length < 6 || length > strlen(name) || strncmp(name + length - 6, "XXXXXX", 6) != 0) {
+    return open(name, (flags & ~O_ACCMODE) | O_RDWR | O_CREAT | O_EXCL, 0600);
+}
+
+static int create_directory(const char *name, int mode) { return mkdir(name, (mode_t)mode); }
+
+static int check_unused(const char *name, int flags)
+{
+    struct stat status;
+    if (fstatat(AT_FDCWD, name, &status, flags) == 0)
+        errno = EEXIST;
+    return errno == ENOENT ? 0 : -1;
+}
+
+// Replaces the XXXXXX before the suffix with random characters, until `create` does not fail with EEXIST.
+static int create_unique(char *name, int suffix, int (*create)(const char *, int), int argument)
+{
+    static const char alphabet[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
+    const size_t length = strlen(name), tail = (size_t)suffix + TEMPLATE_LENGTH;
+    if (suffix < 0 || length < tail || strncmp(name + length - tail, TEMPLATE, TEMPLATE_LENGTH) != 0) {
         errno = EINVAL;
         return -1;
     }
-    struct timespec now;
-    clock_gettime(CLOCK_REALTIME, &now);
-    unsigned value = (unsigned)now.tv_nsec / 1000 + 7919 * count++;
-    for (size_t at = length - 6; at < length; at++, value /= 26)
-        name[at] = (char)('a' + value % 26);
-    return 0;
+    for (int attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+        unsigned char bytes[TEMPLATE_LENGTH];
+        if (getentropy(bytes, sizeof bytes) != 0)
+            return -1;
+        for (size_t i = 0; i < sizeof bytes; i++)
+            name[length - tail + i] = alphabet[bytes[i] % (sizeof alphabet - 1)];
+        const int result = create(name, argument);
+        if (result >= 0 || errno != EEXIST)
+            return result;
+    }
+    return -1;
 }
 
-static int fill(char *name) { return fill_before(name, 0); }
-
-int mkostemps(char *name, int suffix, int flags)
-{
-    return fill_before(name, (size_t)suffix) != 0
-               ? -1
-               : open(name, O_RDWR | O_CREAT | O_EXCL | flags, 0600);
-}
+int mkostemps(char *name, int suffix, int flags) { return create_unique(name, suffix, create_file, flags); }
 
 int mkostemp(char *name, int flags) { return mkostemps(name, 0, flags); }
 
@@ -47,11 +65,11 @@ int mkstemps(char *name, int suffix) { return mkostemps(name, suffix, 0); }
 
 int mkstemp(char *name) { return mkostemps(name, 0, 0); }
 
-char *mkdtemp(char *name) { return fill(name) != 0 || mkdir(name, 0700) != 0 ? NULL : name; }
+char *mkdtemp(char *name) { return create_unique(name, 0, create_directory, 0700) == 0 ? name : NULL; }
 
 char *mktemp(char *name)
 {
-    if (fill(name) != 0)
+    if (create_unique(name, 0, check_unused, AT_SYMLINK_NOFOLLOW) != 0)
         name[0] = '\0';
     return name;
 }
@@ -178,21 +196,6 @@ int readdir_r(DIR *folder, struct dirent *into, struct dirent **found)
     return 0;
 }
 
-mode_t umask(mode_t mask)
-{
-    static mode_t kept = 022;
-    mode_t before = kept;
-    kept = mask;
-    return before;
-}
-
-int fchmod(int fd, mode_t mode)
-{
-    const int error = host_file_mode(fd, mode);
-    errno = error != 0 ? error : errno;
-    return error == 0 ? 0 : -1;
-}
-
 // Closes the descriptor of an operation that Linux performs by path, and returns that operation's result.
 static int finish(int fd, int result)
 {
@@ -213,52 +216,26 @@ __attribute__((weak)) int truncate(const char *path, off_t length)
     return fd < 0 ? -1 : finish(fd, ftruncate(fd, length));
 }
 
-int fchmodat(int folder, const char *path, mode_t mode, int flags)
+// Sets times as utimes takes them, on a path or, if that is null, on the descriptor.
+static int set_times(int fd, const char *path, const struct timeval times[2])
 {
-    (void)flags;
-    const int fd = openat(folder, path, O_RDONLY | O_CLOEXEC);
-    return fd < 0 ? -1 : finish(fd, fchmod(fd, mode));
+    struct timespec converted[2];
+    for (int i = 0; times != NULL && i < 2; i++) {
+        if (times[i].tv_usec < 0 || times[i].tv_usec >= 1000000) {
+            errno = EINVAL;
+            return -1;
+        }
+        converted[i] = (struct timespec){.tv_sec = times[i].tv_sec, .tv_nsec = (long)times[i].tv_usec * 1000};
+    }
+    const struct timespec *requested = times != NULL ? converted : NULL;
+    return path != NULL ? utimensat(fd, path, requested, AT_SYMLINK_NOFOLLOW) : futimens(fd, requested);
 }
 
-int chmod(const char *path, mode_t mode) { return fchmodat(AT_FDCWD, path, mode, 0); }
+__attribute__((weak)) int futimes(int fd, const struct timeval times[2]) { return set_times(fd, NULL, times); }
 
-int chown(const char *path, uid_t owner, gid_t group)
+__attribute__((weak)) int lutimes(const char *path, const struct timeval times[2])
 {
-    (void)owner, (void)group;
-    return access(path, F_OK);
-}
-
-int lchown(const char *path, uid_t owner, gid_t group) { return chown(path, owner, group); }
-
-int fchown(int fd, uid_t owner, gid_t group)
-{
-    struct stat about;
-    (void)owner, (void)group;
-    return fstat(fd, &about);
-}
-
-int fchownat(int folder, const char *path, uid_t owner, gid_t group, int flags)
-{
-    (void)owner, (void)group, (void)flags;
-    return faccessat(folder, path, F_OK, 0);
-}
-
-int lchmod(const char *path, mode_t mode) { return chmod(path, mode); }
-
-int eaccess(const char *path, int mode) { return access(path, mode); }
-
-int euidaccess(const char *path, int mode) { return access(path, mode); }
-
-// What a configure script looks for, and C++: the libc's own, where it has them, fail.
-#define WEAK __attribute__((weak))
-WEAK int plain_chmod(const char *path, mode_t mode) __asm__("chmod");
-WEAK int plain_fchmod(int fd, mode_t mode) __asm__("fchmod");
-WEAK int plain_fchmodat(int folder, const char *path, mode_t mode, int flags) __asm__("fchmodat");
-int plain_chmod(const char *path, mode_t mode) { return chmod(path, mode); }
-int plain_fchmod(int fd, mode_t mode) { return fchmod(fd, mode); }
-int plain_fchmodat(int folder, const char *path, mode_t mode, int flags)
-{
-    return fchmodat(folder, path, mode, flags);
+    return set_times(AT_FDCWD, path, times);
 }
 
 int fallocate(int fd, int mode, off_t offset, off_t size)

@@ -1,4 +1,4 @@
-// How much room there is for files is not known: calls fail with ENOSYS.
+// Linux's variant of statvfs. f_type is always 0.
 #ifndef FAASM_POSIX_SYS_STATFS_H
 #define FAASM_POSIX_SYS_STATFS_H
 

@@ -1,4 +1,4 @@
-// How much room there is for files is not known: calls fail with ENOSYS.
+// The capacity of a file system. The libc's own functions, where it has them, fail with ENOSYS.
 #ifndef FAASM_POSIX_SYS_STATVFS_H
 #define FAASM_POSIX_SYS_STATVFS_H
 
@@ -22,8 +22,8 @@ struct statvfs {
 extern "C" {
 #endif
 
-int statvfs(const char *__restrict path, struct statvfs *__restrict into);
-int fstatvfs(int fd, struct statvfs *into);
+int statvfs(const char *__restrict path, struct statvfs *__restrict into) __asm__("faasm_statvfs");
+int fstatvfs(int fd, struct statvfs *into) __asm__("faasm_fstatvfs");
 
 #ifdef __cplusplus
 }
