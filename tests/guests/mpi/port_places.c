@@ -81,7 +81,7 @@ static void zones(void)
     CHECK(shows("EST5EDT", summer, "2024-07-03 05:46:40 EDT -0400"));
     CHECK(shows("AEST-10AEDT,M10.1.0,M4.1.0/3", winter, "2023-11-15 09:13:20 AEDT +1100"));
     CHECK(shows("<+0330>-3:30", summer, "2024-07-03 13:16:40 +0330 +0330"));
-    CHECK(shows("Nowhere/Else", summer, "2024-07-03 09:46:40 UTC +0000"));
+    CHECK(shows("Nowhere/Else", summer, "2024-07-03 09:46:40 Nowhere +0000"));
 }
 
 int main(int argc, char **argv)

@@ -1,20 +1,19 @@
-// What tzset sets: by itself, since programs that do not use it have things of their own by these names.
+// The variables that tzset sets. They are in an object of their own, because programs that do not use them may
+// define the same names.
 #include <time.h>
+
+#include "zone.h"
 
 long timezone;
 int daylight;
 char *tzname[2] = {"UTC", "UTC"};
 
-void faasm_look_at_zone(void);
-void faasm_set_timezone(char *winter, char *summer, long behind, int has_summer);
-
-// Called where TZ has changed, also by localtime.
-void faasm_set_timezone(char *winter, char *summer, long behind, int has_summer)
+void faasm_zone_publish(const char *const names[2], long seconds_west, int has_dst)
 {
-    tzname[0] = winter;
-    tzname[1] = summer;
-    timezone = behind;
-    daylight = has_summer;
+    tzname[0] = (char *)names[0];
+    tzname[1] = (char *)names[1];
+    timezone = seconds_west;
+    daylight = has_dst;
 }
 
-void tzset(void) { faasm_look_at_zone(); }
+void tzset(void) { faasm_zone_refresh(); }
