@@ -5,7 +5,6 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "../imports.h"
 #include "thread.h"
@@ -159,8 +158,5 @@ pthread_t __faasm_allocate(const struct Attributes *asked)
         thread->stack_bottom = asked->stack;
         thread->stack_top = (char *)((uintptr_t)(asked->stack + stack) / STACK_ALIGN * STACK_ALIGN);
     }
-#ifdef STACK_MARK
-    memset(thread->stack_bottom, 0, STACK_MARK);
-#endif
     return thread;
 }
