@@ -269,12 +269,10 @@ impl ModuleLoader {
         let (start, original) = (Instant::now(), bytes);
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
         let is_library = LibraryRequirements::parse(bytes).is_ok();
-        let changed = if is_library {
-            libraries::bind_self_imports(bytes)
-        } else {
-            bridges::add_bridges(bytes)
-        };
-        let bytes = changed.as_deref().unwrap_or(bytes);
+        let repaired = bridges::add_bridges(bytes);
+        let bytes = repaired.as_deref().unwrap_or(bytes);
+        let bound = if is_library { libraries::bind_self_imports(bytes) } else { None };
+        let bytes = bound.as_deref().unwrap_or(bytes);
         let pruned = if is_library { None } else { pruning::prune(bytes) };
         let bytes = pruned.as_deref().unwrap_or(bytes);
         let checked = add_stack_checks(bytes).map_err(invalid)?;
