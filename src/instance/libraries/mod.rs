@@ -35,7 +35,7 @@ pub use binding::{BindOptions, bind};
 pub use dylink::LibraryRequirements;
 pub use symbols::{SymbolScope, calling_library, find, symbol_at};
 
-use self::references::{SymbolReference, SymbolResolution};
+use self::references::{ResolveOutcome, SymbolReference};
 use super::Guest;
 use super::host::calls::suspend;
 use super::host::guest;
@@ -238,7 +238,7 @@ pub fn resolve(
     reference: (usize, usize),
     object: Option<LinkedObject>,
     name: &str,
-) -> Result<SymbolResolution, String> {
+) -> Result<ResolveOutcome, String> {
     let provider = |object| caller.data().libraries.provider(object).ok_or("no such library");
     let provider = object.map(provider).transpose()?;
     references::resolve(caller, reference, provider, name)

@@ -40,7 +40,7 @@ pub struct LibraryImport {
 
 /// The outcome of [`resolve`]. The values are part of the guest ABI.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SymbolResolution {
+pub enum ResolveOutcome {
     Undefined = 0,
     Bound = 1,
     /// A call was bound to a function of another type, and traps when it is made.
@@ -97,16 +97,16 @@ pub fn resolve(
     (library, index): (usize, usize),
     provider: Option<SymbolProvider>,
     name: &str,
-) -> Result<SymbolResolution, String> {
+) -> Result<ResolveOutcome, String> {
     let loaded = caller.data().libraries.loaded.get(library);
     let reference = loaded.and_then(|it| it.references.get(index));
     let reference = reference.ok_or("no such library or symbol reference")?;
     let (kind, global) = (reference.kind, reference.global);
     let (value, resolution) = match provider {
-        None => (0, SymbolResolution::Undefined),
+        None => (0, ResolveOutcome::Undefined),
         Some(provider) => match definition(caller, kind, provider, name)? {
             Some(found) => found,
-            None => return Ok(SymbolResolution::Undefined),
+            None => return Ok(ResolveOutcome::Undefined),
         },
     };
     let set = global.set(caller.as_context_mut(), Val::I32(value.cast_signed()));
@@ -120,22 +120,22 @@ fn definition(
     kind: ReferenceKind,
     provider: SymbolProvider,
     name: &str,
-) -> Result<Option<(u32, SymbolResolution)>, String> {
+) -> Result<Option<(u32, ResolveOutcome)>, String> {
     let is_program = provider.library.is_none();
     Ok(match (kind, provider.export(caller, name)) {
         (ReferenceKind::Data, Some(Extern::Global(global))) => {
-            provider.address(caller, global).map(|address| (address, SymbolResolution::Bound))
+            provider.address(caller, global).map(|address| (address, ResolveOutcome::Bound))
         }
         (ReferenceKind::Pointer, Some(Extern::Func(function))) => {
-            Some((table_slot(caller, function, is_program)?, SymbolResolution::Bound))
+            Some((table_slot(caller, function, is_program)?, ResolveOutcome::Bound))
         }
         (ReferenceKind::Call(direct), Some(Extern::Func(function))) => {
             if direct.to_raw(caller.as_context_mut()) == function.to_raw(caller.as_context_mut()) {
-                return Ok(Some((0, SymbolResolution::Bound)));
+                return Ok(Some((0, ResolveOutcome::Bound)));
             }
             let resolution = match FuncType::eq(&direct.ty(&*caller), &function.ty(&*caller)) {
-                true => SymbolResolution::Bound,
-                false => SymbolResolution::TypeMismatch,
+                true => ResolveOutcome::Bound,
+                false => ResolveOutcome::TypeMismatch,
             };
             Some((table_slot(caller, function, is_program)?, resolution))
         }

@@ -12,9 +12,8 @@ use wasmparser::{
 
 use super::options::DynamicOptions;
 use super::read_file;
+use crate::cli::sdk::cc::objects::archive;
 
-const ARCHIVE_MAGIC: &[u8] = b"!<arch>\n";
-const MEMBER_HEADER_SIZE: usize = 60;
 /// The id of the symbol table among the subsections of the `linking` section.
 const SYMBOL_TABLE: u8 = 8;
 
@@ -35,19 +34,12 @@ impl GlobalSymbol<'_> {
     }
 }
 
-/// Returns the members of an archive without its index and name table, or else the file itself.
+/// Returns the members of an archive, or else the file itself. Those of a thin archive are empty.
 pub fn split_objects(file: &[u8]) -> Result<Vec<&[u8]>> {
-    let Some(mut rest) = file.strip_prefix(ARCHIVE_MAGIC) else { return Ok(vec![file]) };
-    let mut members = Vec::new();
-    while let Some((header, body)) = rest.split_at_checked(MEMBER_HEADER_SIZE) {
-        let size: usize = std::str::from_utf8(&header[48..58])?.trim().parse()?;
-        let member = body.get(..size).context("the archive is truncated")?;
-        if header[0] != b'/' || header[1].is_ascii_digit() {
-            members.push(member);
-        }
-        rest = &body[size.next_multiple_of(2).min(body.len())..];
+    if !archive::is_archive(file) {
+        return Ok(vec![file]);
     }
-    Ok(members)
+    Ok(archive::parse(file)?.members.into_iter().map(|member| &file[member.range]).collect())
 }
 
 /// Returns `None` for another format than WebAssembly, such as LLVM bitcode.
@@ -148,13 +140,22 @@ impl UserSymbols {
 
     fn add_file(&mut self, path: &Path, options: &DynamicOptions) -> Result<()> {
         let file = read_file(path)?;
-        let is_excluded = file.starts_with(ARCHIVE_MAGIC) && options.excludes(path);
-        for object in split_objects(&file)? {
-            let symbols = global_symbols(object)?;
-            self.is_incomplete |= symbols.is_none();
-            for symbol in symbols.into_iter().flatten() {
-                self.add(symbol, is_excluded);
-            }
+        let is_excluded = archive::is_archive(&file) && options.excludes(path);
+        if !archive::is_thin(&file) {
+            let mut objects = split_objects(&file)?.into_iter();
+            return objects.try_for_each(|object| self.add_object(object, is_excluded));
+        }
+        for member in archive::parse(&file)?.members {
+            self.add_object(&read_file(&path.with_file_name(member.name))?, is_excluded)?;
+        }
+        Ok(())
+    }
+
+    fn add_object(&mut self, object: &[u8], is_excluded: bool) -> Result<()> {
+        let symbols = global_symbols(object)?;
+        self.is_incomplete |= symbols.is_none();
+        for symbol in symbols.into_iter().flatten() {
+            self.add(symbol, is_excluded);
         }
         Ok(())
     }
