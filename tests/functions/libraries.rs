@@ -1,5 +1,6 @@
 //! Programs that load libraries while they run.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -122,4 +123,69 @@ fn classes_of_a_library_are_used_by_their_base() {
         assert_eq!(result, "Ok(0)", "{options:?}: {log}");
         assert!(log.ends_with("all is as it should be\n"), "{options:?}: {log}");
     }
+}
+
+/// Runs the `// build:` and `// symlink:` lines of a source in `compared`, the last of which builds
+/// `program`. Returns the directory and the paths of the libraries in it.
+fn build_compared(source: &str, compiler: &Path) -> (Made, Vec<String>) {
+    let sources = Path::new(ROOT).join("tests/guests/libraries/compared");
+    let (made, mut libraries) = (Made::new(), Vec::new());
+    std::fs::copy(sources.join("startup.map"), made.path("startup.map")).unwrap();
+    for line in std::fs::read_to_string(sources.join(source)).unwrap().lines() {
+        match line.split(' ').collect::<Vec<_>>().as_slice() {
+            ["//", "symlink:", target, link] => {
+                std::os::unix::fs::symlink(target, made.path(link)).unwrap();
+            }
+            ["//", "build:", options @ .., output] => {
+                std::fs::create_dir_all(made.path(output).parent().unwrap()).unwrap();
+                let is_library = options.contains(&"-shared");
+                let built = Command::new(compiler)
+                    .arg("-O2")
+                    .args(is_library.then_some("-fPIC"))
+                    .arg(sources.join(source))
+                    .args(options)
+                    .arg(output)
+                    .current_dir(made.path(""))
+                    .output()
+                    .unwrap();
+                assert!(
+                    built.status.success(),
+                    "{line}: {}",
+                    String::from_utf8_lossy(&built.stderr)
+                );
+                libraries.extend(is_library.then(|| (*output).to_owned()));
+            }
+            _ => {}
+        }
+    }
+    (made, libraries)
+}
+
+/// Checks that a program and its libraries print the same as when gcc builds them.
+fn assert_same_as_native(source: &str, native_compiler: &str, compiler: &str) {
+    let (native, _) = build_compared(source, Path::new(native_compiler));
+    let expected = Command::new(native.path("program")).current_dir(native.path("")).output();
+    let expected = expected.unwrap();
+    assert!(expected.status.success(), "{expected:?}");
+    let (made, libraries) = build_compared(source, &Path::new(ROOT).join("sdk/c").join(compiler));
+    let paths: BTreeSet<&str> = libraries.iter().map(String::as_str).collect();
+    let files: Vec<_> = paths.into_iter().map(|path| (path, made.read(path))).collect();
+    let (result, log) = run(&made, "program", &files, &[]);
+    assert_eq!(result, "Ok(0)", "{log}");
+    assert_eq!(log, String::from_utf8_lossy(&expected.stdout));
+}
+
+#[test]
+fn linked_libraries_are_found_and_bound_as_on_linux() {
+    assert_same_as_native("startup.c", "gcc", "faasm-cc");
+}
+
+#[test]
+fn opened_libraries_have_the_scopes_and_lifetimes_of_linux() {
+    assert_same_as_native("plugins.c", "gcc", "faasm-cc");
+}
+
+#[test]
+fn inline_variables_are_shared_and_constructed_once() {
+    assert_same_as_native("inline.cpp", "g++", "faasm-c++");
 }
