@@ -109,7 +109,8 @@ INTERCEPT(fd_write, int fd, const __wasi_ciovec_t *buffers, size_t count, size_t
     }
     if (error == EINTR)
         error = -FAASM_BLOCKING(fd, HOST_SEND_TIMEOUT, -faasm_wasi_fd_write(fd, buffers, count, done));
-    if (error == EPIPE)
+    // Of the sockets, only streams raise SIGPIPE.
+    if (error == EPIPE && host_socket_get(fd, HOST_TYPE) <= 0)
         faasm_broken_pipe();
     return error;
 }
