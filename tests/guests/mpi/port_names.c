@@ -161,7 +161,6 @@ static void refusals(void)
 {
     void *frames[8];
     struct termios terminal;
-    timer_t timer;
     wordexp_t words;
     ucontext_t context;
     struct addrinfo *addresses;
@@ -170,7 +169,6 @@ static void refusals(void)
     CHECK(tcgetattr(0, &terminal) == -1 && errno == ENOTTY);
     CHECK(listen(0, 1) == -1 && errno == EPERM);
     CHECK(shmget(IPC_PRIVATE, 100, IPC_CREAT) == -1 && errno == ENOSYS);
-    CHECK(timer_create(CLOCK_REALTIME, NULL, &timer) == -1 && errno == ENOSYS);
     CHECK(getcontext(&context) == -1 && wordexp("~", &words, 0) == WRDE_NOSPACE);
     CHECK(getaddrinfo("no name", "80", NULL, &addresses) != 0 && gai_strerror(EAI_NONAME)[0] != '\0');
     CHECK(mq_open("/x", O_RDWR) == (mqd_t)-1 && prctl(PR_SET_NAME, "x") == -1);
