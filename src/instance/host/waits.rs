@@ -1,8 +1,7 @@
 //! Blocking a guest, which releases its run permit.
 
 use std::sync::Arc;
-
-use futures_util::future::OptionFuture;
+use std::task::Poll;
 
 use super::{calls, interrupts};
 use crate::instance::{CallHost, Guest, InstanceState};
@@ -42,14 +41,23 @@ pub async fn interruptible<T>(
     caller: &mut Guest<'_>,
     future: impl Future<Output = T>,
 ) -> Result<T, Interrupted> {
-    let interrupt = OptionFuture::from(interrupts::next_interrupt(caller.data()));
-    let raced = async move {
-        tokio::select! {
-            biased;
-            result = future => Ok(result),
-            Some(()) = interrupt => Err(Interrupted),
-        }
-    };
+    let mut interrupt = interrupts::next_interrupt(caller.data());
+    // Pinned here, because each function that took it by value would add a copy to a blocked call.
+    let mut future = std::pin::pin!(Some(future));
+    let raced = std::future::poll_fn(|context| {
+        let waiting = future.as_mut().as_pin_mut().expect("polled after completion");
+        let result = match (waiting.poll(context), &mut interrupt) {
+            (Poll::Ready(result), _) => Ok(result),
+            (Poll::Pending, None) => return Poll::Pending,
+            (Poll::Pending, Some(interrupt)) => {
+                std::task::ready!(interrupt.as_mut().poll(context));
+                Err(Interrupted)
+            }
+        };
+        // It may hold a lock that the thread with the call's resources is waiting for.
+        future.set(None);
+        Poll::Ready(result)
+    });
     block(caller, raced).await
 }
 
