@@ -40,6 +40,11 @@ extern "C" {
 #define PTHREAD_MUTEX_DEFAULT 0
 #define PTHREAD_MUTEX_RECURSIVE 1
 #define PTHREAD_MUTEX_ERRORCHECK 2
+#define PTHREAD_MUTEX_STALLED 0
+#define PTHREAD_MUTEX_ROBUST 1
+#define PTHREAD_PRIO_NONE 0
+#define PTHREAD_PRIO_INHERIT 1
+#define PTHREAD_PRIO_PROTECT 2
 #define PTHREAD_CREATE_JOINABLE 0
 #define PTHREAD_CREATE_DETACHED 1
 #define PTHREAD_SCOPE_SYSTEM 0
@@ -163,13 +168,28 @@ int pthread_getaffinity_np(pthread_t thread, size_t size, cpu_set_t *set);
 int pthread_setconcurrency(int level);
 int pthread_getconcurrency(void);
 
+int pthread_rwlock_timedrdlock(pthread_rwlock_t *lock, const struct timespec *until);
+int pthread_rwlock_timedwrlock(pthread_rwlock_t *lock, const struct timespec *until);
+int pthread_rwlockattr_setpshared(pthread_rwlockattr_t *attributes, int shared);
+int pthread_mutexattr_getprioceiling(const pthread_mutexattr_t *attributes, int *ceiling);
+int pthread_mutexattr_setprioceiling(pthread_mutexattr_t *attributes, int ceiling);
+int pthread_mutex_getprioceiling(const pthread_mutex_t *mutex, int *ceiling);
+int pthread_mutex_setprioceiling(pthread_mutex_t *mutex, int ceiling, int *old);
+int pthread_setschedprio(pthread_t thread, int priority);
+
+struct __ptcb {
+    void (*__f)(void *);
+    void *__x;
+    struct __ptcb *__next;
+};
+void _pthread_cleanup_push(struct __ptcb *cleanup, void (*run)(void *), void *argument);
+void _pthread_cleanup_pop(struct __ptcb *cleanup, int now);
 #define pthread_cleanup_push(run, argument)                                                       \
     do {                                                                                          \
-        void (*__faasm_run)(void *) = (run);                                                      \
-        void *__faasm_argument = (argument);
+        struct __ptcb __cleanup;                                                                  \
+        _pthread_cleanup_push(&__cleanup, run, argument);
 #define pthread_cleanup_pop(now)                                                                  \
-        if (now)                                                                                  \
-            __faasm_run(__faasm_argument);                                                        \
+        _pthread_cleanup_pop(&__cleanup, now);                                                    \
     } while (0)
 
 #ifdef __cplusplus
@@ -185,6 +205,19 @@ int pthread_getconcurrency(void);
 #define PTHREAD_MUTEX_RECURSIVE_NP PTHREAD_MUTEX_RECURSIVE
 #define PTHREAD_MUTEX_ERRORCHECK_NP PTHREAD_MUTEX_ERRORCHECK
 #define PTHREAD_MUTEX_ADAPTIVE_NP PTHREAD_MUTEX_NORMAL
+#define PTHREAD_MUTEX_TIMED_NP PTHREAD_MUTEX_NORMAL
+#define PTHREAD_MUTEX_FAST_NP PTHREAD_MUTEX_NORMAL
+#define PTHREAD_MUTEX_STALLED_NP PTHREAD_MUTEX_STALLED
+#define PTHREAD_MUTEX_ROBUST_NP PTHREAD_MUTEX_ROBUST
+#define pthread_mutex_consistent_np pthread_mutex_consistent
+#define pthread_mutexattr_getrobust_np pthread_mutexattr_getrobust
+#define pthread_mutexattr_setrobust_np pthread_mutexattr_setrobust
+
+#define PTHREAD_RWLOCK_PREFER_READER_NP 0
+#define PTHREAD_RWLOCK_PREFER_WRITER_NP 1
+#define PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP 2
+#define PTHREAD_RWLOCK_DEFAULT_NP PTHREAD_RWLOCK_PREFER_READER_NP
+#define PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP {{{0, 0, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP}}}
 
 // The libc has macros here that do not compile: code that never runs may have such calls.
 #undef pthread_exit
@@ -210,7 +243,9 @@ int pthread_getschedparam(pthread_t thread, int *__restrict policy,
 int pthread_setschedparam(pthread_t thread, int policy, const struct sched_param *how);
 int pthread_attr_setaffinity_np(pthread_attr_t *attributes, size_t size, const cpu_set_t *set);
 int pthread_yield(void);
-// Only with threads.
+int pthread_rwlockattr_getkind_np(const pthread_rwlockattr_t *__restrict attributes, int *__restrict kind);
+int pthread_rwlockattr_setkind_np(pthread_rwlockattr_t *attributes, int kind);
+int pthread_clockjoin_np(pthread_t thread, void **result, clockid_t clock, const struct timespec *until);
 int pthread_mutex_clocklock(pthread_mutex_t *__restrict mutex, clockid_t clock,
                             const struct timespec *__restrict until);
 int pthread_cond_clockwait(pthread_cond_t *__restrict condition, pthread_mutex_t *__restrict mutex,

@@ -1,26 +1,70 @@
-// How long the program itself has run, without its waits.
-#include <time.h>
+// Reading clocks, with the identifiers of Linux.
+#include <stdint.h>
 #include <wasi/api.h>
+
+#include "clocks.h"
+#include "errors.h"
+
+#define NANOSECONDS 1000000000
 
 struct __clockid {
     __wasi_clockid_t id;
 };
 
 const struct __clockid faasm_processor_clock = {__WASI_CLOCKID_PROCESS_CPUTIME_ID};
-#ifdef __wasm_atomics__
 const struct __clockid faasm_thread_clock = {__WASI_CLOCKID_THREAD_CPUTIME_ID};
-#else
-const struct __clockid faasm_thread_clock = {__WASI_CLOCKID_PROCESS_CPUTIME_ID};
-#endif
 
-clock_t __clock(void);
-
-clock_t __clock(void)
+clockid_t __faasm_base_clock(clockid_t clock)
 {
-    __wasi_timestamp_t ran;
-    if (__wasi_clock_time_get(__WASI_CLOCKID_PROCESS_CPUTIME_ID, 0, &ran) != 0)
-        return (clock_t)-1;
-    return (clock_t)(ran / (1000000000 / CLOCKS_PER_SEC));
+    switch (clock) {
+    case CLOCK_REALTIME:
+    case CLOCK_MONOTONIC:
+    case CLOCK_PROCESS_CPUTIME_ID:
+    case CLOCK_THREAD_CPUTIME_ID:
+        return clock;
+    case CLOCK_REALTIME_COARSE:
+    case CLOCK_TAI:
+        return CLOCK_REALTIME;
+    case CLOCK_MONOTONIC_RAW:
+    case CLOCK_MONOTONIC_COARSE:
+    case CLOCK_BOOTTIME:
+        return CLOCK_MONOTONIC;
+    }
+    const struct __clockid *const address = (const struct __clockid *)(uintptr_t)clock;
+    const int is_known = address == &_CLOCK_REALTIME || address == &_CLOCK_MONOTONIC ||
+                         address == &faasm_processor_clock || address == &faasm_thread_clock;
+    return is_known ? (clockid_t)address->id : -1;
 }
 
-clock_t clock(void) { return __clock(); }
+static __wasi_clockid_t host_clock(clockid_t clock)
+{
+#ifndef __wasm_atomics__
+    if (clock == CLOCK_THREAD_CPUTIME_ID)
+        return __WASI_CLOCKID_PROCESS_CPUTIME_ID;
+#endif
+    return (__wasi_clockid_t)clock;
+}
+
+static int store_time(__wasi_errno_t error, const __wasi_timestamp_t *nanoseconds, struct timespec *time)
+{
+    if (error == 0 && time != NULL)
+        *time = (struct timespec){(time_t)(*nanoseconds / NANOSECONDS), (long)(*nanoseconds % NANOSECONDS)};
+    return status_of(error);
+}
+
+// The libc calls this name. A program may define its own clock_gettime.
+int __clock_gettime(clockid_t clock, struct timespec *time)
+{
+    __wasi_timestamp_t now;
+    clock = __faasm_base_clock(clock);
+    return store_time(clock < 0 ? EINVAL : __wasi_clock_time_get(host_clock(clock), 1, &now), &now, time);
+}
+
+extern __typeof__(__clock_gettime) clock_gettime __attribute__((weak, alias("__clock_gettime")));
+
+int clock_getres(clockid_t clock, struct timespec *resolution)
+{
+    __wasi_timestamp_t step;
+    clock = __faasm_base_clock(clock);
+    return store_time(clock < 0 ? EINVAL : __wasi_clock_res_get(host_clock(clock), &step), &step, resolution);
+}

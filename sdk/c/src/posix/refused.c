@@ -1,11 +1,10 @@
-// What a rank has nothing for: no other process, no terminal, no timer that rings. A
+// What a rank has nothing for: no other process and no terminal. A
 // program that asks for it compiles and links, and is told so by errno where it runs.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <execinfo.h>
 #include <fcntl.h>
 #include <ifaddrs.h>
-#include <mqueue.h>
 #include <net/if.h>
 #include <spawn.h>
 #include <stdlib.h>
@@ -74,14 +73,6 @@ REFUSED(msgget, key_t, int)
 REFUSED(msgsnd, int, const void *, size_t, int)
 FAILS(-1, ENOSYS, ssize_t, msgrcv, int, void *, size_t, long, int)
 REFUSED(msgctl, int, int, struct msqid_ds *)
-FAILS(-1, ENOSYS, mqd_t, mq_open, const char *, int, ...)
-REFUSED(mq_close, mqd_t)
-REFUSED(mq_unlink, const char *)
-REFUSED(mq_getattr, mqd_t, struct mq_attr *)
-REFUSED(mq_setattr, mqd_t, const struct mq_attr *__restrict, struct mq_attr *__restrict)
-REFUSED(mq_notify, mqd_t, const struct sigevent *)
-REFUSED(mq_send, mqd_t, const char *, size_t, unsigned)
-FAILS(-1, ENOSYS, ssize_t, mq_receive, mqd_t, char *, size_t, unsigned *)
 REFUSED(mincore, void *, size_t, unsigned char *)
 
 // The machine's interfaces.
@@ -108,16 +99,8 @@ int cfsetispeed(struct termios *of, speed_t speed) { return (of->__faasm_in = sp
 int cfsetospeed(struct termios *of, speed_t speed) { return (of->__faasm_out = speed, 0); }
 void cfmakeraw(struct termios *of) { of->c_lflag = 0; }
 
-// Timers that ring, and setting the clock.
-REFUSED(timer_create, clockid_t, struct sigevent *__restrict, timer_t *__restrict)
-FAILS(-1, EINVAL, int, timer_delete, timer_t)
-FAILS(-1, EINVAL, int, timer_gettime, timer_t, struct itimerspec *)
-FAILS(-1, EINVAL, int, timer_settime, timer_t, int, const struct itimerspec *__restrict,
-      struct itimerspec *__restrict)
-FAILS(-1, EINVAL, int, timer_getoverrun, timer_t)
-NOT_ALLOWED(clock_settime, clockid_t, const struct timespec *)
+// Setting the clock.
 NOT_ALLOWED(settimeofday, const struct timeval *, const struct timezone *)
-int clock_getcpuclockid(pid_t, clockid_t *) { return ENOSYS; }
 
 // The machine and its file system.
 NOT_ALLOWED(sethostname, const char *, size_t)

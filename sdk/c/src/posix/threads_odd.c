@@ -23,8 +23,6 @@ WEAK int pthread_getconcurrency(void) { return concurrency; }
 
 WEAK int pthread_attr_setaffinity_np(pthread_attr_t *attributes, size_t size, const cpu_set_t *set) { return 0; }
 
-WEAK int pthread_mutex_getprioceiling(const pthread_mutex_t *mutex, int *ceiling) { return EINVAL; }
-
 WEAK int pthread_setschedprio(pthread_t thread, int priority) { return priority == 0 ? 0 : EINVAL; }
 
 WEAK int pthread_getschedparam(pthread_t thread, int *__restrict policy,

@@ -2,31 +2,17 @@
 #define _GNU_SOURCE
 #include <string.h>
 
-#include "thread.h"
-
-// A stack counts towards the memory of a function whether it is used or not. Threads get one as large as the first
-// thread's while all of theirs have at most so many bytes; three times as many more, a quarter; the others a sixteenth.
-#define WHOLE_STACKS_BYTES (256u << 20)
+#include "locks.h"
 
 #define OF(attributes) ((struct Attributes *)(uintptr_t)(attributes))
-
-extern char __stack_low, __stack_high;
 
 // 0 unless pthread_setattr_default_np has set it.
 atomic_size_t __faasm_chosen_stack_size;
 
-WEAK size_t __faasm_default_stack(void)
-{
-    const size_t whole = (size_t)(&__stack_high - &__stack_low);
-    if (__faasm_chosen_stack_size != 0)
-        return __faasm_chosen_stack_size;
-    const size_t others = (size_t)__faasm_threads - 1, with_whole = (WHOLE_STACKS_BYTES + whole - 1) / whole;
-    return others < with_whole ? whole : others < 4 * with_whole ? whole / 4 : whole / 16;
-}
-
 int pthread_attr_init(pthread_attr_t *attributes)
 {
     memset(attributes, 0, sizeof *attributes);
+    OF(attributes)->guard_size = PAGESIZE;
     return 0;
 }
 
@@ -52,7 +38,7 @@ int pthread_attr_destroy(pthread_attr_t *attributes)
 ATTRIBUTE(detachstate, int, is_detached, value == PTHREAD_CREATE_JOINABLE || value == PTHREAD_CREATE_DETACHED)
 ATTRIBUTE(guardsize, size_t, guard_size, 1)
 ATTRIBUTE(inheritsched, int, inherits, value == PTHREAD_INHERIT_SCHED || value == PTHREAD_EXPLICIT_SCHED)
-ATTRIBUTE(schedpolicy, int, policy, value >= SCHED_OTHER && value <= SCHED_BATCH)
+ATTRIBUTE(schedpolicy, int, policy, value == SCHED_OTHER || value == SCHED_FIFO || value == SCHED_RR)
 
 int pthread_attr_setstacksize(pthread_attr_t *attributes, size_t size)
 {
@@ -96,6 +82,9 @@ int pthread_attr_getscope(const pthread_attr_t *__restrict attributes, int *__re
 
 int pthread_attr_setschedparam(pthread_attr_t *__restrict attributes, const struct sched_param *__restrict how)
 {
+    const int is_real_time = OF(attributes)->policy != SCHED_OTHER;
+    if (is_real_time ? how->sched_priority < MIN_PRIORITY || how->sched_priority > MAX_PRIORITY : how->sched_priority != 0)
+        return EINVAL;
     OF(attributes)->priority = how->sched_priority;
     return 0;
 }
@@ -116,7 +105,7 @@ int pthread_getattr_np(pthread_t thread, pthread_attr_t *attributes)
 
 int pthread_getattr_default_np(pthread_attr_t *attributes)
 {
-    *OF(attributes) = (struct Attributes){.stack_size = __faasm_default_stack()};
+    *OF(attributes) = (struct Attributes){.stack_size = __faasm_default_stack(), .guard_size = PAGESIZE};
     return 0;
 }
 

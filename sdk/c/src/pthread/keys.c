@@ -1,6 +1,4 @@
-// What a thread has by keys, and its objects of C++ that have destructors.
-#include <stdlib.h>
-
+// Thread-specific data.
 #include "thread.h"
 
 // A key's version is odd while it exists. A value that was set under another version is none.
@@ -16,15 +14,7 @@ static _Thread_local struct {
 // This thread has set no key from this one on.
 static _Thread_local pthread_key_t unused_from;
 
-static _Thread_local struct Local {
-    struct Local *next;
-    void (*destroy)(void *);
-    void *object;
-} *locals;
-
 void __faasm_destroy_keys(void);
-void __faasm_destroy_thread_locals(void);
-int __cxa_thread_atexit(void (*destroy)(void *), void *object, void *module);
 
 int pthread_key_create(pthread_key_t *key, void (*destroy)(void *))
 {
@@ -78,26 +68,5 @@ void __faasm_destroy_keys(void)
             destroy(value);
             has_run = 1;
         }
-    }
-}
-
-int __cxa_thread_atexit(void (*destroy)(void *), void *object, void *module)
-{
-    (void)module;
-    struct Local *const local = malloc(sizeof *local);
-    if (local == NULL)
-        return -1;
-    *local = (struct Local){locals, destroy, object};
-    locals = local;
-    return 0;
-}
-
-void __faasm_destroy_thread_locals(void)
-{
-    while (locals != NULL) {
-        const struct Local local = *locals;
-        free(locals);
-        locals = local.next;
-        local.destroy(local.object);
     }
 }

@@ -19,9 +19,12 @@ _Static_assert(sizeof(struct Mutex) <= sizeof(pthread_mutex_t), "a mutex fits");
 // The robust mutexes that this thread holds.
 static _Thread_local struct Mutex *robust;
 
+static int has_ceiling(unsigned bits) { return (bits & PROTOCOL) >> __builtin_ctz(PROTOCOL) == PTHREAD_PRIO_PROTECT; }
+
 int pthread_mutex_init(pthread_mutex_t *__restrict mutex, const pthread_mutexattr_t *__restrict attributes)
 {
-    *(struct Mutex *)mutex = (struct Mutex){.kind = attributes == NULL ? 0 : attributes->__attr & (TYPE | ROBUST)};
+    const unsigned bits = attributes == NULL ? 0 : attributes->__attr;
+    *(struct Mutex *)mutex = (struct Mutex){.kind = bits & (TYPE | ROBUST | (has_ceiling(bits) ? PROTOCOL | CEILING : 0))};
     return 0;
 }
 
@@ -46,7 +49,7 @@ static int own(struct Mutex *mutex)
 // Without a deadline it only tries.
 static int take(struct Mutex *mutex, const struct Deadline *until)
 {
-    if (mutex->kind != 0 && mutex->owner == __faasm_self->id) {
+    if ((mutex->kind & TYPE) != PTHREAD_MUTEX_NORMAL && mutex->owner == __faasm_self->id) {
         if ((mutex->kind & TYPE) != PTHREAD_MUTEX_RECURSIVE)
             return until == NULL ? EBUSY : EDEADLK;
         if (mutex->depth == INT_MAX)
@@ -69,7 +72,7 @@ int pthread_mutex_trylock(pthread_mutex_t *mutex) { return take((struct Mutex *)
 
 int pthread_mutex_clocklock(pthread_mutex_t *__restrict mutex, clockid_t clock, const struct timespec *__restrict until)
 {
-    return take((struct Mutex *)mutex, &(struct Deadline){clock, until});
+    return is_wait_clock(clock) ? take((struct Mutex *)mutex, &(struct Deadline){clock, until}) : EINVAL;
 }
 
 int pthread_mutex_timedlock(pthread_mutex_t *__restrict mutex, const struct timespec *__restrict until)
@@ -107,6 +110,33 @@ int pthread_mutex_consistent(pthread_mutex_t *given)
     return 0;
 }
 
+int pthread_mutex_getprioceiling(const pthread_mutex_t *__restrict mutex, int *__restrict ceiling)
+{
+    const unsigned kind = ((const struct Mutex *)mutex)->kind;
+    if (!has_ceiling(kind))
+        return EINVAL;
+    *ceiling = priority_ceiling(kind);
+    return 0;
+}
+
+// All threads have the same priority, so the ceiling is only stored.
+int pthread_mutex_setprioceiling(pthread_mutex_t *__restrict given, int ceiling, int *__restrict old)
+{
+    struct Mutex *const mutex = (struct Mutex *)given;
+    if (!has_ceiling(mutex->kind) || ceiling < MIN_PRIORITY || ceiling > MAX_PRIORITY)
+        return EINVAL;
+    const int is_owner = mutex->owner == __faasm_self->id;
+    const int error = is_owner || try_lock(&mutex->word) ? 0 : __faasm_lock_slowly(&mutex->word, NEVER);
+    if (error != 0)
+        return error;
+    if (old != NULL)
+        *old = priority_ceiling(mutex->kind);
+    mutex->kind = (mutex->kind & ~(unsigned)CEILING) | (unsigned)ceiling << __builtin_ctz(CEILING);
+    if (!is_owner)
+        unlock(&mutex->word);
+    return 0;
+}
+
 // At the end of a thread.
 void __faasm_abandon_mutexes(void);
 
@@ -132,8 +162,7 @@ int pthread_spin_destroy(pthread_spinlock_t *word) { return *word == FREE ? 0 : 
 
 int pthread_spin_lock(pthread_spinlock_t *word)
 {
-    lock((atomic_int *)word);
-    return 0;
+    return try_lock((atomic_int *)word) ? 0 : __faasm_lock_slowly((atomic_int *)word, NEVER);
 }
 
 int pthread_spin_trylock(pthread_spinlock_t *word) { return try_lock((atomic_int *)word) ? 0 : EBUSY; }

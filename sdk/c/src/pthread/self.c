@@ -1,14 +1,13 @@
 // What a thread has of its own: its identity, its stack, its handlers for a cancel, and its name.
 #define _GNU_SOURCE
 #include <string.h>
-#include <unistd.h>
 
 #include "thread.h"
 
 #undef pthread_equal
 
-// Where the linker has put the first thread's stack.
-extern char __stack_low, __stack_high;
+// The bounds of the first thread's stack. Linkers before LLVM 16 do not define them.
+WEAK extern char __stack_low, __stack_high;
 
 static struct __pthread first = {.stack_top = &__stack_high, .stack_bottom = &__stack_low, .id = 1, .name = "main"};
 _Thread_local pthread_t __faasm_self = &first;
@@ -17,26 +16,6 @@ atomic_int __faasm_threads = 1;
 pthread_t pthread_self(void) { return __faasm_self; }
 
 int pthread_equal(pthread_t one, pthread_t other) { return one == other; }
-
-// No memory can be kept from a thread that overflows its stack, as it is from the first one. So this looks at where
-// the thread is now, and whether the lowest bytes of its stack are still the zeros that they were.
-void __faasm_check_stack(void)
-{
-    const pthread_t self = __faasm_self;
-    if (self == &first)
-        return;
-    uint64_t lowest[STACK_MARK / sizeof(uint64_t)], written = 0;
-    memcpy(lowest, self->stack_bottom, sizeof lowest);
-    for (size_t at = 0; at < sizeof lowest / sizeof *lowest; at++)
-        written |= lowest[at];
-    const char *const here = __builtin_frame_address(0);
-    if (written == 0 && here > self->stack_bottom && here <= self->stack_top)
-        return;
-    static const char text[] = "a thread has overflowed its stack; increase the size with pthread_attr_setstacksize, "
-                               "OMP_STACKSIZE or -Wl,-z,stack-size=BYTES\n";
-    write(STDERR_FILENO, text, sizeof text - 1);
-    __builtin_trap();
-}
 
 void _pthread_cleanup_push(struct __ptcb *cleanup, void (*run)(void *), void *argument)
 {
@@ -84,7 +63,7 @@ int pthread_setname_np(pthread_t thread, const char *name)
 
 int pthread_getname_np(pthread_t thread, char *name, size_t size)
 {
-    if (strlen(thread->name) >= size)
+    if (size < NAME_BYTES)
         return ERANGE;
     strcpy(name, thread->name);
     return 0;

@@ -1,7 +1,8 @@
 // Semaphores without a name.
+#define _GNU_SOURCE
 #include <semaphore.h>
 
-#include "thread.h"
+#include "locks.h"
 
 // Beside the value: somebody may be asleep. So a post needs no look at the semaphore after it has changed that.
 #define SLEEPERS INT_MIN
@@ -64,9 +65,11 @@ static int take(struct Semaphore *semaphore)
 
 int sem_trywait(sem_t *semaphore) { return take((struct Semaphore *)semaphore) ? 0 : refuse(EAGAIN); }
 
-static int take_by(sem_t *given, const struct timespec *until)
+static int take_by(sem_t *given, struct Deadline until)
 {
     struct Semaphore *const semaphore = (struct Semaphore *)given;
+    if (!is_valid_deadline(until))
+        return refuse(EINVAL);
     pthread_testcancel();
     if (take(semaphore) || (__faasm_spin(&semaphore->word, 0) && take(semaphore)))
         return 0;
@@ -74,7 +77,7 @@ static int take_by(sem_t *given, const struct timespec *until)
     semaphore->waiters++;
     while (error == 0 && !take(semaphore)) {
         atomic_compare_exchange_strong(&semaphore->word, &(int){0}, SLEEPERS);
-        error = __faasm_wait_cancellable(&semaphore->word, SLEEPERS, (struct Deadline){CLOCK_REALTIME, until});
+        error = __faasm_wait_cancellable(&semaphore->word, SLEEPERS, until);
     }
     semaphore->waiters--;
     if (error == 0)
@@ -88,7 +91,12 @@ static int take_by(sem_t *given, const struct timespec *until)
 
 int sem_timedwait(sem_t *__restrict semaphore, const struct timespec *__restrict until)
 {
-    return take_by(semaphore, until);
+    return take_by(semaphore, (struct Deadline){CLOCK_REALTIME, until});
 }
 
-int sem_wait(sem_t *semaphore) { return take_by(semaphore, NULL); }
+int sem_clockwait(sem_t *__restrict semaphore, clockid_t clock, const struct timespec *__restrict until)
+{
+    return take_by(semaphore, (struct Deadline){clock, until});
+}
+
+int sem_wait(sem_t *semaphore) { return take_by(semaphore, NEVER); }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "../imports.h"
+#include "../posix/clocks.h"
 
 #define WEAK __attribute__((weak))
 
@@ -66,4 +67,21 @@ WEAK int pthread_getname_np(pthread_t thread, char *name, size_t size)
 {
     (void)thread, (void)name, (void)size;
     return ENOTSUP;
+}
+
+WEAK int pthread_mutex_getprioceiling(const pthread_mutex_t *__restrict mutex, int *__restrict ceiling)
+{
+    (void)mutex, (void)ceiling;
+    return EINVAL;
+}
+
+// The libc's function would dereference the identifier. It stores WASI's number of the clock, which is the same.
+int pthread_condattr_setclock(pthread_condattr_t *attributes, clockid_t clock)
+{
+    const unsigned shared = 0x80000000;
+    clock = __faasm_base_clock(clock);
+    if (clock != CLOCK_REALTIME && clock != CLOCK_MONOTONIC)
+        return EINVAL;
+    attributes->__attr = (attributes->__attr & shared) | (unsigned)clock;
+    return 0;
 }

@@ -1,0 +1,3 @@
+#include "shared.h"
+
+#include "../pthread/condition.c"
