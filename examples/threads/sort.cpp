@@ -1,7 +1,7 @@
 // A merge sort on all the threads that the function may use: each half of the numbers gets half of the threads,
 // and so does each half of a merge.
 //
-//   faasm-c++ -pthread examples/threads/sort.cpp -o sort.wasm
+//   faasm-c++ examples/threads/sort.cpp -o sort.wasm
 //
 // usage: sort [COUNT [THREADS]]      so many random numbers (4000000)
 //

@@ -319,7 +319,7 @@ impl ModuleLoader {
 
 fn threads_disabled() -> ModuleError {
     let reason = "it uses threads, which are disabled by the setting function.threads; build it \
-               without -pthread and -fopenmp";
+               with FAASM_CC_THREADS=no";
     ModuleError::Invalid(reason.to_owned())
 }
 

@@ -191,6 +191,7 @@ fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<Libr
     objects.retain(|object| match &*object.name {
         "jump.o" | "tags.o" => toolchain.has_exceptions(),
         "clearing.o" => !threaded,
+        "stack_protector.o" => toolchain.debian.is_some(),
         _ => true,
     });
     Ok(objects)

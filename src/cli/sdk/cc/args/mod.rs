@@ -32,9 +32,14 @@ const OUTPUT_WITH_VALUE: &str = "-MF -MT -MQ -MJ --serialize-diagnostics -serial
 /// Options that the driver interprets, and whose value may be joined to them or follow them.
 const INTERPRETED: [&str; 6] = ["-o", "-x", "-L", "-l", "-u", "-z"];
 
-/// The paths in which autoconf, CMake and Meson compile their test programs.
-const PROBE_PATHS: &[&str] =
-    &["CMakeFiles/CMakeTmp/", "CMakeFiles/CMakeScratch/", "conftest.c", "/meson-private/"];
+/// The paths in which CMake, autoconf and its relatives, Meson and Waf compile their test programs.
+const PROBE_PATHS: &[&str] = &[
+    "CMakeFiles/CMakeTmp/",
+    "CMakeFiles/CMakeScratch/",
+    "conftest",
+    "/meson-private/",
+    "/.conf_check_",
+];
 
 /// What a command line asks for.
 #[derive(Debug)]
