@@ -16,8 +16,6 @@
 #define INLINE static inline __attribute__((always_inline))
 // The longest name of a thread, with its NUL, as on Linux.
 #define NAME_BYTES 16
-// So many of the lowest bytes of a stack are zeros until it overflows.
-#define STACK_MARK 256
 
 // Bits of a thread's state. ENDING: it is too late to detach it. ENDED: it touches its memory no more.
 enum { DETACHED = 1, ENDING = 2, ENDED = 4, AWAITED = 8, JOINED = 16 };
