@@ -95,7 +95,7 @@ static void looks_names_up(void)
     void *const program = dlopen(NULL, RTLD_NOW);
     CHECK(program != NULL && dlsym(program, "needs_adds") == NULL && dlsym(program, "program_twice") == program_twice);
     CHECK(dlopen("libneeds.so", RTLD_NOW | RTLD_GLOBAL) == needs);
-    CHECK(dlsym(RTLD_DEFAULT, "needs_adds") == adds && dlsym(program, "needs_adds") == adds);
+    CHECK(dlsym(program, "needs_adds") == adds);
     CHECK(dlclose(needs) == 0 && dlclose(needs) == 0 && noted("Ee") && dlclose(program) == 0);
     CHECK(dlsym(RTLD_DEFAULT, "needs_adds") == NULL);
     void *const math = dlopen("libm.so.6", RTLD_LAZY);
@@ -134,6 +134,9 @@ int main(int argc, char **argv)
     }
     // What is open then ends with the program.
     CHECK(dlopen("libplugin.so", RTLD_NOW) != NULL);
+    // As with glibc, a library stays loaded once the program has found one of its symbols with RTLD_DEFAULT.
+    void *const needs = dlopen("libneeds.so", RTLD_NOW | RTLD_GLOBAL);
+    CHECK(dlsym(RTLD_DEFAULT, "needs_adds") != NULL && dlclose(needs) == 0 && noted("bB"));
     puts("all is as it should be");
     return 0;
 }
