@@ -271,7 +271,7 @@ impl ModuleLoader {
         let is_library = LibraryRequirements::parse(bytes).is_ok();
         let repaired = bridges::add_bridges(bytes);
         let bytes = repaired.as_deref().unwrap_or(bytes);
-        let bound = if is_library { libraries::bind_self_imports(bytes) } else { None };
+        let bound = if is_library { libraries::prepare_for_compilation(bytes) } else { None };
         let bytes = bound.as_deref().unwrap_or(bytes);
         let pruned = if is_library { None } else { pruning::prune(bytes) };
         let bytes = pruned.as_deref().unwrap_or(bytes);

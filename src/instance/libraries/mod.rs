@@ -226,7 +226,7 @@ impl Drop for LoadedLibraries {
 
 /// Prepares a library for compilation. Returns `None` if it cannot be parsed, which the compiler
 /// then reports.
-pub fn bind_self_imports(wasm: &[u8]) -> Option<Vec<u8>> {
+pub fn prepare_for_compilation(wasm: &[u8]) -> Option<Vec<u8>> {
     let wasm = plt::add_plt(wasm).ok()?;
     Some(self_imports::bind_self_imports(&wasm).unwrap_or(wasm))
 }
