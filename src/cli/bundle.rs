@@ -50,6 +50,11 @@ pub fn pack_input(
     if returns_files {
         bundle::append(&mut archive, bundle::OUTPUT, b"");
     }
+    // A path cannot be sent both as a link and as the file to which it leads.
+    let named: Vec<PathBuf> = match include_workdir {
+        true => named.iter().map(|path| workdir.resolve_shared_links(path)).collect(),
+        false => named.to_vec(),
+    };
     let mut files = InputFileCollector::new(archive, workdir);
     named.iter().try_for_each(|path| files.add_named(path))?;
     if include_workdir {

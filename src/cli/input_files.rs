@@ -99,6 +99,10 @@ impl<'a> InputFileCollector<'a> {
     /// Adds one entry. A link is sent as a link, provided that its target is visible to the job.
     fn add(&mut self, path: &Path, metadata: &Metadata) -> CliResult<()> {
         if metadata.is_symlink() {
+            // The command line named the link, so its target was sent in its place.
+            if self.workdir.is_registered(path) {
+                return Ok(());
+            }
             let Some(target) = self.workdir.link_target(path) else {
                 out::note(format_args!(
                     "mpirun: skipping the link {}, which points outside the working directory; \

@@ -19,6 +19,9 @@ use super::exit::{CliError, CliResult};
 use super::out;
 use crate::wire::bundle::{self, BundleMember};
 
+/// The maximum number of symbolic links in one path, as on Linux.
+const MAX_LINKS: usize = 40;
+
 /// The directory in which `faasm mpirun` was started, and the files exchanged with its job.
 #[derive(Debug)]
 pub struct JobWorkdir {
@@ -144,6 +147,42 @@ impl JobWorkdir {
         let is_visible =
             is_known(&self.root) || self.external_paths.iter().any(|named| is_known(named));
         is_visible.then(|| target.to_string_lossy().into_owned())
+    }
+
+    /// Resolves those links in `path` that a job receives as links when it gets the whole
+    /// directory. A path without such links is returned unchanged.
+    pub fn resolve_shared_links(&self, path: &Path) -> PathBuf {
+        let mut path = path.to_owned();
+        for _ in 0..MAX_LINKS {
+            match self.resolve_first_link(&absolute_path(&self.root, &path)) {
+                Some(resolved) => path = resolved,
+                None => break,
+            }
+        }
+        path
+    }
+
+    fn resolve_first_link(&self, path: &Path) -> Option<PathBuf> {
+        let mut rest = path.strip_prefix(&self.root).ok()?.iter();
+        let mut directory = self.root.clone();
+        loop {
+            let name = rest.next()?;
+            let entry = directory.join(name);
+            if entry.is_symlink() {
+                let target = Path::new(&self.link_target(&entry)?).join(rest.as_path());
+                return Some(absolute_path(&directory, &target));
+            }
+            // The job does not receive the links in a hidden directory.
+            if name.as_encoded_bytes().starts_with(b".") {
+                return None;
+            }
+            directory = entry;
+        }
+    }
+
+    /// Whether the input file at this absolute path has been registered.
+    pub fn is_registered(&self, path: &Path) -> bool {
+        self.sent.contains_key(path)
     }
 
     /// Registers an input file and returns its name in the bundle, or `None` if it is already

@@ -137,3 +137,27 @@ fn files_synced_during_the_job_are_not_conflicts() {
     assert_eq!(workdir.apply_output(Vec::new(), &failing_fetch), Ok(()));
     assert!(home.join("run.log").exists() && !home.join("later").exists());
 }
+
+#[test]
+fn only_links_that_the_job_receives_are_resolved() {
+    let dir = tempfile::tempdir().unwrap();
+    let workdir = sent(dir.path());
+    let home = dir.path().join("home");
+    fs::create_dir(home.join(".hidden")).unwrap();
+    for (link, target) in [
+        ("file", "in"),
+        ("directory", "sub"),
+        ("sub/up", "../file"),
+        ("outside", "../other"),
+        (".hidden/file", "../in"),
+    ] {
+        std::os::unix::fs::symlink(target, home.join(link)).unwrap();
+    }
+    let resolved = |path: &str| workdir.resolve_shared_links(Path::new(path));
+    assert_eq!(resolved("./file"), home.join("in"));
+    assert_eq!(resolved("directory/gone"), home.join("sub/gone"));
+    assert_eq!(resolved("directory/up"), home.join("in"));
+    for unchanged in ["in", "outside", ".hidden/file", "../named"] {
+        assert_eq!(resolved(unchanged), Path::new(unchanged));
+    }
+}
