@@ -11,19 +11,16 @@
 
 #define WEAK __attribute__((weak))
 
+extern char *__progname;
+
 unsigned error_message_count;
 int error_one_per_line;
 void (*error_print_progname)(void);
 
-static const char *program(void)
-{
-    return program_invocation_short_name != NULL ? program_invocation_short_name : "main";
-}
-
-static void say(const char *place, int number, const char *format, va_list arguments)
+static void say(const char *program, const char *place, int number, const char *format, va_list arguments)
 {
     fflush(stdout);
-    fprintf(stderr, "%s:%s", program(), place);
+    fprintf(stderr, "%s:%s", program, place);
     if (format != NULL) {
         fputc(' ', stderr);
         vfprintf(stderr, format, arguments);
@@ -33,15 +30,15 @@ static void say(const char *place, int number, const char *format, va_list argum
     fputc('\n', stderr);
 }
 
-#define SAY(place, number)                                                                        \
+#define SAY(program, place, number)                                                               \
     va_list arguments;                                                                            \
     va_start(arguments, format);                                                                  \
-    say(place, number, format, arguments);                                                        \
+    say(program, place, number, format, arguments);                                               \
     va_end(arguments)
 
 void error(int status, int number, const char *format, ...)
 {
-    SAY("", number);
+    SAY(program_invocation_name, "", number);
     error_message_count += 1;
     if (status != 0)
         exit(status);
@@ -51,19 +48,19 @@ void error_at_line(int status, int number, const char *file, unsigned line, cons
 {
     char place[256];
     snprintf(place, sizeof place, "%s:%u:", file, line);
-    SAY(place, number);
+    SAY(program_invocation_name, place, number);
     error_message_count += 1;
     if (status != 0)
         exit(status);
 }
 
-WEAK void vwarn(const char *format, va_list arguments) { say("", errno, format, arguments); }
+WEAK void vwarn(const char *format, va_list arguments) { say(__progname, "", errno, format, arguments); }
 
-WEAK void vwarnx(const char *format, va_list arguments) { say("", 0, format, arguments); }
+WEAK void vwarnx(const char *format, va_list arguments) { say(__progname, "", 0, format, arguments); }
 
-WEAK void warn(const char *format, ...) { SAY("", errno); }
+WEAK void warn(const char *format, ...) { SAY(__progname, "", errno); }
 
-WEAK void warnx(const char *format, ...) { SAY("", 0); }
+WEAK void warnx(const char *format, ...) { SAY(__progname, "", 0); }
 
 WEAK void verr(int status, const char *format, va_list arguments)
 {
@@ -79,13 +76,13 @@ WEAK void verrx(int status, const char *format, va_list arguments)
 
 WEAK void err(int status, const char *format, ...)
 {
-    SAY("", errno);
+    SAY(__progname, "", errno);
     exit(status);
 }
 
 WEAK void errx(int status, const char *format, ...)
 {
-    SAY("", 0);
+    SAY(__progname, "", 0);
     exit(status);
 }
 
@@ -114,7 +111,7 @@ void vsyslog(int priority, const char *format, va_list arguments)
 {
     if ((log_of.mask & LOG_MASK(LOG_PRI(priority))) == 0)
         return;
-    fprintf(stderr, "%s: ", log_of.name != NULL ? log_of.name : program());
+    fprintf(stderr, "%s: ", log_of.name != NULL ? log_of.name : __progname);
     vfprintf(stderr, format, arguments);
     fputc('\n', stderr);
 }
