@@ -126,24 +126,32 @@ int bind(int fd, const struct sockaddr *address, socklen_t length)
     return take_address(address, length, &at) != 0 ? -1 : result(host_bind(fd, &at));
 }
 
-// Functions are clients.
+// Functions are clients. A descriptor that could not be a server on Linux either gets the same error as there.
+static int reject_server(int fd)
+{
+    const int type = result(host_socket_get(fd, HOST_TYPE));
+    if (type < 0)
+        return -1;
+    return refuse(socket_types[type] == SOCK_DGRAM ? EOPNOTSUPP : EPERM);
+}
+
 int listen(int fd, int most)
 {
-    (void)fd, (void)most;
-    return refuse(EPERM);
+    (void)most;
+    return reject_server(fd);
 }
 
 WEAK int accept(int fd, struct sockaddr *__restrict address, socklen_t *__restrict length)
 {
-    (void)fd, (void)address, (void)length;
-    return refuse(EPERM);
+    (void)address, (void)length;
+    return reject_server(fd);
 }
 
 WEAK int accept4(int fd, struct sockaddr *__restrict address, socklen_t *__restrict length,
                  int flags)
 {
-    (void)fd, (void)address, (void)length, (void)flags;
-    return refuse(EPERM);
+    (void)address, (void)length, (void)flags;
+    return reject_server(fd);
 }
 
 WEAK int shutdown(int fd, int how) { return result(host_shutdown(fd, how)); }

@@ -120,9 +120,25 @@ static void datagrams(void)
     REPORT(messages[1].msg_len);
 }
 
+// Only a stream socket could listen, so other descriptors are rejected for what they are.
+static void unsuitable_listeners(void)
+{
+    int ends[2];
+    REPORT(pipe(ends));
+    const int datagram = socket(AF_INET, SOCK_DGRAM, 0);
+    REPORT(listen(ends[0], 1));
+    REPORT(accept(ends[0], NULL, NULL));
+    REPORT(listen(datagram, 1));
+    REPORT(accept4(datagram, NULL, NULL, 0));
+    close(datagram);
+    REPORT(listen(datagram, 1));
+    REPORT(accept(datagram, NULL, NULL));
+}
+
 int main(void)
 {
     failed_connect();
     connection();
     datagrams();
+    unsuitable_listeners();
 }
