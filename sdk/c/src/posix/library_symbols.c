@@ -211,6 +211,20 @@ static enum Binding bind_reference(struct Library *library, const struct Scope *
     return BOUND;
 }
 
+// Returns a hint for an undefined symbol of the C++ library. On Linux, a library would load that as a dependency.
+static const char *undefined_symbol_hint(const char *name)
+{
+    static const char *const prefixes[] = {
+        "_ZSt", "_ZNSt", "_ZNKSt", "_ZTISt", "_ZTINSt", "_ZTVSt", "_ZTVNSt", "_ZTTNSt", // namespace std
+        "_Znw", "_Zna", "_Zdl", "_Zda",                                                 // new and delete
+        "_ZTVN10__cxxabi", "__cxa_",                                                    // language support
+    };
+    for (size_t i = 0; i < sizeof prefixes / sizeof *prefixes; i++)
+        if (strncmp(name, prefixes[i], strlen(prefixes[i])) == 0)
+            return " (libraries use the program's C++ library; link the program with -lstdc++)";
+    return "";
+}
+
 // Marks a call in `references` that RTLD_LAZY left undefined.
 #define UNBOUND_CALL 'u'
 
@@ -234,7 +248,8 @@ bool faasm_dl_bind(struct Library *library, int flags)
             *entry = UNBOUND_CALL;
             library->has_unbound_calls = true;
         } else if (islower(*entry)) {
-            return faasm_dl_fail("%s: undefined symbol: %s", library->path, entry + 1);
+            return faasm_dl_fail("%s: undefined symbol: %s%s", library->path, entry + 1,
+                                 undefined_symbol_hint(entry + 1));
         }
     }
     return true;
