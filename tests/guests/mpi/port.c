@@ -168,6 +168,7 @@ static void texts(int count, char **words)
     MPI_Comm_rank(whole, &me);
     MPI_Comm_size(whole, &all);
     CHECK(rank != NULL && atoi(rank) == me && ranks != NULL && atoi(ranks) == all);
+    CHECK(getenv("HOME") != NULL && access(getenv("HOME"), W_OK) == 0);
 }
 
 int main(int argc, char **argv)

@@ -64,9 +64,8 @@ fn environment(state: &InstanceState, extra: ExtraVariables) -> Vec<String> {
             (source.working_directory(), source.path_mode)
         }
         InstanceFiles::Mounted(namespace) => {
-            if state.mpi.is_none() {
-                all.push("HOME=/".to_owned());
-            }
+            // A rank's root mirrors the submitter's machine, and most of it cannot be opened.
+            all.push(if state.mpi.is_some() { "HOME=/tmp" } else { "HOME=/" }.to_owned());
             (namespace.working_directory(), namespace.path_mode)
         }
     };
