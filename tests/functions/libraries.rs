@@ -142,8 +142,9 @@ fn build_compared(source: &str, compiler: &Path) -> (Made, Vec<String>) {
                 let built = Command::new(compiler)
                     .arg("-O2")
                     .args(is_library.then_some("-fPIC"))
+                    .args(options.iter().filter(|option| option.starts_with("-x")))
                     .arg(sources.join(source))
-                    .args(options)
+                    .args(options.iter().filter(|option| !option.starts_with("-x")))
                     .arg(output)
                     .current_dir(made.path(""))
                     .output()
@@ -183,6 +184,11 @@ fn linked_libraries_are_found_and_bound_as_on_linux() {
 #[test]
 fn opened_libraries_have_the_scopes_and_lifetimes_of_linux() {
     assert_same_as_native("plugins.c", "gcc", "faasm-cc");
+}
+
+#[test]
+fn a_c_program_opens_a_cxx_library() {
+    assert_same_as_native("cxx_plugin.c", "gcc", "faasm-cc");
 }
 
 #[test]

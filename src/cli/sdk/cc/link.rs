@@ -39,6 +39,9 @@ const EMULATIONS: [&str; 4] = [
     "-lwasi-emulated-getpid",
     "-lwasi-emulated-mman",
 ];
+/// What a C++ library needs from a C program for `new`, static variables, virtual functions and RTTI.
+const CXX_LANGUAGE_SUPPORT: &str =
+    "-Wl,-u,_Znwm,-u,__cxa_guard_acquire,-u,__cxa_pure_virtual,-u,__dynamic_cast";
 /// Makes undefined functions imports. Calling one aborts the call with an error that names it.
 const IMPORT_UNDEFINED: &str = "-Wl,--import-undefined";
 
@@ -208,6 +211,8 @@ impl<'a> LinkStep<'a> {
             self.add(
                 ["-lc++", "-lc++abi"].into_iter().chain(exception_libraries.map(|_| "-lunwind")),
             );
+        } else if self.mode.loads_libraries && toolchain.has_cxx() {
+            self.add([CXX_LANGUAGE_SUPPORT, "-lc++abi"]);
         }
         // Without this, printing a `long double` aborts the program.
         self.add(
