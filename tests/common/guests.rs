@@ -42,6 +42,8 @@ fn compile(root: &Path, source: &Path, module: &Path) {
     let threads = if name.starts_with("omp_") { "-fopenmp" } else { "-pthread" };
     let compiler = if mpi { "faasm-mpicc" } else { "faasm-cc" };
     let output = Command::new(root.join("sdk/c").join(compiler))
+        // These programs check what happens when threads cannot be created.
+        .envs(name.starts_with("port").then_some(("FAASM_CC_THREADS", "no")))
         .args(is_in("threads").then_some(threads))
         .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror", "-o"])
         .args([&aside, source])

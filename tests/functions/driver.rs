@@ -176,3 +176,16 @@ fn a_dependency_file_is_named_as_by_gcc_and_a_damaged_object_is_named() {
         "{cut:?}"
     );
 }
+
+#[test]
+fn under_faasm_exec_the_kernel_passes_a_module_to_mpirun() {
+    let build = Build::with(&[("module", "\0asm\x01\0\0\0"), ("mock", "#!/bin/sh\necho \"$@\"")]);
+    let output = build.try_shell(
+        "chmod +x module mock; FAASM=$PWD/mock \"${DRIVER%/*}/bin/faasm-exec\" sh -c './module a'",
+    );
+    if output.status.code() == Some(125) {
+        eprintln!("skipped: {}", String::from_utf8_lossy(&output.stderr));
+        return;
+    }
+    assert_eq!(output.stdout, b"mpirun --mpiexec --genvall ./module a\n", "{output:?}");
+}
