@@ -40,10 +40,11 @@ fn compile(root: &Path, source: &Path, module: &Path) {
     let name = source.file_name().unwrap_or_default().to_string_lossy();
     let mpi = is_in("mpi") || (is_in("threads") && name.contains("mpi"));
     let threads = if name.starts_with("omp_") { "-fopenmp" } else { "-pthread" };
+    let text = std::fs::read_to_string(source).expect("the source should be readable");
+    let is_single_threaded = text.contains("// Built with FAASM_CC_THREADS=no");
     let compiler = if mpi { "faasm-mpicc" } else { "faasm-cc" };
     let output = Command::new(root.join("sdk/c").join(compiler))
-        // These programs check what happens when threads cannot be created.
-        .envs(name.starts_with("port").then_some(("FAASM_CC_THREADS", "no")))
+        .envs(is_single_threaded.then_some(("FAASM_CC_THREADS", "no")))
         .args(is_in("threads").then_some(threads))
         .args(["-Wall", "-Wextra", "-Wno-unused-parameter", "-Werror", "-o"])
         .args([&aside, source])

@@ -1,4 +1,5 @@
 // Has the C++ library throw what it can, and catches it. Names what was not thrown; the result is how much.
+// Built with FAASM_CC_THREADS=no, to check what happens when threads cannot be created.
 #include <any>
 #include <bitset>
 #include <cstdio>

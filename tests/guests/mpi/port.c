@@ -1,4 +1,5 @@
 /* What programs written for a workstation use beside MPI. */
+// Built with FAASM_CC_THREADS=no, to check what happens when threads cannot be created.
 #define _GNU_SOURCE
 #include "check.h"
 

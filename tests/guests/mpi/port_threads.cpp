@@ -1,4 +1,5 @@
 // What C++ programs have of threads when there is one: all but another thread.
+// Built with FAASM_CC_THREADS=no, to check what happens when threads cannot be created.
 #include "check.h"
 
 #include <algorithm>
