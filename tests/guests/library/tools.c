@@ -1,4 +1,5 @@
 // What tools for GNU's libc and BSD's use beside POSIX. Names what is wrong; the result is how much.
+// Built with FAASM_CC_THREADS=no, to check what happens when threads cannot be created.
 #include <argp.h>
 #include <errno.h>
 #include <mntent.h>
