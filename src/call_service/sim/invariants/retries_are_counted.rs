@@ -12,7 +12,11 @@ fn starts(executions: &[AttemptRun], call: CallId) -> usize {
 pub fn start(before: &[AttemptRun], execution: &AttemptRun) -> Result<(), String> {
     let AttemptRun { call, retries, attempt, .. } = *execution;
     let earlier = starts(before, call);
-    if earlier <= attempt.tries().min(retries) as usize {
+    // An abandoned attempt can start after its retry, if its node has yet to notice the lost
+    // connection. Later attempts therefore count only towards the total.
+    let is_later = |it: &&AttemptRun| it.call == call && it.attempt.tries() > attempt.tries();
+    let later = before.iter().filter(is_later).count();
+    if earlier - later <= attempt.tries() as usize && earlier <= retries as usize {
         return Ok(());
     }
     Err(format!("{call} starts as {attempt:?} after {earlier} starts, with {retries} retries"))
