@@ -38,7 +38,7 @@ pub struct BindOptions {
     pub dependencies: Vec<usize>,
     /// Whether an undefined function is an error only when it is called, as with `RTLD_LAZY`.
     pub lazy: bool,
-    /// Whether the guest resolves the library's [references](super::references) afterwards. The GOT
+    /// Whether the guest resolves the library's [`references`] afterwards. The GOT
     /// then stays empty, and no symbol counts as undefined yet.
     pub guest_resolves: bool,
 }
