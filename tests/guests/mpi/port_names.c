@@ -167,7 +167,7 @@ static void refusals(void)
     CHECK(backtrace(frames, 8) == 0);
     CHECK(dlopen("libnone.so", RTLD_NOW) == NULL && dlerror() != NULL && dlerror() == NULL);
     CHECK(tcgetattr(0, &terminal) == -1 && errno == ENOTTY);
-    CHECK(listen(0, 1) == -1 && errno == EPERM);
+    CHECK(listen(0, 1) == -1 && errno == ENOTSOCK);
     CHECK(shmget(IPC_PRIVATE, 100, IPC_CREAT) == -1 && errno == ENOSYS);
     CHECK(getcontext(&context) == -1 && wordexp("~", &words, 0) == WRDE_NOSPACE);
     CHECK(getaddrinfo("no name", "80", NULL, &addresses) != 0 && gai_strerror(EAI_NONAME)[0] != '\0');
