@@ -16,13 +16,6 @@ struct hostent {
     char **h_addr_list;
 };
 #define h_addr h_addr_list[0]
-#define NETDB_INTERNAL (-1)
-#define NETDB_SUCCESS 0
-#define HOST_NOT_FOUND 1
-#define TRY_AGAIN 2
-#define NO_RECOVERY 3
-#define NO_DATA 4
-#define NO_ADDRESS NO_DATA
 
 struct hostent *gethostbyname(const char *name);
 struct hostent *gethostbyaddr(const void *address, socklen_t length, int type);
@@ -36,10 +29,18 @@ int gethostbyaddr_r(const void *address, socklen_t length, int family, struct ho
 struct hostent *gethostent(void);
 void sethostent(int stay_open);
 void endhostent(void);
-int *__h_errno_location(void);
-#define h_errno (*__h_errno_location())
+
 const char *hstrerror(int error);
 void herror(const char *message);
+int *__h_errno_location(void);
+#define h_errno (*__h_errno_location())
+#define NETDB_INTERNAL (-1)
+#define NETDB_SUCCESS 0
+#define HOST_NOT_FOUND 1
+#define TRY_AGAIN 2
+#define NO_RECOVERY 3
+#define NO_DATA 4
+#define NO_ADDRESS NO_DATA
 
 struct servent {
     char *s_name;

@@ -55,6 +55,15 @@ int setrlimit(int resource, const struct rlimit *limit);
 #ifdef _GNU_SOURCE
 int prlimit(pid_t pid, int resource, const struct rlimit *limit, struct rlimit *old);
 #endif
+
+#define PRIO_PROCESS 0
+#define PRIO_PGRP 1
+#define PRIO_USER 2
+int getpriority(int which, id_t who);
+int setpriority(int which, id_t who, int priority);
+#define PRIO_MIN (-20)
+#define PRIO_MAX 20
+
 #if defined(_GNU_SOURCE) || defined(_LARGEFILE64_SOURCE)
 #define RLIM64_INFINITY RLIM_INFINITY
 #define rlim64_t rlim_t
@@ -63,14 +72,6 @@ int prlimit(pid_t pid, int resource, const struct rlimit *limit, struct rlimit *
 #define setrlimit64 setrlimit
 #define prlimit64 prlimit
 #endif
-
-#define PRIO_MIN (-20)
-#define PRIO_MAX 20
-#define PRIO_PROCESS 0
-#define PRIO_PGRP 1
-#define PRIO_USER 2
-int getpriority(int which, id_t who);
-int setpriority(int which, id_t who, int priority);
 
 #ifdef __cplusplus
 }
