@@ -300,6 +300,10 @@ pub struct FunctionView {
     /// Its other settings. The values of secrets are omitted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub settings: FunctionSettings,
+    /// The URL of the endpoint on the node that responds. Absent if the function is not an endpoint,
+    /// or if the node has no web listener.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
 }
 
 fn is_default(settings: &FunctionSettings) -> bool {
@@ -313,6 +317,7 @@ impl FunctionView {
         settings.secrets.values_mut().for_each(String::clear);
         Self {
             settings,
+            url: None,
             function: key.to_string(),
             hash: entry.wasm.to_string(),
             size: entry.size,

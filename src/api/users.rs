@@ -23,6 +23,9 @@ pub struct UserView {
     /// applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Vec<String>>,
+    /// The domains that the user's endpoints may serve. Admins may serve any domain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub domains: Vec<String>,
 }
 
 impl UserView {
@@ -34,6 +37,7 @@ impl UserView {
             created_ms: user.created_ms,
             tokens: user.tokens.iter().map(TokenView::from).collect(),
             network: user.settings.network.clone(),
+            domains: user.settings.domains.clone(),
         }
     }
 }

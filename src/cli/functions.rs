@@ -89,6 +89,7 @@ mod tests {
             retries: 2,
             pin: vec!["n1".into(), "n2".into()],
             settings: FunctionSettings::default(),
+            url: None,
         };
         let table = table(&FunctionsView { functions: vec![function] }).to_string();
         let expected = "\

@@ -249,7 +249,15 @@ mod tests {
         let quotas = UserQuotas { running: 100, bytes: 1 << 20, ..UserQuotas::default() };
         let (user, role) = ("alice".to_owned(), "user".to_owned());
         let network = Some(vec!["*:443".to_owned()]);
-        let alice = UserView { user, role, quotas, created_ms: 1, tokens: vec![token], network };
+        let alice = UserView {
+            user,
+            role,
+            quotas,
+            created_ms: 1,
+            tokens: vec![token],
+            network,
+            domains: Vec::new(),
+        };
         let text = listing(&[alice]);
         assert!(
             text.contains("alice  user  -          1.0MiB  100      -           1       *:443"),

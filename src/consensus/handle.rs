@@ -206,6 +206,11 @@ impl Consensus {
         self.inner.shared.function(key)
     }
 
+    /// The endpoint that serves the domain in a `Host` header, if any. Takes no lock.
+    pub fn function_for_host(&self, host: &str) -> Option<FunctionKey> {
+        self.inner.shared.function_for_host(host)
+    }
+
     /// All functions, or those of `user`, sorted by key.
     pub fn functions(&self, user: Option<&str>) -> Vec<(FunctionKey, Arc<FunctionEntry>)> {
         self.inner.shared.functions(user)

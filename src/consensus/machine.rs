@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::domains::DomainTable;
 use super::entry;
 use super::locks::commands::LockProposer;
 use super::locks::table::{LockChange, LockTable};
@@ -403,6 +404,12 @@ impl StateMachine {
         }
         if let Err(reason) = self.check_quota(&key, entry.size) {
             return CommandResponse::OverQuota(reason);
+        }
+        if !entry.settings.domains.is_empty() {
+            let domains = DomainTable::new(&self.functions, &self.users);
+            if let Err(conflict) = domains.check_free(&key, &entry.settings.domains) {
+                return CommandResponse::Rejected(conflict.to_string());
+            }
         }
         let old = self.functions.get(&key).map_or(0, |old| registry_bytes(&key, old));
         let after = self.registry_bytes - old + registry_bytes(&key, &entry);

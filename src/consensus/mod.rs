@@ -25,6 +25,7 @@
 
 mod actor;
 mod core;
+mod domains;
 mod driver;
 pub(crate) mod durability_marker;
 mod entry;

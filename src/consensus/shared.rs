@@ -12,18 +12,22 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::RaftStatus;
+use super::domains::DomainTable;
 use super::locks::shared::LocalLockTable;
 use super::machine::{LiveSession, MachineChange, StateMachine};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
 use super::shards::table::ShardTable;
 use crate::id::{BlobHash, FunctionKey, NodeId};
+use crate::wire::domain;
 use crate::wire::function::FunctionEntry;
 use crate::wire::members::KeyHash;
 use crate::wire::shards::{ShardEntry, ShardId};
 
 pub struct LocalReplica {
     functions: DashMap<FunctionKey, Arc<FunctionEntry>>,
+    /// Derived from the functions and the users.
+    domains: ArcSwap<DomainTable>,
     artifacts: DashMap<(BlobHash, u64), BlobHash>,
     sessions: ArcSwap<BTreeMap<NodeId, LiveSession>>,
     members: watch::Sender<Arc<MemberTable>>,
@@ -44,6 +48,7 @@ impl LocalReplica {
     pub fn new() -> Self {
         Self {
             functions: DashMap::new(),
+            domains: ArcSwap::default(),
             artifacts: DashMap::new(),
             sessions: ArcSwap::default(),
             members: watch::Sender::new(Arc::default()),
@@ -79,6 +84,14 @@ impl LocalReplica {
         let mut list: Vec<_> = all.map(|e| (e.key().clone(), e.value().clone())).collect();
         list.sort_by(|a, b| a.0.cmp(&b.0));
         list
+    }
+
+    pub fn function_for_host(&self, host: &str) -> Option<FunctionKey> {
+        let domains = self.domains.load();
+        if domains.is_empty() {
+            return None;
+        }
+        domains.get(&domain::from_host(host)).cloned()
     }
 
     pub fn artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
@@ -142,6 +155,7 @@ impl LocalReplica {
     }
 
     pub fn apply_changes(&self, changes: Vec<MachineChange>) {
+        let affects_domains = changes.iter().any(|change| self.affects_domains(change));
         for change in changes {
             match change {
                 MachineChange::Function(key, Some(new)) => drop(self.functions.insert(key, new)),
@@ -166,6 +180,26 @@ impl LocalReplica {
                 MachineChange::Lock(change) => self.locks.apply_change(change),
             }
         }
+        if affects_domains {
+            self.rebuild_domains();
+        }
+    }
+
+    /// Whether a change that has yet to be applied can alter the domain table.
+    fn affects_domains(&self, change: &MachineChange) -> bool {
+        match change {
+            MachineChange::Function(key, new) => {
+                self.function(key).iter().chain(new).any(|entry| !entry.settings.domains.is_empty())
+            }
+            MachineChange::Users(_) => true,
+            _ => false,
+        }
+    }
+
+    fn rebuild_domains(&self) {
+        let (functions, users) = (self.functions(None), self.users.borrow().clone());
+        let table = DomainTable::new(functions.iter().map(|(key, entry)| (key, entry)), &users);
+        self.domains.store(Arc::new(table));
     }
 
     fn update_sessions(&self, change: impl FnOnce(&mut BTreeMap<NodeId, LiveSession>)) {
@@ -194,6 +228,7 @@ impl LocalReplica {
         self.users.send_replace(machine.users().clone());
         self.shards.send_replace(machine.shards().clone());
         self.locks.replace(machine.locks());
+        self.rebuild_domains();
     }
 
     /// Marks the node as stopping and gives up the session lease.

@@ -191,7 +191,7 @@ mod tests {
         let users = Arc::make_mut(&mut machine.users);
         users.bootstrap(None, 1);
         let network = Some(vec!["*:443".to_owned()]);
-        let settings = UserSettings { network }.to_json();
+        let settings = UserSettings { network, ..UserSettings::default() }.to_json();
         let put = |name: &str| {
             let (name, settings) = (name.to_owned(), settings.clone());
             UserCommand::PutSettings(Box::new(UserSettingsPut { name, settings }))

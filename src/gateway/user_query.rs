@@ -7,9 +7,10 @@ use crate::config::units::{parse_duration, parse_size};
 use crate::consensus::membership::users::MAX_LABEL_BYTES;
 use crate::gateway::query;
 use crate::instance::network::rules::NetworkRule;
+use crate::wire::domain;
 use crate::wire::users::{UserQuotas, UserRole, UserSettings};
 
-const ALLOWED_PARAMETERS: &str = "role, functions, bytes, running, requests, net";
+const ALLOWED_PARAMETERS: &str = "role, functions, bytes, running, requests, net, domain";
 const MAX_NETWORK_RULES: usize = 100;
 
 /// A partial update of a user. Fields that are `None` stay unchanged.
@@ -21,10 +22,29 @@ pub struct UserChange {
     running: Option<u32>,
     requests: Option<u32>,
     /// The user's network rules. `Some(None)` reverts to the cluster's setting.
-    pub network: Option<Option<Vec<String>>>,
+    network: Option<Option<Vec<String>>>,
+    domains: Option<Vec<String>>,
 }
 
 impl UserChange {
+    /// Applies the changed settings to `old`. Returns `None` if the request names no setting.
+    pub fn settings(&self, old: &UserSettings) -> Result<Option<UserSettings>, ApiError> {
+        if self.network.is_none() && self.domains.is_none() {
+            return Ok(None);
+        }
+        let settings = UserSettings {
+            network: self.network.as_ref().unwrap_or(&old.network).clone(),
+            domains: self.domains.as_ref().unwrap_or(&old.domains).clone(),
+        };
+        if settings.to_json().len() > UserSettings::MAX_JSON_BYTES {
+            return Err(ApiError::invalid(format!(
+                "the network rules and domains exceed the limit of {} bytes",
+                UserSettings::MAX_JSON_BYTES
+            )));
+        }
+        Ok(Some(settings))
+    }
+
     /// Applies the changed quotas to `old`.
     pub fn quotas(&self, old: UserQuotas) -> UserQuotas {
         UserQuotas {
@@ -56,6 +76,7 @@ pub fn parse_change(query: Option<&str>) -> Result<UserChange, ApiError> {
             "running" => parsed.running = Some(parse_count(&name, &value)?),
             "requests" => parsed.requests = Some(parse_count(&name, &value)?),
             "net" => parsed.network = Some(network(&value)?),
+            "domain" => parsed.domains = Some(domains(&value)?),
             "bytes" => {
                 let size = parse_size(&value);
                 parsed.bytes =
@@ -80,13 +101,16 @@ fn network(value: &str) -> Result<Option<Vec<String>>, ApiError> {
         return Err(query::invalid_parameter("net", reason));
     }
     NetworkRule::parse_all(&rules).map_err(|reason| query::invalid_parameter("net", reason))?;
-    let settings = UserSettings { network: Some(rules) };
-    if settings.to_json().len() > UserSettings::MAX_JSON_BYTES {
-        let reason =
-            format!("the rules exceed the limit of {} bytes", UserSettings::MAX_JSON_BYTES);
-        return Err(query::invalid_parameter("net", reason));
+    Ok(Some(rules))
+}
+
+/// Parses granted domains: `a.org,*.b.org` or `none`.
+fn domains(value: &str) -> Result<Vec<String>, ApiError> {
+    if value.trim().eq_ignore_ascii_case("none") {
+        return Ok(Vec::new());
     }
-    Ok(settings.network)
+    let grants: Result<_, _> = value.split(',').map(domain::normalize_grant).collect();
+    grants.map_err(|reason| query::invalid_parameter("domain", reason.to_string()))
 }
 
 pub fn parse_token_options(query: Option<&str>) -> Result<TokenQuery, ApiError> {

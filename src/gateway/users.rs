@@ -20,9 +20,7 @@ use crate::id::Name;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::members::TokenHash;
 use crate::wire::token;
-use crate::wire::users::{
-    UserCommand, UserQuotas, UserRole, UserSettings, UserSettingsPut, UserToken,
-};
+use crate::wire::users::{UserCommand, UserQuotas, UserRole, UserSettingsPut, UserToken};
 
 /// Much longer than a leader election.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -143,7 +141,7 @@ pub async fn revoke_all(
     remove_token(&gateway, &name, String::new()).await
 }
 
-/// Creates or updates a user, and then its network rules if `change` has any.
+/// Creates or updates a user, and then its settings if `change` has any.
 async fn put_user(
     gateway: &GatewayState,
     user: &Name,
@@ -152,10 +150,13 @@ async fn put_user(
     must_be_new: bool,
 ) -> Result<(), ApiError> {
     let name = user.to_string();
+    let users = gateway.handles.consensus.users();
+    let old = users.get(&name).map(|user| user.settings.clone()).unwrap_or_default();
+    let settings = change.settings(&old)?;
     let put = UserCommand::Put { name: name.clone(), role, quotas, now_ms: now_ms(), must_be_new };
     commit_change(gateway, user, put).await?;
-    let Some(network) = change.network else { return Ok(()) };
-    let put = UserSettingsPut { name, settings: UserSettings { network }.to_json() };
+    let Some(settings) = settings else { return Ok(()) };
+    let put = UserSettingsPut { name, settings: settings.to_json() };
     commit_change(gateway, user, UserCommand::PutSettings(Box::new(put))).await
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::domain;
 use crate::id::{BlobHash, NodeId};
 
 /// The limits of a function, which are set at upload and enforced by the node that runs a call.
@@ -168,6 +169,19 @@ pub struct FunctionSettings {
     /// cores, or a rank's share of them.
     #[serde(skip_serializing_if = "is_zero")]
     pub threads: u32,
+    /// Whether the function is a web endpoint.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub http: bool,
+    /// Whether the endpoint accepts requests without a token. Requires `http`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub public: bool,
+    /// The domain names whose requests the endpoint serves. Requires `http`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub domains: Vec<String>,
+    /// CA certificates in PEM format that the function's HTTPS requests trust, in addition to the
+    /// system's.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub ca_certificates: String,
 }
 
 /// An outcome after which a durable call is retried.
@@ -219,15 +233,27 @@ impl FunctionSettings {
         serde_json::to_string(self).expect("settings contain only strings and numbers")
     }
 
+    /// Brings the domains into normal form and removes duplicates.
+    pub fn normalize_domains(&mut self) -> Result<(), domain::InvalidDomain> {
+        for text in std::mem::take(&mut self.domains) {
+            let name = domain::normalize(&text)?;
+            if !self.domains.contains(&name) {
+                self.domains.push(name);
+            }
+        }
+        Ok(())
+    }
+
     /// Parses and validates the stored form. Errors never quote a value, which could be a secret.
     pub fn from_json(text: &str) -> Result<Self, String> {
         if text.len() > Self::MAX_JSON_BYTES {
             let (len, max) = (text.len(), Self::MAX_JSON_BYTES);
             return Err(format!("the function settings take {len} bytes, but the limit is {max}"));
         }
-        let settings: Self = serde_json::from_str(text).map_err(|error| {
+        let mut settings: Self = serde_json::from_str(text).map_err(|error| {
             format!("invalid function settings at line {}, column {}", error.line(), error.column())
         })?;
+        settings.normalize_domains().map_err(|error| error.to_string())?;
         if settings.threads > Self::MAX_THREADS {
             return Err(format!("the number of threads must be at most {}", Self::MAX_THREADS));
         }

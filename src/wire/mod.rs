@@ -12,6 +12,7 @@ pub mod blobs;
 pub mod bundle;
 pub mod calls;
 pub mod consensus;
+pub mod domain;
 pub mod function;
 pub mod hello;
 pub mod jobs;

@@ -95,6 +95,9 @@ pub struct UserSettings {
     /// setting applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<Vec<String>>,
+    /// The domains that the user's endpoints may serve: names, or `*.NAME` for all names below one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub domains: Vec<String>,
 }
 
 impl UserSettings {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::id::Name;
 use crate::wire::consensus::CommandResponse;
+use crate::wire::domain::grant_covers;
 use crate::wire::members::TokenHash;
 use crate::wire::users::{
     UserCommand, UserEntry, UserQuotas, UserRole, UserSettings, UserSettingsPut, UserToken,
@@ -32,6 +33,15 @@ impl UserTable {
 
     pub fn get(&self, name: &str) -> Option<&UserEntry> {
         self.users.get(name)
+    }
+
+    /// Whether the functions of `user` may serve a domain. Admins need no grant, and only admins can
+    /// upload functions under a name that belongs to no user.
+    pub fn may_serve_domain(&self, user: &str, domain: &str) -> bool {
+        self.get(user).is_none_or(|user| {
+            user.role == UserRole::Admin
+                || user.settings.domains.iter().any(|grant| grant_covers(grant, domain))
+        })
     }
 
     /// The user of a token, unless the token is unknown or has expired.
