@@ -206,6 +206,11 @@ impl Consensus {
         self.inner.shared.function(key)
     }
 
+    /// Subscribes to uploads.
+    pub fn watch_functions(&self) -> watch::Receiver<()> {
+        self.inner.shared.watch_functions()
+    }
+
     /// The endpoint that serves the domain in a `Host` header, if any. Takes no lock.
     pub fn function_for_host(&self, host: &str) -> Option<FunctionKey> {
         self.inner.shared.function_for_host(host)

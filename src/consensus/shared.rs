@@ -26,6 +26,7 @@ use crate::wire::shards::{ShardEntry, ShardId};
 
 pub struct LocalReplica {
     functions: DashMap<FunctionKey, Arc<FunctionEntry>>,
+    functions_changed: watch::Sender<()>,
     /// Derived from the functions and the users.
     domains: ArcSwap<DomainTable>,
     artifacts: DashMap<(BlobHash, u64), BlobHash>,
@@ -48,6 +49,7 @@ impl LocalReplica {
     pub fn new() -> Self {
         Self {
             functions: DashMap::new(),
+            functions_changed: watch::Sender::new(()),
             domains: ArcSwap::default(),
             artifacts: DashMap::new(),
             sessions: ArcSwap::default(),
@@ -84,6 +86,10 @@ impl LocalReplica {
         let mut list: Vec<_> = all.map(|e| (e.key().clone(), e.value().clone())).collect();
         list.sort_by(|a, b| a.0.cmp(&b.0));
         list
+    }
+
+    pub fn watch_functions(&self) -> watch::Receiver<()> {
+        self.functions_changed.subscribe()
     }
 
     pub fn function_for_host(&self, host: &str) -> Option<FunctionKey> {
@@ -158,7 +164,10 @@ impl LocalReplica {
         let affects_domains = changes.iter().any(|change| self.affects_domains(change));
         for change in changes {
             match change {
-                MachineChange::Function(key, Some(new)) => drop(self.functions.insert(key, new)),
+                MachineChange::Function(key, Some(new)) => {
+                    self.functions.insert(key, new);
+                    self.functions_changed.send_replace(());
+                }
                 MachineChange::Function(key, None) => drop(self.functions.remove(&key)),
                 MachineChange::Artifact(wasm, engine, artifact) => {
                     self.artifacts.insert((wasm, engine), artifact);
@@ -229,6 +238,7 @@ impl LocalReplica {
         self.shards.send_replace(machine.shards().clone());
         self.locks.replace(machine.locks());
         self.rebuild_domains();
+        self.functions_changed.send_replace(());
     }
 
     /// Marks the node as stopping and gives up the session lease.

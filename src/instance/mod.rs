@@ -135,6 +135,24 @@ impl Functions {
         self.inner.runner.modules.load(wasm, Some(bytes)).await.map(drop)
     }
 
+    /// Downloads and compiles a module ahead of its first call, and records its artifact.
+    pub async fn precompile(&self, wasm: BlobHash) -> Result<(), ModuleError> {
+        self.inner.runner.modules.load(wasm, None).await?;
+        self.wait_for_artifact(&wasm).await;
+        Ok(())
+    }
+
+    /// Waits until the artifact of a module that this node has just compiled is available to the
+    /// other nodes, or the attempt to publish it has failed.
+    pub async fn wait_for_artifact(&self, wasm: &BlobHash) {
+        self.inner.source.wait_recorded(wasm).await;
+    }
+
+    /// Whether the cluster has an artifact of the module that this node can load.
+    pub fn has_recorded_artifact(&self, wasm: &BlobHash) -> bool {
+        self.inner.source.recorded_artifact(wasm, self.inner.fingerprint).is_some()
+    }
+
     /// Whether the compiled module is in this node's memory.
     pub fn has_module(&self, wasm: &BlobHash) -> bool {
         self.inner.runner.modules.keys().contains(wasm)
@@ -189,4 +207,8 @@ pub trait ModuleSource: Send + Sync + 'static {
     fn recorded_artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash>;
     /// Stores an artifact and records its hash through Raft, in the background.
     fn record_artifact(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: bytes::Bytes);
+    /// Completes when `record_artifact` is no longer working on a module. The wait is bounded.
+    fn wait_recorded(&self, _wasm: &BlobHash) -> futures_util::future::BoxFuture<'static, ()> {
+        Box::pin(std::future::ready(()))
+    }
 }

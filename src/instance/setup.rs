@@ -73,6 +73,9 @@ pub struct RunningFunctions {
     pub actors: Arc<InstanceActors>,
     /// The number of threads that run guests.
     pub workers: usize,
+    pub source: Arc<dyn ModuleSource>,
+    /// Identifies the artifacts that this node can load.
+    pub fingerprint: u64,
     _ticker: EpochTicker,
     guests: Option<Runtime>,
 }
@@ -145,7 +148,7 @@ impl Functions {
             dir: dir.clone(),
             cache: options.module_cache,
             compilers: Box::new(move || compiler_pool(workers)),
-            source,
+            source: source.clone(),
             control: control.clone(),
             metrics: metrics.clone(),
         })
@@ -167,8 +170,15 @@ impl Functions {
             metrics,
             network,
         });
-        let running =
-            RunningFunctions { runner, actors, workers, _ticker: ticker, guests: Some(guests) };
+        let running = RunningFunctions {
+            runner,
+            actors,
+            workers,
+            source,
+            fingerprint: engine::fingerprint(&engine),
+            _ticker: ticker,
+            guests: Some(guests),
+        };
         Ok(Self { inner: Arc::new(running) })
     }
 }

@@ -23,6 +23,7 @@ mod data_dir;
 mod draining;
 mod modules;
 mod peers;
+mod precompile;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -82,7 +83,7 @@ pub struct Node {
     worlds: Worlds,
     calls: Supervised,
     gateway: GatewayServer,
-    /// Tasks that track membership and certificates, and collect garbage.
+    /// Tasks that track membership and certificates, compile modules and collect garbage.
     background_tasks: Vec<AbortHandle>,
 }
 
@@ -151,11 +152,13 @@ impl Node {
         let members =
             peers::track_membership(me, dir.clone(), net.clone(), consensus, drain, peers);
         let gateway_identity = sync_gateway_certificate(net, gateway.tls());
+        let precompiler = precompile::run(handles.consensus.clone(), handles.functions.clone());
         let background_tasks = vec![
             control.spawn(certs).abort_handle(),
             control.spawn(members).abort_handle(),
             control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
+            control.spawn(precompiler).abort_handle(),
         ];
         tracing::info!(node = %me, %incarnation, %quic, %http, "node started");
         Ok(Self { handles, worlds, calls, gateway, background_tasks })

@@ -1,10 +1,13 @@
 //! Loads modules from the blob store, and publishes compiled artifacts there and in the registry.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::blobs::Blobs;
 use crate::consensus::Consensus;
@@ -14,19 +17,39 @@ use crate::wire::consensus::ConsensusCommand;
 
 /// The time limit for fetching a module from another node.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time limit for storing and registering an artifact in the background.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time limit for storing an artifact.
+const STORE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time limit for registering it. Much longer than a leader election, but short enough for an
+/// upload to report a lost quorum promptly.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct RegistryModules {
     consensus: Consensus,
     blobs: Blobs,
     control: tokio::runtime::Handle,
+    /// The modules whose artifacts are being published. Each channel closes when that is over.
+    recording: Mutex<HashMap<BlobHash, watch::Receiver<()>>>,
 }
 
 impl RegistryModules {
     /// Artifacts are stored on `control`: they come from compiler threads, which have no runtime.
     pub(super) fn new(consensus: Consensus, blobs: Blobs, control: tokio::runtime::Handle) -> Self {
-        Self { consensus, blobs, control }
+        Self { consensus, blobs, control, recording: Mutex::default() }
+    }
+
+    /// A failure only means that the other nodes compile the module themselves.
+    async fn record(&self, wasm: BlobHash, engine: u64, artifact: Bytes) {
+        let stored = match self.blobs.put(artifact, Instant::now() + STORE_TIMEOUT).await {
+            Ok(hash) => hash,
+            Err(error) => {
+                return tracing::warn!(%wasm, %error, "failed to store a compiled artifact");
+            }
+        };
+        let command = ConsensusCommand::RecordArtifact { wasm, engine, artifact: stored };
+        let proposed = self.consensus.propose(command, Instant::now() + PROPOSAL_TIMEOUT).await;
+        if let Err(error) = proposed {
+            tracing::warn!(%wasm, %error, "failed to register a compiled artifact");
+        }
     }
 }
 
@@ -44,19 +67,22 @@ impl ModuleSource for RegistryModules {
     }
 
     fn record_artifact(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: Bytes) {
+        let (in_flight, done) = watch::channel(());
+        self.recording.lock().insert(wasm, done);
         let control = self.control.clone();
         control.spawn(async move {
-            let deadline = Instant::now() + RECORD_TIMEOUT;
-            let stored = match self.blobs.put(artifact, deadline).await {
-                Ok(hash) => hash,
-                Err(error) => {
-                    return tracing::warn!(%wasm, %error, "failed to store a compiled artifact");
-                }
-            };
-            let command = ConsensusCommand::RecordArtifact { wasm, engine, artifact: stored };
-            if let Err(error) = self.consensus.propose(command, deadline).await {
-                tracing::warn!(%wasm, %error, "failed to register a compiled artifact");
-            }
+            self.record(wasm, engine, artifact).await;
+            self.recording.lock().remove(&wasm);
+            drop(in_flight);
         });
+    }
+
+    fn wait_recorded(&self, wasm: &BlobHash) -> BoxFuture<'static, ()> {
+        let done = self.recording.lock().get(wasm).cloned();
+        Box::pin(async move {
+            if let Some(mut done) = done {
+                let _closed = done.changed().await;
+            }
+        })
     }
 }

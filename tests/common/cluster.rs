@@ -84,6 +84,7 @@ impl Cluster {
         let hash = BlobHash::of(wasm);
         handles.functions.compile(hash, bytes.clone()).await.expect("it compiles");
         handles.blobs.put(bytes, deadline).await.expect("it is stored");
+        handles.functions.wait_for_artifact(&hash).await;
         let key = FunctionKey::new("alice", name).expect("a valid name");
         let size = wasm.len() as u64;
         let entry = FunctionEntry {

@@ -11,7 +11,7 @@ use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
 
 /// Timeout for a module to be compiled, stored and registered: the sum of the node's own limits.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(390);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1950);
 
 impl ClusterClient {
     pub fn functions(&self, user: Option<&Name>) -> CliResult<FunctionsView> {

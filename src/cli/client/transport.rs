@@ -59,7 +59,34 @@ enum NodeAttempt<T> {
     Untrusted(CliError),
 }
 
+/// A request body with a progress bar, which is removed once the body is sent, because the node may
+/// then work on it for a long time.
+struct LargeBody<'a> {
+    rest: &'a [u8],
+    progress: Option<Progress>,
+    client: &'a ClusterClient,
+    base: &'a str,
+}
+
+impl Read for LargeBody<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.rest.read(into)?;
+        if count > 0 && self.rest.is_empty() {
+            self.progress = None;
+            self.progress = self.client.show_waiting(self.base);
+        } else if let Some(progress) = &self.progress {
+            progress.advance(count as u64);
+        }
+        Ok(count)
+    }
+}
+
 impl ClusterClient {
+    /// Whether any node is reached over HTTPS.
+    pub fn uses_tls(&self) -> bool {
+        self.bases.iter().any(|base| base.starts_with("https://"))
+    }
+
     /// Returns the nodes in failover order, starting with the first that passes a quick health
     /// check. A stopped process still accepts connections, so a request to it would wait for its
     /// full timeout.
@@ -233,7 +260,8 @@ impl ClusterClient {
             return self.exchange(head.body(req.body)?, req.timeout, body_timeout);
         }
         let head = head.header("expect", "100-continue").header("content-length", length);
-        let mut body = Progress::bytes("sending", length).reader(req.body);
+        let progress = Some(Progress::bytes("sending", length));
+        let mut body = LargeBody { rest: req.body, progress, client: self, base };
         let request = head.body(SendBody::from_reader(&mut body))?;
         self.exchange(request, req.timeout, body_timeout)
     }
