@@ -11,6 +11,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+pub mod ca_bundle;
 mod load;
 mod monitor;
 pub mod pem;

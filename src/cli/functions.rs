@@ -4,8 +4,8 @@ use clap::Args;
 
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult};
-use super::table::{TextTable, size};
-use super::{GlobalArgs, out};
+use super::table::{TextTable, or_dash, size};
+use super::{GlobalArgs, jobs, out};
 use crate::api::calls::{FunctionView, FunctionsView};
 use crate::config::units::{format_millis, format_size};
 use crate::id::{FunctionKey, Name};
@@ -35,7 +35,8 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
     let user = args.user.as_deref().map(Name::new).transpose();
     let user = user.map_err(CliError::usage)?;
     let functions = ClusterClient::find(globals)?.functions(user.as_ref())?;
-    out::report(globals, &functions, table(&functions))
+    let text = jobs::append_section(table(&functions).to_string(), endpoints(&functions));
+    out::report(globals, &functions, text)
 }
 
 pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> CliResult<()> {
@@ -69,6 +70,21 @@ fn table(list: &FunctionsView) -> TextTable {
         table.row(&[function, version, &size, &memory, &time, policy, retries, &pin, &hash]);
     }
     table
+}
+
+/// A table of the functions that are endpoints; empty if there are none.
+fn endpoints(list: &FunctionsView) -> String {
+    let endpoints: Vec<_> = list.functions.iter().filter(|view| view.settings.http).collect();
+    if endpoints.is_empty() {
+        return String::new();
+    }
+    let mut table = TextTable::new(&["ENDPOINT", "ACCESS", "URL", "DOMAINS"]);
+    for FunctionView { function, settings, url, .. } in endpoints {
+        let access = if settings.public { "public" } else { "token" };
+        let domains = or_dash((!settings.domains.is_empty()).then(|| settings.domains.join(",")));
+        table.row(&[function, &access, &or_dash(url.as_ref()), &domains]);
+    }
+    table.to_string()
 }
 
 #[cfg(test)]

@@ -40,8 +40,9 @@ Example:
     Add(PutArgs),
     /// Change a user's role or limits; omitted options keep their values.
     #[command(after_help = "\
-Example:
-  faasm user set alice --running 200 --requests 0")]
+Examples:
+  faasm user set alice --running 200 --requests 0
+  faasm user set alice --domain hooks.example.org")]
     Set(PutArgs),
     /// Remove a user with its tokens and functions, and cancel its calls.
     #[command(after_help = "\
@@ -96,6 +97,10 @@ struct PutArgs {
     /// cluster's settings.
     #[arg(long = "net", value_name = "RULE")]
     network: Vec<String>,
+    /// Domain that the user's endpoints may claim with `upload --domain`, such as example.org or
+    /// *.example.org. Can be repeated, and replaces the current domains. Use `none` to revoke all.
+    #[arg(long = "domain", value_name = "NAME")]
+    domains: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -172,7 +177,8 @@ fn print_new_token(globals: &GlobalArgs, created: NewTokenView) -> CliResult<()>
 
 fn limits(args: &PutArgs) -> UserOptions<'_> {
     let PutArgs { role, functions, bytes, running, requests, .. } = *args;
-    UserOptions { role, functions, bytes, running, requests, network: &args.network }
+    let (network, domains) = (&args.network, &args.domains);
+    UserOptions { role, functions, bytes, running, requests, network, domains }
 }
 
 fn quotas(quotas: &UserQuotas) -> [String; 4] {
@@ -182,8 +188,17 @@ fn quotas(quotas: &UserQuotas) -> [String; 4] {
 }
 
 fn table(users: &[UserView]) -> TextTable {
-    let headings =
-        ["USER", "ROLE", "FUNCTIONS", "BYTES", "RUNNING", "REQUESTS/S", "TOKENS", "NETWORK"];
+    let headings = [
+        "USER",
+        "ROLE",
+        "FUNCTIONS",
+        "BYTES",
+        "RUNNING",
+        "REQUESTS/S",
+        "TOKENS",
+        "NETWORK",
+        "DOMAINS",
+    ];
     let mut table = TextTable::new(&headings);
     for user in users {
         let [functions, bytes, running, requests] = quotas(&user.quotas);
@@ -193,7 +208,10 @@ fn table(users: &[UserView]) -> TextTable {
             Some(rules) if rules.is_empty() => "none".to_owned(),
             Some(rules) => rules.join(","),
         };
-        table.row(&[name, role, &functions, &bytes, &running, &requests, &tokens, &network]);
+        let domains = or_dash((!user.domains.is_empty()).then(|| user.domains.join(",")));
+        table.row(&[
+            name, role, &functions, &bytes, &running, &requests, &tokens, &network, &domains,
+        ]);
     }
     table
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::text;
 
 /// Large enough for a system's bundle of all public CA certificates.
-const MAX_FILE_BYTES: u64 = 1 << 20;
+pub(super) const MAX_FILE_BYTES: u64 = 1 << 20;
 /// The length of a Base64 line in the strict form of RFC 7468.
 const BASE64_LINE_LEN: usize = 64;
 
@@ -23,7 +23,7 @@ pub fn read(path: &Path) -> io::Result<String> {
     normalize(&text).ok_or_else(|| io::Error::other("truncated PEM file: missing -----END line"))
 }
 
-fn normalize(text: &str) -> Option<String> {
+pub(super) fn normalize(text: &str) -> Option<String> {
     // In JSON and in environment variables, line breaks are escaped.
     let text = text.replace("\\r", "").replace("\\n", "\n");
     let text = text.lines().map(text::strip_comment).collect::<Vec<_>>().join("\n");

@@ -48,7 +48,7 @@ pub fn parse_toml<T: DeserializeOwned>(text: &str) -> Result<T, toml::de::Error>
     })
 }
 
-fn decode(bytes: &[u8]) -> Result<String, String> {
+pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     // Without a BOM, the zero bytes of the first character identify the encoding, because these
     // files start with an ASCII character.
     let text = match bytes {

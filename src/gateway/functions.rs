@@ -23,8 +23,8 @@ use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
 use crate::wire::module::{InvalidModule, MAX_MODULE, check_program};
 
-/// Sized for 128 MiB of code on a slow machine.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Sized for 128 MiB of code on one busy core.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(1800);
 /// Timeout for storing a module durably on a majority of its replicas.
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often an upload checks whether its node was removed; well within the time for which a
@@ -79,7 +79,10 @@ pub async fn put(
     let mut settings = upload::parse_settings(&head.headers)?;
     settings.stdout_is_output |= upload::wants_stdout(head.uri.query())?;
     settings.threads = upload::parse_threads(head.uri.query())?.unwrap_or(settings.threads);
+    upload::parse_endpoint(head.uri.query(), &mut settings)?;
+    upload::check_settings(&mut settings)?;
     let handles = &gateway.handles;
+    upload::check_domains(&key.user, &settings.domains, &handles.consensus.users())?;
     let allowed =
         || handles.functions.network_rules(&handles.calls.node.consensus.network_policy(&key.user));
     upload::check_network(&key.user, &settings.network, allowed)?;
@@ -98,6 +101,8 @@ pub async fn put(
         let compiled = tokio::time::timeout(COMPILE_TIMEOUT, compiling).await;
         compiled.map_err(|_| compile_timeout_error())??;
         handles.blobs.put(wasm, Instant::now() + STORE_TIMEOUT).await?;
+        // The artifact then precedes the function in the log, so no first call has to compile.
+        handles.functions.wait_for_artifact(&hash).await;
         Ok::<_, ApiError>(())
     };
     tokio::select! {

@@ -6,8 +6,10 @@ use http::HeaderMap;
 
 use super::error::ApiError;
 use crate::api::calls::SETTINGS_HEADER;
+use crate::config::ca_bundle;
 use crate::config::units::{format_millis, format_size, parse_duration, parse_size};
 use crate::consensus::MemberView;
+use crate::consensus::membership::users::UserTable;
 use crate::errno::Errno;
 use crate::gateway::query;
 use crate::gateway::user_query::parse_count;
@@ -33,7 +35,7 @@ const RETRIES_RANGE: RangeInclusive<u64> = 0..=100;
 const MAX_PINNED_NODES: usize = 64;
 
 const ALLOWED_PARAMETERS: &str =
-    "memory, run_time, output, log, instances, threads, policy, retries, pin";
+    "memory, run_time, output, log, instances, threads, policy, retries, pin, http, public, domain";
 
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), ApiError> {
@@ -50,7 +52,7 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
             "run_time" => limits.run_ms = parse_run_time(&value)?,
             "instances" => limits.instances = count_in_range(&name, &value, &INSTANCES_RANGE)?,
             // Part of the function's settings, and parsed separately.
-            "threads" => {}
+            "threads" | "http" | "public" | "domain" => {}
             "retries" => options.retries = count_in_range(&name, &value, &RETRIES_RANGE)?,
             "policy" => options.policy = parse_policy(&value)?,
             "pin" => options.pin = parse_pins(&name, &value)?,
@@ -68,6 +70,45 @@ pub fn parse_settings(headers: &HeaderMap) -> Result<FunctionSettings, ApiError>
     let settings = text.and_then(FunctionSettings::from_json);
     settings
         .map_err(|reason| ApiError::invalid(format!("invalid {SETTINGS_HEADER} header: {reason}")))
+}
+
+/// Applies the parameters `http`, `public` and `domain` to the settings.
+pub fn parse_endpoint(
+    query: Option<&str>,
+    settings: &mut FunctionSettings,
+) -> Result<(), ApiError> {
+    for (name, value) in query::parse(query)? {
+        match name.as_str() {
+            "http" => settings.http = query::parse_bool(&name, &value)?,
+            "public" => settings.public = query::parse_bool(&name, &value)?,
+            "domain" => settings.domains.extend(value.split(',').map(str::to_owned)),
+            _ => {}
+        }
+    }
+    settings.normalize_domains().map_err(|reason| query::invalid_parameter("domain", reason))
+}
+
+/// Checks the combined settings of the header and the query, and normalizes the CA certificates.
+pub fn check_settings(settings: &mut FunctionSettings) -> Result<(), ApiError> {
+    if settings.lacks_http() {
+        return Err(ApiError::invalid("public and domain apply only to endpoints; add http"));
+    }
+    if !settings.ca_certificates.is_empty() {
+        settings.ca_certificates = ca_bundle::normalize(&settings.ca_certificates)
+            .map_err(|reason| ApiError::invalid(format!("invalid ca_certificates: {reason}")))?;
+    }
+    FunctionSettings::from_json(&settings.to_json()).map(drop).map_err(ApiError::invalid)
+}
+
+/// Checks that the user has been granted each domain.
+pub fn check_domains(user: &Name, domains: &[String], users: &UserTable) -> Result<(), ApiError> {
+    let denied = domains.iter().find(|domain| !users.may_serve_domain(user.as_str(), domain));
+    let Some(domain) = denied else { return Ok(()) };
+    let detail = format!(
+        "functions of user {user} may not serve {domain}; an admin can allow it with \
+         `faasm user set {user} --domain {domain}`"
+    );
+    Err(ApiError::new(Errno::Perm, detail))
 }
 
 pub fn parse_policy(value: &str) -> Result<PlacementPolicy, ApiError> {

@@ -233,6 +233,11 @@ impl FunctionSettings {
         serde_json::to_string(self).expect("settings contain only strings and numbers")
     }
 
+    /// Whether settings that apply only to endpoints are set for another function.
+    pub fn lacks_http(&self) -> bool {
+        !self.http && (self.public || !self.domains.is_empty())
+    }
+
     /// Brings the domains into normal form and removes duplicates.
     pub fn normalize_domains(&mut self) -> Result<(), domain::InvalidDomain> {
         for text in std::mem::take(&mut self.domains) {

@@ -207,6 +207,7 @@ fn the_limits_of_a_user_become_the_query() {
         running: Some(0),
         requests: None,
         network: &network,
+        domains: &[],
     };
     let expected = "/v1/users/alice?role=admin&bytes=1024&running=0&net=%2A%3A443%2Ca.org%3A80";
     assert_eq!(options.request("PUT", &Name::new("alice").unwrap()).path, expected);

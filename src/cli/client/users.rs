@@ -19,6 +19,7 @@ pub struct UserOptions<'a> {
     pub running: Option<u32>,
     pub requests: Option<u32>,
     pub network: &'a [String],
+    pub domains: &'a [String],
 }
 
 impl ClusterClient {
@@ -71,5 +72,6 @@ impl UserOptions<'_> {
             .param("running", self.running)
             .param("requests", self.requests)
             .param("net", (!self.network.is_empty()).then(|| self.network.join(",")))
+            .param("domain", (!self.domains.is_empty()).then(|| self.domains.join(",")))
     }
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::sdk::{Language, files};
@@ -18,25 +18,50 @@ const RESERVED_CRATE_NAMES: [&str; 6] =
 #[command(after_help = "\
 Examples:
   faasm new hello
-  faasm new solver --lang mpi")]
+  faasm new solver --lang mpi
+  faasm new hook --lang rust --template http")]
 pub struct NewArgs {
     /// Directory to create; the function is named after it. Existing files are never overwritten.
     directory: PathBuf,
     /// Language of the function.
     #[arg(long, alias = "language", default_value = "c", ignore_case = true)]
     lang: Language,
+    /// Kind of function.
+    #[arg(long, default_value = "function", ignore_case = true)]
+    template: ProjectTemplate,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum ProjectTemplate {
+    /// A function that turns an input into an output.
+    Function,
+    /// A web endpoint, in C or Rust.
+    Http,
+}
+
+impl NewArgs {
+    /// The template's directory and its main source file.
+    fn template(&self) -> CliResult<(&'static str, &'static str)> {
+        use ProjectTemplate::{Function, Http};
+        Ok(match (self.template, &self.lang) {
+            (Function, Language::C) => ("sdk/templates/c", "main.c"),
+            (Function, Language::Cxx) => ("sdk/templates/c++", "main.cpp"),
+            (Function, Language::Mpi) => ("sdk/templates/mpi", "main.c"),
+            (Function, Language::Rust) => ("sdk/templates/rust", "src/main.rs"),
+            (Http, Language::C) => ("sdk/templates/c-http", "main.c"),
+            (Http, Language::Rust) => ("sdk/templates/rust-http", "src/main.rs"),
+            (Http, Language::Cxx | Language::Mpi) => {
+                return Err(CliError::usage("--template http requires --lang c or --lang rust"));
+            }
+        })
+    }
 }
 
 pub fn run(globals: &GlobalArgs, args: &NewArgs) -> CliResult<()> {
+    let (template, main) = args.template()?;
     let directory = &args.directory;
     let created = fs::create_dir_all(directory).and_then(|()| directory.canonicalize());
     let name = program::function_name(&created.map_err(file_error(directory))?);
-    let (template, main) = match args.lang {
-        Language::C => ("sdk/templates/c", "main.c"),
-        Language::Cxx => ("sdk/templates/c++", "main.cpp"),
-        Language::Mpi => ("sdk/templates/mpi", "main.c"),
-        Language::Rust => ("sdk/templates/rust", "src/main.rs"),
-    };
     // Templates have the suffix `.in`, so that cargo does not treat them as packages of this
     // repository.
     let destination =
@@ -57,9 +82,15 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> CliResult<()> {
         let view = serde_json::json!({ "name": name, "folder": directory.to_string_lossy() });
         return out::json(&view);
     }
+    let (run, dev) = match args.template {
+        ProjectTemplate::Function => {
+            ("build and run it once", "rebuild and run it on every change")
+        }
+        ProjectTemplate::Http => ("build and serve it", "serve it and rebuild it on every change"),
+    };
     out::line(format_args!(
-        "Created {}. Next:\n  cd {}\n  faasm run      # build and run it once\n  \
-         faasm dev      # rebuild and run it on every change\n  \
+        "Created {}. Next:\n  cd {}\n  faasm run      # {run}\n  \
+         faasm dev      # {dev}\n  \
          faasm upload   # deploy it to a cluster",
         directory.join(main).display(),
         hint::quote(directory),

@@ -6,10 +6,12 @@ use std::time::Duration;
 use clap::builder::RangedI64ValueParser;
 use clap::{Args, Command, FromArgMatches};
 
+use super::endpoint_flags::EndpointFlags;
 use super::request::UploadRequest;
 use crate::cli::env_file;
 use crate::cli::exit::{CliError, CliResult};
 use crate::cli::functions::parse_variable;
+use crate::config::ca_bundle;
 use crate::config::units::{parse_duration, parse_size};
 use crate::id::NodeId;
 use crate::wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
@@ -30,6 +32,8 @@ pub struct UploadFlags {
 /// The upload options that do not also exist for a single call.
 #[derive(Debug, Default, Args)]
 pub struct FunctionFlags {
+    #[command(flatten)]
+    endpoint: EndpointFlags,
     /// Memory limit of an instance, such as 64MiB.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<u64>,
@@ -76,6 +80,10 @@ pub struct FunctionFlags {
     /// access.
     #[arg(long = "net", value_name = "RULE")]
     network: Vec<String>,
+    /// CA certificates (PEM or DER) that the function's HTTPS requests trust, in addition to the
+    /// system's. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    net_ca: Vec<PathBuf>,
     /// Initial working directory within the user's files.
     #[arg(long, value_name = "DIR")]
     dir: Option<String>,
@@ -133,6 +141,9 @@ impl UploadFlags {
             text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
         })?;
         flags.function.env_file = flags.function.env_file.map(|file| root.join(file));
+        for file in &mut flags.function.net_ca {
+            *file = root.join(&*file);
+        }
         Ok(flags)
     }
 
@@ -185,6 +196,12 @@ impl FunctionFlags {
             settings.secrets.extend([parse_variable("--secret", text)?]);
         }
         settings.network.extend_from_slice(&self.network);
+        for file in &self.net_ca {
+            settings.ca_certificates += &ca_bundle::read(file).map_err(|error| {
+                CliError::usage(format!("--net-ca {}: {error}", file.display()))
+            })?;
+        }
+        self.endpoint.apply(settings);
         if !self.retry_on.is_empty() {
             settings.retry_on.clone_from(&self.retry_on);
         }
@@ -239,6 +256,16 @@ mod tests {
         assert_eq!(options.pin, [NodeId(1), NodeId(3)]);
         assert!(request.settings.stdout_is_output);
         assert_eq!(request.settings.threads, 3);
+    }
+
+    #[test]
+    fn endpoint_options_can_be_overridden() {
+        let mut request = request("http = true\npublic = true\ndomain = ['A.org.', 'b.org']");
+        assert!(request.settings.http && request.settings.public);
+        assert_eq!(request.settings.domains, ["a.org", "b.org"]);
+        let flags = UploadFlags::from_table(&"http = false".parse().unwrap(), Path::new(""));
+        flags.unwrap().apply(&mut request).unwrap();
+        assert_eq!(request.settings, FunctionSettings::default());
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! `faasm upload`. [`flags`] defines its options, which project manifests share; [`request`] builds
 //! and sends the request.
 
+mod endpoint_flags;
 pub mod flags;
 pub mod request;
 
@@ -9,7 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use self::flags::UploadFlags;
-use self::request::FunctionName;
+use self::request::{FunctionName, NO_WEB_LISTENER};
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult};
 use super::project::build;
@@ -24,6 +25,7 @@ Examples:
   faasm upload
   faasm upload alice/hello hello.wasm
   faasm upload alice/sort sort.wasm --output stdout
+  faasm upload alice/hook hook.wasm --http --public --net api.example.org:443
   faasm upload alice/count count.wasm --memory 64MiB --run-time 10s --policy spread --retries 2")]
 pub struct UploadArgs {
     /// Name of the function; NAME alone uses your own user [default: the name of the project or
@@ -61,9 +63,17 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> CliResult<()> {
 
     let client = ClusterClient::find(globals)?;
     let key = name.unwrap_or(project.name).key(&client)?;
+    request.warn_about_ca(globals, &client);
     let function = request.send(&client, &key, &module)?;
     let (version, size) = (function.version, size(function.size));
-    let text =
+    let mut text =
         format!("Uploaded {}: version {version}, {size}, {}", function.function, function.hash);
+    match &function.url {
+        Some(url) => text += &format!("\nServing it at {url}"),
+        None if function.settings.http => {
+            out::note(format_args!("faasm: warning: {NO_WEB_LISTENER}"));
+        }
+        None => {}
+    }
     out::report(globals, &function, text)
 }

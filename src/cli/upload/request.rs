@@ -10,6 +10,8 @@ use crate::api::calls::{ErrorView, FunctionView};
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::{CliError, CliResult};
 use crate::cli::progress::Progress;
+use crate::cli::table::size;
+use crate::cli::{GlobalArgs, out};
 use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
 use crate::wire::module::{InvalidModule, MAX_MODULE, check_format, check_program};
@@ -88,6 +90,11 @@ pub struct UploadRequest {
     pub settings: FunctionSettings,
 }
 
+/// Explains why an endpoint has no URL, and what to do about it.
+pub const NO_WEB_LISTENER: &str = "the node has no web listener, so it does not serve endpoints; \
+     restart it with `faasm node --web ADDRESS`, or for a local cluster run `faasm cluster down` and \
+     `faasm cluster up --web`";
+
 impl UploadRequest {
     /// A request with limits comparable to those of a native process.
     pub fn for_mpi_program() -> Self {
@@ -105,8 +112,21 @@ impl UploadRequest {
         module: &[u8],
     ) -> CliResult<FunctionView> {
         self.check()?;
-        let _progress = Progress::step(format!("uploading and compiling {function}"));
+        let size = size(module.len() as u64);
+        let _progress = Progress::step(format!("uploading and compiling {function} ({size})"));
         client.upload_function(function, module, &self.parameters, &self.settings)
+    }
+
+    /// Warns if `--ca`, which is for the connection to the cluster, seems meant for the function.
+    pub fn warn_about_ca(&self, globals: &GlobalArgs, client: &ClusterClient) {
+        let lacks_ca =
+            !self.settings.network.is_empty() && self.settings.ca_certificates.is_empty();
+        if globals.ca.is_some() && lacks_ca && !client.uses_tls() {
+            out::note(
+                "faasm: warning: --ca verifies the cluster; for a CA that the function trusts, \
+                 use --net-ca",
+            );
+        }
     }
 
     fn check(&self) -> CliResult<()> {
@@ -115,12 +135,20 @@ impl UploadRequest {
             let message = "--retry-on requires --retries, which sets the number of retries";
             return Err(CliError::usage(message));
         }
-        if self.settings.to_json().len() > FunctionSettings::MAX_JSON_BYTES {
-            return Err(CliError::usage(format!(
-                "--env, --secret and --net exceed the combined limit of {} bytes",
-                FunctionSettings::MAX_JSON_BYTES
-            )));
+        if self.settings.lacks_http() {
+            return Err(CliError::usage("--public and --domain require --http"));
         }
-        Ok(())
+        let max = FunctionSettings::MAX_JSON_BYTES;
+        if self.settings.to_json().len() <= max {
+            return Ok(());
+        }
+        let ca_bytes = self.settings.ca_certificates.len();
+        Err(CliError::usage(match ca_bytes > max / 2 {
+            true => format!(
+                "the certificates of --net-ca take {ca_bytes} bytes, but all settings together are \
+                 limited to {max}; pass only your own CA, because public CAs are already trusted"
+            ),
+            false => format!("--env, --secret and --net exceed the combined limit of {max} bytes"),
+        }))
     }
 }

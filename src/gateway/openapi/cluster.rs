@@ -46,7 +46,8 @@ fn user_parameters(operation: &mut OperationBuilder<'_>) {
         .query("bytes", Size, "The maximum total size of modules; 0 for no limit.")
         .query("running", Number, "The maximum number of active calls per node; 0 for no limit.")
         .query("requests", Number, "The maximum requests per second per node; 0 for no limit.")
-        .query("net", Text, "Allowed network destinations: `a.org:443,*:80`, `none` or `default`.");
+        .query("net", Text, "Allowed network destinations: `a.org:443,*:80`, `none` or `default`.")
+        .query("domain", Text, "Domains that endpoints may serve: `a.org,*.b.org` or `none`.");
 }
 
 fn members(api: &mut OperationSet) {

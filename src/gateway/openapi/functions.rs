@@ -40,6 +40,9 @@ fn registry(api: &mut OperationSet) {
         .query("policy", POLICY, "The placement policy for the function's calls.")
         .query("retries", Number, "How many times a call is retried, at most 100.")
         .query("pin", Text, "The only nodes that may run it, as in `n1,n2`.")
+        .query("http", Switch, "Serve the function as a web endpoint.")
+        .query("public", Switch, "Let the endpoint accept requests without a token.")
+        .query("domain", RepeatedText, "A host name whose requests the endpoint serves.")
         .json_header::<FunctionSettings>(
             SETTINGS_HEADER,
             "The environment, secrets and other settings.",
