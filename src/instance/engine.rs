@@ -137,6 +137,7 @@ fn config() -> Config {
         .wasm_threads(true)
         .wasm_exceptions(true)
         .wasm_simd(true)
+        .wasm_wide_arithmetic(true)
         .wasm_bulk_memory(true);
     config
 }

@@ -11,7 +11,8 @@
 //! | `task`, `ranks` | the traits through which an instance uses calls and MPI; those for state are in [`crate::state::access`] |
 //! | `engine`, `module`, `deserialize` | compilation, and which native code is trusted |
 //! | `bridges` | calls whose type differs from that of the function |
-//! | `pruning`, `exports`, `patch` | dead code elimination before compilation |
+//! | `pruning`, `exports` | dead code elimination before compilation |
+//! | `patch`, `validation` | what the transformations of modules share |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
 //! | `loader`, `cache`, `artifact` | loading and caching compiled modules |
 //! | `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
@@ -61,6 +62,7 @@ mod termination;
 mod tests;
 mod threads;
 mod time_slicing;
+mod validation;
 pub mod views;
 mod wasm_instance;
 

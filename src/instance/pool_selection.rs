@@ -6,6 +6,7 @@ use wasmparser::{
 };
 
 use super::engine::MAX_WARM_TABLE_ELEMENTS;
+use super::validation::FEATURES;
 
 /// wasmtime maps a module's data into memory, instead of copying it, if the data spans less than
 /// this or fills more than half of its span.
@@ -31,7 +32,7 @@ fn features_without_gc_heap() -> WasmFeatures {
         | WasmFeatures::GC
         | WasmFeatures::EXCEPTIONS
         | WasmFeatures::FUNCTION_REFERENCES;
-    WasmFeatures::default().difference(with_heap)
+    FEATURES.difference(with_heap)
 }
 
 #[derive(Default)]

@@ -13,12 +13,13 @@ use wasm_encoder::{
 };
 use wasmparser::{
     ElementItems, Export, ExternalKind, FunctionBody, Import, Operator, Parser, Payload, TableInit,
-    TypeRef, ValType, Validator,
+    TypeRef, ValType,
 };
 use wasmtime::{Result, bail, ensure, format_err};
 
 use super::exports;
 use super::patch::ModulePatch;
+use super::validation::validate;
 
 /// A program with fewer removable exports is left unchanged.
 const MIN_REMOVABLE_EXPORTS: usize = 8;
@@ -32,7 +33,7 @@ pub fn prune(wasm: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     // Validate first, so that pruning cannot hide an error in removed code.
-    Validator::new().validate_all(wasm).ok()?;
+    validate(wasm).ok()?;
     let reachable = program.reachable().ok()?;
     let uses_names = |(import, reachable): (&FunctionImport<'_>, &bool)| {
         *reachable && import.module == "faasm" && import.name.starts_with("library_")
@@ -43,7 +44,7 @@ pub fn prune(wasm: &[u8]) -> Option<Vec<u8>> {
     let pruned = PrunedProgram::new(wasm, program, reachable).write().ok()?;
     // The result is invalid if a constant refers to a removed global, or if only a removed export
     // declared a function.
-    Validator::new().validate_all(&pruned).is_ok().then_some(pruned)
+    validate(&pruned).is_ok().then_some(pruned)
 }
 
 fn is_required(export: &Export<'_>) -> bool {

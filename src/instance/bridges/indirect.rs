@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use wasm_encoder::{BlockType, Encode, HeapType, InstructionSink, RefType, ValType};
-use wasmparser::{FunctionBody, KnownCustom, Operator, Parser, Payload, Validator};
+use wasmparser::{FunctionBody, KnownCustom, Operator, Parser, Payload};
 use wasmtime::Result;
 
 use super::dispatcher::{Dispatcher, encoded};
@@ -18,6 +18,7 @@ use super::outline::ModuleOutline;
 use super::signature::{Scalar, Signature};
 use crate::instance::exports;
 use crate::instance::patch::ModulePatch;
+use crate::instance::validation::validate;
 
 /// Bound the generated code. Calls and callees beyond these limits still trap on a mismatch.
 const MAX_CALL_SITES: usize = 1 << 18;
@@ -34,7 +35,7 @@ const MAX_DECLARED_LOCALS: u64 = 49_000;
 /// This must follow pruning, so that only reachable code is rewritten, and pool selection, which
 /// takes any cast as a sign of a GC heap.
 pub fn bridge_indirect_calls(original: &[u8], wasm: &[u8]) -> Result<Option<Vec<u8>>> {
-    if !is_from_c(original).unwrap_or(false) || Validator::new().validate_all(wasm).is_err() {
+    if !is_from_c(original).unwrap_or(false) || validate(wasm).is_err() {
         return Ok(None);
     }
     // A valid module fails to parse only if it defines GC types, which C does not.
