@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use super::agree::PastAgreements;
 use super::attributes::AttributeValues;
+use super::coll::cells::RankCells;
 use super::coll::layout::GroupLayout;
 use super::group::{GroupComparison, ProcessGroup};
 use super::hints::InfoHints;
@@ -45,6 +46,8 @@ pub struct Communicator {
     collectives_started: AtomicU32,
     /// Which nodes the ranks are on. Computed on first use.
     pub layout: OnceLock<GroupLayout>,
+    /// The cells for small collectives, if the communicator can have any. Attached on first use.
+    pub cells: OnceLock<Option<RankCells>>,
     pub agreements: PastAgreements,
     pub state: Mutex<CommunicatorState>,
 }
@@ -90,6 +93,7 @@ impl Communicator {
             resolved: None,
             collectives_started: AtomicU32::new(0),
             layout: OnceLock::new(),
+            cells: OnceLock::new(),
             agreements: PastAgreements::default(),
             state: Mutex::new(state),
         }

@@ -114,6 +114,16 @@ impl<'a> CallContext<'a> {
         }
     }
 
+    /// Busy-polls a condition that does not depend on the rank's inbox, if that is allowed. Returns
+    /// whether it was met.
+    pub fn busy_poll_until(&self, done: impl FnMut() -> bool) -> bool {
+        let Some(rank) = self.rank.as_ref().filter(|rank| self.can_busy_poll(rank)) else {
+            return false;
+        };
+        handoff::offer_woken_rank(&self.caller.data().workers);
+        rank.endpoint.busy_poll_until(done)
+    }
+
     /// A thread that busy-polls holds the rank and its worker, so it may do so only if no other
     /// thread can need either.
     fn can_busy_poll(&self, rank: &MpiRank) -> bool {

@@ -33,6 +33,9 @@ pub enum MpiHandler {
     /// Starts one request, waits for it and finishes it. Blocking sends and receives use this form,
     /// because it needs no future if the request completes while the rank busy-polls.
     Request(BeginRequest, EndRequest),
+    /// Runs as far as it can without sleeping, and returns the work that remains, if any. Blocking
+    /// collectives use this form, for the same reason.
+    Start(fn(&mut CallContext<'_>, &CallArguments) -> Result<Option<RemainingWork>>),
     /// Returns a handle, a number or an address instead of an error code.
     Value(fn(&mut CallContext<'_>, &CallArguments) -> i64),
     /// Returns a time, and needs no rank.
@@ -43,6 +46,9 @@ pub enum MpiHandler {
 pub type BeginRequest = fn(&mut CallContext<'_>, &CallArguments) -> Result<Arc<RankRequest>>;
 /// Finishes a blocking call, given the status of its completed request.
 pub type EndRequest = fn(&mut CallContext<'_>, &CallArguments, &RequestStatus) -> Result<()>;
+
+/// The part of a blocking call that has to wait.
+pub type RemainingWork = BoxFuture<'static, Result<()>>;
 
 /// Handlers by function name, without the `_c` suffix.
 pub type HandlerTable = &'static [(&'static str, MpiHandler)];
@@ -102,11 +108,17 @@ enum CallProgress {
     Done(i32),
     /// The error must be passed to the error handler.
     Failed(MpiError),
-    /// The call has started this request and must wait for it.
-    Pending(Arc<RankRequest>),
+    /// The call has started and must wait.
+    Pending(PendingCall),
     /// The handler has not run, because it may block or because user-defined operations may be
     /// queued.
     NotStarted,
+}
+
+/// What a call that has started must wait for.
+enum PendingCall {
+    Request(Arc<RankRequest>),
+    Work(RemainingWork),
 }
 
 impl MpiImport {
@@ -207,8 +219,8 @@ impl MpiImport {
                 if code == 0 { Box::new(Succeeded) } else { Box::new(std::future::ready(Ok(code))) }
             }
             CallProgress::Failed(error) => Box::new(self.handle_error(cx, args, error)),
-            CallProgress::Pending(request) => {
-                Box::new(self.complete_async(cx, args, Some(request)))
+            CallProgress::Pending(pending) => {
+                Box::new(self.complete_async(cx, args, Some(pending)))
             }
             CallProgress::NotStarted => Box::new(self.complete_async(cx, args, None)),
         }
@@ -225,7 +237,14 @@ impl MpiImport {
                 match started.map(|request| (cx.busy_poll(request.done()), request)) {
                     Ok((Some(status), _)) => end(cx, args, &status)
                         .map_or_else(CallProgress::Failed, |()| CallProgress::Done(0)),
-                    Ok((None, request)) => CallProgress::Pending(request),
+                    Ok((None, request)) => CallProgress::Pending(PendingCall::Request(request)),
+                    Err(error) => CallProgress::Failed(error),
+                }
+            }
+            Some(MpiHandler::Start(start)) => {
+                match self.check_allowed(cx).and_then(|()| start(cx, args)) {
+                    Ok(None) => CallProgress::Done(0),
+                    Ok(Some(work)) => CallProgress::Pending(PendingCall::Work(work)),
                     Err(error) => CallProgress::Failed(error),
                 }
             }
@@ -243,7 +262,12 @@ impl MpiImport {
             Some(MpiHandler::Now(call)) => self.check_allowed(cx).and_then(|()| call(cx, args)),
             #[allow(clippy::cast_possible_truncation, reason = "such results have 32 bits")]
             Some(MpiHandler::Value(call)) => return CallProgress::Done(call(cx, args) as i32),
-            Some(MpiHandler::Wait(_) | MpiHandler::Request(..) | MpiHandler::Time(_)) => {
+            Some(
+                MpiHandler::Wait(_)
+                | MpiHandler::Request(..)
+                | MpiHandler::Start(_)
+                | MpiHandler::Time(_),
+            ) => {
                 return CallProgress::NotStarted;
             }
             None => Err(MpiError::unsupported(self.function.name)),
@@ -251,20 +275,31 @@ impl MpiImport {
         result.map_or_else(CallProgress::Failed, |()| CallProgress::Done(0))
     }
 
-    /// Completes a call that may block. `pending` is its request, if it has already started one.
+    /// Completes a call that may block. `pending` is `None` unless it has already started.
     async fn complete_async(
         self,
         mut cx: CallContext<'_>,
         args: CallArguments,
-        pending: Option<Arc<RankRequest>>,
+        pending: Option<PendingCall>,
     ) -> wasmtime::Result<i32> {
         if pending.is_none() && cx.rank().coll.queue.is_used() {
             Box::pin(api::coll::apply_queued_ops(&mut cx)).await;
         }
         let result = match (self.handler, pending) {
+            (_, Some(PendingCall::Work(work))) => cx.wait(work).await.map(|()| 0),
+            (Some(MpiHandler::Start(start)), _) => {
+                match self.check_allowed(&mut cx).and_then(|()| start(&mut cx, &args)) {
+                    Ok(None) => Ok(0),
+                    Ok(Some(work)) => cx.wait(work).await.map(|()| 0),
+                    Err(error) => Err(error),
+                }
+            }
             (Some(MpiHandler::Request(begin, end)), pending) => {
-                let start = || self.check_allowed(&mut cx).and_then(|()| begin(&mut cx, &args));
-                match pending.map_or_else(start, Ok) {
+                let started = match pending {
+                    Some(PendingCall::Request(request)) => Ok(request),
+                    _ => self.check_allowed(&mut cx).and_then(|()| begin(&mut cx, &args)),
+                };
+                match started {
                     Ok(request) => {
                         let status = wait_for_request(&mut cx, &request).await;
                         end(&mut cx, &args, &status).map(|()| 0)

@@ -241,22 +241,22 @@ fn read_operand(
     expected_len: u64,
     out: &mut [u8],
 ) -> Result<()> {
-    let mismatch = || {
-        let reason = "the ranks passed different element counts to the reduction";
-        MpiError::new(c::MPI_ERR_COUNT, reason)
-    };
     match contribution.block_for(0) {
         Some(ContributedBlock::Bytes(bytes)) if bytes.len() as u64 == expected_len => {
             let begin = usize::try_from(offset).unwrap_or(usize::MAX);
             let from = begin.checked_add(out.len()).and_then(|end| bytes.get(begin..end));
-            out.copy_from_slice(from.ok_or_else(mismatch)?);
+            out.copy_from_slice(from.ok_or_else(count_mismatch)?);
             Ok(())
         }
         Some(ContributedBlock::Span(span)) if span.bytes() == expected_len => {
             span.datatype.pack(&span.memory, span.address, span.count, offset, out)
         }
-        _ => Err(mismatch()),
+        _ => Err(count_mismatch()),
     }
+}
+
+pub fn count_mismatch() -> MpiError {
+    MpiError::new(c::MPI_ERR_COUNT, "the ranks passed different element counts to the reduction")
 }
 
 fn write_result(contribution: &Contribution, offset: u64, bytes: &[u8]) -> Result<()> {

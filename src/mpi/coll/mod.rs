@@ -5,6 +5,7 @@
 //!
 //! | ranks | module | strategy |
 //! |---|---|---|
+//! | on one node, if the call is blocking and its data small | [`small`] | copies through [`cells`] |
 //! | on one node | [`local`], [`local_reduce`] | direct copies, coordinated through [`shared_memory`] |
 //! | on several nodes | [`hierarchical`] | shared memory within a node, and messages between node leaders |
 //! | on several nodes, if leaders would be slower or reorder operands | [`flat`] | messages between all ranks |
@@ -18,6 +19,7 @@
 
 pub mod buffers;
 mod bundle;
+pub mod cells;
 pub mod combine;
 mod flat;
 mod hierarchical;
@@ -30,6 +32,7 @@ pub mod ring;
 mod run;
 mod selection;
 pub mod shared_memory;
+mod small;
 mod traffic;
 pub mod tree;
 

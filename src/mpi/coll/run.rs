@@ -2,7 +2,7 @@
 
 use super::layout::GroupLayout;
 use super::local_reduce::{Reduction, ResultDistribution};
-use super::shared_memory::CollectiveParticipant;
+use super::shared_memory::{CollectiveParticipant, SharedCollectives};
 use super::{
     CollectiveOperation, CollectivePlan, flat, hierarchical, intercomm, local, local_reduce,
     traffic,
@@ -33,10 +33,7 @@ impl CollectivePlan {
         if !is_single_node && !hierarchical::is_suitable(&self.operation, layout) {
             return self.propagate_error(flat::run(self).await);
         }
-        let first = layout.local_group().world_rank(0).expect("this rank is on its own node");
-        let key = (context, self.tag, start, first);
-        let (_, me) = layout.position(self.comm.rank);
-        let participant = collectives.join(key, layout.local_group(), me);
+        let participant = self.join(collectives, start, self.comm.rank);
         if let Some(class) = self.endpoint.context_error(context) {
             participant.shared().fail(class);
         }
@@ -49,6 +46,19 @@ impl CollectivePlan {
         }
         participant.leave();
         outcome
+    }
+
+    /// Joins the collective's shared state on this node, as a rank of the communicator.
+    pub(super) fn join<'c>(
+        &self,
+        collectives: &'c SharedCollectives,
+        start: u32,
+        rank: u32,
+    ) -> CollectiveParticipant<'c> {
+        let layout = self.layout();
+        let first = layout.local_group().world_rank(0).expect("this rank is on its own node");
+        let key = (self.comm.collective_context(), self.tag, start, first);
+        collectives.join(key, layout.local_group(), layout.position(rank).1)
     }
 
     /// Passes an outcome through, and reports an error to the ranks that may be waiting for this
@@ -64,21 +74,26 @@ impl CollectivePlan {
         outcome
     }
 
-    fn layout(&self) -> &GroupLayout {
+    pub(super) fn layout(&self) -> &GroupLayout {
         let node_of = |rank| self.endpoint.node_of(rank);
         let new = || GroupLayout::new(&self.comm.group, self.comm.rank, node_of);
         self.comm.layout.get_or_init(new)
     }
 
     async fn run_on_one_node(&self, participant: &CollectiveParticipant<'_>) -> Result<()> {
+        self.record_local_traffic();
+        match self.operation.as_reduction() {
+            Some(reduction) => local_reduce::run(participant, &reduction).await,
+            None => local::run(participant, self.comm.rank, &self.operation).await,
+        }
+    }
+
+    /// Counts this rank's transfers in a single-node collective as traffic.
+    pub(super) fn record_local_traffic(&self) {
         let (me, size) = (self.comm.rank, self.comm.group.size());
         traffic::on_one_node(&self.operation, me, size, |from, to, bytes| {
             self.record_traffic(from, to, bytes)
         });
-        match self.operation.as_reduction() {
-            Some(reduction) => local_reduce::run(participant, &reduction).await,
-            None => local::run(participant, me, &self.operation).await,
-        }
     }
 
     /// Counts a copy through shared memory as traffic.
@@ -91,7 +106,7 @@ impl CollectivePlan {
 }
 
 impl CollectiveOperation {
-    fn as_reduction(&self) -> Option<Reduction<'_>> {
+    pub(super) fn as_reduction(&self) -> Option<Reduction<'_>> {
         let (send, receive, combine, distribution) = match self {
             Self::Reduce { send, receive, combine, .. } => {
                 (send, receive.as_ref(), combine, ResultDistribution::All)

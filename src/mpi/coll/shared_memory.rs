@@ -12,6 +12,7 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::cells::CellRegistry;
 use crate::mpi::constants as c;
 use crate::mpi::engine::MemorySpan;
 use crate::mpi::error::{MpiError, Result};
@@ -88,6 +89,7 @@ pub enum WaitCondition {
 #[derive(Debug, Default)]
 pub struct SharedCollectives {
     active: Mutex<HashMap<CollectiveKey, Arc<SharedCollective>>>,
+    pub cells: CellRegistry,
     any_exited: AtomicBool,
     /// The error class for each world rank that has exited.
     exited: Mutex<BTreeMap<u32, i32>>,
@@ -164,6 +166,13 @@ impl SharedCollectives {
         self.any_exited.store(true, Ordering::Release);
         let active: Vec<_> = self.active.lock().values().cloned().collect();
         active.iter().for_each(|collective| collective.on_rank_exit(world_rank, class));
+        self.cells.interrupt(|_, group| group.rank_of(world_rank).is_some());
+    }
+
+    /// Returns the error class of the first world rank that has exited and satisfies `predicate`.
+    pub fn find_exit(&self, predicate: impl Fn(u32) -> bool) -> Option<i32> {
+        let exited = self.any_exited.load(Ordering::Acquire).then(|| self.exited.lock())?;
+        exited.iter().find(|(rank, _)| predicate(**rank)).map(|(_, class)| *class)
     }
 
     /// Fails the collectives in progress in a context with this error class.
@@ -173,6 +182,7 @@ impl SharedCollectives {
         let affected: Vec<_> = affected.map(|(_, collective)| collective.clone()).collect();
         drop(active);
         affected.iter().for_each(|collective| collective.fail(class));
+        self.cells.interrupt(|other, _| other == context);
     }
 
     /// Makes all collectives use messages instead of shared memory.
@@ -388,6 +398,6 @@ impl Drop for CollectiveParticipant<'_> {
     }
 }
 
-fn failed(class: i32) -> MpiError {
+pub fn failed(class: i32) -> MpiError {
     MpiError::new(class, "a rank on this node exited or failed during the collective")
 }

@@ -12,6 +12,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 
 use super::{CollectiveOperation, CollectivePeers, CollectivePlan, tree};
 use crate::mpi::agree::{self, AgreedValue};
@@ -104,7 +105,13 @@ async fn run_rank(
                     tag: comm.next_collective_tag(),
                     operation: CollectiveOperation::Barrier,
                 };
-                wait(&mut own, &mut turn, plan.run(0)).await.expect("all ranks should take part");
+                let remaining = match shared.below(2) {
+                    0 => Some(async move { plan.run(0).await }.boxed()),
+                    _ => plan.start_blocking(|done| done()).expect("no rank should have failed"),
+                };
+                if let Some(remaining) = remaining {
+                    wait(&mut own, &mut turn, remaining).await.expect("all ranks should take part");
+                }
             }
             1 => {
                 let peers = CollectivePeers::new(

@@ -104,6 +104,17 @@ impl RankEndpoint {
         self.world.can_busy_poll()
     }
 
+    /// Whether all ranks on this node can run at once.
+    pub fn fits_workers(&self) -> bool {
+        self.world.fits_workers
+    }
+
+    /// Busy-polls a condition that does not depend on this rank's inbox. Returns `false` if the
+    /// time limit expires first.
+    pub fn busy_poll_until(&self, done: impl FnMut() -> bool) -> bool {
+        self.poller(None).poll(done)
+    }
+
     /// Busy-polls until `poll` is ready. Returns `None` if the time limit expires first.
     pub fn busy_poll<T>(&self, mut poll: impl FnMut() -> Poll<T>) -> Option<T> {
         let mut found = Poll::Pending;

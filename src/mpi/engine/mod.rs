@@ -87,7 +87,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use endpoint::RankEndpoint;
-pub use message_ring::MAX_SHORT_MESSAGE;
+pub use message_ring::{CachePadded, MAX_SHORT_MESSAGE};
 pub use request::{RankRequest, RequestStatus};
 pub use world::{RankTraffic, RankWorld};
 pub use worlds::Worlds;

@@ -35,7 +35,7 @@ pub struct RankWorld {
     /// One entry for each rank. Only those of local ranks are used.
     pub(super) ranks: Vec<Arc<LocalRank>>,
     /// Whether all local ranks can run at once, which busy-polling requires.
-    fits_workers: bool,
+    pub(super) fits_workers: bool,
     /// Whether any rank is on another node.
     pub(super) is_distributed: bool,
     /// Suspends busy-polling after misses.

@@ -23,7 +23,7 @@ use crate::mpi::coll::{CollectiveOperation, CollectivePlan};
 use crate::mpi::comm::Communicator;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::mpi::dispatch::{HandlerTable, MpiHandler, RemainingWork, waits};
 use crate::mpi::engine::{RankRequest, RequestStatus};
 use crate::mpi::error::{MpiError, Result};
 use crate::mpi::handles::HandleTable;
@@ -37,7 +37,7 @@ macro_rules! collectives {
     ($($count:literal $prepare:path, $blocking:literal, $nonblocking:literal, $init:literal;)*) => {
         &[
             $(
-                ($blocking, MpiHandler::Wait(|cx, args| Box::pin(run_blocking(cx, args, $prepare)))),
+                ($blocking, MpiHandler::Start(|cx, args| start_blocking(cx, args, $prepare))),
                 ($nonblocking, MpiHandler::Now(|cx, args| start_nonblocking(cx, args, $prepare, $count))),
                 ($init, MpiHandler::Now(|cx, args| init_persistent(cx, args, $prepare, $count + 1))),
             )*
@@ -121,13 +121,13 @@ fn build_plan(
     Ok(CollectivePlan { endpoint, comm, tag, operation })
 }
 
-async fn run_blocking(
+fn start_blocking(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     prepare: PrepareCollective,
-) -> Result<()> {
+) -> Result<Option<RemainingWork>> {
     let plan = build_plan(cx, args, prepare)?;
-    cx.wait(plan.run(0)).await
+    plan.start_blocking(|done| cx.busy_poll_until(done))
 }
 
 fn start_nonblocking(
