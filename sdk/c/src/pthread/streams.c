@@ -2,25 +2,9 @@
 #include <stddef.h>
 #include <stdio.h>
 
+#include "../conversions/stream.h"
 #include "thread.h"
 
-// The start of the libc's FILE. This directory is only used with the libc of scripts/setup.d/libraries.
-struct Stream {
-    unsigned flags;
-    unsigned char *read_position, *read_end;
-    int (*close)(struct Stream *);
-    unsigned char *write_end, *write_position, *write_start;
-    size_t (*read)(struct Stream *, unsigned char *, size_t);
-    size_t (*write)(struct Stream *, const unsigned char *, size_t);
-    off_t (*seek)(struct Stream *, off_t, int);
-    char *buffer;
-    size_t buffer_size;
-    struct Stream *previous, *next;
-    int fd, flockfile_count, mode;
-    // The id of the thread that holds the stream, 0 if none does, or -1 if it needs no locking.
-    atomic_int lock;
-};
-_Static_assert(offsetof(struct Stream, lock) == 68, "the layout matches the libc's");
 // A bit of the lock.
 #define HAS_WAITERS 0x40000000
 // vfprintf lends a buffer of this size, on its stack, to an unbuffered stream.
@@ -28,8 +12,6 @@ _Static_assert(offsetof(struct Stream, lock) == 68, "the layout matches the libc
 
 struct Stream **__ofl_lock(void);
 void __ofl_unlock(void);
-int __lockfile(struct Stream *stream);
-void __unlockfile(struct Stream *stream);
 // Each exists only if the program uses that stream.
 WEAK extern struct Stream *const __stdin_used, *const __stdout_used, *const __stderr_used;
 
