@@ -12,6 +12,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "faasm/hmac.h"
+#include "faasm/web.h"
+
 #ifdef __cplusplus
 extern "C" {
 #endif
