@@ -57,6 +57,12 @@ errors! {
     -19 Unavailable "too few nodes are up",
     -20 Io "I/O error",
     -21 Unsupported "operation not supported",
+    -101 Dns "the host name could not be resolved",
+    -102 Connect "the connection could not be established",
+    -103 Tls "the TLS handshake failed",
+    -104 Protocol "the response is not valid HTTP",
+    -105 Closed "the connection was closed before the response was complete",
+    -106 Redirect "too many redirects, or an invalid one",
 }
 
 impl std::error::Error for Error {}

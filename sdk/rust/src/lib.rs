@@ -1,4 +1,5 @@
-//! The faasm host interface for functions: input and output, calls to other functions, state and locks.
+//! The faasm host interface for functions: input and output, calls to other functions, state, locks
+//! and [sockets](net). The feature `http` adds the module `http`, for web endpoints and HTTP requests.
 //!
 //! A function is a program for `wasm32-wasip1`. Each call runs its `main` in a fresh instance, and
 //! its exit code is the call's result. Arguments, environment, files and clocks come from `std`.
@@ -14,8 +15,11 @@
 mod call;
 mod error;
 mod host;
+#[cfg(feature = "http")]
+pub mod http;
 mod lock;
 mod mapping;
+pub mod net;
 mod state;
 
 pub use call::{chain, chain_mpi, input, set_output, wait_any, Call};
