@@ -38,6 +38,10 @@ pub type ImportOutcome<T> = wasmtime::Result<Result<T, Errno>>;
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     add_push_and_pull(linker)?;
     imports!(linker, "faasm", |caller| {
+        async "state_read"(key: u32, key_len: u32, into: u32, capacity: u32) -> i64 => {
+            let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL_I64) };
+            Ok(value_or_error(read_whole(&mut caller, key.as_str(), into, capacity).await?))
+        };
         async "state_get"(key: u32, key_len: u32, size: u32, flags: u32) -> i64 => {
             let Some(key) = GuestKey::read(&mut caller, key, key_len)? else { return Ok(EINVAL_I64) };
             Ok(value_or_error(get_all(&mut caller, key.as_str(), size, flags).await?))
@@ -195,6 +199,33 @@ pub async fn set(
     }
     writer.finish();
     Ok(Ok(()))
+}
+
+/// Returns the size of a value, and copies the value into guest memory if it fits. This is for guests
+/// that cannot map values: Go's runtime assumes that nothing else grows its memory.
+async fn read_whole(
+    caller: &mut Guest<'_>,
+    key: &str,
+    ptr: u32,
+    capacity: u32,
+) -> ImportOutcome<u32> {
+    let host = match state_host(caller) {
+        Ok(host) => host,
+        Err(error) => return Ok(Err(error)),
+    };
+    let hint = Some(ValuePart { off: 0, len: u64::from(capacity) });
+    let opened = block_if_pending(caller, host.open_value(key, MissingValue::Fail, hint)).await;
+    let value = match opened {
+        Ok(value) => value,
+        Err(error) => return Ok(Err(error)),
+    };
+    let Ok(size) = u32::try_from(value.size()) else { return Ok(Err(Errno::TooBig)) };
+    if size > capacity {
+        return Ok(Ok(size));
+    }
+    let copied = read(caller, &value, 0, ptr, size).await?;
+    // A fetch can reveal that the value has been resized.
+    Ok(if value.size() == u64::from(size) { copied.map(|()| size) } else { Err(Errno::Again) })
 }
 
 /// Copies a range of a value into guest memory, fetching any part that is not cached.
