@@ -13,6 +13,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 const CARRIED: &[&str] = &[
     "sdk/c",
     "sdk/faasm-cargo",
+    "sdk/go",
     "sdk/templates",
     "scripts/lib.sh",
     "scripts/setup.d/clang-22",

@@ -1,0 +1,3 @@
+module faasm
+
+go 1.21
