@@ -19,6 +19,7 @@ use crate::id::{Attempt, CallId, FunctionKey, Name};
 use crate::instance::guest_clock::UserClock;
 use crate::instance::network::NetworkPolicy;
 use crate::instance::{CallHost, ChainTarget, RankEvent};
+use crate::monitor::span_id;
 use crate::plural::counted;
 use crate::wire::calls::{CallEntry, PayloadKind};
 
@@ -224,6 +225,10 @@ impl CallHost for GuestHost {
 
     fn network_policy(&self) -> NetworkPolicy {
         self.calls.node.consensus.network_policy(&self.live.spec.key.user)
+    }
+
+    fn trace_context(&self) -> Option<(u128, u64)> {
+        Some((self.live.spec.tree.trace, span_id(self.live.spec.call, self.live.attempt)))
     }
 
     fn clock(&self) -> UserClock {

@@ -25,6 +25,11 @@ pub const NETWORK_SOCKETS: &str = "faasm_network_sockets";
 pub const NETWORK_BYTES: &str = "faasm_network_bytes_total";
 /// Connections and name lookups denied by network rules.
 pub const NETWORK_DENIED: &str = "faasm_network_refused_total";
+/// HTTP requests of functions, by `result`: `ok` for any complete response, or the kind of failure.
+pub const FETCH_REQUESTS: &str = "faasm_fetch_requests_total";
+pub const FETCH_DURATION: &str = "faasm_fetch_seconds";
+/// Connections that were opened for those requests.
+pub const FETCH_CONNECTIONS: &str = "faasm_fetch_connections_total";
 
 /// One in this many instantiations is timed, because recording a sample costs a tenth of an
 /// instantiation.

@@ -129,6 +129,10 @@ pub trait CallHost: Send + Sync {
     fn network_policy(&self) -> NetworkPolicy {
         NetworkPolicy::default()
     }
+    /// The W3C trace id and the id of the call's span, which its HTTP requests propagate.
+    fn trace_context(&self) -> Option<(u128, u64)> {
+        None
+    }
     /// The clocks that this user's functions read.
     fn clock(&self) -> UserClock {
         UserClock::default()

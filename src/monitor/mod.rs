@@ -31,7 +31,7 @@ use tokio::task::AbortHandle;
 
 use self::local::LocalMonitor;
 pub use self::log::SpanLog;
-pub use self::span::{ActiveSpanSource, CallSpan, SpanRole};
+pub use self::span::{ActiveSpanSource, CallSpan, SpanRole, span_id};
 use self::usage::UsageSampler;
 use crate::id::NodeId;
 use crate::net::{Net, ServiceId};

@@ -13,6 +13,11 @@ use crate::wire::mpi::RankAssignment;
 /// Error details in a row are truncated to this length; the call's record has the full text.
 const MAX_ROW_DETAIL_CHARS: usize = 200;
 
+/// For a first attempt, the first 16 digits of the call id. Never 0, which means no span.
+pub fn span_id(call: CallId, attempt: Attempt) -> u64 {
+    ((call.0 >> 64) as u64 ^ u64::from(attempt.tries())).max(1)
+}
+
 /// A source of spans for calls that have not finished.
 pub trait ActiveSpanSource: Send + Sync {
     /// Returns the partial spans of the calls on this node that [match](SpanQuery::matches) a query.

@@ -5,6 +5,7 @@
 //! | `calls` | Module `faasm`: input, output and chained calls |
 //! | `state`, `state_key`, `state_windows` | Module `faasm`: shared state |
 //! | `sockets`, `socket_options` | Module `faasm`: networking |
+//! | `http_client` | Module `faasm`: outgoing HTTP requests |
 //! | `wasi` | WASI preview 1 |
 //! | `file_calls` | Module `faasm`: file operations that WASI lacks |
 //! | `interrupts` | Module `faasm`: what signals and thread cancellation need |
@@ -22,6 +23,7 @@ pub mod faasm_compat;
 mod file_calls;
 pub mod guest;
 pub mod heap;
+mod http_client;
 pub(in crate::instance) mod interrupts;
 mod libraries;
 pub(in crate::instance) mod mappings;
@@ -47,6 +49,7 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     mappings::add(&mut linker)?;
     libraries::add(&mut linker)?;
     sockets::add(&mut linker)?;
+    http_client::add(&mut linker)?;
     state::add(&mut linker)?;
     threads::imports::add(&mut linker)?;
     interrupts::add(&mut linker)?;

@@ -2,6 +2,7 @@
 //! I/O: the caller supplies lookup results and whether an address is local.
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use crate::id::Name;
 const MAX_RESOLVED: usize = 1024;
 
 /// The access rules of one call. A destination must be allowed for both its function and its user.
+#[derive(Clone)]
 pub struct NetworkAccess {
     user: Name,
     function_rules: Vec<NetworkRule>,
@@ -34,10 +36,19 @@ impl NetworkAccess {
         Self { user, function_rules, user_rules, nodes, resolved: VecDeque::new() }
     }
 
-    /// Checks whether a name may be resolved. The error is a line for the call's log.
+    pub fn user(&self) -> &Name {
+        &self.user
+    }
+
+    /// Checks whether a name may be resolved. The error explains the denial.
     pub fn check_name(&self, name: &str) -> Result<(), String> {
+        self.check_host_name(name, "PORT")
+    }
+
+    /// Like [`Self::check_name`], with the port to suggest in the explanation.
+    pub fn check_host_name(&self, name: &str, port: impl Display) -> Result<(), String> {
         let allows = |rules: &[NetworkRule]| rules::allows_lookup(rules, name);
-        self.decide(allows, &format!("lookup of {name} denied"), &format!("{name}:PORT"))
+        self.decide(allows, format_args!("lookup of {name} denied"), format_args!("{name}:{port}"))
     }
 
     /// Records the addresses to which a name resolved, so that rules for the name apply to them.
@@ -54,7 +65,7 @@ impl NetworkAccess {
     }
 
     /// Checks whether the call may connect to `address`. `is_local` means that the address belongs
-    /// to this machine. The error is a line for the call's log.
+    /// to this machine. The error explains the denial.
     pub fn check(
         &self,
         address: SocketAddr,
@@ -73,26 +84,51 @@ impl NetworkAccess {
             NetworkProtocol::Tcp => destination.to_string(),
             NetworkProtocol::Udp => format!("{destination}/udp"),
         };
-        self.decide(allows, &format!("connection to {destination} ({protocol}) denied"), &rule)
+        self.decide(allows, format_args!("connection to {destination} ({protocol}) denied"), rule)
+    }
+
+    /// Checks a TCP connection to `address`, to which `name` resolved. Recorded lookups do not
+    /// count.
+    pub fn check_server(
+        &self,
+        name: Option<&str>,
+        address: SocketAddr,
+        is_local: bool,
+    ) -> Result<(), String> {
+        let (ip, port) = (rules::canonical_ip(address.ip()), address.port());
+        let target = NetworkTarget {
+            names: name.as_slice(),
+            address: ip,
+            port,
+            protocol: NetworkProtocol::Tcp,
+            is_cluster_host: is_local || self.nodes.contains(&ip),
+        };
+        // Some addresses can be allowed only by a rule that gives them explicitly.
+        let rule = match name.filter(|_| rules::allows(&[NetworkRule::ANYWHERE], &target)) {
+            Some(name) => format!("{name}:{port}"),
+            None => SocketAddr::new(ip, port).to_string(),
+        };
+        let allows = |rules: &[NetworkRule]| rules::allows(rules, &target);
+        self.decide(allows, format_args!("connection to {rule} (tcp) denied"), &rule)
     }
 
     fn decide(
         &self,
         allows: impl Fn(&[NetworkRule]) -> bool,
-        denial: &str,
-        rule: &str,
+        denial: impl Display,
+        rule: impl Display,
     ) -> Result<(), String> {
         if !allows(&self.function_rules) {
             return Err(format!(
-                "faasm: {denial}: the function has no network rule that allows it; add one \
-                 with `faasm upload --net {rule}`\n"
+                "{denial}: the function has no network rule that allows it; add one \
+                 with `faasm upload --net {rule}`"
             ));
         }
         if self.user_rules.as_ref().is_some_and(|rules| !allows(rules)) {
             return Err(format!(
-                "faasm: {denial}: user {user} has no network rule that allows it; an admin can \
+                "{denial}: user {user} has no network rule that allows it; an admin can \
                  add one with `faasm user set {user} --net {rule}`, or for all users with the \
-                 setting function.network\n",
+                 setting function.network",
                 user = self.user
             ));
         }
@@ -146,6 +182,20 @@ mod tests {
             (0..2000u32).map(|n| IpAddr::V4((0x0b00_0000 + n).into())).collect();
         access.record_lookup("other.example.org", &many);
         assert_eq!(access.resolved.len(), MAX_RESOLVED);
+    }
+
+    #[test]
+    fn a_server_is_checked_with_the_name_in_its_url() {
+        let access = access(&["api.example.org:443"], None);
+        let check =
+            |name, address: &str| access.check_server(name, address.parse().unwrap(), false);
+        let name = Some("api.example.org");
+        assert_eq!(check(name, "192.0.2.1:443"), Ok(()));
+        assert!(check(None, "192.0.2.1:443").is_err());
+        let message = check(name, "192.0.2.1:8443").unwrap_err();
+        assert!(message.contains("--net api.example.org:8443`"), "{message}");
+        let message = check(name, "127.0.0.1:443").unwrap_err();
+        assert!(message.contains("--net 127.0.0.1:443`"), "{message}");
     }
 
     #[test]

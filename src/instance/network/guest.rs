@@ -1,7 +1,7 @@
 //! The network state of one instance.
 
 use std::collections::HashSet;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -9,11 +9,13 @@ use rustix::io::Errno;
 use rustix::net::SocketType;
 
 use super::access::NetworkAccess;
-use super::local::is_local;
+use super::http_client::{CallRequests, HttpConnector, TaskRuntimes};
+use super::local::{effective_destination, is_local};
 use super::rules::NetworkProtocol;
 use super::socket::{GuestSocket, PAIR_MEMORY, SocketAccounting};
 use super::usage::ByteRateLimiter;
-use super::{NetworkPolicy, NodeNetwork, resolve, rules};
+use super::{NetworkPolicy, NodeNetwork, resolve};
+use crate::budget::ByteBudget;
 use crate::id::Name;
 use crate::instance::memory::budget::MemoryAccount;
 use crate::quota::MappingPermit;
@@ -61,6 +63,7 @@ struct ActiveNetwork {
     /// One entry for each [`PAIR_MEMORY`] that was charged to the call. Both ends of a socket pair
     /// hold a clone, so an entry without clones can be reused.
     pair_charges: Vec<Arc<()>>,
+    http: Option<CallRequests>,
 }
 
 impl GuestNetwork {
@@ -83,7 +86,26 @@ impl GuestNetwork {
             allowed: HashSet::new(),
             denials: 0,
             pair_charges: Vec::new(),
+            http: None,
         }));
+    }
+
+    /// Prepares for HTTP requests, whose memory is charged to `budget`.
+    pub fn initialize_http(&mut self, runtimes: TaskRuntimes, budget: &Arc<ByteBudget>) {
+        let active = self.active.as_mut().expect("the network is initialized first");
+        let connector = HttpConnector::new(
+            self.node.http.clone(),
+            active.access.clone(),
+            self.entry.settings.clone(),
+            active.limiter.clone(),
+            runtimes,
+        );
+        active.http = Some(CallRequests::new(connector, budget, self.entry.limits.memory));
+    }
+
+    /// The call's HTTP requests, once [`Self::initialize_http`] has been called.
+    pub fn http_requests(&mut self) -> Option<&mut CallRequests> {
+        self.active.as_mut()?.http.as_mut()
     }
 
     /// Creates a socket, within the user's socket quota.
@@ -123,7 +145,7 @@ impl GuestNetwork {
 
     fn admit_socket(&self, pair_charge: Option<Arc<()>>) -> Result<SocketAccounting, Errno> {
         let active = self.active.as_ref().ok_or(Errno::IO)?;
-        let permit = self.node.sockets.try_acquire(self.user.as_str()).ok_or(Errno::MFILE)?;
+        let permit = self.node.http.admit_socket(&self.user).ok_or(Errno::MFILE)?;
         let (limiter, metrics) = (active.limiter.clone(), self.node.metrics.clone());
         Ok(SocketAccounting { permit, limiter, metrics, pair_charge })
     }
@@ -139,8 +161,8 @@ impl GuestNetwork {
         if active.allowed.contains(&(address, protocol)) {
             return Ok(address);
         }
-        if let Err(line) = active.access.check(address, protocol, is_local(address.ip())) {
-            return Err(self.deny(line));
+        if let Err(reason) = active.access.check(address, protocol, is_local(address.ip())) {
+            return Err(self.deny(reason));
         }
         if active.allowed.len() >= MAX_CACHED_DESTINATIONS {
             active.allowed.clear();
@@ -163,8 +185,8 @@ impl GuestNetwork {
             return Ok(NameLookup::Resolved(addresses));
         }
         let active = self.active.as_ref().ok_or(Errno::IO)?;
-        if let Err(line) = active.access.check_name(name) {
-            return Err(self.deny(line));
+        if let Err(reason) = active.access.check_name(name) {
+            return Err(self.deny(reason));
         }
         let permit = self.node.lookups.try_acquire(self.user.as_str());
         Ok(NameLookup::Query(permit.ok_or(Errno::AGAIN)?))
@@ -177,43 +199,17 @@ impl GuestNetwork {
         }
     }
 
-    fn deny(&mut self, line: String) -> NetworkDenial {
-        self.node.metrics.denied.increment(1);
-        let denials = self.active.as_mut().map_or(0, |active| {
+    /// Counts a denial, and returns whether the call's log should still explain it.
+    pub fn should_log_denial(&mut self) -> bool {
+        self.active.as_mut().is_none_or(|active| {
             active.denials += 1;
-            active.denials
-        });
-        let log_line = (denials <= MAX_LOGGED_DENIALS).then_some(line);
-        NetworkDenial { error: Errno::ACCESS, log_line }
+            active.denials <= MAX_LOGGED_DENIALS
+        })
     }
-}
 
-/// Returns the address that the kernel would connect to: an unspecified address means loopback.
-fn effective_destination(address: SocketAddr) -> SocketAddr {
-    let ip = match rules::canonical_ip(address.ip()) {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) if address.is_ipv4() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => IpAddr::V6(Ipv4Addr::LOCALHOST.to_ipv6_mapped()),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => IpAddr::V6(Ipv6Addr::LOCALHOST),
-        _ => return address,
-    };
-    SocketAddr::new(ip, address.port())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_unspecified_address_is_this_machine() {
-        let cases = [
-            ("0.0.0.0:80", "127.0.0.1:80"),
-            ("[::]:80", "[::1]:80"),
-            ("[::ffff:0.0.0.0]:80", "[::ffff:127.0.0.1]:80"),
-            ("192.0.2.1:80", "192.0.2.1:80"),
-        ];
-        for (requested, expected) in cases {
-            let expected: SocketAddr = expected.parse().unwrap();
-            assert_eq!(effective_destination(requested.parse().unwrap()), expected);
-        }
+    fn deny(&mut self, reason: String) -> NetworkDenial {
+        self.node.metrics.denied.increment(1);
+        let log_line = self.should_log_denial().then(|| format!("faasm: {reason}\n"));
+        NetworkDenial { error: Errno::ACCESS, log_line }
     }
 }

@@ -5,7 +5,7 @@
 //! only the fallback, because with `ip_nonlocal_bind` it succeeds for every address.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
@@ -32,6 +32,17 @@ pub fn is_local(address: IpAddr) -> bool {
         .and_then(|is_routed| if is_routed { Ok(true) } else { is_assigned(address) });
     // A sandbox may forbid netlink sockets.
     answer.unwrap_or_else(|_| may_be_bindable(address))
+}
+
+/// Returns the address that the kernel would connect to: an unspecified address means loopback.
+pub fn effective_destination(address: SocketAddr) -> SocketAddr {
+    let ip = match rules::canonical_ip(address.ip()) {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) if address.is_ipv4() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => IpAddr::V6(Ipv4Addr::LOCALHOST.to_ipv6_mapped()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => IpAddr::V6(Ipv6Addr::LOCALHOST),
+        _ => return address,
+    };
+    SocketAddr::new(ip, address.port())
 }
 
 /// Whether the route to the address is local, broadcast, anycast or multicast.
@@ -115,6 +126,20 @@ fn encode_request(kind: u16, message_size: usize, address: IpAddr) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unspecified_address_is_this_machine() {
+        let cases = [
+            ("0.0.0.0:80", "127.0.0.1:80"),
+            ("[::]:80", "[::1]:80"),
+            ("[::ffff:0.0.0.0]:80", "[::ffff:127.0.0.1]:80"),
+            ("192.0.2.1:80", "192.0.2.1:80"),
+        ];
+        for (requested, expected) in cases {
+            let expected: SocketAddr = expected.parse().unwrap();
+            assert_eq!(effective_destination(requested.parse().unwrap()), expected);
+        }
+    }
 
     #[test]
     fn local_addresses_are_detected() {

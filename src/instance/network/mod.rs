@@ -10,6 +10,7 @@
 //! | `socket` | Non-blocking operations on sockets and event counters |
 //! | `readiness` | Waiting for those operations |
 //! | `resolve` | Name resolution |
+//! | `http_client` | HTTP and HTTPS requests |
 //! | `guest` | The network state of one instance |
 //! | `errors` | Translating host errors to WASI error numbers |
 //!
@@ -19,6 +20,7 @@
 pub mod access;
 pub mod errors;
 pub mod guest;
+pub mod http_client;
 mod local;
 mod readiness;
 pub mod resolve;
@@ -31,6 +33,7 @@ use std::sync::Arc;
 
 use crate::config::FunctionOptions;
 use crate::quota::MappingQuota;
+use http_client::HttpClient;
 use rules::NetworkRule;
 use usage::{NetworkMetrics, UserRateLimiters};
 
@@ -53,8 +56,8 @@ pub struct NetworkPolicy {
 pub struct NodeNetwork {
     /// The setting `function.network`, for users who have no rules of their own.
     default_rules: Option<Vec<NetworkRule>>,
-    /// Limits open sockets.
-    pub sockets: Arc<MappingQuota>,
+    /// Also admits sockets, because its idle connections count against the same quota.
+    pub http: Arc<HttpClient>,
     /// Limits concurrent name lookups.
     pub lookups: Arc<MappingQuota>,
     pub users: UserRateLimiters,
@@ -64,12 +67,15 @@ pub struct NodeNetwork {
 impl NodeNetwork {
     /// Fails if the settings contain an invalid rule.
     pub fn new(options: &FunctionOptions) -> Result<Arc<Self>, String> {
+        let sockets = MappingQuota::new(options.sockets);
+        let lookups = MappingQuota::new(MAX_LOOKUPS);
+        let metrics = Arc::new(NetworkMetrics::register());
         Ok(Arc::new(Self {
             default_rules: options.network.as_deref().map(NetworkRule::parse_all).transpose()?,
-            sockets: MappingQuota::new(options.sockets),
-            lookups: MappingQuota::new(MAX_LOOKUPS),
+            http: HttpClient::new(sockets, lookups.clone(), metrics.clone()),
+            lookups,
             users: UserRateLimiters::new(options.network_rate),
-            metrics: Arc::new(NetworkMetrics::register()),
+            metrics,
         }))
     }
 

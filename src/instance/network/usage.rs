@@ -4,10 +4,16 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use metrics::{Counter, Gauge, counter, describe_counter, describe_gauge, gauge};
+use metrics::{
+    Counter, Gauge, Histogram, counter, describe_counter, describe_gauge, describe_histogram,
+    gauge, histogram,
+};
 use parking_lot::Mutex;
 
-use crate::instance::metrics::{NETWORK_BYTES, NETWORK_DENIED, NETWORK_SOCKETS};
+use crate::instance::metrics::{
+    FETCH_CONNECTIONS, FETCH_DURATION, FETCH_REQUESTS, NETWORK_BYTES, NETWORK_DENIED,
+    NETWORK_SOCKETS,
+};
 
 /// How far a user may get ahead of the rate, so that small transfers are not delayed.
 const BURST_ALLOWANCE: Duration = Duration::from_millis(100);
@@ -70,6 +76,9 @@ pub struct NetworkMetrics {
     pub sent: Counter,
     pub received: Counter,
     pub denied: Counter,
+    pub http_connections: Counter,
+    http_responses: Counter,
+    http_duration: Histogram,
 }
 
 impl NetworkMetrics {
@@ -77,12 +86,27 @@ impl NetworkMetrics {
         describe_gauge!(NETWORK_SOCKETS, "Sockets that functions have open");
         describe_counter!(NETWORK_BYTES, "Bytes sent and received by functions, by direction");
         describe_counter!(NETWORK_DENIED, "Connections and name lookups denied by network rules");
+        describe_counter!(FETCH_CONNECTIONS, "Connections opened for HTTP requests of functions");
+        describe_counter!(FETCH_REQUESTS, "HTTP requests of functions, by result");
+        describe_histogram!(FETCH_DURATION, "Duration of HTTP requests of functions, in seconds");
         Self {
+            http_connections: counter!(FETCH_CONNECTIONS),
+            http_responses: counter!(FETCH_REQUESTS, "result" => "ok"),
+            http_duration: histogram!(FETCH_DURATION),
             sockets: gauge!(NETWORK_SOCKETS),
             sent: counter!(NETWORK_BYTES, "direction" => "sent"),
             received: counter!(NETWORK_BYTES, "direction" => "received"),
             denied: counter!(NETWORK_DENIED),
         }
+    }
+
+    /// Records an HTTP request, with the kind of its failure unless it got a complete response.
+    pub fn record_http_request(&self, failure: Option<&'static str>, elapsed: Duration) {
+        match failure {
+            None => self.http_responses.increment(1),
+            Some(kind) => counter!(FETCH_REQUESTS, "result" => kind).increment(1),
+        }
+        self.http_duration.record(elapsed.as_secs_f64());
     }
 }
 

@@ -3,8 +3,8 @@
 
 use protobuf::{CodedOutputStream, ProtobufResult};
 
-use crate::id::{Attempt, CallId, NodeId};
-use crate::monitor::span::CallSpan;
+use crate::id::{Attempt, NodeId};
+use crate::monitor::span::{CallSpan, span_id};
 
 const KIND_INTERNAL: i32 = 1;
 const KIND_SERVER: i32 = 2;
@@ -67,11 +67,6 @@ fn write_span(out: &mut CodedOutputStream<'_>, span: &CallSpan) -> ProtobufResul
         out.write_enum(3, STATUS_ERROR)
     })?;
     out.write_bytes(15, &status)
-}
-
-/// For a first attempt, the first 16 digits of the call id. Never 0, which means no span.
-fn span_id(call: CallId, attempt: Attempt) -> u64 {
-    ((call.0 >> 64) as u64 ^ u64::from(attempt.tries())).max(1)
 }
 
 fn attributes(span: &CallSpan) -> Attributes {

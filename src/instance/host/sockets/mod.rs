@@ -165,7 +165,7 @@ fn count_or_error(result: Result<u32, Errno>) -> i32 {
 }
 
 /// Loads the network policy on first use.
-fn init_network(caller: &mut Guest<'_>) {
+pub(super) fn init_network(caller: &mut Guest<'_>) {
     if !caller.data().network.is_initialized() {
         let policy = caller.data().host.network_policy();
         caller.data_mut().network.initialize(policy);
