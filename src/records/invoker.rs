@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::Records;
 use super::attempt_log::RowAttemptLog;
+use super::call_ids::{StickyShard, id_in_shard};
 use super::call_store::FIRST_FENCING_TOKEN;
 use super::durable::AdmittedCall;
 use super::encoding::StoredSpec;
@@ -34,6 +36,7 @@ pub struct Invoker {
     /// The timestamp of the last request. It is strictly increasing, because together with the
     /// coordinator it identifies a request.
     requested_us: AtomicU64,
+    sticky_shard: Mutex<StickyShard>,
 }
 
 /// A non-durable call whose client is waiting. If this is dropped before the call completes, a
@@ -60,7 +63,7 @@ impl Drop for AwaitedRoot {
 
 impl Invoker {
     pub fn new(records: Arc<Records>) -> Arc<Self> {
-        Arc::new(Self { records, requested_us: AtomicU64::new(0) })
+        Arc::new(Self { records, requested_us: AtomicU64::new(0), sticky_shard: Mutex::default() })
     }
 
     /// Creates a call and waits for its outcome. Dropping the future cancels the call, unless it
@@ -205,7 +208,9 @@ impl Invoker {
         let admission = accounts.begin_admission()?;
         let is_retryable = request.job.as_ref().is_none_or(|job| !job.stdin);
         let fencing_token = next.map_or(FIRST_FENCING_TOKEN, |row| row.fencing_token);
-        let mut spec = request.into_spec(&records, next.map(|row| row.call), fencing_token)?;
+        let call = next.map(|row| row.call);
+        let call = call.or_else(|| request.idempotency.is_none().then(|| self.new_durable_id()));
+        let mut spec = request.into_spec(&records, call, fencing_token)?;
         accounts.check_queue(&spec.user)?;
         let permit = accounts.acquire_permit(&spec)?;
         let mut row = self.new_row(&spec)?;
@@ -219,6 +224,13 @@ impl Invoker {
         }
         let root = RootCall::new(spec, row);
         Ok(AdmittedCall { records, root, permit, admission, is_retryable })
+    }
+
+    /// A random id. Calls in quick succession get ids whose rows are in the same shard.
+    fn new_durable_id(&self) -> CallId {
+        let random = CallId(self.records.calls.node.random_u128());
+        let shard = self.sticky_shard.lock().assign(random, clock::now());
+        id_in_shard(random, shard)
     }
 
     /// Builds the row and stored spec of a call that has no coordinator until it is due.

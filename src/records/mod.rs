@@ -26,7 +26,7 @@
 //!
 //! | File | Purpose |
 //! |---|---|
-//! | `request`, `invoker` | [`Invoker`] creates root calls for clients |
+//! | `request`, `invoker`, `call_ids` | [`Invoker`] creates root calls for clients |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `cron` | Calls that have lost their coordinator, or are due |
 //! | `removed_users` | Deletion of a removed user's calls |
@@ -36,6 +36,7 @@
 
 mod adoption;
 mod attempt_log;
+mod call_ids;
 mod call_store;
 mod cron;
 mod durable;

@@ -52,8 +52,8 @@ pub struct FinishedCall {
 }
 
 impl InvokeRequest {
-    /// Builds the root call. `call` is the id of an existing call, and `fencing_token` is 0 for a
-    /// non-durable one.
+    /// Builds the root call. `call` is its id, if that is already chosen, and `fencing_token` is 0
+    /// for a non-durable call.
     pub(super) fn into_spec(
         self,
         records: &Records,

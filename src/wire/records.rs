@@ -5,8 +5,9 @@
 //! readable.
 
 use rkyv::{Archive, Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
-use super::shards::StateKey;
+use super::shards::{SHARDS, ShardId, StateKey};
 use crate::id::{CallId, NodeId};
 
 /// Maximum size of the body of a [`RowRequest`] or its response, in bytes.
@@ -126,6 +127,18 @@ impl ListRows {
 /// The key that determines the shard of a call's row.
 pub fn row_key(call: CallId) -> StateKey {
     StateKey { user: String::new(), key: call.to_string() }
+}
+
+/// The shard of a call's [`row_key`]. It does not allocate, so that searching for an id in a given
+/// shard is cheap.
+pub fn row_shard(call: CallId) -> ShardId {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut text = [b'/'; 33];
+    for (digits, byte) in text[1..].chunks_exact_mut(2).zip(call.0.to_be_bytes()) {
+        digits[0] = DIGITS[usize::from(byte >> 4)];
+        digits[1] = DIGITS[usize::from(byte & 0xf)];
+    }
+    ShardId((xxh3_64(&text) % u64::from(SHARDS)) as u16)
 }
 
 /// A request to the primary of the shard that has a call's row.
