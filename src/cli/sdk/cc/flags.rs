@@ -68,6 +68,7 @@ impl BuildContext {
             .arg("-isystem")
             .arg(self.sdk.join("include"))
             .args(MACROS)
+            .args(FEATURES)
             .arg("-Qunused-arguments")
             // Every frame must move the stack pointer, which the node checks for overflows.
             .args(["-Xclang", "-disable-red-zone"])
@@ -85,7 +86,6 @@ impl BuildContext {
             .args_if(request.wrapper.cxx, &["--driver-mode=g++"])
             .args(GCC_COMPATIBILITY)
             .args_if(request.optimization.is_none(), &["-O2"])
-            .args(FEATURES)
             .args_if(has_threads, &["-matomics"])
             .args_if(has_threads && request.asks_for_threads, &["-D_REENTRANT"])
             // An iteration costs more than in native code, so vectorized loops are interleaved.

@@ -163,7 +163,7 @@ fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<Libr
         _ if uses_sdk_pthreads => &["openmp/*.c", "pthread/*.c", "pthread/*.s"],
         _ => &["openmp/*.c", "wasi_threads/*.c"],
     };
-    for pattern in ["*.c", "posix/*.c"].iter().chain(patterns) {
+    for pattern in ["*.c", "conversions/*.c", "libc/*.c", "posix/*.c"].iter().chain(patterns) {
         add(pattern, ObjectGroup::All, &c)?;
     }
 
@@ -172,6 +172,14 @@ fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<Libr
         cxx.args_if(!exceptions, &["-fno-exceptions"])
     };
     let has_exceptions = toolchain.has_cxx() && toolchain.has_exceptions();
+    if toolchain.has_cxx() {
+        // The fast paths of streams read private members of the C++ library's classes.
+        let cxx = |exceptions| cxx(exceptions, "-std=c++17").arg("-fno-access-control");
+        add("conversions/*.cpp", ObjectGroup::CxxWithoutExceptions, &cxx(false))?;
+        if has_exceptions {
+            add("conversions/*.cpp", ObjectGroup::CxxWithExceptions, &cxx(true))?;
+        }
+    }
     if toolchain.debian.is_some() && toolchain.has_cxx() {
         add("streams.cpp", ObjectGroup::All, &cxx(false, "-std=c++17"))?;
     }

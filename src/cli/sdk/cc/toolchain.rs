@@ -30,6 +30,8 @@ pub struct Toolchain {
     /// Linkers before LLVM 19 need an archive with an index, which this program writes.
     pub archiver: Option<PathBuf>,
     pub debian: Option<DebianLibraries>,
+    /// A runtime library of the compiler to search before the toolchain's, which is not optimized.
+    pub optimized_builtins: Option<PathBuf>,
 }
 
 /// The libc and C++ library for programs with threads.
@@ -100,6 +102,8 @@ impl Toolchain {
             clang,
             llvm: 22,
             target: "wasm32-wasip1",
+            // `faasm setup` installs Debian's libraries too.
+            optimized_builtins: LLVM_VERSIONS.rev().find_map(debian_builtins),
             ..Self::with_sysroot(&root.join("sysroot"))
         };
         toolchain.search_options.extend([
