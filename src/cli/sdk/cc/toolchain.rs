@@ -210,6 +210,11 @@ impl Toolchain {
         self.llvm >= 20
     }
 
+    /// Whether clang can use the instructions for 128-bit sums and products.
+    pub fn has_wide_arithmetic(&self) -> bool {
+        self.llvm >= 21
+    }
+
     /// The directory of the C++ library with exceptions, for a program with or without threads.
     pub fn exception_libraries(&self, threaded: bool) -> Option<PathBuf> {
         match &self.threads {
