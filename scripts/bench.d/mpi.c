@@ -1,6 +1,7 @@
 // What scripts/bench mpi measures: the same program for faasm and for another MPI.
 //
-// usage: mpi latency|polling|shared|bandwidth|barrier|allreduce COUNT|alltoall COUNT|jacobi N SWEEPS|nothing
+// usage: mpi latency|polling|shared|bandwidth|barrier|jacobi N SWEEPS|nothing
+//        mpi allreduce|bcast|allgather|alltoall COUNT
 //
 // Rank 0 prints numbers: microseconds a time, MB/s for the bandwidth, seconds in all and in MPI for
 // jacobi.
@@ -98,6 +99,11 @@ static double collective(const char *what, int count, int times)
             MPI_Barrier(MPI_COMM_WORLD);
         else if (strcmp(what, "allreduce") == 0)
             MPI_Allreduce(from, to, count, MPI_DOUBLE, MPI_SUM, MPI_COMM_WORLD);
+        else if (strcmp(what, "bcast") == 0)
+            MPI_Bcast(from, count, MPI_DOUBLE, turn % size, MPI_COMM_WORLD);
+        else if (strcmp(what, "allgather") == 0)
+            MPI_Allgather(from, count / size, MPI_DOUBLE, to, count / size, MPI_DOUBLE,
+                          MPI_COMM_WORLD);
         else
             MPI_Alltoall(from, count / size, MPI_DOUBLE, to, count / size, MPI_DOUBLE,
                          MPI_COMM_WORLD);
