@@ -7,8 +7,8 @@
 //!
 //! A rank knows only its own arguments, yet all must take the same path. A rank whose data does not
 //! fit therefore publishes a cell without a payload and takes the general path, and each rank that
-//! reads such a cell follows it. Only the senders of a gather or a reduce may have returned by then.
-//! Their root contributes to the general path on their behalf.
+//! reads such a cell follows it. Only the senders of a gather or a reduce may have returned by
+//! then. Their root contributes to the general path on their behalf.
 
 use std::ops::Range;
 use std::slice::from_ref;
@@ -30,7 +30,7 @@ use crate::mpi::error::{MpiError, Result};
 /// The largest communicator that has cells although its ranks share workers. Every rank reads the
 /// cells of all others, and that work is quadratic if they cannot do it in parallel.
 const MAX_OVERSUBSCRIBED_RANKS: u32 = 32;
-/// The most bytes of operands that every rank reduces itself. Beyond that, one rank does it for all.
+/// The most bytes of operands that every rank reduces itself. Above it, one rank reduces them.
 const MAX_REDUCED_BYTES: u64 = 4 << 10;
 
 /// How far a rank has got in a collective.
@@ -206,7 +206,7 @@ impl CollectivePlan {
     /// Copies this rank's block of each source's payload to its receive buffer.
     fn copy_payloads(&self, cells: &RankCells, sequence: u64) -> Result<()> {
         let (me, size) = (self.comm.rank, self.comm.group.size());
-        // The receive buffers, the source that is in place, and whether each rank has its own block.
+        // The receive buffers, the source that is in place, and whether payloads are split by rank.
         let (targets, in_place, is_split) = match &self.operation {
             Operation::Bcast { root, buffer } if *root != Rank(me) => {
                 (from_ref(buffer), None, false)

@@ -76,6 +76,20 @@ fn many_are_under_way_at_once_and_a_wrong_length_harms_one() {
 }
 
 #[test]
+fn small_collectives_mix_with_large_and_nonblocking_ones() {
+    let node = Ranks::new();
+    [2, 3, 8].iter().for_each(|ranks| node.passes("mpi/coll_small", *ranks));
+}
+
+#[test]
+fn a_revocation_or_an_exit_interrupts_small_collectives() {
+    let outcomes = Ranks::new().run("mpi/coll_interrupted", 3, &[]);
+    for outcome in &outcomes[1..] {
+        assert_eq!(outcome.result, Ok(0), "{}", String::from_utf8_lossy(&outcome.log));
+    }
+}
+
+#[test]
 fn messages_do_what_memory_does() {
     let node = Ranks::apart();
     let programs = ["moves", "reduce", "user", "later", "errors", "types", "neighbour"];
