@@ -26,8 +26,10 @@ pub enum Errhandler {
     Guest(u32, i32),
 }
 
-/// A communicator. Point-to-point messages use `context`, and collectives use `context + 1`.
+/// A communicator. Point-to-point messages use `context`, and collectives use `context + 1`. It is
+/// aligned to prevent false sharing between ranks, because every collective updates its counters.
 #[derive(Debug)]
+#[repr(align(64))]
 pub struct Communicator {
     /// An even number that is the same on all members and unique to this communicator.
     pub context: u64,

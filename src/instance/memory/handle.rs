@@ -27,8 +27,10 @@ pub enum PinError {
     TooLarge,
 }
 
-/// A handle to an instance's memory that other threads can use.
+/// A handle to an instance's memory that other threads can use. It is aligned to a cache line,
+/// because ranks on different cores update the counts of their handles in every call.
 #[derive(Debug)]
+#[repr(align(64))]
 pub struct MemoryHandle {
     pins: PinCount,
     base: usize,

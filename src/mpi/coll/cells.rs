@@ -145,6 +145,7 @@ impl CellTable {
 pub struct RankCells {
     table: Arc<CellTable>,
     rank: u32,
+    size: u32,
     /// The sequence number of this rank's latest collective.
     started: AtomicU64,
     /// The latest collective for which all ranks are known to have published.
@@ -166,12 +167,12 @@ impl RankCells {
             return None;
         }
         // Reclaim half of the cells at once, because checking reads a cache line of every rank.
-        self.payload_wait(sequence - capacity / 2, 0..self.table.group.size())
+        self.payload_wait(sequence - capacity / 2, 0..self.size)
     }
 
     /// Returns what this rank must wait for before it can read the cells of these ranks.
     pub fn payload_wait(&self, sequence: u64, ranks: Range<u32>) -> Option<CellWait> {
-        let is_all = ranks == (0..self.table.group.size());
+        let is_all = ranks == (0..self.size);
         let mut wait = CellWait { sequence, ranks };
         if !self.is_met(&mut wait) {
             return Some(wait);
@@ -257,7 +258,7 @@ impl CellRegistry {
             attaching.remove(&key);
         }
         let (started, published_by_all) = (AtomicU64::new(0), AtomicU64::new(0));
-        Some(RankCells { table: table?, rank, started, published_by_all })
+        Some(RankCells { table: table?, rank, size: group.size(), started, published_by_all })
     }
 
     /// Wakes all ranks that sleep in the communicators that `is_affected` selects by context and

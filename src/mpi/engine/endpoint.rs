@@ -23,8 +23,10 @@ use crate::mpi::coll::shared_memory::SharedCollectives;
 use crate::mpi::constants as c;
 use crate::wire::mpi::{MpiMessageKind, RankRoute};
 
-/// Sends to and receives from the other ranks of a world, for one rank.
+/// Sends to and receives from the other ranks of a world, for one rank. It is aligned to prevent
+/// false sharing: endpoints are allocated together, and each rank updates its reference count.
 #[derive(Debug)]
+#[repr(align(128))]
 pub struct RankEndpoint {
     world: Arc<RankWorld>,
     rank: u32,
