@@ -1,19 +1,12 @@
 // strtol and its variants. As in glibc, errno is unchanged if there are no digits; the libc's would set EINVAL, which
 // programs take for a malformed number where they expect the end of a list.
-#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdlib.h>
 
-#define MAX_BASE 36
-
-static int digit_value(char character)
-{
-    const unsigned digit = (unsigned)character - '0', letter = (unsigned)(character | 0x20) - 'a';
-    return digit < 10 ? (int)digit : letter < 26 ? (int)letter + 10 : MAX_BASE;
-}
+#include "../conversions/digits.h"
 
 // `max` is the greatest value of the result type.
 static unsigned long long scan(const char *text, char **end, int base, unsigned long long max, bool is_signed)
@@ -24,7 +17,7 @@ static unsigned long long scan(const char *text, char **end, int base, unsigned 
         errno = EINVAL;
         return 0;
     }
-    while (isspace((unsigned char)*text))
+    while (is_space(*text))
         text++;
     const bool is_negative = *text == '-';
     text += *text == '-' || *text == '+';
@@ -35,16 +28,14 @@ static unsigned long long scan(const char *text, char **end, int base, unsigned 
         base = *text == '0' ? 8 : 10;
     }
     const char *const digits = text;
-    const unsigned long long limit = max + (is_signed && is_negative), cutoff = limit / (unsigned)base;
-    unsigned long long value = 0;
-    bool overflows = false;
-    for (int digit; (digit = digit_value(*text)) < base; text++) {
-        overflows |= value > cutoff || (unsigned)digit > limit - value * (unsigned)base;
-        value = value * (unsigned)base + (unsigned)digit;
-    }
+    const unsigned long long limit = max + (is_signed && is_negative);
+    uint64_t value = 0;
+    bool fits = true;
+    for (unsigned digit; (digit = digit_value(*text)) < (unsigned)base; text++)
+        fits &= append_digit(&value, (unsigned)base, digit);
     if (end != NULL && text != digits)
         *end = (char *)text;
-    if (overflows) {
+    if (!fits || value > limit) {
         errno = ERANGE;
         return limit;
     }
