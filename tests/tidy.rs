@@ -170,6 +170,7 @@ const BELOW_BASE: &[&str] = &[
 const UNSAFE: &[&str] = &[
     "src/instance/deserialize.rs",
     "src/instance/memory/mapping.rs",
+    "src/instance/preemption/clock.rs",
     "src/instance/memory/native_stack.rs",
     "src/instance/memory/touched.rs",
     "src/instance/memory/reset.rs",
@@ -186,7 +187,7 @@ const UNSAFE: &[&str] = &[
     "src/telemetry/allocator.rs",
 ];
 
-/// Files whose threads, all their own, sleep: the epoch ticker, the driver of the shards while inputs
+/// Files whose threads, all their own, sleep: the ticker of time slices, the driver of the shards while inputs
 /// gather for an fsync, what brings stdin to a job that does not read it yet,
 /// what brings files to a job when no node answers, and a node before it runs.
 const SLEEPERS: &[&str] = &[

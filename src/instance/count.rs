@@ -1,4 +1,4 @@
-//! Counts live instances, and runs the epoch ticker while there are any.
+//! Counts live instances, and runs the ticker while there are any.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use metrics::Gauge;
 use parking_lot::Mutex;
-use wasmtime::Engine;
 
 use super::engine;
 use super::memory::native_stack;
 use super::metrics::INSTANCES;
+use super::preemption::TickClock;
 use crate::quota::MappingQuota;
 use crate::telemetry::allocator;
 
-/// The interval between epoch increments, which is a guest's time slice.
+/// The interval between ticks, which is a guest's time slice.
 pub const TICK: Duration = Duration::from_millis(1);
 /// Ticks without an instance before the ticker parks. Unparking it costs a call a few microseconds.
 const IDLE_TICKS: u32 = 100;
@@ -107,39 +107,39 @@ impl InstanceCount {
     }
 }
 
-/// The thread that increments the epoch every [`TICK`]. After this is dropped, the thread runs
+/// The thread that advances the clock every [`TICK`]. After this is dropped, the thread runs
 /// until the last instance is gone, because a CPU-bound guest would otherwise never notice its
 /// termination.
-pub struct EpochTicker {
+pub struct Ticker {
     count: Arc<InstanceCount>,
     thread: Thread,
 }
 
-impl EpochTicker {
-    pub fn start(engines: Vec<Engine>, count: Arc<InstanceCount>) -> std::io::Result<Self> {
+impl Ticker {
+    pub fn start(clock: Arc<TickClock>, count: Arc<InstanceCount>) -> std::io::Result<Self> {
         let counted = count.clone();
         let handle = std::thread::Builder::new()
-            .name("faasm-epoch".into())
-            .spawn(move || tick(&engines, &counted))?;
+            .name("faasm-ticker".into())
+            .spawn(move || tick(&clock, &counted))?;
         let thread = handle.thread().clone();
         *count.ticker.lock() = Some(thread.clone());
         Ok(Self { count, thread })
     }
 }
 
-impl Drop for EpochTicker {
+impl Drop for Ticker {
     fn drop(&mut self) {
         self.count.stop.store(true, Ordering::SeqCst);
         self.thread.unpark();
     }
 }
 
-fn tick(engines: &[Engine], count: &InstanceCount) {
+fn tick(clock: &TickClock, count: &InstanceCount) {
     let mut idle = 0;
     while !(count.stop.load(Ordering::SeqCst) && count.live() == 0) {
         std::thread::sleep(TICK);
         native_stack::note_tick();
-        engines.iter().for_each(Engine::increment_epoch);
+        clock.advance();
         idle = if count.live() == 0 { idle + 1 } else { 0 };
         allocator::note_activity();
         if idle < IDLE_TICKS {
@@ -187,9 +187,8 @@ mod tests {
 
     #[test]
     fn the_ticker_sleeps_without_instances_and_wakes_for_one() {
-        let engine = engine::build(engine::PoolKind::Cold, 1).unwrap();
         let count = InstanceCount::new(1, 65_530);
-        let _ticker = EpochTicker::start(vec![engine], count.clone()).unwrap();
+        let _ticker = Ticker::start(Arc::default(), count.clone()).unwrap();
         wait_until("the ticker parks", || count.parked.load(Ordering::SeqCst));
         assert!(count.try_acquire());
         assert!(!count.parked.load(Ordering::SeqCst));

@@ -1,5 +1,4 @@
-//! Configures the wasmtime engines: instance pools, copy-on-write images, fibers and epoch
-//! interruption.
+//! Configures the wasmtime engines: instance pools, copy-on-write images and fibers.
 
 use std::hash::{Hash, Hasher};
 
@@ -118,7 +117,7 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
 /// Builds the engine for modules with threads. It has no pool, because a shared memory cannot be
 /// pooled and threads must not use up the slots of instances.
 pub fn build_for_threads() -> wasmtime::Result<Engine> {
-    Engine::new(config().shared_memory(true))
+    Engine::new(&config())
 }
 
 /// The configuration that all engines share, so that they accept the same artifacts.
@@ -127,7 +126,9 @@ fn config() -> Config {
     config
         .max_wasm_stack(GUEST_STACK)
         .async_stack_size(FIBER_STACK)
-        .epoch_interruption(true)
+        // Safepoints read the tick from a shared memory, and mark their slow paths with hints.
+        .shared_memory(true)
+        .wasm_branch_hinting(true)
         .memory_init_cow(true)
         .memory_reservation(FunctionLimits::MAX_MEMORY)
         .memory_may_move(false)
@@ -144,7 +145,7 @@ fn config() -> Config {
 
 /// The version of the transformations applied before compilation. Increment it when they change, so
 /// that artifacts from older nodes are not reused.
-const TRANSFORM_VERSION: u32 = 5;
+const TRANSFORM_VERSION: u32 = 6;
 
 /// Identifies the artifacts that this engine produces and accepts. It is equal on nodes with the
 /// same build and CPU.
@@ -192,7 +193,6 @@ mod tests {
         let text = "(module (memory 1) (func $fill
             (memory.fill (i32.const 0) (i32.const 7) (i32.const 65536))) (start $fill))";
         let mut store = Store::new(&engine, ());
-        store.set_epoch_deadline(u64::MAX);
         Instance::new(&mut store, &Module::new(&engine, text).unwrap(), &[]).unwrap();
         drop(store);
         let pool = engine.pooling_allocator_metrics().unwrap();
@@ -205,7 +205,6 @@ mod tests {
             let engine = build(kind, 1).unwrap();
             let instantiate = |text: &str| {
                 let mut store = Store::new(&engine, ());
-                store.set_epoch_deadline(u64::MAX);
                 let module = Module::new(&engine, text).unwrap();
                 let instance = Instance::new(&mut store, &module, &[]).unwrap();
                 (store, instance)

@@ -43,3 +43,6 @@ pub const ALL: [&str; 15] = [
     STACK_LOW,
     STACK_SIZE,
 ];
+
+/// The prefix of the names of generated functions that backtraces omit.
+pub const GENERATED_PREFIX: &str = "faasm:";

@@ -24,7 +24,8 @@ use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
 use super::state::InstanceState;
 use super::threads::rewrite;
-use super::{ModuleError, ModuleSource, bridges, engine, pool_selection, pruning};
+use super::validation::validate;
+use super::{ModuleError, ModuleSource, bridges, engine, pool_selection, preemption, pruning};
 use crate::id::BlobHash;
 use crate::wire::module::{InvalidModule, MAX_MODULE};
 
@@ -268,6 +269,8 @@ impl ModuleLoader {
         }
         let (start, original) = (Instant::now(), bytes);
         let invalid = |error: wasmtime::Error| ModuleError::Invalid(format!("{error:#}"));
+        // Otherwise pruning could hide an error, and an invalid index could refer to an added item.
+        validate(bytes).map_err(|error| invalid(error.into()))?;
         let is_library = LibraryRequirements::parse(bytes).is_ok();
         let repaired = bridges::add_bridges(bytes);
         let bytes = repaired.as_deref().unwrap_or(bytes);
@@ -286,7 +289,9 @@ impl ModuleLoader {
         let allows_warm_pool = !is_library && pool_selection::is_warm_pool_eligible(bytes);
         let bridged = bridges::bridge_indirect_calls(original, bytes).map_err(invalid)?;
         let bytes = bridged.as_deref().unwrap_or(bytes);
-        let module = Module::from_binary(&self.engine, bytes).map_err(invalid)?;
+        // This must be last, so that it covers the code that the other steps generate.
+        let bytes = preemption::add_safepoints(bytes).map_err(invalid)?;
+        let module = Module::from_binary(&self.engine, &bytes).map_err(invalid)?;
         let trusted = TrustedArtifact::from_module(&module, allows_warm_pool).map_err(invalid)?;
         let ready = self.link(&module, &trusted)?;
         let artifact = trusted.bytes().clone();

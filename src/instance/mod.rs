@@ -12,12 +12,12 @@
 //! | `engine`, `module`, `deserialize` | compilation, and which native code is trusted |
 //! | `bridges` | calls whose type differs from that of the function |
 //! | `pruning`, `exports` | dead code elimination before compilation |
-//! | `patch`, `validation` | what the transformations of modules share |
+//! | `patch`, `appending`, `renumbering`, `validation` | what the transformations of modules share |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
 //! | `loader`, `cache`, `artifact` | loading and caching compiled modules |
-//! | `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
+//! | `preemption`, `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
-//! | `state`, `resources` | the host's data for an instance and for its call |
+//! | `state`, `resources`, `attached` | the host's data for an instance and for its call |
 //! | `threads` | guest threads |
 //! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
 //! | `files` | the guest's file system |
@@ -28,7 +28,9 @@
 //! | `host` | the imports that functions call |
 
 mod actor;
+mod appending;
 mod artifact;
+mod attached;
 mod bridges;
 mod cache;
 mod count;
@@ -49,8 +51,10 @@ pub mod network;
 mod outputs;
 mod patch;
 mod pool_selection;
+mod preemption;
 mod pruning;
 pub mod ranks;
+mod renumbering;
 mod resources;
 mod run_next;
 mod runner;

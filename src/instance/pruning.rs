@@ -24,16 +24,14 @@ use super::validation::validate;
 /// A program with fewer removable exports is left unchanged.
 const MIN_REMOVABLE_EXPORTS: usize = 8;
 
-/// Removes unreachable code. Returns `None` if there is little to remove, or if the program can
-/// load libraries, is invalid or uses an unsupported construct.
+/// Removes unreachable code from a valid program. Returns `None` if there is little to remove, or if the program can
+/// load libraries or uses an unsupported construct.
 pub fn prune(wasm: &[u8]) -> Option<Vec<u8>> {
     let program = ProgramGraph::parse(wasm).ok()?;
     if program.exports.iter().filter(|export| !is_required(export)).count() < MIN_REMOVABLE_EXPORTS
     {
         return None;
     }
-    // Validate first, so that pruning cannot hide an error in removed code.
-    validate(wasm).ok()?;
     let reachable = program.reachable().ok()?;
     let uses_names = |(import, reachable): (&FunctionImport<'_>, &bool)| {
         *reachable && import.module == "faasm" && import.name.starts_with("library_")
@@ -389,8 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn pruning_does_not_change_whether_a_program_is_valid() {
-        assert_eq!(prune(&program("", r#"(func (export "wrong") (result i32))"#)), None);
+    fn pruning_does_not_make_a_program_invalid() {
         let declared_by_export =
             r#"(func $f (export "f")) (func (export "_start") (drop (ref.func $f)))"#;
         assert_eq!(prune(&program("", declared_by_export)), None);

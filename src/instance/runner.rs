@@ -16,6 +16,7 @@ use super::metrics::FunctionMetrics;
 use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
 use super::outputs::InstanceOutputs;
+use super::preemption::TickClock;
 use super::run_next::RunNextExecutor;
 use super::state::InstanceState;
 use super::task::{CallControl, CallTask, TaskOutcome};
@@ -42,6 +43,7 @@ pub struct InstanceRunner {
     /// The runtime that guests run on.
     pub workers: Handle,
     pub executor: Arc<RunNextExecutor>,
+    pub ticks: Arc<TickClock>,
     pub gate: Arc<LongCallGate>,
     /// The node's budget for guest memory.
     pub budget: Arc<ByteBudget>,

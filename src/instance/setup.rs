@@ -8,13 +8,14 @@ use tokio::sync::Semaphore;
 use wasmtime::{Engine, Linker};
 
 use super::actor::InstanceActors;
-use super::count::{EpochTicker, InstanceCount};
+use super::count::{InstanceCount, Ticker};
 use super::engine::{self, PoolKind};
 use super::libraries::MAX_NODE_LIBRARIES;
 use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
 use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
+use super::preemption::{self, TickClock};
 use super::runner::InstanceRunner;
 use super::state::InstanceState;
 use super::time_slicing::LongCallGate;
@@ -76,7 +77,7 @@ pub struct RunningFunctions {
     pub source: Arc<dyn ModuleSource>,
     /// Identifies the artifacts that this node can load.
     pub fingerprint: u64,
-    _ticker: EpochTicker,
+    _ticker: Ticker,
     guests: Option<Runtime>,
 }
 
@@ -107,8 +108,10 @@ impl Functions {
         let instances = instance_count(&options);
         let failed = |error| FunctionStartError::Engine { instances, error };
         let engine = engine::build(PoolKind::Cold, instances).map_err(failed)?;
+        let ticks = Arc::new(TickClock::default());
         let linker = |engine: &Engine| {
             let mut linker = host::linker(engine)?;
+            preemption::add_imports(&mut linker, &ticks, &control)?;
             imports(&mut linker)?;
             extend(&mut linker)?;
             Ok(linker)
@@ -126,7 +129,6 @@ impl Functions {
         {
             tracing::warn!(%error, "failed to disable huge pages for stacks");
         }
-        // No other engine can create a shared memory.
         let threaded = options.threads.then(|| {
             let mut threaded = linker(&engine::build_for_threads()?)?;
             threads::imports::add_hooks(&mut threaded)?;
@@ -134,8 +136,6 @@ impl Functions {
             Ok(threaded)
         });
         let threaded = threaded.transpose().map_err(failed)?;
-        let others = threaded.iter().map(Linker::engine).chain([&engine]);
-        let engines = warm.iter().map(|pool| &pool.engine).chain(others).cloned().collect();
         let metrics = Arc::new(FunctionMetrics::register());
         let network = NodeNetwork::new(&options).map_err(FunctionStartError::Network)?;
         let count = InstanceCount::new(instances, engine::max_map_count());
@@ -154,7 +154,7 @@ impl Functions {
         })
         .map_err(directory_error)?;
         let ticker =
-            EpochTicker::start(engines, count.clone()).map_err(FunctionStartError::Thread)?;
+            Ticker::start(ticks.clone(), count.clone()).map_err(FunctionStartError::Thread)?;
         let guests = guest_runtime(workers).map_err(FunctionStartError::Thread)?;
         crate::telemetry::allocator::release_periodically(guests.handle(), &control);
         let actors = InstanceActors::start(guests.handle().clone())?;
@@ -163,6 +163,7 @@ impl Functions {
             modules,
             control,
             workers: guests.handle().clone(),
+            ticks,
             gate: LongCallGate::new(workers),
             budget: ByteBudget::new(memory_budget(&options)?),
             libraries: ByteBudget::new(MAX_NODE_LIBRARIES.into()),

@@ -8,8 +8,9 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use wasmtime::{Caller, Memory, StoreContextMut, UpdateDeadline};
+use wasmtime::{Caller, Memory};
 
+use super::attached::Attached;
 use super::files::InstanceFiles;
 use super::guest_clock::UserClock;
 use super::libraries::LoadedLibraries;
@@ -17,6 +18,7 @@ use super::log::GuestLog;
 use super::memory::budget::MemoryAccount;
 use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
+use super::preemption::TickClock;
 use super::ranks::AttachedRank;
 use super::resources::CallResources;
 use super::runner::InstanceRunner;
@@ -36,8 +38,8 @@ use crate::wire::function::{FunctionLimits, FunctionSettings};
 /// [`InstanceState::acquire_resources`] and [`InstanceState::release_resources`] in a host call.
 pub struct InstanceState {
     /// Chaining and run permit accounting.
-    pub host: Arc<dyn CallHost>,
-    pub call: Arc<CallDescription>,
+    pub host: Attached<Arc<dyn CallHost>>,
+    pub call: Attached<Arc<CallDescription>>,
     pub control: Arc<CallControl>,
     pub limits: FunctionLimits,
     /// The instance's memory; `None` before instantiation, or if threads share the memory.
@@ -61,6 +63,9 @@ pub struct InstanceState {
     /// The number of the job's ranks on this node; 1 for an ordinary function.
     local_ranks: u32,
     slices: SliceCounter,
+    ticks: Arc<TickClock>,
+    /// The tick at which the current time slice started.
+    slice_start: u32,
     /// Created when the call becomes long-running.
     long_running: Option<(Arc<LongCallPermit>, WorkerClaim)>,
     gate: Arc<LongCallGate>,
@@ -113,8 +118,8 @@ impl InstanceState {
             logged_failures: BTreeSet::new(),
         };
         Self {
-            host: task.host.clone(),
-            call: call.clone(),
+            host: task.host.clone().into(),
+            call: call.clone().into(),
             control: task.control.clone(),
             limits,
             memory: None,
@@ -131,14 +136,16 @@ impl InstanceState {
             slices: SliceCounter::default(),
             long_running: None,
             gate: runner.gate.clone(),
+            ticks: runner.ticks.clone(),
+            slice_start: runner.ticks.now(),
         }
     }
 
     /// Creates the state for another thread of the same call.
     pub(super) fn sibling(&self) -> Self {
         Self {
-            host: self.host.clone(),
-            call: self.call.clone(),
+            host: self.host.clone().into(),
+            call: self.call.clone().into(),
             control: self.control.clone(),
             limits: self.limits.clone(),
             memory: None,
@@ -155,6 +162,34 @@ impl InstanceState {
             slices: SliceCounter::default(),
             long_running: None,
             gate: self.gate.clone(),
+            ticks: self.ticks.clone(),
+            slice_start: self.ticks.now(),
+        }
+    }
+
+    /// The state of a store that belongs to no call and never runs a guest.
+    pub(super) fn placeholder(ticks: &Arc<TickClock>, runtime: &Handle) -> Self {
+        Self {
+            host: Attached::ABSENT,
+            call: Attached::ABSENT,
+            control: CallControl::new(),
+            limits: FunctionLimits::default(),
+            memory: None,
+            libraries: LoadedLibraries::placeholder(),
+            callback_depth: 0,
+            callback_stacks: Vec::new(),
+            clock: OnceLock::new(),
+            workers: runtime.clone(),
+            control_runtime: runtime.clone(),
+            thread: None,
+            interrupt_deadline: None,
+            resources: None,
+            local_ranks: 1,
+            slices: SliceCounter::default(),
+            long_running: None,
+            gate: LongCallGate::new(1),
+            ticks: ticks.clone(),
+            slice_start: 0,
         }
     }
 
@@ -253,22 +288,32 @@ impl InstanceState {
         }
     }
 
-    /// The epoch callback, which yields at the end of each time slice.
-    pub fn on_slice_end(mut cx: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
-        let state = cx.data_mut();
-        match state.slices.on_slice_end() {
-            SliceAction::Yield => {
-                return Ok(UpdateDeadline::YieldCustom(1, Box::pin(yield_now())));
-            }
-            SliceAction::BecomeLongRunning => state.host.on_long_running(),
-            SliceAction::WaitForPermit => {}
+    /// Starts a new time slice, which lasts until the next tick.
+    pub fn start_slice(&mut self) {
+        self.slice_start = self.ticks.now();
+    }
+
+    /// Yields to other guests if the time slice has ended.
+    pub(super) async fn on_safepoint(&mut self) {
+        if self.ticks.now() == self.slice_start {
+            return;
         }
-        let (permit, claim) = state
-            .long_running
-            .get_or_insert_with(|| (Arc::default(), WorkerClaim::new(state.gate.clone(), 0)));
-        claim.set(1);
-        let next = permit.clone().requeue(state.gate.clone());
-        Ok(UpdateDeadline::YieldCustom(1, Box::pin(next)))
+        // A thread's lane decides what runs after each slice.
+        let is_thread = self.thread.is_some();
+        match if is_thread { SliceAction::Yield } else { self.slices.on_slice_end() } {
+            SliceAction::Yield => yield_now().await,
+            action => {
+                if action == SliceAction::BecomeLongRunning {
+                    self.host.on_long_running();
+                }
+                let (permit, claim) = self.long_running.get_or_insert_with(|| {
+                    (Arc::default(), WorkerClaim::new(self.gate.clone(), 0))
+                });
+                claim.set(1);
+                permit.clone().requeue(self.gate.clone()).await;
+            }
+        }
+        self.start_slice();
     }
 }
 

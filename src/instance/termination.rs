@@ -2,6 +2,7 @@
 
 use wasmtime::{Trap, UnknownImportError, WasmBacktrace};
 
+use super::exports::GENERATED_PREFIX;
 use super::memory::budget::MemoryDenial;
 use super::memory::native_stack::NativeStackError;
 use crate::errno::{CallError, Errno};
@@ -124,11 +125,14 @@ fn describe(error: &wasmtime::Error) -> String {
 fn format_backtrace(error: &wasmtime::Error) -> String {
     let Some(trace) = error.downcast_ref::<WasmBacktrace>() else { return String::new() };
     let mut text = String::new();
-    for frame in trace.frames().iter().take(MAX_FRAMES) {
+    let is_generated = |name: &str| name.starts_with(GENERATED_PREFIX);
+    let frames = trace.frames().iter().filter(|it| !it.func_name().is_some_and(is_generated));
+    for frame in frames.take(MAX_FRAMES) {
         text.push_str(if text.is_empty() { " in " } else { " < " });
         match frame.func_name() {
             Some(name) => text.push_str(name),
-            None => text.push_str(&format!("function {}", frame.func_index())),
+            // Safepoints add one imported function.
+            None => text.push_str(&format!("function {}", frame.func_index().saturating_sub(1))),
         }
     }
     text

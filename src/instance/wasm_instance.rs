@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
 use wasmtime::{
-    Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap, UpdateDeadline, WasmParams,
-    WasmResults,
+    Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap, WasmParams, WasmResults,
 };
 
 use super::memory::native_stack::NativeStacks;
 use super::memory::reset;
-use super::module::{ModuleImports, ReadyModule};
+use super::module::{ModuleImports, ReadyModule, guest_memory};
 use super::outputs::InstanceOutputs;
 use super::state::InstanceState;
 use super::termination::{
@@ -19,7 +18,6 @@ use super::termination::{
 };
 use super::threads::GuestThread;
 use super::{bridges, exports};
-use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallEntry;
 
@@ -43,8 +41,6 @@ impl WasmInstance {
     ) -> Self {
         let mut store = new_store(&module, state);
         store.limiter(|state| &mut state.memory_account);
-        store.epoch_deadline_callback(InstanceState::on_slice_end);
-        store.set_epoch_deadline(1);
         Self { module, store, _warm: warm, is_thread: false }
     }
 
@@ -52,8 +48,6 @@ impl WasmInstance {
     pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
         let mut store = new_store(&module, state);
         store.limiter_async(|state| state);
-        store
-            .epoch_deadline_callback(|_| Ok(UpdateDeadline::YieldCustom(1, Box::pin(yield_now()))));
         Self { module, store, _warm: None, is_thread: true }
     }
 
@@ -65,7 +59,7 @@ impl WasmInstance {
 
     /// Instantiates the module for a thread, or reuses the instance of an earlier thread.
     pub async fn instantiate_thread(&mut self) -> Result<Instance> {
-        self.store.set_epoch_deadline(1);
+        self.store.data_mut().start_slice();
         let state = self.store.data();
         if let Some(instance) = state.libraries.program {
             return Ok(instance);
@@ -76,7 +70,7 @@ impl WasmInstance {
             return Err(guest_error(Errno::Failed, "the module does not use threads".into()));
         };
         let memory = Extern::SharedMemory(thread.group.memory.clone());
-        let imports = self.module.module.imports().map(|import| match import.ty().memory() {
+        let imports = self.module.module.imports().map(|import| match guest_memory(&import) {
             Some(_) => Ok(memory.clone()),
             None => linker.get(&mut self.store, import.module(), import.name()),
         });

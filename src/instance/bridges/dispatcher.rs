@@ -13,6 +13,8 @@ use super::signature::{Scalar, Signature};
 /// The exported global in which a bridge leaves the function pointer that it could not call. It is
 /// not a `funcref`, whose initializer would make wasmtime run code at every instantiation.
 pub const FAILED_POINTER: &str = "faasm:failed_pointer";
+/// The functions in the table are exported under this prefix, their index, a colon and their name.
+pub const NAME_EXPORT_PREFIX: &str = "faasm.function.";
 /// The name of a bridge in a backtrace is this prefix and the type of its calls.
 pub const BRIDGE_PREFIX: &str = "call as ";
 const DISPATCHER_NAME: &str = "call dispatcher";

@@ -1,6 +1,7 @@
 //! Replaces function bodies and appends items to a module. Existing items keep their indices.
 
 use std::collections::{BTreeMap, HashMap};
+use std::mem::take;
 
 use wasm_encoder::{
     CodeSection, ConstExpr, Encode, ExportKind, Function, GlobalType, Module, NameMap, NameSection,
@@ -10,26 +11,8 @@ use wasmparser::{Parser, Payload};
 use wasmtime::Result;
 
 use super::outline::ModuleOutline;
+use crate::instance::appending::{AppendedItems, SectionAppender};
 use crate::instance::patch::ModulePatch;
-
-/// The tag of a function type in the binary format.
-const FUNCTION_TYPE: u8 = 0x60;
-
-/// Encoded items for the end of a section.
-#[derive(Default)]
-struct AppendedItems {
-    count: u32,
-    bytes: Vec<u8>,
-}
-
-impl AppendedItems {
-    /// Returns the new item's index, given the number of existing items, and the buffer for it.
-    fn add(&mut self, existing: usize) -> Result<(u32, &mut Vec<u8>)> {
-        let index = u32::try_from(existing + self.count as usize)?;
-        self.count += 1;
-        Ok((index, &mut self.bytes))
-    }
-}
 
 pub struct ModuleEditor<'a> {
     outline: &'a ModuleOutline<'a>,
@@ -57,16 +40,14 @@ impl<'a> ModuleEditor<'a> {
     }
 
     pub fn add_type(&mut self, params: &[ValType], results: &[ValType]) -> Result<u32> {
-        let (index, bytes) = self.types.add(self.outline.types.len())?;
-        bytes.push(FUNCTION_TYPE);
-        params.encode(bytes);
-        results.encode(bytes);
+        let index = next_index(self.outline.types.len(), &self.types)?;
+        self.types.add_function_type(params, results);
         Ok(index)
     }
 
     pub fn add_function(&mut self, name: String, ty: u32, body: Function) -> Result<u32> {
-        let (index, bytes) = self.functions.add(self.outline.functions.len())?;
-        ty.encode(bytes);
+        let index = next_index(self.outline.functions.len(), &self.functions)?;
+        ty.encode(self.functions.add());
         self.new_bodies.push(body);
         self.rename(index, name);
         Ok(index)
@@ -74,14 +55,19 @@ impl<'a> ModuleEditor<'a> {
 
     /// Adds a mutable `i32` that is initially zero.
     pub fn add_exported_global(&mut self, name: &str) -> Result<u32> {
-        let (index, bytes) = self.globals.add(self.outline.globals)?;
+        let index = next_index(self.outline.globals, &self.globals)?;
+        let bytes = self.globals.add();
         GlobalType { val_type: ValType::I32, mutable: true, shared: false }.encode(bytes);
         ConstExpr::i32_const(0).encode(bytes);
-        let (_, bytes) = self.exports.add(0)?;
-        name.encode(bytes);
-        ExportKind::Global.encode(bytes);
-        index.encode(bytes);
+        self.add_export(name, ExportKind::Global, index);
         Ok(index)
+    }
+
+    pub fn add_export(&mut self, name: &str, kind: ExportKind, index: u32) {
+        let bytes = self.exports.add();
+        name.encode(bytes);
+        kind.encode(bytes);
+        index.encode(bytes);
     }
 
     pub fn replace_body(&mut self, function: u32, body: Vec<u8>) {
@@ -92,15 +78,14 @@ impl<'a> ModuleEditor<'a> {
         self.names.insert(function, name);
     }
 
-    pub fn finish(self) -> Result<Vec<u8>> {
+    pub fn finish(mut self) -> Result<Vec<u8>> {
         let mut module = Module::new();
-        let mut pending = vec![
-            (SectionId::Type, &self.types),
-            (SectionId::Function, &self.functions),
-            (SectionId::Global, &self.globals),
-            (SectionId::Export, &self.exports),
-        ];
-        pending.retain(|(_, items)| items.count > 0);
+        let mut appender = SectionAppender::new(vec![
+            (SectionId::Type, take(&mut self.types)),
+            (SectionId::Function, take(&mut self.functions)),
+            (SectionId::Global, take(&mut self.globals)),
+            (SectionId::Export, take(&mut self.exports)),
+        ]);
         for payload in Parser::new(0).parse_all(self.outline.wasm) {
             let payload = payload?;
             let Some((id, range)) = payload.as_section() else { continue };
@@ -111,19 +96,8 @@ impl<'a> ModuleEditor<'a> {
                 continue;
             }
             let mut patch = ModulePatch::new(self.outline.wasm, range.clone());
-            // Sections are ordered by id, except that tags precede globals.
-            let position = if id == SectionId::Tag as u8 { SectionId::Memory as u8 } else { id };
-            for (section, items) in pending.extract_if(.., |it| it.0 as u8 <= position) {
-                if section as u8 == id {
-                    patch.increase(range.start, items.count)?;
-                    patch.replace(range.end..range.end)?.extend(&items.bytes);
-                } else {
-                    let mut data = Vec::new();
-                    items.count.encode(&mut data);
-                    data.extend(&items.bytes);
-                    module.section(&RawSection { id: section as u8, data: &data });
-                }
-            }
+            appender.add_missing_sections(id, &mut module);
+            appender.extend_section(id, range, &mut patch, |_| Ok(()))?;
             match payload {
                 Payload::CodeSectionStart { .. } => module.section(&self.code_section()),
                 _ => module.section(&RawSection { id, data: &patch.finish()? }),
@@ -155,4 +129,8 @@ impl<'a> ModuleEditor<'a> {
         section.functions(&names);
         section
     }
+}
+
+fn next_index(existing: usize, added: &AppendedItems) -> Result<u32> {
+    Ok(u32::try_from(existing + added.count() as usize)?)
 }

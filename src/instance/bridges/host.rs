@@ -1,10 +1,9 @@
 //! The host's part: calls from the host through a guest's function pointer, and the error for a
 //! call that cannot be bridged.
 
-use futures_util::FutureExt;
 use wasmtime::{Error, Func, FuncType, Ref, Store, Trap, Val, ValType, WasmBacktrace};
 
-use super::dispatcher::{BRIDGE_PREFIX, FAILED_POINTER};
+use super::dispatcher::{BRIDGE_PREFIX, FAILED_POINTER, NAME_EXPORT_PREFIX};
 use super::signature::{Scalar, Signature};
 use crate::instance::state::InstanceState;
 
@@ -76,8 +75,7 @@ fn integer(value: &Val) -> Option<i64> {
     value.i64().or(value.i32().map(i64::from))
 }
 
-/// Adds the callee and both types to the trap of a bridge, and returns other errors unchanged. The
-/// store must not run guest code afterwards.
+/// Adds the callee and both types to the trap of a bridge, and returns other errors unchanged.
 pub fn explain_mismatch(store: &mut Store<InstanceState>, error: Error) -> Error {
     let Some(mismatch) = find_mismatch(store, &error) else { return error };
     match error.downcast::<WasmBacktrace>() {
@@ -103,16 +101,14 @@ fn find_mismatch(store: &mut Store<InstanceState>, error: &Error) -> Option<Type
     Some(TypeMismatch::new(name, &callee.ty(&*store), called))
 }
 
-/// wasmtime reveals the name of a function only in a backtrace. This calls the function with an
-/// expired epoch deadline, which interrupts it before its first instruction. A host import has no
-/// name and does run, with zeros as arguments, but the guest could have made that call itself.
+/// wasmtime does not reveal the name of a function, so this searches the exports that carry them.
 fn function_name(store: &mut Store<InstanceState>, function: Func) -> Option<String> {
-    let ty = function.ty(&*store);
-    let args: Vec<Val> = ty.params().map(|ty| Val::default_for_ty(&ty)).collect::<Option<_>>()?;
-    let mut results: Vec<Val> = ty.results().map(|_| Val::I32(0)).collect();
-    store.epoch_deadline_trap();
-    store.set_epoch_deadline(0);
-    let error = function.call_async(store, &args, &mut results).now_or_never()?.err()?;
-    let entered = error.downcast_ref::<WasmBacktrace>()?.frames().first()?;
-    entered.func_name().map(str::to_owned)
+    let wanted = function.to_raw(&mut *store);
+    store.data().libraries.instances().into_iter().find_map(|instance| {
+        instance.module(&*store).clone().exports().find_map(|export| {
+            let (_, name) = export.name().strip_prefix(NAME_EXPORT_PREFIX)?.split_once(':')?;
+            let found = instance.get_func(&mut *store, export.name())?;
+            (found.to_raw(&mut *store) == wanted).then(|| name.to_owned())
+        })
+    })
 }

@@ -1,65 +1,80 @@
-//! Bridges calls through a function pointer of another type.
+//! Rewrites calls through function pointers, to make them faster and to bridge mismatched types.
 //!
-//! Each `call_indirect` becomes a cast and a `call_ref`, which make the same comparison of types
-//! but branch to the [slow path](super::dispatcher) instead of trapping. wasmtime compiles a cast
-//! of a function inline and without a GC heap. The table is unchanged, and so are all pointers.
+//! If the module's table has functions of the call's type, the call goes to a
+//! [selector](super::devirtualization). In C, every other `call_indirect` becomes a cast and a
+//! `call_ref`, which make the same comparison of types but branch to the
+//! [slow path](super::dispatcher) instead of trapping. wasmtime compiles a cast of a function inline
+//! and without a GC heap. The table is unchanged, and so are all pointers.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use wasm_encoder::{BlockType, Encode, HeapType, InstructionSink, RefType, ValType};
+use wasm_encoder::{
+    BlockType, Encode, ExportKind, Function, HeapType, InstructionSink, RefType, ValType,
+};
 use wasmparser::{FunctionBody, KnownCustom, Operator, Parser, Payload};
 use wasmtime::Result;
 
-use super::dispatcher::{Dispatcher, encoded};
+use super::devirtualization::KnownCallees;
+use super::dispatcher::{Dispatcher, NAME_EXPORT_PREFIX, encoded};
 use super::editor::ModuleEditor;
 use super::outline::ModuleOutline;
 use super::signature::{Scalar, Signature};
 use crate::instance::exports;
 use crate::instance::patch::ModulePatch;
-use crate::instance::validation::validate;
 
 /// Bound the generated code. Calls and callees beyond these limits still trap on a mismatch.
 const MAX_CALL_SITES: usize = 1 << 18;
 const MAX_CALL_TYPES: usize = 1_024;
 const MAX_CALLEE_TYPES: usize = 256;
+const MAX_NAMED_CALLEES: usize = 16_384;
+const MAX_NAME_LEN: usize = 300;
 /// The limits of a valid function, which a rewritten one must not exceed.
 const MAX_BODY_BYTES: usize = 7_654_321;
 const MAX_DECLARED_LOCALS: u64 = 49_000;
 
 /// Rewrites the indirect calls of `wasm`, which earlier transformations derived from `original`.
-/// Returns `None` if there are none, if the module was not written in C or C++, or if it is
-/// invalid, which the compiler then reports.
+/// Returns `None` if there are none to rewrite. `wasm` must be valid.
 ///
 /// This must follow pruning, so that only reachable code is rewritten, and pool selection, which
 /// takes any cast as a sign of a GC heap.
 pub fn bridge_indirect_calls(original: &[u8], wasm: &[u8]) -> Result<Option<Vec<u8>>> {
-    if !is_from_c(original).unwrap_or(false) || validate(wasm).is_err() {
-        return Ok(None);
-    }
     // A valid module fails to parse only if it defines GC types, which C does not.
-    let Ok(outline) = ModuleOutline::parse(wasm) else { return Ok(None) };
+    let Ok(mut outline) = ModuleOutline::parse(wasm) else { return Ok(None) };
     let is_plain =
         |it: wasmparser::TableType| !it.table64 && it.element_type == wasmparser::RefType::FUNCREF;
     if !outline.table.is_some_and(is_plain) {
         return Ok(None);
     }
+    let (mut remaining, mut all_sites) = (MAX_CALL_SITES, Vec::new());
+    for body in &outline.bodies {
+        let (mut sites, writes_table) = call_sites(body)?;
+        sites.truncate(remaining);
+        remaining -= sites.len();
+        all_sites.push(sites);
+        // Only libraries are left to change the table, and they add entries of their own.
+        outline.slots.take_if(|_| writes_table);
+    }
     let mut rewriter = CallRewriter {
         outline: &outline,
         editor: ModuleEditor::new(&outline),
+        is_c: is_from_c(original).unwrap_or(false),
         dispatcher: None,
-        slow_paths: BTreeMap::new(),
+        paths: BTreeMap::new(),
     };
-    let mut remaining = MAX_CALL_SITES;
-    for (function, body) in (outline.imported_functions..).zip(&outline.bodies) {
-        let sites = call_sites(body, remaining)?;
-        remaining -= sites.len();
+    for ((function, body), sites) in
+        (outline.imported_functions..).zip(&outline.bodies).zip(all_sites)
+    {
         if !sites.is_empty() {
             rewriter.rewrite(function, body, &sites)?;
         }
     }
-    rewriter.dispatcher.is_some().then(|| rewriter.editor.finish()).transpose()
+    if rewriter.is_c {
+        rewriter.export_names();
+    }
+    let is_changed = rewriter.paths.values().any(|it| it.bridge.is_some() || it.selector.is_some());
+    is_changed.then(|| rewriter.editor.finish()).transpose()
 }
 
 /// Whether the SDK linked the module, or clang compiled it. The C library of a Rust or TinyGo
@@ -141,27 +156,44 @@ struct CallSite {
     is_tail_call: bool,
 }
 
-/// Finds the first `limit` indirect calls of a function.
-fn call_sites(body: &FunctionBody<'_>, limit: usize) -> Result<Vec<CallSite>> {
+/// Finds the indirect calls of a function, and whether it writes to a table.
+fn call_sites(body: &FunctionBody<'_>) -> Result<(Vec<CallSite>, bool)> {
     const DROP: u8 = 0x1a;
     let (mut reader, mut sites) = (body.get_operators_reader()?, Vec::new());
-    while !reader.eof() && sites.len() < limit {
+    let mut writes_table = false;
+    while !reader.eof() {
         let (operator, start) = reader.read_with_offset()?;
         let (index, is_tail_call) = match operator {
             Operator::CallIndirect { type_index, table_index: 0 } => (type_index, false),
             Operator::ReturnCallIndirect { type_index, table_index: 0 } => (type_index, true),
+            Operator::TableSet { .. }
+            | Operator::TableFill { .. }
+            | Operator::TableCopy { .. }
+            | Operator::TableInit { .. } => {
+                writes_table = true;
+                continue;
+            }
             _ => continue,
         };
         let uses_result = is_tail_call || reader.get_binary_reader().read_u8()? != DROP;
         let instruction = start..reader.original_position();
         sites.push(CallSite { instruction, ty: CallType { index, uses_result }, is_tail_call });
     }
-    Ok(sites)
+    Ok((sites, writes_table))
+}
+
+/// The generated functions for the calls of one type.
+#[derive(Clone, Copy, Default)]
+struct CallPaths {
+    selector: Option<u32>,
+    bridge: Option<Bridge>,
 }
 
 #[derive(Clone, Copy)]
-struct SlowPath {
-    bridge: u32,
+struct Bridge {
+    function: u32,
+    /// The type of the call.
+    ty: u32,
     /// The type of the block that a failed cast leaves, with the arguments and the function.
     block_type: u32,
 }
@@ -169,9 +201,11 @@ struct SlowPath {
 struct CallRewriter<'a> {
     outline: &'a ModuleOutline<'a>,
     editor: ModuleEditor<'a>,
+    /// Only C and C++ need bridges.
+    is_c: bool,
     /// Added when the first call needs it.
     dispatcher: Option<Dispatcher>,
-    slow_paths: BTreeMap<CallType, SlowPath>,
+    paths: BTreeMap<CallType, CallPaths>,
 }
 
 impl CallRewriter<'_> {
@@ -199,8 +233,14 @@ impl CallRewriter<'_> {
         1u32.encode(declaration);
         ValType::I32.encode(declaration);
         for site in sites {
-            if let Some(slow_path) = self.slow_path(site.ty)? {
-                write_call(patch.replace(site.instruction.clone())?, site, slow_path, pointer);
+            let paths = self.paths(site.ty)?;
+            // A selector's fallback keeps its frame, which a tail call must not.
+            let selector = paths.selector.filter(|_| !site.is_tail_call);
+            if let Some(selector) = selector {
+                InstructionSink::new(patch.replace(site.instruction.clone())?).call(selector);
+            } else if let Some(bridge) = paths.bridge {
+                let mut code = InstructionSink::new(patch.replace(site.instruction.clone())?);
+                bridge.write_call(code.local_set(pointer), pointer, site.is_tail_call);
             }
         }
         let rewritten = patch.finish()?;
@@ -210,43 +250,84 @@ impl CallRewriter<'_> {
         Ok(())
     }
 
-    /// Returns `None` for a type that is not bridged.
-    fn slow_path(&mut self, ty: CallType) -> Result<Option<SlowPath>> {
-        if let Some(slow_path) = self.slow_paths.get(&ty) {
-            return Ok(Some(*slow_path));
+    fn paths(&mut self, ty: CallType) -> Result<CallPaths> {
+        if let Some(paths) = self.paths.get(&ty) {
+            return Ok(*paths);
         }
-        let has_capacity = self.slow_paths.len() < MAX_CALL_TYPES;
+        let has_capacity = self.paths.len() < MAX_CALL_TYPES;
         let caller = self.outline.signature(ty.index).filter(|_| has_capacity);
-        let Some(caller) = caller else { return Ok(None) };
+        let Some(caller) = caller else { return Ok(CallPaths::default()) };
+        let bridge = self.is_c.then(|| self.add_bridge(ty, caller)).transpose()?;
+        let selector = self.add_selector(ty.index, caller, bridge)?;
+        self.paths.insert(ty, CallPaths { selector, bridge });
+        Ok(CallPaths { selector, bridge })
+    }
+
+    fn add_bridge(&mut self, ty: CallType, caller: &Signature) -> Result<Bridge> {
         let dispatcher = match &mut self.dispatcher {
             Some(dispatcher) => dispatcher,
             none => none.insert(Dispatcher::add(&mut self.editor, callee_types(self.outline))?),
         };
-        let bridge = dispatcher.add_bridge(&mut self.editor, ty.index, caller, ty.uses_result)?;
+        let function = dispatcher.add_bridge(&mut self.editor, ty.index, caller, ty.uses_result)?;
         let arguments = encoded(&caller.params);
         let with_function = [arguments.as_slice(), &[ValType::FUNCREF]].concat();
         let block_type = self.editor.add_type(&arguments, &with_function)?;
-        let slow_path = SlowPath { bridge, block_type };
-        self.slow_paths.insert(ty, slow_path);
-        Ok(Some(slow_path))
+        Ok(Bridge { function, ty: ty.index, block_type })
+    }
+
+    fn add_selector(
+        &mut self,
+        ty: u32,
+        caller: &Signature,
+        bridge: Option<Bridge>,
+    ) -> Result<Option<u32>> {
+        let Some(callees) = KnownCallees::find(self.outline, caller) else { return Ok(None) };
+        let params = [encoded(&caller.params), vec![ValType::I32]].concat();
+        let selector_type = self.editor.add_type(&params, &encoded(caller.result.as_slice()))?;
+        let pointer = u32::try_from(caller.params.len())?;
+        let mut fallback = Function::new([]);
+        let code = &mut fallback.instructions();
+        callees.push_arguments(code);
+        match bridge {
+            Some(bridge) => bridge.write_call(code, pointer, false),
+            None => {
+                code.local_get(pointer).call_indirect(0, ty);
+            }
+        }
+        code.end();
+        let name = format!("{}indirect call", exports::GENERATED_PREFIX);
+        let fallback = self.editor.add_function(name.clone(), selector_type, fallback)?;
+        self.editor.add_function(name, selector_type, callees.selector(fallback)).map(Some)
+    }
+
+    /// Exports the functions in the table, so that the host can name the callee of a failed call.
+    fn export_names(&mut self) {
+        let functions: BTreeSet<_> = self.outline.elements.iter().collect();
+        let named = functions.into_iter().filter_map(|it| self.outline.names.get_key_value(it));
+        for (function, name) in named.take(MAX_NAMED_CALLEES) {
+            let name = &name[..name.floor_char_boundary(MAX_NAME_LEN)];
+            let export = format!("{NAME_EXPORT_PREFIX}{function}:{name}");
+            self.editor.add_export(&export, ExportKind::Func, *function);
+        }
     }
 }
 
-/// Writes the replacement of a call. `pointer` is a free local.
-fn write_call(bytes: &mut Vec<u8>, site: &CallSite, slow_path: SlowPath, pointer: u32) {
-    let (mut code, ty) = (InstructionSink::new(bytes), site.ty.index);
-    let expected = RefType { nullable: false, heap_type: HeapType::Concrete(ty) };
-    code.local_set(pointer).block(BlockType::FunctionType(ty));
-    code.block(BlockType::FunctionType(slow_path.block_type));
-    code.local_get(pointer).table_get(0).br_on_cast_fail(0, RefType::FUNCREF, expected);
-    match site.is_tail_call {
-        true => code.return_call_ref(ty),
-        false => code.call_ref(ty).br(1),
-    };
-    code.end().drop().local_get(pointer);
-    match site.is_tail_call {
-        true => code.return_call(slow_path.bridge),
-        false => code.call(slow_path.bridge),
-    };
-    code.end();
+impl Bridge {
+    /// Writes a call whose arguments are on the operand stack, and whose pointer is in a local.
+    fn write_call(self, code: &mut InstructionSink<'_>, pointer: u32, is_tail_call: bool) {
+        let expected = RefType { nullable: false, heap_type: HeapType::Concrete(self.ty) };
+        code.block(BlockType::FunctionType(self.ty));
+        code.block(BlockType::FunctionType(self.block_type));
+        code.local_get(pointer).table_get(0).br_on_cast_fail(0, RefType::FUNCREF, expected);
+        match is_tail_call {
+            true => code.return_call_ref(self.ty),
+            false => code.call_ref(self.ty).br(1),
+        };
+        code.end().drop().local_get(pointer);
+        match is_tail_call {
+            true => code.return_call(self.function),
+            false => code.call(self.function),
+        };
+        code.end();
+    }
 }

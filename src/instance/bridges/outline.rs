@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use wasmparser::{
-    ElementItems, ExternalKind, FunctionBody, KnownCustom, Name, NameSectionReader, Parser,
-    Payload, Result, TableType, TypeRef,
+    Element, ElementItems, ElementKind, ExternalKind, FunctionBody, KnownCustom, Name,
+    NameSectionReader, Operator, Parser, Payload, Result, TableType, TypeRef,
 };
 
 use super::signature::Signature;
@@ -26,6 +26,8 @@ pub struct ModuleOutline<'a> {
     pub table: Option<TableType>,
     /// The functions that the module puts into tables.
     pub elements: Vec<u32>,
+    /// The function at each index of table 0 after instantiation; `None` if that is unknown.
+    pub slots: Option<BTreeMap<u32, u32>>,
     /// Whether the module is a library or can load one.
     pub shares_table: bool,
     pub exported_functions: HashMap<&'a str, u32>,
@@ -35,7 +37,7 @@ pub struct ModuleOutline<'a> {
 impl<'a> ModuleOutline<'a> {
     /// Does not validate the module, so indices may be out of range.
     pub fn parse(wasm: &'a [u8]) -> Result<Self> {
-        let mut outline = Self { wasm, ..Self::default() };
+        let mut outline = Self { wasm, slots: Some(BTreeMap::new()), ..Self::default() };
         for payload in Parser::new(0).parse_all(wasm) {
             outline.add(payload?)?;
         }
@@ -85,10 +87,7 @@ impl<'a> ModuleOutline<'a> {
             }
             Payload::ElementSection(elements) => {
                 for element in elements {
-                    let ElementItems::Functions(functions) = element?.items else { continue };
-                    for function in functions {
-                        self.elements.push(function?);
-                    }
+                    self.add_element(element?)?;
                 }
             }
             Payload::CodeSectionEntry(body) => self.bodies.push(body),
@@ -105,6 +104,28 @@ impl<'a> ModuleOutline<'a> {
         Ok(())
     }
 
+    fn add_element(&mut self, element: Element<'a>) -> Result<()> {
+        let (start, is_plain) =
+            (self.elements.len(), matches!(element.items, ElementItems::Functions(_)));
+        if let ElementItems::Functions(functions) = element.items {
+            for function in functions {
+                self.elements.push(function?);
+            }
+        }
+        let ElementKind::Active { table_index: None | Some(0), offset_expr } = element.kind else {
+            return Ok(());
+        };
+        let offset = offset_expr.get_operators_reader().into_iter().collect::<Result<Vec<_>>>()?;
+        match (&mut self.slots, &offset[..]) {
+            (Some(slots), [Operator::I32Const { value }, Operator::End]) if is_plain => {
+                let functions = self.elements[start..].iter().copied();
+                slots.extend((value.cast_unsigned()..=u32::MAX).zip(functions));
+            }
+            _ => self.slots = None,
+        }
+        Ok(())
+    }
+
     fn add_import(&mut self, import: wasmparser::Import<'a>) {
         self.shares_table |= (import.module, import.name) == ("faasm", "library_load");
         match import.ty {
@@ -116,6 +137,7 @@ impl<'a> ModuleOutline<'a> {
             TypeRef::Table(table) => {
                 self.table.get_or_insert(table);
                 self.shares_table = true;
+                self.slots = None;
             }
             _ => {}
         }

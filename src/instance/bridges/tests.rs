@@ -75,13 +75,51 @@ fn indirect_calls_that_cannot_work_raise_their_usual_traps() {
 }
 
 #[test]
-fn only_valid_c_modules_with_indirect_calls_are_changed() {
+fn only_c_modules_get_bridges() {
     let rust = r#"(@producers (language "Rust" "") (processed-by "clang" "22"))"#;
-    assert_eq!(bridged(POINTERS), None);
-    assert_eq!(bridged(&format!("{POINTERS} {rust}")), None);
+    for producers in ["", rust] {
+        let wasm = bridged(&format!("{POINTERS} {producers}")).unwrap();
+        assert_eq!(trap(call(&wasm, "call", 0)), Trap::IndirectCallToNull);
+        assert_eq!(call(&wasm, "call", 1).unwrap(), 1);
+        assert_eq!(trap(call(&wasm, "call", 2)), Trap::BadSignature);
+        assert_eq!(trap(call(&wasm, "call", 5)), Trap::TableOutOfBounds);
+    }
     assert_eq!(bridged(&format!("(table 1 funcref) (func) {CLANG}")), None);
-    assert_eq!(bridged(&format!("{POINTERS} (func (call 99)) {CLANG}")), None);
-    assert_eq!(bridge_indirect_calls(b"nothing", b"nothing").unwrap(), None);
+}
+
+const CALL: &str = r#"(func (export "call") (param i32) (result i32)
+    (call_indirect (param i32) (result i32) (i32.const 1000) (local.get 0)))"#;
+
+#[test]
+fn selectors_find_every_callee_in_dense_and_sparse_tables() {
+    let pointers = (3..12).chain([14, 90, 91, 200, 201, 203, 204, 205, 299]);
+    let entries = pointers.clone().map(|it| {
+        format!(
+            "(elem (i32.const {it}) $f{it})
+            (func $f{it} (param i32) (result i32) (i32.add (local.get 0) (i32.const {it})))"
+        )
+    });
+    let parts = format!("(table 300 funcref) {} {CALL}", entries.collect::<String>());
+    let engine = Engine::default();
+    let module = Module::from_binary(&engine, &bridged(&parts).unwrap()).unwrap();
+    let mut store = Store::new(&engine, ());
+    let instance = Instance::new(&mut store, &module, &[]).unwrap();
+    let call = instance.get_typed_func::<i32, i32>(&mut store, "call").unwrap();
+    for pointer in -2..302 {
+        let expected = pointers.clone().any(|it| it == pointer).then_some(1000 + pointer);
+        assert_eq!(call.call(&mut store, pointer).ok(), expected);
+    }
+}
+
+#[test]
+fn a_module_that_changes_its_table_gets_no_selector() {
+    let parts = format!(
+        "(table 2 funcref) (elem (i32.const 1) $old) (elem declare func $new) (start $change)
+        (func $old (param i32) (result i32) (i32.const 1))
+        (func $new (param i32) (result i32) (i32.const 2))
+        (func $change (table.set (i32.const 1) (ref.func $new))) {CALL} {CLANG}"
+    );
+    assert_eq!(call(&bridged(&parts).unwrap(), "call", 1).unwrap(), 2);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use wasmtime::{
     AsContextMut, Extern, ExternType, Func, FuncType, Global, GlobalType, Instance, Module,
-    Mutability, Ref, Tag, Trap, Val, ValType,
+    Mutability, Ref, Tag, Val, ValType,
 };
 
 use super::references::{self, LibraryImport, ReferenceKind, SymbolReference};
@@ -15,7 +15,7 @@ use super::{LibraryRequirements, LibraryResult, SymbolProvider, TABLE_EXPORT, fu
 use crate::errno::{CallError, Errno};
 use crate::instance::host::calls::abort_call;
 use crate::instance::host::heap;
-use crate::instance::{Guest, GuestStop};
+use crate::instance::{Guest, GuestStop, preemption};
 use crate::plural::counted;
 
 /// The maximum number of globals, tags and stubs that the host creates for one instance's
@@ -78,7 +78,8 @@ pub async fn bind(
     caller.data_mut().callback_depth -= 1;
     let instance = match created {
         Ok(instance) => instance,
-        Err(error) if is_fatal(&error) => return Err(error),
+        // This fails the whole call, rather than only the `dlopen`.
+        Err(error) if error.is::<GuestStop>() => return Err(error),
         Err(error) => return Ok(Err(format!("{error:#}"))),
     };
     let own =
@@ -167,11 +168,6 @@ impl LibraryPlan {
     }
 }
 
-/// Whether an instantiation error fails the whole call, rather than only the `dlopen`.
-fn is_fatal(error: &wasmtime::Error) -> bool {
-    error.is::<GuestStop>() || matches!(error.downcast_ref::<Trap>(), Some(Trap::Interrupt))
-}
-
 /// Grows the function table by `count` aligned slots, and returns the index of the first.
 fn reserve_table_slots(caller: &mut Guest<'_>, count: u32, align: u32) -> Result<u64, String> {
     let table = function_table(caller)?;
@@ -211,6 +207,10 @@ impl LibraryBinder<'_> {
         ty: ExternType,
     ) -> Result<Option<Extern>, String> {
         let found = match (module, ty) {
+            (preemption::IMPORT_MODULE, _) => {
+                let modules = caller.data().libraries.modules.clone();
+                modules.host_import(caller.as_context_mut(), module, name)
+            }
             ("GOT.mem" | "GOT.func", ExternType::Global(ty)) => {
                 return self.got_entry(caller, name, module == "GOT.func", ty).map(Some);
             }

@@ -2,7 +2,7 @@
 //!
 //! A stack reserves much more address space than a typical call touches, and wasmtime returns it
 //! to the pool with its pages resident. [`NativeStacks`] asks the kernel which pages are resident,
-//! at most once per epoch tick, so a short call makes no system call. What a guest can touch
+//! at most once per tick, so a short call makes no system call. What a guest can touch
 //! between two ticks goes unnoticed until the next measurement of that stack.
 //!
 //! It runs in wasmtime's call hook. No other host code runs on a fiber after its guest has
@@ -32,7 +32,7 @@ const CHUNK: usize = 256 << 10;
 const MIN_PAGE_SIZE: usize = 4 << 10;
 const MAX_PAGE_SIZE: usize = 64 << 10;
 
-/// Incremented before the engines' epochs, so that the hook sees it when a guest is interrupted.
+/// Incremented before the guests' clock, so that the hook sees it when a guest is preempted.
 static TICKS: AtomicU32 = AtomicU32::new(0);
 
 /// Makes every running guest's stack due for a measurement.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::support::{FakeHost, FunctionFixture, TestCall, wait_until};
+use crate::errno::Errno;
 use crate::instance::TerminationReason;
 
 const LOOP: &str = r#"(module (func (export "_start") (loop (br 0))))"#;
@@ -63,4 +64,26 @@ fn a_short_computation_does_not_queue_behind_a_hundred_loops() {
         call.control.terminate(TerminationReason::Cancelled);
     }
     loops.into_iter().for_each(|call| drop(call.wait()));
+}
+
+#[test]
+fn every_kind_of_endless_computation_can_be_cancelled() {
+    let world = FunctionFixture::new(2);
+    for parts in [
+        "(func $run (return_call $run))",
+        "(func $run (return_call $other)) (func $other (return_call $run))",
+        "(table funcref (elem $run)) (func $run (return_call_indirect (i32.const 0)))",
+        "(tag $e) (func $run (loop (try_table (catch_all 0) (throw $e))))",
+        "(memory 16) (func $run (memory.fill (i32.const 0) (i32.const 1) (i32.const 1000000))
+            (return_call $run))",
+        "(func $spin (loop (br 0))) (start $spin) (func $run)",
+        r#"(import "env" "memory" (memory 1 1 shared)) (func $run (loop (br 0)))"#,
+    ] {
+        let host = Arc::new(FakeHost::default());
+        let module = world.module(&format!(r#"(module {parts} (export "_start" (func $run)))"#));
+        let call = world.start(TestCall::main(module).host(host.clone()));
+        wait_until("it runs long", || host.long.load(Ordering::SeqCst) == 1);
+        call.control.terminate(TerminationReason::Cancelled);
+        assert_eq!(call.wait().result.unwrap_err().code, Errno::Cancelled, "{parts}");
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use wasmtime::{AsContextMut, Linker, ResourceLimiter, Result};
+use wasmtime::{Linker, ResourceLimiter, Result};
 
 use super::futex::{FutexResult, FutexValue};
 use super::group::ThreadGroup;
@@ -98,7 +98,7 @@ async fn wait(mut caller: Guest<'_>, expected: (u64, FutexValue), ns: i64) -> Re
     };
     if waited {
         // The ticks that passed during the wait do not count against the thread's slice.
-        caller.as_context_mut().set_epoch_deadline(1);
+        caller.data_mut().start_slice();
     }
     Ok(result as i32)
 }

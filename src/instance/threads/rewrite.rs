@@ -12,12 +12,13 @@ use wasm_encoder::{
     RawSection, ValType,
 };
 use wasmparser::{
-    CompositeInnerType, ConstExpr, ElementItems, ExternalKind, FunctionBody, KnownCustom, Name,
-    NameSectionReader, Operator, OperatorsReader, Parser, Payload, TableInit, TypeRef,
+    CompositeInnerType, FunctionBody, KnownCustom, NameSectionReader, Operator, OperatorsReader,
+    Parser, Payload, TypeRef,
 };
 use wasmtime::{Result, bail, ensure, format_err};
 
 use crate::instance::patch::ModulePatch;
+use crate::instance::renumbering::{Insertion, Renumbering};
 
 pub const HOOK_MODULE: &str = "faasm:threads";
 
@@ -106,6 +107,11 @@ impl<'a> ModuleRewriter<'a> {
         self.hook(HOOK_COUNT)
     }
 
+    fn renumbering(&self) -> Renumbering {
+        let functions = Insertion { index: 0, count: self.shift() };
+        Renumbering { functions, memories: Insertion::default() }
+    }
+
     fn section(&mut self, payload: Payload<'a>, module: &mut Module) -> Result<()> {
         let Some((id, range)) = payload.as_section() else { return Ok(()) };
         let mut patch = ModulePatch::new(self.wasm, range.clone());
@@ -132,7 +138,7 @@ impl<'a> ModuleRewriter<'a> {
                 }
                 return Ok(());
             }
-            other => self.shift_references(other, &mut patch)?,
+            other => self.renumbering().section(other, &mut patch)?,
         }
         module.section(&RawSection { id, data: &patch.finish()? });
         Ok(())
@@ -197,63 +203,6 @@ impl<'a> ModuleRewriter<'a> {
             EntityType::Function(type_index).encode(tail);
         }
         Ok(())
-    }
-
-    /// Updates the function indices in sections other than the code section.
-    fn shift_references(&self, payload: Payload<'a>, patch: &mut ModulePatch<'a>) -> Result<()> {
-        match payload {
-            Payload::StartSection { range, .. } => drop(patch.increase(range.start, self.shift())?),
-            Payload::TableSection(tables) => {
-                for table in tables {
-                    if let TableInit::Expr(first) = table?.init {
-                        self.constant(&first, patch)?;
-                    }
-                }
-            }
-            Payload::GlobalSection(globals) => {
-                for global in globals {
-                    self.constant(&global?.init_expr, patch)?;
-                }
-            }
-            Payload::ExportSection(exports) => {
-                for export in exports.into_iter_with_offsets() {
-                    let (at, export) = export?;
-                    if matches!(export.kind, ExternalKind::Func | ExternalKind::FuncExact) {
-                        let mut entry = patch.reader(at);
-                        entry.read_unlimited_string()?;
-                        entry.read_u8()?;
-                        patch.increase(entry.original_position(), self.shift())?;
-                    }
-                }
-            }
-            Payload::ElementSection(elements) => {
-                for element in elements {
-                    self.element(element?.items, patch)?;
-                }
-            }
-            _ => {}
-        }
-        Ok(())
-    }
-
-    fn element(&self, items: ElementItems<'a>, patch: &mut ModulePatch<'a>) -> Result<()> {
-        match items {
-            ElementItems::Functions(functions) => {
-                for function in functions.into_iter_with_offsets() {
-                    patch.increase(function?.0, self.shift())?;
-                }
-            }
-            ElementItems::Expressions(_, expressions) => {
-                for expression in expressions {
-                    self.constant(&expression?, patch)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn constant(&self, expression: &ConstExpr<'a>, patch: &mut ModulePatch<'a>) -> Result<()> {
-        self.instructions(expression.get_operators_reader(), patch)
     }
 
     fn code(&self, section: wasmparser::BinaryReader<'a>) -> Result<CodeSection> {
@@ -321,15 +270,7 @@ impl<'a> ModuleRewriter<'a> {
         for (index, import) in (self.shift()..).zip(&self.imports) {
             names.append(index, import.name);
         }
-        for part in original {
-            let Name::Function(functions) = part? else { continue };
-            for naming in functions {
-                let naming = naming?;
-                if naming.index >= count(&self.imports) {
-                    names.append(naming.index.saturating_add(self.shift()), naming.name);
-                }
-            }
-        }
+        self.renumbering().names(original, count(&self.imports), &mut names)?;
         let mut section = NameSection::new();
         section.functions(&names);
         Ok(section)

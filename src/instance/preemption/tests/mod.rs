@@ -1,0 +1,179 @@
+//! Compares modules with and without safepoints. `instance::tests::fairness` cancels real calls.
+
+mod generator;
+
+use wasmtime::{
+    Caller, Config, Engine, Instance, Linker, Module, Result, Store, Trap, WasmParams, WasmResults,
+};
+
+use super::layout::{IMPORT_MODULE, TICKS_IMPORT, YIELD_IMPORT};
+use super::{TickClock, add_safepoints};
+
+const SEEDS: u64 = 40;
+const FUEL: u64 = 500_000;
+/// Fuel counts instructions, and the bytes of bulk operations.
+const MAX_FUEL_BETWEEN_YIELDS: u64 = 20_000;
+
+/// What the host has seen of a guest that yields at every safepoint.
+struct Observations {
+    yields: u64,
+    fuel_at_last_yield: u64,
+    max_gap: u64,
+}
+
+impl Observations {
+    fn note(&mut self, fuel: u64) {
+        self.max_gap = self.max_gap.max(self.fuel_at_last_yield - fuel);
+        self.fuel_at_last_yield = fuel;
+    }
+}
+
+struct Guest {
+    store: Store<Observations>,
+    instance: Instance,
+}
+
+impl Guest {
+    fn new(wasm: &[u8]) -> Self {
+        let mut config = Config::new();
+        config.shared_memory(true).wasm_exceptions(true).wasm_branch_hinting(true);
+        let engine = Engine::new(config.consume_fuel(true)).unwrap();
+        let seen = Observations { yields: 0, fuel_at_last_yield: FUEL, max_gap: 0 };
+        let (mut store, mut linker) = (Store::new(&engine, seen), Linker::new(&engine));
+        store.set_fuel(FUEL).unwrap();
+        let clock = TickClock::default();
+        let ticks = clock.add_memory(&engine).unwrap();
+        clock.advance();
+        assert_eq!(ticks.read(), 1);
+        linker.define(&store, IMPORT_MODULE, TICKS_IMPORT, ticks.as_import()).unwrap();
+        // It returns an old tick, so that the next safepoint yields again.
+        let on_yield = |mut caller: Caller<'_, Observations>| {
+            let fuel = caller.get_fuel().unwrap();
+            caller.data_mut().note(fuel);
+            caller.data_mut().yields += 1;
+            0
+        };
+        linker.func_wrap(IMPORT_MODULE, YIELD_IMPORT, on_yield).unwrap();
+        let module = Module::from_binary(&engine, wasm).unwrap();
+        Self { instance: linker.instantiate(&mut store, &module).unwrap(), store }
+    }
+
+    /// The module without and with safepoints.
+    fn both(wasm: &[u8]) -> [Self; 2] {
+        [Self::new(wasm), Self::new(&add_safepoints(wasm).unwrap())]
+    }
+
+    fn call<P: WasmParams, R: WasmResults>(&mut self, name: &str, params: P) -> Result<R, Trap> {
+        self.store.set_fuel(FUEL).unwrap();
+        self.store.data_mut().fuel_at_last_yield = FUEL;
+        let function = self.instance.get_typed_func(&mut self.store, name).unwrap();
+        let result = function.call(&mut self.store, params);
+        let fuel = self.store.get_fuel().unwrap();
+        self.store.data_mut().note(fuel);
+        result.map_err(|error| *error.downcast_ref::<Trap>().unwrap())
+    }
+
+    fn memory(&mut self) -> &mut [u8] {
+        let memory = self.instance.get_memory(&mut self.store, "memory").unwrap();
+        memory.data_mut(&mut self.store)
+    }
+}
+
+fn parse(parts: &str) -> Vec<u8> {
+    wat::parse_str(format!("(module {parts})")).unwrap()
+}
+
+#[test]
+fn generated_modules_compute_the_same_results_with_safepoints() {
+    let mut yields = 0;
+    for seed in 0..SEEDS {
+        let [mut plain, mut instrumented] = Guest::both(&generator::program(seed, true));
+        let expected = plain.call::<(), i64>("run", ());
+        assert!(expected.is_ok(), "seed {seed}: {expected:?}");
+        assert_eq!(instrumented.call("run", ()), expected, "seed {seed}");
+        assert!(plain.memory() == instrumented.memory(), "seed {seed}: the memories differ");
+        yields += instrumented.store.data().yields;
+    }
+    assert!(yields > 100 * SEEDS, "{yields}");
+}
+
+#[test]
+fn generated_modules_do_bounded_work_between_safepoints() {
+    let mut endless = 0;
+    for seed in 0..SEEDS {
+        let mut guest = Guest::new(&add_safepoints(&generator::program(seed, false)).unwrap());
+        endless += u64::from(guest.call::<(), i64>("run", ()) == Err(Trap::OutOfFuel));
+        let gap = guest.store.data().max_gap;
+        assert!(gap < MAX_FUEL_BETWEEN_YIELDS, "seed {seed}: {gap}");
+    }
+    assert!(endless > SEEDS / 5, "{endless}");
+}
+
+#[test]
+fn long_computations_without_cycles_have_safepoints() {
+    let level = |it| format!("(func $f{it} (call $f{0}) (call $f{0}))", it + 1);
+    let doubling = format!("{} (func $f40)", (0..40).map(level).collect::<String>());
+    let short = format!("(func $short {})", "(drop (i32.const 0))".repeat(100));
+    let repeated = |call: &str| format!("(func $f0 {})", call.repeat(1_000));
+    for parts in [
+        doubling,
+        format!("{short} {}", repeated("(call $short)")),
+        format!(
+            "{short} (table funcref (elem $short)) {}",
+            repeated("(call_indirect (i32.const 0))")
+        ),
+        format!(
+            "(memory 1) {}",
+            repeated("(memory.fill (i32.const 0) (i32.const 0) (i32.const 9000))")
+        ),
+    ] {
+        let [mut plain, mut instrumented] =
+            Guest::both(&parse(&format!(r#"{parts} (export "run" (func $f0))"#)));
+        let gaps = [&mut plain, &mut instrumented].map(|guest| {
+            let _ = guest.call::<(), ()>("run", ());
+            guest.store.data().max_gap
+        });
+        assert!(gaps[0] > MAX_FUEL_BETWEEN_YIELDS && gaps[1] < MAX_FUEL_BETWEEN_YIELDS, "{gaps:?}");
+    }
+}
+
+#[test]
+fn bulk_functions_behave_like_the_instructions_at_every_size_and_boundary() {
+    let operands = "(param i32 i32 i32) (local.get 0) (local.get 1) (local.get 2)";
+    let mut guests = Guest::both(&parse(&format!(
+        r#"(memory (export "memory") 1) (func (export "copy") {operands} memory.copy)
+        (func (export "fill") {operands} memory.fill)"#
+    )));
+    let pattern: Vec<u8> = (0..65_536u32).map(|it| (it % 251) as u8).collect();
+    for len in (0..=131).chain([300, -1]) {
+        let end = 65_536 - len;
+        let ranges =
+            [(0, 500), (10, 11), (11, 10), (40, 7), (end, 3), (3, end), (end + 1, 3), (3, end + 1)];
+        for (target, source) in ranges.into_iter().chain([(-4, 3), (3, -4), (i32::MIN, i32::MAX)]) {
+            for name in ["copy", "fill"] {
+                let [expected, actual] = guests.each_mut().map(|guest| {
+                    guest.memory().copy_from_slice(&pattern);
+                    (guest.call::<_, ()>(name, (target, source, len)), guest.memory().to_vec())
+                });
+                assert!(expected == actual, "{name} {target} {source} {len}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_guest_cannot_refer_to_the_added_items() {
+    for parts in [
+        r#"(import "faasm:preemption" "ticks" (memory 1 1 shared))"#,
+        r#"(import "faasm:preemption" "yield" (func (result i32))) (func)"#,
+        "(func (global.set 0 (i32.const 1)))",
+        "(func (i32.store (i32.const 0) (i32.const 1)))",
+        "(memory 1) (func (i32.store 1 (i32.const 0) (i32.const 1)))",
+        "(func (call 1))",
+        r#"(func) (export "ticks" (memory 0))"#,
+        r#"(func) (data (i32.const 0) "stop")"#,
+        "(func) (memory 1 1 shared)",
+    ] {
+        assert!(add_safepoints(&parse(parts)).is_err(), "{parts}");
+    }
+}
