@@ -20,10 +20,12 @@ pub mod reference;
 mod state;
 pub mod text;
 pub mod units;
+mod web;
 
 pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
 pub use monitor::{MonitorOptions, OtlpEndpoint};
 pub use state::StateOptions;
+pub use web::WebOptions;
 
 use self::quantity::{SizeSetting, TimeSetting};
 use crate::id::{ClusterId, NodeId};
@@ -130,6 +132,8 @@ pub struct NodeOptions {
     pub state: StateOptions,
     /// The HTTP API.
     pub gateway: GatewayOptions,
+    /// HTTP endpoints.
+    pub web: WebOptions,
     /// Tracing.
     pub monitor: MonitorOptions,
 }

@@ -9,6 +9,7 @@ use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, FunctionKey, Incarnation, NodeId};
 use crate::net::PeerTable;
 use crate::wire::calls::{CallPhase, CallRecord, CallSummary};
+use crate::wire::endpoint::HttpSummary;
 use crate::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
 use crate::wire::records::{CallRow, RowPhase};
 
@@ -73,6 +74,26 @@ pub struct CallView {
     /// The ranks, if it is an MPI job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<JobView>,
+    /// The request, if the call serves HTTP.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<HttpView>,
+}
+
+/// A request to an endpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HttpView {
+    /// The request's method.
+    pub method: String,
+    /// Its percent-encoded path, without the query.
+    pub path: String,
+    /// The status of the response; null if there is none yet, or if the call was cancelled first.
+    pub status: Option<u16>,
+}
+
+impl From<&HttpSummary> for HttpView {
+    fn from(http: &HttpSummary) -> Self {
+        Self { method: http.method.clone(), path: http.path.clone(), status: http.status }
+    }
 }
 
 /// Timestamps in microseconds since 1970; 0 for an event that has not happened.
@@ -140,6 +161,7 @@ impl From<&CallRecord> for CallView {
                 .tries(),
             trace: format!("{:032x}", record.trace),
             job: record.job.as_ref().map(JobView::from),
+            http: record.http.as_deref().map(HttpView::from),
         }
     }
 }
@@ -168,7 +190,8 @@ pub struct SummaryView {
     pub phase: String,
     /// When it started running, or else when it arrived, in microseconds since 1970.
     pub since_us: u64,
-    /// For an MPI job, its progress or what it is waiting for.
+    /// For an MPI job, its progress or what it is waiting for. For a running call that serves HTTP,
+    /// the method and the path.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub note: String,
     /// For a rank of an MPI job, its traffic so far.
@@ -186,6 +209,9 @@ pub struct SummaryView {
     /// For a delayed call, when it is due, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub due_ms: Option<u64>,
+    /// The request, if the call serves HTTP.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<HttpView>,
 }
 
 impl From<&CallRow> for SummaryView {
@@ -210,6 +236,7 @@ impl From<&CallRow> for SummaryView {
             error: error.map(Errno::to_string),
             ended_ms: row.is_completed().then_some(row.ended_ms),
             due_ms: (row.phase == RowPhase::Waiting && row.due_ms > 0).then_some(row.due_ms),
+            http: None,
         }
     }
 }
@@ -230,6 +257,7 @@ impl From<&CallSummary> for SummaryView {
             error: None,
             ended_ms: None,
             due_ms: None,
+            http: None,
         }
     }
 }
@@ -452,6 +480,9 @@ pub struct ReadyView {
     pub ready: bool,
     /// The Raft leader, if one is known.
     pub leader: Option<String>,
+    /// The base URL of the node's web listener, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub web: Option<String>,
 }
 
 /// A finished call with its output, as printed by `faasm invoke --json`.

@@ -40,6 +40,7 @@ fn record() -> CallRecord {
         }],
         trace: 0xf,
         job: None,
+        http: None,
     }
 }
 

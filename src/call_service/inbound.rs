@@ -8,7 +8,7 @@ use super::CallService;
 use crate::calls::tree::{CancelScope, TreeEvent};
 use crate::net::{BulkStream, Inbound, Peer, Replier};
 use crate::records::StoredRecord;
-use crate::wire::calls::{CallMessage, CallReply, CallRequest};
+use crate::wire::calls::{CallMessage, CallRecord, CallReply, CallRequest};
 use crate::wire::load::NodeLoad;
 use crate::wire::{MalformedMessage, decode};
 
@@ -62,7 +62,13 @@ impl CallService {
     ) -> Result<(), MalformedMessage> {
         let calls = &self.calls;
         match message {
-            CallMessage::Start(start) => calls.on_start(from, start, body)?,
+            CallMessage::Start(start) => calls.on_start(from, start, None, body)?,
+            CallMessage::StartEndpoint(start, request) => {
+                calls.on_start(from, *start, Some(*request), body)?;
+            }
+            CallMessage::Endpoint(call, attempt, message) => {
+                calls.on_endpoint_message(from.node, (call, attempt), message, body);
+            }
             CallMessage::Accepted(call, attempt, capacity) => {
                 calls.on_start_response(from.node, (call, attempt), Ok(()), capacity);
             }
@@ -75,14 +81,20 @@ impl CallService {
             CallMessage::CancelDescendants(id) => calls.cancel_here(CancelScope::Descendants(id)),
             CallMessage::WaitsForLock(call) => calls.handle(TreeEvent::WaitsForLock(call)),
             CallMessage::Job(job, message) => self.jobs.on_message(from.node, job, message, &body),
-            CallMessage::StoreRecord(record) => {
-                let Some(stored) = StoredRecord::from_wire(*record, body) else {
-                    let reason = "the body does not match its declared length".to_owned();
-                    return Err(MalformedMessage { what: "call record", reason });
-                };
-                self.records.in_memory.insert(stored);
+            CallMessage::StoreRecord(record) => self.store_record(*record, body)?,
+            CallMessage::StoreEndpointRecord(record, http) => {
+                self.store_record(CallRecord { http: Some(http), ..*record }, body)?;
             }
         }
+        Ok(())
+    }
+
+    fn store_record(&self, record: CallRecord, body: Bytes) -> Result<(), MalformedMessage> {
+        let Some(stored) = StoredRecord::from_wire(record, body) else {
+            let reason = "the body does not match its declared length".to_owned();
+            return Err(MalformedMessage { what: "call record", reason });
+        };
+        self.records.in_memory.insert(stored);
         Ok(())
     }
 
@@ -104,7 +116,11 @@ impl CallService {
             CallRequest::Lookup(call) => match records.lookup_here(call) {
                 Some(stored) => {
                     let body = stored.body();
-                    return Ok((CallReply::Record(Box::new(stored.record)), body));
+                    let mut record = Box::new(stored.record);
+                    return Ok(match record.http.take() {
+                        Some(http) => (CallReply::EndpointRecord(record, http), body),
+                        None => (CallReply::Record(record), body),
+                    });
                 }
                 None => CallReply::Unknown,
             },
@@ -112,7 +128,7 @@ impl CallService {
             CallRequest::List(limit, user, after) => {
                 CallReply::Calls(records.local_summaries(user.as_deref(), after, limit as usize))
             }
-            CallRequest::ListRecords(list) => CallReply::Rows(records.local_roots(&list)),
+            CallRequest::ListRecords(list) => return Ok(records.local_roots(&list).into_reply()),
             CallRequest::FenceTree(id, token) => {
                 done_or(CallReply::Pending, calls.fence(id, token))
             }

@@ -20,6 +20,7 @@ use crate::net::Peer;
 use crate::scheduler::RunPermit;
 use crate::wire::MalformedMessage;
 use crate::wire::calls::{CallBulk, CallMessage, CapacityReport, INLINE_MAX, StartCall};
+use crate::wire::endpoint::EndpointRequest;
 
 /// The largest input that another node may send, in bytes.
 const MAX_INPUT_BYTES: u64 = 1 << 30;
@@ -32,6 +33,7 @@ impl Calls {
         self: &Arc<Self>,
         from: Peer,
         start: StartCall,
+        http: Option<EndpointRequest>,
         input: Bytes,
     ) -> Result<(), MalformedMessage> {
         let key = validate_start(&start, &input);
@@ -39,7 +41,10 @@ impl Calls {
         let StartCall { call, attempt, may_queue, input_len, .. } = start;
         self.clock.observe(start.tree.clock);
         let admitted = self.accounts.begin_admission().and_then(|admission| {
-            let spec = CallSpec::from_wire(&self.accounts, key, start, input)?;
+            let mut spec = CallSpec::from_wire(&self.accounts, key, start, input)?;
+            if let Some(request) = http {
+                spec.role = CallRole::Endpoint(Arc::new(request), None);
+            }
             let (permit, run_permit) = self.acquire_permits(from.node, &spec, may_queue)?;
             Ok((admission, spec, permit, run_permit))
         });

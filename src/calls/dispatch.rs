@@ -82,7 +82,7 @@ impl Calls {
                     }
                 }
             }
-            CallRole::Plain => {
+            CallRole::Plain | CallRole::Endpoint(..) => {
                 if call.permit.is_none() {
                     call.permit = self.accounts.acquire_permit(spec)?;
                 }
@@ -118,7 +118,13 @@ impl Calls {
         may_queue: bool,
     ) {
         tracing::debug!(call = %spec.call, root = %spec.tree.root, to = %node, "sending call");
-        let start = CallMessage::Start(spec.to_wire(attempt, self.clock.timestamp(), may_queue));
+        let start = spec.to_wire(attempt, self.clock.timestamp(), may_queue);
+        let start = match &spec.role {
+            CallRole::Endpoint(request, _) => {
+                CallMessage::StartEndpoint(Box::new(start), Box::new(request.as_ref().clone()))
+            }
+            _ => CallMessage::Start(start),
+        };
         let input = if spec.input.len() <= INLINE_MAX { spec.input.clone() } else { Bytes::new() };
         if let Err(error) = self.node.net.send(node, &start, input) {
             self.node.scheduler.mark_unreachable(node);
@@ -212,6 +218,9 @@ impl Calls {
                 Ok(rank) => _ = live.rank.set(rank),
                 Err(error) => return self.finish_unstarted(&live, error),
             }
+        }
+        if let CallRole::Endpoint(request, _) = &spec.role {
+            live.endpoint.get_or_init(|| self.attach_endpoint(&live, request.clone()));
         }
         self.node.instances.run(task);
     }

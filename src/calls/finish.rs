@@ -25,8 +25,11 @@ const MAX_DEFERRED_REPORTS: usize = 100_000;
 
 impl Calls {
     /// Handles the termination of a call's instance, or of the last rank of a job.
-    pub fn finish(self: &Arc<Self>, live: &Arc<LiveCall>, task: TaskOutcome) {
+    pub fn finish(self: &Arc<Self>, live: &Arc<LiveCall>, mut task: TaskOutcome) {
         let node = self.node.me;
+        if let Some(endpoint) = live.endpoint.get() {
+            endpoint.finish(&mut task);
+        }
         let times = CallTimes { accepted_us: live.accepted_us, ..task.times };
         if live.spec.role.job().is_none() {
             let busy_us = times.ended_us.saturating_sub(times.started_us);

@@ -18,6 +18,7 @@ use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, FunctionKey, Name};
 use crate::instance::guest_clock::UserClock;
 use crate::instance::network::NetworkPolicy;
+use crate::instance::task::EndpointStreams;
 use crate::instance::{CallHost, ChainTarget, RankEvent};
 use crate::monitor::span_id;
 use crate::plural::counted;
@@ -204,6 +205,9 @@ impl CallHost for GuestHost {
 
     fn on_long_running(&self) {
         drop(self.live.take_run_permit());
+        if let Some(endpoint) = self.live.endpoint.get() {
+            endpoint.on_long_running();
+        }
     }
 
     fn on_started(&self) {
@@ -217,10 +221,15 @@ impl CallHost for GuestHost {
     }
 
     fn read_stdin(&self, at: u64) -> BoxFuture<'_, Bytes> {
-        match self.live.rank.get() {
-            Some(rank) => rank.read_stdin(at),
-            None => Box::pin(ready(Bytes::new())),
+        match (self.live.rank.get(), self.live.endpoint.get()) {
+            (Some(rank), _) => rank.read_stdin(at),
+            (_, Some(endpoint)) => Box::pin(endpoint.read_body(at)),
+            (None, None) => Box::pin(ready(Bytes::new())),
         }
+    }
+
+    fn endpoint(&self) -> Option<&dyn EndpointStreams> {
+        self.live.endpoint.get().map(|endpoint| &**endpoint as &dyn EndpointStreams)
     }
 
     fn network_policy(&self) -> NetworkPolicy {

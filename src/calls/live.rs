@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
 use super::accounts::{CallPermit, LocalFunction};
+use super::endpoint::EndpointAttempt;
 use super::role::{CallRole, RankCall};
 use super::spec::{CallSpec, TreeSpec};
 use crate::clock::{self, now_us};
@@ -32,6 +33,8 @@ pub struct LiveCall {
     /// When it was admitted, in microseconds since 1970.
     pub accepted_us: u64,
     pub(super) rank: OnceLock<Arc<dyn RankCall>>,
+    /// Set when a call that serves an HTTP request starts.
+    pub(super) endpoint: OnceLock<Box<EndpointAttempt>>,
     /// Set once the call must report its waits for deadlock detection.
     wait_tracking: SetOnce<()>,
     /// The ancestor list that all its children share.
@@ -69,6 +72,7 @@ impl LiveCall {
             control: CallControl::new(),
             accepted_us: now_us(),
             rank: OnceLock::new(),
+            endpoint: OnceLock::new(),
             wait_tracking: SetOnce::new(),
             child_ancestors: OnceLock::new(),
             resources: Mutex::new(resources),
@@ -134,7 +138,11 @@ impl LiveCall {
             depth: self.spec.tree.depth,
             phase: self.phase(),
             since_us: self.since_us(),
-            note: self.spec.role.job().map(|job| job.status()).unwrap_or_default(),
+            note: match &self.spec.role {
+                CallRole::Job(job) => job.status(),
+                CallRole::Endpoint(request, _) => format!("{} {}", request.method, request.path),
+                CallRole::Plain | CallRole::Rank(..) => String::new(),
+            },
             rank: match &self.spec.role {
                 CallRole::Rank(assignment, _) => Some(RankSummary {
                     rank: assignment.rank,
@@ -175,6 +183,9 @@ impl LiveCall {
         let run_permit = resources.run_permit.take_if(|_| waiting);
         drop(resources);
         drop(run_permit);
+        if let Some(endpoint) = self.endpoint.get().filter(|_| waiting) {
+            endpoint.on_blocked();
+        }
     }
 
     pub(super) fn set_enqueued(&self) {

@@ -12,6 +12,7 @@
 //! | `dispatch`, `admission` | Dispatch to the scheduler, another node or an instance |
 //! | `finish`, [`completion`] | Delivery of the outcome |
 //! | [`live`], `guest_host`, `locks` | An attempt on the node that runs it, and its host calls |
+//! | [`endpoint`] | The request and response bodies of a call that serves HTTP |
 //! | [`accounts`], [`budget`] | Per-user and per-function limits on calls and bytes |
 //! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
 //! | `child_outputs`, [`pinned_outputs`], [`spill`] | Outputs retained for running parents |
@@ -24,6 +25,7 @@ pub mod budget;
 mod child_outputs;
 pub mod completion;
 mod dispatch;
+pub mod endpoint;
 mod finish;
 mod guest_host;
 pub mod live;
@@ -88,6 +90,8 @@ pub struct Calls {
     deferred_reports: Mutex<Vec<(NodeId, CallDone)>>,
     /// Allows one round of [`Self::release_outputs`] at a time.
     release_round: Arc<Semaphore>,
+    /// Each endpoint call that runs here for another node holds a clone.
+    remote_streams: Arc<()>,
     jobs: OnceLock<Weak<dyn JobPort>>,
     clock: Arc<GuestClock>,
     latency: ::metrics::Histogram,
@@ -103,6 +107,7 @@ impl Calls {
             tree: Mutex::new(CallTree::new(node.me)),
             deferred_reports: Mutex::default(),
             release_round: Arc::new(Semaphore::new(1)),
+            remote_streams: Arc::default(),
             jobs: OnceLock::new(),
             clock: Arc::default(),
             latency: ::metrics::histogram!(metrics::LATENCY),

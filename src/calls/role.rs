@@ -1,4 +1,4 @@
-//! Calls that are MPI jobs or ranks, and the traits through which [`crate::jobs`] serves them.
+//! The kinds of calls, and the traits through which [`crate::jobs`] serves MPI jobs and ranks.
 
 use std::sync::Arc;
 
@@ -6,11 +6,13 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::accounts::CallPermit;
+use super::endpoint::HttpExchange;
 use super::live::LiveCall;
 use super::spec::CallSpec;
 use crate::errno::CallError;
 use crate::id::NodeId;
 use crate::instance::{CallTask, RankEvent};
+use crate::wire::endpoint::EndpointRequest;
 use crate::wire::jobs::{JobRecord, RankExitReport, SentTraffic};
 use crate::wire::mpi::RankAssignment;
 
@@ -21,11 +23,22 @@ pub enum CallRole {
     Job(Arc<dyn JobCall>),
     /// A rank of a job, with the ticket of its reserved permit.
     Rank(RankAssignment, u64),
+    /// A call that serves an HTTP request. Only its origin has the exchange with the client.
+    Endpoint(Arc<EndpointRequest>, Option<Arc<HttpExchange>>),
 }
 
 impl CallRole {
     pub fn is_rank(&self) -> bool {
         matches!(self, Self::Rank(..))
+    }
+
+    /// Whether an attempt that was lost can be replaced by another.
+    pub fn allows_retry(&self) -> bool {
+        match self {
+            Self::Rank(..) => false,
+            Self::Endpoint(_, Some(exchange)) => exchange.host().is_none(),
+            _ => true,
+        }
     }
 
     pub fn job(&self) -> Option<&Arc<dyn JobCall>> {

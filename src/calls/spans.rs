@@ -50,6 +50,10 @@ fn span_of(live: &LiveCall, rank: impl FnOnce(&RankAssignment) -> SpanRole) -> C
             CallRole::Plain => SpanRole::Plain,
             CallRole::Job(run) => SpanRole::Job(run.record().ranks),
             CallRole::Rank(assignment, _) => rank(assignment),
+            CallRole::Endpoint(request, _) => {
+                let status = live.endpoint.get().and_then(|endpoint| endpoint.status());
+                SpanRole::Endpoint(Box::new(request.summary(status)))
+            }
         },
         times: CallTimes { accepted_us: live.accepted_us, started_us, ended_us: 0 },
         result: None,

@@ -344,6 +344,7 @@ mod tests {
             attempt: 0,
             trace: "0f".into(),
             job: None,
+            http: None,
         }
     }
 
@@ -394,6 +395,7 @@ n2    count     9      2.0ms";
             error: None,
             ended_ms: None,
             due_ms: None,
+            http: None,
         };
         let table = live_table(&CallsView { calls: vec![call], next: None }, 4_000_000).to_string();
         assert!(table.ends_with("ab    a/b       n1    running  3.0s  2      cd"), "{table}");

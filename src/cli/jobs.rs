@@ -119,6 +119,7 @@ mod tests {
             error: None,
             ended_ms: None,
             due_ms: None,
+            http: None,
         };
         let rank = |rank| Some(RankView { rank, messages: 3, bytes: 10 });
         let mut job = call("n1", None);

@@ -181,7 +181,7 @@ impl NodeOptions {
     }
 
     /// The settings that must not be zero.
-    fn nonzero_settings(&self) -> [(&'static str, u64); 17] {
+    fn nonzero_settings(&self) -> [(&'static str, u64); 19] {
         [
             ("net.queue_bytes", self.net.queue_bytes as u64),
             ("consensus.snapshot_after", self.consensus.snapshot_after),
@@ -200,6 +200,8 @@ impl NodeOptions {
             ("gateway.bodies_bytes", self.gateway.bodies_bytes as u64),
             ("gateway.requests", self.gateway.requests as u64),
             ("gateway.connections", self.gateway.connections as u64),
+            ("web.body_bytes", self.web.body_bytes as u64),
+            ("web.client_timeout", u64::from(self.web.client_timeout.as_millis() > 0)),
         ]
     }
 }

@@ -9,9 +9,11 @@ use super::request::{self, CallsFilter};
 use super::state::{self, Gateway, HandlerResult};
 use super::{body, jobs};
 use crate::api::calls::{
-    CallView, CallsView, CancelledView, LIVE_CURSOR, StdinView, SubmittedView, SummaryView,
+    CallView, CallsView, CancelledView, HttpView, LIVE_CURSOR, StdinView, SubmittedView,
+    SummaryView,
 };
 use crate::id::Name;
+use crate::records::RootListing;
 use crate::records::follow::LogFollower;
 use crate::wire::calls::INLINE_MAX;
 use crate::wire::records::{ListRows, MAX_ROWS};
@@ -34,13 +36,17 @@ pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> Ha
             limit: u32::try_from(limit).unwrap_or(MAX_ROWS).min(MAX_ROWS),
         };
         let limit = list.limit as usize;
-        let mut rows = records.list_roots(list).await?;
+        let RootListing { mut rows, http } = records.list_roots(list).await?;
         // Hide the calls of a removed user of the same name.
         let since_us = principal.user_filter().map_or(0, |_| principal.since_ms * 1000);
         rows.retain(|row| row.requested_us >= since_us);
         let last = rows.last().filter(|_| rows.len() == limit);
         let next = last.map(|row| request::format_cursor((row.requested_us, row.call)));
-        let calls = rows.iter().map(SummaryView::from).collect();
+        let calls = rows.iter().map(|row| SummaryView {
+            http: http.get(&row.call).map(HttpView::from),
+            ..SummaryView::from(row)
+        });
+        let calls = calls.collect();
         return state::json_ok(&CallsView { calls, next });
     }
     let calls = records.list_active(user, live_after, limit).await?;

@@ -68,6 +68,11 @@ impl ApiError {
         Self { status, ..self }
     }
 
+    /// Replaces the explanation.
+    pub fn with_detail(self, detail: &str) -> Self {
+        Self { error: CallError::new(self.error.code, detail), ..self }
+    }
+
     /// Attaches the id of the call that the request created.
     pub fn with_call(self, call: CallId) -> Self {
         Self { call: Some(call), ..self }

@@ -69,7 +69,7 @@ pub async fn invoke(
 }
 
 /// A draining node rejects new calls, which would be lost when it is removed.
-fn check_not_draining(gateway: &GatewayState) -> Result<(), ApiError> {
+pub fn check_not_draining(gateway: &GatewayState) -> Result<(), ApiError> {
     let node = gateway.handles.node;
     match gateway.handles.consensus.membership().get(node) {
         Some(member) if member.draining => Err(ApiError::new(

@@ -10,6 +10,7 @@ pub const REQUESTS_IN_FLIGHT: &str = "faasm_http_requests_under_way";
 pub const CONNECTIONS: &str = "faasm_http_connections";
 pub const CONNECTIONS_REJECTED: &str = "faasm_http_connections_refused_total";
 pub const REQUESTS_ABANDONED: &str = "faasm_http_requests_abandoned_total";
+pub const RESPONSES_ABORTED: &str = "faasm_http_responses_aborted_total";
 pub const JOB_FILE_BYTES: &str = "faasm_job_files_received_bytes_total";
 
 /// Registers the metrics' descriptions.
@@ -24,6 +25,10 @@ pub fn describe() {
     metrics::describe_counter!(
         CONNECTIONS_REJECTED,
         "HTTP connections rejected at a connection limit"
+    );
+    metrics::describe_counter!(
+        RESPONSES_ABORTED,
+        "Responses of endpoints that failed after their head"
     );
     metrics::describe_counter!(JOB_FILE_BYTES, "Bytes of files uploaded on demand to running jobs");
     metrics::describe_counter!(
@@ -43,17 +48,20 @@ pub enum RouteKind {
     Nodes,
     /// Health, readiness and metrics, which are exempt from the request limits.
     Monitoring,
+    /// Any request to the web listener.
+    Endpoint,
     Other,
 }
 
 impl RouteKind {
-    const ALL: [(Self, &'static str); 7] = [
+    const ALL: [(Self, &'static str); 8] = [
         (Self::Invoke, "invoke"),
         (Self::Functions, "functions"),
         (Self::Calls, "calls"),
         (Self::State, "state"),
         (Self::Nodes, "nodes"),
         (Self::Monitoring, "watch"),
+        (Self::Endpoint, "endpoint"),
         (Self::Other, "other"),
     ];
 

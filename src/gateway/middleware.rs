@@ -9,12 +9,13 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::header::{HeaderValue, X_CONTENT_TYPE_OPTIONS};
-use http::{HeaderMap, Request, StatusCode};
+use http::{HeaderMap, Request, StatusCode, Uri};
 use tower::Service;
 
 use super::access::{RequestCaller, UserDirectory};
 use super::error::ApiError;
 use super::metrics::{HttpMetrics, RouteKind};
+use super::service::{ClientConnection, HttpService};
 use super::user_limits::{ConnectionUser, LimitRejection, UserLimits, UserRequestPermit};
 use crate::api::MAX_URI;
 use crate::config::GatewayOptions;
@@ -120,6 +121,20 @@ impl AdmittedRoutes {
     }
 }
 
+impl HttpService for AdmittedRoutes {
+    fn metrics(&self) -> &HttpMetrics {
+        &self.metrics
+    }
+
+    fn respond(
+        self: Arc<Self>,
+        connection: &ClientConnection,
+        request: Request<Body>,
+    ) -> impl Future<Output = Response> + Send {
+        self.handle(&connection.user, request)
+    }
+}
+
 /// Counts a request against the node's limit until it is dropped.
 struct NodeRequestPermit<'a> {
     in_flight: &'a AtomicUsize,
@@ -139,7 +154,10 @@ fn check_head(request: &Request<Body>) -> Result<(), ApiError> {
              ?offset=N",
         ));
     }
-    let uri = request.uri();
+    check_head_size(request.uri(), request.headers())
+}
+
+pub fn check_head_size(uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
     let length = uri.path_and_query().map_or(0, |text| text.as_str().len());
     if length > MAX_URI {
         let detail = format!(
@@ -148,7 +166,7 @@ fn check_head(request: &Request<Body>) -> Result<(), ApiError> {
         );
         return Err(ApiError::new(Errno::TooBig, detail).with_status(StatusCode::URI_TOO_LONG));
     }
-    let length = header_bytes(request.headers());
+    let length = header_bytes(headers);
     if length > MAX_HEADER_BYTES {
         let detail =
             format!("the headers are {length} bytes long, but the limit is {MAX_HEADER_BYTES}");

@@ -10,6 +10,8 @@
 //! [`api`](crate::api). Errors have the form `{"error":{"code","detail","call"}}`; [`error`] maps
 //! their codes to statuses.
 //!
+//! [`web`] serves functions as HTTP endpoints, on a second listener with the same [`server`].
+//!
 //! A client that disconnects cancels its synchronous call: hyper drops the request's future, and
 //! with it the call's future, which the handler awaits and never spawns.
 
@@ -24,6 +26,7 @@ pub mod files;
 mod functions;
 #[doc(hidden)]
 pub mod fuzzing;
+mod http2;
 mod invoke;
 mod io;
 mod jobs;
@@ -41,6 +44,7 @@ pub mod request;
 mod routes;
 mod schedules;
 pub mod server;
+pub mod service;
 mod state;
 mod threads;
 pub mod tls;
@@ -50,6 +54,7 @@ pub mod user_query;
 mod user_removal;
 mod users;
 pub mod values;
+mod web;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -60,10 +65,11 @@ use tokio::task::JoinHandle;
 
 use self::access::UserDirectory;
 use self::server::{ConnectionLimits, ConnectionTimeouts, HttpServer};
-use self::state::GatewayState;
+use self::state::{GatewayState, WebListener};
 pub use self::tls::ClientTls;
 use self::tls::UnusableIdentity;
-use crate::config::GatewayOptions;
+use self::web::EndpointService;
+use crate::config::{GatewayOptions, WebOptions};
 use crate::handles::NodeHandles;
 use crate::net::NodeIdentity;
 use crate::telemetry;
@@ -93,13 +99,16 @@ pub struct GatewaySetup {
     pub address: SocketAddr,
     pub handles: NodeHandles,
     pub options: GatewayOptions,
+    /// Its address, if any, gets a second listener, for endpoints.
+    pub web: WebOptions,
     /// The node's certificate.
     pub identity: NodeIdentity,
 }
 
 /// A running gateway.
 pub struct GatewayServer {
-    server: HttpServer,
+    api: HttpServer,
+    web: Option<HttpServer>,
     tls: Option<ClientTls>,
     tasks: [JoinHandle<()>; 2],
 }
@@ -107,7 +116,12 @@ pub struct GatewayServer {
 impl GatewayServer {
     /// The bound address, with the actual port if port 0 was requested.
     pub fn local_addr(&self) -> SocketAddr {
-        self.server.local_addr()
+        self.api.local_addr()
+    }
+
+    /// The bound address of the web listener, if there is one.
+    pub fn web_addr(&self) -> Option<SocketAddr> {
+        self.web.as_ref().map(HttpServer::local_addr)
     }
 
     /// Returns a handle through which another task can replace the certificate, if TLS is enabled.
@@ -117,46 +131,87 @@ impl GatewayServer {
 
     /// Announces the shutdown: from now on, each response closes its connection.
     pub fn begin_shutdown(&self) {
-        self.server.begin_shutdown();
+        self.api.begin_shutdown();
+        self.web.iter().for_each(HttpServer::begin_shutdown);
     }
 
     /// Stops accepting connections, and gives in-flight requests `grace` to complete.
     pub async fn stop(self, grace: Duration) {
-        self.server.stop(grace).await;
+        let servers = std::iter::once(self.api).chain(self.web);
+        let stopping: Vec<_> = servers.map(|server| server.stop(grace)).collect();
+        futures_util::future::join_all(stopping).await;
         self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
 
-/// Binds the address and starts the gateway.
+/// Binds the addresses and starts the gateway.
 pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
-    let GatewaySetup { address, handles, options, identity } = setup;
-    let loopback = address.ip().is_loopback();
+    let GatewaySetup { address, handles, options, web, identity } = setup;
     let tls = tls_for_address(address, &options, &identity)?;
     let listen_error = |error| ServeError::Listen(address, error);
     let listener = TcpListener::bind(address).await.map_err(listen_error)?;
+    let web_socket = match web.address {
+        Some(address) => Some(bind_web(address, &options).await?),
+        None => None,
+    };
     let recorder = telemetry::init_metrics();
     metrics::describe();
     let control = handles.net.runtime().clone();
     let upkeep = control.spawn(run_metrics_upkeep(recorder.clone()));
     let (users, calls) = (handles.consensus.watch_users(), handles.call_service());
     let local_tier = handles.state.local().clone();
-    let consensus = handles.consensus.clone();
-    let directory = UserDirectory::new(users.clone(), loopback)
-        .with_allowed_hosts(options.allowed_hosts.clone())
-        .with_freshness_check(move || consensus.session_is_live());
-    let directory = Arc::new(directory);
-    let connection_limits = ConnectionLimits {
+    let directory = user_directory(&handles, &options, address.ip().is_loopback());
+    let web_listener = web_socket.as_ref().map(|(_, listener)| *listener);
+    let state =
+        GatewayState::new(handles, options.clone(), recorder, directory.clone(), web_listener);
+    let routes = AdmittedRoutes::new(routes::router(state.clone()), directory, &options);
+    let user_changes = user_removal::apply_user_changes(users, routes.clone(), calls, local_tier);
+    let tasks = [upkeep, control.spawn(user_changes)];
+    let connections = ConnectionLimits {
         total: options.connections,
         per_address: options.max_connections_per_address(),
     };
-    let state = GatewayState::new(handles, options.clone(), recorder, directory.clone());
-    let routes = AdmittedRoutes::new(routes::router(state), directory, &options);
-    let user_changes = user_removal::apply_user_changes(users, routes.clone(), calls, local_tier);
-    let user_watcher = control.spawn(user_changes);
-    let limits = (connection_limits, ConnectionTimeouts::default());
-    let server =
-        HttpServer::start(listener, routes, limits, tls.clone(), control).map_err(listen_error)?;
-    Ok(GatewayServer { server, tls, tasks: [upkeep, user_watcher] })
+    let limits = (connections, ConnectionTimeouts::default());
+    let api = HttpServer::start(listener, routes, limits, tls.clone(), control.clone());
+    let mut gateway = GatewayServer { api: api.map_err(listen_error)?, web: None, tls, tasks };
+    if let Some((socket, listener)) = web_socket {
+        if listener.is_tls && gateway.tls.is_none() {
+            gateway.tls = Some(ClientTls::new(&identity)?);
+        }
+        let tls = gateway.tls.as_ref().filter(|_| listener.is_tls).map(ClientTls::with_http2);
+        // Open mode must not let in anyone whom the API would not.
+        let loopback = address.ip().is_loopback() && listener.address.ip().is_loopback();
+        let directory = user_directory(&state.handles, &options, loopback);
+        let (head, write) = (web.client_timeout, web.client_timeout);
+        let limits = (connections, ConnectionTimeouts { head, write, ..Default::default() });
+        let service = EndpointService::new(state, listener, web, directory);
+        let server = HttpServer::start(socket, service, limits, tls, control);
+        gateway.web = Some(server.map_err(|error| ServeError::Listen(listener.address, error))?);
+        tracing::info!(web = %listener.url(), "serving endpoints");
+    }
+    Ok(gateway)
+}
+
+async fn bind_web(
+    address: SocketAddr,
+    options: &GatewayOptions,
+) -> Result<(TcpListener, WebListener), ServeError> {
+    let listen_error = |error| ServeError::Listen(address, error);
+    let socket = TcpListener::bind(address).await.map_err(listen_error)?;
+    let address = socket.local_addr().map_err(listen_error)?;
+    Ok((socket, WebListener { address, is_tls: requires_tls(address, options) }))
+}
+
+fn user_directory(
+    handles: &NodeHandles,
+    options: &GatewayOptions,
+    loopback: bool,
+) -> Arc<UserDirectory> {
+    let consensus = handles.consensus.clone();
+    let directory = UserDirectory::new(consensus.watch_users(), loopback)
+        .with_allowed_hosts(options.allowed_hosts.clone())
+        .with_freshness_check(move || consensus.session_is_live());
+    Arc::new(directory)
 }
 
 /// Checks that clients could authenticate on `address`. `has_admin` is whether the cluster has an
@@ -168,13 +223,18 @@ pub fn check_address(address: SocketAddr, has_admin: bool) -> Result<(), ServeEr
     }
 }
 
-/// Returns the TLS configuration for `address`. TLS is optional only on loopback.
+/// TLS is optional only on loopback.
+fn requires_tls(address: SocketAddr, options: &GatewayOptions) -> bool {
+    options.tls || !address.ip().is_loopback()
+}
+
+/// Returns the TLS configuration for `address`, if it needs one.
 fn tls_for_address(
     address: SocketAddr,
     options: &GatewayOptions,
     identity: &NodeIdentity,
 ) -> Result<Option<ClientTls>, ServeError> {
-    if address.ip().is_loopback() && !options.tls {
+    if !requires_tls(address, options) {
         return Ok(None);
     }
     Ok(Some(ClientTls::new(identity)?))

@@ -49,5 +49,6 @@ fn ready_view(gateway: &GatewayState) -> ReadyView {
         incarnation: handles.incarnation.to_string(),
         ready: handles.scheduler.is_accepting() && handles.catch_up.is_done(&handles.consensus),
         leader: handles.consensus.status().leader.map(|node| node.to_string()),
+        web: gateway.web.map(|listener| listener.url()),
     }
 }

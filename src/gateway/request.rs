@@ -314,7 +314,7 @@ fn parse_idempotency_key(headers: &HeaderMap) -> Result<Option<String>, ApiError
     }
 }
 
-fn parse_trace_context(headers: &HeaderMap) -> (u128, u64) {
+pub(super) fn parse_trace_context(headers: &HeaderMap) -> (u128, u64) {
     let header = headers.get("traceparent").and_then(|value| value.to_str().ok());
     header.and_then(parse_traceparent).unwrap_or_default()
 }

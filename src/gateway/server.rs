@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
 use http::Request;
 use http::header::{CONNECTION, EXPECT, HeaderValue};
 use hyper::body::Incoming;
@@ -26,10 +27,12 @@ use tokio::time::Instant;
 
 use super::body_drain::UnreadBody;
 use super::error::ApiError;
+use super::http2;
 use super::io::WriteDeadline;
 use super::listening;
-use super::middleware::{AdmittedRoutes, MAX_HEAD_BYTES};
+use super::middleware::MAX_HEAD_BYTES;
 use super::rate::RetryScheduler;
+use super::service::{ClientConnection, HttpService};
 use super::threads::HttpThreads;
 use super::tls::{ClientStream, ClientTls, TlsAcceptOutcome};
 use super::user_limits::ConnectionUser;
@@ -94,9 +97,9 @@ enum ServerPhase {
 
 impl HttpServer {
     /// Starts accepting connections on `listener`.
-    pub fn start(
+    pub fn start<S: HttpService>(
         listener: TcpListener,
-        routes: Arc<AdmittedRoutes>,
+        routes: Arc<S>,
         (limits, timeouts): (ConnectionLimits, ConnectionTimeouts),
         tls: Option<ClientTls>,
         control: Handle,
@@ -149,8 +152,8 @@ pub struct ConnectionLimits {
 /// immediately, so that clients that never close cannot use up the connection limit.
 const CLOSING_LIMIT_DIVISOR: usize = 16;
 
-struct ConnectionAcceptor {
-    shared: ServerShared,
+struct ConnectionAcceptor<S> {
+    shared: ServerShared<S>,
     limits: ConnectionLimits,
     tls: Option<ClientTls>,
     addresses: AddressCounts,
@@ -166,12 +169,22 @@ struct OpenConnections {
 }
 
 /// State shared by all connections.
-#[derive(Clone)]
-struct ServerShared {
-    routes: Arc<AdmittedRoutes>,
+struct ServerShared<S> {
+    routes: Arc<S>,
     timeouts: ConnectionTimeouts,
     closing_permits: Arc<Semaphore>,
     phases: watch::Receiver<ServerPhase>,
+}
+
+impl<S> Clone for ServerShared<S> {
+    fn clone(&self) -> Self {
+        Self {
+            routes: self.routes.clone(),
+            timeouts: self.timeouts,
+            closing_permits: self.closing_permits.clone(),
+            phases: self.phases.clone(),
+        }
+    }
 }
 
 /// The number of open connections per client address.
@@ -208,7 +221,7 @@ impl Drop for AddressPermit {
     }
 }
 
-impl ConnectionAcceptor {
+impl<S: HttpService> ConnectionAcceptor<S> {
     async fn run(self, listener: TcpListener) {
         let mut phases = self.shared.phases.clone();
         let mut open = OpenConnections::default();
@@ -251,14 +264,14 @@ impl ConnectionAcceptor {
         };
         match self.admit(peer.ip(), open.serving.len()) {
             Ok(permit) => {
-                let serve = |stream| self.connection_task(stream, permit);
+                let serve = |stream| self.connection_task(stream, peer, permit);
                 match self.threads.serve(stream, &mut open.serving, serve) {
-                    Ok(()) => self.shared.routes.metrics.connections.increment(1.0),
+                    Ok(()) => self.shared.routes.metrics().connections.increment(1.0),
                     Err(error) => tracing::warn!(%error, "failed to serve an HTTP connection"),
                 }
             }
             Err(rejection) => {
-                self.shared.routes.metrics.rejected_connections.increment(1);
+                self.shared.routes.metrics().rejected_connections.increment(1);
                 // The rejection is sent in plain text, so a TLS connection is closed without one.
                 if open.rejecting.len() < MAX_PENDING_REJECTIONS && self.tls.is_none() {
                     let shared = self.shared.clone();
@@ -294,8 +307,9 @@ impl ConnectionAcceptor {
     fn connection_task(
         &self,
         stream: TcpStream,
+        peer: SocketAddr,
         permit: AddressPermit,
-    ) -> impl Future<Output = ()> + Send + use<> {
+    ) -> impl Future<Output = ()> + Send + use<S> {
         let (shared, tls) = (self.shared.clone(), self.tls.clone());
         async move {
             let _permit = permit;
@@ -304,10 +318,13 @@ impl ConnectionAcceptor {
             if stream.set_nodelay(true).is_err() {
                 return;
             }
+            let client = Arc::new(ClientConnection { peer, user: ConnectionUser::default() });
             match tls {
-                None => shared.serve(ClientStream::Plain(stream)).await,
+                None => shared.serve(ClientStream::Plain(stream), client).await,
                 Some(tls) => match tls.accept(stream).await {
-                    TlsAcceptOutcome::Tls(stream) => shared.serve(ClientStream::Tls(stream)).await,
+                    TlsAcceptOutcome::Tls(stream) => {
+                        shared.serve(ClientStream::Tls(stream), client).await
+                    }
                     TlsAcceptOutcome::Plain(stream) => {
                         let stream = ClientStream::Plain(stream);
                         shared.respond_and_close(stream, https_required()).await;
@@ -319,20 +336,22 @@ impl ConnectionAcceptor {
     }
 }
 
-impl ServerShared {
+impl<S: HttpService> ServerShared<S> {
     fn record_disconnect(&self) {
-        self.routes.metrics.connections.decrement(1.0);
+        self.routes.metrics().connections.decrement(1.0);
     }
 
     /// Serves a connection until it closes.
-    async fn serve(mut self, stream: ClientStream) {
-        let user = Arc::new(ConnectionUser::default());
+    async fn serve(mut self, stream: ClientStream, client: Arc<ClientConnection>) {
+        if stream.is_http2() {
+            return self.serve_http2(stream, client).await;
+        }
         let request_seen = Arc::new(AtomicBool::new(false));
         let (had_request, shared) = (request_seen.clone(), self.clone());
         let service = service_fn(move |request: Request<Incoming>| {
             request_seen.store(true, Ordering::Relaxed);
-            let (shared, user) = (shared.clone(), user.clone());
-            Box::pin(async move { Ok::<_, Infallible>(shared.respond(&user, request).await) })
+            let (shared, client) = (shared.clone(), client.clone());
+            Box::pin(async move { Ok::<_, Infallible>(shared.respond(&client, request).await) })
         });
         let io = TokioIo::new(WriteDeadline::new(stream, self.timeouts.write));
         let mut connection = http1::Builder::new()
@@ -369,9 +388,24 @@ impl ServerShared {
         }
     }
 
+    fn serve_http2(
+        self,
+        stream: ClientStream,
+        client: Arc<ClientConnection>,
+    ) -> BoxFuture<'static, ()> {
+        let (mut phases, timeouts) = (self.phases.clone(), self.timeouts);
+        let shutdown = async move { wait_for_phase(&mut phases, ServerPhase::Closing).await };
+        let respond = move |request: Request<Incoming>| {
+            let (shared, client) = (self.clone(), client.clone());
+            async move { shared.respond(&client, request).await }
+        };
+        let io = WriteDeadline::new(stream, timeouts.write);
+        http2::serve(io, respond, Box::pin(shutdown), timeouts.head)
+    }
+
     /// Handles a request. The response closes the connection if the server is shutting down, or if
     /// the unread part of the body cannot be drained.
-    async fn respond(mut self, user: &ConnectionUser, request: Request<Incoming>) -> Response {
+    async fn respond(mut self, client: &ClientConnection, request: Request<Incoming>) -> Response {
         let is_read = request.method().is_safe();
         // Do not send `100 Continue` only to discard the body.
         let expects_continue = request.headers().contains_key(EXPECT);
@@ -380,7 +414,7 @@ impl ServerShared {
         let request = Request::from_parts(head, body);
         let mut response = tokio::select! {
             biased;
-            response = self.routes.clone().handle(user, request) => response,
+            response = self.routes.clone().respond(client, request) => response,
             () = wait_for_phase(&mut self.phases, ServerPhase::Aborting) => {
                 aborted_at_shutdown(is_read).into_response()
             }

@@ -9,6 +9,7 @@ use crate::config::GatewayOptions;
 use crate::gateway::access::UserDirectory;
 use crate::gateway::body;
 use crate::gateway::body::BodyBudget;
+use crate::gateway::middleware::AdmittedRoutes;
 
 /// Short enough for a test to wait out, long enough not to strike a loaded machine by chance.
 const SHORT: Duration = Duration::from_millis(300);

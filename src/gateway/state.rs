@@ -1,6 +1,7 @@
 //! The state shared by all handlers, and helpers that build responses.
 
 use std::io::Write;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -33,6 +34,22 @@ pub struct GatewayState {
     /// Memory for request bodies.
     pub budget: BodyBudget,
     pub directory: Arc<UserDirectory>,
+    /// Where this node serves endpoints, if it does.
+    pub web: Option<WebListener>,
+}
+
+/// The listener for endpoints.
+#[derive(Debug, Clone, Copy)]
+pub struct WebListener {
+    /// The bound address.
+    pub address: SocketAddr,
+    pub is_tls: bool,
+}
+
+impl WebListener {
+    pub fn url(&self) -> String {
+        format!("{}://{}", if self.is_tls { "https" } else { "http" }, self.address)
+    }
 }
 
 impl GatewayState {
@@ -41,9 +58,10 @@ impl GatewayState {
         options: GatewayOptions,
         recorder: PrometheusHandle,
         directory: Arc<UserDirectory>,
+        web: Option<WebListener>,
     ) -> Arc<Self> {
         let budget = BodyBudget::new(options.bodies_bytes);
-        Arc::new(Self { handles, options, recorder, budget, directory })
+        Arc::new(Self { handles, options, recorder, budget, directory, web })
     }
 
     /// Waits until every live node has applied the log up to `index`. `change` describes that entry

@@ -27,6 +27,7 @@ const MAX_CONCURRENT_HANDSHAKES: usize = 64;
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection.
 const HANDSHAKE_RECORD: u8 = 0x16;
+const ALPN_HTTP2: &[u8] = b"h2";
 
 #[derive(Debug, thiserror::Error)]
 #[error("the node's certificate cannot be used for HTTPS: {0}; create a new one with `faasm cert`")]
@@ -82,6 +83,15 @@ impl ClientTls {
         Ok(Self { acceptor, certificate, handshakes })
     }
 
+    /// Returns an acceptor that also offers HTTP/2, and shares this one's certificate.
+    pub fn with_http2(&self) -> Self {
+        let mut config = ServerConfig::clone(self.acceptor.config());
+        config.alpn_protocols.insert(0, ALPN_HTTP2.to_vec());
+        let handshakes = Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES));
+        let acceptor = TlsAcceptor::from(Arc::new(config));
+        Self { acceptor, certificate: self.certificate.clone(), handshakes }
+    }
+
     /// Replaces the certificate for future handshakes. Open connections are unaffected.
     pub fn set_identity(&self, identity: &NodeIdentity) -> Result<(), UnusableIdentity> {
         self.certificate.0.store(Arc::new(load_certified_key(identity)?));
@@ -128,6 +138,13 @@ fn unusable(error: impl fmt::Display) -> UnusableIdentity {
 pub enum ClientStream {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
+}
+
+impl ClientStream {
+    /// Whether the client has chosen HTTP/2 in the TLS handshake.
+    pub fn is_http2(&self) -> bool {
+        matches!(self, Self::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(ALPN_HTTP2))
+    }
 }
 
 macro_rules! either {

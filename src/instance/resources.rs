@@ -20,8 +20,8 @@ use super::views::ValueViews;
 pub struct CallResources {
     /// The unread part of stdin, which starts as the call's input.
     pub stdin: Bytes,
-    /// Bytes that a rank has received from the job's stdin since it started; `None` if no more can
-    /// arrive.
+    /// Bytes received after the input, from a job's stdin or an HTTP request's body; `None` if no
+    /// more can arrive.
     pub stdin_received: Option<u64>,
     /// The last output written.
     pub output: Bytes,

@@ -99,8 +99,9 @@ impl InstanceState {
             limits.log = limits.log.max(FunctionLimits::MIN_RANK_STREAM);
         }
         let (mpi, local_ranks) = task.rank.take().map(AttachedRank::split).unzip();
+        let has_more_body = task.host.endpoint().is_some_and(|it| it.request().has_more_body);
         let resources = CallResources {
-            stdin_received: mpi.is_some().then_some(0),
+            stdin_received: (mpi.is_some() || has_more_body).then_some(0),
             stdin: call.input.clone(),
             output: Bytes::new(),
             log: GuestLog::new(task.control.clone(), retained, limits.log),

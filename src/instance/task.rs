@@ -19,6 +19,7 @@ use crate::files::{FileTrees, TreeMount};
 use crate::id::{CallId, FunctionKey};
 use crate::state::access::StateProvider;
 use crate::wire::calls::{CallEntry, CallTimes};
+use crate::wire::endpoint::EndpointRequest;
 use crate::wire::function::FunctionEntry;
 
 /// What a call runs. It is created once per node and shared by everything that handles the call.
@@ -121,9 +122,14 @@ pub trait CallHost: Send + Sync {
     fn on_started(&self);
     /// Receives log text as the call writes it.
     fn on_log_write(&self, _text: &[u8]) {}
-    /// Waits for the job's stdin from a byte offset onwards. Returns no bytes at end of file.
+    /// Waits for the job's stdin or the HTTP request's body, from a byte offset after the input.
+    /// Returns no bytes at end of file.
     fn read_stdin(&self, _offset: u64) -> BoxFuture<'_, Bytes> {
         Box::pin(std::future::ready(Bytes::new()))
+    }
+    /// The request and the response, if the call serves HTTP.
+    fn endpoint(&self) -> Option<&dyn EndpointStreams> {
+        None
     }
     /// The cluster's network policy for this user.
     fn network_policy(&self) -> NetworkPolicy {
@@ -139,6 +145,20 @@ pub trait CallHost: Send + Sync {
     }
     /// Reports an MPI rank's progress.
     fn on_rank_event(&self, _event: RankEvent) {}
+}
+
+/// The HTTP request that a call serves, and the CGI response that is its stdout.
+pub trait EndpointStreams: Send + Sync {
+    fn request(&self) -> &EndpointRequest;
+    /// Whether anything was written to the response.
+    fn has_written(&self) -> bool;
+    /// Writes as many bytes as the response has capacity for, which may be none. Fails if they are
+    /// not a valid response.
+    fn try_write(&self, bytes: &[u8]) -> Result<usize, CallError>;
+    /// Waits until the response has capacity.
+    fn writable(&self) -> BoxFuture<'_, ()>;
+    /// Completes the response while the call continues.
+    fn close(&self);
 }
 
 /// Why a call is terminated before it completes.

@@ -100,7 +100,7 @@ impl SpanLog {
             exporter.offer(&span);
         }
         let bytes = span.bytes();
-        let kind = usize::from(!matches!(span.role, SpanRole::Plain));
+        let kind = usize::from(matches!(span.role, SpanRole::Job(_) | SpanRole::Rank(_)));
         let mut queues = self.queues.lock();
         queues.counts.all += 1;
         queues.counts.failed += u64::from(!matches!(span.result, Some(Ok(0))));

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::errno::CallError;
 use crate::id::{Attempt, CallId, FunctionKey, NodeId};
 use crate::wire::calls::{CallEntry, CallTimes};
+use crate::wire::endpoint::HttpSummary;
 use crate::wire::jobs::SentTraffic;
 use crate::wire::monitor::{SpanQuery, SpanRow, TrafficMatrix};
 use crate::wire::mpi::RankAssignment;
@@ -53,6 +54,8 @@ pub enum SpanRole {
     Job(u32),
     /// A rank of an MPI job.
     Rank(Box<RankSpan>),
+    /// A call that serves an HTTP request, with the status that the function wrote.
+    Endpoint(Box<HttpSummary>),
 }
 
 #[derive(Debug, Clone)]
@@ -103,6 +106,13 @@ impl CallSpan {
         }
     }
 
+    pub(super) fn http(&self) -> Option<&HttpSummary> {
+        match &self.role {
+            SpanRole::Endpoint(http) => Some(http),
+            _ => None,
+        }
+    }
+
     pub(super) fn job_ranks(&self) -> Option<u32> {
         match self.role {
             SpanRole::Job(ranks) => Some(ranks),
@@ -114,7 +124,8 @@ impl CallSpan {
     pub(super) fn bytes(&self) -> usize {
         let error = self.result.as_ref().and_then(|result| result.as_ref().err());
         let rank = self.rank().map(|rank| size_of::<RankSpan>() + size_of_val(&rank.sent[..]));
-        size_of::<Self>() + error.map_or(0, |error| error.detail.len()) + rank.unwrap_or(0)
+        let role = rank.or_else(|| self.http().map(HttpSummary::bytes));
+        size_of::<Self>() + error.map_or(0, |error| error.detail.len()) + role.unwrap_or(0)
     }
 
     /// Converts the span to its wire format.

@@ -140,6 +140,7 @@ impl Node {
             address: http,
             handles: handles.clone(),
             options: config.options.gateway.clone(),
+            web: config.options.web.clone(),
             identity: gateway_identity,
         })
         .await?;
@@ -171,6 +172,11 @@ impl Node {
     /// The address of the HTTP API.
     pub fn http(&self) -> SocketAddr {
         self.gateway.local_addr()
+    }
+
+    /// The address at which the node serves endpoints, if it does.
+    pub fn web(&self) -> Option<SocketAddr> {
+        self.gateway.web_addr()
     }
 
     /// Waits until the node must stop, because it was removed or a component failed permanently. By

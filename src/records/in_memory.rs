@@ -95,7 +95,11 @@ impl InMemoryRecords {
     }
 
     fn send(&self, node: NodeId, stored: &StoredRecord) {
-        let message = CallMessage::StoreRecord(Box::new(stored.record.clone()));
+        let mut record = Box::new(stored.record.clone());
+        let message = match record.http.take() {
+            Some(http) => CallMessage::StoreEndpointRecord(record, http),
+            None => CallMessage::StoreRecord(record),
+        };
         if let Err(error) = self.node.net.send(node, &message, stored.body()) {
             tracing::debug!(%error, "failed to replicate a call record");
         }

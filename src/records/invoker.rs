@@ -19,6 +19,7 @@ use super::request::{FinishedCall, InvokeRequest};
 use super::root::{RootCall, RunningRoot};
 use crate::calls::completion::CallOutcome;
 use crate::calls::ports::no_session_error;
+use crate::calls::role::CallRole;
 use crate::calls::spec::CallSpec;
 use crate::clock;
 use crate::errno::{CallError, Errno};
@@ -41,10 +42,10 @@ pub struct Invoker {
 
 /// A non-durable call whose client is waiting. If this is dropped before the call completes, a
 /// background task publishes its record.
-struct AwaitedRoot {
-    running: Arc<RunningRoot>,
+pub(super) struct AwaitedRoot {
+    pub running: Arc<RunningRoot>,
     /// Whether a drop means that the client has disconnected, which cancels the call.
-    cancel_on_drop: bool,
+    pub cancel_on_drop: bool,
 }
 
 impl Drop for AwaitedRoot {
@@ -73,14 +74,14 @@ impl Invoker {
         if request.idempotency.is_some() {
             return Box::pin(self.invoke_keyed(request)).await;
         }
-        let awaited = self.start_non_durable(request).await?;
+        let awaited = self.start_non_durable(request, CallRole::Plain).await?;
         let outcome = awaited.running.wait_and_publish().await;
         self.fetch_result(&awaited.running.root.spec, &outcome).await
     }
 
     /// Creates a non-durable call whose log is streamed while it runs.
     pub async fn stream(&self, request: InvokeRequest) -> Result<StreamedCall, CallError> {
-        let mut awaited = self.start_non_durable(request).await?;
+        let mut awaited = self.start_non_durable(request, CallRole::Plain).await?;
         awaited.cancel_on_drop = false;
         let root = awaited.running.root.clone();
         self.records.in_memory.publish(root.record(&self.records.calls).into());
@@ -128,10 +129,18 @@ impl Invoker {
         Err(CallError::new(code, detail))
     }
 
-    async fn start_non_durable(&self, request: InvokeRequest) -> Result<AwaitedRoot, CallError> {
+    /// `role` applies unless the request is for a job.
+    pub(super) async fn start_non_durable(
+        &self,
+        request: InvokeRequest,
+        role: CallRole,
+    ) -> Result<AwaitedRoot, CallError> {
         let calls = &self.records.calls;
         let _admission = calls.accounts.begin_admission()?;
-        let spec = request.into_spec(&self.records, None, 0)?;
+        let mut spec = request.into_spec(&self.records, None, 0)?;
+        if spec.role.job().is_none() {
+            spec.role = role;
+        }
         let permit = calls.accounts.acquire_permit(&spec)?;
         let row = self.new_row(&spec)?;
         let mut running =

@@ -1,17 +1,53 @@
 //! Lists calls across all nodes. A listing is either complete or fails.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::Records;
 use super::call_store::{LIST_TIMEOUT, incomplete_listing};
-use crate::clock;
 use crate::errno::CallError;
 use crate::id::{CallId, Name};
 use crate::wire::calls::{CallPhase, CallReply, CallRequest, CallSummary};
+use crate::wire::endpoint::HttpSummary;
 use crate::wire::records::{CallRow, ListRows, MAX_ROWS};
+use crate::{clock, wire};
 
 /// The pause before a listing is repeated because a node did not respond.
 const LIST_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// A page of root calls.
+#[derive(Debug)]
+pub struct RootListing {
+    pub rows: Vec<CallRow>,
+    /// The requests of the calls that serve HTTP.
+    pub http: BTreeMap<CallId, HttpSummary>,
+}
+
+impl RootListing {
+    /// The response to [`CallRequest::ListRecords`].
+    pub fn into_reply(self) -> (CallReply, Bytes) {
+        let http: Vec<(CallId, HttpSummary)> = self.http.into_iter().collect();
+        let body = if http.is_empty() { Vec::new() } else { wire::encode(&http).to_vec() };
+        (CallReply::Rows(self.rows), body.into())
+    }
+
+    /// Adds the requests in the body of another node's response.
+    fn add_http(&mut self, body: &[u8]) -> Result<(), CallError> {
+        if body.is_empty() {
+            return Ok(());
+        }
+        let found = wire::decode::<Vec<(CallId, HttpSummary)>>("call listing", body);
+        for (call, http) in found.map_err(|error| incomplete_listing(error.to_string()))? {
+            // An interim record may lack the status.
+            if self.http.get(&call).is_none_or(|known| known.status.is_none()) {
+                self.http.insert(call, http);
+            }
+        }
+        Ok(())
+    }
+}
 
 impl Records {
     /// Returns the first `limit` queued or running calls after a position, of one user or of all.
@@ -30,7 +66,7 @@ impl Records {
             let page_size = (limit - all.len()).min(MAX_ROWS as usize);
             let mut calls = self.local_summaries(user, after, page_size);
             let request = CallRequest::List(page_size as u32, user.map(str::to_owned), after);
-            for reply in self.request_from_every_node(&request).await? {
+            for (reply, _) in self.request_from_every_node(&request).await? {
                 if let CallReply::Calls(remote) = reply {
                     let is_own = |call: &CallSummary| user.is_none_or(|it| it == call.user);
                     calls.extend(remote.into_iter().filter(is_own));
@@ -80,25 +116,27 @@ impl Records {
     }
 
     /// Lists running and completed root calls, newest first.
-    pub async fn list_roots(&self, list: ListRows) -> Result<Vec<CallRow>, CallError> {
+    pub async fn list_roots(&self, list: ListRows) -> Result<RootListing, CallError> {
         let request = CallRequest::ListRecords(list.clone());
         let from_peers = self.request_from_every_node(&request);
-        let (mut rows, others) = futures_util::try_join!(self.rows.list(list.clone()), from_peers)?;
-        rows.extend(self.local_roots(&list));
-        for reply in others {
+        let (durable, others) = futures_util::try_join!(self.rows.list(list.clone()), from_peers)?;
+        let mut listing = self.local_roots(&list);
+        listing.rows.extend(durable);
+        for (reply, body) in others {
             if let CallReply::Rows(remote) = reply {
-                rows.extend(remote.into_iter().filter(|row| list.matches(row)));
+                listing.rows.extend(remote.into_iter().filter(|row| list.matches(row)));
+                listing.add_http(&body)?;
             }
         }
-        list.sort_and_truncate(&mut rows);
-        Ok(rows)
+        list.sort_and_truncate(&mut listing.rows);
+        Ok(listing)
     }
 
     /// The replies of all other nodes that have a session. A node without one runs no calls.
     async fn request_from_every_node(
         &self,
         request: &CallRequest,
-    ) -> Result<Vec<CallReply>, CallError> {
+    ) -> Result<Vec<(CallReply, Bytes)>, CallError> {
         let node = &self.calls.node;
         let deadline = clock::now() + LIST_TIMEOUT;
         loop {
@@ -110,7 +148,9 @@ impl Records {
                     "this node has no session with a majority of the cluster".to_owned()
                 }
                 Some(unresponsive) => format!("node {unresponsive} is not responding"),
-                None => return Ok(replies.into_iter().map(|(_, reply, _)| reply).collect()),
+                None => {
+                    return Ok(replies.into_iter().map(|(_, reply, body)| (reply, body)).collect());
+                }
             };
             if clock::now() + LIST_RETRY_DELAY >= deadline {
                 return Err(incomplete_listing(reason));
@@ -120,7 +160,7 @@ impl Records {
     }
 
     /// Lists the non-durable calls that this node coordinates or has records of.
-    pub fn local_roots(&self, list: &ListRows) -> Vec<CallRow> {
+    pub fn local_roots(&self, list: &ListRows) -> RootListing {
         let is_older =
             |row: &CallRow| list.after.is_none_or(|at| (row.requested_us, row.call) < at);
         let is_match = |row: &CallRow| row.fencing_token == 0 && list.matches(row) && is_older(row);
@@ -128,6 +168,11 @@ impl Records {
         let mut rows: Vec<_> = running.map(|root| root.row.clone()).collect();
         rows.extend(self.in_memory.list(list));
         list.sort_and_truncate(&mut rows);
-        rows
+        let http_of = |call| match self.root(call) {
+            Some(root) => root.http(),
+            None => self.in_memory.get(call)?.record.http.map(|http| *http),
+        };
+        let http = rows.iter().filter_map(|row| Some((row.call, http_of(row.call)?))).collect();
+        RootListing { rows, http }
     }
 }

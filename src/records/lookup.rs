@@ -268,6 +268,9 @@ impl Records {
 fn parse_record_reply(reply: CallReply, body: Bytes) -> Option<StoredRecord> {
     match reply {
         CallReply::Record(record) => StoredRecord::from_wire(*record, body),
+        CallReply::EndpointRecord(record, http) => {
+            StoredRecord::from_wire(CallRecord { http: Some(http), ..*record }, body)
+        }
         _ => None,
     }
 }

@@ -27,6 +27,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `request`, `invoker`, `call_ids` | [`Invoker`] creates root calls for clients |
+//! | `endpoint` | Root calls that serve an HTTP request |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `cron` | Calls that have lost their coordinator, or are due |
 //! | `removed_users` | Deletion of a removed user's calls |
@@ -41,6 +42,7 @@ mod call_store;
 mod cron;
 mod durable;
 mod encoding;
+mod endpoint;
 pub mod follow;
 mod in_memory;
 mod invoker;
@@ -61,8 +63,10 @@ use dashmap::DashMap;
 
 pub use adoption::Adopter;
 pub use call_store::{CallStore, CallStoreError};
+pub use endpoint::EndpointCall;
 pub use in_memory::InMemoryRecords;
 pub use invoker::Invoker;
+pub use listing::RootListing;
 pub use request::{FinishedCall, InvokeRequest};
 pub use stored::StoredRecord;
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::SetOnce;
 
 use super::Records;
@@ -11,10 +12,12 @@ use super::stored::StoredRecord;
 use crate::calls::Calls;
 use crate::calls::accounts::CallPermit;
 use crate::calls::completion::{CallOutcome, PendingCall};
+use crate::calls::role::CallRole;
 use crate::calls::spec::CallSpec;
 use crate::errno::{CallError, Errno};
 use crate::id::Attempt;
-use crate::wire::calls::{CallPhase, CallRecord};
+use crate::wire::calls::{CallPhase, CallRecord, PayloadRef};
+use crate::wire::endpoint::HttpSummary;
 use crate::wire::records::CallRow;
 
 /// A non-durable call that runs longer than this publishes an interim record, so that other nodes
@@ -88,11 +91,18 @@ impl RootCall {
         super::stored::with_outcome(self.base_record(calls), outcome)
     }
 
+    /// The HTTP request that the call serves, if any.
+    pub fn http(&self) -> Option<HttpSummary> {
+        let CallRole::Endpoint(request, Some(exchange)) = &self.spec.role else { return None };
+        Some(request.summary(exchange.status()))
+    }
+
     fn base_record(&self, calls: &Calls) -> CallRecord {
         CallRecord {
             coordinator_incarnation: calls.node.incarnation,
             trace: self.spec.tree.trace,
             job: self.spec.role.job().map(|job| job.record()),
+            http: self.http().map(Box::new),
             ..StoredRecord::from_row(&self.row).record
         }
     }
@@ -140,7 +150,12 @@ impl RunningRoot {
             }
             delay = (calls.node.options.record_age / 3).max(INTERIM_RECORD_DELAY);
         };
-        let payloads = calls.payloads.to_wire(&self.root.spec, &outcome);
+        let mut payloads = calls.payloads.to_wire(&self.root.spec, &outcome);
+        if let CallRole::Endpoint(_, Some(exchange)) = &self.root.spec.role {
+            // The output is the end of the response, which only the client gets.
+            exchange.finish(&outcome);
+            payloads[0] = (PayloadRef::Inline(0), Bytes::new());
+        }
         in_memory.publish(StoredRecord::new(self.root.final_record(calls, &outcome), payloads));
         self.settle(Some(outcome.clone()));
         outcome

@@ -49,14 +49,15 @@ impl StoredRecord {
 
     /// The variable part of its size in memory. Strings count too, because peers control them.
     pub(super) fn heap_size(&self) -> usize {
-        let CallRecord { user, name, result, work, .. } = &self.record;
+        let CallRecord { user, name, result, work, http, .. } = &self.record;
         let detail = match result {
             Some(Err(error)) => error.detail.len(),
             _ => 0,
         };
         let work: usize =
             work.iter().map(|row| size_of::<FunctionWork>() + row.function.len()).sum();
-        self.output.len() + self.log.len() + user.len() + name.len() + detail + work
+        let http = http.as_ref().map_or(0, |http| http.bytes());
+        self.output.len() + self.log.len() + user.len() + name.len() + detail + work + http
     }
 
     /// The body of a message that carries this record.
@@ -204,5 +205,6 @@ fn empty_record(call: CallId, user: &str, name: &str, coordinator: NodeId) -> Ca
         work: Vec::new(),
         trace: 0,
         job: None,
+        http: None,
     }
 }

@@ -26,6 +26,7 @@ fn stored(call: u128, phase: CallPhase, output: &'static [u8]) -> StoredRecord {
         work: Vec::new(),
         trace: 0,
         job: None,
+        http: None,
     };
     StoredRecord { record, output: Bytes::from_static(output), log: Bytes::new() }
 }

@@ -6,6 +6,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::errno::CallError;
 use crate::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
+use crate::wire::endpoint::{EndpointMessage, EndpointRequest, HttpSummary};
 use crate::wire::function::FunctionLimits;
 use crate::wire::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
 use crate::wire::load::NodeLoad;
@@ -199,6 +200,13 @@ pub enum CallMessage {
     WaitsForLock(CallId),
     /// A message about this job.
     Job(CallId, JobMessage),
+    /// Like [`Self::Start`], for a call that serves an HTTP request. The boxes keep the layout of
+    /// the other messages, so that older nodes can read those.
+    StartEndpoint(Box<StartCall>, Box<EndpointRequest>),
+    /// A message about the request or response body of this attempt.
+    Endpoint(CallId, Attempt, EndpointMessage),
+    /// Like [`Self::StoreRecord`], with [`CallRecord::http`].
+    StoreEndpointRecord(Box<CallRecord>, Box<HttpSummary>),
 }
 
 /// The status of a root call.
@@ -243,6 +251,10 @@ pub struct CallRecord {
     pub trace: u128,
     /// The ranks, if it is an MPI job.
     pub job: Option<JobRecord>,
+    /// Set if the call serves an HTTP request. It is sent separately, because records on disk do
+    /// not have this field.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub http: Option<Box<HttpSummary>>,
 }
 
 /// A request about calls. The response is a [`CallReply`].
@@ -318,7 +330,8 @@ pub enum CallReply {
     Record(Box<CallRecord>),
     /// The response to [`CallRequest::List`].
     Calls(Vec<CallSummary>),
-    /// The response to [`CallRequest::ListRecords`].
+    /// The response to [`CallRequest::ListRecords`]. Unless the body is empty, it is an archive of
+    /// the id and the [`HttpSummary`] of each call that has one.
     Rows(Vec<CallRow>),
     /// The request has not completed yet and should be repeated.
     Pending,
@@ -330,6 +343,8 @@ pub enum CallReply {
     AcceptedUpTo(u64),
     /// The response to [`CallRequest::Completed`].
     Completed(Vec<CallId>),
+    /// Like [`Self::Record`], with [`CallRecord::http`].
+    EndpointRecord(Box<CallRecord>, Box<HttpSummary>),
 }
 
 /// A line of `faasm ps`.
@@ -346,7 +361,8 @@ pub struct CallSummary {
     pub phase: CallPhase,
     /// When it entered that phase, in microseconds since 1970.
     pub since_us: u64,
-    /// What a job is waiting for, or where its ranks run. It is empty for other calls.
+    /// What a job is waiting for or where its ranks run, or the method and path of an HTTP request.
+    /// It is empty for other calls.
     pub note: String,
     /// Its traffic, if it is a rank.
     pub rank: Option<RankSummary>,

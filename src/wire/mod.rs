@@ -13,6 +13,7 @@ pub mod bundle;
 pub mod calls;
 pub mod consensus;
 pub mod domain;
+pub mod endpoint;
 pub mod function;
 pub mod hello;
 pub mod jobs;

@@ -185,6 +185,7 @@ pub fn record() -> CallRecord {
         work,
         trace: 7,
         job: Some(job()),
+        http: None,
     }
 }
 

@@ -37,7 +37,7 @@ async fn listed(node: &SimCallNode) -> Vec<String> {
 async fn fired(node: &SimCallNode) -> Vec<u64> {
     let (user, name, phases) = Default::default();
     let list = ListRows { user, name, phases, schedules: false, after: None, limit: 1_000 };
-    let rows = node.service.records.list_roots(list).await.expect("they are listed");
+    let rows = node.service.records.list_roots(list).await.expect("they are listed").rows;
     rows.iter().rev().map(|row| row.requested_us / 1_000_000).collect()
 }
 

@@ -280,7 +280,7 @@ impl CallTree {
     fn on_rejected(&mut self, node: NodeId, id: AttemptId, error: CallError) {
         let Some(originated) = self.sent_to(node, id) else { return };
         // The ranks of a job are placed together, so a single rank is never placed again.
-        if originated.cancelled.is_some() || originated.spec.role.is_rank() {
+        if originated.cancelled.is_some() || !originated.spec.role.allows_retry() {
             let error = originated.cancelled.map_or(error, TerminationReason::error);
             return self.complete_unstarted(id, error);
         }
@@ -317,7 +317,7 @@ impl CallTree {
         debug_assert!(is_current, "only the current attempt can be lost");
         originated.origin.rejection = None;
         let is_last = originated.attempt.tries() >= originated.spec.entry.options.retries;
-        if is_last || originated.cancelled.is_some() || originated.spec.role.is_rank() {
+        if is_last || originated.cancelled.is_some() || !originated.spec.role.allows_retry() {
             return self.complete(call, outcome);
         }
         originated.attempt.0 += 1;

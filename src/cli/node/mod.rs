@@ -6,6 +6,7 @@ pub mod embedded;
 mod join;
 pub mod listen;
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -70,6 +71,9 @@ pub struct NodeArgs {
     replace: Option<NodeId>,
     #[command(flatten)]
     listen: listen::ListenAddresses,
+    /// Serve HTTP endpoints at this address; port 0 picks a free port [default: none].
+    #[arg(long, value_name = "IP:PORT")]
+    web: Option<SocketAddr>,
     /// Log format.
     #[arg(long, value_name = "FORMAT", ignore_case = true, default_value_t)]
     log: LogFormat,
@@ -134,6 +138,7 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
         Some(file) => NodeOptions::load(file).map_err(CliError::usage)?,
     };
     options.monitor.otlp = args.otlp.clone().or(options.monitor.otlp);
+    options.web.address = args.web.or(options.web.address);
     Ok(NodeConfig { cluster, node, data_dir, options })
 }
 
@@ -293,6 +298,7 @@ mod tests {
     fn args(config: &Path, id: u64) -> NodeArgs {
         NodeArgs {
             otlp: None,
+            web: None,
             config: Some(config.to_owned()),
             id: Some(NodeId(id)),
             bootstrap: false,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use wasmtime::{Extern, Linker, Ref};
 
-use super::wasi::stdout;
+use super::wasi::{endpoint, stdout};
 use super::{guest, imports};
 use crate::errno::{CallError, Errno};
 use crate::id::MAX_NAME_LEN;
@@ -20,7 +20,7 @@ type CallCode = wasmtime::Result<i32>;
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     imports!(linker, "faasm", |caller| {
-        sync "input_size"() -> i32 => Ok(saturating_i32(caller.data().call.input.len()));
+        async "input_size"() -> i32 => input_size(&mut caller).await;
         async "input_read"(at: u32, len: u32) -> i32 => input_read(&mut caller, at, len).await;
         async "output_write"(at: u32, len: u32) -> i32 =>
             return_code(output_write(&mut caller, at, len).await);
@@ -72,19 +72,27 @@ fn error_read(mut caller: Guest<'_>, call: u32, ptr: u32, len: u32) -> CallCode 
     Ok(saturating_i32(count))
 }
 
+pub async fn input_size(caller: &mut Guest<'_>) -> CallCode {
+    Ok(saturating_i32(endpoint::whole_input(caller).await?.len()))
+}
+
 /// Copies up to `len` bytes of the input to the guest, and returns the number copied.
 pub async fn input_read(caller: &mut Guest<'_>, ptr: u32, len: u32) -> CallCode {
-    let input = caller.data().call.input.clone();
+    let input = endpoint::whole_input(caller).await?;
     copy_out(caller, &input, ptr, len).await
 }
 
-/// Replaces the call's output. The call fails if the output exceeds the function's limit.
+/// Replaces the call's output. The call fails if the output exceeds the function's limit. In a call
+/// that serves HTTP, it appends to the response instead.
 pub async fn output_write(
     caller: &mut Guest<'_>,
     ptr: u32,
     len: u32,
 ) -> wasmtime::Result<Result<i32, Errno>> {
     guest::check(caller, ptr, len)?;
+    if caller.data().host.endpoint().is_some() {
+        return Box::pin(endpoint::write_output(caller, ptr, len)).await.map(|()| Ok(0));
+    }
     let state = caller.data_mut();
     if u64::from(len) > state.limits.output {
         let detail = format!(

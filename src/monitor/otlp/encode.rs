@@ -83,6 +83,11 @@ fn attributes(span: &CallSpan) -> Attributes {
         Err(error) => ("error.type", text(error.code)),
     }));
     all.extend(span.job_ranks().map(|ranks| ("faasm.mpi.ranks", Number(ranks.into()))));
+    if let Some(http) = span.http() {
+        all.push(("http.request.method", text(&http.method)));
+        all.push(("url.path", text(&http.path)));
+        all.extend(http.status.map(|code| ("http.response.status_code", Number(code.into()))));
+    }
     if let Some(rank) = span.rank() {
         all.push(("faasm.mpi.rank", Number(rank.rank.into())));
         all.push(("faasm.mpi.sent_bytes", Number(rank.sent.iter().map(|sent| sent.bytes).sum())));

@@ -13,7 +13,7 @@ pub fn add(linker: &mut Linker<InstanceState>) -> Result<()> {
     imports!(linker, "env", |caller| {
         async "__faasm_read_input"(at: u32, len: i32) -> i32 => match u32::try_from(len) {
             Ok(len) if len > 0 => calls::input_read(&mut caller, at, len).await,
-            _ => Ok(i32::try_from(caller.data().call.input.len()).unwrap_or(i32::MAX)),
+            _ => calls::input_size(&mut caller).await,
         };
         async "__faasm_write_output"(at: u32, len: u32) -> () =>
             or_abort("write_output", calls::output_write(&mut caller, at, len).await?).map(drop);

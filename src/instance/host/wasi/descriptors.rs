@@ -234,6 +234,12 @@ impl DescriptorTable {
         self.open.iter().flatten().any(|other| Arc::as_ptr(other) == open)
     }
 
+    /// Whether any descriptor refers to stdout.
+    pub fn has_stdout(&self) -> bool {
+        let mut open = self.open.iter().flatten();
+        open.any(|open| matches!(open.kind, OpenFileKind::Device(DeviceFile::Stdout)))
+    }
+
     /// Returns the regular file of each descriptor that has one.
     pub fn files(&self) -> impl Iterator<Item = RegularFile> + '_ {
         self.open.iter().flatten().filter_map(|open| open.file().cloned())

@@ -1,4 +1,4 @@
-//! WASI environment variables, for functions and MPI ranks.
+//! WASI environment variables, for functions, HTTP endpoints and MPI ranks.
 
 use wasmtime::{Linker, Result};
 
@@ -6,7 +6,7 @@ use super::{MODULE, errno};
 use crate::instance::files::synthetic::ZONE_DATABASE_PATH;
 use crate::instance::files::{InstanceFiles, PathMode};
 use crate::instance::host::{guest, imports};
-use crate::instance::{Guest, InstanceState};
+use crate::instance::{CallHost, Guest, InstanceState};
 
 /// Returns additional variables for an instance, as `NAME=value` strings.
 pub type ExtraVariables = fn(&InstanceState) -> Vec<String>;
@@ -15,20 +15,25 @@ pub type ExtraVariables = fn(&InstanceState) -> Vec<String>;
 pub fn add(linker: &mut Linker<InstanceState>, extra: ExtraVariables) -> Result<()> {
     imports!(linker, MODULE, |caller| {
         sync "environ_sizes_get"(count: u32, size: u32) -> i32 => {
-            let variables = environment(caller.data(), extra);
-            write_sizes(&mut caller, &variables, count, size)
+            let (own, host) = (environment(caller.data(), extra), caller.data().host.clone());
+            write_sizes(&mut caller, &with_request(&own, &*host), count, size)
         };
         sync "environ_get"(pointers: u32, buffer: u32) -> i32 => {
-            let variables = environment(caller.data(), extra);
-            write_strings(&mut caller, &variables, pointers, buffer)
+            let (own, host) = (environment(caller.data(), extra), caller.data().host.clone());
+            write_strings(&mut caller, &with_request(&own, &*host), pointers, buffer)
         };
     });
     Ok(())
 }
 
 /// Writes the number of strings, and their total size including NULs.
-pub fn write_sizes(caller: &mut Guest<'_>, all: &[String], count: u32, size: u32) -> Result<i32> {
-    let bytes: usize = all.iter().map(|text| text.len() + 1).sum();
+pub fn write_sizes(
+    caller: &mut Guest<'_>,
+    all: &[impl AsRef<[u8]>],
+    count: u32,
+    size: u32,
+) -> Result<i32> {
+    let bytes: usize = all.iter().map(|text| text.as_ref().len() + 1).sum();
     guest::write_u32(caller, count, u32::try_from(all.len()).unwrap_or(u32::MAX))?;
     guest::write_u32(caller, size, u32::try_from(bytes).unwrap_or(u32::MAX))?;
     Ok(errno::SUCCESS)
@@ -37,7 +42,7 @@ pub fn write_sizes(caller: &mut Guest<'_>, all: &[String], count: u32, size: u32
 /// Writes NUL-terminated strings to `buffer`, and their addresses to `list`.
 pub fn write_strings(
     caller: &mut Guest<'_>,
-    all: &[String],
+    all: &[impl AsRef<[u8]>],
     list: u32,
     buffer: u32,
 ) -> Result<i32> {
@@ -45,7 +50,7 @@ pub fn write_strings(
     for text in all {
         let offset = u32::try_from(texts.len()).unwrap_or(u32::MAX);
         starts.extend_from_slice(&buffer.wrapping_add(offset).to_le_bytes());
-        texts.extend_from_slice(text.as_bytes());
+        texts.extend_from_slice(text.as_ref());
         texts.push(0);
     }
     guest::write(caller, list, &starts)?;
@@ -79,6 +84,19 @@ fn environment(state: &InstanceState, extra: ExtraVariables) -> Vec<String> {
     all.extend(wasi.job_environment.iter().cloned());
     all.push(format!("PWD={directory}"));
     keep_last_values(all)
+}
+
+/// Adds the CGI variables if the call serves an HTTP request. They never replace the function's own
+/// variables, which a client could otherwise do with a header.
+fn with_request<'a>(own: &'a [String], host: &'a dyn CallHost) -> Vec<&'a [u8]> {
+    let mut all: Vec<&[u8]> = own.iter().map(String::as_bytes).collect();
+    let Some(endpoint) = host.endpoint() else { return all };
+    let is_new = |variable: &&[u8]| {
+        let prefix = memchr::memchr(b'=', variable).map(|at| &variable[..=at]);
+        prefix.is_some_and(|prefix| !own.iter().any(|text| text.as_bytes().starts_with(prefix)))
+    };
+    all.extend(endpoint.request().variables.split(|byte| *byte == 0).filter(is_new));
+    all
 }
 
 /// Keeps only the last definition of each name.

@@ -11,7 +11,7 @@ use super::{MODULE, locks, wasi_state};
 use crate::clock::now_ns;
 use crate::files::change::{InodeAttributes, ROOT};
 use crate::files::{FileKind, FileMetadata};
-use crate::instance::files::synthetic::{SyntheticEntry, SyntheticKind};
+use crate::instance::files::synthetic::{DeviceFile, SyntheticEntry, SyntheticKind};
 use crate::instance::files::{FileNamespace, InodeRef, InstanceFiles};
 use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::rules::NetworkProtocol;
@@ -177,6 +177,12 @@ async fn close(caller: &mut Guest<'_>, fd: u32) -> WasiResult<()> {
 /// Flushes the file of a closed descriptor, and releases the locks that the close affects. If the
 /// flush fails or the call is aborted meanwhile, it is retried when the instance terminates.
 pub async fn finish_close(caller: &mut Guest<'_>, open: Arc<OpenFile>) -> WasiResult<()> {
+    if matches!(open.kind, OpenFileKind::Device(DeviceFile::Stdout))
+        && !wasi_state(caller).table.has_stdout()
+        && let Some(endpoint) = caller.data().host.endpoint()
+    {
+        endpoint.close();
+    }
     let file = open.file().cloned();
     let mut flushed = Ok(());
     if let Some(file) = file.as_ref().filter(|file| !file.is_clean()) {

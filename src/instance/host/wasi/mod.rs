@@ -5,6 +5,7 @@
 //! | `process`, `environment` | Arguments, environment, clocks, randomness and exit |
 //! | `descriptors` | The descriptor table and rights |
 //! | `streams`, `stdout` | Reading, writing and seeking |
+//! | `endpoint` | The input and output of a call that serves HTTP |
 //! | `files` | Other operations on descriptors |
 //! | `paths` | Operations on paths |
 //! | `poll` | Waiting for descriptors and clocks |
@@ -15,6 +16,7 @@
 
 mod attributes;
 pub mod descriptors;
+pub(super) mod endpoint;
 pub mod environment;
 mod errors;
 pub(super) mod files;
@@ -64,6 +66,8 @@ pub struct WasiState {
     pub settings: Arc<FunctionSettings>,
     /// Buffers stdout while it is to become the call's output.
     pub captured_stdout: Option<Vec<u8>>,
+    /// A streamed request body, once the function has read it as its input.
+    whole_body: Option<Box<Bytes>>,
     /// A reusable buffer for copies between files and the guest.
     buffer: Vec<u8>,
     /// Closed files whose flush failed. The call fails unless they can be flushed when it
@@ -90,6 +94,7 @@ impl WasiState {
             job_environment,
             captured_stdout: settings.stdout_is_output.then(Vec::new),
             settings,
+            whole_body: None,
             buffer: Vec::new(),
             unflushed: Vec::new(),
             logged_denials: 0,

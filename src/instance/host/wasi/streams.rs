@@ -1,6 +1,6 @@
 //! WASI reading, writing and seeking, for every kind of descriptor. stdin is the call's input,
-//! followed for an MPI rank by any input that is streamed to its job. stderr goes to the call's
-//! log.
+//! followed by any input that is streamed to an MPI rank's job, or by the rest of an HTTP request's
+//! body. stderr goes to the call's log.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use super::errors::{WasiFailure, WasiResult, errno, return_errno};
 use super::files::wait_io;
 use super::pipes::PipeEnd;
 use super::poll::MAX_SLEEP;
-use super::{MODULE, StdinPrefetch, stdout, wasi_state};
+use super::{MODULE, StdinPrefetch, endpoint, stdout, wasi_state};
 use crate::coop::yield_now;
 use crate::instance::files::RegularFile;
 use crate::instance::files::synthetic::DeviceFile;
@@ -313,6 +313,9 @@ async fn write_chunk(
             return Ok((0, write_pipe(caller, open, pipe, bytes).await?));
         }
         (OpenFileKind::Device(DeviceFile::Stdout), _) => {
+            if caller.data().host.endpoint().is_some() {
+                return Ok((0, endpoint::write(caller, bytes).await?));
+            }
             stdout::write(caller.data_mut(), bytes).map_err(wasmtime::Error::new)?;
         }
         (OpenFileKind::Device(DeviceFile::Stderr), _) => {
