@@ -85,6 +85,11 @@ fn the_libc_behaves_as_on_linux() {
 }
 
 #[test]
+fn the_optimized_routines_compute_what_glibc_computes() {
+    compare_all("routines");
+}
+
+#[test]
 fn signals_and_cancellation_behave_as_on_linux() {
     compare_all("signals");
 }

@@ -34,6 +34,28 @@ unsigned long long strtouq(const char *__restrict text, char **__restrict end, i
 #endif
 int on_exit(void (*run)(int, void *), void *argument);
 
+// Inline, as in glibc, so that the comparison can be inlined too. In C, a program may still define its own.
+#if !defined(__cplusplus) && defined(__OPTIMIZE__) && !defined(bsearch)
+extern __inline __attribute__((__gnu_inline__)) void *bsearch(const void *__key, const void *__items, size_t __count,
+                                                              size_t __size,
+                                                              int (*__compare)(const void *, const void *))
+{
+    size_t __first = 0;
+    while (__first < __count) {
+        const size_t __middle = __first + (__count - __first) / 2;
+        void *const __item = (char *)__items + __middle * __size;
+        const int __order = __compare(__key, __item);
+        if (__order == 0)
+            return __item;
+        if (__order < 0)
+            __count = __middle;
+        else
+            __first = __middle + 1;
+    }
+    return 0;
+}
+#endif
+
 struct random_data {
     int32_t *__faasm_words;
     int __faasm_kind, __faasm_at;
