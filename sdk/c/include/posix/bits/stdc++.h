@@ -12,7 +12,10 @@
 #include <climits>
 #include <clocale>
 #include <cmath>
+// A program that calls setjmp is compiled with exceptions, and the header requires them.
+#ifdef __wasm_exception_handling__
 #include <csetjmp>
+#endif
 #include <csignal>
 #include <cstdarg>
 #include <cstddef>
