@@ -15,6 +15,9 @@ void __faasm_libc_begin_thread(int id);
 WEAK void *__faasm_guard_thread(void *(*run)(void *), void *argument);
 WEAK int sigprocmask(int how, const sigset_t *__restrict set, sigset_t *__restrict old);
 
+// std::shared_ptr reads this too: include/cxx/__memory/shared_count.h.
+int __faasm_has_started_threads;
+
 void wasi_thread_start(int id, pthread_t thread);
 // Has it linked, and so exported.
 __attribute__((used)) static void (*const entry)(int, pthread_t) = wasi_thread_start;
@@ -34,12 +37,11 @@ int pthread_create(pthread_t *__restrict into, const pthread_attr_t *__restrict 
                    void *__restrict argument)
 {
     static atomic_uint made;
-    static int is_shared;
     struct Attributes asked = {0};
     if (attributes != NULL)
         memcpy(&asked, attributes, sizeof asked);
-    if (!is_shared) {
-        is_shared = 1;
+    if (!__faasm_has_started_threads) {
+        __faasm_has_started_threads = 1;
         __faasm_libc_share();
     }
     const pthread_t thread = __faasm_allocate(&asked);

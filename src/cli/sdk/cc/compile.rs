@@ -14,7 +14,7 @@ use super::flags::BuildContext;
 use super::longs::{self, LongHints};
 use super::objects::symbols::PTHREAD_SECTION;
 use super::process::{Invocation, ToolOutput, read_file, write_file};
-use super::{common_symbols, objects, process};
+use super::{common_symbols, objects, process, wide_arithmetic};
 
 /// Options that turn off the warnings from which formats are corrected.
 const HIDES_FORMATS: &[&str] = &["-w", "-Wno-format", "-Wformat=0", "-Wno-everything", "-Wno-all"];
@@ -80,7 +80,24 @@ impl<'a> CompileStep<'a> {
 
     /// The command that compiles the source if it needs no correction.
     pub fn invocation(&self) -> Invocation {
-        self.with_source(self.compiler.clone()).args(&self.output_options)
+        let compiler = self.compiler.clone();
+        let compiler = compiler.args_if(self.wide_object().is_some(), &[wide_arithmetic::ENABLE]);
+        self.with_source(compiler).args(&self.output_options)
+    }
+
+    /// The object, if it gets wide arithmetic. That requires that the driver can check its code.
+    fn wide_object(&self) -> Option<&Path> {
+        let request = &self.context.request;
+        let is_bitcode = |option: &OsString| {
+            option == "-emit-llvm" || option.as_encoded_bytes().starts_with(b"-flto")
+        };
+        self.object.as_deref().filter(|_| {
+            self.context.toolchain.has_wide_arithmetic()
+                && self.source.language != SourceLanguage::Other
+                && !self.writes_to_stdout()
+                && !request.has_option(&[wide_arithmetic::DISABLE])
+                && !request.options.iter().chain(&request.output_options).any(is_bitcode)
+        })
     }
 
     fn with_source(&self, clang: Invocation) -> Invocation {
@@ -98,8 +115,16 @@ impl<'a> CompileStep<'a> {
         let is_analysed = self.source.language != SourceLanguage::Other
             && !request.is_probe
             && !request.has_option(&["--serialize-diagnostics", "-serialize-diagnostics"]);
-        let output =
-            if is_analysed { self.run_analysed(clang)? } else { clang.capture_stderr()? };
+        let compile = |clang: Invocation| {
+            if is_analysed { self.run_analysed(clang) } else { clang.capture_stderr() }
+        };
+        let mut output = compile(clang.clone())?;
+        if output.code == 0
+            && let Some(object) = self.wide_object()
+            && wide_arithmetic::must_recompile(object)?
+        {
+            output = compile(clang.arg(wide_arithmetic::DISABLE))?;
+        }
         if output.code == 0 {
             self.finish_object()?;
         }

@@ -69,7 +69,6 @@ impl BuildContext {
             .arg(self.sdk.join("include"))
             .args(MACROS)
             .args(FEATURES)
-            .args_if(toolchain.has_wide_arithmetic(), &["-mwide-arithmetic"])
             .arg("-Qunused-arguments")
             // Every frame must move the stack pointer, which the node checks for overflows.
             .args(["-Xclang", "-disable-red-zone"])

@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
 use super::process::{Invocation, read_file, write_file};
+use super::wide_arithmetic;
 use crate::cli::out;
 
 /// The headers that declare host functions without an import attribute, and those functions'
@@ -110,7 +111,14 @@ impl SdkLibrary {
         let path = |object: &LibraryObject| building.directory.join(&object.name);
         self.objects.par_iter().try_for_each(|object| {
             let compiler = object.compiler.clone().arg("-c").arg(&object.source);
-            let output = compiler.arg("-o").arg(path(object)).capture()?;
+            let compiler = compiler.arg("-o").arg(path(object));
+            let mut output = compiler.capture()?;
+            if output.code == 0
+                && context.toolchain.has_wide_arithmetic()
+                && wide_arithmetic::must_recompile(&path(object))?
+            {
+                output = compiler.arg(wide_arithmetic::DISABLE).capture()?;
+            }
             output.report().map_err(|_| CcError::SdkLibrary {
                 source_file: object.source.clone(),
                 toolchain: context.toolchain.description.clone(),
@@ -138,6 +146,7 @@ fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<Libr
     let threaded = variant == LibraryVariant::Threaded;
     let clang = |exceptions| {
         let clang = context.clang(threaded, exceptions).args_if(threaded, &["-pthread"]);
+        let clang = clang.args_if(toolchain.has_wide_arithmetic(), &[wide_arithmetic::ENABLE]);
         clang.args(["-O2", "-Wall", "-Wextra", "-Werror"])
     };
     let mut objects = Vec::new();
@@ -199,6 +208,7 @@ fn objects(context: &BuildContext, variant: LibraryVariant) -> CcResult<Vec<Libr
     objects.retain(|object| match &*object.name {
         "jump.o" | "tags.o" => toolchain.has_exceptions(),
         "clearing.o" => !threaded,
+        "malloc_cache.o" => !threaded && toolchain.has_recent_linker(),
         "stack_protector.o" => toolchain.debian.is_some(),
         _ => true,
     });

@@ -29,6 +29,10 @@ const PROGRAM_OPTIONS: &str =
 /// The interface of wasi-threads. The node limits the growth of the memory.
 const THREAD_OPTIONS: &str = "-Wl,--import-memory,--export-memory,--shared-memory,\
     --max-memory=4294967296,--undefined=sysconf,--wrap=sysconf";
+/// The functions that `sdk/c/src/malloc_cache.c` wraps. That may link the libc's allocator
+/// beside the program's own, which older linkers reject.
+const CACHED_ALLOCATOR: [&str; 5] =
+    ["malloc", "free", "realloc", "aligned_alloc", "posix_memalign"];
 /// A library takes the libc and the C++ library from the program that loads it.
 const SHARED_LIBRARY_OPTIONS: &str = "-Wl,--no-entry,--experimental-pic,\
     --unresolved-symbols=import-dynamic,--export-dynamic,--export-if-defined=__wasm_call_ctors";
@@ -194,7 +198,12 @@ impl<'a> LinkStep<'a> {
                     THREAD_OPTIONS.into(),
                 ]);
             }
-            _ => self.add(["-Wl,--wrap=calloc"]),
+            _ => {
+                self.add(["-Wl,--wrap=calloc"]);
+                // The linker does not take a function from an archive for its wrapper alone.
+                let names = CACHED_ALLOCATOR.iter().filter(|_| toolchain.has_recent_linker());
+                self.add(names.map(|name| format!("-Wl,--undefined={name},--wrap={name}")));
+            }
         }
 
         // Bitcode cannot be patched, and the linker handles its thread-local variables correctly

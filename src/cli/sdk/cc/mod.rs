@@ -10,6 +10,7 @@
 //! | `plan` | The steps of a build, their execution and `-###` |
 //! | `compile` | Compiling one source |
 //! | `diagnostics`, `longs` | Clang's serialized diagnostics, and the corrections for a 32-bit `long` |
+//! | `wide_arithmetic` | Detecting that clang has miscompiled 128-bit arithmetic |
 //! | `exceptions`, `threading` | Whether a program gets exceptions and threads |
 //! | `common_symbols` | `-fcommon` |
 //! | `objects` | Reading, resolving and patching the linker's inputs |
@@ -38,6 +39,7 @@ mod plan;
 mod process;
 mod threading;
 mod toolchain;
+mod wide_arithmetic;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
