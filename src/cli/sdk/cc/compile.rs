@@ -88,15 +88,12 @@ impl<'a> CompileStep<'a> {
     /// The object, if it gets wide arithmetic. That requires that the driver can check its code.
     fn wide_object(&self) -> Option<&Path> {
         let request = &self.context.request;
-        let is_bitcode = |option: &OsString| {
-            option == "-emit-llvm" || option.as_encoded_bytes().starts_with(b"-flto")
-        };
+        let mut options = request.options.iter().chain(&request.output_options);
         self.object.as_deref().filter(|_| {
             self.context.toolchain.has_wide_arithmetic()
                 && self.source.language != SourceLanguage::Other
                 && !self.writes_to_stdout()
-                && !request.has_option(&[wide_arithmetic::DISABLE])
-                && !request.options.iter().chain(&request.output_options).any(is_bitcode)
+                && !options.any(|option| wide_arithmetic::is_excluded_by(option))
         })
     }
 

@@ -5,6 +5,7 @@
 //! 199910). The driver looks for that pattern in each object, and compiles the source again without
 //! the instructions if it finds it. Correct code rarely has the pattern, and is then only slower.
 
+use std::ffi::OsStr;
 use std::path::Path;
 
 use wasmparser::{
@@ -17,6 +18,29 @@ use super::process::read_file;
 
 pub const ENABLE: &str = "-mwide-arithmetic";
 pub const DISABLE: &str = "-mno-wide-arithmetic";
+
+/// LLVM bitcode cannot be checked, and precompiled headers and modules must have the same features
+/// as all of their users.
+const EXCLUDING_OPTIONS: [&str; 7] = [
+    DISABLE,
+    "-flto",
+    "-emit-llvm",
+    "-include-pch",
+    "-fmodule",
+    "-fprebuilt-module",
+    "--precompile",
+];
+/// For `-include FILE`, clang uses a precompiled header with one of these extensions if it exists.
+const PRECOMPILED_EXTENSIONS: [&str; 2] = ["pch", "gch"];
+
+/// Whether an argument of clang rules out wide arithmetic.
+pub fn is_excluded_by(argument: &OsStr) -> bool {
+    let text = argument.to_string_lossy();
+    let header = text.strip_prefix("-include").unwrap_or(&text);
+    let is_precompiled = |extension| Path::new(&format!("{header}.{extension}")).exists();
+    EXCLUDING_OPTIONS.iter().any(|option| text.starts_with(option))
+        || !header.starts_with('-') && PRECOMPILED_EXTENSIONS.iter().any(is_precompiled)
+}
 
 /// Whether a file that clang wrote with [`ENABLE`] must be compiled again with [`DISABLE`].
 pub fn must_recompile(output: &Path) -> CcResult<bool> {
