@@ -8,17 +8,29 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::response::Response;
 use bytes::Bytes;
+use futures_util::{StreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 
 const MAX_DRAIN_BYTES: usize = 64 << 10;
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long the end of an HTTP/2 response waits for the end of its request.
+const HTTP2_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The rest of a request's body that its handler did not read.
 #[derive(Clone, Default)]
-pub struct UnreadBody(Arc<Mutex<Option<Incoming>>>);
+pub struct UnreadBody(Arc<BodyRemainder>);
+
+#[derive(Default)]
+struct BodyRemainder {
+    body: Mutex<Option<Incoming>>,
+    /// Set once the handler has dropped the body.
+    released: SetOnce<()>,
+}
 
 /// Wraps a body, and hands its unread remainder to [`UnreadBody`] on drop.
 struct TrackedBody {
@@ -39,12 +51,12 @@ impl UnreadBody {
     }
 
     pub fn has_remainder(&self) -> bool {
-        self.0.lock().is_some()
+        self.0.body.lock().is_some()
     }
 
     /// Discards the remainder. Returns false if it is too large, arrives too slowly or fails.
     pub async fn drain(&self) -> bool {
-        let Some(mut body) = self.0.lock().take() else { return true };
+        let Some(mut body) = self.0.body.lock().take() else { return true };
         if body.size_hint().lower() > MAX_DRAIN_BYTES as u64 {
             return false;
         }
@@ -60,6 +72,31 @@ impl UnreadBody {
             true
         };
         tokio::time::timeout(DRAIN_TIMEOUT, reading).await.unwrap_or(false)
+    }
+
+    /// Delays the end of an HTTP/2 response until the request has ended. Some clients, such as curl
+    /// 7.88, hang or report an error if a response ends while they are still sending.
+    pub async fn drain_before_end(self, response: Response) -> Response {
+        if Arc::strong_count(&self.0) == 1 && !self.has_remainder() {
+            return response;
+        }
+        if response.body().size_hint().exact().is_some() {
+            self.discard_all().await;
+            return response;
+        }
+        let end = stream::once(self.discard_all());
+        let end = end.filter_map(|()| std::future::ready(None::<Result<Bytes, axum::Error>>));
+        response.map(|body| Body::from_stream(body.into_data_stream().chain(end)))
+    }
+
+    async fn discard_all(self) {
+        let discard = async {
+            self.0.released.wait().await;
+            let Some(mut body) = self.0.body.lock().take() else { return };
+            while let Some(Ok(_)) = body.frame().await {}
+        };
+        // After the timeout, the stream is reset when the response has been sent.
+        let _ended = tokio::time::timeout(HTTP2_DRAIN_TIMEOUT, discard).await;
     }
 }
 
@@ -89,7 +126,8 @@ impl hyper::body::Body for TrackedBody {
 impl Drop for TrackedBody {
     fn drop(&mut self) {
         if !self.is_end_stream() {
-            *self.unread.0.lock() = self.body.take();
+            *self.unread.0.body.lock() = self.body.take();
         }
+        self.unread.0.released.set(()).expect("a body is dropped once");
     }
 }

@@ -407,6 +407,7 @@ impl<S: HttpService> ServerShared<S> {
     /// the unread part of the body cannot be drained.
     async fn respond(mut self, client: &ClientConnection, request: Request<Incoming>) -> Response {
         let is_read = request.method().is_safe();
+        let is_http2 = request.version() == http::Version::HTTP_2;
         // Do not send `100 Continue` only to discard the body.
         let expects_continue = request.headers().contains_key(EXPECT);
         let (head, body) = request.into_parts();
@@ -419,6 +420,9 @@ impl<S: HttpService> ServerShared<S> {
                 aborted_at_shutdown(is_read).into_response()
             }
         };
+        if is_http2 {
+            return Box::pin(unread.drain_before_end(response)).await;
+        }
         let is_drained =
             if expects_continue { !unread.has_remainder() } else { unread.drain().await };
         if *self.phases.borrow() >= ServerPhase::Draining || !is_drained {
