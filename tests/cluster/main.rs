@@ -17,6 +17,7 @@ mod blobs;
 mod busy_poll;
 mod calls;
 mod cli;
+mod endpoints;
 mod faasm_functions;
 mod fencing;
 mod file_sweep;
