@@ -12,6 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "faasm/fetch.h"
 #include "faasm/hmac.h"
 #include "faasm/web.h"
 
