@@ -4,6 +4,8 @@ mod packages;
 mod projects;
 mod rust_sdk;
 mod uploads;
+mod web_sdk;
+mod webhooks;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

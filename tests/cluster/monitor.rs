@@ -1,7 +1,7 @@
 //! What people and their tools watch: trees of calls, `faasm top`, the page, traces, the description
 //! of the API, the dashboard.
 
-mod browser;
+pub mod browser;
 mod openapi;
 mod otlp;
 mod page;

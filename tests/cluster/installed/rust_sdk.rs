@@ -1,5 +1,7 @@
 //! Functions in Rust.
 
+use std::net::{TcpListener, UdpSocket};
+
 use super::{Home, source, succeeds};
 use crate::common::processes::Processes;
 
@@ -8,7 +10,35 @@ fn all_of_the_crate_does_what_it_says() {
     let home = Home::new();
     home.ok("new probe --lang rust");
     home.write("probe/src/main.rs", source("tests/guests/rust_sdk.rs"));
-    assert_eq!(home.ok("run probe"), "all is well");
+    // Without its feature `http`, the crate must need no registry.
+    let mut run = home.faasm("run probe");
+    run.env("CARGO_HOME", home.path("empty")).env("CARGO_NET_OFFLINE", "true");
+    assert_eq!(succeeds(&mut run), "all is well");
+}
+
+#[test]
+fn sockets_behave_like_those_of_std() {
+    let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+    let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let (tcp_address, udp_address) = (tcp.local_addr().unwrap(), udp.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for stream in tcp.incoming().take(2).map(Result::unwrap) {
+            std::io::copy(&mut &stream, &mut &stream).unwrap();
+        }
+    });
+    std::thread::spawn(move || {
+        for _ in 0..2 {
+            let mut datagram = [0; 100];
+            let (len, from) = udp.recv_from(&mut datagram).unwrap();
+            udp.send_to(&datagram[..len], from).unwrap();
+        }
+    });
+    let home = Home::new();
+    home.ok("new sockets --lang rust");
+    home.write("sockets/src/main.rs", source("tests/guests/web_sdk/sockets.rs"));
+    let rules = format!("--net {tcp_address} --net {udp_address}");
+    let run = format!("run sockets --output stdout {rules} -- {tcp_address} {udp_address}");
+    assert_eq!(home.ok(&run), "all is well");
 }
 
 #[test]
