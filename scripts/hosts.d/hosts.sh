@@ -8,28 +8,43 @@ source "$repo/scripts/hosts.d/hosts-file.sh"
 # A new cluster is ready within seconds; this is for slow networks and busy machines.
 readonly ready_seconds=60
 
-file='' data_dir='' binary='' ours=''
+file='' data_dir='' binary='' ours='' web=''
 
 parse_options() {
     while [ $# -gt 0 ]; do
         case $1 in --*=*) set -- "${1%%=*}" "${1#*=}" "${@:2}" ;; esac
         case $1 in
-        --hosts | --data-dir | --binary)
+        --hosts | --data-dir | --binary | --web)
             [ -n "${2:-}" ] || fail "$1 needs a value; see --help"
             case $1 in
             --hosts) file=$2 ;;
             --data-dir) data_dir=$2 ;;
             --binary) binary=$2 ;;
+            --web) web=$2 ;;
             esac
             shift
             ;;
-        *) fail "unknown option $1; --hosts accepts only --data-dir and --binary; see --help" ;;
+        --no-web) web=none ;;
+        *) fail "unknown option $1; --hosts accepts only --data-dir, --binary, --web and --no-web; see --help" ;;
         esac
         shift
     done
+    case $web in
+    '' | none) ;;
+    *)
+        if ! [[ $web =~ ^[1-9][0-9]{3,4}$ ]] || ((web < 1024 || web > 65535 || web == http_port)); then
+            fail "--web needs a port from 1024 to 65535, other than $http_port"
+        fi
+        ;;
+    esac
     [ -f "$file" ] || fail "$file does not exist; for the format, see cluster/hosts.example"
     local name=${file##*/}
     : "${data_dir:=${XDG_DATA_HOME:-$HOME/.local/share}/faasm-hosts/${name%.*}}"
+}
+
+# The address of the web listener on the host with this address.
+web_of() {
+    at "$1" "$(cat "$data_dir/web-port")"
 }
 
 nodes() {
@@ -73,6 +88,11 @@ hosts_up() {
     fi
     [ -x "$binary" ] || fail "$binary is not an executable file"
     describe_cluster hosts "${addresses[@]:1}"
+    case $web in
+    '') ;;
+    none) rm -f "$data_dir/web-port" ;;
+    *) echo "$web" >"$data_dir/web-port" ;;
+    esac
     say "Sending files to $(nodes | wc -l) hosts"
     find_places
     # All first get their files, so that a host that cannot be reached stops this before a node does.
@@ -88,6 +108,10 @@ hosts_up() {
         remote "$node" start </dev/null || fail "n$node failed to start on ${destinations[node]}; see the errors above"
     done
     wait_until_ready
+    if [ -f "$data_dir/web-port" ]; then
+        printf '\nFunctions uploaded with --http are served at https://%s/USER/NAME/\n' \
+            "$(web_of "${addresses[1]}")"
+    fi
 }
 
 # Writes the binary to stdout, and says how far it is, at most once a second. Whole lines, since all
@@ -109,6 +133,9 @@ install_files() {
     local node=$1 stage place=${places[$1]}
     stage=$(mktemp -d)
     stage_node "$node" "$stage"
+    if [ -f "$data_dir/web-port" ]; then
+        echo "$(node_arguments "$node") --web $(web_of "${addresses[node]}")" >"$stage/arguments"
+    fi
     tar -C "$stage" -c . | on_host "$node" \
         "umask 077; mkdir -p $place && rm -rf $place/certs && tar -x --no-same-owner -C $place" ||
         fail "n$node: failed to send files to ${destinations[node]}"
