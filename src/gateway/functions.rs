@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use axum::body::HttpBody;
 use axum::extract::Request;
 use bytes::Bytes;
-use http::{StatusCode, Uri};
+use http::header::HOST;
+use http::uri::Authority;
+use http::{HeaderMap, StatusCode, Uri};
 use tokio::runtime::Handle;
 
 use super::access::RequestPrincipal;
@@ -34,12 +36,18 @@ const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// `GET /v1/functions`: lists the caller's functions, or all functions for an admin.
-pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> HandlerResult {
+pub async fn list(
+    gateway: Gateway,
+    principal: RequestPrincipal,
+    uri: Uri,
+    headers: HeaderMap,
+) -> HandlerResult {
     let user = request::parse_user_filter(uri.query())?;
     user.as_ref().map_or(Ok(()), |user| principal.authorize(user))?;
     let user = user.or(principal.user_filter().cloned());
     let functions = gateway.handles.consensus.functions(user.as_ref().map(|user| user.as_str()));
-    let functions = functions.iter().map(|(key, entry)| FunctionView::new(key, entry)).collect();
+    let functions =
+        functions.iter().map(|(key, entry)| view(&gateway, &headers, key, entry)).collect();
     state::json_ok(&FunctionsView { functions })
 }
 
@@ -48,9 +56,29 @@ pub async fn show(
     gateway: Gateway,
     FunctionPath(key): FunctionPath,
     _: EmptyQuery,
+    headers: HeaderMap,
 ) -> HandlerResult {
     let entry = gateway.handles.consensus.function(&key).ok_or_else(|| function_not_found(&key))?;
-    state::json_ok(&FunctionView::new(&key, &entry))
+    state::json_ok(&view(&gateway, &headers, &key, &entry))
+}
+
+/// Describes a function, with its URL on this node if it is an endpoint.
+fn view(
+    gateway: &GatewayState,
+    headers: &HeaderMap,
+    key: &FunctionKey,
+    entry: &FunctionEntry,
+) -> FunctionView {
+    let url = gateway.web.filter(|_| entry.settings.http).map(|web| {
+        let scheme = if web.is_tls { "https" } else { "http" };
+        // A listener on all interfaces is reachable under the name that the client used here.
+        let host = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        match host.filter(|_| web.address.ip().is_unspecified()) {
+            Some(host) => format!("{scheme}://{}:{}/{key}/", host.host(), web.address.port()),
+            None => format!("{scheme}://{}/{key}/", web.address),
+        }
+    });
+    FunctionView { url, ..FunctionView::new(key, entry) }
 }
 
 /// Returns once this node has been removed from the cluster, and so can no longer store a module.
@@ -130,7 +158,7 @@ pub async fn put(
     };
     entry.version = commit_change(&gateway, &key, command).await?;
     tracing::info!(function = %key, hash = %hash, version = entry.version, "function uploaded");
-    state::json_ok(&FunctionView::new(&key, &entry))
+    state::json_ok(&view(&gateway, &head.headers, &key, &entry))
 }
 
 /// `DELETE /v1/functions/{user}/{name}`

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use crate::common::netns;
 use crate::common::people::Person;
-use crate::common::processes::Processes;
+use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::api::calls::{FunctionView, FunctionsView};
 use faasm::api::nodes::TokensView;
 use faasm::api::users::UsersView;
@@ -108,7 +108,16 @@ fn what_the_first_release_stored_is_there_and_goes_on() {
         println!("on this machine's own ports, which may be taken: {why}");
     }
     let cluster = upgraded("v1.tar.xz");
+    let has_compiled = |node| {
+        cluster
+            .metric(node, "faasm_module_compile_seconds_count", "")
+            .is_some_and(|count| count > 0.0)
+    };
+    wait_for("modules are compiled without a call", PATIENCE, || {
+        NODES.map(has_compiled).find(|compiled| *compiled)
+    });
     for node in NODES {
+        assert_eq!(cluster.ready(node).unwrap().1.web, None, "an upgrade should open no port");
         users_are_there(&cluster, node);
         functions_run(&cluster, node);
         values_are_there(&cluster, node, 3);

@@ -152,7 +152,9 @@ fn config_with_free_ports(name: &str, nodes: usize) -> CliResult<ClusterConfig> 
     Ok(ClusterConfig { name, id: None, admin_token_hash: None, founders, nodes: addresses })
 }
 
-fn bind_free_port<T>(bind: fn(SocketAddr) -> std::io::Result<T>) -> CliResult<(SocketAddr, T)> {
+pub(super) fn bind_free_port<T>(
+    bind: fn(SocketAddr) -> std::io::Result<T>,
+) -> CliResult<(SocketAddr, T)> {
     for _ in 0..MAX_PORT_ATTEMPTS {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, rand::random_range(PORT_RANGE)));
         if let Ok(bound) = bind(address) {

@@ -3,6 +3,7 @@
 //! ```text
 //! D/cluster.toml      the cluster's id and addresses
 //! D/options.toml      node settings, if `up --options` was used
+//! D/web.toml          the addresses of the web listeners, if there are any
 //! D/admin.token       the initial admin token, readable only by the owner
 //! D/ca/               the certificate authority
 //! D/n1/               n1's data directory
@@ -60,6 +61,10 @@ impl ClusterDirectory {
 
     pub fn options(&self) -> PathBuf {
         self.root.join("options.toml")
+    }
+
+    pub fn web(&self) -> PathBuf {
+        self.root.join("web.toml")
     }
 
     pub fn ca(&self) -> PathBuf {

@@ -5,6 +5,7 @@
 //! | [`layout`] | paths in the cluster's data directory |
 //! | [`standalone`] | the behavior in the data directory of a standalone node |
 //! | [`create`] | creating a cluster: addresses, CA, cluster file |
+//! | [`web`] | the addresses of the web listeners |
 //! | [`process`] | identifying processes despite pid reuse |
 //! | [`port_conflict`] | finding the process that occupies a node's address |
 //! | [`up`], [`down`], [`status`] | the commands |
@@ -18,6 +19,7 @@ mod process;
 pub mod standalone;
 mod status;
 mod up;
+mod web;
 
 use clap::{Args, Subcommand};
 

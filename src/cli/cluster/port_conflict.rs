@@ -34,6 +34,18 @@ pub fn check_free(node: &NodeAddress) -> CliResult<()> {
     Ok(())
 }
 
+/// Like [`check_free`], for the address of a node's web listener, which can be changed.
+pub fn check_web_free(node: NodeId, address: SocketAddr) -> CliResult<()> {
+    if !TcpListener::bind(address).is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
+        return Ok(());
+    }
+    let who = describe_holder(address, "tcp").unwrap_or_else(|| "another program".to_owned());
+    Err(CliError::local(format!(
+        "failed to start {node}: its web address {address} is in use by {who}; choose other \
+         ports with --web PORT, or use --no-web"
+    )))
+}
+
 /// Describes the process that is bound to an address; `None` if it belongs to another user.
 fn describe_holder(address: SocketAddr, table: &str) -> Option<String> {
     let inodes: Vec<String> = [table.to_owned(), format!("{table}6")]

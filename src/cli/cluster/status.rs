@@ -33,6 +33,8 @@ pub struct LocalNodeStatus {
     /// The base URL of its HTTP API.
     url: String,
     quic: String,
+    /// The base URL of its web listener, if it is running and has one.
+    pub web: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -103,6 +105,7 @@ pub fn inspect_node(
         up: pid.is_some() || readiness.is_some(),
         ready: readiness.as_ref().is_some_and(|readiness| readiness.ready),
         removed: layout.is_removed(id),
+        web: readiness.as_ref().and_then(|readiness| readiness.web.clone()),
         leader: readiness.is_some_and(|readiness| readiness.leader == Some(id.to_string())),
         http: node.http.to_string(),
         url: layout.base_url(node),
@@ -122,7 +125,8 @@ fn probe(dir: &ClusterDirectory, config: &ClusterConfig, node: &NodeAddress) -> 
 }
 
 fn table(nodes: &[LocalNodeStatus]) -> TextTable {
-    let mut table = TextTable::new(&["NODE", "STATE", "PID", "READY", "LEADER", "HTTP", "QUIC"]);
+    let mut table =
+        TextTable::new(&["NODE", "STATE", "PID", "READY", "LEADER", "HTTP", "QUIC", "WEB"]);
     for node in nodes {
         let state = match (node.removed, node.up) {
             (true, _) => "removed",
@@ -130,7 +134,8 @@ fn table(nodes: &[LocalNodeStatus]) -> TextTable {
             (_, false) => "down",
         };
         let (pid, ready, leader) = (or_dash(node.pid), yes_no(node.ready), yes_no(node.leader));
-        table.row(&[&node.node, &state, &pid, &ready, &leader, &node.url, &node.quic]);
+        let web = or_dash(node.web.as_ref());
+        table.row(&[&node.node, &state, &pid, &ready, &leader, &node.url, &node.quic, &web]);
     }
     table
 }

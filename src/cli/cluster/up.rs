@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -13,11 +14,11 @@ use super::down::{self, remove_pid_file};
 use super::interrupt::InterruptSignal;
 use super::layout::ClusterDirectory;
 use super::process::{ProcessIdentity, RunningProcess};
-use super::{port_conflict, status};
+use super::{port_conflict, status, web};
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
 use crate::cli::{GlobalArgs, hint, out};
-use crate::config::{ClusterConfig, MAX_NODES, OtlpEndpoint};
+use crate::config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint};
 use crate::id::NodeId;
 use crate::telemetry::LogFormat;
 
@@ -43,6 +44,7 @@ Examples:
   faasm cluster up
   faasm cluster up --nodes 1 --data-dir /tmp/one
   faasm cluster up --config cluster/local.toml
+  faasm cluster up --web 8080
 
 Nodes that are already running are not affected; only stopped nodes are started.
 Clusters in different data directories are independent of each other.")]
@@ -60,6 +62,14 @@ pub struct UpArgs {
     /// Export traces to this OTLP/HTTP collector, such as localhost:4318; saved with the settings.
     #[arg(long, value_name = "URL")]
     otlp: Option<OtlpEndpoint>,
+    /// Serve web endpoints, on consecutive ports from PORT or else on free ones; saved for later
+    /// starts [default: on for a new cluster].
+    #[arg(long, value_name = "PORT", num_args = 0..=1,
+          value_parser = clap::value_parser!(u16).range(1..))]
+    web: Option<Option<u16>>,
+    /// Open no web listeners; saved for later starts.
+    #[arg(long, conflicts_with = "web")]
+    no_web: bool,
     /// Log format of the nodes.
     #[arg(long, value_name = "FORMAT", ignore_case = true, default_value_t)]
     log: LogFormat,
@@ -75,7 +85,10 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
         out::note(format_args!("faasm: warning: {error}"));
     }
     let before = status::inspect_all(layout, &config);
-    if (args.options.is_some() || args.otlp.is_some()) && before.iter().any(|node| node.up) {
+    let changes_web = args.web.is_some() || args.no_web;
+    if (args.options.is_some() || args.otlp.is_some() || changes_web)
+        && before.iter().any(|node| node.up)
+    {
         out::note(
             "faasm: warning: running nodes keep their current settings until `faasm cluster down`",
         );
@@ -91,7 +104,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
     let nodes = wait_ready(layout, &config, args.log, &mut started, &interrupt);
     let nodes = nodes.inspect_err(|_| stop_started(layout, started))?;
     status::print(globals, layout, &config, &nodes)?;
-    if globals.json { Ok(()) } else { out::line(next_steps()) }
+    if globals.json { Ok(()) } else { out::line(next_steps(&nodes)) }
 }
 
 /// Loads the cluster, or creates it if there is none.
@@ -103,7 +116,8 @@ fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> CliResult<ClusterConfig>
     if let Some(collector) = &args.otlp {
         create::save_collector(layout, collector)?;
     }
-    let config = if layout.config().exists() {
+    let exists = layout.config().exists();
+    let config = if exists {
         let config = layout.load()?;
         create::check_matches(layout, &config, nodes, file)?;
         config
@@ -112,6 +126,13 @@ fn prepare(layout: &ClusterDirectory, args: &UpArgs) -> CliResult<ClusterConfig>
         create::create_cluster(layout, &NewClusterSpec { name: "local", nodes, config: file })?
     };
     create::issue_certificates(layout, &config)?;
+    let is_in_options =
+        NodeOptions::load(&layout.options()).is_ok_and(|options| options.web.address.is_some());
+    if args.no_web {
+        web::disable(layout)?;
+    } else if args.web.is_some() || !(exists || is_in_options) {
+        web::enable(layout, &config, args.web.flatten())?;
+    }
     Ok(config)
 }
 
@@ -147,8 +168,10 @@ fn start_missing(
                 continue;
             }
             port_conflict::check_free(node)?;
+            let web = web::address(layout, id)?;
+            web.map_or(Ok(()), |address| port_conflict::check_web_free(id, address))?;
             // Record the node before anything else can fail, so that it is stopped on an error.
-            started.push(start(layout, id, log)?);
+            started.push(start(layout, id, log, web)?);
             started.last().map_or(Ok(()), |node| write_pid_file(layout, node))?;
         }
     }
@@ -156,7 +179,12 @@ fn start_missing(
 }
 
 /// Starts one node in its own process session.
-fn start(layout: &ClusterDirectory, id: NodeId, format: LogFormat) -> CliResult<StartedNode> {
+fn start(
+    layout: &ClusterDirectory,
+    id: NodeId,
+    format: LogFormat,
+    web: Option<SocketAddr>,
+) -> CliResult<StartedNode> {
     let dir = layout.node(id);
     std::fs::create_dir_all(&dir).map_err(file_error(&dir))?;
     let path = layout.log(id);
@@ -169,6 +197,9 @@ fn start(layout: &ClusterDirectory, id: NodeId, format: LogFormat) -> CliResult<
     command.arg("node").arg("--detach").arg("--config").arg(layout.config());
     command.arg("--id").arg(id.to_string()).arg("--data-dir").arg(&dir);
     command.arg("--log").arg(format.to_string());
+    if let Some(address) = web {
+        command.arg("--web").arg(address.to_string());
+    }
     if layout.options().exists() {
         command.arg("--options").arg(layout.options());
     }
@@ -294,13 +325,17 @@ fn tail(path: &Path, from: u64) -> String {
     lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
 }
 
-fn next_steps() -> String {
+fn next_steps(nodes: &[status::LocalNodeStatus]) -> String {
     let (upload, invoke) = ("upload alice/hello hello.wasm", "invoke alice/hello --input world");
     let steps = [upload, invoke, "top", "cluster down"];
     let lines: Vec<String> =
         path_export_line().into_iter().chain(steps.map(hint::command)).collect();
+    let url = nodes.iter().find_map(|node| node.web.as_ref());
+    let web = url.map_or_else(String::new, |url| {
+        format!("Functions uploaded with --http are served at {url}/USER/NAME/.\n")
+    });
     format!(
-        "\nOpen one of the HTTP addresses in a browser to watch the cluster.\n\nNext:\n  {}",
+        "\nOpen one of the HTTP addresses in a browser to watch the cluster.\n{web}\nNext:\n  {}",
         lines.join("\n  ")
     )
 }

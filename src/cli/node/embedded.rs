@@ -30,8 +30,8 @@ pub struct EmbeddedNode {
 }
 
 impl EmbeddedNode {
-    /// Starts the node and waits until it accepts calls.
-    pub fn start() -> CliResult<Self> {
+    /// Starts the node and waits until it accepts calls. It serves endpoints at `web`, if given.
+    pub fn start(web: Option<SocketAddr>) -> CliResult<Self> {
         let _progress = Progress::step("starting a node");
         let directory = ScratchDirectory::new()?;
         let free = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
@@ -39,7 +39,9 @@ impl EmbeddedNode {
         let data_dir = directory.path().to_owned();
         let (cluster, node) =
             bootstrap::create_cluster(&NodeDirectory::new(&data_dir), "faasm", &listen)?;
-        let config = NodeConfig { cluster, node, data_dir, options: NodeOptions::default() };
+        let mut options = NodeOptions::default();
+        options.web.address = web;
+        let config = NodeConfig { cluster, node, data_dir, options };
         raise_file_limit();
         let runtime = control_runtime()?;
         let node = runtime.block_on(Node::start(config));

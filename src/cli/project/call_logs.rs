@@ -1,4 +1,5 @@
-//! Shows the logs of calls that other clients make to the function of `faasm dev`.
+//! Shows the logs of calls that other clients make to the function of `faasm dev`, and the
+//! requests to an endpoint.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Read};
@@ -11,6 +12,7 @@ use crate::calls::MAX_DEADLINE;
 use crate::cli::client::{CallQuery, ClusterClient, RESPONSE_TIMEOUT};
 use crate::cli::exit::CliResult;
 use crate::cli::out;
+use crate::cli::table::{micros, or_dash};
 use crate::id::FunctionKey;
 
 /// Each poll queries all nodes.
@@ -53,6 +55,13 @@ impl CallLogs {
         self.seen.extend(self.list().unwrap_or_default());
     }
 
+    /// Like [`Self::follow`], but keeps the unseen calls if the function is already being followed.
+    pub fn keep_following(&mut self, function: &FunctionKey) {
+        if self.function.as_ref() != Some(function) {
+            self.follow(function);
+        }
+    }
+
     /// Skips the next new call, whose own client prints its log.
     pub fn skip_next(&mut self) {
         self.skips_next = true;
@@ -92,6 +101,12 @@ impl CallLogs {
 fn show(client: &ClusterClient, call: &str) {
     let tag = format!("[{call:.8}]");
     let outcome = match print_log(client, call, &tag) {
+        // The log of an endpoint already ends with the reason for a failure.
+        Ok(CallView { http: Some(http), times, .. }) => {
+            let request = format!("{} {}", http.method, http.path).replace(char::is_control, " ");
+            let took = micros(times.ended_us.saturating_sub(times.accepted_us));
+            return out::note(format_args!("{tag} {request} {} {took}", or_dash(http.status)));
+        }
         Ok(CallView { error: Some(error), .. }) => {
             format!("failed: {}: {}", error.code, error.detail)
         }

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::build;
 use super::call_logs::CallLogs;
 use super::manifest::{BuildRecipe, Project};
-use super::run::RunArgs;
+use super::run::{RunArgs, upload};
 use super::sources::SourceWatch;
 use super::target::TargetCluster;
+use super::{build, serve};
 use crate::cli::client::ClusterClient;
 use crate::cli::cluster::interrupt::InterruptSignal;
 use crate::cli::exit::CliResult;
@@ -25,10 +25,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 #[command(after_help = "\
 The cluster is chosen as for `faasm run`; a temporary node keeps its state and files until Ctrl-C.
 If a build fails, the previous version stays deployed. Logs of calls from other clients are also shown.
+A web endpoint (--http) is not called: the command prints its URL and shows each request.
 
 Examples:
   faasm dev --input Ada
-  faasm dev --no-call")]
+  faasm dev --no-call
+  faasm dev --http --web 8080")]
 pub struct DevArgs {
     /// Only build and upload; do not call each new version.
     #[arg(long)]
@@ -41,7 +43,8 @@ pub struct DevArgs {
 pub fn run(globals: &GlobalArgs, args: &DevArgs) -> CliResult<()> {
     let project = args.run.project()?;
     let interrupt = InterruptSignal::watch()?;
-    let target = TargetCluster::choose(globals, args.run.temporary)?;
+    // An edit of the manifest can turn the function into an endpoint later.
+    let target = args.run.target(globals, true)?;
     let logs = CallLogs::new(ClusterClient::find(&target.globals)?);
     let mut session = DevSession { args, project, call: None, logs, target };
     session.announce()?;
@@ -79,6 +82,10 @@ impl DevSession<'_> {
         let function = self.project.function(&self.target.client)?;
         let root = self.project.root.display();
         out::note(format_args!("faasm: watching {root}; press Ctrl-C to stop"));
+        // The URL is printed after each upload. Invalid options are reported by the first build.
+        if self.args.run.upload_request(&self.project).is_ok_and(|request| request.settings.http) {
+            return Ok(());
+        }
         let invoke = match self.project.ranks {
             Some(ranks) => format!("mpirun -n {ranks} {function}"),
             None => format!("invoke {function}"),
@@ -112,11 +119,18 @@ impl DevSession<'_> {
         let started = Instant::now();
         self.call = None;
         self.project = self.args.run.project()?;
+        let request = self.args.run.upload_request(&self.project)?;
         let module = build::build_module(&self.project)?;
-        let function = self.args.run.upload(&self.project, &module, &self.target)?;
-        self.logs.follow(&function);
+        let (function, view) = upload(&self.project, &request, &module, &self.target)?;
+        match request.settings.http {
+            true => self.logs.keep_following(&function),
+            false => self.logs.follow(&function),
+        }
         let seconds = started.elapsed().as_secs_f64();
         out::note(format_args!("faasm: built and uploaded {function} in {seconds:.1}s"));
+        if request.settings.http {
+            return serve::announce(&self.target, &view);
+        }
         if self.args.no_call { Ok(()) } else { self.start_call(&function) }
     }
 

@@ -6,6 +6,7 @@
 //! | [`sources`] | finding source files and watching them for changes |
 //! | [`target`] | choosing the cluster to run on |
 //! | [`call_logs`] | following the calls that `faasm dev` shows |
+//! | [`serve`] | serving a web endpoint |
 //! | [`new`], [`build`], [`run`], [`dev`] | the commands |
 
 pub mod build;
@@ -14,6 +15,7 @@ pub mod dev;
 pub mod manifest;
 pub mod new;
 pub mod run;
+mod serve;
 mod sources;
 mod target;
 

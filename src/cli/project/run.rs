@@ -1,19 +1,25 @@
 //! `faasm run`: builds, uploads and calls a function.
 
 use std::ffi::OsString;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser};
 
-use super::build;
 use super::manifest::{MANIFEST, Project};
 use super::target::TargetCluster;
+use super::{build, serve};
+use crate::api::calls::FunctionView;
 use crate::cli::exit::{CliError, CliResult};
+use crate::cli::functions::parse_variable;
 use crate::cli::invoke::{self, CallArgs};
 use crate::cli::mpirun::{self, MpirunArgs};
 use crate::cli::upload::flags::FunctionFlags;
+use crate::cli::upload::request::UploadRequest;
 use crate::cli::{GlobalArgs, hint, out};
 use crate::id::FunctionKey;
+
+const ANY_LOCAL_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Arguments of `faasm run`.
 #[derive(Debug, Args)]
@@ -21,12 +27,14 @@ use crate::id::FunctionKey;
 The function runs on the selected cluster, or else on the local cluster if it is up, and remains
 deployed there. Otherwise it runs on a temporary node inside this process, which leaves nothing behind.
 Its output is written to stdout and whatever it prints to stderr; its result is the exit code.
+A web endpoint (--http) is not called: the command prints its URL and shows requests until Ctrl-C.
 
 Examples:
   faasm run --input Ada
   faasm run count.c --input-file text.txt -- --top 10
   faasm run jacobi.c -n 8
-  faasm run sort.wasm --output stdout")]
+  faasm run sort.wasm --output stdout
+  faasm run hook.c --http --web 8080")]
 pub struct RunArgs {
     /// Project directory, source file or module [default: the project that contains the working
     /// directory].
@@ -36,11 +44,21 @@ pub struct RunArgs {
     ranks: Option<u32>,
     /// Use a temporary node even if a cluster is available.
     #[arg(long)]
-    pub(super) temporary: bool,
+    temporary: bool,
+    /// Use a temporary node that serves the endpoint at this address [default: a free port].
+    #[arg(long, value_name = "[IP:]PORT", value_parser = parse_web_address)]
+    web: Option<SocketAddr>,
     #[command(flatten)]
     pub(super) call: CallArgs,
     #[command(flatten, next_help_heading = "Upload")]
     function: FunctionFlags,
+}
+
+fn parse_web_address(text: &str) -> Result<SocketAddr, String> {
+    let text = text.strip_prefix("localhost").unwrap_or(text);
+    let port = text.strip_prefix(':').unwrap_or(text).parse::<u16>();
+    let address = port.map(|port| SocketAddr::new(ANY_LOCAL_PORT.ip(), port));
+    address.or_else(|_| text.parse()).map_err(|_| "expected a port, or IP:PORT".to_owned())
 }
 
 #[derive(Parser)]
@@ -52,13 +70,17 @@ struct JobLine {
 /// Runs a project and returns its result, which becomes the exit code.
 pub fn run(globals: &GlobalArgs, args: &RunArgs) -> CliResult<u8> {
     let project = args.project()?;
+    let request = args.upload_request(&project)?;
     let module = build::build_module(&project)?;
-    let target = TargetCluster::choose(globals, args.temporary)?;
-    let function = args.upload(&project, &module, &target)?;
+    let target = args.target(globals, request.settings.http)?;
+    let (function, view) = upload(&project, &request, &module, &target)?;
     if target.embedded.is_some() {
         hint::mark_cluster_temporary();
     } else if !args.call.quiet {
         out::note(format_args!("faasm: uploaded {function} to the cluster"));
+    }
+    if request.settings.http {
+        return serve::until_interrupted(&target, &function, &view, args.call.quiet).map(|()| 0);
     }
     if project.ranks.is_none() {
         return invoke::call(&target.client, &function, &args.call, globals.json);
@@ -66,6 +88,20 @@ pub fn run(globals: &GlobalArgs, args: &RunArgs) -> CliResult<u8> {
     let line = JobLine::try_parse_from(args.call_args(&project, &function));
     let line = line.map_err(CliError::usage)?;
     mpirun::run(&target.globals, &line.args)
+}
+
+pub(super) fn upload(
+    project: &Project,
+    request: &UploadRequest,
+    module: &[u8],
+    target: &TargetCluster,
+) -> CliResult<(FunctionKey, FunctionView)> {
+    let function = project.function(&target.client)?;
+    if target.embedded.is_none() {
+        request.warn_about_ca(&target.globals, &target.client);
+    }
+    let view = request.send(&target.client, &function, module)?;
+    Ok((function, view))
 }
 
 impl RunArgs {
@@ -81,18 +117,52 @@ impl RunArgs {
         Ok(project)
     }
 
-    /// Uploads the module. Flags take precedence over the manifest.
-    pub(super) fn upload(
-        &self,
-        project: &Project,
-        module: &[u8],
-        target: &TargetCluster,
-    ) -> CliResult<FunctionKey> {
+    /// Chooses the cluster. A temporary node gets a web listener only if it `may_serve`.
+    pub(super) fn target(&self, globals: &GlobalArgs, may_serve: bool) -> CliResult<TargetCluster> {
+        if self.web.is_some() && globals.cluster.is_some() {
+            let message = "--web starts a temporary node, so it cannot be combined with --cluster";
+            return Err(CliError::usage(message));
+        }
+        let web = may_serve.then(|| self.web.unwrap_or(ANY_LOCAL_PORT));
+        TargetCluster::choose(globals, self.temporary || self.web.is_some(), web)
+    }
+
+    /// The options of the upload. Flags take precedence over the manifest.
+    pub(super) fn upload_request(&self, project: &Project) -> CliResult<UploadRequest> {
         let mut request = project.upload_request()?;
         self.function.apply(&mut request)?;
-        let function = project.function(&target.client)?;
-        request.send(&target.client, &function, module)?;
-        Ok(function)
+        if request.settings.http {
+            self.apply_to_endpoint(project, &mut request)?;
+        } else if self.web.is_some() {
+            return Err(CliError::usage("--web requires --http, or `http = true` in faasm.toml"));
+        }
+        Ok(request)
+    }
+
+    /// This command makes no call to an endpoint, so the options of a call go into the upload.
+    fn apply_to_endpoint(&self, project: &Project, request: &mut UploadRequest) -> CliResult<()> {
+        let call = &self.call;
+        if project.ranks.is_some() {
+            return Err(CliError::usage("an MPI program cannot be a web endpoint"));
+        }
+        if call.input.is_some() || call.input_file.is_some() || !call.args.is_empty() {
+            return Err(CliError::usage(
+                "a web endpoint takes no --input, --input-file or arguments; omit them, and send \
+                 a request to the URL that this command prints",
+            ));
+        }
+        let parameters = [
+            ("policy", call.policy.map(|policy| policy.to_string())),
+            ("pin", call.node.map(|node| node.to_string())),
+            ("run_time", call.timeout.map(|time| format!("{}ms", time.as_millis()))),
+        ];
+        for (name, value) in parameters {
+            request.parameters.extend(value.map(|value| (name, value)));
+        }
+        for text in &call.environment {
+            request.settings.environment.extend([parse_variable("--env", text)?]);
+        }
+        Ok(())
     }
 
     /// The arguments of the `invoke` or `mpirun` command that makes the call.

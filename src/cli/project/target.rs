@@ -1,5 +1,6 @@
 //! The cluster that `faasm run` and `faasm dev` use.
 
+use std::net::SocketAddr;
 use std::process::Command;
 
 use crate::cli::client::ClusterClient;
@@ -17,8 +18,12 @@ pub struct TargetCluster {
 
 impl TargetCluster {
     /// Chooses the selected cluster, else the local cluster if it is running, else a temporary
-    /// node.
-    pub fn choose(globals: &GlobalArgs, is_temporary: bool) -> CliResult<Self> {
+    /// node, whose web listener is at `web`.
+    pub fn choose(
+        globals: &GlobalArgs,
+        is_temporary: bool,
+        web: Option<SocketAddr>,
+    ) -> CliResult<Self> {
         if !is_temporary {
             let client = ClusterClient::find(globals);
             let is_healthy = |client: &ClusterClient| client.check_health().is_ok();
@@ -26,7 +31,7 @@ impl TargetCluster {
                 return Ok(Self { globals: globals.clone(), client: client?, embedded: None });
             }
         }
-        let node = EmbeddedNode::start()?;
+        let node = EmbeddedNode::start(web)?;
         let globals = GlobalArgs { json: globals.json, ..node.globals()? };
         Ok(Self { client: ClusterClient::find(&globals)?, globals, embedded: Some(node) })
     }

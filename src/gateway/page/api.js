@@ -3,6 +3,8 @@
 /** How long a node may take to answer a question, and to take an upload or an input. */
 const ASK_MS = 15_000;
 const SEND_MS = 600_000;
+/** The timeout of an upload, which includes the compilation. */
+export const UPLOAD_MS = 1_950_000;
 
 export const token = {
   get: () => sessionStorage.getItem('token'),

@@ -8,7 +8,7 @@ import { followLog } from './log.js';
 import { trafficMatrix } from './matrix.js';
 import { spanName, timeline, treeBelow } from './timeline.js';
 import { button, callHref, callLink, card, empty, facts, nodeChip } from './widgets.js';
-import { notice, preview, silentNodes, statusBadge, table } from './widgets.js';
+import { notice, preview, requestLine, silentNodes, statusBadge, table } from './widgets.js';
 
 /** Spans that are asked for at first, and the most that a node answers. */
 const SPANS = 500;
@@ -96,6 +96,8 @@ function about(call, tree) {
   const began = started || span?.times.started_us;
   const root = call.depth > 1 && tree.spans.find((one) => one.depth === 0);
   return facts({
+    Request: call.http && requestLine(call.http),
+    'HTTP status': call.http?.status,
     Node: call.node && nodeChip(call.node),
     Requested: moment(call.requested_us || accepted),
     Queued: started > 0 && duration(started - accepted),

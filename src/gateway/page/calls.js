@@ -4,7 +4,7 @@ import { json, liveCalls, query } from './api.js';
 import { h } from './dom.js';
 import { duration, moment, number } from './format.js';
 import { button, callHref, card, choice, empty, form, input } from './widgets.js';
-import { nodeChip, silentNodes, statusBadge, table } from './widgets.js';
+import { nodeChip, requestLine, silentNodes, statusBadge, table } from './widgets.js';
 
 const PAGE = 50;
 const JOBS = 200;
@@ -80,8 +80,13 @@ export function callsTable(calls) {
       '.',
     );
   }
+  const requests = [
+    ['Request', ({ http }) => http && requestLine(http), 'name'],
+    ['HTTP', ({ http }) => http?.status],
+  ];
   return table(calls, (call) => call.call, [
     ['Function', nameLink, 'name'],
+    ...(calls.some((call) => call.http) ? requests : []),
     ['Status', (call) => statusBadge({ ...call, error: call.error && { code: call.error } })],
     ['Node', (call) => !call.due_ms && call.node && nodeChip(call.node), 'wide'],
     ['ID', idCell, 'wide'],

@@ -1,9 +1,9 @@
 // The list of functions, and the upload of one.
 
-import { functionPath, json, query } from './api.js';
+import { UPLOAD_MS, functionPath, json, query } from './api.js';
 import { h } from './dom.js';
 import { count, moment, size } from './format.js';
-import { card, empty, field, form, input, select, table } from './widgets.js';
+import { card, empty, endpointLink, field, form, input, select, table } from './widgets.js';
 
 /** Rows that are drawn; the search finds the others. */
 const ROWS = 200;
@@ -11,6 +11,7 @@ const ROWS = 200;
 const MAX_MODULE = 128 << 20;
 const NAME = '[\\w\\-][\\w.\\-]{0,63}';
 const POLICIES = { '': 'bin-pack', spread: 'spread', locality: 'locality' };
+const ACCESS = { '': 'no', token: 'with a token', public: 'public' };
 
 export function functionsView(page) {
   let search = '';
@@ -53,6 +54,7 @@ function list(functions) {
       (one) => h('a', { href: `#/${functionPath(one.function)}` }, one.function),
       'name',
     ],
+    ['Endpoint', (one) => one.url && endpointLink(one.url, 'Open')],
     ['Placement', (one) => one.policy, 'wide'],
     ['Version', (one) => one.version, 'right wide'],
     ['Size', (one) => size(one.size), 'right'],
@@ -61,13 +63,19 @@ function list(functions) {
 }
 
 function uploadForm(page) {
-  const submit = ({ module, name, ...options }) =>
+  const submit = ({ module, name, endpoint, domain, ...options }) =>
     page.act(`Uploading and compiling ${size(module.size)}…`, async () => {
       if (module.size > MAX_MODULE) throw new Error(`The module size limit is ${size(MAX_MODULE)}.`);
       const target = functionPath(
         name.includes('/') ? name.trim() : `${page.me.user}/${name.trim()}`,
       );
-      await json(target + query(options), { method: 'PUT', body: module });
+      const web = {
+        http: endpoint !== '',
+        public: endpoint === 'public',
+        domain: domain.split(/[\s,]+/).filter(Boolean),
+      };
+      const signal = AbortSignal.timeout(UPLOAD_MS);
+      await json(target + query({ ...options, ...web }), { method: 'PUT', body: module, signal });
       location.hash = `#/${target}`;
     });
   // As the field's default, which leaves alone what was typed.
@@ -95,6 +103,8 @@ function uploadForm(page) {
       field('Time limit', input('run_time', { placeholder: '5m' })),
       field('Placement', select('policy', POLICIES)),
       field('Output', select('output', { '': 'set by function', stdout: 'stdout' })),
+      field('Web endpoint', select('endpoint', ACCESS)),
+      field('Domains', input('domain', { placeholder: 'none' })),
     ),
     h('button.primary', 'Upload'),
   );

@@ -4,7 +4,7 @@ import { functionPath, json, query } from './api.js';
 import { callsTable, latestCalls } from './calls.js';
 import { h } from './dom.js';
 import { duration, moment, size } from './format.js';
-import { button, callHref, card, empty, facts, field, form, input } from './widgets.js';
+import { button, callHref, card, empty, endpointLink, facts, field, form, input } from './widgets.js';
 
 const LATEST_CALLS = 15;
 
@@ -34,6 +34,10 @@ export function functionView(page, user, name) {
 
 function about({ limits, settings = {}, ...found }) {
   return facts({
+    Endpoint:
+      settings.http && (found.url ? endpointLink(found.url) : 'This node has no web listener'),
+    Access: settings.http && (settings.public ? 'public' : 'with a token'),
+    Domains: settings.domains?.join(', '),
     Version: found.version,
     Uploaded: moment(found.uploaded_ms * 1000),
     Size: size(found.size),

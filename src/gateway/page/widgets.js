@@ -37,6 +37,13 @@ export const nodeHue = (node) => ({ '--hue': 60 + ((Number(node.slice(1)) * 177 
 
 export const nodeChip = (node) => h('span.node', { style: nodeHue(node) }, node);
 
+/** Opens an endpoint without giving its page access to this window. */
+export const endpointLink = (url, text = url) =>
+  h('a', { href: url, target: '_blank', rel: 'noopener noreferrer' }, text);
+
+/** The method and path of the request that an endpoint's call served. */
+export const requestLine = (http) => `${http.method} ${http.path}`;
+
 export const callHref = (call) => path`#/calls/${call}`;
 
 export const callLink = (call) =>

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::browser::{Browser, DOWN, ENTER, TAB};
 use super::{CLUSTER, fan_of_three};
 use crate::common::guests::guest;
-use crate::common::processes::Processes;
+use crate::common::processes::{Processes, agent};
 
 /// What would become an element, or another path, if it did not stay text.
 const MARKUP: &str = "<b id=\"made\">ü&amp; #?%</b>";
@@ -114,6 +114,27 @@ fn find_who_holds_a_lock(browser: &Browser) {
     browser.click(".shards .used");
     browser.expect(1, ".foot", "1 listed value, 3 B");
     fits_a_phone(browser);
+}
+
+#[test]
+fn the_page_uploads_an_endpoint_and_shows_its_requests() {
+    let Some(browser) = Browser::start() else { return };
+    let cluster = Processes::up(1);
+    browser.open(cluster.base(1));
+    browser.expect(1, ".tile", "1 of 1");
+    browser.press("4");
+    browser.type_into("[name=module]", guest("endpoint/named").to_str().expect("a path"));
+    browser.click("[name=endpoint] [value=public]");
+    browser.type_into("[name=domain]", &format!("A.example, b.example{ENTER}"));
+    browser.expect(1, ".facts dd", "a.example, b.example");
+    let url = browser.evaluate("document.querySelector('.facts a').href");
+    let response = agent().get(format!("{}&lt;b", url.as_str().unwrap())).call().unwrap();
+    assert_eq!(response.status(), 201);
+    browser.expect(1, "tbody tr", "GET /admin/named/&lt;b201");
+    fits_a_phone(&browser);
+    browser.click("tbody a");
+    browser.expect(1, ".facts dd", "GET /admin/named/&lt;b");
+    assert_eq!(browser.errors(), Vec::<Value>::new());
 }
 
 #[test]
