@@ -11,7 +11,7 @@ use super::exit::{CliError, CliResult, ExitCodes, file_error};
 use super::follow::{self, MAX_POLL_WAIT, PrintOutcome};
 use super::table::{TextTable, micros, or_dash, size};
 use super::{GlobalArgs, job_output, jobs, out};
-use crate::api::calls::{CallView, CallsView, LIVE_CURSOR};
+use crate::api::calls::{CallView, CallsView, HttpView, LIVE_CURSOR};
 use crate::calls::MAX_DEADLINE;
 use crate::clock::now_us;
 use crate::config::units::parse_duration;
@@ -256,6 +256,10 @@ fn fetch_pages(
     }
 }
 
+pub fn request_line(http: &HttpView) -> String {
+    format!("{} {}", http.method, http.path)
+}
+
 fn live_table(view: &CallsView, now_us: u64) -> TextTable {
     let mut table = TextTable::new(&["CALL", "FUNCTION", "NODE", "PHASE", "FOR", "DEPTH", "ROOT"]);
     // Ranks are listed with their job.
@@ -267,14 +271,20 @@ fn live_table(view: &CallsView, now_us: u64) -> TextTable {
 }
 
 fn history_table(view: &CallsView, now_us: u64) -> TextTable {
-    let mut table = TextTable::new(&["CALL", "FUNCTION", "NODE", "PHASE", "RESULT", "AGE", "TOOK"]);
+    let mut headings = vec!["CALL", "FUNCTION", "NODE", "PHASE", "RESULT", "AGE", "TOOK"];
+    if view.calls.iter().any(|call| call.http.is_some()) {
+        headings.extend(["STATUS", "REQUEST"]);
+    }
+    let mut table = TextTable::new(&headings);
     for call in &view.calls {
         let error = Errno::ALL.iter().find(|errno| Some(errno.code()) == call.result);
         let result = error.map_or_else(|| or_dash(call.result), |errno| errno.to_string());
         let age = micros(now_us.saturating_sub(call.since_us));
         let took =
             or_dash(call.ended_ms.map(|ms| micros((ms * 1000).saturating_sub(call.since_us))));
-        table.row(&[&call.call, &call.function, &call.node, &call.phase, &result, &age, &took]);
+        let http = call.http.iter().flat_map(|http| [or_dash(http.status), request_line(http)]);
+        let cells = [&call.call, &call.function, &call.node, &call.phase, &result, &age, &took];
+        table.row_from(cells.into_iter().cloned().chain(http));
     }
     table
 }
@@ -288,6 +298,10 @@ fn describe(call: &CallView) -> String {
     add("node", or_dash(call.node.as_ref()));
     if let Some(parent) = &call.parent {
         add("parent", parent.clone());
+    }
+    if let Some(http) = &call.http {
+        add("request", request_line(http));
+        add("status", or_dash(http.status));
     }
     add("result", or_dash(call.result));
     if let Some(error) = &call.error {

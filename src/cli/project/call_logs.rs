@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::api::calls::CallView;
 use crate::calls::MAX_DEADLINE;
+use crate::cli::calls::request_line;
 use crate::cli::client::{CallQuery, ClusterClient, RESPONSE_TIMEOUT};
 use crate::cli::exit::CliResult;
 use crate::cli::out;
@@ -103,7 +104,7 @@ fn show(client: &ClusterClient, call: &str) {
     let outcome = match print_log(client, call, &tag) {
         // The log of an endpoint already ends with the reason for a failure.
         Ok(CallView { http: Some(http), times, .. }) => {
-            let request = format!("{} {}", http.method, http.path).replace(char::is_control, " ");
+            let request = request_line(&http).replace(char::is_control, " ");
             let took = micros(times.ended_us.saturating_sub(times.accepted_us));
             return out::note(format_args!("{tag} {request} {} {took}", or_dash(http.status)));
         }
