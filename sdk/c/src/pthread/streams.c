@@ -7,8 +7,6 @@
 
 // A bit of the lock.
 #define HAS_WAITERS 0x40000000
-// vfprintf lends a buffer of this size, on its stack, to an unbuffered stream.
-#define LENT_BUFFER_SIZE 80
 
 struct Stream **__ofl_lock(void);
 void __ofl_unlock(void);
@@ -25,15 +23,8 @@ static void visit_standard_streams(void (*visit)(struct Stream *))
 
 static void release(struct Stream *stream)
 {
-    const pthread_t self = __faasm_self;
-    if ((stream->lock & ~HAS_WAITERS) != self->id || stream->flockfile_count > 0)
-        return;
-    if (stream->buffer_size == LENT_BUFFER_SIZE && stream->buffer > self->stack_bottom &&
-        stream->buffer < self->stack_top) {
-        stream->buffer_size = 0;
-        stream->write_end = stream->write_position = stream->write_start = NULL;
-    }
-    __unlockfile(stream);
+    if ((stream->lock & ~HAS_WAITERS) == __faasm_self->id && stream->flockfile_count <= 0)
+        __unlockfile(stream);
 }
 
 void __faasm_release_streams(void)
