@@ -6,6 +6,8 @@
 #include <stdint.h>
 
 #define MAX_BASE 36
+// So many decimal digits always fit into 64 bits.
+#define MAX_WORD_DIGITS 19
 // Decimal digits are produced in groups of eight, which fill a 64-bit word.
 #define GROUP_DIGITS 8
 #define GROUP_BASE 100000000

@@ -26,7 +26,10 @@ static inline struct Wide multiply(uint64_t a, uint64_t b)
     const unsigned __int128 product = (unsigned __int128)a * b;
     return (struct Wide){(uint64_t)(product >> 64), (uint64_t)product};
 #else
-    const uint64_t a_low = (uint32_t)a, a_high = a >> 32, b_low = (uint32_t)b, b_high = b >> 32;
+    uint64_t a_low = (uint32_t)a;
+    // Otherwise clang recognizes the product, and calls the slower __multi3.
+    __asm__("" : "+r"(a_low));
+    const uint64_t a_high = a >> 32, b_low = (uint32_t)b, b_high = b >> 32;
     const uint64_t first = a_high * b_low + (a_low * b_low >> 32), second = a_low * b_high + (uint32_t)first;
     return (struct Wide){a_high * b_high + (first >> 32) + (second >> 32), a * b};
 #endif

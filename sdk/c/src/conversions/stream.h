@@ -2,7 +2,6 @@
 #ifndef FAASM_CONVERSIONS_STREAM_H
 #define FAASM_CONVERSIONS_STREAM_H
 
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -24,10 +23,11 @@ struct Stream {
     struct Stream *previous, *next;
     int fd, flockfile_count, mode;
     // The id of the thread that holds the stream, 0 if none does, or -1 if it needs no locking.
-    atomic_int lock;
+    _Atomic int lock;
 #endif
 };
 
+#ifndef __cplusplus
 // Refills the empty read buffer and returns the next byte, or EOF. Does not lock the stream.
 int __uflow(struct Stream *stream);
 // Like fwrite, without locking the stream.
@@ -52,6 +52,7 @@ static inline bool lock_stream(struct Stream *stream)
 }
 
 static inline void unlock_stream(struct Stream *stream) { funlockfile((FILE *)stream); }
+#endif
 #endif
 
 #endif

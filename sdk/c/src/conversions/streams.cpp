@@ -12,6 +12,7 @@
 #include <ostream>
 
 #include "digits.h"
+#include "reader.h"
 
 #define ISTREAM_MEMBER(name) __asm__("_ZNSt3__213basic_istreamIcNS_11char_traitsIcEEE" name)
 #define OSTREAM_MEMBER(name) __asm__("_ZNSt3__213basic_ostreamIcNS_11char_traitsIcEEE" name)
@@ -23,7 +24,7 @@ using std::ios_base;
 // Longer numbers and wider fields take a slower path.
 constexpr int CAPACITY = 64;
 
-bool is_classic(const ios_base &stream) { return stream.__loc_ == std::locale::classic().__locale_; }
+bool is_classic(const ios_base &stream) { return is_classic_locale(stream.__loc_); }
 
 // Runs the body of a formatted input or output function, which returns the bits to add to the stream's state.
 template <class Stream, class Body> Stream &formatted(Stream &stream, Body body)
@@ -69,8 +70,13 @@ ios_base::iostate put_padded(std::ostream &stream, char *start, char *end)
         is_left ? end += padding : start -= padding;
     }
     stream.width(0);
-    const bool is_written = stream.rdbuf()->sputn(start, end - start) == end - start;
-    return is_written ? ios_base::goodbit : ios_base::badbit | ios_base::failbit;
+    std::streambuf &buffer = *stream.rdbuf();
+    const std::streamsize length = end - start;
+    if (buffer.epptr() - buffer.pptr() < length)
+        return buffer.sputn(start, length) == length ? ios_base::goodbit : ios_base::badbit | ios_base::failbit;
+    std::memcpy(buffer.pptr(), start, size_t(length));
+    buffer.pbump(int(length));
+    return ios_base::goodbit;
 }
 
 // Returns 0 if the flags name no single base.
@@ -121,22 +127,6 @@ __attribute__((noinline)) std::ostream &put_real(std::ostream &stream, double va
                                                 : put_padded(stream, start, start + length);
     });
 }
-
-// Reads a stream buffer with one character of lookahead.
-struct Reader {
-    explicit Reader(std::istream &stream) : buffer(*stream.rdbuf()), next(buffer.sgetc()) {}
-
-    void advance() { next = buffer.snextc(); }
-    bool is_at_sign() const { return next == '-' || next == '+'; }
-    ios_base::iostate state(bool is_valid) const
-    {
-        const ios_base::iostate end = next == EOF ? ios_base::eofbit : ios_base::goodbit;
-        return is_valid ? end : end | ios_base::failbit;
-    }
-
-    std::streambuf &buffer;
-    int next;
-};
 
 template <class Number> ios_base::iostate get_with_facet(std::istream &stream, Number &value)
 {

@@ -12,8 +12,6 @@
 #include "binary.h"
 #include "powers.h"
 
-// So many digits always fit into 64 bits.
-#define MAX_WORD_DIGITS 19
 // 10^22 is the greatest power of ten that a double represents exactly.
 #define MAX_EXACT_POWER 22
 

@@ -31,6 +31,9 @@ static unsigned long long scan(const char *text, char **end, int base, unsigned 
     const unsigned long long limit = max + (is_signed && is_negative);
     uint64_t value = 0;
     bool fits = true;
+    if (base == 10)
+        for (; is_digit(*text) && text - digits < MAX_WORD_DIGITS; text++)
+            value = value * 10 + (unsigned)(*text - '0');
     for (unsigned digit; (digit = digit_value(*text)) < (unsigned)base; text++)
         fits &= append_digit(&value, (unsigned)base, digit);
     if (end != NULL && text != digits)
