@@ -37,7 +37,10 @@ template <class Stream, class Body> Stream &formatted(Stream &stream, Body body)
     try {
         state = body();
     } catch (...) {
-        stream.__set_badbit_and_consider_rethrow();
+        // Unlike setstate, this does not throw an exception of its own.
+        stream.__rdstate_ |= ios_base::badbit;
+        if (stream.exceptions() & ios_base::badbit)
+            throw;
     }
 #else
     const ios_base::iostate state = body();
