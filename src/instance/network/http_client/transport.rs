@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use rustix::event::{PollFd, PollFlags, Timespec};
+use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Sleep;
@@ -29,6 +31,13 @@ impl MeteredSocket {
     pub fn new(stream: TcpStream, accounting: SocketAccounting) -> Self {
         accounting.metrics.sockets.increment(1.0);
         Self { stream, accounting, throttle: None, consecutive_reads: 0 }
+    }
+
+    /// Asks the kernel, because the reactor runs on another thread and may lag behind. A request
+    /// must not be sent on a connection that is known to be closed.
+    fn has_input(&self) -> bool {
+        let mut entries = [PollFd::new(&self.stream, PollFlags::IN)];
+        rustix::event::poll(&mut entries, Some(&Timespec::default())) == Ok(1)
     }
 
     /// Waits until the user is within the bandwidth limit.
@@ -64,10 +73,20 @@ impl AsyncRead for MeteredSocket {
         }
         // Only a read that has data may use up a delay. Otherwise a write, which hyper attempts
         // after a read, would always find that a new delay has begun.
-        ready!(self.stream.poll_read_ready(context))?;
+        let is_reported = self.stream.poll_read_ready(context)?.is_ready();
+        if !is_reported && !self.has_input() {
+            return Poll::Pending;
+        }
         ready!(self.poll_throttle(context));
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        if is_reported {
+            ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
+        } else {
+            match rustix::io::read(&self.stream, buffer.initialize_unfilled()) {
+                Err(Errno::AGAIN) => return Poll::Pending,
+                count => buffer.advance(count?),
+            }
+        }
         self.consecutive_reads = reads + 1;
         let count = buffer.filled().len() - before;
         self.accounting.metrics.received.increment(count as u64);
