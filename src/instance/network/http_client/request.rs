@@ -21,7 +21,7 @@ pub const MAX_HEADERS: usize = 256;
 /// The most redirects that a guest may ask to follow. This is curl's default.
 const MAX_REDIRECTS: u32 = 50;
 
-/// Some services, such as GitHub's API, reject requests without this header.
+/// Some services reject requests without this header.
 const USER_AGENT: &str = concat!("faasm/", env!("CARGO_PKG_VERSION"));
 /// Headers that decide the framing or the protocol of a connection, which later requests reuse.
 const CONNECTION_HEADERS: [&str; 7] = [
