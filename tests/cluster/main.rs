@@ -25,6 +25,7 @@ mod files;
 mod following;
 mod hostile;
 mod http;
+mod http_client;
 mod installed;
 mod jobs;
 mod large_listing;
