@@ -110,13 +110,18 @@ fn generated_modules_do_bounded_work_between_safepoints() {
 }
 
 #[test]
-fn long_computations_without_cycles_have_safepoints() {
+fn long_computations_without_loops_have_safepoints() {
     let level = |it| format!("(func $f{it} (call $f{0}) (call $f{0}))", it + 1);
     let doubling = format!("{} (func $f40)", (0..40).map(level).collect::<String>());
     let short = format!("(func $short {})", "(drop (i32.const 0))".repeat(100));
-    let repeated = |call: &str| format!("(func $f0 {})", call.repeat(1_000));
+    let repeated = |call: &str| format!("(func $f0 {})", call.repeat(300));
     for parts in [
         doubling,
+        "(func $f0 (return_call $f1)) (func $f1 (return_call $f0))".to_owned(),
+        format!(
+            "(table 9000 funcref) {}",
+            repeated("(table.fill (i32.const 0) (ref.null func) (i32.const 9000))")
+        ),
         format!("{short} {}", repeated("(call $short)")),
         format!(
             "{short} (table funcref (elem $short)) {}",
