@@ -21,7 +21,7 @@ INLINE v128_t bytes_at(const char *text, enum LetterCase letter_case)
 INLINE v128_t common_bytes(const char *left, const char *right, enum LetterCase letter_case)
 {
     const v128_t bytes = bytes_at(left, letter_case);
-    return wasm_v128_and(bytes, wasm_i8x16_eq(bytes, bytes_at(right, letter_case)));
+    return wasm_u8x16_min(bytes, wasm_i8x16_eq(bytes, bytes_at(right, letter_case)));
 }
 
 // One bit for each of 32 positions at which the strings differ or end.
@@ -74,10 +74,36 @@ INLINE size_t common_length(const char *left, const char *right, size_t limit, e
     return at;
 }
 
+INLINE int order_at(const char *left, const char *right, size_t at, size_t limit, enum LetterCase letter_case)
+{
+    return is_within(at, limit) ? byte_at(left + at, letter_case) - byte_at(right + at, letter_case) : 0;
+}
+
+NOINLINE int compare_matching_case(const char *left, const char *right, size_t limit)
+{
+    return order_at(left, right, common_length(left, right, limit, MATCH_CASE), limit, MATCH_CASE);
+}
+
+NOINLINE int compare_ignoring_case(const char *left, const char *right, size_t limit)
+{
+    return order_at(left, right, common_length(left, right, limit, IGNORE_CASE), limit, IGNORE_CASE);
+}
+
+// Short strings are compared without a loop, which needs fewer registers and no check for preemption.
 INLINE int compare_strings(const char *left, const char *right, size_t limit, enum LetterCase letter_case)
 {
-    const size_t at = common_length(left, right, limit, letter_case);
-    return is_within(at, limit) ? byte_at(left + at, letter_case) - byte_at(right + at, letter_case) : 0;
+    if (LIKELY(is_within(0, limit) && rest_of_page(left) >= 128 && rest_of_page(right) >= 128)) {
+#pragma clang loop unroll(full)
+        for (size_t at = 0; at < 128; at += 32) {
+            const uint32_t bits = stop_bits(left + at, right + at, letter_case);
+            if (bits != 0)
+                return order_at(left, right, at + __builtin_ctz(bits), limit, letter_case);
+            if (!is_within(at + 32, limit))
+                return 0;
+        }
+        left += 128, right += 128, limit -= 128;
+    }
+    return (letter_case == IGNORE_CASE ? compare_ignoring_case : compare_matching_case)(left, right, limit);
 }
 
 #endif

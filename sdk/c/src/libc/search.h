@@ -89,22 +89,32 @@ NOINLINE char *search_string_two_way(const char *text, const char *needle, enum 
     }
 }
 
+// Zero in the lanes that end the text, or that hold the pattern's second character after its first.
+INLINE v128_t match_pair_or_end(v128_t previous, v128_t bytes, Pattern pair)
+{
+    const v128_t before =
+        wasm_i8x16_shuffle(previous, bytes, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30);
+    return wasm_u8x16_min(bytes, wasm_v128_or(wasm_v128_xor(before, pair.first), wasm_v128_xor(bytes, pair.second)));
+}
+
 // The needle has at least two characters.
 INLINE char *search_string(const char *text, const char *needle, enum LetterCase letter_case)
 {
-    const Pattern first = byte_pattern(byte_at(needle, letter_case));
-    const Pattern second = byte_pattern(byte_at(needle + 1, letter_case));
-    const char *block = align_down(text, 32);
-    // `carry` is 1 if the previous block ends with the first character.
-    uint32_t valid = UINT32_MAX << (text - block), carry = 0;
+    const Pattern pair = {wasm_i8x16_splat((int8_t)byte_at(needle, letter_case)),
+                          wasm_i8x16_splat((int8_t)byte_at(needle + 1, letter_case))};
+    if (*text == '\0')
+        return NULL;
+    // A pair ends at the second character at the earliest.
+    const char *block = align_down(text + 1, 32);
+    uint32_t valid = UINT32_MAX << (text + 1 - block);
+    v128_t previous = wasm_i8x16_splat((int8_t)byte_at(text, letter_case));
     for (size_t work = 0;; block += 32, valid = UINT32_MAX) {
         const v128_t low = bytes_at(block, letter_case), high = bytes_at(block + 16, letter_case);
-        const uint32_t ends = zero_bits(low, high) & valid;
-        const uint32_t firsts = zero_bits(match_byte(low, first), match_byte(high, first)) & valid;
-        const uint32_t seconds = zero_bits(match_byte(low, second), match_byte(high, second));
-        // The last factor removes what follows the end of the text.
-        for (uint32_t pairs = (firsts << 1 | carry) & seconds & (ends ^ (ends - 1)); pairs != 0; pairs &= pairs - 1) {
-            const char *const candidate = block + __builtin_ctz(pairs) - 1;
+        uint32_t stops = zero_bits(match_pair_or_end(previous, low, pair), match_pair_or_end(low, high, pair)) & valid;
+        for (previous = high; stops != 0; stops &= stops - 1) {
+            const char *const candidate = block + __builtin_ctz(stops) - 1;
+            if (candidate[1] == '\0')
+                return NULL;
             size_t at = 2;
             while (needle[at] != '\0' && byte_at(needle + at, letter_case) == byte_at(candidate + at, letter_case))
                 at++;
@@ -113,9 +123,6 @@ INLINE char *search_string(const char *text, const char *needle, enum LetterCase
             if ((work += at) / 2 > (size_t)(candidate - text) + VERIFICATION_ALLOWANCE)
                 return search_string_two_way(candidate, needle, letter_case);
         }
-        if (ends != 0)
-            return NULL;
-        carry = firsts >> 31;
     }
 }
 
