@@ -90,6 +90,11 @@ fn the_optimized_routines_compute_what_glibc_computes() {
 }
 
 #[test]
+fn cxx_streams_behave_as_on_linux() {
+    compare_all("streams");
+}
+
+#[test]
 fn signals_and_cancellation_behave_as_on_linux() {
     compare_all("signals");
 }
