@@ -54,7 +54,7 @@ fn an_unread_body_does_not_lose_the_response(site: &Site, function: &str) {
 
 #[test]
 fn a_large_download_from_another_node_takes_bounded_memory() {
-    const LEN: u64 = 256 << 20;
+    const LEN: u64 = 64 << 20;
     let site = Site::start(2, "");
     site.upload("alice/cgi", &["--public", "--pin", "n2"]);
     assert_eq!(site.curl("/alice/cgi/hello", &[]).status, 200);
@@ -66,7 +66,7 @@ fn a_large_download_from_another_node_takes_bounded_memory() {
     std::thread::sleep(std::time::Duration::from_secs(5));
     for (node, before) in [1, 2].into_iter().zip(before) {
         let growth = site.cluster.resident(node).saturating_sub(before);
-        assert!(growth < 32 << 10, "n{node} grew by {growth} KiB");
+        assert!(growth < 24 << 10, "n{node} grew by {growth} KiB");
     }
     assert!(std::io::copy(&mut client, &mut std::io::sink()).unwrap() > LEN);
 }
