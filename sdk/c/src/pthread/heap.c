@@ -101,6 +101,12 @@ void __faasm_heap_give(void *given)
     enlist(block, size);
 }
 
+void __faasm_heap_give_run(void *first, size_t size)
+{
+    *word_of(first) = size | (*word_of(first) & FOLLOWS_FREE);
+    __faasm_heap_give(first);
+}
+
 // Adds memory that is zeros. The host maps memory for others too, so it may not be next to the last.
 static void add_region(uintptr_t from, uintptr_t to)
 {
@@ -172,6 +178,21 @@ void *__faasm_heap_take(size_t size, char **zeros)
     // Where its size was, if it was not cut.
     word_of(block + size)[-1] = 0;
     return block;
+}
+
+void *__faasm_heap_take_run(size_t size, size_t *count)
+{
+    char *const first = find_or_grow(size);
+    if (first == NULL)
+        return NULL;
+    const size_t has = delist(first);
+    if (has < *count * size)
+        *count = has / size;
+    cut(first, has, *count * size);
+    *word_of(first) = size | (*word_of(first) & FOLLOWS_FREE);
+    for (size_t index = 1; index < *count; index++)
+        *word_of(first + index * size) = size;
+    return first;
 }
 
 void *__faasm_heap_take_aligned(size_t size, size_t align)

@@ -21,8 +21,13 @@ static inline size_t size_of(const void *block)
 void *__faasm_heap_take(size_t size, char **zeros);
 // The same, aligned to a power of two.
 void *__faasm_heap_take_aligned(size_t size, size_t align);
+// Takes adjacent blocks of this size from one free block: at least one, and at most `*count`, which it updates.
+// Returns the first, or NULL.
+void *__faasm_heap_take_run(size_t size, size_t *count);
 // Whether the block could be given this size where it is.
 int __faasm_heap_resize(void *block, size_t size);
 void __faasm_heap_give(void *block);
+// Frees adjacent blocks that have this size in all.
+void __faasm_heap_give_run(void *first, size_t size);
 
 #endif

@@ -54,8 +54,17 @@ static void *pop(struct Cache *cache, size_t size)
 static void shrink(size_t size, size_t bytes)
 {
     struct Cache *const cache = &caches[size / GRAIN];
-    while (cache->bytes > bytes)
-        __faasm_heap_give(pop(cache, size));
+    while (cache->bytes > bytes) {
+        // Blocks are often freed in or against the order of their addresses, and then go back as one run.
+        char *first = pop(cache, size), *end = first + size;
+        while (cache->bytes > bytes && (cache->first == end || cache->first == first - size)) {
+            if (pop(cache, size) == end)
+                end += size;
+            else
+                first -= size;
+        }
+        __faasm_heap_give_run(first, (size_t)(end - first));
+    }
 }
 
 void __faasm_empty_cache(void)
@@ -83,8 +92,16 @@ static __attribute__((noinline)) void *fetch(size_t size)
     struct Cache *const cache = &caches[size / GRAIN];
     void **last = &cache->first;
     lock(&heap_lock);
-    for (; cache->bytes < FETCHED_BYTES && (*last = __faasm_heap_take(size, &zeros)) != NULL; cache->bytes += size)
-        last = *last;
+    while (cache->bytes < FETCHED_BYTES) {
+        size_t count = (FETCHED_BYTES - cache->bytes + size - 1) / size;
+        char *block = __faasm_heap_take_run(size, &count);
+        if (block == NULL)
+            break;
+        for (cache->bytes += count * size; count > 0; count--, block += size) {
+            *last = block;
+            last = (void **)block;
+        }
+    }
     *last = NULL;
     unlock(&heap_lock);
     return cache->first != NULL ? pop(cache, size) : refuse();
