@@ -46,6 +46,8 @@ const ALLOWED: &[&str] = &[
     "incoming.refuse()",
     "socket_linger",
     "SO_LINGER",
+    "GitHub",
+    "X-Hub-Signature",
 ];
 
 /// The words of a line in lower case, with a space before and after each. Identifiers are split at
