@@ -1,4 +1,4 @@
-//! Web endpoints and an HTTP client, with the types of the [`http`](::http) crate.
+//! Web endpoints and an HTTP client, with the types of the `http` crate.
 //!
 //! [`serve`] handles the request of a function that was uploaded with `--http`. [`get`], [`send`]
 //! and [`Client`] call other services from any function. Both stream their [`Body`].
