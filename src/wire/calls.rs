@@ -200,8 +200,7 @@ pub enum CallMessage {
     WaitsForLock(CallId),
     /// A message about this job.
     Job(CallId, JobMessage),
-    /// Like [`Self::Start`], for a call that serves an HTTP request. The boxes keep the layout of
-    /// the other messages, so that older nodes can read those.
+    /// Like [`Self::Start`], for a call that serves an HTTP request.
     StartEndpoint(Box<StartCall>, Box<EndpointRequest>),
     /// A message about the request or response body of this attempt.
     Endpoint(CallId, Attempt, EndpointMessage),

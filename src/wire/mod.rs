@@ -40,10 +40,10 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 /// The oldest protocol version this build speaks.
-pub const PROTOCOL_MIN: u16 = 10;
+pub const PROTOCOL_MIN: u16 = 11;
 /// The newest protocol version this build speaks. It must be raised whenever a message changes, so
 /// that an incompatible peer gets a helpful handshake error instead of malformed messages.
-pub const PROTOCOL_MAX: u16 = 10;
+pub const PROTOCOL_MAX: u16 = 11;
 
 /// Maximum size of a message's archive, excluding its body, in bytes. It is checked before
 /// allocation.

@@ -137,7 +137,12 @@ impl HttpError {
             Some(rustls::Error::InvalidMessage(_)) | None => NOT_TLS,
             Some(_) => "the server must support TLS 1.2 or 1.3 without a client certificate",
         };
-        Self::Tls { server, reason: format!("{error}; {remedy}") }
+        // rustls has no variant for this, and prints only the name of its verifier's error.
+        let cause = match error.to_string() {
+            text if text.contains("CaUsedAsEndEntity") => "the certificate is self-signed".into(),
+            text => text,
+        };
+        Self::Tls { server, reason: format!("{cause}; {remedy}") }
     }
 }
 
