@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::engine;
 use super::memory::native_stack;
 use super::metrics::INSTANCES;
-use super::preemption::TickClock;
+use super::time_slicing::TickClock;
 use crate::quota::MappingQuota;
 use crate::telemetry::allocator;
 

@@ -117,7 +117,7 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
 /// Builds the engine for modules with threads. It has no pool, because a shared memory cannot be
 /// pooled and threads must not use up the slots of instances.
 pub fn build_for_threads() -> wasmtime::Result<Engine> {
-    Engine::new(&config())
+    Engine::new(config().shared_memory(true))
 }
 
 /// The configuration that all engines share, so that they accept the same artifacts.
@@ -126,8 +126,7 @@ fn config() -> Config {
     config
         .max_wasm_stack(GUEST_STACK)
         .async_stack_size(FIBER_STACK)
-        // Safepoints read the tick from a shared memory, and mark their slow paths with hints.
-        .shared_memory(true)
+        // Safepoints mark their slow paths with hints.
         .wasm_branch_hinting(true)
         .memory_init_cow(true)
         .memory_reservation(FunctionLimits::MAX_MEMORY)
@@ -145,7 +144,7 @@ fn config() -> Config {
 
 /// The version of the transformations applied before compilation. Increment it when they change, so
 /// that artifacts from older nodes are not reused.
-const TRANSFORM_VERSION: u32 = 6;
+const TRANSFORM_VERSION: u32 = 7;
 
 /// Identifies the artifacts that this engine produces and accepts. It is equal on nodes with the
 /// same build and CPU.

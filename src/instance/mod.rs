@@ -17,7 +17,7 @@
 //! | `loader`, `cache`, `artifact` | loading and caching compiled modules |
 //! | `preemption`, `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
-//! | `state`, `resources`, `attached` | the host's data for an instance and for its call |
+//! | `state`, `resources` | the host's data for an instance and for its call |
 //! | `threads` | guest threads |
 //! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
 //! | `files` | the guest's file system |
@@ -30,7 +30,6 @@
 mod actor;
 mod appending;
 mod artifact;
-mod attached;
 mod bridges;
 mod cache;
 mod count;

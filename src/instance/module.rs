@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use wasmtime::{ExternType, ImportType, InstancePre, Linker, MemoryType, Module, ModuleExport};
+use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
 use super::memory::reset::InitialPages;
 use super::state::InstanceState;
 use super::termination::unknown_import;
-use super::{ModuleError, exports, preemption};
+use super::{ModuleError, exports};
 use crate::errno::CallError;
 
 /// The exports that the runtime uses, if the module has them.
@@ -110,12 +110,7 @@ impl ReadyModule {
 
 /// The type of the imported shared memory, if the module uses threads.
 pub fn shared_memory(module: &Module) -> Option<MemoryType> {
-    module.imports().find_map(|import| guest_memory(&import).filter(MemoryType::is_shared))
-}
-
-/// The type of an imported memory, unless it is the one that safepoints read.
-pub fn guest_memory(import: &ImportType<'_>) -> Option<MemoryType> {
-    import.ty().memory().filter(|_| import.module() != preemption::IMPORT_MODULE).cloned()
+    module.imports().find_map(|import| import.ty().memory().filter(|it| it.is_shared()).cloned())
 }
 
 fn resolve(linker: &Linker<InstanceState>, module: &Module) -> wasmtime::Result<ModuleImports> {

@@ -15,10 +15,9 @@ use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
 use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
-use super::preemption::{self, TickClock};
 use super::runner::InstanceRunner;
 use super::state::InstanceState;
-use super::time_slicing::LongCallGate;
+use super::time_slicing::{LongCallGate, TickClock};
 use super::{Functions, ModuleSource, threads};
 use crate::budget::ByteBudget;
 use crate::busy_poll::BusyPoll;
@@ -108,10 +107,8 @@ impl Functions {
         let instances = instance_count(&options);
         let failed = |error| FunctionStartError::Engine { instances, error };
         let engine = engine::build(PoolKind::Cold, instances).map_err(failed)?;
-        let ticks = Arc::new(TickClock::default());
         let linker = |engine: &Engine| {
             let mut linker = host::linker(engine)?;
-            preemption::add_imports(&mut linker, &ticks, &control)?;
             imports(&mut linker)?;
             extend(&mut linker)?;
             Ok(linker)
@@ -129,6 +126,7 @@ impl Functions {
         {
             tracing::warn!(%error, "failed to disable huge pages for stacks");
         }
+        // No other engine can create a shared memory.
         let threaded = options.threads.then(|| {
             let mut threaded = linker(&engine::build_for_threads()?)?;
             threads::imports::add_hooks(&mut threaded)?;
@@ -153,6 +151,7 @@ impl Functions {
             metrics: metrics.clone(),
         })
         .map_err(directory_error)?;
+        let ticks = Arc::new(TickClock::default());
         let ticker =
             Ticker::start(ticks.clone(), count.clone()).map_err(FunctionStartError::Thread)?;
         let guests = guest_runtime(workers).map_err(FunctionStartError::Thread)?;

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use tokio::runtime::Handle;
 use wasmtime::{Caller, Memory};
 
-use super::attached::Attached;
 use super::files::InstanceFiles;
 use super::guest_clock::UserClock;
 use super::libraries::LoadedLibraries;
@@ -18,14 +17,15 @@ use super::log::GuestLog;
 use super::memory::budget::MemoryAccount;
 use super::memory::regions::InstanceRegions;
 use super::network::guest::GuestNetwork;
-use super::preemption::TickClock;
 use super::ranks::AttachedRank;
 use super::resources::CallResources;
 use super::runner::InstanceRunner;
 use super::task::{CallControl, CallDescription, CallHost, CallTask};
 use super::termination::GuestStop;
 use super::threads::GuestThread;
-use super::time_slicing::{LongCallGate, LongCallPermit, SliceAction, SliceCounter, WorkerClaim};
+use super::time_slicing::{
+    LongCallGate, LongCallPermit, SliceAction, SliceCounter, TickClock, WorkerClaim,
+};
 use super::views::ValueViews;
 use crate::coop::yield_now;
 use crate::errno::{CallError, Errno};
@@ -38,8 +38,8 @@ use crate::wire::function::{FunctionLimits, FunctionSettings};
 /// [`InstanceState::acquire_resources`] and [`InstanceState::release_resources`] in a host call.
 pub struct InstanceState {
     /// Chaining and run permit accounting.
-    pub host: Attached<Arc<dyn CallHost>>,
-    pub call: Attached<Arc<CallDescription>>,
+    pub host: Arc<dyn CallHost>,
+    pub call: Arc<CallDescription>,
     pub control: Arc<CallControl>,
     pub limits: FunctionLimits,
     /// The instance's memory; `None` before instantiation, or if threads share the memory.
@@ -119,8 +119,8 @@ impl InstanceState {
             logged_failures: BTreeSet::new(),
         };
         Self {
-            host: task.host.clone().into(),
-            call: call.clone().into(),
+            host: task.host.clone(),
+            call: call.clone(),
             control: task.control.clone(),
             limits,
             memory: None,
@@ -145,8 +145,8 @@ impl InstanceState {
     /// Creates the state for another thread of the same call.
     pub(super) fn sibling(&self) -> Self {
         Self {
-            host: self.host.clone().into(),
-            call: self.call.clone().into(),
+            host: self.host.clone(),
+            call: self.call.clone(),
             control: self.control.clone(),
             limits: self.limits.clone(),
             memory: None,
@@ -165,32 +165,6 @@ impl InstanceState {
             gate: self.gate.clone(),
             ticks: self.ticks.clone(),
             slice_start: self.ticks.now(),
-        }
-    }
-
-    /// The state of a store that belongs to no call and never runs a guest.
-    pub(super) fn placeholder(ticks: &Arc<TickClock>, runtime: &Handle) -> Self {
-        Self {
-            host: Attached::ABSENT,
-            call: Attached::ABSENT,
-            control: CallControl::new(),
-            limits: FunctionLimits::default(),
-            memory: None,
-            libraries: LoadedLibraries::placeholder(),
-            callback_depth: 0,
-            callback_stacks: Vec::new(),
-            clock: OnceLock::new(),
-            workers: runtime.clone(),
-            control_runtime: runtime.clone(),
-            thread: None,
-            interrupt_deadline: None,
-            resources: None,
-            local_ranks: 1,
-            slices: SliceCounter::default(),
-            long_running: None,
-            gate: LongCallGate::new(1),
-            ticks: ticks.clone(),
-            slice_start: 0,
         }
     }
 
@@ -294,11 +268,12 @@ impl InstanceState {
         self.slice_start = self.ticks.now();
     }
 
-    /// Yields to other guests if the time slice has ended.
-    pub(super) async fn on_safepoint(&mut self) {
-        if self.ticks.now() == self.slice_start {
-            return;
-        }
+    pub(super) fn is_slice_over(&self) -> bool {
+        self.ticks.now() != self.slice_start
+    }
+
+    /// Yields to other guests at the end of a time slice, and starts the next one.
+    pub(super) async fn end_slice(&mut self) {
         // A thread's lane decides what runs after each slice.
         let is_thread = self.thread.is_some();
         match if is_thread { SliceAction::Yield } else { self.slices.on_slice_end() } {

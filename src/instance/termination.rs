@@ -5,6 +5,7 @@ use wasmtime::{Trap, UnknownImportError, WasmBacktrace};
 use super::exports::GENERATED_PREFIX;
 use super::memory::budget::MemoryDenial;
 use super::memory::native_stack::NativeStackError;
+use super::preemption;
 use crate::errno::{CallError, Errno};
 use crate::wire::function::FunctionLimits;
 
@@ -131,8 +132,10 @@ fn format_backtrace(error: &wasmtime::Error) -> String {
         text.push_str(if text.is_empty() { " in " } else { " < " });
         match frame.func_name() {
             Some(name) => text.push_str(name),
-            // Safepoints add one imported function.
-            None => text.push_str(&format!("function {}", frame.func_index().saturating_sub(1))),
+            None => {
+                let original = frame.func_index().saturating_sub(preemption::IMPORTS.len() as u32);
+                text.push_str(&format!("function {original}"));
+            }
         }
     }
     text

@@ -2,7 +2,7 @@
 //! turns with a fixed number of permits, so that a new call never queues behind all of them.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -12,6 +12,20 @@ use crate::coop::yield_now;
 /// A call becomes long-running after this many slices of [`TICK`](super::count::TICK) without
 /// blocking. Slices are counted instead of elapsed time, so that queueing does not count.
 const LONG_RUNNING_SLICES: u32 = 20;
+
+/// Counts a node's ticks, each of which ends the current time slices. The count wraps around.
+#[derive(Default)]
+pub struct TickClock(AtomicU32);
+
+impl TickClock {
+    pub fn now(&self) -> u32 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub fn advance(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
 
 /// What to do with a guest at the end of a slice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

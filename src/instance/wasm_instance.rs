@@ -5,19 +5,20 @@ use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
 use wasmtime::{
-    Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap, WasmParams, WasmResults,
+    CallHook, Extern, Func, Instance, ModuleExport, Ref, Result, Store, Trap, WasmParams,
+    WasmResults,
 };
 
 use super::memory::native_stack::NativeStacks;
 use super::memory::reset;
-use super::module::{ModuleImports, ReadyModule, guest_memory};
+use super::module::{ModuleImports, ReadyModule};
 use super::outputs::InstanceOutputs;
 use super::state::InstanceState;
 use super::termination::{
     CStack, GuestStop, c_stack_overflow, result_from_error, result_from_exit_code,
 };
 use super::threads::GuestThread;
-use super::{bridges, exports};
+use super::{bridges, exports, preemption};
 use crate::errno::{CallError, Errno};
 use crate::wire::calls::CallEntry;
 
@@ -70,7 +71,7 @@ impl WasmInstance {
             return Err(guest_error(Errno::Failed, "the module does not use threads".into()));
         };
         let memory = Extern::SharedMemory(thread.group.memory.clone());
-        let imports = self.module.module.imports().map(|import| match guest_memory(&import) {
+        let imports = self.module.module.imports().map(|import| match import.ty().memory() {
             Some(_) => Ok(memory.clone()),
             None => linker.get(&mut self.store, import.module(), import.name()),
         });
@@ -330,11 +331,14 @@ impl Drop for WasmInstance {
     }
 }
 
-/// Creates a store whose native stacks are accounted for.
+/// Creates a store whose native stacks and time in host calls are accounted for.
 fn new_store(module: &ReadyModule, state: InstanceState) -> Store<InstanceState> {
     let mut store = Store::new(module.module.engine(), state);
     let mut stacks = NativeStacks::default();
-    store.call_hook(move |context, transition| {
+    store.call_hook(move |mut context, transition| {
+        if matches!(transition, CallHook::ReturningFromHost) && context.data().is_slice_over() {
+            preemption::exhaust_budgets(&mut context)?;
+        }
         let state = context.data();
         let budget = || match &state.thread {
             Some(thread) => &thread.group.stack_budget,

@@ -38,7 +38,7 @@ pub mod wasi;
 
 use wasmtime::{Engine, Linker};
 
-use crate::instance::{InstanceState, threads};
+use crate::instance::{InstanceState, preemption, threads};
 pub(crate) use register::imports;
 
 /// Creates a linker with all host imports.
@@ -52,6 +52,7 @@ pub fn linker(engine: &Engine) -> wasmtime::Result<Linker<InstanceState>> {
     http_client::add(&mut linker)?;
     state::add(&mut linker)?;
     threads::imports::add(&mut linker)?;
+    preemption::add_imports(&mut linker)?;
     interrupts::add(&mut linker)?;
     file_calls::add(&mut linker)?;
     faasm_compat::calls::add(&mut linker)?;

@@ -15,7 +15,7 @@ use super::{LibraryRequirements, LibraryResult, SymbolProvider, TABLE_EXPORT, fu
 use crate::errno::{CallError, Errno};
 use crate::instance::host::calls::abort_call;
 use crate::instance::host::heap;
-use crate::instance::{Guest, GuestStop, preemption};
+use crate::instance::{Guest, GuestStop};
 use crate::plural::counted;
 
 /// The maximum number of globals, tags and stubs that the host creates for one instance's
@@ -207,10 +207,6 @@ impl LibraryBinder<'_> {
         ty: ExternType,
     ) -> Result<Option<Extern>, String> {
         let found = match (module, ty) {
-            (preemption::IMPORT_MODULE, _) => {
-                let modules = caller.data().libraries.modules.clone();
-                modules.host_import(caller.as_context_mut(), module, name)
-            }
             ("GOT.mem" | "GOT.func", ExternType::Global(ty)) => {
                 return self.got_entry(caller, name, module == "GOT.func", ty).map(Some);
             }

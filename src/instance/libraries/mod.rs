@@ -37,7 +37,6 @@ pub use symbols::{SymbolScope, calling_library, find, symbol_at};
 
 use self::references::{ResolveOutcome, SymbolReference};
 use super::Guest;
-use super::attached::Attached;
 use super::host::calls::suspend;
 use super::host::guest;
 use super::host::waits::block;
@@ -65,7 +64,7 @@ pub type LibraryResult<T> = Result<Result<T, String>>;
 
 /// The libraries of one instance.
 pub struct LoadedLibraries {
-    modules: Attached<Arc<ModuleLoader>>,
+    modules: Arc<ModuleLoader>,
     /// Counts the libraries of all instances on the node.
     permits: Arc<ByteBudget>,
     /// The main program, once it is instantiated.
@@ -122,15 +121,6 @@ struct SymbolProvider {
 
 impl LoadedLibraries {
     pub fn new(modules: Arc<ModuleLoader>, permits: Arc<ByteBudget>) -> Self {
-        Self::empty(modules.into(), permits)
-    }
-
-    /// The set of a store that never runs a guest.
-    pub fn placeholder() -> Self {
-        Self::empty(Attached::ABSENT, ByteBudget::new(0))
-    }
-
-    fn empty(modules: Attached<Arc<ModuleLoader>>, permits: Arc<ByteBudget>) -> Self {
         Self {
             modules,
             permits,

@@ -4,6 +4,7 @@ use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Module, Ref, Wasm
 
 use super::{HOST_EXPORT_PREFIX, LinkedObject, SymbolProvider, function_table};
 use crate::instance::Guest;
+use crate::instance::preemption::BUDGET_EXPORT;
 
 /// Where to look up a symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +65,8 @@ pub fn calling_library(caller: &Guest<'_>) -> Option<usize> {
 
 impl SymbolProvider {
     pub fn export(self, caller: &mut Guest<'_>, name: &str) -> Option<Extern> {
-        self.instance.get_export(caller.as_context_mut(), name)
+        // A guest that could write its budget would never be preempted.
+        self.instance.get_export(caller.as_context_mut(), name).filter(|_| name != BUDGET_EXPORT)
     }
 
     /// Returns the pointer of an exported symbol.

@@ -45,8 +45,7 @@ impl BulkOperation {
 
     pub fn function(self, layout: &Layout) -> Function {
         let mut function = Function::new([(1, ValType::V128)]);
-        let memory = layout.guest_memory();
-        let mut writer = BulkWriter { operation: self, memory, code: function.instructions() };
+        let mut writer = BulkWriter { operation: self, code: function.instructions() };
         writer.code.block(BlockType::Empty);
         writer.leave_unless_small();
         if self == Self::Fill {
@@ -62,22 +61,23 @@ impl BulkOperation {
 
     /// The function for ranges of any size. Those of all operations follow the other functions.
     pub fn general_function(self, layout: &Layout) -> Function {
-        let (mut function, memory) = (Function::new([]), layout.guest_memory());
+        let mut function = Function::new([]);
         let code = &mut function.instructions();
         code.local_get(TARGET).local_get(SOURCE).local_get(LEN);
         match self {
-            Self::Copy => code.memory_copy(memory, memory),
-            Self::Fill => code.memory_fill(memory),
+            Self::Copy => code.memory_copy(0, 0),
+            Self::Fill => code.memory_fill(0),
         };
-        layout.load_tick(code).global_get(layout.last_tick).i32_ne().if_(BlockType::Empty);
-        code.call(layout.poll).end().end();
+        // Eight bytes count as one instruction.
+        code.global_get(layout.budget).local_get(LEN).i32_const(3).i32_shr_u();
+        layout.write_charge(code);
+        code.if_(BlockType::Empty).call(layout.poll).end().end();
         function
     }
 }
 
 struct BulkWriter<'a> {
     operation: BulkOperation,
-    memory: u32,
     code: InstructionSink<'a>,
 }
 
@@ -147,7 +147,7 @@ impl BulkWriter<'_> {
     }
 
     fn load(&mut self, width: u32, offset: u32) {
-        let at = self.memarg(offset);
+        let at = memarg(offset);
         match width {
             1 => self.code.i32_load8_u(at),
             2 => self.code.i32_load16_u(at),
@@ -158,7 +158,7 @@ impl BulkWriter<'_> {
     }
 
     fn store(&mut self, width: u32, offset: u32) {
-        let at = self.memarg(offset);
+        let at = memarg(offset);
         match width {
             1 => self.code.i32_store8(at),
             2 => self.code.i32_store16(at),
@@ -167,8 +167,8 @@ impl BulkWriter<'_> {
             _ => self.code.v128_store(at),
         };
     }
+}
 
-    fn memarg(&self, offset: u32) -> MemArg {
-        MemArg { offset: offset.into(), align: 0, memory_index: self.memory }
-    }
+fn memarg(offset: u32) -> MemArg {
+    MemArg { offset: offset.into(), align: 0, memory_index: 0 }
 }

@@ -9,7 +9,7 @@ use wasmparser::{FunctionBody, Operator, Result};
 
 use super::control::{Callee, callee, is_tail_call};
 
-pub const SHORT_FUNCTION_COST: u32 = 256;
+const SHORT_FUNCTION_COST: u32 = 256;
 
 /// The cost of calling each function, if it is short.
 pub struct CallCosts<'a> {

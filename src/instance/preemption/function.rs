@@ -1,5 +1,7 @@
 //! Inserts safepoints into one function. Pure.
 
+use std::mem::take;
+
 use wasm_encoder::{BlockType, BranchHint, Encode, InstructionSink};
 use wasmparser::{FunctionBody, Operator, ValType};
 use wasmtime::Result;
@@ -7,8 +9,8 @@ use wasmtime::Result;
 use super::bulk::{BulkOperation, MAX_SMALL_LEN};
 use super::call_costs::CallCosts;
 use super::layout::{INTEGER_SLOTS, Layout, VECTOR_SLOTS};
-use super::liveness::{self, LocalSet, LoopLocals};
-use super::placement::place_safepoints;
+use super::loops::{self, LocalSet, LoopInfo};
+use super::placement::{PlacedSafepoint, place_safepoints};
 use crate::instance::patch::ModulePatch;
 
 /// The most locals that a valid function has, including its parameters.
@@ -30,12 +32,20 @@ pub struct FunctionInstrumenter<'a> {
     pub calls: CallCosts<'a>,
 }
 
-#[derive(Default)]
 struct Safepoint {
+    charge: u32,
     saved: Vec<SavedLocal>,
-    /// A local with a copy of the last tick, which is cheaper to read than the global. If the copy
-    /// is stale, the safepoint only takes its slow path once more.
-    tick_local: Option<u32>,
+    budget: BudgetLocation,
+}
+
+/// A loop without calls keeps the budget in a local, which spares it the latency of memory.
+#[derive(Clone, Copy)]
+enum BudgetLocation {
+    Global,
+    /// In this local, which is written back at the end of the loop.
+    Local(u32),
+    /// In this local and in the global, because the loop may be left anywhere.
+    Both(u32),
 }
 
 /// A local that a safepoint keeps in a global while it yields.
@@ -63,28 +73,35 @@ impl FunctionInstrumenter<'_> {
         let reader = body.get_operators_reader()?;
         let instructions = reader.into_iter_with_offsets().collect::<Result<Vec<_>, _>>()?;
         let bulk = |position| self.bounded_bulk(&instructions, position);
-        let positions = place_safepoints(&self.calls, &instructions, |it| bulk(it).is_some())?;
-        let mut positions = positions.into_iter().peekable();
-        let loops = liveness::analyze(&instructions)?;
+        let placed = place_safepoints(&self.calls, &instructions, |it| bulk(it).is_some())?;
+        let mut placed = placed.into_iter().peekable();
+        let loops = loops::analyze(&instructions)?;
         let mut patch = ModulePatch::new(self.wasm, body.range());
         let (locals, local_count) = local_types(parameters, body)?;
-        let mut tick_local = None;
+        let mut budget_local = None;
         if loops.iter().any(|it| !it.has_call) && local_count < MAX_LOCALS {
-            let local = u32::try_from(local_count)?;
             patch.increase(body.range().start, 1)?;
             let bytes = patch.replace(instructions[0].1..instructions[0].1)?;
             1u32.encode(bytes);
             wasm_encoder::ValType::I32.encode(bytes);
-            InstructionSink::new(bytes).global_get(self.layout.last_tick).local_set(local);
-            tick_local = Some(local);
+            budget_local = Some(u32::try_from(local_count)?);
         }
         // Keeps the size of the result proportional to that of the function.
         let mut savable = instructions.len();
         let mut result = InstrumentedFunction::default();
-        let (mut loops, mut next) = (loops.iter(), Safepoint::default());
+        let (mut loops, mut saved) = (loops.iter(), Vec::new());
+        // The end and the location of the budget for each enclosing loop without calls.
+        let mut caching: Vec<(usize, BudgetLocation)> = Vec::new();
         for (position, (instruction, at)) in instructions.iter().enumerate() {
-            if positions.next_if_eq(&position).is_some() {
-                let safepoint = std::mem::take(&mut next);
+            if let Some((_, BudgetLocation::Local(local))) = caching.pop_if(|it| it.0 < position) {
+                let mut code = InstructionSink::new(patch.replace(*at..*at)?);
+                code.local_get(local).global_set(self.layout.budget);
+            }
+            if let Some(PlacedSafepoint { charge, .. }) =
+                placed.next_if(|it| it.position == position)
+            {
+                let budget = caching.last().map_or(BudgetLocation::Global, |it| it.1);
+                let safepoint = Safepoint { charge, saved: take(&mut saved), budget };
                 self.write_safepoint(patch.replace(*at..*at)?, &safepoint, &mut result);
             }
             if let Some(BoundedBulk::Replaced(operation)) = bulk(position) {
@@ -97,10 +114,21 @@ impl FunctionInstrumenter<'_> {
             }
             if matches!(instruction, Operator::Loop { .. }) {
                 let found = loops.next().expect("every loop was analyzed");
-                next.tick_local = tick_local.filter(|_| !found.has_call);
-                next.saved = self.saved_locals(found, &locals);
-                next.saved.truncate(savable);
-                savable -= next.saved.len();
+                if let Some(local) = budget_local.filter(|_| !found.has_call) {
+                    if caching.is_empty() {
+                        let mut code = InstructionSink::new(patch.replace(*at..*at)?);
+                        code.global_get(self.layout.budget).local_set(local);
+                    }
+                    let location = if found.has_side_exit() {
+                        BudgetLocation::Both
+                    } else {
+                        BudgetLocation::Local
+                    };
+                    caching.push((found.end, location(local)));
+                }
+                saved = self.saved_locals(found, &locals);
+                saved.truncate(savable);
+                savable -= saved.len();
             }
         }
         result.body = patch.finish()?;
@@ -126,7 +154,7 @@ impl FunctionInstrumenter<'_> {
     }
 
     /// Assigns slots to the live locals, first to those that the loop reads.
-    fn saved_locals(&self, found: &LoopLocals, types: &[ValType]) -> Vec<SavedLocal> {
+    fn saved_locals(&self, found: &LoopInfo, types: &[ValType]) -> Vec<SavedLocal> {
         let mut live: Vec<_> =
             (0..).zip(types).filter(|(it, _)| found.live.contains(*it)).collect();
         live.sort_by_key(|(local, _)| !found.read.contains(*local));
@@ -149,13 +177,20 @@ impl FunctionInstrumenter<'_> {
         safepoint: &Safepoint,
         result: &mut InstrumentedFunction,
     ) {
-        let last_tick = self.layout.last_tick;
-        let mut test = InstructionSink::new(bytes);
-        self.layout.load_tick(&mut test);
-        match safepoint.tick_local {
-            Some(local) => test.local_get(local).i32_ne(),
-            None => test.global_get(last_tick).i32_ne(),
-        };
+        let (budget, charge) = (self.layout.budget, safepoint.charge.cast_signed());
+        let test = &mut InstructionSink::new(bytes);
+        match safepoint.budget {
+            BudgetLocation::Global => {
+                self.layout.write_charge(test.global_get(budget).i32_const(charge))
+            }
+            BudgetLocation::Local(local) | BudgetLocation::Both(local) => {
+                test.local_get(local).i32_const(charge).i32_sub().local_tee(local);
+                if matches!(safepoint.budget, BudgetLocation::Both(_)) {
+                    test.global_set(budget).local_get(local);
+                }
+                test.i32_const(0).i32_le_s();
+            }
+        }
         let branch_func_offset = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         result.hints.push(BranchHint { branch_func_offset, branch_hint_value: 0 });
         let code = &mut InstructionSink::new(bytes);
@@ -168,7 +203,7 @@ impl FunctionInstrumenter<'_> {
                 _ => code.local_get(local),
             };
             code.global_set(global);
-            result.slots = result.slots.max(global - last_tick);
+            result.slots = result.slots.max(global - budget);
         }
         // The host runs no code of this instance while it yields, so the slots keep their values.
         code.call(self.layout.poll);
@@ -181,8 +216,8 @@ impl FunctionInstrumenter<'_> {
             };
             code.local_set(local);
         }
-        if let Some(local) = safepoint.tick_local {
-            code.global_get(last_tick).local_set(local);
+        if let BudgetLocation::Local(local) | BudgetLocation::Both(local) = safepoint.budget {
+            code.global_get(budget).local_set(local);
         }
         code.end();
     }

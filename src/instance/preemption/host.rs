@@ -1,30 +1,29 @@
-//! Defines the imports that safepoints use.
+//! The host's side of safepoints.
 
-use std::sync::Arc;
+use wasmtime::{Linker, Result, StoreContextMut, Val};
 
-use tokio::runtime::Handle;
-use wasmtime::{Linker, Result, Store};
+use super::layout::{BUDGET_EXPORT, CHECK_IMPORT, IMPORT_MODULE, YIELD_IMPORT};
+use crate::instance::InstanceState;
+use crate::instance::host::imports;
 
-use super::clock::TickClock;
-use super::layout::{IMPORT_MODULE, TICKS_IMPORT, YIELD_IMPORT};
-use crate::instance::{Guest, InstanceState};
+pub fn add_imports(linker: &mut Linker<InstanceState>) -> Result<()> {
+    imports!(linker, IMPORT_MODULE, |caller| {
+        sync CHECK_IMPORT() -> i32 => Ok(caller.data().is_slice_over().into());
+        async YIELD_IMPORT() -> () => {
+            caller.data_mut().end_slice().await;
+            Ok(())
+        };
+    });
+    Ok(())
+}
 
-pub fn add_imports(
-    linker: &mut Linker<InstanceState>,
-    clock: &Arc<TickClock>,
-    runtime: &Handle,
-) -> Result<()> {
-    let memory = clock.add_memory(linker.engine())?;
-    // The linker asks for a store, although a shared memory belongs to none.
-    let store = Store::new(linker.engine(), InstanceState::placeholder(clock, runtime));
-    linker.define(&store, IMPORT_MODULE, TICKS_IMPORT, memory.as_import())?;
-    linker.func_wrap_async(IMPORT_MODULE, YIELD_IMPORT, move |mut caller: Guest<'_>, (): ()| {
-        // Read first, so that any later tick makes the guest come back.
-        let tick = memory.read();
-        Box::new(async move {
-            caller.data_mut().on_safepoint().await;
-            tick
-        })
-    })?;
+/// Makes the guest check its time slice at its next safepoint. Budgets count only the guest's own
+/// instructions, so this is necessary when a slice ends during a host call.
+pub fn exhaust_budgets(store: &mut StoreContextMut<'_, InstanceState>) -> Result<()> {
+    for instance in store.data().libraries.instances() {
+        if let Some(budget) = instance.get_global(&mut *store, BUDGET_EXPORT) {
+            budget.set(&mut *store, Val::I32(0))?;
+        }
+    }
     Ok(())
 }

@@ -1,16 +1,23 @@
-//! The indices of the items that instrumentation adds to a module.
+//! The items that instrumentation adds to a module, and their indices.
 
-use wasm_encoder::{BlockType, Function, InstructionSink, MemArg};
+use wasm_encoder::{BlockType, Function, InstructionSink};
 use wasmparser::types::TypesRef;
 
-use crate::instance::renumbering::{Insertion, Renumbering};
+use crate::instance::renumbering::Renumbering;
 
-/// The module from which the two added imports come. A guest cannot import from it.
+/// The module from which the added imports come. A guest cannot import from it.
 pub const IMPORT_MODULE: &str = "faasm:preemption";
-/// A shared memory whose first word is the current tick.
-pub const TICKS_IMPORT: &str = "ticks";
-/// A function that lets the host preempt the guest, and then returns the current tick.
+/// Returns whether the time slice is over. It is separate, because a call that cannot wait is cheap.
+pub const CHECK_IMPORT: &str = "check";
+/// Lets other guests run, and aborts a call that was cancelled.
 pub const YIELD_IMPORT: &str = "yield";
+pub const IMPORTS: [&str; 2] = [CHECK_IMPORT, YIELD_IMPORT];
+/// The global that holds the remaining budget.
+pub const BUDGET_EXPORT: &str = "faasm.budget";
+
+/// The number of instructions between two checks. They take several microseconds, which is short
+/// beside a time slice and long beside a check.
+pub const BUDGET: u32 = 1 << 16;
 
 /// The most integers, and floats or vectors, that a safepoint saves: about as many as registers.
 pub const INTEGER_SLOTS: u32 = 12;
@@ -20,10 +27,11 @@ pub const VECTOR_SLOTS: u32 = 16;
 #[derive(Clone, Copy)]
 pub struct Layout {
     pub renumbering: Renumbering,
-    /// The types of the yield import, the poll function and the bulk functions start here.
+    /// The types of the check, of the yield and the poll function, and of the bulk functions start
+    /// here.
     pub first_type: u32,
-    /// The global that holds the tick at the last yield. The slots follow it.
-    pub last_tick: u32,
+    /// The index of the budget, which the slots follow.
+    pub budget: u32,
     /// The index of the poll function, which the bulk functions follow.
     pub poll: u32,
     /// Whether the guest's first memory exists and has 32-bit addresses.
@@ -31,48 +39,38 @@ pub struct Layout {
 }
 
 impl Layout {
-    pub fn new(types: TypesRef<'_>, imported_functions: u32, imported_memories: u32) -> Self {
+    pub fn new(types: TypesRef<'_>, imported_functions: u32) -> Self {
+        let count = IMPORTS.len() as u32;
         Self {
-            renumbering: Renumbering {
-                functions: Insertion { index: imported_functions, count: 1 },
-                memories: Insertion { index: imported_memories, count: 1 },
-            },
+            renumbering: Renumbering { index: imported_functions, count },
             first_type: types.core_type_count_in_module(),
-            last_tick: types.global_count(),
-            poll: types.function_count() + 1,
+            budget: types.global_count(),
+            poll: types.function_count() + count,
             has_memory32: types.memory_count() > 0 && !types.memory_at(0).memory64,
         }
     }
 
-    pub fn guest_memory(&self) -> u32 {
-        self.renumbering.memories.apply(0)
-    }
-
     pub fn integer_slot(&self, slot: u32) -> u32 {
-        self.last_tick + 1 + slot
+        self.budget + 1 + slot
     }
 
     pub fn vector_slot(&self, slot: u32) -> u32 {
         self.integer_slot(INTEGER_SLOTS) + slot
     }
 
-    /// Pushes the current tick. The load is atomic, so that the compiler cannot remove it or move
-    /// it out of a loop.
-    pub fn load_tick<'a, 'b>(
-        &self,
-        code: &'a mut InstructionSink<'b>,
-    ) -> &'a mut InstructionSink<'b> {
-        let memory_index = self.renumbering.memories.index;
-        code.i32_const(0).i32_atomic_load(MemArg { offset: 0, align: 2, memory_index })
+    /// Replaces the budget and a charge on the operand stack by whether the rest is exhausted, and
+    /// stores that rest.
+    pub fn write_charge(&self, code: &mut InstructionSink<'_>) {
+        code.i32_sub().global_set(self.budget).global_get(self.budget).i32_const(0).i32_le_s();
     }
 
-    /// The function that yields if there has been a tick since the last yield. Safepoints do not
-    /// call the import themselves, because Cranelift would keep its address in their registers.
+    /// The function that yields if the time slice is over, and renews the budget. Safepoints do not
+    /// call the imports themselves, because Cranelift would keep their addresses in registers.
     pub fn poll_function(&self) -> Function {
-        let mut function = Function::new([]);
+        let (mut function, check) = (Function::new([]), self.renumbering.index);
         let code = &mut function.instructions();
-        self.load_tick(code).global_get(self.last_tick).i32_ne().if_(BlockType::Empty);
-        code.call(self.renumbering.functions.index).global_set(self.last_tick).end().end();
+        code.call(check).if_(BlockType::Empty).call(check + 1).end();
+        code.i32_const(BUDGET.cast_signed()).global_set(self.budget).end();
         function
     }
 }

@@ -1,38 +1,38 @@
 //! Preempts guests at safepoints, which are inserted into every module before it is compiled.
 //!
-//! This is the polling of managed runtimes, and replaces wasmtime's epoch interruption. A safepoint
-//! compares the node's current tick with the one at which the instance last yielded, and calls the
-//! host if they differ. Unlike an epoch check, it stores the live locals before that call and loads
-//! them afterwards. No value then lives across the call, so Cranelift keeps a loop's values in
-//! registers. Most functions also need no safepoint at their start.
+//! This replaces wasmtime's epoch interruption with reduction counting, as in Erlang's runtime. A
+//! safepoint subtracts the work since the previous one from a budget. When that is exhausted, after
+//! a few microseconds, it asks the host whether the time slice is over. Unlike an epoch check, it
+//! stores the live locals before that call and loads them afterwards. No value then lives across
+//! the call, so Cranelift keeps a loop's values in registers.
 //!
-//! A guest cannot reach the check. The tick is in an added memory, and the other state in added
-//! globals. The module is validated first, so none of its indices refers to these items, and none
-//! of them is exported.
+//! Polling a word that the ticker writes would need an imported memory, and wasmtime does not map
+//! the data of such a module copy-on-write.
+//!
+//! A guest cannot reach the check. The module is validated first, so none of its indices refers to
+//! an added item, and the dynamic linker ignores the one export.
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `placement`, `call_costs`, `control` | where safepoints go, and why that bounds the time between them |
-//! | `liveness` | which locals a safepoint saves |
+//! | `placement`, `call_costs`, `control` | where safepoints go, and what each one charges |
+//! | `loops` | which locals a safepoint saves, and how a loop can be left |
 //! | `function` | the code of a safepoint |
 //! | `bulk` | `memory.copy` and `memory.fill` |
 //! | `layout`, `rewrite` | the items that are added to the module |
-//! | `clock`, `host` | the tick, and the imports through which safepoints reach the host |
+//! | `host` | the host's side of a safepoint |
 
 mod bulk;
 mod call_costs;
-mod clock;
 mod control;
 mod function;
 mod host;
 mod layout;
-mod liveness;
+mod loops;
 mod placement;
 mod rewrite;
 #[cfg(test)]
 mod tests;
 
-pub use clock::TickClock;
-pub use host::add_imports;
-pub use layout::IMPORT_MODULE;
+pub use host::{add_imports, exhaust_budgets};
+pub use layout::{BUDGET_EXPORT, IMPORTS};
 pub use rewrite::add_safepoints;

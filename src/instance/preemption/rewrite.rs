@@ -2,7 +2,7 @@
 
 use rayon::prelude::*;
 use wasm_encoder::{
-    BranchHints, CodeSection, ConstExpr, Encode, EntityType, GlobalType, MemoryType, Module,
+    BranchHints, CodeSection, ConstExpr, Encode, EntityType, ExportKind, GlobalType, Module,
     NameMap, NameSection, RawSection, SectionId, ValType,
 };
 use wasmparser::{FunctionBody, KnownCustom, Parser, Payload, TypeRef};
@@ -11,7 +11,7 @@ use wasmtime::{Result, ensure};
 use super::bulk::BulkOperation;
 use super::call_costs::CallCosts;
 use super::function::{FunctionInstrumenter, InstrumentedFunction};
-use super::layout::{IMPORT_MODULE, INTEGER_SLOTS, Layout, TICKS_IMPORT, YIELD_IMPORT};
+use super::layout::{BUDGET, BUDGET_EXPORT, IMPORT_MODULE, IMPORTS, INTEGER_SLOTS, Layout};
 use crate::instance::appending::{AppendedItems, SectionAppender};
 use crate::instance::exports::GENERATED_PREFIX;
 use crate::instance::patch::ModulePatch;
@@ -23,11 +23,11 @@ pub fn add_safepoints(wasm: &[u8]) -> Result<Vec<u8>> {
     // An index that is out of range in the original could refer to an added item.
     let types = validate(wasm)?;
     let types = types.as_ref();
-    let Outline { imported_functions, imported_memories, bodies } = Outline::parse(wasm)?;
+    let Outline { imported_functions, bodies } = Outline::parse(wasm)?;
     if bodies.is_empty() {
         return Ok(wasm.to_vec());
     }
-    let layout = Layout::new(types, imported_functions, imported_memories);
+    let layout = Layout::new(types, imported_functions);
     let calls = CallCosts::new(imported_functions, &bodies)?;
     let instrumenter = FunctionInstrumenter { wasm, layout, calls };
     let functions = (imported_functions..types.function_count()).into_par_iter().zip(&bodies);
@@ -44,7 +44,6 @@ pub fn add_safepoints(wasm: &[u8]) -> Result<Vec<u8>> {
 #[derive(Default)]
 struct Outline<'a> {
     imported_functions: u32,
-    imported_memories: u32,
     bodies: Vec<FunctionBody<'a>>,
 }
 
@@ -63,14 +62,14 @@ impl<'a> Outline<'a> {
                         let is_function =
                             matches!(import.ty, TypeRef::Func(_) | TypeRef::FuncExact(_));
                         outline.imported_functions += u32::from(is_function);
-                        outline.imported_memories +=
-                            u32::from(matches!(import.ty, TypeRef::Memory(_)));
                     }
                 }
-                // A wait on such a memory would block the worker.
-                Payload::MemorySection(memories) => {
-                    for memory in memories {
-                        ensure!(!memory?.shared, "a shared memory must be imported, not defined");
+                Payload::ExportSection(exports) => {
+                    for export in exports {
+                        ensure!(
+                            export?.name != BUDGET_EXPORT,
+                            "the export `{BUDGET_EXPORT}` is reserved for the host"
+                        );
                     }
                 }
                 Payload::CodeSectionEntry(body) => outline.bodies.push(body),
@@ -97,6 +96,7 @@ impl ModuleAssembler<'_> {
             (SectionId::Import, self.imports()),
             (SectionId::Function, self.declarations()),
             (SectionId::Global, self.globals()),
+            (SectionId::Export, self.exports()),
         ]);
         for payload in Parser::new(0).parse_all(self.wasm) {
             let payload = payload?;
@@ -147,24 +147,23 @@ impl ModuleAssembler<'_> {
     }
 
     fn imports(&self) -> AppendedItems {
-        let ticks = MemoryType {
-            minimum: 1,
-            maximum: Some(1),
-            memory64: false,
-            shared: true,
-            page_size_log2: None,
-        };
         let mut imports = AppendedItems::default();
-        for (name, ty) in [
-            (TICKS_IMPORT, EntityType::Memory(ticks)),
-            (YIELD_IMPORT, EntityType::Function(self.layout.first_type)),
-        ] {
+        for (ty, name) in (self.layout.first_type..).zip(IMPORTS) {
             let bytes = imports.add();
             IMPORT_MODULE.encode(bytes);
             name.encode(bytes);
-            ty.encode(bytes);
+            EntityType::Function(ty).encode(bytes);
         }
         imports
+    }
+
+    fn exports(&self) -> AppendedItems {
+        let mut exports = AppendedItems::default();
+        let bytes = exports.add();
+        BUDGET_EXPORT.encode(bytes);
+        ExportKind::Global.encode(bytes);
+        self.layout.budget.encode(bytes);
+        exports
     }
 
     fn declarations(&self) -> AppendedItems {
@@ -180,21 +179,21 @@ impl ModuleAssembler<'_> {
         let slots = self.functions.iter().map(|it| it.slots).max().unwrap_or(0);
         let mut globals = AppendedItems::default();
         for index in 0..=slots {
-            let (val_type, zero) = match index {
-                0 => (ValType::I32, ConstExpr::i32_const(0)),
+            let (val_type, initial) = match index {
+                0 => (ValType::I32, ConstExpr::i32_const(BUDGET.cast_signed())),
                 1..=INTEGER_SLOTS => (ValType::I64, ConstExpr::i64_const(0)),
                 _ => (ValType::V128, ConstExpr::v128_const(0)),
             };
             let bytes = globals.add();
             GlobalType { val_type, mutable: true, shared: false }.encode(bytes);
-            zero.encode(bytes);
+            initial.encode(bytes);
         }
         globals
     }
 
     fn hints(&self) -> BranchHints {
         let mut hints = BranchHints::new();
-        let first = self.layout.renumbering.functions.index + 1;
+        let first = self.layout.renumbering.index + self.layout.renumbering.count;
         for (index, function) in (first..).zip(&self.functions) {
             if !function.hints.is_empty() {
                 hints.function_hints(index, function.hints.iter().copied());

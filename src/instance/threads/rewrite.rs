@@ -18,7 +18,7 @@ use wasmparser::{
 use wasmtime::{Result, bail, ensure, format_err};
 
 use crate::instance::patch::ModulePatch;
-use crate::instance::renumbering::{Insertion, Renumbering};
+use crate::instance::renumbering::Renumbering;
 
 pub const HOOK_MODULE: &str = "faasm:threads";
 
@@ -108,8 +108,7 @@ impl<'a> ModuleRewriter<'a> {
     }
 
     fn renumbering(&self) -> Renumbering {
-        let functions = Insertion { index: 0, count: self.shift() };
-        Renumbering { functions, memories: Insertion::default() }
+        Renumbering { index: 0, count: self.shift() }
     }
 
     fn section(&mut self, payload: Payload<'a>, module: &mut Module) -> Result<()> {

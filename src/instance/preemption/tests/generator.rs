@@ -45,7 +45,7 @@ pub fn program(seed: u64, is_bounded: bool) -> Vec<u8> {
         (memory (export "memory") 1) (data (i32.const 9) "active data") (data $passive "passive")
         (table 6 funcref) (elem (i32.const 0) $f0 $f1 $f2 $f3 $f4)
         (global $steps (mut i32) (i32.const 0)) {functions}
-        (func (export "run") (result i64)
+        (func (export "run") (result i64) (global.set $steps (i32.const 0))
             (block (try_table (catch_all 0)
                 (return (call $f0 (i32.const {seed}) (i64.const 1) (f64.const 2)))))
             (i64.const -1)))"#

@@ -6,15 +6,15 @@ use wasmtime::{
     Caller, Config, Engine, Instance, Linker, Module, Result, Store, Trap, WasmParams, WasmResults,
 };
 
-use super::layout::{IMPORT_MODULE, TICKS_IMPORT, YIELD_IMPORT};
-use super::{TickClock, add_safepoints};
+use super::add_safepoints;
+use super::layout::{BUDGET, BUDGET_EXPORT, CHECK_IMPORT, IMPORT_MODULE, YIELD_IMPORT};
 
 const SEEDS: u64 = 40;
-const FUEL: u64 = 500_000;
-/// Fuel counts instructions, and the bytes of bulk operations.
-const MAX_FUEL_BETWEEN_YIELDS: u64 = 20_000;
+const FUEL: u64 = 5_000_000;
+/// Fuel counts instructions, but also every byte of a bulk operation.
+const MAX_FUEL_BETWEEN_YIELDS: u64 = 16 * BUDGET as u64;
 
-/// What the host has seen of a guest that yields at every safepoint.
+/// What the host has seen of a guest that yields at every check.
 struct Observations {
     yields: u64,
     fuel_at_last_yield: u64,
@@ -36,22 +36,16 @@ struct Guest {
 impl Guest {
     fn new(wasm: &[u8]) -> Self {
         let mut config = Config::new();
-        config.shared_memory(true).wasm_exceptions(true).wasm_branch_hinting(true);
+        config.wasm_exceptions(true).wasm_branch_hinting(true);
         let engine = Engine::new(config.consume_fuel(true)).unwrap();
         let seen = Observations { yields: 0, fuel_at_last_yield: FUEL, max_gap: 0 };
         let (mut store, mut linker) = (Store::new(&engine, seen), Linker::new(&engine));
         store.set_fuel(FUEL).unwrap();
-        let clock = TickClock::default();
-        let ticks = clock.add_memory(&engine).unwrap();
-        clock.advance();
-        assert_eq!(ticks.read(), 1);
-        linker.define(&store, IMPORT_MODULE, TICKS_IMPORT, ticks.as_import()).unwrap();
-        // It returns an old tick, so that the next safepoint yields again.
+        linker.func_wrap(IMPORT_MODULE, CHECK_IMPORT, || 1).unwrap();
         let on_yield = |mut caller: Caller<'_, Observations>| {
             let fuel = caller.get_fuel().unwrap();
             caller.data_mut().note(fuel);
             caller.data_mut().yields += 1;
-            0
         };
         linker.func_wrap(IMPORT_MODULE, YIELD_IMPORT, on_yield).unwrap();
         let module = Module::from_binary(&engine, wasm).unwrap();
@@ -88,13 +82,18 @@ fn generated_modules_compute_the_same_results_with_safepoints() {
     let mut yields = 0;
     for seed in 0..SEEDS {
         let [mut plain, mut instrumented] = Guest::both(&generator::program(seed, true));
-        let expected = plain.call::<(), i64>("run", ());
-        assert!(expected.is_ok(), "seed {seed}: {expected:?}");
-        assert_eq!(instrumented.call("run", ()), expected, "seed {seed}");
+        // Each budget makes the guest yield at another safepoint.
+        for budget in (0..100).map(|it| it * 16) {
+            let expected = plain.call::<(), i64>("run", ());
+            assert!(expected.is_ok(), "seed {seed}: {expected:?}");
+            let global = instrumented.instance.get_global(&mut instrumented.store, BUDGET_EXPORT);
+            global.unwrap().set(&mut instrumented.store, budget.into()).unwrap();
+            assert_eq!(instrumented.call("run", ()), expected, "seed {seed}");
+        }
         assert!(plain.memory() == instrumented.memory(), "seed {seed}: the memories differ");
         yields += instrumented.store.data().yields;
     }
-    assert!(yields > 100 * SEEDS, "{yields}");
+    assert!(yields > 20 * SEEDS, "{yields}");
 }
 
 #[test]
@@ -113,8 +112,11 @@ fn generated_modules_do_bounded_work_between_safepoints() {
 fn long_computations_without_loops_have_safepoints() {
     let level = |it| format!("(func $f{it} (call $f{0}) (call $f{0}))", it + 1);
     let doubling = format!("{} (func $f40)", (0..40).map(level).collect::<String>());
-    let short = format!("(func $short {})", "(drop (i32.const 0))".repeat(100));
-    let repeated = |call: &str| format!("(func $f0 {})", call.repeat(300));
+    let short = format!(
+        "(func $short {})",
+        "(drop (i32.eqz (i32.eqz (i32.eqz (i32.const 0)))))".repeat(50)
+    );
+    let repeated = |call: &str| format!("(func $f0 {})", call.repeat(1_000));
     for parts in [
         doubling,
         "(func $f0 (return_call $f1)) (func $f1 (return_call $f0))".to_owned(),
@@ -122,9 +124,10 @@ fn long_computations_without_loops_have_safepoints() {
             "(table 9000 funcref) {}",
             repeated("(table.fill (i32.const 0) (ref.null func) (i32.const 9000))")
         ),
-        format!("{short} {}", repeated("(call $short)")),
+        format!("{short} (func $many {}) {}", "(call $short)".repeat(7), repeated("(call $many)")),
         format!(
-            "{short} (table funcref (elem $short)) {}",
+            "{short} (table funcref (elem $many)) (func $many {}) {}",
+            "(call $short)".repeat(7),
             repeated("(call_indirect (i32.const 0))")
         ),
         format!(
@@ -138,7 +141,30 @@ fn long_computations_without_loops_have_safepoints() {
             let _ = guest.call::<(), ()>("run", ());
             guest.store.data().max_gap
         });
-        assert!(gaps[0] > MAX_FUEL_BETWEEN_YIELDS && gaps[1] < MAX_FUEL_BETWEEN_YIELDS, "{gaps:?}");
+        assert!(
+            gaps[0] > MAX_FUEL_BETWEEN_YIELDS && gaps[1] < MAX_FUEL_BETWEEN_YIELDS,
+            "{gaps:?}: {parts:.80}"
+        );
+    }
+}
+
+/// Each inner loop is shorter than the budget, so its work must be carried over.
+#[test]
+fn the_work_of_a_loop_is_charged_however_it_is_left() {
+    let next = "(local.tee 0 (i32.add (local.get 0) (i32.const 1)))";
+    let done = format!("(i32.eq {next} (i32.const 1000))");
+    for body in [
+        format!("(br_if 0 (i32.eqz {done}))"),
+        format!("(br_if 1 {done}) (br 0)"),
+        format!("(if {done} (then return)) (br 0)"),
+        format!("(loop (br_if 2 {done}) (br 0))"),
+        format!("(loop (br_if 0 (i32.eqz {done}))) (br 1)"),
+    ] {
+        let inner = format!("(func $inner (local i32) (block (loop {body})))");
+        let wasm = parse(&format!(r#"{inner} (func (export "run") (loop (call $inner) (br 0)))"#));
+        let mut guest = Guest::new(&add_safepoints(&wasm).unwrap());
+        assert_eq!(guest.call::<(), ()>("run", ()), Err(Trap::OutOfFuel));
+        assert!(guest.store.data().max_gap < 2 * u64::from(BUDGET), "{body}");
     }
 }
 
@@ -169,15 +195,11 @@ fn bulk_functions_behave_like_the_instructions_at_every_size_and_boundary() {
 #[test]
 fn a_guest_cannot_refer_to_the_added_items() {
     for parts in [
-        r#"(import "faasm:preemption" "ticks" (memory 1 1 shared))"#,
-        r#"(import "faasm:preemption" "yield" (func (result i32))) (func)"#,
+        r#"(import "faasm:preemption" "yield" (func))"#,
         "(func (global.set 0 (i32.const 1)))",
-        "(func (i32.store (i32.const 0) (i32.const 1)))",
-        "(memory 1) (func (i32.store 1 (i32.const 0) (i32.const 1)))",
         "(func (call 1))",
-        r#"(func) (export "ticks" (memory 0))"#,
-        r#"(func) (data (i32.const 0) "stop")"#,
-        "(func) (memory 1 1 shared)",
+        r#"(func) (export "mine" (global 0))"#,
+        r#"(global (export "faasm.budget") (mut i32) (i32.const 0))"#,
     ] {
         assert!(add_safepoints(&parse(parts)).is_err(), "{parts}");
     }
