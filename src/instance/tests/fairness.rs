@@ -1,11 +1,11 @@
 //! Fairness between endless CPU-bound guests and other calls.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU32, Ordering};
 
-use super::support::{FakeHost, FunctionFixture, TestCall, wait_until};
+use super::support::{FakeHost, FunctionFixture, TestCall, options, wait_until};
 use crate::errno::Errno;
-use crate::instance::TerminationReason;
+use crate::instance::{Guest, TerminationReason};
 
 const LOOP: &str = r#"(module (func (export "_start") (loop (br 0))))"#;
 
@@ -86,4 +86,26 @@ fn every_kind_of_endless_computation_can_be_cancelled() {
         call.control.terminate(TerminationReason::Cancelled);
         assert_eq!(call.wait().result.unwrap_err().code, Errno::Cancelled, "{parts}");
     }
+}
+
+#[test]
+fn a_slice_that_ends_in_a_host_call_yields_before_the_next_iteration() {
+    let calls = Arc::new(AtomicU32::new(0));
+    let world = FunctionFixture::with(options(2), |linker| {
+        let calls = calls.clone();
+        let slow = move |caller: Guest<'_>| {
+            calls.fetch_add(1, Ordering::SeqCst);
+            wait_until("the slice ends", || caller.data().is_slice_over());
+        };
+        linker.func_wrap("test", "slow", slow).map(drop)
+    });
+    let module = world.module(
+        r#"(module (import "test" "slow" (func $slow)) (func (export "_start") (local i32)
+            (loop (call $slow)
+                (br_if 0 (i32.ne (local.tee 0 (i32.add (local.get 0) (i32.const 1))) (i32.const 30))))))"#,
+    );
+    let host = Arc::new(FakeHost::default());
+    assert_eq!(world.run(TestCall::main(module).host(host.clone())).result, Ok(0));
+    // Thirty iterations use a tiny part of the budget, but thirty slices.
+    assert_eq!((calls.load(Ordering::SeqCst), host.long.load(Ordering::SeqCst)), (30, 1));
 }

@@ -49,6 +49,7 @@ static void uses_it(void)
     int (*(*gives)(int))(int) = dlsym(plugin, "plugin_gives");
     CHECK(gives(0) == adds && gives(1) == program_twice);
     CHECK(dlsym(RTLD_DEFAULT, "program_twice") == program_twice && dlsym(NULL, "program_value") == &program_value);
+    CHECK(dlsym(RTLD_DEFAULT, "faasm.budget") == NULL);
     int (*own)(void) = dlsym(plugin, "plugin_own");
     CHECK(own() == 5 && own_value == 50);
     char *(*text)(double) = dlsym(plugin, "plugin_text");

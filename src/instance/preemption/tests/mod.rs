@@ -204,3 +204,12 @@ fn a_guest_cannot_refer_to_the_added_items() {
         assert!(add_safepoints(&parse(parts)).is_err(), "{parts}");
     }
 }
+
+/// wasmtime would copy the data of a module with an imported memory for every instance.
+#[test]
+fn only_functions_are_imported() {
+    let wasm = add_safepoints(&generator::program(0, true)).unwrap();
+    let guest = Guest::new(&wasm);
+    let module = guest.instance.module(&guest.store);
+    assert!(module.imports().all(|import| import.ty().func().is_some()));
+}
