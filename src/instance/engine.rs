@@ -144,7 +144,7 @@ fn config() -> Config {
 
 /// The version of the transformations applied before compilation. Increment it when they change, so
 /// that artifacts from older nodes are not reused.
-const TRANSFORM_VERSION: u32 = 7;
+const TRANSFORM_VERSION: u32 = 8;
 
 /// Identifies the artifacts that this engine produces and accepts. It is equal on nodes with the
 /// same build and CPU.

@@ -8,9 +8,9 @@
 //! - wherever [`MAX_COST`] instructions may have run since the last one in the same function.
 //!
 //! Every cycle of branches or calls, including tail calls and exceptions, therefore contains one.
-//! A safepoint charges the longest path from the previous one. Up to [`MAX_UNCHARGED`] instructions
-//! before a loop or a return may go uncharged, so contrived code can run for a few milliseconds
-//! between checks, or in proportion to the depth of the stack while it unwinds.
+//! A safepoint charges at least a fixed fraction of the longest path from the previous one. Up to
+//! [`MAX_UNCHARGED`] instructions before a loop or a return may go uncharged, so contrived code can
+//! run for a few milliseconds between checks, or in proportion to the stack's depth as it unwinds.
 
 use wasmparser::{Operator, Result};
 
@@ -59,9 +59,16 @@ pub fn place_safepoints(
     let mut placer =
         if lazy.before_calls.len() > MAX_CALL_SAFEPOINTS { place(true)? } else { lazy };
     for index in placer.before_calls {
-        placer.safepoints[index].charge += placer.exit_cost;
+        let charge = &mut placer.safepoints[index].charge;
+        *charge = discounted(*charge + placer.exit_cost);
     }
     Ok(placer.safepoints)
+}
+
+/// The charge for a set of paths of which the longest has this cost. Long paths are usually rare,
+/// as in the loop of an interpreter, so their full cost would make it check far too often.
+fn discounted(cost: u32) -> u32 {
+    cost.min(2 * MIN_CHARGE + cost / 64)
 }
 
 /// The worst case over all paths from the start of a function to a point in it. The default is
@@ -191,7 +198,7 @@ impl Placer {
                 let block = self.blocks.pop().expect("the function is valid");
                 if let Some(index) = block.safepoint {
                     let safepoint = &mut self.safepoints[index];
-                    safepoint.charge = safepoint.charge.max(block.branches.cost);
+                    safepoint.charge = safepoint.charge.max(discounted(block.branches.cost));
                 } else {
                     self.paths.join(block.branches);
                     self.paths.join(block.alternative);

@@ -50,7 +50,7 @@ fn a_manifest_says_how_to_build_and_upload() {
     for (manifest, code, words) in [
         ("", 125, "WHAT"),
         ("nmae = 'x'", 120, "nmae"),
-        ("upload.memroy = 1", 120, "expected one of memory"),
+        ("upload.memroy = 1", 120, "memory, run-time"),
         ("upload.memory = 'much'", 120, "much"),
         ("build.sources = ['gone.c']", 125, "gone.c"),
         ("build = { command = 'true', module = 'q.wasm' }", 125, "did not create"),
