@@ -23,7 +23,6 @@ int main(void)
     funlockfile(stream);
     funlockfile(stream);
     pthread_t other;
-    SHOW(pthread_create(&other, NULL, try_lock, stream));
-    SHOW(pthread_join(other, NULL));
+    SHOW(pthread_create(&other, NULL, try_lock, stream) == 0 && pthread_join(other, NULL) == 0);
     return 0;
 }
