@@ -96,7 +96,8 @@ mod tests {
     use super::*;
 
     fn hello() -> HelloMessage {
-        HelloMessage::new(ClusterId(0x0102), NodeId(3), Incarnation(7))
+        let current = HelloMessage::new(ClusterId(0x0102), NodeId(3), Incarnation(7));
+        HelloMessage { protocol_min: 10, protocol_max: 10, ..current }
     }
 
     fn decode(bytes: &[u8]) -> Result<HelloMessage, MalformedMessage> {
