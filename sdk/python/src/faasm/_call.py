@@ -1,0 +1,64 @@
+"""The options and the outcome of a call."""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+
+
+class CallOptions:
+    """How to run a call. An instance is immutable by convention, and may be shared by many calls.
+
+    `timeout` is the deadline of the call tree in seconds. `retries` is how often the backend may
+    run the call again after a node was lost; it does not cover other failures.
+    """
+
+    __slots__ = ("args", "env", "node", "policy", "ranks", "retries", "timeout")
+
+    def __init__(
+        self,
+        *,
+        args: Sequence[str] = (),
+        env: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+        ranks: int | None = None,
+        policy: str | None = None,
+        node: str | None = None,
+        retries: int = 0,
+    ) -> None:
+        self.args = args
+        self.env = env
+        self.timeout = timeout
+        self.ranks = ranks
+        self.policy = policy
+        self.node = node
+        self.retries = retries
+
+
+class CallResult:
+    """The outcome of a function that returned.
+
+    Attributes:
+        output: What the function wrote as its output.
+        result: The return value of `main`, 0 to 255.
+        call_id: The id of the call, for `faasm status`. None inside a function.
+        node: The id of the node that ran the call. None inside a function.
+    """
+
+    __slots__ = ("call_id", "node", "output", "result")
+
+    def __init__(self, output: bytes, result: int, call_id: str | None = None, node: str | None = None) -> None:
+        self.output = output
+        self.result = result
+        self.call_id = call_id
+        self.node = node
+
+    def __repr__(self) -> str:
+        return f"CallResult(result={self.result}, output=<{len(self.output)} bytes>, call_id={self.call_id!r})"
+
+
+if TYPE_CHECKING:
+    Bytes = bytes | bytearray | memoryview
+    OnDone = Callable[[CallResult | Exception], None]
+    OnLog = Callable[[bytes], None]

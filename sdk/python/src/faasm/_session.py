@@ -1,0 +1,28 @@
+"""Selects the process's backend, on first use."""
+
+from __future__ import annotations
+
+import sys
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from ._backend import Backend
+
+INSIDE = "_faasm" in sys.builtin_module_names
+
+current: Backend | None = None
+
+
+def backend() -> Backend:
+    """Returns the backend. Outside a function, this connects as `faasm.init()` does."""
+    global current
+    if current is not None:
+        return current
+    if INSIDE:
+        from ._guest import GuestBackend
+
+        current = GuestBackend()
+        return current
+    from ._driver import connect
+
+    return connect()
