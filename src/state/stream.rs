@@ -75,6 +75,12 @@ impl GlobalValue {
         deleted.map(|(_, written)| written)
     }
 
+    /// Appends one element of at most [`MAX_FRAGMENT`] bytes, creating the value if necessary.
+    pub async fn append(&self, element: Bytes) -> Result<WriteOutcome, StateError> {
+        let appended = self.global.write(self.destination(), WriteOp::Append, element).await;
+        appended.map(|(_, written)| written)
+    }
+
     /// Reads the first fragment of a range, at the value's current version.
     pub async fn read_first(&self, range: ByteExtent) -> Result<ValueFragment, StateError> {
         self.read_fragment(range, None).await

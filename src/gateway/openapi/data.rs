@@ -25,6 +25,7 @@ fn state(api: &mut OperationSet) {
         .json::<InfoView>();
     api.add("PUT /v1/state/{user}/{key}", "putValue", "Write a value")
         .query("offset", Number, "Write at this offset instead of replacing the value.")
+        .query("append", Switch, "Append the body, of at most 1 MiB, as one element.")
         .with(conditions)
         .body("The data to write.")
         .response(201, "The value was created.")

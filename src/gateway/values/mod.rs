@@ -1,7 +1,7 @@
 //! State values, locks and shards: `/v1/state`, `/v1/locks`, `/v1/shards`.
 //!
 //! Values are streamed in fragments in both directions. Only the fragments in memory are charged to
-//! the body budget, and the client must keep up the minimum transfer rate of [`body`](super::body).
+//! the body budget, and the client must keep up the minimum transfer rate of [`body`].
 //! A GET returns a single version, and a PUT is atomic.
 
 pub(super) mod conditions;
@@ -23,9 +23,9 @@ use http::header::{
 use http::{Method, StatusCode, Uri};
 
 use self::conditions::{ConditionVerdict, HttpConditions, RangeSelection, select_range};
-use self::parameters::{ValuePath, ValuesFilter, ValuesPath};
+use self::parameters::{ValuePath, ValuesFilter, ValuesPath, WriteQuery};
 use super::access::RequestPrincipal;
-use super::body::{BodyBudget, BodyChunks};
+use super::body::{self, BodyBudget, BodyChunks};
 use super::error::ApiError;
 use super::extract::EmptyQuery;
 use super::request;
@@ -42,8 +42,8 @@ use crate::state::overview::{NodeOverview, StateOverview};
 use crate::state::stream::{GlobalValue, ValueCommit, ValueWriter, max_fragment_len};
 use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
 use crate::wire::state::{
-    ByteExtent, ListValues, MAX_STAGED, MAX_VALUE, OpRejection, ValueStat, ValueVersion,
-    WriteCondition,
+    ByteExtent, ListValues, MAX_FRAGMENT, MAX_STAGED, MAX_VALUE, OpRejection, ValueStat,
+    ValueVersion, WriteCondition,
 };
 
 /// Timeout for listing values across all shards.
@@ -145,7 +145,7 @@ pub async fn get(
 }
 
 /// `PUT /v1/state/{user}/{*key}`: replaces the value with the body. With `?offset=`, writes the
-/// body into the existing value at that offset.
+/// body into the existing value at that offset. With `?append`, appends it as one element.
 pub async fn put(
     State(values): State<ValueRoutes>,
     principal: RequestPrincipal,
@@ -153,8 +153,13 @@ pub async fn put(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let offset = parameters::parse_offset(head.uri.query())?;
+    let WriteQuery { offset, append } = parameters::parse_write(head.uri.query())?;
     let conditions = HttpConditions::parse(&head.headers)?;
+    if append {
+        let value = GlobalValue::new(values.global.clone(), key);
+        let budget = values.budget.for_user(&principal.name);
+        return append_element(&value, &conditions, body, &budget).await;
+    }
     let start = offset.unwrap_or(0);
     let len = HttpBody::size_hint(&body).lower();
     check_len(start, len)?;
@@ -189,6 +194,24 @@ pub async fn put(
     let existed = before.is_some_and(|stat| stat.version.generation == written.version.generation);
     let status = if existed { StatusCode::OK } else { StatusCode::CREATED };
     let mut response = state::json(status, &ValueView::written(value.key(), &written))?;
+    response.headers_mut().extend(etag_header(written.version));
+    Ok(response)
+}
+
+async fn append_element(
+    value: &GlobalValue,
+    conditions: &HttpConditions,
+    element: Body,
+    budget: &BodyBudget,
+) -> HandlerResult {
+    if conditions.has_etag_conditions() {
+        let reason = "cannot be conditional; write with If-Match and ?offset=N instead";
+        return Err(super::query::invalid_parameter("append", reason));
+    }
+    let element = body::read(element, MAX_FRAGMENT, budget).await?;
+    let written = value.append(element.bytes.clone()).await;
+    let written = written.map_err(|error| to_api_error(error, value.key()))?;
+    let mut response = state::json_ok(&ValueView::written(value.key(), &written))?;
     response.headers_mut().extend(etag_header(written.version));
     Ok(response)
 }

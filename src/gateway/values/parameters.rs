@@ -46,13 +46,32 @@ impl<S: Send + Sync> FromRequestParts<S> for ValuePath {
     }
 }
 
-/// Parses `?offset` of a PUT. Without it, the PUT replaces the whole value.
-pub fn parse_offset(query: Option<&str>) -> Result<Option<u64>, ApiError> {
-    query::parse_single(query, "offset", |value| {
-        let offset = parse_size(value).ok().filter(|offset| *offset < MAX_VALUE);
-        let reason = format!("must be between 0 and {}", MAX_VALUE - 1);
-        offset.ok_or_else(|| query::invalid_parameter("offset", reason))
-    })
+/// The query of a PUT. By default, it replaces the whole value.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct WriteQuery {
+    pub offset: Option<u64>,
+    pub append: bool,
+}
+
+pub fn parse_write(query: Option<&str>) -> Result<WriteQuery, ApiError> {
+    let mut write = WriteQuery::default();
+    for (name, value) in query::parse(query)? {
+        match name.as_str() {
+            "offset" => write.offset = Some(parse_offset(&value)?),
+            "append" => write.append = query::parse_bool(&name, &value)?,
+            _ => return Err(query::unknown_parameter(&name, "offset, append")),
+        }
+    }
+    if write.append && write.offset.is_some() {
+        return Err(query::invalid_parameter("append", "cannot be combined with offset"));
+    }
+    Ok(write)
+}
+
+fn parse_offset(value: &str) -> Result<u64, ApiError> {
+    let offset = parse_size(value).ok().filter(|offset| *offset < MAX_VALUE);
+    let reason = format!("must be between 0 and {}", MAX_VALUE - 1);
+    offset.ok_or_else(|| query::invalid_parameter("offset", reason))
 }
 
 /// The query of `GET /v1/state/{user}`.
@@ -89,15 +108,18 @@ mod tests {
 
     #[test]
     fn queries_are_parsed_and_validated() {
-        assert_eq!(parse_offset(None), Ok(None));
-        assert_eq!(parse_offset(Some("offset=4096")), Ok(Some(4096)));
+        assert_eq!(parse_write(None), Ok(WriteQuery::default()));
+        assert_eq!(parse_write(Some("offset=4096")).unwrap().offset, Some(4096));
+        assert!(parse_write(Some("append")).unwrap().append);
         let all = ValuesFilter { prefix: String::new(), after: None, limit: MAX_LISTED };
         assert_eq!(parse_filter(None), Ok(all));
         let some = ValuesFilter { prefix: "a/".into(), after: Some("a/b".into()), limit: 5 };
         assert_eq!(parse_filter(Some("prefix=a%2F&after=a%2fb&limit=5")), Ok(some));
         let far = format!("offset={MAX_VALUE}");
-        for query in ["offset=", "offset=-1", "offset=x", "off=1", "info=1", &far] {
-            assert_eq!(parse_offset(Some(query)).unwrap_err().status(), 400, "{query}");
+        for query in
+            ["offset=", "offset=-1", "offset=x", "off=1", "info=1", "append&offset=0", &far]
+        {
+            assert_eq!(parse_write(Some(query)).unwrap_err().status(), 400, "{query}");
         }
         let long = format!("prefix={}", "x".repeat(MAX_KEY + 1));
         for query in ["limit=0", "limit=1001", "limit=x", "user=bob", &long] {
