@@ -12,10 +12,10 @@ use super::extract::FunctionPath;
 use super::request::InvocationRequest;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::upload::check_pins;
-use super::{body, jobs};
+use super::{body, call_frames, jobs};
 use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use crate::errno::Errno;
-use crate::records::FinishedCall;
+use crate::records::{FinishedCall, InvokeRequest, LoggedCall};
 
 /// Invokes a function. A synchronous call responds with the output, and the return value in a
 /// header; a durable call responds with 202 and the call id.
@@ -26,7 +26,7 @@ pub async fn invoke(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let InvocationRequest { mut invoke, detached, stream, fail_status, due_ms } =
+    let InvocationRequest { mut invoke, detached, stream, logs, fail_status, due_ms } =
         InvocationRequest::parse(key, head.uri.query(), &head.headers)?;
     check_not_draining(&gateway)?;
     check_pins(&invoke.pin, || gateway.handles.consensus.members())?;
@@ -58,6 +58,9 @@ pub async fn invoke(
         let streamed = gateway.handles.invoker.stream(invoke).instrument(span).await?;
         return Ok(jobs::stream_output(streamed));
     }
+    if logs {
+        return Box::pin(invoke_with_log(&gateway, invoke).instrument(span)).await;
+    }
     // Awaited, not spawned, so that a client disconnect drops this future and cancels the call.
     let finished = gateway.handles.invoker.invoke(invoke).instrument(span).await?;
     let report_as_502 = fail_status && finished.result != Ok(0);
@@ -66,6 +69,17 @@ pub async fn invoke(
         *response.status_mut() = StatusCode::BAD_GATEWAY;
     }
     Ok(response)
+}
+
+/// Responds with frames as soon as the call writes to its log. A silent call gets the ordinary
+/// response. An error has a call id unless the call was not admitted.
+async fn invoke_with_log(gateway: &GatewayState, invoke: InvokeRequest) -> HandlerResult {
+    let mut call = LoggedCall::start(gateway.handles.invoker.clone(), invoke).await?;
+    if let Some(first) = call.next_log().await {
+        return Ok(call_frames::response(first, call));
+    }
+    let id = call.call();
+    call_response(call.finish().await.map_err(|error| ApiError::from(error).with_call(id))?)
 }
 
 /// A draining node rejects new calls, which would be lost when it is removed.

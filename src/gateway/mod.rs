@@ -18,6 +18,7 @@
 pub mod access;
 pub mod body;
 mod body_drain;
+mod call_frames;
 mod calls;
 pub mod certs;
 pub mod error;

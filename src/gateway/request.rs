@@ -29,7 +29,7 @@ const MAX_LIST_LIMIT: usize = 10_000;
 const MAX_DELAY_MS: u64 = 366 * 24 * 3_600_000;
 
 const ALLOWED_PARAMETERS: &str = "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, \
-                       tag_output, stdin, stream, fail";
+                       tag_output, stdin, stream, logs, fail";
 
 /// A parsed invocation, without its input.
 #[derive(Debug)]
@@ -39,6 +39,8 @@ pub struct InvocationRequest {
     pub detached: bool,
     /// Whether the response streams what the call writes.
     pub stream: bool,
+    /// Whether the response carries the log as well as the outcome.
+    pub logs: bool,
     /// Whether a non-zero return value results in 502.
     pub fail_status: bool,
     /// When a delayed call is due, in Unix milliseconds.
@@ -52,7 +54,7 @@ impl InvocationRequest {
         headers: &HeaderMap,
     ) -> Result<Self, ApiError> {
         let (mut detached, mut stream, mut due_ms) = (false, false, None);
-        let mut fail_status = false;
+        let (mut logs, mut fail_status) = (false, false);
         let mut job = JobParameters::default();
         let (trace, caller_span) = parse_trace_context(headers);
         let mut invoke = InvokeRequest {
@@ -77,6 +79,7 @@ impl InvocationRequest {
                 "policy" => invoke.policy = Some(upload::parse_policy(&value)?),
                 "node" => invoke.pin = upload::parse_pins(&name, &value)?,
                 "stream" => stream = query::parse_bool(&name, &value)?,
+                "logs" => logs = query::parse_bool(&name, &value)?,
                 "fail" if value.trim().eq_ignore_ascii_case("status") => fail_status = true,
                 "fail" => return Err(query::invalid_parameter("fail", "expected `status`")),
                 _ if job.parse_parameter(&name, &value)? => {}
@@ -97,7 +100,13 @@ impl InvocationRequest {
                  before the call completes";
             return Err(query::invalid_parameter("fail", reason));
         }
-        Ok(Self { invoke, detached, stream, fail_status, due_ms })
+        let is_durable = detached || due_ms.is_some() || invoke.idempotency.is_some();
+        if logs && (is_durable || stream || fail_status) {
+            let reason =
+                "cannot be combined with async, at, in, stream, fail or an Idempotency-Key";
+            return Err(query::invalid_parameter("logs", reason));
+        }
+        Ok(Self { invoke, detached, stream, logs, fail_status, due_ms })
     }
 }
 

@@ -55,9 +55,9 @@ pub async fn put(
         .filter(|part| !schedule_parameters.contains(&part.split('=').next().unwrap_or_default()));
     let others = others.collect::<Vec<_>>().join("&");
     let key = FunctionKey { user: schedule.user.clone(), name: function };
-    let InvocationRequest { mut invoke, detached, stream, fail_status, due_ms } =
+    let InvocationRequest { mut invoke, detached, stream, logs, fail_status, due_ms } =
         InvocationRequest::parse(key, Some(&others), &head.headers)?;
-    if stream || fail_status || detached || due_ms.is_some() || invoke.job.is_some() {
+    if stream || logs || fail_status || detached || due_ms.is_some() || invoke.job.is_some() {
         let reason =
             "a schedule accepts only cron, zone, function, timeout, arg, env, policy and node";
         return Err(ApiError::invalid(reason));

@@ -24,6 +24,8 @@ pub struct LogFollower {
     /// The number of bytes read from the log of `attempt`.
     offset: usize,
     source: LogSource,
+    /// The initial and maximum polling interval.
+    polling: (Duration, Duration),
 }
 
 enum LogSource {
@@ -46,12 +48,12 @@ impl LogFollower {
 
     fn new(records: Arc<Records>, call: CallId) -> Self {
         let source = records.jobs.launched(call).map_or(LogSource::Record, LogSource::Job);
-        Self { records, call, attempt: Attempt(0), offset: 0, source }
+        Self { records, call, attempt: Attempt(0), offset: 0, source, polling: POLL_BACKOFF }
     }
 
     /// Returns the next chunk, or `None` at the end of the log.
     pub async fn next(&mut self) -> Result<Option<Bytes>, CallError> {
-        let mut backoff = Backoff::new(POLL_BACKOFF.0, POLL_BACKOFF.1);
+        let mut backoff = Backoff::new(self.polling.0, self.polling.1);
         loop {
             let (chunk, is_eof) = match &self.source {
                 LogSource::Finished => return Ok(None),
@@ -118,6 +120,12 @@ pub struct StreamedCall {
 impl StreamedCall {
     pub(super) fn new(records: Arc<Records>, root: Arc<RootCall>) -> Self {
         Self { follower: LogFollower::new(records, root.spec.call), root }
+    }
+
+    /// Replaces the initial and maximum polling interval.
+    pub(super) fn polling_at(mut self, polling: (Duration, Duration)) -> Self {
+        self.follower.polling = polling;
+        self
     }
 
     pub fn call(&self) -> CallId {

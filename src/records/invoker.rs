@@ -176,7 +176,7 @@ impl Invoker {
         Ok(FinishedCall { call, node, result, output })
     }
 
-    async fn fetch_result(
+    pub(super) async fn fetch_result(
         &self,
         spec: &CallSpec,
         outcome: &CallOutcome,

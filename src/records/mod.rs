@@ -28,6 +28,7 @@
 //! |---|---|
 //! | `request`, `invoker`, `call_ids` | [`Invoker`] creates root calls for clients |
 //! | `endpoint` | Root calls that serve an HTTP request |
+//! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `cron` | Calls that have lost their coordinator, or are due |
 //! | `removed_users` | Deletion of a removed user's calls |
@@ -47,6 +48,7 @@ pub mod follow;
 mod in_memory;
 mod invoker;
 mod listing;
+mod logged;
 mod lookup;
 mod removed_users;
 mod request;
@@ -67,6 +69,7 @@ pub use endpoint::EndpointCall;
 pub use in_memory::InMemoryRecords;
 pub use invoker::Invoker;
 pub use listing::RootListing;
+pub use logged::LoggedCall;
 pub use request::{FinishedCall, InvokeRequest};
 pub use stored::StoredRecord;
 
