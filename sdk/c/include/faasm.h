@@ -79,6 +79,21 @@ uint8_t *read_call_input(size_t *len);
 // with FAASM_ELIMIT.
 int write_call_output(const void *data, size_t len);
 
+// --- Snapshots --------------------------------------------------------------------------------
+//
+// A function that is uploaded with --snapshot runs its constructors and its FAASM_ZYGOTE once, and
+// every call starts from a copy of the memory that they left.
+
+// Registers a function that each call runs after the constructors and the zygote, and before main
+// or a chained function. Use it for what must not be shared, such as seeds and connections. Hooks
+// run in the order of their registration. They also run without a snapshot, so that a program
+// behaves the same either way. A hook that is registered after main has started never runs.
+// Returns 0. Errors: FAASM_EINVAL `hook` is NULL; FAASM_ENOMEM.
+int faasm_on_restore(void (*hook)(void));
+
+// Returns 1 while the constructors and the zygote run for a snapshot, and 0 in a call.
+int faasm_is_taking_snapshot(void);
+
 // --- Calls ------------------------------------------------------------------------------------
 
 // Calls function `name` of the same user, with `len` bytes at `args` (copied) as its input. The

@@ -1,6 +1,10 @@
 // Linked into every module: what has to happen before anything else of the program runs.
 #include <stdlib.h>
 
+#include "snapshot.h"
+
+#pragma weak faasm_run_restore_hooks
+
 #if defined(__wasm_atomics__) && !defined(FAASM_OWN_THREADS)
 void __wasi_init_tp(void);
 
@@ -41,4 +45,7 @@ __attribute__((constructor(65535))) static void run_zygote(void)
     const int code = _faasm_zygote == NULL ? 0 : _faasm_zygote();
     if (code != 0)
         exit(code);
+    // This reference also links the entry points in snapshot.c.
+    if (!faasm_is_taking_snapshot() && faasm_run_restore_hooks != NULL)
+        faasm_run_restore_hooks();
 }

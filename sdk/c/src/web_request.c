@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include "imports.h"
+#include "snapshot.h"
 
 extern char **environ;
 
@@ -151,9 +152,13 @@ static const struct faasm_parameter *parse_once(struct faasm_parameter **cache, 
     return cached;
 }
 
+static struct faasm_parameter *parameters, *cookies;
+
+// The lists are not freed, because the program may still point to them.
+void faasm_prepare_request(void) { parameters = cookies = NULL; }
+
 const struct faasm_parameter *faasm_request_parameters(void)
 {
-    static struct faasm_parameter *parameters;
     return parse_once(&parameters, "QUERY_STRING", '&', decode);
 }
 
@@ -164,7 +169,6 @@ const char *faasm_request_query(const char *name)
 
 const char *faasm_request_cookie(const char *name)
 {
-    static struct faasm_parameter *cookies;
     return faasm_find_parameter(parse_once(&cookies, "HTTP_COOKIE", ';', trim), name);
 }
 

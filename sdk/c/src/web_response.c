@@ -6,7 +6,11 @@
 #include <string.h>
 #include <strings.h>
 
+#include "snapshot.h"
+
 static bool has_begun;
+// Set by the first output of the response.
+static bool is_buffered;
 
 static bool is_token(const char *name)
 {
@@ -55,7 +59,6 @@ static int stream_status(void)
 // stdout starts line-buffered, which would send the first header in a write of its own.
 static void buffer_fully(void)
 {
-    static bool is_buffered;
     if (!is_buffered)
         setvbuf(stdout, NULL, _IOFBF, BUFSIZ);
     is_buffered = true;
@@ -131,4 +134,11 @@ int faasm_response_event(const char *name, const char *id, const char *data)
     }
     fputc('\n', stdout);
     return faasm_response_flush();
+}
+
+// The output of the initialization goes to its log, so no client would receive it.
+void faasm_prepare_response(void)
+{
+    if (is_buffered)
+        faasm_reject_snapshot("an HTTP response started");
 }

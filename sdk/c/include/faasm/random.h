@@ -9,11 +9,21 @@
 #include <random>
 #include <string>
 
+// From <faasm.h>, whose other names existing functions may use for themselves.
+extern "C" int faasm_on_restore(void (*hook)(void));
+extern "C" int faasm_is_taking_snapshot(void);
+
 namespace faasm {
 
 inline std::mt19937& randomEngine()
 {
     static std::mt19937 engine{ std::random_device{}() };
+    // A seed from a snapshot is replaced at the first use in a call. The hook serves those who kept the reference.
+    static bool isSeedShared = faasm_is_taking_snapshot() && (faasm_on_restore([] { randomEngine(); }), true);
+    if (isSeedShared && !faasm_is_taking_snapshot()) {
+        isSeedShared = false;
+        engine.seed(std::random_device{}());
+    }
     return engine;
 }
 

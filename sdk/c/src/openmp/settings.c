@@ -9,6 +9,8 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "../snapshot.h"
+
 // A thread's stack has at least so many bytes.
 enum { MIN_STACK = 16 << 10 };
 
@@ -266,4 +268,36 @@ void omp_display_env(int verbose)
 {
     __omp_read_settings();
     display();
+}
+
+// Gives a control the call's initial value, unless the initialization has changed it.
+#define RENEW(field) (current->field = current->field == before.field ? settings->controls.field : current->field)
+
+// The number of processors and the environment belong to the call.
+void faasm_restore_openmp(void)
+{
+    if (settings->listed == 0)
+        return;
+    const controls_t before = settings->controls;
+    const int teams = settings->teams, teams_thread_limit = settings->teams_thread_limit;
+    memset(settings, 0, sizeof *settings);
+    read_environment();
+    if (settings->teams == 0)
+        settings->teams = teams;
+    if (settings->teams_thread_limit == 0)
+        settings->teams_thread_limit = teams_thread_limit;
+    if (__omp_task == NULL)
+        return;
+    __omp_task->member->team->controls = settings->controls;
+    controls_t *const current = &__omp_task->controls;
+    RENEW(threads);
+    RENEW(max_levels);
+    RENEW(thread_limit);
+    RENEW(device);
+    RENEW(allocator);
+    RENEW(dynamic);
+    if (current->schedule == before.schedule && current->chunk == before.chunk) {
+        current->schedule = settings->controls.schedule;
+        current->chunk = settings->controls.chunk;
+    }
 }

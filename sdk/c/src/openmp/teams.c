@@ -4,6 +4,8 @@
 #include <stdarg.h>
 #include <string.h>
 
+#include "../snapshot.h"
+
 _Thread_local task_t *__omp_task;
 
 // Workers that are in a region, of all teams of the program.
@@ -335,4 +337,11 @@ int omp_pause_resource_all(omp_pause_resource_t kind)
         self->inner = NULL;
     }
     return 0;
+}
+
+// A snapshot cannot hold threads, so the idle workers exit. A call's first region starts new ones.
+void faasm_prepare_openmp(void)
+{
+    if (__omp_task != NULL)
+        omp_pause_resource_all(omp_pause_hard);
 }

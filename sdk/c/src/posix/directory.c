@@ -6,6 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../snapshot.h"
+
 // Weak, since some libcs may need their own for something else.
 #define WEAK __attribute__((weak))
 #define ROOT 3
@@ -46,10 +48,39 @@ WEAK void __wasilibc_populate_preopens(void) {}
 
 WEAK void __wasilibc_reset_preopens(void) {}
 
+extern char *__wasilibc_cwd;
+
+// While a snapshot is taken, the directory in which the program started. NULL afterwards, if the program has left it.
+static char *initial_directory;
+// The value of PWD in the snapshot.
+static const char *saved_pwd;
+
 // Behind the libc's own constructors, before the program's.
 __attribute__((constructor(60))) static void begin_there(void)
 {
     const char *directory = getenv("PWD");
     if (directory != NULL && strcmp(directory, "/") != 0 && chdir(directory) != 0)
+        errno = 0;
+    if (faasm_is_taking_snapshot() && (initial_directory = strdup(__wasilibc_cwd)) == NULL)
+        abort();
+}
+
+void faasm_prepare_directory(void)
+{
+    saved_pwd = getenv("PWD");
+    if (strcmp(initial_directory, __wasilibc_cwd) != 0) {
+        free(initial_directory);
+        initial_directory = NULL;
+    }
+}
+
+// A call starts in its own directory, unless the initialization chose another.
+void faasm_restore_directory(void)
+{
+    const char *const directory = initial_directory != NULL ? getenv("PWD") : NULL;
+    if (directory == NULL || (saved_pwd != NULL && strcmp(directory, saved_pwd) == 0))
+        return;
+    // As without a snapshot, a call whose directory does not exist starts in the root.
+    if (chdir(directory) != 0 && chdir("/") == 0)
         errno = 0;
 }

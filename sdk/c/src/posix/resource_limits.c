@@ -9,6 +9,7 @@
 
 #include "../imports.h"
 #include "../locked.h"
+#include "../snapshot.h"
 #include "errors.h"
 
 // The size of the node's descriptor table.
@@ -68,6 +69,13 @@ int setrlimit(int resource, const struct rlimit *limit)
     limits[resource].limit = *limit;
     limits[resource].is_set = true;
     return 0;
+}
+
+// The host starts each call with the initial limit.
+void faasm_restore_limits(void)
+{
+    if (limits[RLIMIT_NOFILE].is_set && host_descriptor_limit((uint32_t)limits[RLIMIT_NOFILE].limit.rlim_cur) != 0)
+        __builtin_trap();
 }
 
 int prlimit(pid_t pid, int resource, const struct rlimit *limit, struct rlimit *old)

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "../snapshot.h"
 #include "timers.h"
 
 #pragma weak faasm_run_timer_callbacks
@@ -424,3 +425,16 @@ void faasm_unlist_thread(struct ThreadSignals *thread)
     redirect(~(sigset_t)0);
 }
 #endif
+
+// A blocked signal would be delivered in every call.
+void faasm_prepare_signals(void)
+{
+    sigset_t pending;
+    sigpending(&pending);
+    if (pending == 0)
+        return;
+    char what[80];
+    const int number = __builtin_ffsll((long long)pending);
+    snprintf(what, sizeof what, "signal %d (%s) pending", number, strsignal(number));
+    faasm_reject_snapshot(what);
+}

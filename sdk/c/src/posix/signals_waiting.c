@@ -1,6 +1,7 @@
 // What a thread does before and after an interruptible wait, and the functions that wait for a signal.
 #include "../imports.h"
 #include "../interrupts.h"
+#include "../snapshot.h"
 #include "signals.h"
 #include "timers.h"
 
@@ -21,6 +22,19 @@ static _Thread_local int64_t host_deadline = NO_LIMIT;
 enum { OUTDATED = -2 };
 // Whether the current wait has a mask of its own, as in ppoll.
 static _Thread_local int has_wait_mask;
+#ifdef FAASM_OWN_THREADS
+// Whether the host knows the thread's interrupt flag.
+static _Thread_local int is_watched;
+#endif
+
+// The host forgets the deadline and the flag with the initialization.
+void faasm_prepare_waits(void)
+{
+    host_deadline = NO_LIMIT;
+#ifdef FAASM_OWN_THREADS
+    is_watched = 0;
+#endif
+}
 
 int64_t faasm_wake_time(void)
 {
@@ -37,7 +51,6 @@ void faasm_begin_wait(int is_cancellation_point)
     struct ThreadSignals *const self = faasm_own_signals();
     self->is_waiting = 1;
 #ifdef FAASM_OWN_THREADS
-    static _Thread_local int is_watched;
     if (!is_watched)
         host_interrupt_on(&self->flag);
     is_watched = 1;

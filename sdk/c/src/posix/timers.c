@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "../interrupts.h"
+#include "../snapshot.h"
 
 #ifdef FAASM_OWN_THREADS
 #include "../pthread/thread.h"
@@ -269,4 +270,11 @@ void faasm_remove_timer(struct Timer *timer)
     faasm_withdraw_timer_signal(&timer->signal);
     examine_timers();
     faasm_unlock_signals();
+}
+
+void faasm_prepare_timers(void)
+{
+    for (const struct Timer *timer = timers; timer != NULL; timer = timer->next)
+        if (timer->expiry != 0 || timer->is_callback_due)
+            faasm_reject_snapshot("a timer running (alarm, setitimer or timer_settime)");
 }

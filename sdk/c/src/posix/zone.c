@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "../locked.h"
+#include "../snapshot.h"
 #include "zone.h"
 
 #define DEFAULT_DIRECTORY "/usr/share/zoneinfo"
@@ -89,6 +90,13 @@ void faasm_zone_refresh(void)
     loaded_for = strdup(setting);
     load(setting);
     errno = saved_errno;
+}
+
+// A program that called tzset in its initialization expects tzname to describe the call's zone.
+void faasm_restore_zone(void)
+{
+    if (loaded_for != NULL)
+        faasm_zone_refresh();
 }
 
 const char *faasm_zone_name(int is_dst)

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "../imports.h"
+#include "../snapshot.h"
 #include "thread.h"
 
 #define STACK_ALIGN 16
@@ -102,6 +103,13 @@ static bool make_exempt(size_t size)
         return false;
     exempt += size;
     return true;
+}
+
+// The host starts each call with the function's own limit.
+void faasm_restore_stacks(void)
+{
+    if (exempt != 0 && !host_stack_reserve(exempt))
+        exempt = 0;
 }
 
 // Returns a block, or NULL. Only an exempt block is allocated once `max_counted` bytes count towards the limit.

@@ -1,6 +1,7 @@
 // How threads wait: by WebAssembly's instructions for that, at which the host lets another thread run.
 #include "../imports.h"
 #include "../posix/clocks.h"
+#include "../snapshot.h"
 #include "thread.h"
 
 // These exist only in programs that use signals, timers or pthread_cancel.
@@ -93,9 +94,13 @@ int faasm_sleep_ns(int64_t ns)
     return __builtin_wasm_memory_atomic_wait32((int *)&unchanging, 0, ns) != TIMED_OUT;
 }
 
+// How many threads the call may run at once, or 0 until that is needed.
+static atomic_int processors;
+
+void faasm_prepare_spinning(void) { processors = 0; }
+
 int __faasm_spin(atomic_int *word, int value)
 {
-    static atomic_int processors;
     if (processors == 0)
         processors = host_thread_count();
     if (__faasm_threads > processors || __faasm_threads == 1)

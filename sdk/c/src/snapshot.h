@@ -1,0 +1,37 @@
+// What the parts of the SDK do around a snapshot (docs/snapshots.md).
+//
+// snapshot.c refers to these functions weakly, so a program links only those of the parts that it uses. As much as
+// possible is done before the snapshot, because that happens once.
+#ifndef FAASM_SRC_SNAPSHOT_H
+#define FAASM_SRC_SNAPSHOT_H
+
+#include <faasm.h>
+
+// Reports something that calls could not continue with, and fails the initialization.
+_Noreturn void faasm_reject_snapshot(const char *what);
+
+// These run after the zygote, just before the snapshot is taken.
+void faasm_prepare_arc4random(void);
+void faasm_prepare_directory(void);
+void faasm_prepare_environment(void);
+void faasm_prepare_openmp(void);
+void faasm_prepare_request(void);
+void faasm_prepare_response(void);
+void faasm_prepare_signals(void);
+void faasm_prepare_spinning(void);
+void faasm_prepare_timers(void);
+void faasm_prepare_waits(void);
+
+// These run at the start of each call from a snapshot.
+void faasm_restore_directory(void);
+void faasm_restore_environment(void);
+void faasm_restore_limits(void);
+void faasm_restore_openmp(void);
+void faasm_restore_program_name(void);
+void faasm_restore_stacks(void);
+void faasm_restore_zone(void);
+
+// Runs the functions that were passed to faasm_on_restore.
+void faasm_run_restore_hooks(void);
+
+#endif
