@@ -332,6 +332,29 @@ pub struct FunctionView {
     /// or if the node has no web listener.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
+    /// The layers of its package.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub layers: Vec<LayerView>,
+    /// The size in bytes of the snapshot from which its calls start. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_size: Option<u64>,
+    /// Problems that did not prevent the upload. Only in the response to an upload.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// What the function printed while its snapshot was taken. Only in the response to an upload.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub initialization_log: String,
+}
+
+/// A read-only directory tree that a function's calls see at `/opt/NAME`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LayerView {
+    /// The name of its directory in `/opt`.
+    pub name: String,
+    /// BLAKE3 hash of its archive.
+    pub hash: String,
+    /// The size of its archive in bytes.
+    pub size: u64,
 }
 
 fn is_default(settings: &FunctionSettings) -> bool {
@@ -339,13 +362,22 @@ fn is_default(settings: &FunctionSettings) -> bool {
 }
 
 impl FunctionView {
-    /// Describes a registry entry, without the values of its secrets.
+    /// Describes a registry entry, without the values of its secrets or the hash of its snapshot.
     pub fn new(key: &FunctionKey, entry: &FunctionEntry) -> Self {
-        let mut settings = FunctionSettings::clone(&entry.settings);
+        let mut settings = entry.settings.without_server_fields();
         settings.secrets.values_mut().for_each(String::clear);
+        let layers = entry.settings.layers.iter().map(|layer| LayerView {
+            name: layer.name.clone(),
+            hash: layer.archive.hash.to_string(),
+            size: layer.archive.size,
+        });
         Self {
             settings,
             url: None,
+            layers: layers.collect(),
+            snapshot_size: entry.settings.image.map(|image| image.size),
+            warnings: Vec::new(),
+            initialization_log: String::new(),
             function: key.to_string(),
             hash: entry.wasm.to_string(),
             size: entry.size,

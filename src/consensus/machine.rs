@@ -21,7 +21,7 @@ use crate::wire::MalformedMessage;
 use crate::wire::consensus::{
     CommandResponse, ConsensusCommand, LogProposal, RequestId, SessionId,
 };
-use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
+use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings, quota_bytes};
 use crate::wire::members::{KeyHash, MemberCommand};
 use crate::wire::shards::StateKey;
 use crate::wire::users::UserCommand;
@@ -402,7 +402,7 @@ impl StateMachine {
             let reason = format!("a function can be pinned to at most {MAX_PINNED_NODES} nodes");
             return CommandResponse::Rejected(reason);
         }
-        if let Err(reason) = self.check_quota(&key, entry.size) {
+        if let Err(reason) = self.check_quota(&key, &entry) {
             return CommandResponse::OverQuota(reason);
         }
         if !entry.settings.domains.is_empty() {
@@ -427,15 +427,15 @@ impl StateMachine {
         CommandResponse::Done
     }
 
-    /// Checks that registering a function of `size` bytes stays within the user's quotas.
-    fn check_quota(&self, key: &FunctionKey, size: u64) -> Result<(), String> {
+    /// Checks that registering a function stays within the user's quotas.
+    fn check_quota(&self, key: &FunctionKey, entry: &FunctionEntry) -> Result<(), String> {
         let Some(quotas) = self.users.get(key.user.as_str()).map(|user| user.quotas) else {
             return Ok(());
         };
         let others = self.functions.iter().filter(|(k, _)| k.user == key.user && *k != key);
-        let (count, bytes) =
-            others.fold((1u32, size), |(n, sum), (_, e)| (n + 1, sum.saturating_add(e.size)));
-        if quotas.functions > 0 && count > quotas.functions {
+        let entries: Vec<_> = others.map(|(_, other)| &**other).chain([entry]).collect();
+        let bytes = quota_bytes(entries.iter().copied());
+        if quotas.functions > 0 && entries.len() > quotas.functions as usize {
             let limit = counted(quotas.functions, "function");
             return Err(format!("quota exceeded: user {} can register at most {limit}", key.user));
         }

@@ -107,6 +107,7 @@ pub async fn put(
     let mut settings = upload::parse_settings(&head.headers)?;
     settings.stdout_is_output |= upload::wants_stdout(head.uri.query())?;
     settings.threads = upload::parse_threads(head.uri.query())?.unwrap_or(settings.threads);
+    settings.snapshot = upload::parse_snapshot(head.uri.query())?.or(settings.snapshot);
     upload::parse_endpoint(head.uri.query(), &mut settings)?;
     upload::check_settings(&mut settings)?;
     let handles = &gateway.handles;

@@ -34,8 +34,8 @@ const THREADS_RANGE: RangeInclusive<u64> = 1..=FunctionSettings::MAX_THREADS as 
 const RETRIES_RANGE: RangeInclusive<u64> = 0..=100;
 const MAX_PINNED_NODES: usize = 64;
 
-const ALLOWED_PARAMETERS: &str =
-    "memory, run_time, output, log, instances, threads, policy, retries, pin, http, public, domain";
+const ALLOWED_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
+                                  retries, pin, http, public, domain, snapshot";
 
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), ApiError> {
@@ -52,7 +52,7 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
             "run_time" => limits.run_ms = parse_run_time(&value)?,
             "instances" => limits.instances = count_in_range(&name, &value, &INSTANCES_RANGE)?,
             // Part of the function's settings, and parsed separately.
-            "threads" | "http" | "public" | "domain" => {}
+            "threads" | "http" | "public" | "domain" | "snapshot" => {}
             "retries" => options.retries = count_in_range(&name, &value, &RETRIES_RANGE)?,
             "policy" => options.policy = parse_policy(&value)?,
             "pin" => options.pin = parse_pins(&name, &value)?,
@@ -67,7 +67,7 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
 pub fn parse_settings(headers: &HeaderMap) -> Result<FunctionSettings, ApiError> {
     let Some(text) = headers.get(SETTINGS_HEADER) else { return Ok(FunctionSettings::default()) };
     let text = std::str::from_utf8(text.as_bytes()).map_err(|_| "not valid UTF-8".to_owned());
-    let settings = text.and_then(FunctionSettings::from_json);
+    let settings = text.and_then(FunctionSettings::from_request);
     settings
         .map_err(|reason| ApiError::invalid(format!("invalid {SETTINGS_HEADER} header: {reason}")))
 }
@@ -97,7 +97,7 @@ pub fn check_settings(settings: &mut FunctionSettings) -> Result<(), ApiError> {
         settings.ca_certificates = ca_bundle::normalize(&settings.ca_certificates)
             .map_err(|reason| ApiError::invalid(format!("invalid ca_certificates: {reason}")))?;
     }
-    FunctionSettings::from_json(&settings.to_json()).map(drop).map_err(ApiError::invalid)
+    FunctionSettings::from_request(&settings.to_json()).map(drop).map_err(ApiError::invalid)
 }
 
 /// Checks that the user has been granted each domain.
@@ -187,6 +187,12 @@ pub fn wants_stdout(query: Option<&str>) -> Result<bool, ApiError> {
 pub fn parse_threads(query: Option<&str>) -> Result<Option<u32>, ApiError> {
     let parameter = query::parse(query)?.into_iter().rfind(|(name, _)| name == "threads");
     parameter.map(|(name, value)| count_in_range(&name, &value, &THREADS_RANGE)).transpose()
+}
+
+/// Parses the last `snapshot` parameter, if any.
+pub fn parse_snapshot(query: Option<&str>) -> Result<Option<bool>, ApiError> {
+    let parameter = query::parse(query)?.into_iter().rfind(|(name, _)| name == "snapshot");
+    parameter.map(|(name, value)| query::parse_bool(&name, &value)).transpose()
 }
 
 fn is_stdout(value: &str) -> bool {

@@ -1,6 +1,6 @@
 //! A function's entry in the registry: the hash of its module, its limits, and its settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -182,6 +182,39 @@ pub struct FunctionSettings {
     /// system's.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub ca_certificates: String,
+    /// Whether to initialize the function once, at upload, and start every call from a snapshot.
+    /// If absent, the package decides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<bool>,
+    /// The layers of the function's package. Only the server sets this.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(skip)]
+    pub layers: Vec<StoredLayer>,
+    /// The layer in which a name that is missing from the working directory is looked up. Only the
+    /// server sets this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub working_directory_layer: Option<String>,
+    /// The snapshot from which calls start. Only the server sets this, and it is never shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub image: Option<StoredBlob>,
+}
+
+/// A blob that belongs to a function.
+#[derive(serde::Serialize, serde::Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoredBlob {
+    pub hash: BlobHash,
+    /// In bytes.
+    pub size: u64,
+}
+
+/// A read-only directory tree that a function's calls see at `/opt/NAME`.
+#[derive(serde::Serialize, serde::Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct StoredLayer {
+    pub name: String,
+    /// An uncompressed tar archive.
+    pub archive: StoredBlob,
 }
 
 /// An outcome after which a durable call is retried.
@@ -216,8 +249,11 @@ fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
 }
 
 impl FunctionSettings {
-    /// Maximum size of the JSON form, in bytes, because it is part of a Raft log entry.
+    /// Maximum size of the JSON form in a request, in bytes, because it becomes part of a Raft log
+    /// entry.
     pub const MAX_JSON_BYTES: usize = 12 << 10;
+    /// The same limit for the stored form, which also has the fields that the server sets.
+    const MAX_STORED_BYTES: usize = Self::MAX_JSON_BYTES + (2 << 10);
     /// Maximum number of concurrent threads of one call, including the main thread.
     pub const MAX_THREADS: u32 = 4_096;
     /// The environment variable with which a job overrides the `threads` setting for its ranks.
@@ -249,10 +285,32 @@ impl FunctionSettings {
         Ok(())
     }
 
-    /// Parses and validates the stored form. Errors never quote a value, which could be a secret.
+    /// The settings without the fields that only the server sets.
+    pub fn without_server_fields(&self) -> Self {
+        Self { layers: Vec::new(), working_directory_layer: None, image: None, ..self.clone() }
+    }
+
+    /// Parses and validates the settings that a user sent. They must not name blobs, because a hash
+    /// would give access to another user's layer or snapshot.
+    pub fn from_request(text: &str) -> Result<Self, String> {
+        let settings = Self::parse(text, Self::MAX_JSON_BYTES)?;
+        match settings == settings.without_server_fields() {
+            true => Ok(settings),
+            false => {
+                Err("only the server can set layers, working_directory_layer and image".into())
+            }
+        }
+    }
+
+    /// Parses and validates the stored form.
     pub fn from_json(text: &str) -> Result<Self, String> {
-        if text.len() > Self::MAX_JSON_BYTES {
-            let (len, max) = (text.len(), Self::MAX_JSON_BYTES);
+        Self::parse(text, Self::MAX_STORED_BYTES)
+    }
+
+    /// Errors never quote a value, which could be a secret.
+    fn parse(text: &str, max: usize) -> Result<Self, String> {
+        if text.len() > max {
+            let len = text.len();
             return Err(format!("the function settings take {len} bytes, but the limit is {max}"));
         }
         let mut settings: Self = serde_json::from_str(text).map_err(|error| {
@@ -304,9 +362,77 @@ pub struct FunctionEntry {
     pub settings: Arc<FunctionSettings>,
 }
 
+impl FunctionEntry {
+    pub fn module(&self) -> StoredBlob {
+        StoredBlob { hash: self.wasm, size: self.size }
+    }
+
+    /// The module, the layers and the snapshot.
+    pub fn blobs(&self) -> impl Iterator<Item = StoredBlob> {
+        let layers = self.settings.layers.iter().map(|layer| layer.archive);
+        std::iter::once(self.module()).chain(layers).chain(self.settings.image)
+    }
+}
+
+/// The bytes that a user's functions count against the quota. A blob that several of them share
+/// counts once, except for the module of a function without layers: earlier releases counted that
+/// for each function, and replaying their logs must give the same results.
+pub fn quota_bytes<'a>(entries: impl IntoIterator<Item = &'a FunctionEntry>) -> u64 {
+    let (mut counted, mut total) = (BTreeSet::new(), 0u64);
+    for entry in entries {
+        for blob in entry.blobs() {
+            let always_counts = blob.hash == entry.wasm && entry.settings.layers.is_empty();
+            if always_counts || counted.insert(blob.hash) {
+                total = total.saturating_add(blob.size);
+            }
+        }
+    }
+    total
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::MAX_NAME_LEN;
+    use crate::wire::package::MAX_LAYERS;
+
+    #[test]
+    fn the_server_fields_fit_their_allowance_and_are_rejected_in_a_request() {
+        let (name, archive) =
+            ("x".repeat(MAX_NAME_LEN), StoredBlob { hash: BlobHash([7; 32]), size: u64::MAX });
+        let layers = vec![StoredLayer { name: name.clone(), archive }; MAX_LAYERS];
+        let parts = [
+            FunctionSettings { layers, ..Default::default() },
+            FunctionSettings { working_directory_layer: Some(name), ..Default::default() },
+            FunctionSettings { image: Some(archive), ..Default::default() },
+        ];
+        let bytes: usize = parts.iter().map(|settings| settings.to_json().len()).sum();
+        assert!(FunctionSettings::MAX_JSON_BYTES + bytes <= FunctionSettings::MAX_STORED_BYTES);
+        for settings in parts {
+            assert!(FunctionSettings::from_request(&settings.to_json()).is_err());
+            assert_eq!(FunctionSettings::from_json(&settings.to_json()), Ok(settings));
+        }
+    }
+
+    #[test]
+    fn shared_blobs_of_packages_count_once() {
+        let blob = |size: u64| StoredBlob { hash: BlobHash::of(&size.to_le_bytes()), size };
+        let entry = |layers: &[u64], image: Option<u64>| {
+            let layer = |size: &u64| StoredLayer { name: size.to_string(), archive: blob(*size) };
+            let (layers, image) = (layers.iter().map(layer).collect(), image.map(blob));
+            FunctionEntry {
+                wasm: blob(1000).hash,
+                size: 1000,
+                version: 0,
+                uploaded_ms: 0,
+                limits: FunctionLimits::default(),
+                options: UploadOptions::default(),
+                settings: Arc::new(FunctionSettings { layers, image, ..Default::default() }),
+            }
+        };
+        assert_eq!(quota_bytes(&[entry(&[], None), entry(&[], Some(5))]), 2005);
+        assert_eq!(quota_bytes(&[entry(&[100, 10], Some(1)), entry(&[100, 20], Some(2))]), 1133);
+    }
 
     #[test]
     fn settings_round_trip_and_errors_leak_no_secrets() {

@@ -24,6 +24,7 @@ pub mod members;
 pub mod module;
 pub mod monitor;
 pub mod mpi;
+pub mod package;
 pub mod records;
 pub mod replicas;
 pub mod shards;

@@ -43,11 +43,12 @@ fn registry(api: &mut OperationSet) {
         .query("http", Switch, "Serve the function as a web endpoint.")
         .query("public", Switch, "Let the endpoint accept requests without a token.")
         .query("domain", RepeatedText, "A host name whose requests the endpoint serves.")
+        .query("snapshot", Switch, "Initialize the function once, and start calls from a snapshot.")
         .json_header::<FunctionSettings>(
             SETTINGS_HEADER,
             "The environment, secrets and other settings.",
         )
-        .body("The WebAssembly module.")
+        .body("The WebAssembly module, or a package of a module and its layers.")
         .returns::<FunctionView>();
     api.add("DELETE /v1/functions/{user}/{name}", "deleteFunction", "Remove a function")
         .returns::<DeletedView>();
