@@ -1,0 +1,32 @@
+// The parts of the built-in module `_faasm`. src/_faasm.pyi documents its interface.
+#ifndef FAASM_PYTHON_MODULE_H
+#define FAASM_PYTHON_MODULE_H
+
+#include <Python.h>
+
+// Evaluates a host call that may block, while other threads run.
+#define WITHOUT_GIL(statement)                                                                                        \
+    do {                                                                                                              \
+        Py_BEGIN_ALLOW_THREADS statement;                                                                             \
+        Py_END_ALLOW_THREADS                                                                                          \
+    } while (0)
+
+PyObject *faasm_py_create_module(void);
+
+// Each of these adds its functions to the module, and returns 0 or -1.
+int faasm_py_add_state(PyObject *module);
+int faasm_py_add_lifecycle(PyObject *module);
+
+// Raises the exception for a FAASM_E* code, and returns NULL. `subject` is a key or a name, or NULL.
+PyObject *faasm_py_raise(int64_t code, const char *operation, const char *subject);
+
+// Returns None, or raises if `code` is negative.
+PyObject *faasm_py_status(int64_t code, const char *operation, const char *subject);
+
+// The entry point of a call that `_faasm.chain(None, …)` started.
+int faasm_py_run_chained(void);
+
+// Makes the random generators of C libraries renew their state in every call that starts from the snapshot.
+int faasm_py_renew_generators(void);
+
+#endif
