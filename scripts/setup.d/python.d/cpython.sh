@@ -1,0 +1,124 @@
+#!/usr/bin/env bash
+# CPython itself: a native interpreter for the build, libpython, the modules and the standard library. Sourced, never run.
+# shellcheck disable=SC2154 # shares its variables with ../python
+
+# The configured source tree. It stays for later steps and for CPython's test suite.
+readonly tree=$root/build/cpython
+readonly include=$prefix/include/python3.13
+readonly launcher=$repo/sdk/python/runtime
+
+# It compiles bytecode and runs the build tools of extensions. It uses none of the system's optional libraries, so it
+# is the same everywhere and survives their removal.
+build_native() {
+    mkdir zlib
+    (cd zlib && unpack zlib && "$native_cc" -O2 -fPIC -c "${zlib_sources[@]}" && ar rcs libz.a ./*.o)
+    unpack cpython --exclude='*/Lib/test'
+    bounded ./configure CC="$native_cc" OPT=-O1 MODULE_BUILDTYPE=static --prefix="$root/native" \
+        CPPFLAGS="-I$PWD/zlib" LDFLAGS="-L$PWD/zlib" --with-pkg-config=no --disable-test-modules \
+        --without-{ensurepip,mimalloc,readline,system-libmpdec} ac_cv_func_gzread=yes ac_cv_lib_z_gzread=yes \
+        py_cv_module__{bz2,ctypes,curses,curses_panel,dbm,decimal,gdbm,hashlib,lzma,sqlite3,ssl,tkinter,uuid}=n/a
+    bounded make -j "$jobs" pybuilddir.txt
+    install -D python new/bin/python3.13
+    mkdir -p new/lib Lib/lib-dynload
+    cp "$(<pybuilddir.txt)"/_sysconfigdata_*.py Lib
+    rm -r Lib/{idlelib,tkinter,turtledemo}
+    mv Lib new/lib/python3.13
+    new/bin/python3.13 -I -c 'import zlib'
+    rm -rf "$root/native"
+    mv new "$root/native"
+}
+
+configure_cpython() {
+    rm -rf "$tree" "$include"
+    mkdir "$tree"
+    cd "$tree" || return
+    unpack cpython
+    # On WASI, these files lower the recursion limits, and avoid CPU clocks and other functions that the SDK has.
+    sed -i 's/__wasi__/__plain_wasi__/' Include/cpython/pystate.h Parser/parser.c Python/{marshal.c,thread_pthread.h} \
+        Modules/{timemodule.c,posixmodule.c,clinic/posixmodule.c.h}
+    CONFIG_SITE=$own/config.site bounded ./configure --host=wasm32-unknown-wasip1 --build="$(./config.guess)" \
+        CC=faasm-cc AR=ar OPT=-O2 CPPFLAGS="-I$prefix/include" --prefix=/opt/python --with-build-python="$native" \
+        --with-{pymalloc,system-expat,pkg-config=no,tzpath=/usr/share/zoneinfo} --enable-ipv6 --disable-test-modules \
+        --without-{ensurepip,mimalloc,readline,system-libmpdec}
+    bounded make pybuilddir.txt
+    cp "$(<pybuilddir.txt)"/_sysconfigdata_*.py "$prefix/lib"
+    cp -r Include "$include"
+    cp pyconfig.h "$include"
+    keep_license python LICENSE
+    keep_license python-bundled Doc/license.rst
+}
+
+build_libpython() {
+    local archives=(libpython3.13.a Modules/_hacl/libHacl_Hash_SHA2.a Modules/_decimal/libmpdec/libmpdec.a)
+    cd "$tree" || return
+    # The Makefile does not know that objects depend on the libraries' headers.
+    find . -name '*.o' -delete
+    cp "$own/Setup.local" Modules
+    bounded make Makefile
+    bounded make -j "$jobs" "${archives[@]}"
+    mv "${archives[@]}" "$prefix/lib"
+    find . -name '*.o' -delete
+}
+
+# link_interpreter MODULE THREADS ARGUMENT... links the launcher, the arguments and libpython. THREADS is yes or no.
+link_interpreter() {
+    # The launcher makes a restored snapshot look like a fork to OpenSSL, which then reseeds its generators.
+    local options=(-O2 -DNDEBUG -I{"$include","$include/internal","$prefix/include"} "-Wl,--wrap=openssl_get_fork_id")
+    if [ "$2" = yes ]; then options+=(-DFAASM_PYTHON_THREADS); fi
+    FAASM_CC_THREADS=$2 bounded "$cc" "${options[@]}" "$launcher"/*.c "${@:3}" "-L$prefix/lib" \
+        -l{python3.13,Hacl_Hash_SHA2,mpdec,ffi,expat,sqlite3,ssl,crypto,lzma,bz2,z} -o "$1.part"
+    mv "$1.part" "$1"
+}
+
+# link_interpreters DIRECTORY ARGUMENT... links the modules without and with threads.
+link_interpreters() {
+    mkdir -p "$1"
+    link_interpreter "$1/python.wasm" no "${@:2}"
+    link_interpreter "$1/python-threads.wasm" yes "${@:2}"
+}
+
+link_plain_interpreters() {
+    link_interpreters "$root"
+}
+
+# pack_layer DIRECTORY ARCHIVE MOUNT_POINT adds bytecode to a directory, and packs it reproducibly.
+pack_layer() {
+    bounded "$native" -I -m compileall -q -f --invalidation-mode unchecked-hash -s "$1" -p "$3" "$1"
+    find "$1" -mindepth 1 -printf '%P\0' | sort -z |
+        tar --create --file "$2.part" --directory "$1" --format=ustar --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 \
+            --numeric-owner --mode=u=rwX,go=rX --hard-dereference --no-recursion --null --files-from -
+    mv "$2.part" "$2"
+}
+
+pack_stdlib() {
+    local library=layer/lib/python3.13 wheel
+    mkdir -p $library/lib-dynload layer/ssl
+    tar -c -C "$tree/Lib" --exclude=__pycache__ --exclude=./{test,idlelib,tkinter,turtle.py,turtledemo} \
+        --exclude=./{curses,ensurepip,venv/scripts,__phello__,__hello__.py} . | tar -x -C $library
+    # The paths of this machine mean nothing to a function.
+    local data=("$prefix"/lib/_sysconfigdata_*.py) text
+    text=$(<"${data[0]}")
+    echo "${text//"$root"//build}" >"$library/${data[0]##*/}"
+
+    wheel=$(fetch_wheel "${certifi[@]}")
+    "$native" -I -m zipfile --extract "$wheel" certifi
+    cp certifi/certifi/cacert.pem layer/ssl/cert.pem
+    cp -r "$prefix/licenses" layer
+    cp certifi/*.dist-info/licenses/LICENSE layer/licenses/certifi.txt
+    pack_layer layer "$root/stdlib.tar" /opt/python
+}
+
+cpython_steps() {
+    rebuild_without native "$native"
+    step native "Compiling a native Python for the build" build_native "${sources[cpython]}" "${sources[zlib]}"
+    rebuild_without configure "$tree/Makefile"
+    step configure "Configuring CPython" configure_cpython "${sources[cpython]}" "$own/config.site" "$toolchain"
+    step libpython "Compiling CPython" build_libpython "$own/Setup.local" \
+        @{configure,ffi,zlib,bzip2,xz,expat,sqlite,openssl}
+    rebuild_without stdlib "$root/stdlib.tar"
+    step stdlib "Packing the standard library" pack_stdlib @native @libpython "${certifi[*]}" "$(declare -f pack_layer)"
+    # Everything that link_interpreters depends on.
+    link_inputs=(@libpython "$launcher" "$repo"/sdk/c/{src,include} "$(declare -f link_interpreter)")
+    rebuild_without link "$root"/python{,-threads}.wasm
+    step link "Linking the interpreter" link_plain_interpreters "${link_inputs[@]}"
+}
