@@ -136,6 +136,10 @@ pub struct NodeOptions {
     pub web: WebOptions,
     /// Tracing.
     pub monitor: MonitorOptions,
+    /// The directory in which the nodes of one user share large compiled modules. Not a setting:
+    /// the command line sets it for the nodes that it starts.
+    #[serde(skip)]
+    pub artifact_cache: Option<PathBuf>,
 }
 
 /// Settings of the connections between nodes.
@@ -354,6 +358,10 @@ pub struct BlobOptions {
     /// Stores blobs in an S3 bucket instead of on the nodes. Must be the same on all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub s3: Option<S3Options>,
+    /// Whether the blobs are deleted when the node stops, so that writes need no fsync. Not a
+    /// setting: the command line sets it for a temporary node.
+    #[serde(skip)]
+    pub is_temporary: bool,
 }
 
 impl Default for BlobOptions {
@@ -365,6 +373,7 @@ impl Default for BlobOptions {
             scrub_rate: 8 << 20,
             scrub_period: Duration::from_secs(24 * 3600),
             s3: None,
+            is_temporary: false,
         }
     }
 }

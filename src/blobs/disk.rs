@@ -93,6 +93,11 @@ impl BlobDisk {
         Ok((disk, found))
     }
 
+    /// Makes all writes [`WriteDurability::Relaxed`].
+    pub fn disable_fsync(&mut self) {
+        self.durable = self.relaxed.clone();
+    }
+
     /// Writes a blob, replacing any existing file. The caller must have verified its hash. A failed
     /// write leaves no partial file.
     pub async fn write(

@@ -49,7 +49,10 @@ impl LocalBlobs {
         options: &BlobOptions,
         runtime: Handle,
     ) -> Result<Self, BlobError> {
-        let (disk, found) = BlobDisk::open(dir, options.reserve_bytes, runtime).await?;
+        let (mut disk, found) = BlobDisk::open(dir, options.reserve_bytes, runtime).await?;
+        if options.is_temporary {
+            disk.disable_fsync();
+        }
         let mut index = BlobIndex::new(options.cache_bytes);
         let mut evicted = Vec::new();
         for blob in found {

@@ -18,6 +18,7 @@
 //! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
 //! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
 
+mod artifact_cache;
 mod bootstrap;
 mod data_dir;
 mod draining;
@@ -311,7 +312,8 @@ async fn start_components(
         }),
     })
     .await?;
-    let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone());
+    let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone())
+        .with_cache(options.artifact_cache.clone());
     let functions = Functions::start(FunctionSetup {
         options: options.function.clone(),
         dir: dir.join(COMPILED_DIR),

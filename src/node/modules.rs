@@ -1,6 +1,7 @@
 //! Loads modules from the blob store, and publishes compiled artifacts there and in the registry.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::artifact_cache::{ArtifactCache, MIN_ARTIFACT_BYTES};
 use crate::blobs::Blobs;
 use crate::consensus::Consensus;
 use crate::id::BlobHash;
@@ -29,12 +31,30 @@ pub(super) struct RegistryModules {
     control: tokio::runtime::Handle,
     /// The modules whose artifacts are being published. Each channel closes when that is over.
     recording: Mutex<HashMap<BlobHash, watch::Receiver<()>>>,
+    cache: Option<Arc<ArtifactCache>>,
 }
 
 impl RegistryModules {
     /// Artifacts are stored on `control`: they come from compiler threads, which have no runtime.
     pub(super) fn new(consensus: Consensus, blobs: Blobs, control: tokio::runtime::Handle) -> Self {
-        Self { consensus, blobs, control, recording: Mutex::default() }
+        Self { consensus, blobs, control, recording: Mutex::default(), cache: None }
+    }
+
+    /// Also shares large artifacts with this user's other nodes through `directory`, if given.
+    pub(super) fn with_cache(self, directory: Option<PathBuf>) -> Self {
+        Self { cache: directory.map(|directory| Arc::new(ArtifactCache::new(directory))), ..self }
+    }
+
+    /// A failure only means that the user's next node compiles the module again.
+    async fn add_to_cache(&self, wasm: BlobHash, engine: u64, artifact: Bytes) {
+        let Some(cache) = self.cache.clone().filter(|_| artifact.len() >= MIN_ARTIFACT_BYTES)
+        else {
+            return;
+        };
+        let written = self.control.spawn_blocking(move || cache.write(&wasm, engine, &artifact));
+        if let Err(error) = written.await.unwrap_or_else(|error| Err(error.into())) {
+            tracing::warn!(%wasm, %error, "failed to cache a compiled artifact");
+        }
     }
 
     /// A failure only means that the other nodes compile the module themselves.
@@ -55,15 +75,22 @@ impl RegistryModules {
 
 impl ModuleSource for RegistryModules {
     fn fetch_blob(&self, hash: BlobHash) -> BoxFuture<'static, Result<Bytes, String>> {
-        let blobs = self.blobs.clone();
+        let (blobs, control) = (self.blobs.clone(), self.control.clone());
+        let cache = self.cache.clone().filter(|cache| cache.has_found(&hash));
         Box::pin(async move {
+            // An entry that was evicted in the meantime may still be in the blob store.
+            if let Some(cache) = cache
+                && let Ok(Ok(artifact)) = control.spawn_blocking(move || cache.read(&hash)).await
+            {
+                return Ok(artifact);
+            }
             let got = blobs.get(hash, Instant::now() + FETCH_TIMEOUT).await;
             got.map_err(|error| error.to_string())
         })
     }
 
     fn recorded_artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
-        self.consensus.artifact(wasm, engine)
+        self.consensus.artifact(wasm, engine).or_else(|| self.cache.as_ref()?.find(wasm, engine))
     }
 
     fn record_artifact(self: Arc<Self>, wasm: BlobHash, engine: u64, artifact: Bytes) {
@@ -71,6 +98,7 @@ impl ModuleSource for RegistryModules {
         self.recording.lock().insert(wasm, done);
         let control = self.control.clone();
         control.spawn(async move {
+            self.add_to_cache(wasm, engine, artifact.clone()).await;
             self.record(wasm, engine, artifact).await;
             self.recording.lock().remove(&wasm);
             drop(in_flight);

@@ -17,6 +17,7 @@ use super::process::{ProcessIdentity, RunningProcess};
 use super::{port_conflict, status, web};
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
+use crate::cli::sdk::cache::artifact_cache_dir;
 use crate::cli::{GlobalArgs, hint, out};
 use crate::config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint};
 use crate::id::NodeId;
@@ -199,6 +200,10 @@ fn start(
     command.arg("--log").arg(format.to_string());
     if let Some(address) = web {
         command.arg("--web").arg(address.to_string());
+    }
+    // A cluster does not need a home directory.
+    if let Ok(cache) = artifact_cache_dir() {
+        command.arg("--artifact-cache").arg(cache);
     }
     if layout.options().exists() {
         command.arg("--options").arg(layout.options());

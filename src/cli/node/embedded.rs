@@ -1,4 +1,5 @@
-//! A cluster of one node inside this process, for `faasm run` and `faasm dev`.
+//! A cluster of one node inside this process, for `faasm run`, `faasm dev` and
+//! `faasm node --temporary`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -13,7 +14,7 @@ use crate::cli::GlobalArgs;
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
-use crate::cli::sdk::cache::ScratchDirectory;
+use crate::cli::sdk::cache::{ScratchDirectory, artifact_cache_dir};
 use crate::config::{NodeConfig, NodeOptions};
 use crate::node::Node;
 
@@ -26,6 +27,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(200);
 /// A node on free loopback ports. Its functions, state and files are deleted when this is dropped.
 pub struct EmbeddedNode {
     running: Option<(Runtime, Node)>,
+    address: SocketAddr,
     directory: ScratchDirectory,
 }
 
@@ -39,8 +41,10 @@ impl EmbeddedNode {
         let data_dir = directory.path().to_owned();
         let (cluster, node) =
             bootstrap::create_cluster(&NodeDirectory::new(&data_dir), "faasm", &listen)?;
-        let mut options = NodeOptions::default();
+        let mut options =
+            NodeOptions { artifact_cache: Some(artifact_cache_dir()?), ..NodeOptions::default() };
         options.web.address = web;
+        options.blobs.is_temporary = true;
         let config = NodeConfig { cluster, node, data_dir, options };
         raise_file_limit();
         let runtime = control_runtime()?;
@@ -58,7 +62,12 @@ impl EmbeddedNode {
             }
             runtime.block_on(async { tokio::time::sleep(POLL_INTERVAL).await });
         }
-        Ok(Self { running: Some((runtime, node)), directory })
+        Ok(Self { address: node.http(), running: Some((runtime, node)), directory })
+    }
+
+    /// The address of the HTTP API.
+    pub fn address(&self) -> SocketAddr {
+        self.address
     }
 
     /// The data directory, through which clients find the node.

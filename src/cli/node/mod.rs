@@ -5,6 +5,7 @@ pub mod directory;
 pub mod embedded;
 mod join;
 pub mod listen;
+mod temporary;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -83,12 +84,23 @@ pub struct NodeArgs {
     /// Export traces to this OTLP/HTTP collector, such as localhost:4318.
     #[arg(long, value_name = "URL")]
     otlp: Option<OtlpEndpoint>,
+    /// Run a new one-node cluster on loopback, print its address and token as a line of JSON, and
+    /// delete it when stdin closes. Of the other options, only --web applies.
+    #[arg(long, conflicts_with_all = ["config", "bootstrap", "join", "options", "otlp", "listen", "http", "quic"])]
+    temporary: bool,
+    /// Share large compiled modules through this directory (used by `faasm cluster up`).
+    #[arg(long, hide = true, value_name = "DIR")]
+    artifact_cache: Option<PathBuf>,
     /// Detach from the session of the parent process (used by `faasm cluster up`).
     #[arg(long, hide = true)]
     detach: bool,
 }
 
 pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
+    if args.temporary {
+        reserve_descriptors();
+        return temporary::run(args.web);
+    }
     if args.detach {
         rustix::process::setsid().map_err(|error| {
             CliError::local(format!("failed to create a process session: {error}"))
@@ -139,6 +151,7 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
     };
     options.monitor.otlp = args.otlp.clone().or(options.monitor.otlp);
     options.web.address = args.web.or(options.web.address);
+    options.artifact_cache.clone_from(&args.artifact_cache);
     Ok(NodeConfig { cluster, node, data_dir, options })
 }
 
@@ -308,6 +321,8 @@ mod tests {
             listen: listen::ListenAddresses::default(),
             log: LogFormat::Human,
             options: None,
+            temporary: false,
+            artifact_cache: None,
             detach: false,
         }
     }

@@ -19,6 +19,11 @@ pub fn cache_dir() -> CliResult<PathBuf> {
     std::path::absolute(&directory).map_err(file_error(&directory))
 }
 
+/// The directory in which the user's local and temporary nodes share large compiled modules.
+pub fn artifact_cache_dir() -> CliResult<PathBuf> {
+    Ok(cache_dir()?.join("compiled"))
+}
+
 pub fn write_error(path: &Path, error: &io::Error) -> CliError {
     let path = path.display();
     CliError::local(format!(
