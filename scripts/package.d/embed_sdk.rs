@@ -10,18 +10,14 @@ use std::{env, fs};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-const CARRIED: &[&str] = &[
-    "sdk/c",
-    "sdk/faasm-cargo",
-    "sdk/go",
-    "sdk/templates",
-    "scripts/lib.sh",
-    "scripts/setup.d/clang-22",
-    "scripts/setup.d/libraries",
-    "scripts/setup.d/libraries.d",
-    "scripts/setup.d/packages.sh",
-    "scripts/setup.d/toolchains",
-];
+const CARRIED: &[&str] =
+    &["sdk/c", "sdk/faasm-cargo", "sdk/go", "sdk/templates", "scripts/lib.sh", "scripts/setup.d"];
+
+/// Cargo watches the files of this directory one by one, because running Python code creates
+/// bytecode in it, which must not cause a rebuild. A new file is noticed with the next edit.
+const PYTHON_SDK: &str = "sdk/python";
+/// The directories of the Python SDK that are not needed, or that pip creates.
+const PYTHON_OMITTED: &[&str] = &["sdk/python/tests", "sdk/python/build", "sdk/python/dist"];
 
 /// The wrappers find the SDK by following these.
 const LINKS: &[(&str, &str)] = &[
@@ -42,6 +38,10 @@ fn main() -> Result<()> {
         println!("cargo::rerun-if-changed={root}");
         collect(root, &mut paths)?;
     }
+    collect(PYTHON_SDK, &mut paths)?;
+    for path in paths.iter().filter(|path| path.starts_with(PYTHON_SDK)) {
+        println!("cargo::rerun-if-changed={path}");
+    }
     paths.sort();
 
     let mut code = format!("const LINKS: &[(&str, &str)] = &{LINKS:?};\n");
@@ -56,7 +56,9 @@ fn main() -> Result<()> {
 
 fn collect(path: &str, paths: &mut Vec<String>) -> Result<()> {
     let is_of_an_editor = path.contains("/.") || path.ends_with('~');
-    if is_of_an_editor || LINKS.iter().any(|(link, _)| *link == path) {
+    let is_generated = path.ends_with("/__pycache__") || path.ends_with(".egg-info");
+    let is_omitted = is_generated || PYTHON_OMITTED.contains(&path);
+    if is_of_an_editor || is_omitted || LINKS.iter().any(|(link, _)| *link == path) {
         return Ok(());
     }
     if !Path::new(path).is_dir() {

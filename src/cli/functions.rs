@@ -36,6 +36,7 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
     let user = user.map_err(CliError::usage)?;
     let functions = ClusterClient::find(globals)?.functions(user.as_ref())?;
     let text = jobs::append_section(table(&functions).to_string(), endpoints(&functions));
+    let text = jobs::append_section(text, stored_sizes(&functions));
     out::report(globals, &functions, text)
 }
 
@@ -87,9 +88,31 @@ fn endpoints(list: &FunctionsView) -> String {
     table.to_string()
 }
 
+/// A table of the functions that have a snapshot or layers; empty if there are none.
+fn stored_sizes(list: &FunctionsView) -> String {
+    let has_parts = |view: &&FunctionView| view.snapshot_size.is_some() || !view.layers.is_empty();
+    let functions: Vec<_> = list.functions.iter().filter(has_parts).collect();
+    if functions.is_empty() {
+        return String::new();
+    }
+    let mut table = TextTable::new(&["FUNCTION", "SNAPSHOT", "LAYERS"]);
+    for view in functions {
+        let layers = or_dash((!view.layers.is_empty()).then(|| layer_sizes(view)));
+        table.row(&[&view.function, &or_dash(view.snapshot_size.map(size)), &layers]);
+    }
+    table.to_string()
+}
+
+/// The name and the size of each of a function's layers.
+pub fn layer_sizes(view: &FunctionView) -> String {
+    let layers = view.layers.iter().map(|layer| format!("{} {}", layer.name, size(layer.size)));
+    layers.collect::<Vec<_>>().join(", ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::calls::LayerView;
     use crate::wire::function::{FunctionLimits, FunctionSettings};
 
     #[test]
@@ -106,11 +129,19 @@ mod tests {
             pin: vec!["n1".into(), "n2".into()],
             settings: FunctionSettings::default(),
             url: None,
+            layers: vec![LayerView { name: "app".into(), hash: "cd".repeat(32), size: 1024 }],
+            snapshot_size: Some(3072),
+            warnings: Vec::new(),
+            initialization_log: String::new(),
         };
-        let table = table(&FunctionsView { functions: vec![function] }).to_string();
+        let list = FunctionsView { functions: vec![function] };
         let expected = "\
 FUNCTION     VERSION  SIZE    MEMORY  RUN TIME  POLICY  RETRIES  PIN    HASH
 alice/count  7        2.0KiB  1GiB    5m        spread  2        n1,n2  abababababab";
-        assert_eq!(table, expected);
+        assert_eq!(table(&list).to_string(), expected);
+        let expected = "\
+FUNCTION     SNAPSHOT  LAYERS
+alice/count  3.0KiB    app 1.0KiB";
+        assert_eq!(stored_sizes(&list), expected);
     }
 }

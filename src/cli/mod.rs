@@ -99,7 +99,7 @@ pub struct GlobalArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Create a project: a C, C++ or Rust function, or an MPI program.
+    /// Create a project: a C, C++, Rust or Python function, or an MPI program.
     New(project::NewArgs),
     /// Compile a project to a WebAssembly module.
     Build(project::BuildArgs),
@@ -155,7 +155,7 @@ enum Command {
     Node(node::NodeArgs),
     /// Print all node settings with their defaults, as a file for --options.
     Settings(settings::SettingsArgs),
-    /// Check for the compilers that functions need, and install missing ones.
+    /// Check for the compilers and runtimes that functions need, and install missing ones.
     Setup(sdk::SetupArgs),
     /// Compile C to a module; accepts clang options.
     Cc(sdk::CompilerArgs),
@@ -252,7 +252,7 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Build(args) => project::build::run(globals, &args),
         Command::Run(args) => return project::run::run(globals, &args),
         Command::Dev(args) => project::dev::run(globals, &args),
-        Command::Setup(args) => sdk::setup(&args),
+        Command::Setup(args) => return sdk::setup(&args),
         Command::Cc(args) => return Ok(sdk::compile(Wrapper::CC, &args)),
         Command::Cxx(args) => return Ok(sdk::compile(Wrapper::CXX, &args)),
         Command::Mpicc(args) => return Ok(sdk::compile(Wrapper::MPICC, &args)),

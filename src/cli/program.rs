@@ -1,14 +1,58 @@
-//! Resolves the program of `faasm mpirun`: a registered function, or a local module, which is
-//! uploaded under its file name if necessary.
+//! Resolves the program of `faasm mpirun`: a registered function, or a local module or Python
+//! script, which is uploaded under its file name if necessary.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::str::FromStr;
 
 use super::client::ClusterClient;
-use super::exit::{CliError, CliResult};
-use super::upload::request::{UploadRequest, read_module};
+use super::exit::{CliError, CliResult, file_error};
+use super::project::python::{self, PythonRecipe};
+use super::upload::request::{UploadRequest, parse_package, read_module};
 use crate::api::calls::FunctionView;
-use crate::id::{BlobHash, FunctionKey, MAX_NAME_LEN};
+use crate::id::{FunctionKey, MAX_NAME_LEN};
+
+/// Options of `python` that make no difference to a job: unbuffered output, and no bytecode files.
+const IGNORED_PYTHON_OPTIONS: [&str; 2] = ["-u", "-B"];
+
+/// Turns `python script.py ARGS` into `script.py ARGS`, and returns any other command unchanged.
+/// Also accepts `-m mpi4py`, whose purpose is to abort the job when a rank fails, as all jobs do.
+pub fn without_interpreter<'a>(
+    program: &'a str,
+    args: &'a [String],
+) -> CliResult<(&'a str, &'a [String])> {
+    let name = program.rsplit('/').next().unwrap_or(program);
+    let is_interpreter =
+        name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.') == "python";
+    // A function or a module may have that name too.
+    let is_ours = || match Path::new(program).is_file() {
+        true => read_module(Path::new(program)).is_ok(),
+        false => FunctionKey::from_str(program).is_ok(),
+    };
+    if !is_interpreter || is_ours() {
+        return Ok((program, args));
+    }
+    let mut rest = args;
+    loop {
+        rest = match rest {
+            [option, rest @ ..] if IGNORED_PYTHON_OPTIONS.contains(&option.as_str()) => rest,
+            [option, module, rest @ ..]
+                if option == "-m" && (module == "mpi4py" || module == "mpi4py.run") =>
+            {
+                rest
+            }
+            [script, rest @ ..] if python::is_script(Path::new(script)) => {
+                return Ok((script.as_str(), rest));
+            }
+            _ => {
+                return Err(CliError::usage(format!(
+                    "expected a .py file after {program}; of Python's options, only -u, -B and -m \
+                     mpi4py are supported"
+                )));
+            }
+        };
+    }
+}
 
 /// Rejects a program that is neither a file nor a valid function name, without contacting a
 /// cluster.
@@ -19,8 +63,8 @@ pub fn check(program: &str) -> CliResult<()> {
     }
 }
 
-/// Returns the function that `program` names. An existing file is a module; anything else must be
-/// `USER/NAME`.
+/// Returns the function that `program` names. An existing file is a module or a Python script;
+/// anything else must be `USER/NAME`.
 pub fn function(client: &ClusterClient, program: &str) -> CliResult<FunctionKey> {
     let path = Path::new(program);
     if path.is_file() {
@@ -54,13 +98,25 @@ fn not_found_error(program: &str) -> CliError {
 }
 
 fn register(client: &ClusterClient, path: &Path) -> CliResult<FunctionKey> {
-    let module = read_module(path).map_err(|error| CliError::local(error.message))?;
-    let key = FunctionKey::new(&client.whoami()?.user, &function_name(path));
-    let key = key.map_err(CliError::local)?;
+    let (module, name) = if python::is_script(path) {
+        let script = std::path::absolute(path).map_err(file_error(path))?;
+        let root = script.parent().unwrap_or(&script);
+        let module =
+            PythonRecipe::Script(script.clone()).build(root, true, &mut BTreeSet::new())?;
+        (module, function_name(&path.with_extension("wasm")))
+    } else {
+        (read_module(path).map_err(|error| CliError::local(error.message))?, function_name(path))
+    };
+    let key = FunctionKey::new(&client.whoami()?.user, &name).map_err(CliError::local)?;
     let known = client.functions(Some(&key.user))?;
-    let hash = BlobHash::of(&module).to_string();
-    let is_current =
-        |function: &FunctionView| function.function == key.to_string() && function.hash == hash;
+    let package = parse_package(&module)?;
+    let is_current = |function: &FunctionView| {
+        let stored = function.layers.iter().map(|layer| (&layer.name, layer.hash.clone()));
+        let layers = package.layers.iter();
+        function.function == key.to_string()
+            && function.hash == package.module.hash().to_string()
+            && stored.eq(layers.map(|layer| (&layer.name, layer.archive.hash().to_string())))
+    };
     if !known.functions.iter().any(is_current) {
         UploadRequest::for_mpi_program().send(client, &key, &module)?;
     }
@@ -80,6 +136,20 @@ pub fn function_name(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_python_interpreter_is_removed_from_a_command() {
+        let strip = |line: &str| {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let stripped = without_interpreter(&words[0], &words[1..]).ok();
+            stripped.map(|(program, args)| format!("{program} {}", args.join(" ")))
+        };
+        for line in ["python a.py -u", "/no/python3.13 -u -m mpi4py a.py -u", "a.py -u"] {
+            assert_eq!(strip(line).as_deref(), Some("a.py -u"), "{line}");
+        }
+        assert_eq!(strip("alice/python a.py").as_deref(), Some("alice/python a.py"));
+        assert_eq!(strip("python -c pass"), None);
+    }
 
     #[test]
     fn function_names_are_derived_from_file_names() {

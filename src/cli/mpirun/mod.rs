@@ -65,6 +65,7 @@ The options of Open MPI and MPICH are accepted as well, such as -np, -ppn, -pern
 Examples:
   faasm mpirun -n 8 ./jacobi.wasm 1024 400
   faasm mpirun -n 8 alice/jacobi
+  faasm mpirun -n 4 script.py
   faasm mpirun -n 8 --map-by node --tag-output -x DEBUG=1 alice/jacobi -- 1024 400
   faasm mpirun --map-by ppr:2:node:PE=4 ./hybrid.wasm
   faasm mpirun -n 4 --file in.lj --file pots --save results ./md.wasm -i in.lj
@@ -107,8 +108,9 @@ pub struct MpirunArgs {
     /// name, default to one rank, and pass everything after the program to it.
     #[arg(long, hide = true)]
     mpiexec: bool,
-    /// The function as USER/NAME, or a module file, which is uploaded if necessary, followed by the
-    /// arguments for `main`. If the arguments contain --, those before it are options of mpirun.
+    /// The function as USER/NAME, or a module file or Python script, which is uploaded if necessary,
+    /// followed by the arguments for `main`. If the arguments contain --, those before it are
+    /// options of mpirun.
     #[arg(
         required_unless_present = "mpiexec",
         trailing_var_arg = true,
@@ -256,6 +258,7 @@ fn available_nodes(
 
 fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let (program, program_args) = args.program()?;
+    let (program, program_args) = program::without_interpreter(program, program_args)?;
     let policy = args.placement.policy().map_err(CliError::usage)?;
     warn(&policy.warnings);
     let local_node =

@@ -1,9 +1,11 @@
 //! `faasm build`: compiles a project into a module.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Instant;
 
+use bytes::Bytes;
 use clap::Args;
 use serde::Deserialize;
 
@@ -18,7 +20,8 @@ use crate::cli::{GlobalArgs, out, sdk};
 /// Arguments of `faasm build`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A project is a directory with C or C++ sources, a Cargo.toml, or a faasm.toml with a build command.
+A project is a directory with C, C++ or Python sources, a Cargo.toml, or a faasm.toml with a build
+command. The module of a Python function contains the interpreter and all dependencies.
 
 Examples:
   faasm build
@@ -47,16 +50,25 @@ pub fn run(globals: &GlobalArgs, args: &BuildArgs) -> CliResult<()> {
 }
 
 /// Builds a project and returns its module. The output of the build tools goes to stderr.
-pub fn build_module(project: &Project) -> CliResult<Vec<u8>> {
+pub fn build_module(project: &Project) -> CliResult<Bytes> {
+    build_and_list_inputs(project, &mut BTreeSet::new())
+}
+
+/// Like [`build_module`], but also adds to `inputs` the files that the build tool reports as read.
+pub fn build_and_list_inputs(
+    project: &Project,
+    inputs: &mut BTreeSet<PathBuf>,
+) -> CliResult<Bytes> {
     match &project.recipe {
         BuildRecipe::Prebuilt => read_module(&project.module),
         BuildRecipe::Clang(sources) => build_with_clang(project, sources),
         BuildRecipe::Cargo => build_with_cargo(project),
         BuildRecipe::Shell(line) => build_with_shell(project, line),
+        BuildRecipe::Python(recipe) => recipe.build(&project.root, project.ranks.is_some(), inputs),
     }
 }
 
-fn build_with_clang(project: &Project, sources: &[PathBuf]) -> CliResult<Vec<u8>> {
+fn build_with_clang(project: &Project, sources: &[PathBuf]) -> CliResult<Bytes> {
     let scratch = ScratchDirectory::new()?;
     let module = scratch.path().join(format!("{}.wasm", project.name.name));
     let wrapper = if project.ranks.is_some() { "sdk/c/faasm-mpicc" } else { "sdk/c/faasm-cc" };
@@ -79,7 +91,7 @@ struct CargoArtifact {
     executable: PathBuf,
 }
 
-fn build_with_cargo(project: &Project) -> CliResult<Vec<u8>> {
+fn build_with_cargo(project: &Project) -> CliResult<Bytes> {
     let mut command = sdk::script("sdk/faasm-cargo")?;
     command.args(["build", "--release", "--message-format", "json-render-diagnostics"]);
     let messages = run_tool(project, command.args(&project.flags).stderr(Stdio::inherit()))?;
@@ -97,7 +109,7 @@ fn build_with_cargo(project: &Project) -> CliResult<Vec<u8>> {
     }
 }
 
-fn build_with_shell(project: &Project, line: &str) -> CliResult<Vec<u8>> {
+fn build_with_shell(project: &Project, line: &str) -> CliResult<Bytes> {
     let sdk = sdk::files::ensure_unpacked()?.join("sdk/c");
     let mpi = if project.ranks.is_some() { "mpi" } else { "" };
     let mut command = Command::new("sh");

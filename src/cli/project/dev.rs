@@ -1,5 +1,6 @@
 //! `faasm dev`: repeats `faasm run` whenever a source file changes.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -46,7 +47,8 @@ pub fn run(globals: &GlobalArgs, args: &DevArgs) -> CliResult<()> {
     // An edit of the manifest can turn the function into an endpoint later.
     let target = args.run.target(globals, true)?;
     let logs = CallLogs::new(ClusterClient::find(&target.globals)?);
-    let mut session = DevSession { args, project, call: None, logs, target };
+    let build_inputs = BTreeSet::new();
+    let mut session = DevSession { args, project, build_inputs, call: None, logs, target };
     session.announce()?;
 
     let mut watch = SourceWatch::default();
@@ -59,10 +61,11 @@ pub fn run(globals: &GlobalArgs, args: &DevArgs) -> CliResult<()> {
         // change.
         if watch.has_changed(&session.project.root, is_recursive, &session.extra_watched_files())? {
             needs_build = true;
-        } else if std::mem::take(&mut needs_build)
-            && let Err(error) = session.rebuild()
-        {
-            out::note(format_args!("faasm: error: {error}\nfaasm: waiting for changes"));
+        } else if std::mem::take(&mut needs_build) {
+            if let Err(error) = session.rebuild() {
+                out::note(format_args!("faasm: error: {error}\nfaasm: waiting for changes"));
+            }
+            watch.add(&session.build_inputs);
         }
         session.show_calls();
     }
@@ -72,6 +75,8 @@ pub fn run(globals: &GlobalArgs, args: &DevArgs) -> CliResult<()> {
 struct DevSession<'a> {
     args: &'a DevArgs,
     project: Project,
+    /// The files that builds have reported as their inputs.
+    build_inputs: BTreeSet<PathBuf>,
     call: Option<CallProcess>,
     logs: CallLogs,
     target: TargetCluster,
@@ -109,8 +114,9 @@ impl DevSession<'_> {
             BuildRecipe::Clang(sources) => {
                 sources.iter().map(|file| project.root.join(file)).collect()
             }
-            BuildRecipe::Cargo | BuildRecipe::Shell(_) => Vec::new(),
+            BuildRecipe::Cargo | BuildRecipe::Shell(_) | BuildRecipe::Python(_) => Vec::new(),
         };
+        files.extend(self.build_inputs.iter().cloned());
         files.extend(self.args.run.call.input_file.clone());
         files
     }
@@ -120,7 +126,7 @@ impl DevSession<'_> {
         self.call = None;
         self.project = self.args.run.project()?;
         let request = self.args.run.upload_request(&self.project)?;
-        let module = build::build_module(&self.project)?;
+        let module = build::build_and_list_inputs(&self.project, &mut self.build_inputs)?;
         let (function, view) = upload(&self.project, &request, &module, &self.target)?;
         match request.settings.http {
             true => self.logs.keep_following(&function),

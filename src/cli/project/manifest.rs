@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
+use super::python::{self, PythonRecipe};
 use super::sources;
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::{CliError, CliResult};
@@ -19,12 +20,14 @@ const MAX_MANIFEST_BYTES: u64 = 1 << 20;
 /// The number of ranks of an MPI program, unless specified.
 const DEFAULT_RANKS: u32 = 4;
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Manifest {
+/// `Build` is the type of the `[build]` table, whose keys depend on the language.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Manifest<Build> {
     name: Option<String>,
     ranks: Option<u32>,
-    build: BuildTable,
+    build: Option<Build>,
+    #[serde(default)]
     upload: toml::Table,
 }
 
@@ -47,6 +50,7 @@ pub enum BuildRecipe {
     Cargo,
     /// Run this shell command.
     Shell(String),
+    Python(PythonRecipe),
 }
 
 #[derive(Debug)]
@@ -77,7 +81,7 @@ impl Project {
         }
         let file = std::path::absolute(given).map_err(failed)?;
         let root = file.parent().unwrap_or(&file);
-        match file.ends_with(MANIFEST) || file.ends_with("Cargo.toml") {
+        match [MANIFEST, "Cargo.toml", "pyproject.toml"].iter().any(|name| file.ends_with(name)) {
             true => Self::from_directory(root),
             false => Self::from_file(root, &file),
         }
@@ -89,9 +93,15 @@ impl Project {
                  Cargo.toml, or create a project with `faasm new hello --lang rust`";
             return Err(CliError::usage(message));
         }
-        let (recipe, module) = match file.file_name().filter(|_| sources::is_source(file)) {
-            Some(name) => (BuildRecipe::Clang(vec![name.into()]), file.with_extension("wasm")),
-            None => (BuildRecipe::Prebuilt, file.to_owned()),
+        let (recipe, module) = match file.file_name() {
+            Some(name) if sources::is_source(file) => {
+                (BuildRecipe::Clang(vec![name.into()]), file.with_extension("wasm"))
+            }
+            Some(name) if python::is_script(file) => (
+                BuildRecipe::Python(PythonRecipe::Script(name.into())),
+                file.with_extension("wasm"),
+            ),
+            _ => (BuildRecipe::Prebuilt, file.to_owned()),
         };
         Ok(Self {
             root: root.to_owned(),
@@ -108,31 +118,44 @@ impl Project {
         let path = root.join(MANIFEST);
         let invalid =
             |reason: String| CliError::usage(format!("{}: {}", path.display(), reason.trim_end()));
-        let Manifest { name, ranks, build, upload } = match text::read(&path, MAX_MANIFEST_BYTES) {
-            Ok(text) => toml::from_str(&text).map_err(|error| invalid(error.to_string()))?,
-            Err(_) if !path.exists() => Manifest::default(),
+        let text = match text::read(&path, MAX_MANIFEST_BYTES) {
+            Ok(text) => text,
+            Err(_) if !path.exists() => String::new(),
             Err(error) => return Err(CliError::file(&path, &error)),
         };
+        let unparsable = |error: toml::de::Error| invalid(error.to_string());
+        let manifest: Manifest<toml::Table> = toml::from_str(&text).map_err(unparsable)?;
+        let Manifest { name, ranks, build, upload } = manifest;
         let name: FunctionName =
             name.unwrap_or_else(|| program::function_name(root)).parse().map_err(invalid)?;
-        let recipe = match build.command {
-            Some(_) if !(build.sources.is_empty() && build.flags.is_empty()) => {
-                let reason = "[build] cannot combine `command` with `sources` or `flags`";
-                return Err(invalid(reason.into()));
-            }
-            Some(line) => BuildRecipe::Shell(line),
-            None if build.sources.is_empty() && root.join("Cargo.toml").exists() => {
-                BuildRecipe::Cargo
-            }
-            None => BuildRecipe::Clang(sources::find_sources(root, &build.sources)?),
+        let table = build.unwrap_or_default();
+        let (recipe, flags, module) = if python::is_project(root, &table)? {
+            let module = table.get("module").and_then(toml::Value::as_str).map(PathBuf::from);
+            (BuildRecipe::Python(PythonRecipe::Directory(table)), Vec::new(), module)
+        } else {
+            // Parsed from the text again, so that an error shows its line.
+            let manifest: Manifest<BuildTable> = toml::from_str(&text).map_err(unparsable)?;
+            let build = manifest.build.unwrap_or_default();
+            let recipe = match build.command {
+                Some(_) if !(build.sources.is_empty() && build.flags.is_empty()) => {
+                    let reason = "[build] cannot combine `command` with `sources` or `flags`";
+                    return Err(invalid(reason.into()));
+                }
+                Some(line) => BuildRecipe::Shell(line),
+                None if build.sources.is_empty() && root.join("Cargo.toml").exists() => {
+                    BuildRecipe::Cargo
+                }
+                None => BuildRecipe::Clang(sources::find_sources(root, &build.sources)?),
+            };
+            (recipe, build.flags, build.module)
         };
         Ok(Self {
             root: root.to_owned(),
-            module: root.join(build.module.unwrap_or_else(|| format!("{}.wasm", name.name).into())),
+            module: root.join(module.unwrap_or_else(|| format!("{}.wasm", name.name).into())),
             name,
             ranks: ranks.or_else(|| default_ranks(root, &recipe)),
             recipe,
-            flags: build.flags,
+            flags,
             upload: UploadFlags::from_table(&upload, root)
                 .map_err(|reason| invalid(format!("[upload]: {reason}")))?,
         })
@@ -154,6 +177,12 @@ impl Project {
 }
 
 fn default_ranks(root: &Path, recipe: &BuildRecipe) -> Option<u32> {
-    let BuildRecipe::Clang(sources) = recipe else { return None };
-    sources.iter().any(|source| sources::includes_mpi(&root.join(source))).then_some(DEFAULT_RANKS)
+    let uses_mpi = match recipe {
+        BuildRecipe::Clang(files) => {
+            files.iter().any(|file| sources::includes_mpi(&root.join(file)))
+        }
+        BuildRecipe::Python(recipe) => recipe.imports_mpi(root),
+        BuildRecipe::Prebuilt | BuildRecipe::Cargo | BuildRecipe::Shell(_) => false,
+    };
+    uses_mpi.then_some(DEFAULT_RANKS)
 }

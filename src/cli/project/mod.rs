@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`manifest`] | finding a project and parsing its `faasm.toml` |
 //! | [`sources`] | finding source files and watching them for changes |
+//! | [`python`] | recognizing Python projects and running their builder |
 //! | [`target`] | choosing the cluster to run on |
 //! | [`call_logs`] | following the calls that `faasm dev` shows |
 //! | [`serve`] | serving a web endpoint |
@@ -14,6 +15,7 @@ mod call_logs;
 pub mod dev;
 pub mod manifest;
 pub mod new;
+pub mod python;
 pub mod run;
 mod serve;
 mod sources;

@@ -18,6 +18,7 @@ const RESERVED_CRATE_NAMES: [&str; 6] =
 #[command(after_help = "\
 Examples:
   faasm new hello
+  faasm new hello --lang python
   faasm new solver --lang mpi
   faasm new hook --lang rust --template http")]
 pub struct NewArgs {
@@ -35,7 +36,7 @@ pub struct NewArgs {
 enum ProjectTemplate {
     /// A function that turns an input into an output.
     Function,
-    /// A web endpoint, in C or Rust.
+    /// A web endpoint, in C, Rust or Python.
     Http,
 }
 
@@ -48,10 +49,13 @@ impl NewArgs {
             (Function, Language::Cxx) => ("sdk/templates/c++", "main.cpp"),
             (Function, Language::Mpi) => ("sdk/templates/mpi", "main.c"),
             (Function, Language::Rust) => ("sdk/templates/rust", "src/main.rs"),
+            (Function, Language::Python) => ("sdk/templates/python", "main.py"),
+            (Http, Language::Python) => ("sdk/templates/python-http", "main.py"),
             (Http, Language::C) => ("sdk/templates/c-http", "main.c"),
             (Http, Language::Rust) => ("sdk/templates/rust-http", "src/main.rs"),
             (Http, Language::Cxx | Language::Mpi) => {
-                return Err(CliError::usage("--template http requires --lang c or --lang rust"));
+                let message = "--template http requires --lang c, --lang rust or --lang python";
+                return Err(CliError::usage(message));
             }
         })
     }
@@ -76,7 +80,11 @@ pub fn run(globals: &GlobalArgs, args: &NewArgs) -> CliResult<()> {
         write(path, &text.replace("{{crate}}", &crate_name(&name)))?;
     }
     if !directory.join(".gitignore").exists() {
-        write(&directory.join(".gitignore"), "/*.wasm\n/target\n")?;
+        let ignored = match args.lang {
+            Language::Python => "/*.wasm\n/.venv\n__pycache__\n",
+            _ => "/*.wasm\n/target\n",
+        };
+        write(&directory.join(".gitignore"), ignored)?;
     }
     if globals.json {
         let view = serde_json::json!({ "name": name, "folder": directory.to_string_lossy() });

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use clap::{Args, Parser};
 
 use super::manifest::{MANIFEST, Project};
@@ -32,6 +33,7 @@ A web endpoint (--http) is not called: the command prints its URL and shows requ
 Examples:
   faasm run --input Ada
   faasm run count.c --input-file text.txt -- --top 10
+  faasm run hello.py
   faasm run jacobi.c -n 8
   faasm run sort.wasm --output stdout
   faasm run hook.c --http --web 8080")]
@@ -39,7 +41,8 @@ pub struct RunArgs {
     /// Project directory, source file or module [default: the project that contains the working
     /// directory].
     pub(super) path: Option<PathBuf>,
-    /// Run as an MPI job with N ranks [default: from faasm.toml, or 4 if a source includes mpi.h].
+    /// Run as an MPI job with N ranks [default: from faasm.toml, or 4 if the program uses mpi.h
+    /// or mpi4py].
     #[arg(short = 'n', long, alias = "np", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     ranks: Option<u32>,
     /// Use a temporary node even if a cluster is available.
@@ -93,7 +96,7 @@ pub fn run(globals: &GlobalArgs, args: &RunArgs) -> CliResult<u8> {
 pub(super) fn upload(
     project: &Project,
     request: &UploadRequest,
-    module: &[u8],
+    module: &Bytes,
     target: &TargetCluster,
 ) -> CliResult<(FunctionKey, FunctionView)> {
     let function = project.function(&target.client)?;

@@ -15,9 +15,12 @@ const WATCHED_EXTENSIONS: &[&str] = &[
     "py", "wat", "mk", "cmake", "sh", "env",
 ];
 /// Build inputs that are recognized by their full name.
-const WATCHED_NAMES: &[&str] = &["Makefile", "makefile", "CMakeLists.txt", "go.mod", ".env"];
+const WATCHED_NAMES: &[&str] =
+    &["Makefile", "makefile", "CMakeLists.txt", "go.mod", "requirements.txt", ".env"];
 /// Directories that build tools write to.
-const GENERATED_DIRECTORIES: &[&str] = &["target", "build", "node_modules"];
+const GENERATED_DIRECTORIES: &[&str] = &["target", "build", "node_modules", "__pycache__"];
+/// The file that marks a Python virtual environment, whatever its directory is called.
+const VIRTUAL_ENVIRONMENT_MARKER: &str = "pyvenv.cfg";
 /// Limited because all entries are polled several times per second.
 const MAX_ENTRIES: usize = 50_000;
 
@@ -42,15 +45,18 @@ pub fn includes_mpi(source: &Path) -> bool {
     })
 }
 
+/// The source files directly in `root` and anywhere under `root/src`.
+pub fn default_sources(root: &Path) -> CliResult<Vec<PathBuf>> {
+    let mut found = list_files(root, false)?;
+    found.extend(list_files(&root.join("src"), true)?);
+    found.retain(|file| is_source(file));
+    Ok(found)
+}
+
 /// The source files among `named` and in its directories, relative to `root`. If `named` is empty,
-/// those directly in `root` and anywhere under `root/src`.
+/// the [`default_sources`].
 pub fn find_sources(root: &Path, named: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    if named.is_empty() {
-        found.extend(list_files(root, false)?);
-        found.extend(list_files(&root.join("src"), true)?);
-        found.retain(|file| is_source(file));
-    }
+    let mut found = if named.is_empty() { default_sources(root)? } else { Vec::new() };
     for path in named.iter().map(|path| root.join(path)) {
         if path.metadata().map_err(file_error(&path))?.is_dir() {
             found.extend(list_files(&path, true)?.into_iter().filter(|file| is_source(file)));
@@ -60,8 +66,9 @@ pub fn find_sources(root: &Path, named: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
     }
     if found.is_empty() {
         return Err(CliError::usage(format!(
-            "{} contains no C or C++ sources, no Cargo.toml and no faasm.toml with a build \
-             command; specify a project or a file, or create a project with `faasm new hello`",
+            "{} contains no C or C++ sources, no Python scripts, no Cargo.toml and no faasm.toml \
+             with a build command; specify a project or a file, or create a project with \
+             `faasm new hello`",
             root.display()
         )));
     }
@@ -82,6 +89,7 @@ fn list_files(directory: &Path, is_recursive: bool) -> CliResult<Vec<PathBuf>> {
             } else if is_recursive
                 && !is_hidden(&path)
                 && !GENERATED_DIRECTORIES.iter().any(|name| path.ends_with(name))
+                && !path.join(VIRTUAL_ENVIRONMENT_MARKER).exists()
             {
                 pending.push(path);
             }
@@ -136,6 +144,18 @@ impl SourceWatch {
             && now.values().zip(self.known.values()).all(|(new, old)| new.content == old.content);
         self.known = now;
         Ok(!is_same)
+    }
+
+    /// Records the current contents of files that will be in `extra` from now on, so that they do
+    /// not count as added.
+    pub fn add<'a>(&mut self, files: impl IntoIterator<Item = &'a PathBuf>) {
+        for file in files {
+            if !self.known.contains_key(file)
+                && let Some(version) = self.version(file)
+            {
+                self.known.insert(file.clone(), version);
+            }
+        }
     }
 
     fn version(&self, file: &Path) -> Option<FileVersion> {

@@ -7,6 +7,7 @@ pub mod files;
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
 
 use clap::{Args, ValueEnum};
@@ -24,6 +25,8 @@ pub enum Language {
     #[value(alias = "rs")]
     Rust,
     Mpi,
+    #[value(aliases = ["py", "python3"])]
+    Python,
 }
 
 /// Arguments of `faasm cc` and the other compilers.
@@ -57,10 +60,13 @@ Packages are installed with apt-get, using sudo unless you are root. On systems 
 a wasi-sdk to /opt/wasi-sdk or set WASI_SDK_PATH. The exit code is 1 if anything is still missing
 afterwards.
 
+The Python runtime is built once from source, which takes several minutes.
+
 Examples:
   faasm setup
   faasm setup --check
-  faasm setup --lang rust")]
+  faasm setup --lang rust
+  faasm setup --lang python --with numpy")]
 pub struct SetupArgs {
     /// Only report what is missing.
     #[arg(long)]
@@ -68,6 +74,10 @@ pub struct SetupArgs {
     /// Languages to set up [default: C, C++ and MPI, plus Rust if it is installed].
     #[arg(long, value_delimiter = ',', ignore_case = true)]
     lang: Vec<Language>,
+    /// Also build these native packages into the Python runtime; numpy includes mpi4py. Implies
+    /// --lang python.
+    #[arg(long, value_name = "PACKAGE", value_delimiter = ',', value_parser = ["numpy", "mpi4py"])]
+    with: Vec<String>,
     /// Toolchain for C and C++: debian uses only system packages; clang-22 also downloads a newer
     /// libc and C++ library (180 MB); auto does so if npm is installed.
     #[arg(long, default_value = "auto", value_parser = ["auto", "clang-22", "debian"])]
@@ -86,7 +96,21 @@ pub struct SdkArgs {}
 
 /// A command that runs an embedded script, given its path in the repository.
 pub fn script(path: &str) -> CliResult<Command> {
-    let mut command = Command::new(files::ensure_unpacked()?.join(path));
+    command_for(&files::ensure_unpacked()?.join(path))
+}
+
+/// A command that runs a script in `sdk/python/tools`. `FAASM_PYTHON_SDK` selects a directory to use
+/// instead of the embedded `sdk/python`.
+pub fn python_tool(name: &str) -> CliResult<Command> {
+    let tool = Path::new("tools").join(name);
+    match std::env::var_os("FAASM_PYTHON_SDK").filter(|path| !path.is_empty()) {
+        Some(sdk) => command_for(&Path::new(&sdk).join(tool)),
+        None => command_for(&files::ensure_unpacked()?.join("sdk/python").join(tool)),
+    }
+}
+
+fn command_for(script: &Path) -> CliResult<Command> {
+    let mut command = Command::new(script);
     command.env("FAASM_CACHE", cache::cache_dir()?).env("FAASM", files::this_program()?);
     Ok(command)
 }
@@ -117,14 +141,32 @@ pub fn compile_directly(line: &[OsString]) -> Option<u8> {
     (!is_ours).then(|| cc::main(wrapper, args))
 }
 
-/// Replaces this process with the toolchain installer; returns only on failure.
-pub fn setup(args: &SetupArgs) -> CliResult<()> {
-    let mut command = script("scripts/setup.d/toolchains")?;
-    command.args(["--toolchain", &args.toolchain]).args(args.check.then_some("--check"));
-    for language in &args.lang {
-        command.args(["--lang", if *language == Language::Rust { "rust" } else { "c" }]);
+/// Runs the installers and returns the exit code. The last one replaces this process.
+pub fn setup(args: &SetupArgs) -> CliResult<u8> {
+    let others = args.lang.iter().filter(|language| **language != Language::Python);
+    let others = others.map(|language| if *language == Language::Rust { "rust" } else { "c" });
+    let others: Vec<&str> = others.collect();
+    let mut toolchains = script("scripts/setup.d/toolchains")?;
+    toolchains.args(["--toolchain", &args.toolchain]).args(args.check.then_some("--check"));
+    toolchains.args(others.iter().flat_map(|language| ["--lang", *language]));
+    if !args.lang.contains(&Language::Python) && args.with.is_empty() {
+        return Err(replace_process(&mut toolchains));
     }
-    replace_process(&mut command)
+    // The installer for Python sets up the C toolchain itself.
+    let mut python = python_tool("setup")?;
+    python.args(args.check.then_some("--check"));
+    if !args.with.is_empty() {
+        python.args(["--with", "numpy"]);
+    }
+    if others.is_empty() {
+        return Err(replace_process(&mut python));
+    }
+    let mut has_failed = false;
+    for command in [&mut toolchains, &mut python] {
+        let status = command.status().map_err(|error| spawn_error(command, &error))?;
+        has_failed |= !status.success();
+    }
+    Ok(u8::from(has_failed))
 }
 
 /// Prints the directory of the C and C++ SDK.
@@ -132,7 +174,8 @@ pub fn locate(_: &SdkArgs) -> CliResult<()> {
     out::line(files::ensure_unpacked()?.join("sdk/c").display())
 }
 
-fn replace_process(command: &mut Command) -> CliResult<()> {
+/// Returns only on failure.
+fn replace_process(command: &mut Command) -> CliError {
     let error = command.exec();
-    Err(spawn_error(command, &error))
+    spawn_error(command, &error)
 }

@@ -34,6 +34,11 @@ pub struct UploadFlags {
 pub struct FunctionFlags {
     #[command(flatten)]
     endpoint: EndpointFlags,
+    /// Run the function's initialisation once, at upload, and start every call from a snapshot of
+    /// the result [default: true for Python, otherwise false].
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+          default_missing_value = "true", hide_possible_values = true)]
+    snapshot: Option<bool>,
     /// Memory limit of an instance, such as 64MiB.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     memory: Option<u64>,
@@ -202,6 +207,7 @@ impl FunctionFlags {
             })?;
         }
         self.endpoint.apply(settings);
+        settings.snapshot = self.snapshot.or(settings.snapshot);
         if !self.retry_on.is_empty() {
             settings.retry_on.clone_from(&self.retry_on);
         }
@@ -266,6 +272,13 @@ mod tests {
         let flags = UploadFlags::from_table(&"http = false".parse().unwrap(), Path::new(""));
         flags.unwrap().apply(&mut request).unwrap();
         assert_eq!(request.settings, FunctionSettings::default());
+    }
+
+    #[test]
+    fn snapshots_are_left_to_the_package_unless_specified() {
+        assert_eq!(request("").settings.snapshot, None);
+        assert_eq!(request("snapshot = true").settings.snapshot, Some(true));
+        assert_eq!(request("snapshot = false").settings.snapshot, Some(false));
     }
 
     #[test]

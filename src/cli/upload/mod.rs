@@ -16,7 +16,7 @@ use super::exit::{CliError, CliResult};
 use super::project::build;
 use super::project::manifest::{MANIFEST, Project};
 use super::table::size;
-use super::{GlobalArgs, out};
+use super::{GlobalArgs, functions, out};
 
 /// Arguments of `faasm upload`. Omitted options take their defaults, which `faasm functions` shows.
 #[derive(Debug, Args)]
@@ -24,6 +24,8 @@ use super::{GlobalArgs, out};
 Examples:
   faasm upload
   faasm upload alice/hello hello.wasm
+  faasm upload alice/model model.wasm --snapshot
+  faasm upload hello.py
   faasm upload alice/sort sort.wasm --output stdout
   faasm upload alice/hook hook.wasm --http --public --net api.example.org:443
   faasm upload alice/count count.wasm --memory 64MiB --run-time 10s --policy spread --retries 2")]
@@ -42,7 +44,8 @@ pub struct UploadArgs {
 
 pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> CliResult<()> {
     let is_path = |word: &str| {
-        Path::new(word).exists() || [".wasm", ".c", ".cpp"].iter().any(|end| word.ends_with(end))
+        Path::new(word).exists()
+            || [".wasm", ".c", ".cpp", ".py"].iter().any(|end| word.ends_with(end))
     };
     let (name, path) = match (args.function.as_deref(), args.file.as_deref()) {
         (Some(only), None) if is_path(only) => (None, Some(Path::new(only))),
@@ -65,9 +68,15 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> CliResult<()> {
     let key = name.unwrap_or(project.name).key(&client)?;
     request.warn_about_ca(globals, &client);
     let function = request.send(&client, &key, &module)?;
-    let (version, size) = (function.version, size(function.size));
+    let (version, bytes) = (function.version, size(function.size));
     let mut text =
-        format!("Uploaded {}: version {version}, {size}, {}", function.function, function.hash);
+        format!("Uploaded {}: version {version}, {bytes}, {}", function.function, function.hash);
+    if !function.layers.is_empty() {
+        text += &format!("\nLayers: {}", functions::layer_sizes(&function));
+    }
+    if let Some(bytes) = function.snapshot_size {
+        text += &format!("\nSnapshot: {}", size(bytes));
+    }
     match &function.url {
         Some(url) => text += &format!("\nServing it at {url}"),
         None if function.settings.http => {

@@ -1,10 +1,12 @@
 //! An upload request: the module, the function's name and its settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::str::FromStr;
+
+use bytes::Bytes;
 
 use crate::api::calls::{ErrorView, FunctionView};
 use crate::cli::client::ClusterClient;
@@ -12,16 +14,19 @@ use crate::cli::exit::{CliError, CliResult};
 use crate::cli::progress::Progress;
 use crate::cli::table::size;
 use crate::cli::{GlobalArgs, out};
-use crate::id::{FunctionKey, Name};
+use crate::id::{BlobHash, FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
 use crate::wire::module::{InvalidModule, MAX_MODULE, check_format, check_program};
+use crate::wire::package::{MAX_PACKAGE, Package, PackagePart};
 
 /// Enough to identify the file format.
 const HEADER_BYTES: u64 = 8;
+/// The error with which a node rejects a thin package that omits a part which it no longer has.
+const MISSING_PART_CODE: &str = "FAASM_ESTALE";
 
-/// Reads a module and checks that it can run as a function. A file that is too large or has the
-/// wrong format is rejected without reading all of it.
-pub fn read_module(path: &Path) -> CliResult<Vec<u8>> {
+/// Reads a module or a package, and checks that it can run as a function. A file that is too large
+/// or has the wrong format is rejected without reading all of it.
+pub fn read_module(path: &Path) -> CliResult<Bytes> {
     let failed = |error| CliError::file(path, &error);
     let invalid = |reason: InvalidModule| {
         let detail = format!("{} {reason}", path.display());
@@ -37,19 +42,48 @@ pub fn read_module(path: &Path) -> CliResult<Vec<u8>> {
     let file = File::open(path).map_err(failed)?;
     let mut module = Vec::new();
     (&file).take(HEADER_BYTES).read_to_end(&mut module).map_err(failed)?;
-    let is_too_large = file.metadata().map_err(failed)?.len() > MAX_MODULE as u64;
+    let len = file.metadata().map_err(failed)?.len();
     match check_format(&module) {
-        Ok(()) | Err(InvalidModule::NotWasm) if is_too_large => Err(InvalidModule::TooLarge),
+        Ok(()) if len > MAX_PACKAGE as u64 => Err(InvalidModule::TooLarge),
+        Err(InvalidModule::NotWasm) if len > MAX_MODULE as u64 => Err(InvalidModule::TooLarge),
         format => format,
     }
     .map_err(invalid)?;
     // A pipe reports no length, so the size is checked again after reading.
-    file.take(MAX_MODULE as u64).read_to_end(&mut module).map_err(failed)?;
-    if module.len() > MAX_MODULE {
+    module.reserve(len as usize);
+    file.take(MAX_PACKAGE as u64).read_to_end(&mut module).map_err(failed)?;
+    let module = Bytes::from(module);
+    let package = Package::parse(&module)
+        .map_err(|reason| CliError::local(format!("{} {reason}", path.display())))?;
+    if matches!(&package.module, PackagePart::Inline(code) if code.len() > MAX_MODULE) {
         return Err(invalid(InvalidModule::TooLarge));
     }
     check_program(&module).map_err(invalid)?;
     Ok(module)
+}
+
+/// Splits the result of [`read_module`] into its parts.
+pub fn parse_package(module: &Bytes) -> CliResult<Package> {
+    Package::parse(module).map_err(|reason| CliError::local(format!("the module {reason}")))
+}
+
+/// Returns a package without the parts that the user's functions already have, or `None` if there
+/// are no such parts. A module without layers is always sent whole.
+fn thin_package(client: &ClusterClient, user: &Name, module: &Bytes) -> CliResult<Option<Vec<u8>>> {
+    let package = parse_package(module)?;
+    if package.layers.is_empty() {
+        return Ok(None);
+    }
+    let functions = client.functions(Some(user))?.functions;
+    let hashes = functions
+        .iter()
+        .flat_map(|view| view.layers.iter().map(|layer| &layer.hash).chain([&view.hash]));
+    let stored: HashSet<BlobHash> = hashes.filter_map(|hash| hash.parse().ok()).collect();
+    Ok((!stored.is_empty()).then(|| package.thin(|hash| stored.contains(hash)).encode()))
+}
+
+fn is_missing_part(error: &CliError) -> bool {
+    error.response.as_ref().is_some_and(|response| response.code == MISSING_PART_CODE)
 }
 
 /// `USER/NAME`, or `NAME` for a function of the authenticated user.
@@ -104,17 +138,32 @@ impl UploadRequest {
         Self { parameters, settings: FunctionSettings::default() }
     }
 
-    /// Uploads; returns once every node knows the function.
+    /// Uploads, and prints the log and the warnings of the function's initialisation. Returns once
+    /// every node knows the function.
     pub fn send(
         &self,
         client: &ClusterClient,
         function: &FunctionKey,
-        module: &[u8],
+        module: &Bytes,
     ) -> CliResult<FunctionView> {
         self.check()?;
-        let size = size(module.len() as u64);
-        let _progress = Progress::step(format!("uploading and compiling {function} ({size})"));
-        client.upload_function(function, module, &self.parameters, &self.settings)
+        let upload = |body: &[u8]| {
+            let size = size(body.len() as u64);
+            let _progress = Progress::step(format!("uploading and compiling {function} ({size})"));
+            client.upload_function(function, body, &self.parameters, &self.settings)
+        };
+        let view = match thin_package(client, &function.user, module)?.map(|thin| upload(&thin)) {
+            Some(Err(error)) if is_missing_part(&error) => upload(&module[..])?,
+            Some(result) => result?,
+            None => upload(&module[..])?,
+        };
+        if !view.initialization_log.is_empty() {
+            out::stderr(format!("{}\n", view.initialization_log.trim_end_matches('\n')).as_bytes());
+        }
+        for warning in &view.warnings {
+            out::note(format_args!("faasm: warning: {warning}"));
+        }
+        Ok(view)
     }
 
     /// Warns if `--ca`, which is for the connection to the cluster, seems meant for the function.
