@@ -170,7 +170,7 @@ const BELOW_BASE: &[&str] = &[
 const UNSAFE: &[&str] = &[
     "src/instance/deserialize.rs",
     "src/instance/memory/mapping.rs",
-    "src/instance/preemption/clock.rs",
+    "src/instance/memory/image.rs",
     "src/instance/memory/native_stack.rs",
     "src/instance/memory/touched.rs",
     "src/instance/memory/reset.rs",

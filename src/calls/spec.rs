@@ -155,6 +155,7 @@ impl CallSpec {
         match self.start {
             CallEntry::Main => self.key.name.to_string(),
             CallEntry::Table(index) => format!("{}@{index}", self.key.name),
+            CallEntry::Initialize => format!("{}@init", self.key.name),
         }
     }
 

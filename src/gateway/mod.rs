@@ -46,6 +46,7 @@ mod routes;
 mod schedules;
 pub mod server;
 pub mod service;
+mod snapshots;
 mod state;
 mod threads;
 pub mod tls;

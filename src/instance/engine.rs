@@ -114,9 +114,10 @@ pub fn build(kind: PoolKind, instances: usize) -> wasmtime::Result<Engine> {
     Engine::new(config().allocation_strategy(InstanceAllocationStrategy::Pooling(pool)))
 }
 
-/// Builds the engine for modules with threads. It has no pool, because a shared memory cannot be
-/// pooled and threads must not use up the slots of instances.
-pub fn build_for_threads() -> wasmtime::Result<Engine> {
+/// Builds the engine for modules with threads and for snapshots. It has no pool, because a shared
+/// memory cannot be pooled, threads must not use up the slots of instances, and a snapshot replaces
+/// the mappings of its memory.
+pub fn build_without_pool() -> wasmtime::Result<Engine> {
     Engine::new(config().shared_memory(true))
 }
 
@@ -144,7 +145,7 @@ fn config() -> Config {
 
 /// The version of the transformations applied before compilation. Increment it when they change, so
 /// that artifacts from older nodes are not reused.
-const TRANSFORM_VERSION: u32 = 8;
+const TRANSFORM_VERSION: u32 = 9;
 
 /// Identifies the artifacts that this engine produces and accepts. It is equal on nodes with the
 /// same build and CPU.
@@ -182,7 +183,7 @@ mod tests {
         let of = |kind, instances| fingerprint(&build(kind, instances).unwrap());
         assert_eq!(of(PoolKind::Cold, 1), of(PoolKind::Cold, 2));
         assert_eq!(of(PoolKind::Cold, 1), of(PoolKind::Warm, 1));
-        assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_for_threads().unwrap()));
+        assert_eq!(of(PoolKind::Cold, 1), fingerprint(&build_without_pool().unwrap()));
     }
 
     /// Data is certain to be gone only if its page was returned to the kernel or overwritten.

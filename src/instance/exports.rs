@@ -9,6 +9,13 @@ pub const CONSTRUCTORS: &str = "__wasm_call_ctors";
 /// A function's one-time initializer, and the marker that its constructors already call it.
 pub const ZYGOTE: &str = "_faasm_zygote";
 pub const RUNS_ZYGOTE: &str = "_faasm_runs_zygote";
+/// The parts of `_start` before and from `main`, between which a snapshot is taken, and the function
+/// that runs after it is restored.
+pub const SNAPSHOT_INITIALIZE: &str = "_faasm_initialize";
+pub const SNAPSHOT_MAIN: &str = "_faasm_main";
+pub const SNAPSHOT_RESTORE: &str = "_faasm_restore";
+/// The initializer of a module that was written for Wizer.
+pub const WIZER_INITIALIZE: &str = "wizer.initialize";
 /// `main` with and without arguments.
 pub const MAIN: &str = "main";
 pub const MAIN_VOID: &str = "__main_void";
@@ -26,12 +33,16 @@ pub const STACK_POINTER: &str = "__stack_pointer";
 pub const STACK_LOW: &str = "_faasm_stack_low";
 pub const STACK_SIZE: &str = "_faasm_stack_size";
 
-pub const ALL: [&str; 15] = [
+pub const ALL: [&str; 19] = [
     START,
     INITIALIZE,
     CONSTRUCTORS,
     ZYGOTE,
     RUNS_ZYGOTE,
+    SNAPSHOT_INITIALIZE,
+    SNAPSHOT_MAIN,
+    SNAPSHOT_RESTORE,
+    WIZER_INITIALIZE,
     MAIN,
     MAIN_VOID,
     THREAD_START,
@@ -43,6 +54,9 @@ pub const ALL: [&str; 15] = [
     STACK_LOW,
     STACK_SIZE,
 ];
+
+/// The exports that the host adds to a module start with this, which no C identifier does.
+pub const HOST_PREFIX: &str = "faasm.";
 
 /// The prefix of the names of generated functions that backtraces omit.
 pub const GENERATED_PREFIX: &str = "faasm:";

@@ -84,6 +84,12 @@ impl UserClock {
         self.node.timestamp().saturating_sub(since)
     }
 
+    /// Advances the clocks to a time that [`Self::monotonic`] has returned on another node.
+    pub fn observe_monotonic(&self, ns: u64) {
+        let since = u64::try_from(self.origin.as_nanos()).unwrap_or(u64::MAX);
+        self.node.observe(ns.saturating_add(since));
+    }
+
     /// Nanoseconds since the Unix epoch.
     pub fn real(&self) -> u64 {
         self.node.real()

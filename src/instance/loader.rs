@@ -22,6 +22,7 @@ use super::libraries::{self, LibraryRequirements};
 use super::memory::stack_checks::add_stack_checks;
 use super::metrics::FunctionMetrics;
 use super::module::{ReadyModule, WarmModule, shared_memory};
+use super::snapshots::export_globals;
 use super::state::InstanceState;
 use super::threads::rewrite;
 use super::validation::validate;
@@ -278,6 +279,8 @@ impl ModuleLoader {
         let bytes = bound.as_deref().unwrap_or(bytes);
         let pruned = if is_library { None } else { pruning::prune(bytes) };
         let bytes = pruned.as_deref().unwrap_or(bytes);
+        let exported = if is_library { None } else { export_globals(bytes).map_err(invalid)? };
+        let bytes = exported.as_deref().unwrap_or(bytes);
         let checked = add_stack_checks(bytes).map_err(invalid)?;
         let bytes = checked.as_deref().unwrap_or(bytes);
         let threaded = rewrite::for_threads(bytes).map_err(invalid)?;
@@ -314,7 +317,7 @@ impl ModuleLoader {
         compiled_here.insert(wasm, artifact);
     }
 
-    async fn fetch_blob(&self, hash: BlobHash) -> Result<Bytes, String> {
+    pub async fn fetch_blob(&self, hash: BlobHash) -> Result<Bytes, String> {
         match tokio::time::timeout(FETCH_TIMEOUT, self.source.fetch_blob(hash)).await {
             Ok(fetched) => fetched,
             Err(_) => Err(format!("the download timed out after {} s", FETCH_TIMEOUT.as_secs())),

@@ -1,6 +1,6 @@
 //! Runs functions: compiles modules, manages the instance pools and executes guests.
 //!
-//! Every call gets a fresh instance, and nothing in the instance outlives the call.
+//! Every call gets an instance in its initial state, and nothing that it writes there outlives it.
 //! [`Functions::run`] hands a [`CallTask`] to an actor on the guest runtime. The actor loads the
 //! module (`loader`), creates an instance (`wasm_instance`), runs it on a fiber (`runner`) and
 //! delivers exactly one [`TaskOutcome`] (`delivery`). Guests run at a lower priority, on threads
@@ -15,6 +15,7 @@
 //! | `patch`, `appending`, `renumbering`, `validation` | what the transformations of modules share |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
 //! | `loader`, `cache`, `artifact` | loading and caching compiled modules |
+//! | `snapshots` | starting calls from an initialized image |
 //! | `preemption`, `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
 //! | `state`, `resources` | the host's data for an instance and for its call |
@@ -58,6 +59,7 @@ mod resources;
 mod run_next;
 mod runner;
 mod setup;
+mod snapshots;
 mod state;
 pub mod task;
 mod termination;
@@ -78,6 +80,7 @@ pub use ranks::{AttachedRank, RankEvent, RankProvider};
 pub use resources::CallResources;
 pub use run_next::{ReceiveUntil, has_waiting_guests, offer_woken, skip_busy_poll};
 pub use setup::{FunctionSetup, FunctionStartError};
+pub use snapshots::unrestorable_reason;
 pub use state::{ENV_ARG_PREFIX, Guest, InstanceState};
 pub use task::{
     CallControl, CallDescription, CallHost, CallTask, ChainTarget, TaskOutcome, TerminationReason,

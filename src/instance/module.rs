@@ -1,12 +1,14 @@
 //! A compiled module with its imports resolved and its exports looked up.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
 use super::memory::reset::InitialPages;
+use super::snapshots::SnapshotExports;
 use super::state::InstanceState;
 use super::termination::unknown_import;
 use super::{ModuleError, exports};
@@ -34,6 +36,8 @@ pub struct ModuleExports {
     pub uses_absolute_paths: bool,
     /// `_faasm_stack_size`: the program declares the bounds of its C stack.
     pub has_stack_bounds: bool,
+    /// Present if the module supports snapshots.
+    pub snapshot: Option<Box<SnapshotExports>>,
 }
 
 /// A module linked for the warm pool.
@@ -62,6 +66,8 @@ pub struct ReadyModule {
     pub initial_pages: Option<InitialPages>,
     /// The same module in the warm pool, if it is eligible.
     pub warm: Option<WarmModule>,
+    /// The same module in the engine without a pool, while a snapshot uses it.
+    pub without_pool: Mutex<Weak<ReadyModule>>,
     /// Bytes of its code and data in memory.
     pub size: usize,
     /// The module cache's logical time of the last use.
@@ -81,8 +87,9 @@ impl ReadyModule {
                 ModuleError::Invalid(format!("failed to link its imports: {error:#}"))
             })?,
         };
-        let (initial_pages, warm, last_used) = (None, None, AtomicU64::new(0));
-        Ok(Self { imports, module: module.clone(), exports, initial_pages, warm, size, last_used })
+        let (initial_pages, warm, without_pool, last_used) = Default::default();
+        let module = module.clone();
+        Ok(Self { imports, module, exports, initial_pages, warm, without_pool, size, last_used })
     }
 
     /// Makes instances clean their memory, as the warm pool requires.
@@ -160,6 +167,7 @@ impl ModuleExports {
             flush: function(exports::FLUSH),
             uses_absolute_paths: module.get_export(exports::BEGINS_IN_PWD).is_some(),
             has_stack_bounds: module.get_export(exports::STACK_SIZE).is_some(),
+            snapshot: SnapshotExports::of(module),
         }
     }
 }

@@ -17,8 +17,9 @@ use super::module::{ModuleImports, ReadyModule};
 use super::network::NodeNetwork;
 use super::outputs::InstanceOutputs;
 use super::run_next::RunNextExecutor;
+use super::snapshots::{IdleInstances, Snapshot, SnapshotLoader};
 use super::state::InstanceState;
-use super::task::{CallControl, CallTask, TaskOutcome};
+use super::task::{CallControl, CallHost, CallTask, TaskOutcome};
 use super::threads::ThreadedInstance;
 use super::time_slicing::{LongCallGate, TickClock};
 use super::wasm_instance::WasmInstance;
@@ -28,6 +29,7 @@ use crate::errno::{CallError, Errno};
 use crate::files::FileError;
 use crate::id::BlobHash;
 use crate::wire::calls::CallTimes;
+use crate::wire::function::FunctionEntry;
 
 /// An instance with more memory than this is dropped on the control runtime's blocking threads,
 /// because returning a gibibyte to the kernel takes about 50 ms. Of these bytes, 8 MiB are
@@ -37,6 +39,8 @@ const LARGE_MEMORY_BYTES: u64 = 12 << 20;
 /// The services that all instances share.
 pub struct InstanceRunner {
     pub modules: Arc<ModuleLoader>,
+    pub snapshots: SnapshotLoader,
+    pub idle: IdleInstances,
     /// The control runtime, which provides the timers for guests.
     pub control: Handle,
     /// The runtime that guests run on.
@@ -84,8 +88,15 @@ impl InstanceRunner {
         let guest = Box::pin(self.execute(task, &mut instances));
         let mut result = self.poll_until_terminated(&control, guest).await;
         // Free the pool slot before reporting the outcome.
-        let mut outputs = match (instances.instance, instances.threads) {
-            (Some(wasm_instance), _) => self.tear_down(wasm_instance).await,
+        let mut outputs = match (instances.instance.take(), instances.threads.take()) {
+            (Some(mut wasm_instance), _) => {
+                let outputs = wasm_instance.take_outputs();
+                match result.is_ok() && wasm_instance.detach() {
+                    true => instances.instance = Some(wasm_instance),
+                    false => self.tear_down(wasm_instance).await,
+                }
+                outputs
+            }
             (_, Some(threads)) => {
                 Box::pin(self.tear_down_threads(threads)).await.unwrap_or_else(|error| {
                     result = Err(error);
@@ -109,17 +120,18 @@ impl InstanceRunner {
         let RunningTask { task, delivery } = *running;
         drop(task);
         delivery.deliver(TaskOutcome { result, output, log, times });
+        // The caller does not have to wait for the reset.
+        if let Some(detached) = instances.instance {
+            self.idle.recycle(detached);
+        }
     }
 
-    /// Drops an instance and returns its outputs.
-    async fn tear_down(&self, mut wasm_instance: WasmInstance) -> InstanceOutputs {
-        let outputs = wasm_instance.take_outputs();
+    async fn tear_down(&self, wasm_instance: WasmInstance) {
         if wasm_instance.private_memory() <= LARGE_MEMORY_BYTES {
             drop(wasm_instance);
         } else if let Err(error) = self.control.spawn_blocking(move || drop(wasm_instance)).await {
             tracing::error!(%error, "failed to tear down a large instance");
         }
-        outputs
     }
 
     /// Stops and drops the threads of a call, and returns its outputs.
@@ -141,7 +153,7 @@ impl InstanceRunner {
         task: &mut CallTask,
         instances: &mut CallInstances,
     ) -> Result<u8, CallError> {
-        let module = self.load_module(task.call.entry.wasm).await?;
+        let (module, snapshot) = self.load(&task.call.entry, &*task.host).await?;
         task.control.set_started_us(now_us());
         task.host.on_started();
         let timed = self.metrics.started().then(Instant::now);
@@ -159,13 +171,25 @@ impl InstanceRunner {
             state.memory_account.exempt_main_stack();
         }
         if let ModuleImports::Threaded(_, memory) = &module.imports {
-            let started = ThreadedInstance::start(self, (module.clone(), memory.clone()), state)?;
+            let shared = (module.clone(), memory.clone());
+            let started = ThreadedInstance::start(self, shared, state, snapshot)?;
             return Box::pin(instances.threads.insert(started).run()).await;
         }
         let (module, warm) = module.select_pool();
-        let wasm_instance = WasmInstance::new(module.clone(), warm, state);
-        let wasm_instance = instances.instance.insert(wasm_instance);
-        let instance = wasm_instance.instantiate().await?;
+        let idle = snapshot.as_ref().and_then(|it| self.idle.take(it, &task.call.key.user));
+        let (wasm_instance, instance) = if let Some(idle) = idle {
+            let wasm_instance = instances.instance.insert(idle);
+            let instance = wasm_instance.attach(state)?;
+            (wasm_instance, instance)
+        } else {
+            let wasm_instance = WasmInstance::new(module.clone(), warm, state);
+            let wasm_instance = instances.instance.insert(wasm_instance);
+            let instance = match snapshot {
+                Some(snapshot) => Box::pin(wasm_instance.restore(snapshot)).await?,
+                None => wasm_instance.instantiate().await?,
+            };
+            (wasm_instance, instance)
+        };
         if let Some(start) = timed {
             self.metrics.record_instantiation(start.elapsed());
         }
@@ -208,6 +232,26 @@ impl InstanceRunner {
         let mut state = InstanceState::new(task, self, files, environment);
         state.rank_files = Some((rank_files, state.limits.output));
         Ok(state)
+    }
+
+    /// Loads the module that a call instantiates, and its snapshot if it has one.
+    async fn load(
+        &self,
+        entry: &FunctionEntry,
+        host: &dyn CallHost,
+    ) -> Result<(Arc<ReadyModule>, Option<Arc<Snapshot>>), CallError> {
+        let image = entry.settings.image.as_ref().map(|image| &image.hash);
+        let snapshot = match image.map(|hash| (hash, self.snapshots.cached(hash))) {
+            None => return Ok((self.load_module(entry.wasm).await?, None)),
+            Some((_, Some(snapshot))) => snapshot,
+            Some((hash, None)) => {
+                let module = self.load_module(entry.wasm).await?;
+                let snapshot = Box::pin(self.snapshots.load(*hash, (entry.wasm, &module))).await?;
+                host.clock().observe_monotonic(snapshot.monotonic_ns);
+                snapshot
+            }
+        };
+        Ok((snapshot.module.clone(), Some(snapshot)))
     }
 
     async fn load_module(&self, wasm: BlobHash) -> Result<Arc<ReadyModule>, CallError> {

@@ -16,6 +16,7 @@ use super::memory::native_stack;
 use super::metrics::FunctionMetrics;
 use super::network::NodeNetwork;
 use super::runner::InstanceRunner;
+use super::snapshots::{IdleInstances, SnapshotLoader};
 use super::state::InstanceState;
 use super::time_slicing::{LongCallGate, TickClock};
 use super::{Functions, ModuleSource, threads};
@@ -126,9 +127,11 @@ impl Functions {
         {
             tracing::warn!(%error, "failed to disable huge pages for stacks");
         }
+        let without_pool =
+            engine::build_without_pool().and_then(|it| linker(&it)).map_err(failed)?;
         // No other engine can create a shared memory.
         let threaded = options.threads.then(|| {
-            let mut threaded = linker(&engine::build_for_threads()?)?;
+            let mut threaded = without_pool.clone();
             threads::imports::add_hooks(&mut threaded)?;
             threads::stacks::add(&mut threaded)?;
             Ok(threaded)
@@ -159,6 +162,13 @@ impl Functions {
         let actors = InstanceActors::start(guests.handle().clone())?;
         let runner = Arc::new(InstanceRunner {
             executor: actors.executor.clone(),
+            snapshots: SnapshotLoader::new(
+                modules.clone(),
+                without_pool,
+                options.module_cache,
+                control.clone(),
+            ),
+            idle: IdleInstances::new(workers, control.clone()),
             modules,
             control,
             workers: guests.handle().clone(),

@@ -168,6 +168,24 @@ impl InstanceState {
         }
     }
 
+    /// Releases the call's resources and every reference to the call, for an instance that is kept.
+    /// Nothing may run in it until its state is replaced.
+    pub(super) fn detach_call(&mut self, host: Arc<dyn CallHost>) {
+        self.detach_memory();
+        let (args, input) = Default::default();
+        let CallDescription { call, key, entry, start, .. } = &*self.call;
+        let (key, entry) = (key.clone(), entry.clone());
+        self.call =
+            Arc::new(CallDescription { call: *call, key, entry, start: *start, args, input });
+        (self.host, self.resources, self.long_running) = (host, None, None);
+    }
+
+    /// Whether [`Self::detach_call`] has been called. Without threads, nothing else removes the
+    /// resources.
+    pub(super) fn is_detached(&self) -> bool {
+        self.resources.is_none() && self.thread.is_none()
+    }
+
     /// The number of threads that the function may run in parallel: the value set for its job or at
     /// upload, or else its share of the node's workers.
     pub(super) fn thread_count(&self) -> u32 {

@@ -70,6 +70,16 @@ impl ValueViews {
         self.host.as_ref().ok_or(Errno::NoSys)
     }
 
+    /// The keys of the values that are mapped.
+    pub fn mapped_keys(&self) -> impl Iterator<Item = &str> {
+        self.by_key.keys().map(AsRef::as_ref)
+    }
+
+    /// The keys on which the call holds a lock.
+    pub fn locked_keys(&self) -> Vec<String> {
+        self.host.as_ref().map_or_else(Vec::new, |host| host.locked_keys())
+    }
+
     /// The fast path: returns a pointer to `part` (or to the whole value) and the value's size. It
     /// applies if the range is mapped and fetched, the cached value is current, and the call holds
     /// no global lock.

@@ -1,5 +1,5 @@
-//! One wasmtime instance, which is created for a call or one of its threads and dropped with the
-//! call.
+//! One wasmtime instance, which is created for a call or one of its threads. It is dropped with the
+//! call, unless it can be reset to a [snapshot](super::snapshots).
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use super::memory::native_stack::NativeStacks;
 use super::memory::reset;
 use super::module::{ModuleImports, ReadyModule};
 use super::outputs::InstanceOutputs;
+use super::snapshots::RestoredState;
 use super::state::InstanceState;
 use super::termination::{
     CStack, GuestStop, c_stack_overflow, result_from_error, result_from_exit_code,
@@ -26,7 +27,9 @@ use crate::wire::calls::CallEntry;
 /// copies by other threads, unmap regions, clean the memory, and return it to the pool.
 pub struct WasmInstance {
     module: Arc<ReadyModule>,
-    store: Store<InstanceState>,
+    pub(super) store: Store<InstanceState>,
+    /// Set if the instance started from a snapshot.
+    pub(super) restored: Option<Box<RestoredState>>,
     /// The permit for a slot of the warm pool. It is released after the store is dropped.
     _warm: Option<OwnedSemaphorePermit>,
     /// A thread does not own the memory or the call's resources.
@@ -42,14 +45,14 @@ impl WasmInstance {
     ) -> Self {
         let mut store = new_store(&module, state);
         store.limiter(|state| &mut state.memory_account);
-        Self { module, store, _warm: warm, is_thread: false }
+        Self { module, store, restored: None, _warm: warm, is_thread: false }
     }
 
     /// Creates the store for one thread. Its lane decides what runs after each time slice.
     pub fn for_thread(module: Arc<ReadyModule>, state: InstanceState) -> Self {
         let mut store = new_store(&module, state);
         store.limiter_async(|state| state);
-        Self { module, store, _warm: None, is_thread: true }
+        Self { module, store, restored: None, _warm: None, is_thread: true }
     }
 
     pub fn assign_thread(&mut self, thread: GuestThread) {
@@ -144,6 +147,9 @@ impl WasmInstance {
         start: CallEntry,
     ) -> Result<i32> {
         let result = match start {
+            // Boxed, so that they do not enlarge the future of every call.
+            CallEntry::Initialize => Box::pin(self.initialize(module, instance)).await.map(|()| 0),
+            _ if self.restored.is_some() => Box::pin(self.resume(module, instance, start)).await,
             CallEntry::Main => self.run_main(module, instance).await,
             CallEntry::Table(index) => self.run_table_entry(module, instance, index).await,
         };
@@ -196,7 +202,7 @@ impl WasmInstance {
         self.store.data().memory_account.private()
     }
 
-    fn instantiation_error(&self, error: &wasmtime::Error) -> CallError {
+    pub(super) fn instantiation_error(&self, error: &wasmtime::Error) -> CallError {
         match result_from_error(error, self.store.data().memory_account.last_denial()) {
             Err(error) => error,
             Ok(code) => {
@@ -206,7 +212,11 @@ impl WasmInstance {
         }
     }
 
-    async fn run_main(&mut self, module: &ReadyModule, instance: Instance) -> Result<i32> {
+    pub(super) async fn run_main(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+    ) -> Result<i32> {
         let exports = &module.exports;
         if let Some(start) = &exports.start {
             let start = self.exported_function(instance, start)?;
@@ -218,6 +228,16 @@ impl WasmInstance {
             return Err(guest_error(Errno::Failed, detail.into()));
         };
         self.run_constructors(module, instance).await?;
+        self.run_bare_main(module, instance, main).await
+    }
+
+    /// Runs `main` without `_start`, after the constructors.
+    pub(super) async fn run_bare_main(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+        main: &ModuleExport,
+    ) -> Result<i32> {
         let main = self.exported_function(instance, main)?;
         let code = if main.typed::<(), i32>(&self.store).is_ok() {
             self.call::<(), i32>(main, ()).await?
@@ -239,19 +259,27 @@ impl WasmInstance {
         let entry = self.initial_entry(module, instance, index)?;
         self.run_constructors(module, instance).await?;
         if let Some(zygote) = &module.exports.zygote {
-            let zygote = self.exported_function(instance, zygote)?;
-            if zygote.typed::<(), i32>(&self.store).is_ok() {
-                self.call::<(), i32>(zygote, ()).await?;
-            } else {
-                self.call::<(), ()>(zygote, ()).await?;
-            }
+            self.run_zygote(instance, zygote).await?;
         }
         let code = self.call::<(), i32>(entry, ()).await?;
         self.flush(module, instance).await?;
         Ok(code)
     }
 
-    fn initial_entry(
+    /// Runs a zygote function, and returns its result, or 0 if it has none.
+    pub(super) async fn run_zygote(
+        &mut self,
+        instance: Instance,
+        zygote: &ModuleExport,
+    ) -> Result<i32> {
+        let zygote = self.exported_function(instance, zygote)?;
+        match zygote.typed::<(), i32>(&self.store).is_ok() {
+            true => self.call::<(), i32>(zygote, ()).await,
+            false => self.call::<(), ()>(zygote, ()).await.map(|()| 0),
+        }
+    }
+
+    pub(super) fn initial_entry(
         &mut self,
         module: &ReadyModule,
         instance: Instance,
@@ -275,7 +303,11 @@ impl WasmInstance {
     }
 
     /// Runs the constructors of a module that is not entered by `_start`.
-    async fn run_constructors(&mut self, module: &ReadyModule, instance: Instance) -> Result<()> {
+    pub(super) async fn run_constructors(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+    ) -> Result<()> {
         let exports = &module.exports;
         let Some(export) = exports.constructors.or(exports.initialize) else { return Ok(()) };
         let constructors = self.exported_function(instance, &export)?;
@@ -283,7 +315,7 @@ impl WasmInstance {
     }
 
     /// Flushes the guest's stdio buffers to the log.
-    async fn flush(&mut self, module: &ReadyModule, instance: Instance) -> Result<()> {
+    pub(super) async fn flush(&mut self, module: &ReadyModule, instance: Instance) -> Result<()> {
         let Some(flush) = &module.exports.flush else { return Ok(()) };
         let flush = self.exported_function(instance, flush)?;
         if flush.typed::<i32, i32>(&self.store).is_ok() {
@@ -292,14 +324,18 @@ impl WasmInstance {
         Ok(())
     }
 
-    fn exported_function(&mut self, instance: Instance, export: &ModuleExport) -> Result<Func> {
+    pub(super) fn exported_function(
+        &mut self,
+        instance: Instance,
+        export: &ModuleExport,
+    ) -> Result<Func> {
         let found = instance.get_module_export(&mut self.store, export);
         found.and_then(|export| export.into_func()).ok_or_else(|| {
             guest_error(Errno::Failed, "the module's export is not a function".into())
         })
     }
 
-    async fn call<P, R>(&mut self, function: Func, params: P) -> Result<R>
+    pub(super) async fn call<P, R>(&mut self, function: Func, params: P) -> Result<R>
     where
         P: WasmParams + Sync,
         R: WasmResults + Sync,
@@ -315,7 +351,7 @@ impl WasmInstance {
 
 impl Drop for WasmInstance {
     fn drop(&mut self) {
-        if self.is_thread {
+        if self.is_thread || self.store.data().is_detached() {
             return;
         }
         let state = self.store.data_mut();

@@ -91,11 +91,13 @@ impl SpanRole {
 }
 
 impl CallSpan {
-    /// Returns `user/name`, or `user/name@index` for a chained function pointer.
+    /// Returns `user/name`, `user/name@index` for a chained function pointer, or `user/name@init`
+    /// for the initialization before a snapshot.
     pub(super) fn function(&self) -> String {
         match self.entry {
             CallEntry::Main => self.key.to_string(),
             CallEntry::Table(index) => format!("{}@{index}", self.key),
+            CallEntry::Initialize => format!("{}@init", self.key),
         }
     }
 

@@ -135,13 +135,17 @@ impl Invoker {
         request: InvokeRequest,
         role: CallRole,
     ) -> Result<AwaitedRoot, CallError> {
-        let calls = &self.records.calls;
-        let _admission = calls.accounts.begin_admission()?;
+        let _admission = self.records.calls.accounts.begin_admission()?;
         let mut spec = request.into_spec(&self.records, None, 0)?;
         if spec.role.job().is_none() {
             spec.role = role;
         }
-        let permit = calls.accounts.acquire_permit(&spec)?;
+        self.start_root(spec).await
+    }
+
+    /// Starts a non-durable call, and waits until it is admitted.
+    pub(super) async fn start_root(&self, spec: CallSpec) -> Result<AwaitedRoot, CallError> {
+        let permit = self.records.calls.accounts.acquire_permit(&spec)?;
         let row = self.new_row(&spec)?;
         let mut running =
             RunningRoot::start(self.records.clone(), RootCall::new(spec, row), permit);

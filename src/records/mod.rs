@@ -27,7 +27,7 @@
 //! | File | Purpose |
 //! |---|---|
 //! | `request`, `invoker`, `call_ids` | [`Invoker`] creates root calls for clients |
-//! | `endpoint` | Root calls that serve an HTTP request |
+//! | `endpoint`, `initialization` | Root calls that serve an HTTP request, or take a snapshot |
 //! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `cron` | Calls that have lost their coordinator, or are due |
@@ -46,6 +46,7 @@ mod encoding;
 mod endpoint;
 pub mod follow;
 mod in_memory;
+mod initialization;
 mod invoker;
 mod listing;
 mod logged;

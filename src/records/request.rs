@@ -60,9 +60,21 @@ impl InvokeRequest {
         call: Option<CallId>,
         fencing_token: u32,
     ) -> Result<CallSpec, CallError> {
+        let function = records.calls.accounts.function(&self.key)?;
+        self.into_spec_of((function, CallEntry::Main), records, call, fencing_token)
+    }
+
+    /// Like [`Self::into_spec`], for a given version of the function and entry point.
+    pub(super) fn into_spec_of(
+        self,
+        (function, start): (LocalFunction, CallEntry),
+        records: &Records,
+        call: Option<CallId>,
+        fencing_token: u32,
+    ) -> Result<CallSpec, CallError> {
         let node = &records.calls.node;
         let accounts = &records.calls.accounts;
-        let LocalFunction { key, entry, usage } = accounts.function(&self.key)?;
+        let LocalFunction { key, entry, usage } = function;
         let call = call.unwrap_or_else(|| match &self.idempotency {
             None => CallId(node.random_u128()),
             Some(name) => {
@@ -81,7 +93,7 @@ impl InvokeRequest {
         };
         let user = accounts.user(&key.user);
         let Self { args, input, .. } = self;
-        let description = CallDescription { call, key, entry, start: CallEntry::Main, args, input };
+        let description = CallDescription { call, key, entry, start, args, input };
         let mut spec = CallSpec::new(description, usage, user, tree);
         spec.needs.policy = self.policy.unwrap_or(spec.needs.policy);
         spec.needs.pin = intersect_pins(&spec.needs.pin, self.pin)?;

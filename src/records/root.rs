@@ -11,12 +11,12 @@ use super::Records;
 use super::stored::StoredRecord;
 use crate::calls::Calls;
 use crate::calls::accounts::CallPermit;
-use crate::calls::completion::{CallOutcome, PendingCall};
+use crate::calls::completion::{CallOutcome, CallPayload, PendingCall};
 use crate::calls::role::CallRole;
 use crate::calls::spec::CallSpec;
 use crate::errno::{CallError, Errno};
 use crate::id::Attempt;
-use crate::wire::calls::{CallPhase, CallRecord, PayloadRef};
+use crate::wire::calls::{CallEntry, CallPhase, CallRecord, PayloadRef};
 use crate::wire::endpoint::HttpSummary;
 use crate::wire::records::CallRow;
 
@@ -150,7 +150,14 @@ impl RunningRoot {
             }
             delay = (calls.node.options.record_age / 3).max(INTERIM_RECORD_DELAY);
         };
-        let mut payloads = calls.payloads.to_wire(&self.root.spec, &outcome);
+        let mut payloads = match self.root.spec.start {
+            // The output is a snapshot, which is as secret as the function's environment.
+            CallEntry::Initialize => {
+                let public = CallOutcome { output: CallPayload::EMPTY, ..(*outcome).clone() };
+                calls.payloads.to_wire(&self.root.spec, &public)
+            }
+            _ => calls.payloads.to_wire(&self.root.spec, &outcome),
+        };
         if let CallRole::Endpoint(_, Some(exchange)) = &self.root.spec.role {
             // The output is the end of the response, which only the client gets.
             exchange.finish(&outcome);

@@ -95,6 +95,9 @@ pub trait StateHost: Send + Sync {
     /// that it has opened without checking its locks.
     fn has_no_global_locks(&self) -> bool;
 
+    /// The keys on which the call holds a local or a global lock.
+    fn locked_keys(&self) -> Vec<String>;
+
     /// Prepares to write the whole value or a range of it.
     fn begin_write<'a>(
         &'a self,

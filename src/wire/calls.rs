@@ -23,6 +23,8 @@ pub enum CallEntry {
     Main,
     /// An entry of the function table, by index.
     Table(u32),
+    /// The initialization before a snapshot, which becomes the call's output.
+    Initialize,
 }
 
 /// The context that all calls of a tree share.

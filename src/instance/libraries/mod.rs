@@ -140,6 +140,11 @@ impl LoadedLibraries {
         Self::new(self.modules.clone(), self.permits.clone())
     }
 
+    /// Whether the call has left the instance and its function table as they were created.
+    pub fn is_unused(&self) -> bool {
+        self.loaded.is_empty() && !self.is_program_indexed && self.host_objects == 0
+    }
+
     pub fn requirements(&self, library: usize) -> Option<&LibraryRequirements> {
         self.loaded.get(library).map(|it| &it.requirements)
     }
@@ -330,7 +335,5 @@ fn function_table(caller: &mut Guest<'_>) -> Result<wasmtime::Table, String> {
 }
 
 const TABLE_EXPORT: &str = "__indirect_function_table";
-/// The exports that the host adds to a library start with this, which no C identifier does.
-const HOST_EXPORT_PREFIX: &str = "faasm.";
 /// A PLT slot is exported under this prefix and the name of its symbol.
 const SLOT_PREFIX: &str = "faasm.slot.";

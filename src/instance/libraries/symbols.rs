@@ -2,8 +2,9 @@
 
 use wasmtime::{AsContextMut, Extern, ExternType, Func, Global, Module, Ref, WasmBacktrace};
 
-use super::{HOST_EXPORT_PREFIX, LinkedObject, SymbolProvider, function_table};
+use super::{LinkedObject, SymbolProvider, function_table};
 use crate::instance::Guest;
+use crate::instance::exports::HOST_PREFIX;
 use crate::instance::preemption::BUDGET_EXPORT;
 
 /// Where to look up a symbol.
@@ -200,6 +201,6 @@ fn export_names(
     filter: fn(&ExternType) -> bool,
 ) -> Vec<String> {
     let module = provider.instance.module(&*caller);
-    let symbols = module.exports().filter(|it| !it.name().starts_with(HOST_EXPORT_PREFIX));
+    let symbols = module.exports().filter(|it| !it.name().starts_with(HOST_PREFIX));
     symbols.filter(|it| filter(&it.ty())).map(|it| it.name().to_owned()).collect()
 }

@@ -23,6 +23,18 @@ pub unsafe fn map_shared(address: *mut u8, len: usize, file: &Memfd, off: u64) -
     Ok(())
 }
 
+/// Maps the first `len` bytes of `file` copy-on-write at `address`.
+///
+/// # Safety
+/// As for [`map_shared`].
+pub unsafe fn map_private(address: *mut u8, len: usize, file: &Memfd) -> io::Result<()> {
+    let protection = ProtFlags::READ | ProtFlags::WRITE;
+    let flags = MapFlags::PRIVATE | MapFlags::FIXED | MapFlags::NORESERVE;
+    // SAFETY: as in `map_shared`. Test: `a_reset_undoes_every_write`.
+    unsafe { mmap(address.cast(), len, protection, flags, file.as_fd(), 0)? };
+    Ok(())
+}
+
 /// Replaces a range with private zero-filled pages.
 ///
 /// # Safety

@@ -137,6 +137,25 @@ impl InstanceRegions {
         self.table.add_free(range);
     }
 
+    /// Whether nothing is mapped.
+    pub fn is_empty(&self) -> bool {
+        self.table.used.is_empty()
+    }
+
+    /// The ranges in which nothing is mapped, in ascending order.
+    pub fn free_ranges(&self) -> &[Range<u64>] {
+        &self.table.free
+    }
+
+    /// For each region of private memory, the function that created it.
+    pub fn private_kinds(&self) -> impl Iterator<Item = &'static str> {
+        self.table.used.iter().filter_map(|region| match region.kind {
+            RegionKind::Private => Some("mmap"),
+            RegionKind::Break => Some("sbrk"),
+            RegionKind::Window(_) => None,
+        })
+    }
+
     /// Rounds a size up to whole wasm pages, and to at least one. Returns `None` on overflow.
     pub fn round_to_pages(bytes: u64) -> Option<u64> {
         bytes.max(1).checked_next_multiple_of(PAGE)

@@ -104,11 +104,11 @@ pub fn reset_memory(memory: &mut [u8], initial: &InitialPages) -> io::Result<()>
 }
 
 /// Returns pages to the kernel, which restores their initial contents on the next access.
-fn discard_pages(pages: &mut [u8]) -> io::Result<()> {
+pub(super) fn discard_pages(pages: &mut [u8]) -> io::Result<()> {
     if pages.is_empty() {
         return Ok(());
     }
     // SAFETY: the borrow is exclusive. The mapping is private, so the next access finds zeros or
-    // the module's data. Test: `nothing_of_a_guest_reaches_the_next_one`.
+    // the mapped data. Test: `nothing_of_a_guest_reaches_the_next_one`.
     unsafe { discard(pages.as_mut_ptr(), pages.len()) }
 }

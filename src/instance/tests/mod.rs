@@ -1,5 +1,6 @@
 //! Tests of the running component, with a fake of the calls component.
 
+mod snapshots;
 mod support;
 
 mod basics;

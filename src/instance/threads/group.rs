@@ -18,6 +18,7 @@ use crate::instance::module::ReadyModule;
 use crate::instance::outputs::InstanceOutputs;
 use crate::instance::resources::CallResources;
 use crate::instance::runner::InstanceRunner;
+use crate::instance::snapshots::Snapshot;
 use crate::instance::state::InstanceState;
 use crate::instance::termination::{ThreadExit, result_from_error, result_from_exit_code};
 use crate::instance::wasm_instance::WasmInstance;
@@ -179,11 +180,12 @@ pub struct ThreadedInstance {
 }
 
 impl ThreadedInstance {
-    /// Creates the shared memory and starts the main thread.
+    /// Creates the shared memory and starts the main thread, from `snapshot` if there is one.
     pub fn start(
         runner: &InstanceRunner,
         (module, memory_type): (Arc<ReadyModule>, MemoryType),
         mut state: InstanceState,
+        snapshot: Option<Arc<Snapshot>>,
     ) -> Result<Self, CallError> {
         let initial_bytes = usize::try_from(memory_type.minimum() * PAGE).unwrap_or(usize::MAX);
         let account = &mut state.memory_account;
@@ -219,7 +221,10 @@ impl ThreadedInstance {
         instance.assign_thread(GuestThread::new(0, group.clone(), clock.clone()));
         let thread = async move {
             let exit = async {
-                let instantiated = instance.instantiate_thread().await?;
+                let instantiated = match snapshot {
+                    Some(snapshot) => instance.restore_thread(snapshot).await?,
+                    None => instance.instantiate_thread().await?,
+                };
                 instance.run_entry(&module, instantiated, start).await.map(Some)
             };
             call_result(exit.await)

@@ -282,6 +282,10 @@ impl StateHost for CallState {
         self.inner.has_no_global_locks()
     }
 
+    fn locked_keys(&self) -> Vec<String> {
+        self.inner.locked_keys()
+    }
+
     fn begin_write<'a>(
         &'a self,
         key: &'a str,

@@ -85,6 +85,13 @@ impl CallStateResources {
         self.global_locks.load(Ordering::Acquire) == 0
     }
 
+    pub fn locked_keys(&self) -> Vec<String> {
+        let held = self.held.lock();
+        let locked =
+            held.iter().filter(|(_, it)| it.local_lock.is_some() || it.global_lock.is_some());
+        locked.map(|(key, _)| key.to_string()).collect()
+    }
+
     /// Runs `action` on the call's entry for a key. On first use, it validates the key and creates
     /// the entry.
     pub fn with_key<T>(

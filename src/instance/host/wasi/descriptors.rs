@@ -229,6 +229,11 @@ impl DescriptorTable {
         Ok(self.put(file, to as usize))
     }
 
+    /// The open descriptors. A table that was never used has none.
+    pub fn iter(&self) -> impl Iterator<Item = (u32, &OpenFile)> {
+        (0..).zip(&self.open).filter_map(|(fd, open)| Some((fd, open.as_deref()?)))
+    }
+
     /// Whether any descriptor refers to this open file.
     pub fn contains(&self, open: *const OpenFile) -> bool {
         self.open.iter().flatten().any(|other| Arc::as_ptr(other) == open)

@@ -41,6 +41,10 @@ impl CallRequests {
         Self { connector: Arc::new(connector), budget, open: HashMap::new(), next_handle: 0 }
     }
 
+    pub fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
     /// Reserves the memory for a request with a body of this size.
     pub fn reserve(&self, body_size: u64) -> Result<ByteShare, HttpError> {
         if self.open.len() >= MAX_OPEN || self.next_handle == i32::MAX {

@@ -1,0 +1,67 @@
+//! Takes the snapshot of a function that is being uploaded.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::error::ApiError;
+use super::state::GatewayState;
+use crate::errno::Errno;
+use crate::id::FunctionKey;
+use crate::instance::unrestorable_reason;
+use crate::wire::function::{FunctionEntry, StoredBlob};
+
+/// Timeout for storing a snapshot durably on a majority of its replicas.
+const STORE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The most bytes of the initialization's log that a response includes, from its end.
+const MAX_LOG: usize = 16 << 10;
+
+#[derive(Default)]
+pub struct TakenSnapshot {
+    /// `None` if the initialization cannot be restored, in which case there is a warning.
+    pub image: Option<StoredBlob>,
+    pub warning: Option<String>,
+    /// What the initialization printed.
+    pub log: String,
+}
+
+/// Runs the initialization of a function that is not registered yet, and stores its snapshot.
+/// Unless the snapshot `is_required`, the function does without one if it cannot be restored.
+pub async fn take(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    entry: &FunctionEntry,
+    is_required: bool,
+) -> Result<TakenSnapshot, ApiError> {
+    let mut entry = entry.clone();
+    let settings = Arc::make_mut(&mut entry.settings);
+    // The output is the snapshot, so what the function prints belongs in the log.
+    settings.stdout_is_output = false;
+    if settings.http {
+        // There is no request yet, but this tells the function that it will serve some.
+        settings.environment.insert("GATEWAY_INTERFACE".into(), "CGI/1.1".into());
+    }
+    let (finished, log) = gateway.handles.invoker.initialize(key.clone(), entry).await?;
+    let log = String::from_utf8_lossy(&log[log.len().saturating_sub(MAX_LOG)..]).into_owned();
+    let Err(error) = finished.result else {
+        let size = finished.output.len() as u64;
+        let deadline = Instant::now() + STORE_TIMEOUT;
+        let hash = gateway.handles.blobs.put(finished.output, deadline).await?;
+        return Ok(TakenSnapshot { image: Some(StoredBlob { hash, size }), warning: None, log });
+    };
+    let detail = match unrestorable_reason(&error, &log) {
+        Some(reason) if !is_required => {
+            let warning = format!("every call will repeat the initialization; {reason}");
+            return Ok(TakenSnapshot { image: None, warning: Some(warning), log });
+        }
+        Some(reason) => reason.to_owned(),
+        None if log.is_empty() => format!("the function's initialization failed: {}", error.detail),
+        None => format!(
+            "the function's initialization failed: {}; it printed:\n{}",
+            error.detail,
+            log.trim_end()
+        ),
+    };
+    // A trap is the module's fault, not the node's.
+    let code = if error.code == Errno::Failed { Errno::Inval } else { error.code };
+    Err(ApiError::new(code, detail).with_call(finished.call))
+}

@@ -1,0 +1,225 @@
+//! The memory of a snapshot, which instances map copy-on-write and are reset to.
+
+use std::io;
+use std::ops::Range;
+use std::os::fd::AsFd;
+
+use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
+use wasmtime::{Store, ensure, format_err};
+
+use super::mapping::{map_private, map_zeros};
+use super::reset::discard_pages;
+use super::touched::{TouchedPages, scan_touched};
+use crate::instance::engine::{WARM_PAGE_SIZE, supports_warm_pool};
+use crate::instance::state::InstanceState;
+use crate::memfd::{Memfd, PAGE};
+
+/// The unit in which memory is stored and reset, in bytes.
+pub const IMAGE_PAGE: usize = WARM_PAGE_SIZE;
+pub type ImagePage = [u8; IMAGE_PAGE];
+pub const ZERO_PAGE: ImagePage = [0; IMAGE_PAGE];
+
+/// The most private pages that a reset keeps resident. It takes under a millisecond to copy them.
+const MAX_RESIDENT_PAGES: usize = 2048;
+/// Unchanged pages are trimmed if they outnumber the changed ones by this many. Some of them were
+/// written to and changed back, like reference counts, and will fault again.
+const MAX_UNCHANGED_SURPLUS: usize = 128;
+const RANGES_PER_SCAN: usize = 192;
+
+/// The contents of a linear memory. They never change.
+pub struct MemoryImage {
+    /// The size of the memory, in bytes.
+    size: usize,
+    /// The part of the memory that `file` holds, in whole WebAssembly pages. The rest is zeros.
+    extent: Range<usize>,
+    file: Memfd,
+    /// The address of a read-only mapping of `file`.
+    view: usize,
+    /// Whether the kernel can report which pages an instance has touched.
+    can_scan: bool,
+}
+
+impl MemoryImage {
+    /// `pages` are the indices and contents of the non-zero pages, in ascending order.
+    pub fn new(size: usize, pages: &[(usize, &ImagePage)]) -> io::Result<Self> {
+        let wasm_page = PAGE as usize;
+        let start =
+            pages.first().map_or(0, |(index, _)| index * IMAGE_PAGE / wasm_page * wasm_page);
+        let end = pages.last().map_or(0, |(index, _)| (index + 1) * IMAGE_PAGE);
+        let extent = start..end.next_multiple_of(wasm_page);
+        if extent.end > size || !size.is_multiple_of(wasm_page) {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        let file = Memfd::new(extent.len() as u64)?;
+        for (index, page) in pages {
+            file.write_at((index * IMAGE_PAGE - start) as u64, *page)?;
+        }
+        let (len, address) = (file.len() as usize, std::ptr::null_mut());
+        // SAFETY: the kernel chooses the address, so nothing is replaced.
+        let view =
+            unsafe { mmap(address, len, ProtFlags::READ, MapFlags::SHARED, file.as_fd(), 0)? };
+        let view = view.expose_provenance();
+        Ok(Self { size, extent, file, view, can_scan: supports_warm_pool() })
+    }
+
+    /// The size of the memory, in bytes.
+    pub fn size(&self) -> usize {
+        self.size
+    }
+
+    /// The most bytes that the image can occupy.
+    pub fn file_size(&self) -> usize {
+        self.file.len() as usize
+    }
+
+    /// Replaces the whole memory of an instance, which must not come from a pool.
+    pub fn map_over(&self, memory: &mut [u8]) -> io::Result<()> {
+        if memory.len() != self.size {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        let (before, rest) = memory.split_at_mut(self.extent.start);
+        let (extent, after) = rest.split_at_mut(self.extent.len());
+        for zeros in [before, after].into_iter().filter(|part| !part.is_empty()) {
+            // SAFETY: the borrow is exclusive, and covers whole pages of a memory.
+            unsafe { map_zeros(zeros.as_mut_ptr(), zeros.len())? };
+        }
+        if extent.is_empty() {
+            return Ok(());
+        }
+        // SAFETY: as above, and the file is as long as the extent. Test:
+        // `a_reset_undoes_every_write`.
+        unsafe { map_private(extent.as_mut_ptr(), extent.len(), &self.file) }
+    }
+
+    /// Restores a memory that [`Self::map_over`] has replaced. The pages that were written to stay
+    /// resident, so that the next call does not fault on them. If there are too many, it returns
+    /// `false`, and the contents are unspecified.
+    pub fn reset(&self, memory: &mut [u8], may_trim: bool) -> io::Result<bool> {
+        if !self.can_scan {
+            return discard_pages(memory).map(|()| true);
+        }
+        let base = memory.as_ptr().addr();
+        let (mut offset, mut changed, mut unchanged) = (0, 0, Vec::new());
+        while offset < memory.len() {
+            let budget = MAX_RESIDENT_PAGES - changed - unchanged.len();
+            if budget == 0 {
+                return Ok(false);
+            }
+            let mut ranges = [TouchedPages::default(); RANGES_PER_SCAN];
+            let scanned_to = scan_touched(base + offset..base + memory.len(), budget, &mut ranges)?;
+            for address in ranges.iter().flat_map(|pages| pages.range().step_by(IMAGE_PAGE)) {
+                let start = address - base;
+                let (page, initial) = (&mut memory[start..][..IMAGE_PAGE], self.page(start));
+                if *page == *initial {
+                    unchanged.push(start);
+                } else {
+                    page.copy_from_slice(initial);
+                    changed += 1;
+                }
+            }
+            if scanned_to <= base + offset {
+                return Ok(false);
+            }
+            offset = scanned_to - base;
+        }
+        if may_trim && unchanged.len() > changed + MAX_UNCHANGED_SURPLUS {
+            for run in unchanged.chunk_by(|left, right| left + IMAGE_PAGE == *right) {
+                discard_pages(&mut memory[run[0]..][..run.len() * IMAGE_PAGE])?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// The contents of the page at a byte offset.
+    fn page(&self, start: usize) -> &[u8] {
+        if !self.extent.contains(&start) {
+            return &ZERO_PAGE;
+        }
+        let view = std::ptr::with_exposed_provenance(self.view);
+        // SAFETY: the view is mapped until `self` is dropped. Nothing writes to the file after
+        // `new`, because all other mappings of it are private.
+        let contents = unsafe { std::slice::from_raw_parts(view, self.file_size()) };
+        &contents[start - self.extent.start..][..IMAGE_PAGE]
+    }
+}
+
+impl Drop for MemoryImage {
+    fn drop(&mut self) {
+        let view = std::ptr::with_exposed_provenance_mut(self.view);
+        // SAFETY: `new` mapped this range, and references into it borrow from `self`.
+        if let Err(error) = unsafe { munmap(view, self.file_size()) } {
+            tracing::warn!(%error, "failed to unmap a snapshot");
+        }
+    }
+}
+
+/// Borrows the memory of an instance that is not running. Fails if anything else could access it.
+/// The caller must hold the call's resources.
+pub fn exclusive_memory(store: &mut Store<InstanceState>) -> wasmtime::Result<&mut [u8]> {
+    let state = store.data();
+    ensure!(state.memory_handle.is_none() && state.regions.is_empty(), "the memory is in use");
+    if let Some(memory) = state.memory {
+        return Ok(memory.data_mut(store));
+    }
+    let thread = state.thread.as_ref().filter(|thread| thread.is_alone());
+    let shared = thread.ok_or_else(|| format_err!("the memory is in use"))?.group.memory.data();
+    let (base, len) = (std::cell::UnsafeCell::raw_get(shared.as_ptr()), shared.len());
+    // SAFETY: the store keeps the memory mapped. Its thread is the call's only one, and can neither
+    // run nor start another while the store is borrowed. There is no handle or shared region. Test:
+    // `a_module_with_threads_starts_from_its_snapshot`.
+    Ok(unsafe { std::slice::from_raw_parts_mut(base, len) })
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{Rng, SeedableRng};
+    use rustix::mm::{Advice, madvise, mmap_anonymous};
+
+    use super::*;
+
+    const SIZE: usize = 16 << 20;
+
+    fn new_memory() -> &'static mut [u8] {
+        let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
+        // SAFETY: the kernel chooses the address, and the range is never unmapped.
+        let base = unsafe { mmap_anonymous(std::ptr::null_mut(), SIZE, protection, flags) };
+        // SAFETY: the whole range is mapped, and there is no other reference to it.
+        unsafe { std::slice::from_raw_parts_mut(base.unwrap().cast(), SIZE) }
+    }
+
+    #[test]
+    fn a_reset_undoes_every_write() {
+        let pages = [(20, &[1; IMAGE_PAGE]), (21, &[2; IMAGE_PAGE]), (900, &[3; IMAGE_PAGE])];
+        let mut expected = vec![0; SIZE];
+        for (index, page) in pages {
+            expected[index * IMAGE_PAGE..][..IMAGE_PAGE].copy_from_slice(page);
+        }
+        let (mut image, memory) = (MemoryImage::new(SIZE, &pages).unwrap(), new_memory());
+        let mut random = rand::rngs::StdRng::seed_from_u64(1);
+        for round in 0..24 {
+            // Start again, because the comparison below makes every page resident.
+            memory[5] = 9;
+            image.map_over(memory).unwrap();
+            image.can_scan &= round < 20;
+            for writes in [300, 1, 40] {
+                memory[21 * IMAGE_PAGE] = 9;
+                (0..writes).for_each(|_| memory[random.random_range(0..SIZE)] = 9);
+                if round % 2 == 0 {
+                    // SAFETY: this advice does not change the contents. It fails without swap space.
+                    let _ =
+                        unsafe { madvise(memory.as_mut_ptr().cast(), SIZE, Advice::LinuxPageOut) };
+                }
+                assert!(image.reset(memory, round % 3 == 0).unwrap());
+            }
+            assert!(*memory == *expected, "round {round}");
+        }
+    }
+
+    #[test]
+    fn a_memory_with_too_many_written_pages_is_not_reset() {
+        let (image, memory) = (MemoryImage::new(SIZE, &[]).unwrap(), new_memory());
+        image.map_over(memory).unwrap();
+        memory.fill(1);
+        assert_eq!(image.reset(memory, false).unwrap(), !image.can_scan);
+    }
+}

@@ -1,0 +1,116 @@
+//! Takes the snapshot of an initialized instance.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use wasmtime::{Global, Instance, Result, Store, Val, bail, format_err};
+
+use super::format::{DecodedSnapshot, append_page};
+use super::obstacles::{self, unrestorable};
+use crate::instance::exports;
+use crate::instance::memory::image::{IMAGE_PAGE, ZERO_PAGE, exclusive_memory};
+use crate::instance::module::ReadyModule;
+use crate::instance::state::InstanceState;
+use crate::wire::function::FunctionLimits;
+
+/// The largest snapshot, in bytes: the size of a blob.
+const MAX_SNAPSHOT: usize = 256 << 20;
+/// Bytes of free address space that are added for the host's regions, so that a call can map small
+/// values without growing its memory, which would prevent the instance's reuse.
+const SPARE_REGION_BYTES: usize = 16 << 20;
+/// The pages that are examined between two checks of the time slice.
+const PAGES_PER_STEP: usize = 64;
+
+/// Encodes the state of an instance. The caller must hold the call's resources.
+pub async fn capture(
+    store: &mut Store<InstanceState>,
+    module: &ReadyModule,
+    instance: Instance,
+) -> Result<Bytes> {
+    obstacles::check_resources(store.data_mut()).await?;
+    if let Some(handle) = store.data_mut().memory_handle.take() {
+        handle.close();
+    }
+    let size = exclusive_memory(store)?.len();
+    let mut free_ranges = store.data().regions.free_ranges().to_vec();
+    // Only the SDK's allocator is known to tolerate memory that it did not add itself.
+    let has_spare = module.module.get_export(exports::SNAPSHOT_INITIALIZE).is_some()
+        && (size + SPARE_REGION_BYTES) as u64 <= max_memory(module);
+    let memory_size = if has_spare { size + SPARE_REGION_BYTES } else { size };
+    free_ranges.extend(has_spare.then_some(size as u64..memory_size as u64));
+    let mut globals = Vec::new();
+    for (index, global) in mutable_globals(store, module, instance)? {
+        globals.push((index, to_bits(global.get(&mut *store))?));
+    }
+    let monotonic_ns = store.data().host.clock().monotonic();
+    let header =
+        DecodedSnapshot { monotonic_ns, memory_size, globals, free_ranges, pages: Vec::new() };
+    let mut bytes = header.encode(store.data().call.entry.wasm);
+    for first in (0..size / IMAGE_PAGE).step_by(PAGES_PER_STEP) {
+        let pages = exclusive_memory(store)?.as_chunks::<IMAGE_PAGE>().0;
+        for (index, page) in pages.iter().enumerate().skip(first).take(PAGES_PER_STEP) {
+            // The host assumes that a free range is zeros.
+            let is_free = |range: &Range<u64>| range.contains(&((index * IMAGE_PAGE) as u64));
+            if *page != ZERO_PAGE && !header.free_ranges.iter().any(is_free) {
+                append_page(&mut bytes, index, page);
+            }
+        }
+        if bytes.len() > MAX_SNAPSHOT {
+            return Err(unrestorable(&format!(
+                "the initialized memory has more than {} MiB of data; keep large data in the state \
+                 or in files",
+                MAX_SNAPSHOT >> 20
+            )));
+        }
+        if store.data().is_slice_over() {
+            store.data_mut().end_slice().await;
+        }
+    }
+    Ok(bytes.into())
+}
+
+/// The size to which the module's memory can grow, in bytes.
+fn max_memory(module: &ReadyModule) -> u64 {
+    let imported = module.module.imports().find_map(|import| import.ty().memory().cloned());
+    let memory = imported.or_else(|| module.module.get_export("memory")?.memory().cloned());
+    let declared = memory.and_then(|memory| memory.maximum()?.checked_mul(memory.page_size()));
+    declared.unwrap_or(FunctionLimits::MAX_MEMORY)
+}
+
+/// Returns the instance's mutable globals, with their indices.
+pub fn mutable_globals(
+    store: &mut Store<InstanceState>,
+    module: &ReadyModule,
+    instance: Instance,
+) -> Result<Vec<(u32, Global)>> {
+    let unsupported = || format_err!("the module does not support snapshots");
+    let exports = module.exports.snapshot.as_ref().ok_or_else(unsupported)?;
+    let globals = exports.globals.iter().map(|(index, export)| {
+        let global = instance.get_module_export(&mut *store, export);
+        Ok((*index, global.and_then(|export| export.into_global()).ok_or_else(unsupported)?))
+    });
+    globals.collect()
+}
+
+fn to_bits(value: Val) -> Result<u128> {
+    Ok(match value {
+        Val::I32(number) => number.cast_unsigned().into(),
+        Val::I64(number) => number.cast_unsigned().into(),
+        Val::F32(bits) => bits.into(),
+        Val::F64(bits) => bits.into(),
+        Val::V128(vector) => vector.as_u128(),
+        _ => bail!("a global holds a reference"),
+    })
+}
+
+/// Returns the value with these bits, and the type of `like`.
+pub fn from_bits(bits: u128, like: Val) -> Result<Val> {
+    Ok(match like {
+        Val::I32(_) => Val::I32(u32::try_from(bits)?.cast_signed()),
+        Val::I64(_) => Val::I64(u64::try_from(bits)?.cast_signed()),
+        Val::F32(_) => Val::F32(u32::try_from(bits)?),
+        Val::F64(_) => Val::F64(u64::try_from(bits)?),
+        Val::V128(_) => Val::V128(bits.into()),
+        _ => bail!("a global holds a reference"),
+    })
+}

@@ -1,0 +1,168 @@
+//! How an instance runs for a snapshot, or from one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use wasmtime::{Instance, ModuleExport, Result};
+
+use super::capture::capture;
+use super::idle::DetachedHost;
+use super::restore::{RestoredState, map_image};
+use super::{Snapshot, obstacles};
+use crate::errno::{CallError, Errno};
+use crate::id::Name;
+use crate::instance::module::{ModuleExports, ReadyModule};
+use crate::instance::state::InstanceState;
+use crate::instance::termination::GuestStop;
+use crate::instance::threads::GuestThread;
+use crate::instance::wasm_instance::WasmInstance;
+use crate::wire::calls::CallEntry;
+
+/// A thread that was joined still has to return to the host, so a snapshot waits for up to a second.
+const THREAD_EXIT_POLLS: u32 = 500;
+const THREAD_EXIT_INTERVAL: Duration = Duration::from_millis(2);
+
+impl WasmInstance {
+    /// Runs the initialization, and makes the snapshot the call's output.
+    pub(in crate::instance) async fn initialize(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+    ) -> Result<()> {
+        obstacles::check_support(module)?;
+        self.run_initializers(module, instance).await.map_err(exit_is_failure)?;
+        for _ in 0..THREAD_EXIT_POLLS {
+            if self.store.data().thread.as_ref().is_none_or(GuestThread::is_alone) {
+                break;
+            }
+            tokio::time::sleep(THREAD_EXIT_INTERVAL).await;
+        }
+        self.store.data_mut().acquire_resources().await;
+        let snapshot = capture(&mut self.store, module, instance).await;
+        let state = self.store.data_mut();
+        let result = snapshot.map(|bytes| state.output = bytes);
+        state.release_resources();
+        result
+    }
+
+    async fn run_initializers(&mut self, module: &ReadyModule, instance: Instance) -> Result<()> {
+        let exports = &module.exports;
+        let own = exports.snapshot.as_deref().expect("the module supports snapshots");
+        if let Some(initialize) = &own.initialize {
+            return self.call_procedure(instance, initialize).await;
+        }
+        if host_runs_constructors(exports) {
+            self.run_constructors(module, instance).await?;
+        }
+        if let Some(zygote) = exports.zygote.or(own.wizer) {
+            match self.run_zygote(instance, &zygote).await? {
+                0 => {}
+                code => return Err(GuestStop::Exit(code).into()),
+            }
+        }
+        self.flush(module, instance).await
+    }
+
+    /// Creates an instance in the state of a snapshot.
+    pub(in crate::instance) async fn restore(
+        &mut self,
+        snapshot: Arc<Snapshot>,
+    ) -> Result<Instance, CallError> {
+        let instance = self.instantiate().await?;
+        let restored = map_image(&mut self.store, &snapshot)
+            .and_then(|()| RestoredState::new(&mut self.store, snapshot, instance));
+        self.restored = Some(restored.map_err(|error| self.instantiation_error(&error))?);
+        Ok(instance)
+    }
+
+    /// Does the same for the main thread of a call with threads. The image is mapped first, so that
+    /// the module finds its memory initialized, as it does for any later thread.
+    pub(in crate::instance) async fn restore_thread(
+        &mut self,
+        snapshot: Arc<Snapshot>,
+    ) -> Result<Instance> {
+        self.store.data_mut().acquire_resources().await;
+        let mapped = map_image(&mut self.store, &snapshot);
+        self.store.data_mut().release_resources();
+        mapped?;
+        let instance = self.instantiate_thread().await?;
+        self.restored = Some(RestoredState::new(&mut self.store, snapshot, instance)?);
+        Ok(instance)
+    }
+
+    /// Runs a call in a restored instance, and returns its exit code.
+    pub(in crate::instance) async fn resume(
+        &mut self,
+        module: &ReadyModule,
+        instance: Instance,
+        start: CallEntry,
+    ) -> Result<i32> {
+        let exports = &module.exports;
+        let own = exports.snapshot.as_deref().expect("the module supports snapshots");
+        if let Some(restore) = &own.restore {
+            self.call_procedure(instance, restore).await?;
+        }
+        let entry = match (start, own.main, exports.start, exports.main) {
+            (CallEntry::Table(index), ..) => self.initial_entry(module, instance, index)?,
+            (_, Some(main), ..) => return self.call_procedure(instance, &main).await.map(|()| 0),
+            (.., Some(main)) if host_runs_constructors(exports) || exports.start.is_none() => {
+                return self.run_bare_main(module, instance, &main).await;
+            }
+            _ => return self.run_main(module, instance).await,
+        };
+        let code = self.call::<(), i32>(entry, ()).await?;
+        self.flush(module, instance).await.map(|()| code)
+    }
+
+    async fn call_procedure(&mut self, instance: Instance, export: &ModuleExport) -> Result<()> {
+        let function = self.exported_function(instance, export)?;
+        self.call::<(), ()>(function, ()).await
+    }
+
+    /// Releases everything that belongs to the call, if the instance can be reused after its normal
+    /// termination. Returns whether it did.
+    pub(in crate::instance) fn detach(&mut self) -> bool {
+        let is_reusable = self.restored.as_ref().is_some_and(|it| it.is_reusable(&self.store));
+        if is_reusable {
+            self.store.data_mut().detach_call(Arc::new(DetachedHost));
+        }
+        is_reusable
+    }
+
+    /// Returns a detached instance to its snapshot. Returns that, and the instance's user, unless
+    /// the instance must be dropped.
+    pub(super) fn reset(&mut self) -> Option<(Arc<Snapshot>, Name)> {
+        let restored = self.restored.as_mut()?;
+        let is_reset = restored.reset(&mut self.store).unwrap_or_else(|error| {
+            tracing::warn!(%error, "failed to reset an instance to its snapshot; dropping it");
+            false
+        });
+        is_reset.then(|| (restored.snapshot.clone(), self.store.data().call.key.user.clone()))
+    }
+
+    /// Gives an idle instance to a new call.
+    pub(in crate::instance) fn attach(
+        &mut self,
+        state: InstanceState,
+    ) -> Result<Instance, CallError> {
+        let restored = self.restored.as_ref().expect("an idle instance has a snapshot");
+        restored.attach(&mut self.store, state).map_err(|error| self.instantiation_error(&error))
+    }
+}
+
+/// Whether the constructors run before the snapshot. That requires a `main` that can be called
+/// without `_start`, which would run them again.
+fn host_runs_constructors(exports: &ModuleExports) -> bool {
+    exports.main.is_some() && exports.constructors.or(exports.initialize).is_some()
+}
+
+/// An initialization that exits has no snapshot, even if its exit code is 0.
+fn exit_is_failure(error: wasmtime::Error) -> wasmtime::Error {
+    match error.downcast_ref() {
+        Some(GuestStop::Exit(code)) => {
+            let detail = format!("it exited with code {code}");
+            GuestStop::Fail(CallError::new(Errno::Failed, detail)).into()
+        }
+        _ => error,
+    }
+}

@@ -1,0 +1,159 @@
+//! Finds and names what prevents a snapshot.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use wasmtime::Result;
+
+use super::exports::has_initializer;
+use crate::errno::{CallError, Errno};
+use crate::files::change::{Inode, ROOT};
+use crate::files::tree::FileTree;
+use crate::instance::exports;
+use crate::instance::files::synthetic::{DeviceFile, SyntheticEntry};
+use crate::instance::files::{InodeRef, InstanceFiles};
+use crate::instance::host::wasi::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD};
+use crate::instance::module::ReadyModule;
+use crate::instance::state::InstanceState;
+use crate::instance::termination::GuestStop;
+
+const PREFIX: &str = "cannot take a snapshot: ";
+/// The most obstacles that an error names.
+const MAX_NAMED: usize = 10;
+/// The most directory entries that are searched for the name of an open file.
+const MAX_SEARCHED_ENTRIES: usize = 100_000;
+
+pub fn unrestorable(reason: &str) -> wasmtime::Error {
+    GuestStop::Fail(CallError::new(Errno::Inval, format!("{PREFIX}{reason}"))).into()
+}
+
+/// Returns the reason if an initialization failed only because no snapshot of it is possible. What
+/// only the guest's libc knows of, it reports in the last line of the log before it exits.
+pub fn unrestorable_reason<'a>(error: &'a CallError, log: &'a str) -> Option<&'a str> {
+    let last_line = log.lines().next_back().filter(|_| error.code == Errno::Failed);
+    [error.detail.as_str()].into_iter().chain(last_line).find(|text| text.starts_with(PREFIX))
+}
+
+/// Fails if the module does not support snapshots.
+pub fn check_support(module: &ReadyModule) -> Result<()> {
+    let has_export = |name| module.module.get_export(name).is_some();
+    if has_export(exports::RUNS_ZYGOTE) && !has_export(exports::SNAPSHOT_INITIALIZE) {
+        return Err(unrestorable("the module was built with an older SDK; build it again"));
+    }
+    if !has_initializer(&module.module) {
+        return Err(unrestorable(
+            "the module has no initialization to run; export a function named `_faasm_zygote`",
+        ));
+    }
+    if module.exports.snapshot.is_none() {
+        return Err(unrestorable(
+            "the module must have one exported memory and only numeric globals, and must not \
+             change its tables or drop its segments",
+        ));
+    }
+    Ok(())
+}
+
+/// Fails if the initialization has left anything outside the instance's memory and globals.
+pub async fn check_resources(state: &mut InstanceState) -> Result<()> {
+    let mut found = open_descriptors(state);
+    found.extend(temporary_file(&state.wasi.files).map(|name| format!("the file {name:?}")));
+    found.extend(state.views.mapped_keys().map(|key| format!("a mapping of the value {key:?}")));
+    found.extend(state.views.locked_keys().iter().map(|key| format!("a lock on {key:?}")));
+    found.extend(state.regions.private_kinds().map(|kind| format!("memory from {kind}")));
+    let has_requests = state.network.http_requests().is_some_and(|requests| requests.has_open());
+    let others = [
+        (has_requests, "an HTTP request"),
+        (state.libraries.requirements(0).is_some(), "a loaded shared library"),
+        (state.thread.as_ref().is_some_and(|thread| !thread.is_alone()), "a running thread"),
+        (state.mpi.is_some(), "the state of MPI_Init"),
+    ];
+    found.extend(others.iter().filter(|(is_left, _)| *is_left).map(|(_, name)| (*name).into()));
+    let host = state.host.clone();
+    for (child, call) in (0..).map_while(|child| Some((child, host.child_id(child)?))) {
+        if host.wait_any(vec![child], Some(Duration::ZERO)).await.is_err() {
+            found.push(format!("the running chained call {call}"));
+            break;
+        }
+    }
+    if found.is_empty() {
+        return Ok(());
+    }
+    if found.len() > MAX_NAMED {
+        let more = format!("{} more", found.len() - MAX_NAMED);
+        found.truncate(MAX_NAMED);
+        found.push(more);
+    }
+    Err(unrestorable(&format!(
+        "the initialization left {}, which cannot be restored; release such resources before it \
+         ends, or acquire them in each call",
+        found.join(", ")
+    )))
+}
+
+/// Describes each difference from the descriptors with which a call starts.
+fn open_descriptors(state: &mut InstanceState) -> Vec<String> {
+    let table = &mut state.wasi.table;
+    let closed = (0..=PREOPEN_FD).filter(|fd| table.get(*fd).is_err());
+    let mut found: Vec<_> = closed.map(|fd| format!("descriptor {fd} closed")).collect();
+    for (fd, open) in table.iter() {
+        let is_initial = matches!(
+            (fd, &open.kind),
+            (0, OpenFileKind::Device(DeviceFile::Stdin))
+                | (1, OpenFileKind::Device(DeviceFile::Stdout))
+                | (2, OpenFileKind::Device(DeviceFile::Stderr))
+                | (PREOPEN_FD, OpenFileKind::Root)
+        );
+        if !is_initial && found.len() < MAX_NAMED {
+            found.push(format!("{} open (descriptor {fd})", describe(open)));
+        }
+    }
+    found
+}
+
+fn describe(open: &OpenFile) -> String {
+    match &open.kind {
+        OpenFileKind::File(file) => {
+            let name = file.mount.with_tree(|tree| find_name(tree, file.cached.inode));
+            name.map_or_else(|| "a file".into(), |name| format!("the file {name:?}"))
+        }
+        OpenFileKind::Synthetic(InodeRef::Synthetic(entry), _) => {
+            format!("the file {:?}", entry.path())
+        }
+        OpenFileKind::Device(device) => {
+            format!("the device {:?}", SyntheticEntry::of_device(*device).path())
+        }
+        OpenFileKind::Socket(socket) => match socket.peer().ok().filter(|_| socket.is_internet()) {
+            Some(peer) => format!("a socket to {peer}"),
+            None => "a socket".into(),
+        },
+        OpenFileKind::Root | OpenFileKind::Directory(_) => "a directory".into(),
+        OpenFileKind::Pipe(_) => "a pipe".into(),
+        OpenFileKind::Synthetic(..) => "a file".into(),
+    }
+}
+
+/// Returns a path of the file within its tree. Only directories record their parents.
+fn find_name(tree: &FileTree, file: Inode) -> Option<String> {
+    let (mut directories, mut searched) = (VecDeque::from([(ROOT, String::new())]), 0);
+    while let Some((directory, path)) = directories.pop_front() {
+        for (_, name, inode) in tree.directory(directory).ok()?.after(0) {
+            searched += 1;
+            if inode == file {
+                return Some(format!("{path}{name}"));
+            } else if searched > MAX_SEARCHED_ENTRIES {
+                return None;
+            } else if tree.directory(inode).is_ok() {
+                directories.push_back((inode, format!("{path}{name}/")));
+            }
+        }
+    }
+    None
+}
+
+/// Returns the path of an entry in `/tmp`, which is empty at the start of every call.
+fn temporary_file(files: &InstanceFiles) -> Option<String> {
+    let InstanceFiles::Mounted(namespace) = files else { return None };
+    let (tmp, root) = namespace.locate(InodeRef::Tmp(ROOT)).ok()?;
+    tmp.with_tree(|tree| Some(format!("/tmp/{}", tree.directory(root).ok()?.after(0).next()?.1)))
+}
