@@ -1,0 +1,79 @@
+"""The built-in module of the interpreter in a function. sdk/python/runtime/ has its source.
+
+Functions that are named as in faasm.h have the semantics described there. They raise `FaasmError`
+for an error code, and release the GIL if they can block. A timeout of -1 ms means none.
+"""
+
+from collections.abc import Callable
+from typing import Any, final
+
+from _typeshed import ReadableBuffer, WriteableBuffer
+
+HAS_THREADS: bool
+# For libraries: functions that run before the snapshot is saved, and at the start of each call from it.
+snapshot_hooks: list[Callable[[], object]]
+restore_hooks: list[Callable[[], object]]
+
+def read_input() -> bytes: ...
+def write_output(data: ReadableBuffer, /) -> None: ...
+def chain(name: str | None, data: ReadableBuffer, ranks: int = ..., /) -> int:
+    """Starts a call, or with `ranks` an MPI job. Without a name, it runs `faasm._runtime.chained` of this function."""
+
+def await_call(call: int, ms: int = -1, /) -> int:
+    """Returns the call's result or an error code, without raising."""
+
+def await_any(calls: list[int], ms: int = -1, /) -> int | None:
+    """Returns a call that has completed, or None after the timeout."""
+
+def call_output(call: int, /) -> bytes: ...
+def cancel_call(call: int, /) -> None: ...
+def call_error(call: int, /) -> str: ...
+
+@final
+class Mapping:
+    """The writable bytes of the node's replica of a value. They stay mapped while this object or a view exists."""
+
+    def __buffer__(self, flags: int, /) -> memoryview: ...
+
+def get_state(key: str, pull: bool = False, offset: int = ..., length: int = ..., /) -> Mapping:
+    """Maps the whole value, or a range if one is given."""
+
+def set_state(key: str, data: ReadableBuffer, offset: int = ..., /) -> None:
+    """Replaces the local value, or overwrites a range if an offset is given."""
+
+def append_state(key: str, data: ReadableBuffer, /) -> None: ...
+def read_appended_state(key: str, elements: int, into: WriteableBuffer, /) -> int: ...
+def clear_appended_state(key: str, /) -> None: ...
+def create_state(key: str, size: int, /) -> None: ...
+def delete_state(key: str, /) -> None: ...
+def state_size(key: str, /) -> int: ...
+def push_state(key: str, /) -> None: ...
+def push_state_offset(key: str, offset: int, length: int, /) -> None: ...
+def push_state_flagged(key: str, /) -> None: ...
+def flag_state(key: str, offset: int, length: int, /) -> None: ...
+def pull_state(key: str, /) -> None: ...
+def pull_state_offset(key: str, offset: int, length: int, /) -> None: ...
+def pull_state_unflagged(key: str, /) -> None: ...
+def lock_state(key: str, shared: bool, local: bool, ms: int = -1, /) -> None: ...
+def unlock_state(key: str, shared: bool, local: bool, /) -> None: ...
+def is_taking_snapshot() -> bool: ...
+def randomize_on_restore(address: int, size: int, /) -> None:
+    """Has every call from the snapshot start with random bytes in this memory, which must never be freed."""
+
+def reserve_heap(size: int, /) -> None:
+    """Grows the memory until the heap has a free block of this size."""
+
+def environment() -> bytes:
+    """Returns the C library's variables, separated by NUL."""
+
+def call_detached(function: Any, /, *args: object) -> Any:
+    """Calls a function so that the current Python frames neither appear above it nor count as recursion."""
+
+def with_finalizers(objects: list[Any], /) -> list[Any]:
+    """Returns those objects that have a finaliser which has not run."""
+
+def finalize(item: object, /) -> None:
+    """Runs an object's finaliser, unless it has run."""
+
+def begin_finalization() -> bool:
+    """Stops all other threads for good, and returns whether there are any."""

@@ -1,0 +1,136 @@
+"""Adapts libraries to this platform when they are imported."""
+
+from __future__ import annotations
+
+import _thread
+import sys
+from _frozen_importlib_external import PathFinder
+
+import _faasm
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from importlib.machinery import ModuleSpec
+    from typing import Any, NoReturn
+
+# The certificates of `faasm upload --net-ca`.
+_NET_CA = "/etc/net-ca.pem"
+
+_patches: dict[str, Callable[[Any], None]] = {}
+
+
+class _PatchingFinder:
+    """An import finder that runs a patch after its module."""
+
+    @staticmethod
+    def find_spec(name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
+        spec = PathFinder.find_spec(name, path) if name in _patches else None
+        if spec is None or spec.loader is None or (spec.origin or "").startswith("/opt/app/"):
+            return None
+        loader: Any = spec.loader
+
+        def exec_module(module: object) -> None:
+            del loader.exec_module
+            loader.exec_module(module)
+            _patches[name](module)
+
+        loader.exec_module = exec_module
+        return spec
+
+
+def install() -> None:
+    """Registers the patches, before any of their modules is imported."""
+    _patches["ssl"] = _trust_net_ca
+    _patches["concurrent.futures._base"] = _deliver_while_waiting
+    if not _faasm.HAS_THREADS:
+        for name in ("start_new", "start_new_thread", "start_joinable_thread"):
+            setattr(_thread, name, _reject_thread)
+        _patches["asyncio.base_events"] = _run_executor_inline
+        _patches["anyio.to_thread"] = _run_anyio_inline
+    sys.meta_path.insert(sys.meta_path.index(PathFinder), _PatchingFinder)
+
+
+def _reject_thread(*args: object, **options: object) -> NoReturn:
+    raise RuntimeError(
+        "can't start new thread: this function was built without threads; "
+        "set `threads = true` under [build] in faasm.toml"
+    )
+
+
+def _run_executor_inline(base_events: Any) -> None:
+    """Makes the default executor, and thus `getaddrinfo` and `to_thread`, work without threads."""
+    import concurrent.futures
+
+    class InlineExecutor(concurrent.futures.Executor):
+        def submit(self, function: Any, /, *args: Any, **options: Any) -> Any:
+            future: concurrent.futures.Future[object] = concurrent.futures.Future()
+            try:
+                future.set_result(function(*args, **options))
+            except BaseException as error:
+                future.set_exception(error)
+            return future
+
+    original, inline = base_events.BaseEventLoop.run_in_executor, InlineExecutor()
+
+    def run_in_executor(self: Any, executor: Any, func: Any, *args: Any) -> Any:
+        return original(self, executor or self._default_executor or inline, func, *args)
+
+    base_events.BaseEventLoop.run_in_executor = run_in_executor
+
+
+def _run_anyio_inline(to_thread: Any) -> None:
+    """Does the same for AnyIO, through which Starlette calls synchronous handlers and reads files."""
+
+    async def run_sync(func: Any, *args: Any, **options: Any) -> Any:
+        await sys.modules["anyio.lowlevel"].checkpoint()
+        return func(*args)
+
+    __import__("anyio.lowlevel")
+    to_thread.run_sync = run_sync
+
+
+def _deliver_while_waiting(futures: Any) -> None:
+    """Makes `concurrent.futures.wait` and `as_completed` collect chained calls, for which no thread waits."""
+    import threading
+
+    from .. import _session
+
+    class DeliveringEvent(threading.Event):
+        def wait(self, timeout: float | None = None) -> bool:
+            backend = _session.current
+            if backend is None or not backend.has_calls():  # type: ignore[attr-defined]
+                return super().wait(timeout)
+            return backend.wait(self.is_set, timeout)
+
+    original = futures._Waiter.__init__
+
+    def initialize(self: Any) -> None:
+        original(self)
+        self.event = DeliveringEvent()
+
+    futures._Waiter.__init__ = initialize
+
+
+def _trust_net_ca(ssl: Any) -> None:
+    """Adds the function's own certificates wherever the public ones are loaded, but not to a program's own choice."""
+    try:
+        with open(_NET_CA, encoding="utf-8") as file:
+            certificates = file.read()
+    except FileNotFoundError:
+        return
+    if not certificates:
+        return
+    context = ssl.SSLContext
+    load, load_defaults = context.load_verify_locations, context.set_default_verify_paths
+
+    def load_verify_locations(self: Any, cafile: Any = None, capath: Any = None, cadata: Any = None) -> None:
+        load(self, cafile, capath, cadata)
+        if str(cafile).endswith("/certifi/cacert.pem"):
+            load(self, cadata=certificates)
+
+    def set_default_verify_paths(self: Any) -> None:
+        load_defaults(self)
+        load(self, cadata=certificates)
+
+    context.load_verify_locations, context.set_default_verify_paths = load_verify_locations, set_default_verify_paths

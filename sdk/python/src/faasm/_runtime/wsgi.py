@@ -1,0 +1,91 @@
+"""Serves one request with a WSGI application, as PEP 3333 specifies. Both bodies are streamed."""
+
+from __future__ import annotations
+
+import io
+import sys
+
+from . import cgi
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+_READ_BYTES = 1 << 20
+
+
+class _UnsizedBody(io.BufferedReader):
+    """A body whose `CONTENT_LENGTH` is only an upper bound, so that `read` must not allocate what it is asked for."""
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        if size is None or size <= _READ_BYTES:
+            return super().read(size)
+        parts = []
+        while size > 0 and (part := super().read(min(size, _READ_BYTES))):
+            parts.append(part)
+            size -= len(part)
+        return b"".join(parts)
+
+
+class _Response:
+    """Holds back the head until the body starts, so that an error can still replace it."""
+
+    def __init__(self) -> None:
+        self.head: bytes | None = None
+        self.is_started = False
+
+    def start(self, status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], None]:
+        if exc_info and self.is_started:
+            raise exc_info[1].with_traceback(exc_info[2])
+        if not exc_info and self.head is not None:
+            raise RuntimeError("start_response was called twice without exc_info")
+        if not isinstance(status, str) or not status[:3].isdigit() or status[3:4] not in ("", " "):
+            raise ValueError(f"the status must be a str such as '200 OK', not {status!r}")
+        self.head = cgi.format_head(status, headers)
+        return self.write
+
+    def write(self, data: bytes) -> None:
+        if not isinstance(data, (bytes, bytearray, memoryview)):
+            raise TypeError(f"a response body must be an iterable of bytes, but it has a {type(data).__name__}")
+        if self.head is None:
+            raise RuntimeError("the application did not call start_response")
+        if not self.is_started:
+            self.is_started = True
+            cgi.write(self.head)
+        if data:
+            cgi.write(data)
+
+
+def _environ() -> dict[str, Any]:
+    environ: dict[str, Any] = cgi.request_variables()
+    body = sys.stdin.buffer
+    if "HTTP_TRANSFER_ENCODING" in environ:
+        body = _UnsizedBody(io.FileIO(0, closefd=False))
+        if "bottle" in sys.modules:
+            # Other frameworks take the header to mean an unknown length, but bottle would decode the chunks again.
+            del environ["HTTP_TRANSFER_ENCODING"]
+    environ["wsgi.version"] = (1, 0)
+    environ["wsgi.url_scheme"] = environ.get("REQUEST_SCHEME", "http")
+    environ["wsgi.input"] = body
+    environ["wsgi.input_terminated"] = True
+    environ["wsgi.errors"] = sys.stderr
+    environ["wsgi.multithread"] = False
+    environ["wsgi.multiprocess"] = True
+    environ["wsgi.run_once"] = True
+    return environ
+
+
+def serve(application: Any) -> None:
+    """Serves the call's request. If this raises, the node sends a 500 or aborts the response."""
+    response = _Response()
+    body = application(_environ(), response.start)
+    try:
+        for data in body:
+            if data:
+                response.write(data)
+        if not response.is_started:
+            response.write(b"")
+    finally:
+        if hasattr(body, "close"):
+            body.close()
