@@ -3,6 +3,7 @@
 //!
 //! A function is a program for `wasm32-wasip1`. Each call runs its `main` in a fresh instance, and
 //! its exit code is the call's result. Arguments, environment, files and clocks come from `std`.
+//! [`initialize!`] registers work that a snapshot does once for all calls.
 //!
 //! ```
 //! fn main() -> faasm::Result<()> {
@@ -20,10 +21,14 @@ pub mod http;
 mod lock;
 mod mapping;
 pub mod net;
+mod snapshot;
 mod state;
 
 pub use call::{chain, chain_mpi, input, set_output, wait_any, Call};
 pub use error::{Error, Result};
 pub use lock::{Lock, LockGuard};
 pub use mapping::Mapping;
+#[doc(hidden)]
+pub use snapshot::entry_points as __entry_points;
+pub use snapshot::{is_taking_snapshot, on_restore};
 pub use state::Value;

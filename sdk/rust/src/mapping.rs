@@ -3,7 +3,7 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::Once;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::error::Result;
 use crate::host;
@@ -12,6 +12,14 @@ thread_local! {
     /// How many mappings begin at each address. The host returns one pointer for one range however
     /// often it is asked, and the first release would take it from all.
     static USERS: RefCell<BTreeMap<*mut u8, usize>> = RefCell::default();
+}
+
+/// Whether the host knows that the allocator has claimed its first heap.
+static IS_HEAP_CLAIMED: AtomicBool = AtomicBool::new(false);
+
+/// Precedes a snapshot, because each call has to tell the host again.
+pub(crate) fn forget_heap_claim() {
+    IS_HEAP_CLAIMED.store(false, Ordering::Relaxed);
 }
 
 /// Memory that all instances on this node share: writes are visible to the others immediately.
@@ -26,8 +34,9 @@ pub struct Mapping {
 impl Mapping {
     /// `map` asks the host for an address and a length.
     pub(crate) fn new(map: impl FnOnce() -> Result<(u64, usize)>) -> Result<Self> {
-        static CLAIMED: Once = Once::new();
-        CLAIMED.call_once(claim_heap);
+        if !IS_HEAP_CLAIMED.swap(true, Ordering::Relaxed) {
+            claim_heap();
+        }
         let (address, len) = map()?;
         let start = address as usize as *mut u8;
         USERS.with(|users| *users.borrow_mut().entry(start).or_default() += 1);
