@@ -51,6 +51,8 @@ impl<'a> CallCosts<'a> {
     /// The cost of an instruction, or `None` if it is a call that needs a safepoint.
     pub fn of(&self, instruction: &Operator<'_>) -> Option<u32> {
         match callee(instruction, self.imported) {
+            // It generates no code, and a jump table is preceded by one for each of its targets.
+            None if matches!(instruction, Operator::Block { .. }) => Some(0),
             None => Some(1),
             Some(Callee::Unknown) => None,
             Some(Callee::Defined(function)) => match self.short[function] {

@@ -148,6 +148,21 @@ fn long_computations_without_loops_have_safepoints() {
     }
 }
 
+#[test]
+fn a_large_jump_table_is_not_charged_for_its_targets() {
+    const TARGETS: usize = 3_000;
+    let labels: String = (0..TARGETS).map(|label| format!("{label} ")).collect();
+    let (blocks, cases) = ("block ".repeat(TARGETS), "end return ".repeat(TARGETS));
+    let wasm = parse(&format!(
+        r#"(func (export "run") (param i32) {blocks} local.get 0 br_table {labels} {cases})"#
+    ));
+    let mut guest = Guest::new(&add_safepoints(&wasm).unwrap());
+    for target in 0..1_000 {
+        guest.call::<i32, ()>("run", target).unwrap();
+    }
+    assert!(guest.store.data().yields <= 1, "{}", guest.store.data().yields);
+}
+
 /// Each inner loop is shorter than the budget, so its work must be carried over.
 #[test]
 fn the_work_of_a_loop_is_charged_however_it_is_left() {
