@@ -1,0 +1,120 @@
+"""usage: build ROOT OUTPUT [--mpi] (--script FILE | --settings JSON)
+
+Writes the package of the project in ROOT to OUTPUT. JSON is the `[build]` table of the project's manifest. The report on
+stdout is a JSON object: `inputs` lists the files on which the result depends, and `error` is the message of a failure.
+"""
+
+import json
+import os
+import posixpath
+import re
+import signal
+import sys
+from pathlib import Path
+
+from . import dependencies, layers, requirements, settings
+from .cache import BuildCache
+from .dependencies import Dependencies
+from .messages import BuildError, warn
+from .program import Program, SourceFiles
+from .runtime import NUMPY_PACKAGES, NUMPY_SETUP, Runtime
+from .selection import FileSelection
+from .settings import BuildSettings
+
+SDK_SOURCES = Path(__file__).resolve().parents[2] / "src"
+SDK_PACKAGES = ("faasm", "pyfaasm")
+# What a project's tests import has no bearing on the function.
+TEST_FILE = re.compile(r"(.*/)?(tests?/.*|test_[^/]*|[^/]*_test\.py|conftest\.py)")
+
+
+def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path]) -> None:
+    """Writes the package, and adds the files that it depends on to `inputs`."""
+    cache_root = Path(os.environ["FAASM_CACHE"])
+    cache = BuildCache(cache_root / "python-builds")
+    runtime = Runtime(cache_root / "python", cache)
+    sources = SourceFiles(project.root, cache, inputs)
+    program = Program(project, sources)
+    files = {name: sources.read(name) for name in FileSelection(project, program).select()}
+    code = [
+        name for name in files if name in program.modules or (name.endswith(".py") and not TEST_FILE.fullmatch(name))
+    ]
+
+    wanted = requirements.find(project, program)
+    installed = dependencies.resolve(wanted, project, runtime, cache, inputs) if wanted else Dependencies()
+    with_numpy = installed.needs_numpy or _needs_numpy(program, code, runtime)
+    with_threads = (
+        any(sources.facts(name).starts_threads for name in code) if project.threads is None else project.threads
+    )
+    _warn_about_missing_modules(program, installed)
+
+    description = {"entry": project.entry, "path": program.extra_path}
+    files[".faasm.json"] = json.dumps(description).encode()
+    parts: dict[str, bytes | Path] = {"python": runtime.standard_library, "faasm": _sdk_layer(cache)}
+    if with_numpy:
+        parts["numpy"] = runtime.numpy_layer
+    if installed.layer:
+        parts["packages"] = installed.layer
+    parts["app"] = layers.pack("app", files, sources.compile)
+
+    defaults: dict[str, object] = {}
+    # A rank starts once, in the working directory of its job.
+    if not is_mpi:
+        defaults = {"snapshot": True, "working_directory_layer": "app"}
+    layers.write_package(output, runtime.interpreter(with_numpy, with_threads), parts, defaults)
+    cache.evict()
+
+
+def _needs_numpy(program: Program, code: list[str], runtime: Runtime) -> bool:
+    """Whether the project's own code imports numpy or mpi4py. Fails if it must, and they are not built."""
+    if runtime.has_numpy:
+        imported = {it.module.partition(".")[0] for name in code for it in program.sources.facts(name).imports}
+        return not NUMPY_PACKAGES.isdisjoint(imported | program.external.keys())
+    for name in sorted(NUMPY_PACKAGES.intersection(program.external)):
+        use = program.external[name]
+        message = f"{use.location} imports {name}, which is not built; {NUMPY_SETUP}"
+        if use.is_required:
+            raise BuildError(message)
+        if not use.is_guarded:
+            warn(message)
+    return False
+
+
+def _warn_about_missing_modules(program: Program, installed: Dependencies) -> None:
+    available = {*SDK_PACKAGES, *NUMPY_PACKAGES, *installed.modules}
+    for name, use in sorted(program.external.items()):
+        if use.is_required and name not in available and not program.provides(name):
+            warn(f"{use.location} imports {name}, which no requirement provides; add its package to requirements.txt")
+
+
+def _sdk_layer(cache: BuildCache) -> bytes:
+    paths = (path for package in SDK_PACKAGES for path in sorted((SDK_SOURCES / package).rglob("*.py")))
+    files = {posixpath.join(*path.relative_to(SDK_SOURCES).parts): path.read_bytes() for path in paths}
+    key = cache.key("sdk", *(part for item in files.items() for part in item))
+    layer = cache.get(key)
+    if layer is None:
+        layer = layers.pack("faasm", files)
+        cache.put(key, layer)
+    return layer
+
+
+def main() -> None:
+    """Builds a package and prints the report."""
+    root, output, *options, source = sys.argv[1:]
+    inputs: set[Path] = set()
+    message = None
+    try:
+        if "--script" in options:
+            project = settings.for_script(Path(root), Path(source))
+        else:
+            project = settings.for_directory(Path(root), json.loads(source))
+        build(project, Path(output), "--mpi" in options, inputs)
+    except BuildError as error:
+        message = str(error)
+    except OSError as error:
+        message = f"{error.filename}: {error.strerror}" if error.filename else f"failed to build the function: {error}"
+    except KeyboardInterrupt:
+        sys.exit(128 + signal.SIGINT)
+    report = json.dumps({"inputs": sorted(map(str, inputs)), "error": message}, ensure_ascii=False)
+    # JSON cannot represent a path that is not UTF-8.
+    sys.stdout.buffer.write(report.encode(errors="replace"))
+    sys.exit(1 if message else 0)
