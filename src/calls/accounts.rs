@@ -15,7 +15,7 @@ use crate::id::{FunctionKey, Name};
 use crate::plural::counted;
 use crate::scheduler::{FunctionPermit, FunctionUsage, InstancePermit, UserRunPermits};
 use crate::wire::calls::StartCall;
-use crate::wire::function::FunctionEntry;
+use crate::wire::function::{FunctionEntry, FunctionSettings};
 
 /// A version of a function, with its accounting on this node.
 #[derive(Debug, Clone)]
@@ -132,14 +132,26 @@ impl CallAccounts {
 
     /// Returns the version that another node requests. The local registry may be behind or ahead of
     /// it, so the entry is rebuilt from the message if necessary.
-    pub(super) fn requested_version(&self, key: FunctionKey, start: &StartCall) -> LocalFunction {
+    pub(super) fn requested_version(
+        &self,
+        key: FunctionKey,
+        start: &StartCall,
+    ) -> Result<LocalFunction, CallError> {
         let is_requested = |function: &LocalFunction| {
             function.entry.version == start.version && function.entry.wasm == start.wasm
         };
         let cached = self.functions.get(&key).map(|cached| cached.clone());
         let usage = match cached.filter(is_requested).or_else(|| self.function(&key).ok()) {
-            Some(function) if is_requested(&function) => return function,
+            Some(function) if is_requested(&function) => return Ok(function),
             other => other.map(|function| function.usage).unwrap_or_default(),
+        };
+        let (options, settings) = match &start.details {
+            Some(details) => {
+                let settings = FunctionSettings::from_json(&details.settings);
+                let invalid = |reason| CallError::new(Errno::Inval, reason);
+                (details.options.clone(), Arc::new(settings.map_err(invalid)?))
+            }
+            None => Default::default(),
         };
         let entry = FunctionEntry {
             wasm: start.wasm,
@@ -147,10 +159,10 @@ impl CallAccounts {
             version: start.version,
             uploaded_ms: 0,
             limits: start.limits.clone(),
-            options: Default::default(),
-            settings: Default::default(),
+            options,
+            settings,
         };
-        LocalFunction { key, entry: Arc::new(entry), usage }
+        Ok(LocalFunction { key, entry: Arc::new(entry), usage })
     }
 
     /// Returns a user's account, creating it if necessary.

@@ -16,7 +16,8 @@ use crate::errno::CallError;
 use crate::id::{Attempt, CallId, FunctionKey, NodeId};
 use crate::instance::CallDescription;
 use crate::scheduler::{FunctionUsage, PlacementConstraints};
-use crate::wire::calls::{CallEntry, StartCall, TreeContext};
+use crate::wire::calls::{CallEntry, FunctionDetails, StartCall, TreeContext};
+use crate::wire::function::{FunctionSettings, UploadOptions};
 
 /// The context that a call inherits from its parent. Only the depth differs within a tree.
 #[derive(Debug, Clone, Copy)]
@@ -114,7 +115,7 @@ impl CallSpec {
         let tree =
             TreeSpec { root, coordinator, fencing_token, deadline, depth, trace, caller_span };
         let user = accounts.user(&key.user);
-        let LocalFunction { key, entry, usage } = accounts.requested_version(key, &start);
+        let LocalFunction { key, entry, usage } = accounts.requested_version(key, &start)?;
         let StartCall { call, args, rank_assignment: assignment, ancestors, .. } = start;
         let description = CallDescription { call, key, entry, start: start.entry, args, input };
         let mut spec = Self::new(description, usage, user, tree);
@@ -162,6 +163,12 @@ impl CallSpec {
     /// Builds the message that starts an attempt on another node.
     pub fn to_wire(&self, attempt: Attempt, clock: u64, may_queue: bool) -> StartCall {
         let entry = &self.entry;
+        let has_defaults = entry.options == UploadOptions::default()
+            && *entry.settings == FunctionSettings::default();
+        let details = || {
+            let (options, settings) = (entry.options.clone(), entry.settings.to_json());
+            Box::new(FunctionDetails { options, settings })
+        };
         StartCall {
             call: self.call,
             attempt,
@@ -170,6 +177,7 @@ impl CallSpec {
             version: entry.version,
             wasm: entry.wasm,
             limits: entry.limits.clone(),
+            details: (!has_defaults).then(details),
             input_len: self.input.len() as u64,
             entry: self.start,
             args: self.args.clone(),

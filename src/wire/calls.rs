@@ -7,7 +7,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::errno::CallError;
 use crate::id::{Attempt, BlobHash, CallId, Incarnation, NodeId};
 use crate::wire::endpoint::{EndpointMessage, EndpointRequest, HttpSummary};
-use crate::wire::function::FunctionLimits;
+use crate::wire::function::{FunctionLimits, UploadOptions};
 use crate::wire::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
 use crate::wire::load::NodeLoad;
 use crate::wire::mpi::RankAssignment;
@@ -60,6 +60,8 @@ pub struct StartCall {
     pub wasm: BlobHash,
     /// The limits of that version.
     pub limits: FunctionLimits,
+    /// The rest of that version's entry, or `None` if it has the defaults.
+    pub details: Option<Box<FunctionDetails>>,
     /// The size of the input. Up to [`INLINE_MAX`] bytes are the message's body; the receiver
     /// fetches a larger input.
     pub input_len: u64,
@@ -74,6 +76,15 @@ pub struct StartCall {
     /// For a rank of an MPI job: its assignment, and the ticket of the instance permit that the
     /// receiver has reserved for it.
     pub rank_assignment: Option<(RankAssignment, u64)>,
+}
+
+/// What a node needs to run a version of a function that its registry does not have.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct FunctionDetails {
+    /// They apply to the calls that the function chains through pointers.
+    pub options: UploadOptions,
+    /// The settings as JSON, which the receiver parses only if it needs them.
+    pub settings: String,
 }
 
 /// The work that one node did for one function of a tree. The root's record aggregates these.

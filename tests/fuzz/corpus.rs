@@ -64,6 +64,7 @@ pub fn start(input_len: u64) -> StartCall {
         version: 17,
         wasm: BlobHash::of(b"module"),
         limits: FunctionLimits::default(),
+        details: None,
         input_len,
         entry: CallEntry::Table(3),
         args: vec!["one".into(), "an argument that is stored out of line".into()],
