@@ -40,4 +40,7 @@ pub enum FileError {
     /// The node lost its session while it held a file lock, and another node released the lock.
     #[error("a file lock was lost while this node was unreachable")]
     LockLost,
+    /// The entry is in one of a function's layers.
+    #[error("read-only file system")]
+    ReadOnly,
 }

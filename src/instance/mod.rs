@@ -21,7 +21,7 @@
 //! | `state`, `resources` | the host's data for an instance and for its call |
 //! | `threads` | guest threads |
 //! | `termination`, `outputs` | the call's result, and the data that it leaves behind |
-//! | `files` | the guest's file system |
+//! | `files`, `layers` | the guest's file system, and the read-only trees in it |
 //! | `guest_clock` | the guest's clocks |
 //! | `libraries` | dynamic linking |
 //! | `memory` | mappings in guest memory, and access to it from other threads |
@@ -41,6 +41,7 @@ mod exports;
 pub mod files;
 pub mod guest_clock;
 pub mod host;
+pub mod layers;
 pub(crate) mod libraries;
 mod loader;
 mod log;

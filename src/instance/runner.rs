@@ -11,6 +11,7 @@ use super::ModuleError;
 use super::count::InstanceCount;
 use super::delivery::RunningTask;
 use super::files::{self, FileNamespace, FileSource, InstanceFiles, PathMode, PrivateRankFiles};
+use super::layers::LayerCache;
 use super::loader::ModuleLoader;
 use super::metrics::FunctionMetrics;
 use super::module::{ModuleImports, ReadyModule};
@@ -41,6 +42,7 @@ pub struct InstanceRunner {
     pub modules: Arc<ModuleLoader>,
     pub snapshots: SnapshotLoader,
     pub idle: IdleInstances,
+    pub layers: Arc<LayerCache>,
     /// The control runtime, which provides the timers for guests.
     pub control: Handle,
     /// The runtime that guests run on.
@@ -197,10 +199,13 @@ impl InstanceRunner {
     }
 
     fn function_state(&self, task: &mut CallTask, path_mode: PathMode) -> InstanceState {
+        let settings = task.call.entry.settings.clone();
         let files = InstanceFiles::Unmounted(FileSource {
             trees: task.files.take(),
             user: task.call.key.user.clone(),
-            working_directory: task.call.entry.settings.directory.clone(),
+            layer_cache: (!settings.layers.is_empty()).then(|| self.layers.clone()),
+            layers_only: None,
+            settings,
             budget: self.budget.clone(),
             path_mode,
         });
@@ -217,9 +222,13 @@ impl InstanceRunner {
         let failed = |error: FileError| {
             CallError::new(Errno::Failed, format!("failed to set up the job's files: {error}"))
         };
+        let layers = self.layers.load(&task.call.entry.settings).await;
+        let layers =
+            layers.map_err(|error| CallError::new(Errno::Unavailable, error.to_string()))?;
         let input = &mut Arc::make_mut(&mut task.call).input;
         if let Some(tree) = task.job_tree.take() {
-            let mounted = files::mount_shared(input, tree, (path_mode, &self.budget)).await;
+            let mounted =
+                files::mount_shared(input, tree, (path_mode, &self.budget), layers.clone()).await;
             if let Some((namespace, environment)) = mounted.map_err(failed)? {
                 let files = InstanceFiles::Mounted(namespace);
                 return Ok(InstanceState::new(task, self, files, environment));
@@ -227,8 +236,11 @@ impl InstanceRunner {
         }
         let (rank_files, environment) =
             PrivateRankFiles::from_input(input, &self.budget).await.map_err(failed)?;
-        let files =
-            InstanceFiles::Mounted(FileNamespace::new(rank_files.directory.clone(), path_mode));
+        let files = InstanceFiles::Mounted(FileNamespace::new(
+            rank_files.directory.clone(),
+            path_mode,
+            layers,
+        ));
         let mut state = InstanceState::new(task, self, files, environment);
         state.rank_files = Some((rank_files, state.limits.output));
         Ok(state)

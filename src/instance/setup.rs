@@ -10,6 +10,7 @@ use wasmtime::{Engine, Linker};
 use super::actor::InstanceActors;
 use super::count::{InstanceCount, Ticker};
 use super::engine::{self, PoolKind};
+use super::layers::LayerCache;
 use super::libraries::MAX_NODE_LIBRARIES;
 use super::loader::{ModuleLoader, ModuleLoaderSetup, WarmPool};
 use super::memory::native_stack;
@@ -161,6 +162,7 @@ impl Functions {
         crate::telemetry::allocator::release_periodically(guests.handle(), &control);
         let actors = InstanceActors::start(guests.handle().clone())?;
         let runner = Arc::new(InstanceRunner {
+            layers: LayerCache::new(source.clone(), options.module_cache, control.clone()),
             executor: actors.executor.clone(),
             snapshots: SnapshotLoader::new(
                 modules.clone(),

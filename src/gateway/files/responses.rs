@@ -104,7 +104,7 @@ pub fn api_error(error: FileError, path: &FilePath) -> ApiError {
             "; the limit is 255 bytes for a name and 4,096 for a path or link target",
         ),
         FileError::Invalid | FileError::Loop => with_hint(Errno::Inval, ""),
-        FileError::Outside | FileError::Denied => with_hint(Errno::Perm, ""),
+        FileError::Outside | FileError::Denied | FileError::ReadOnly => with_hint(Errno::Perm, ""),
         FileError::Unavailable => with_hint(
             Errno::Unavailable,
             "; a change may still have been applied; check the nodes with `faasm nodes`",

@@ -2,14 +2,18 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
+use super::layer_overlay::LowerLayer;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
 use super::walk::{InodeRef, PathMode, PathStart, ResolvedPath};
 use crate::budget::ByteBudget;
 use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
-use crate::files::tree::{EntryKind, MAX_ENTRIES};
+use crate::files::tree::MAX_ENTRIES;
 use crate::files::{
     CachedFile, FileError, FileKind, FileMetadata, FileWriter, JobDirectory, TreeMount,
 };
+use crate::instance::layers::LayerSet;
 
 /// The maximum number of entries in an in-memory tree.
 const MAX_IN_MEMORY_ENTRIES: usize = 20_000;
@@ -29,6 +33,8 @@ pub struct FileNamespace {
     /// The instance's private in-memory `/tmp`, if it has one.
     pub(super) tmp: Option<Arc<TreeMount>>,
     pub path_mode: PathMode,
+    pub(super) layers: LayerSet,
+    pub(super) lower: Option<LowerLayer>,
 }
 
 /// An open regular file in one of the trees.
@@ -71,6 +77,8 @@ pub enum OpenedPath {
     File(RegularFile),
     Directory(InodeRef),
     Synthetic(SyntheticEntry),
+    /// A regular file in a layer, with its contents.
+    LayerFile(InodeRef, Bytes),
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -96,26 +104,30 @@ pub struct OpenFlags {
 
 impl FileNamespace {
     /// Creates a namespace in which `/tmp` is an ordinary directory of the tree.
-    pub fn new(workdir: JobDirectory, path_mode: PathMode) -> Arc<Self> {
-        Arc::new(Self { workdir, tmp: None, path_mode })
+    pub fn new(workdir: JobDirectory, path_mode: PathMode, layers: LayerSet) -> Arc<Self> {
+        let lower = LowerLayer::of(&workdir, &layers);
+        Arc::new(Self { workdir, tmp: None, path_mode, layers, lower })
     }
 
     /// Creates a namespace with a private in-memory `/tmp`.
     pub fn with_private_tmp(
         workdir: JobDirectory,
         path_mode: PathMode,
+        layers: LayerSet,
         budget: Arc<ByteBudget>,
     ) -> Arc<Self> {
-        Arc::new(Self { workdir, tmp: Some(TreeMount::in_memory(budget)), path_mode })
+        let (tmp, lower) = (Some(TreeMount::in_memory(budget)), LowerLayer::of(&workdir, &layers));
+        Arc::new(Self { workdir, tmp, path_mode, layers, lower })
     }
 
     /// Returns the tree that contains an inode, and the inode's number in it. Fails for synthetic
-    /// entries.
+    /// entries and those of layers.
     pub fn locate(&self, inode: InodeRef) -> Result<(&Arc<TreeMount>, Inode), FileError> {
         match inode {
             InodeRef::Tree(number) => Ok((&self.workdir.mount, number)),
             InodeRef::Tmp(number) => Ok((self.tmp.as_ref().ok_or(FileError::NotFound)?, number)),
             InodeRef::Synthetic(_) => Err(FileError::Denied),
+            InodeRef::Layer(_) => Err(FileError::ReadOnly),
         }
     }
 
@@ -131,6 +143,9 @@ impl FileNamespace {
     }
 
     pub fn metadata(&self, inode: InodeRef) -> Result<FileMetadata, FileError> {
+        if let InodeRef::Layer(entry) = inode {
+            return Ok(self.layer_metadata(entry));
+        }
         let (mount, number) = self.locate(inode)?;
         mount.metadata(number)
     }
@@ -189,6 +204,13 @@ impl FileNamespace {
                 _ => Ok(OpenedPath::Synthetic(entry)),
             };
         }
+        let existing = match self.layer_content(existing).filter(|_| !flags.directory) {
+            Some(_) if flags.write || flags.truncate => {
+                self.writable(existing, !flags.truncate).await?
+            }
+            Some(content) => return Ok(OpenedPath::LayerFile(existing, content.clone())),
+            None => existing,
+        };
         let metadata = self.metadata(existing)?;
         let lacks = |permission: u32| metadata.attributes.mode & permission == 0;
         let is_forbidden = flags.mode.is_some()
@@ -267,7 +289,7 @@ impl FileNamespace {
     ) -> Result<(&Arc<TreeMount>, Inode), FileError> {
         let (mount, directory) = match resolved.parent {
             InodeRef::Synthetic(parent) => (&self.workdir.mount, self.copy_up(parent).await?),
-            parent => self.locate(parent)?,
+            parent => self.locate(self.writable(parent, true).await?)?,
         };
         if mount.is_private() && mount.with_tree(|tree| tree.len()) >= MAX_IN_MEMORY_ENTRIES {
             return Err(FileError::NoSpace);
@@ -287,7 +309,11 @@ impl FileNamespace {
         resolved: &ResolvedPath,
         is_directory: bool,
     ) -> Result<(), FileError> {
-        let (existing, (mount, directory)) = (resolved.existing()?, self.locate(resolved.parent)?);
+        let existing = resolved.existing()?;
+        if let InodeRef::Layer(_) = existing {
+            return Err(FileError::ReadOnly);
+        }
+        let (mount, directory) = self.locate(resolved.parent)?;
         if resolved.name.is_empty() {
             return Err(if is_directory { FileError::Invalid } else { FileError::IsDirectory });
         }
@@ -311,6 +337,9 @@ impl FileNamespace {
         from: &ResolvedPath,
         to: &ResolvedPath,
     ) -> Option<Result<(), FileError>> {
+        if from.parent.mounted_layer() != to.parent.mounted_layer() {
+            return None;
+        }
         let validate = async {
             let existing = from.existing()?;
             if from.name.is_empty() || to.name.is_empty() {
@@ -318,6 +347,12 @@ impl FileNamespace {
             }
             if from.has_trailing_slash || to.has_trailing_slash {
                 self.check_directory(existing)?;
+            }
+            // The tree does not know that these names exist.
+            if let Some(target @ InodeRef::Layer(_)) = to.entry
+                && [existing, target].iter().any(|it| self.check_directory(*it).is_ok())
+            {
+                return Err(FileError::ReadOnly);
             }
             let (entry, parent) = (self.locate(existing)?, self.locate(from.parent)?);
             Ok((entry, parent, self.parent_for_create(to).await?))
@@ -339,11 +374,17 @@ impl FileNamespace {
 
     /// Creates a hard link. Returns `None` if the link would be in another tree (`EXDEV`).
     pub async fn link(&self, file: InodeRef, to: &ResolvedPath) -> Option<Result<(), FileError>> {
+        if file.mounted_layer().is_some() && to.parent.mounted_layer().is_none() {
+            return None;
+        }
         let validate = async {
             match self.can_create(to) {
                 false => Err(FileError::Exists),
                 true if to.has_trailing_slash => Err(FileError::NotFound),
-                true => Ok((self.locate(file)?, self.parent_for_create(to).await?)),
+                true => {
+                    let parent = self.parent_for_create(to).await?;
+                    Ok((self.locate(self.writable(file, true).await?)?, parent))
+                }
             }
         };
         let ((mount, file), (target_mount, directory)) = match validate.await {
@@ -364,20 +405,21 @@ impl FileNamespace {
         accessed: Option<u64>,
         modified: Option<u64>,
     ) -> Result<(), FileError> {
-        let (mount, number) = self.locate(inode)?;
+        let (mount, number) = self.locate(self.writable(inode, true).await?)?;
         mount.set_times(number, (accessed, modified)).await
     }
 
     /// Sets the permission bits.
     pub async fn set_mode(&self, inode: InodeRef, mode: u32) -> Result<(), FileError> {
-        let (mount, entry) = self.locate(inode)?;
+        let (mount, entry) = self.locate(self.writable(inode, true).await?)?;
         mount.commit_change(TreeChange::Mode { entry, mode }).await.map(drop)
     }
 
-    /// Returns the absolute path of a directory, as the program sees it.
+    /// Returns the absolute path of a directory or of any entry of a layer, as the program sees it.
     pub fn path_of(&self, directory: InodeRef) -> Result<String, FileError> {
         let (prefix, root) = match directory {
             InodeRef::Synthetic(entry) => return Ok(entry.path()),
+            InodeRef::Layer(entry) => return self.layer_path(entry),
             InodeRef::Tmp(_) => ("/tmp", ROOT),
             InodeRef::Tree(number) if number == self.visible_root() => return Ok("/".to_owned()),
             InodeRef::Tree(_) => ("", self.visible_root()),
@@ -385,44 +427,6 @@ impl FileNamespace {
         let (mount, number) = self.locate(directory)?;
         let path = mount.with_tree(|tree| tree.path_of(root, number))?;
         Ok(format!("{prefix}{path}"))
-    }
-
-    /// Visits the entries of a directory that follow position `after`, until `visit` returns
-    /// `false`. It receives each entry's position, name, inode number and kind.
-    pub fn list(
-        &self,
-        directory: InodeRef,
-        after: u64,
-        mut visit: impl FnMut(u64, &str, u64, Option<FileKind>) -> bool,
-    ) -> Result<(), FileError> {
-        if let InodeRef::Synthetic(entry) = directory {
-            let children = (1..).zip(entry.children());
-            for (position, child) in children.skip_while(|it| it.0 <= after) {
-                let kind = match child.kind() {
-                    SyntheticKind::Directory => Some(FileKind::Directory),
-                    SyntheticKind::File(_) => Some(FileKind::File),
-                    SyntheticKind::Device(_) => None,
-                };
-                if !visit(position, child.name(), child.inode(), kind) {
-                    break;
-                }
-            }
-            return Ok(());
-        }
-        let (mount, number) = self.locate(directory)?;
-        mount.with_tree(|tree| {
-            for (position, name, entry) in tree.directory(number)?.after(after) {
-                let kind = match tree.entry(entry).map(|entry| &entry.kind) {
-                    Ok(EntryKind::Directory(_)) => FileKind::Directory,
-                    Ok(EntryKind::Link(_)) => FileKind::Link,
-                    _ => FileKind::File,
-                };
-                if !visit(position, name, entry, Some(kind)) {
-                    break;
-                }
-            }
-            Ok(())
-        })
     }
 
     /// Returns the working directory as the program sees it, which is `/` unless it uses absolute

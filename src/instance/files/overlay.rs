@@ -8,6 +8,7 @@
 //! root of the tree, `dev`, `proc` and `tmp` are reserved names. In the working directory of a
 //! confined program they are not, because the user's files there have always been visible.
 
+use super::layer_mounts::LayerListing;
 use super::namespace::FileNamespace;
 use super::source::ensure_directory;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
@@ -37,13 +38,24 @@ impl FileNamespace {
         let is_tmp = name == "tmp" && directory == self.visible_root() && self.tmp.is_some();
         let is_reserved = directory == ROOT && (is_tmp || matches!(name, "dev" | "proc"));
         self.workdir.mount.with_tree(|tree| {
+            if let Some(root) = self.find_listed(LayerListing::MountPoints, name)
+                && self.has_mount_points(tree, directory)
+            {
+                return Ok(Some(InodeRef::Layer(root)));
+            }
+            let in_layer = || {
+                let listing = self.layers_below(tree, directory).filter(|_| !is_reserved)?;
+                self.find_listed(listing, name).map(InodeRef::Layer)
+            };
+            let synthetic = || {
+                let entry = self.lower_directory(tree, directory, MAX_DEPTH)?.child(name)?;
+                let exists = entry != SyntheticEntry::OPT || !self.layers.layers.is_empty();
+                exists.then_some(InodeRef::Synthetic(entry))
+            };
             Ok(match tree.directory(directory)?.get(name) {
                 Some(own) if !is_reserved => Some(InodeRef::Tree(own)),
                 _ if is_tmp => Some(InodeRef::Tmp(ROOT)),
-                _ => self
-                    .lower_directory(tree, directory, MAX_DEPTH)
-                    .and_then(|lower| lower.child(name))
-                    .map(InodeRef::Synthetic),
+                _ => in_layer().or_else(synthetic),
             })
         })
     }
@@ -83,7 +95,9 @@ impl FileNamespace {
     fn can_copy_up(&self, directory: SyntheticEntry) -> bool {
         self.workdir.client_paths.is_none()
             && !directory.is_within(SyntheticEntry::ZONE_DATABASE)
-            && (directory.is_within(SyntheticEntry::USR) || self.visible_root() != ROOT)
+            && (directory.is_within(SyntheticEntry::USR)
+                || directory == SyntheticEntry::OPT
+                || self.visible_root() != ROOT)
     }
 
     /// Creates the tree's counterpart of a synthetic directory, so that it can take a new entry.

@@ -9,6 +9,7 @@ use super::namespace::FileNamespace;
 use super::walk::PathMode;
 use crate::budget::ByteBudget;
 use crate::files::{FileError, JobDirectory, JobInput, TreeListing, TreeMount};
+use crate::instance::layers::LayerSet;
 
 /// The maximum size of a rank's in-memory files, not counting those supplied with its job.
 const MAX_BYTES: u64 = 1 << 30;
@@ -28,6 +29,7 @@ pub async fn mount_shared(
     input: &mut Bytes,
     tree: Arc<TreeMount>,
     (path_mode, budget): (PathMode, &Arc<ByteBudget>),
+    layers: LayerSet,
 ) -> Result<Option<(Arc<FileNamespace>, Vec<String>)>, FileError> {
     let Ok(job_input) = JobInput::parse(input) else { return Ok(None) };
     if !job_input.is_empty() {
@@ -38,10 +40,10 @@ pub async fn mount_shared(
     let directory = JobDirectory::open(tree, job_input.client_paths).await?;
     let namespace = match has_client_paths {
         // The user's working directory may itself be under `/tmp`.
-        true => FileNamespace::new(directory, path_mode),
+        true => FileNamespace::new(directory, path_mode, layers),
         false => {
             let budget = ByteBudget::within(budget, MAX_BYTES);
-            FileNamespace::with_private_tmp(directory, path_mode, budget)
+            FileNamespace::with_private_tmp(directory, path_mode, layers, budget)
         }
     };
     Ok(Some((namespace, job_input.environment)))

@@ -1,5 +1,6 @@
 //! Lazy mounting of an instance's files. The user's tree is not accessed until a host call needs
-//! it, so a function that uses no files pays nothing for them.
+//! it, so a function that uses no files pays nothing for them, and one that reads only its layers
+//! does not depend on the nodes that store the tree.
 
 use std::sync::Arc;
 
@@ -9,6 +10,8 @@ use crate::budget::ByteBudget;
 use crate::files::change::{Inode, NewEntry, ROOT, TreeChange};
 use crate::files::{FileError, FileTrees, JobDirectory, TreeMount};
 use crate::id::Name;
+use crate::instance::layers::{LayerCache, LayerSet};
+use crate::wire::function::FunctionSettings;
 
 /// The maximum size of an instance's in-memory files.
 const MAX_BYTES: u64 = 1 << 30;
@@ -21,8 +24,12 @@ pub struct FileSource {
     /// Provides the user's tree. If `None`, the instance gets an in-memory tree.
     pub trees: Option<Arc<dyn FileTrees>>,
     pub user: Name,
-    /// The initial working directory. Empty means the root.
-    pub working_directory: String,
+    /// Names the layers and the initial working directory.
+    pub settings: Arc<FunctionSettings>,
+    /// `None` if the function has no layers.
+    pub layer_cache: Option<Arc<LayerCache>>,
+    /// The result of [`mount_layers`](Self::mount_layers), once it has been needed.
+    pub layers_only: Option<Arc<FileNamespace>>,
     /// The node's guest memory budget.
     pub budget: Arc<ByteBudget>,
     pub path_mode: PathMode,
@@ -33,18 +40,49 @@ pub enum InstanceFiles {
     Mounted(Arc<FileNamespace>),
 }
 
+impl InstanceFiles {
+    /// Returns the namespace that contains whatever the instance has opened so far.
+    pub fn namespace(&self) -> Option<&Arc<FileNamespace>> {
+        match self {
+            Self::Unmounted(source) => source.layers_only.as_ref(),
+            Self::Mounted(namespace) => Some(namespace),
+        }
+    }
+}
+
 impl FileSource {
+    async fn layers(&self) -> Result<LayerSet, FileError> {
+        match (&self.layers_only, &self.layer_cache) {
+            (Some(namespace), _) => Ok(namespace.layers.clone()),
+            // The cache logs the cause.
+            (None, Some(cache)) => {
+                cache.load(&self.settings).await.map_err(|_| FileError::Unavailable)
+            }
+            (None, None) => Ok(LayerSet::default()),
+        }
+    }
+
+    /// Mounts the layers over an empty tree. The namespace serves only the paths for which
+    /// [`FileNamespace::stays_in_layer`] holds.
+    pub async fn mount_layers(&self) -> Result<Arc<FileNamespace>, FileError> {
+        let layers = self.layers().await?;
+        let mount = TreeMount::in_memory(ByteBudget::new(0));
+        let directory = JobDirectory { mount, working_dir: ROOT, client_paths: None };
+        Ok(FileNamespace::new(directory, self.path_mode, layers))
+    }
+
     /// Mounts the trees, and creates the working directory if it does not exist.
     pub async fn mount(&self) -> Result<Arc<FileNamespace>, FileError> {
+        let layers = self.layers().await?;
         let budget = ByteBudget::within(&self.budget, MAX_BYTES);
         let mount = match &self.trees {
             Some(trees) => trees.user_tree(&self.user),
             None => TreeMount::in_memory(budget.clone()),
         };
         mount.refresh().await?;
-        let directory = ensure_directory(&mount, ROOT, &self.working_directory, true).await?;
+        let directory = ensure_directory(&mount, ROOT, &self.settings.directory, true).await?;
         let directory = JobDirectory { mount, working_dir: directory, client_paths: None };
-        Ok(FileNamespace::with_private_tmp(directory, self.path_mode, budget))
+        Ok(FileNamespace::with_private_tmp(directory, self.path_mode, layers, budget))
     }
 
     /// Returns the working directory as the function sees it.
@@ -53,7 +91,7 @@ impl FileSource {
             return "/".to_owned();
         }
         let parts =
-            self.working_directory.split('/').filter(|part| !part.is_empty() && *part != ".");
+            self.settings.directory.split('/').filter(|part| !part.is_empty() && *part != ".");
         let path: String = parts.map(|part| format!("/{part}")).collect();
         if path.is_empty() { "/".to_owned() } else { path }
     }

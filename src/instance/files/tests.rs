@@ -15,21 +15,25 @@ use crate::budget::ByteBudget;
 use crate::files::FileError;
 use crate::files::change::{NewEntry, ROOT};
 use crate::id::Name;
+use crate::instance::layers::LayerSet;
 use crate::wire::bundle;
+use crate::wire::function::FunctionSettings;
 
 /// Operations on an in-memory tree complete without waiting.
-fn now<T>(future: impl Future<Output = T>) -> T {
+pub(super) fn now<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().expect("an in-memory operation should not wait")
 }
 
-fn files(path_mode: PathMode, directory: &str) -> Arc<FileNamespace> {
+pub(super) fn files(path_mode: PathMode, directory: &str) -> Arc<FileNamespace> {
     let (budget, user) = (ByteBudget::new(1 << 20), Name::new("alice").unwrap());
-    let directory = directory.to_owned();
-    now(FileSource { trees: None, user, working_directory: directory, budget, path_mode }.mount())
-        .unwrap()
+    let settings = FunctionSettings { directory: directory.to_owned(), ..Default::default() };
+    let (settings, layer_cache, layers_only) = (Arc::new(settings), None, None);
+    let source =
+        FileSource { trees: None, user, settings, layer_cache, layers_only, budget, path_mode };
+    now(source.mount()).unwrap()
 }
 
-fn create(files: &FileNamespace, path: &str, kind: NewEntry) -> Result<(), FileError> {
+pub(super) fn create(files: &FileNamespace, path: &str, kind: NewEntry) -> Result<(), FileError> {
     now(files.create_new(&files.resolve_nofollow(None, path)?, kind, None))
 }
 
@@ -40,7 +44,7 @@ fn open(files: &FileNamespace, path: &str, flags: OpenFlags) -> Result<RegularFi
     }
 }
 
-fn write(files: &FileNamespace, path: &str, text: &[u8]) -> Result<(), FileError> {
+pub(super) fn write(files: &FileNamespace, path: &str, text: &[u8]) -> Result<(), FileError> {
     let flags = OpenFlags { create: true, truncate: true, write: true, ..OpenFlags::default() };
     let file = open(files, path, flags)?;
     now(file.mount.write_file(&file.cached, 0, text))
@@ -54,7 +58,7 @@ fn read(files: &FileNamespace, path: &str) -> Result<Vec<u8>, FileError> {
     Ok(bytes)
 }
 
-fn rename(files: &FileNamespace, from: &str, to: &str) -> Option<Result<(), FileError>> {
+pub(super) fn rename(files: &FileNamespace, from: &str, to: &str) -> Option<Result<(), FileError>> {
     let find = |path| files.resolve_nofollow(None, path).unwrap();
     now(files.rename(&find(from), &find(to)))
 }
@@ -168,7 +172,7 @@ fn confined_programs_cannot_leave_the_working_directory() {
     assert_eq!(files.working_directory(), "/");
 }
 
-fn entry(files: &FileNamespace, path: &str) -> Result<InodeRef, FileError> {
+pub(super) fn entry(files: &FileNamespace, path: &str) -> Result<InodeRef, FileError> {
     files.resolve(None, path, true)?.existing()
 }
 
@@ -211,7 +215,7 @@ fn confined_programs_can_create_their_own_tmp_and_dev() {
 }
 
 /// Returns the private files of a rank whose input contains a few files.
-fn rank(home: &[&str]) -> (PrivateRankFiles, Arc<FileNamespace>) {
+pub(super) fn rank(home: &[&str]) -> (PrivateRankFiles, Arc<FileNamespace>) {
     let mut input = bundle::MAGIC.to_vec();
     if !home.is_empty() {
         bundle::append(
@@ -232,11 +236,12 @@ fn rank(home: &[&str]) -> (PrivateRankFiles, Arc<FileNamespace>) {
     let (directory, environment) =
         now(PrivateRankFiles::from_input(&mut input, &ByteBudget::new(1 << 20))).unwrap();
     assert_eq!((&input[..], &environment[..]), (&b"typed"[..], &["A=1".to_owned()][..]));
-    let files = FileNamespace::new(directory.directory.clone(), PathMode::Ambiguous);
+    let files =
+        FileNamespace::new(directory.directory.clone(), PathMode::Ambiguous, LayerSet::default());
     (directory, files)
 }
 
-fn result_files(
+pub(super) fn result_files(
     directory: &PrivateRankFiles,
     output: &'static [u8],
     max_bytes: u64,

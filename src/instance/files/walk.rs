@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use super::layer_mounts::{LayerEntry, LayerListing, components};
 use super::namespace::FileNamespace;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
 use crate::files::change::{Inode, ROOT};
 use crate::files::tree::{EntryKind, MAX_NAME};
 use crate::files::{ClientPaths, FileError, MAX_PATH};
+use crate::instance::layers::LayerNodeKind;
 
 /// The maximum number of symbolic links followed in one path, as on Linux.
 const MAX_SYMLINKS: usize = 40;
 /// Faasm functions write `faasm://x` for `/x`. Their libc prepends the working directory and may
 /// merge the slashes, so this name leads to the root from every directory that has no such entry.
-const FAASM_SCHEME: &str = "faasm:";
+pub(super) const FAASM_SCHEME: &str = "faasm:";
 
 /// Identifies a file, directory or symbolic link in an instance's namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +24,7 @@ pub enum InodeRef {
     /// In the instance's private `/tmp`.
     Tmp(Inode),
     Synthetic(SyntheticEntry),
+    Layer(LayerEntry),
 }
 
 /// How to interpret a path relative to the preopened directory, which the program sees as `/`.
@@ -81,6 +84,7 @@ impl FileNamespace {
         let start = match start {
             // It may have been copied up since it was opened.
             Some(InodeRef::Synthetic(directory)) => self.upper_directory(directory),
+            Some(InodeRef::Layer(directory)) => self.upper_of(directory),
             Some(directory) => directory,
             None => self.default_start(path),
         };
@@ -109,7 +113,11 @@ impl FileNamespace {
             if component.len() > MAX_NAME {
                 return Err(FileError::NameTooLong);
             }
-            let entry = self.lookup(current, component)?;
+            let rest = &expanded[component_end..];
+            let entry = match self.leads_to_layer(current, component, rest) {
+                true => Some(InodeRef::Synthetic(SyntheticEntry::OPT)),
+                false => self.lookup(current, component)?,
+            };
             if entry.is_none() && component == FAASM_SCHEME {
                 // A confined path may not leave the open directory in which it starts.
                 let is_confined = self.path_mode == PathMode::Confined;
@@ -117,7 +125,6 @@ impl FileNamespace {
                 resolved = ResolvedPath::of_directory(current, has_trailing_slash);
                 continue;
             }
-            let rest = &expanded[component_end..];
             let is_last = rest.bytes().all(|byte| byte == b'/');
             let Some(existing) = entry else {
                 self.check_absence_is_known(current, component)?;
@@ -166,6 +173,13 @@ impl FileNamespace {
         Ok(ResolvedPath { has_trailing_slash: trimmed.len() < path.len(), ..resolved })
     }
 
+    /// Whether a name and the rest of its path lead to the mount point of a layer. The user's own
+    /// `/opt` is then bypassed, whatever it is.
+    fn leads_to_layer(&self, directory: InodeRef, name: &str, rest: &str) -> bool {
+        directory == InodeRef::Tree(self.visible_root())
+            && self.mount_point_of(&mut std::iter::once(name).chain(components(rest))).is_some()
+    }
+
     /// Returns the directory in which absolute paths and link targets start.
     fn root(&self) -> Result<InodeRef, FileError> {
         match self.path_mode {
@@ -193,6 +207,7 @@ impl FileNamespace {
         };
         InodeRef::Tree(match self.path_mode {
             PathMode::Absolute => ROOT,
+            PathMode::Ambiguous if self.mount_point_of(&mut components(path)).is_some() => ROOT,
             PathMode::Ambiguous if workdir.client_paths.as_ref().is_some_and(was_absolute) => ROOT,
             PathMode::Ambiguous | PathMode::Confined => workdir.working_dir,
         })
@@ -218,6 +233,10 @@ impl FileNamespace {
                 self.check_directory(inode)?;
                 Ok(self.upper_directory(entry.parent()))
             }
+            InodeRef::Layer(entry) => {
+                self.check_directory(inode)?;
+                Ok(self.layer_parent(entry))
+            }
         }
     }
 
@@ -227,7 +246,10 @@ impl FileNamespace {
             InodeRef::Synthetic(entry) if entry.kind() != SyntheticKind::Directory => {
                 Err(FileError::NotDirectory)
             }
-            InodeRef::Synthetic(_) => Ok(inode),
+            InodeRef::Layer(entry) if !self.layer_node(entry).is_directory() => {
+                Err(FileError::NotDirectory)
+            }
+            InodeRef::Synthetic(_) | InodeRef::Layer(_) => Ok(inode),
             _ => {
                 let (mount, number) = self.locate(inode)?;
                 mount.with_tree(|tree| tree.directory(number).map(|_| inode))
@@ -238,6 +260,10 @@ impl FileNamespace {
     /// Looks up one name in a directory.
     fn lookup(&self, inode: InodeRef, name: &str) -> Result<Option<InodeRef>, FileError> {
         match inode {
+            InodeRef::Synthetic(SyntheticEntry::OPT) => {
+                Ok(self.find_listed(LayerListing::MountPoints, name).map(InodeRef::Layer))
+            }
+            InodeRef::Layer(directory) => self.lookup_in_layer(directory, name),
             InodeRef::Synthetic(entry) => {
                 self.check_directory(inode)?;
                 Ok(entry.child(name).map(InodeRef::Synthetic))
@@ -256,6 +282,10 @@ impl FileNamespace {
     pub fn link_target(&self, inode: InodeRef) -> Result<Option<Arc<str>>, FileError> {
         if let InodeRef::Synthetic(_) = inode {
             return Ok(None);
+        }
+        if let InodeRef::Layer(entry) = inode {
+            let LayerNodeKind::Link(target) = &self.layer_node(entry).kind else { return Ok(None) };
+            return Ok(Some(target.clone()));
         }
         let (mount, number) = self.locate(inode)?;
         mount.with_tree(|tree| match &tree.entry(number)?.kind {
@@ -276,7 +306,8 @@ impl FileNamespace {
             {
                 return Err(FileError::Outside);
             }
-            InodeRef::Synthetic(_) | InodeRef::Tmp(_) => return Ok(()),
+            InodeRef::Synthetic(SyntheticEntry::OPT) => return Err(FileError::Outside),
+            InodeRef::Synthetic(_) | InodeRef::Tmp(_) | InodeRef::Layer(_) => return Ok(()),
         };
         let directory = self.workdir.mount.with_tree(|tree| tree.path_of(ROOT, number))?;
         match client.is_partial(&directory) && !client.is_named(&format!("{directory}/{name}")) {

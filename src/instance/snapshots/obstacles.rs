@@ -11,7 +11,7 @@ use crate::files::change::{Inode, ROOT};
 use crate::files::tree::FileTree;
 use crate::instance::exports;
 use crate::instance::files::synthetic::{DeviceFile, SyntheticEntry};
-use crate::instance::files::{InodeRef, InstanceFiles};
+use crate::instance::files::{FileNamespace, InodeRef, InstanceFiles};
 use crate::instance::host::wasi::descriptors::{OpenFile, OpenFileKind, PREOPEN_FD};
 use crate::instance::module::ReadyModule;
 use crate::instance::state::InstanceState;
@@ -93,6 +93,7 @@ pub async fn check_resources(state: &mut InstanceState) -> Result<()> {
 
 /// Describes each difference from the descriptors with which a call starts.
 fn open_descriptors(state: &mut InstanceState) -> Vec<String> {
+    let namespace = state.wasi.files.namespace().cloned();
     let table = &mut state.wasi.table;
     let closed = (0..=PREOPEN_FD).filter(|fd| table.get(*fd).is_err());
     let mut found: Vec<_> = closed.map(|fd| format!("descriptor {fd} closed")).collect();
@@ -105,13 +106,13 @@ fn open_descriptors(state: &mut InstanceState) -> Vec<String> {
                 | (PREOPEN_FD, OpenFileKind::Root)
         );
         if !is_initial && found.len() < MAX_NAMED {
-            found.push(format!("{} open (descriptor {fd})", describe(open)));
+            found.push(format!("{} open (descriptor {fd})", describe(open, namespace.as_deref())));
         }
     }
     found
 }
 
-fn describe(open: &OpenFile) -> String {
+fn describe(open: &OpenFile, namespace: Option<&FileNamespace>) -> String {
     match &open.kind {
         OpenFileKind::File(file) => {
             let name = file.mount.with_tree(|tree| find_name(tree, file.cached.inode));
@@ -129,7 +130,10 @@ fn describe(open: &OpenFile) -> String {
         },
         OpenFileKind::Root | OpenFileKind::Directory(_) => "a directory".into(),
         OpenFileKind::Pipe(_) => "a pipe".into(),
-        OpenFileKind::Synthetic(..) => "a file".into(),
+        OpenFileKind::Synthetic(inode, _) => {
+            let path = namespace.and_then(|namespace| namespace.path_of(*inode).ok());
+            path.map_or_else(|| "a file".into(), |path| format!("the file {path:?}"))
+        }
     }
 }
 

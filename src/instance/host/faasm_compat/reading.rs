@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::errno::{CallError, Errno};
 use crate::files::change::Inode;
 use crate::files::{CachedFile, FileError, FileKind, TreeMount};
 use crate::instance::Guest;
-use crate::instance::files::FileNamespace;
+use crate::instance::files::{FileNamespace, InodeRef};
 use crate::instance::host::calls;
 use crate::instance::host::wasi::WasiFailure;
 use crate::instance::host::wasi::files::{mounted_namespace, wait_io};
@@ -28,10 +30,14 @@ pub async fn current_namespace(
     }
 }
 
+enum FileContent {
+    Tree(Arc<TreeMount>, Arc<CachedFile>),
+    Layer(Bytes),
+}
+
 /// Reads a regular file from start to end.
 pub struct WholeFileReader {
-    mount: Arc<TreeMount>,
-    file: Arc<CachedFile>,
+    content: FileContent,
     /// The size when the file was opened. It fits a guest's `int`.
     pub len: u32,
     offset: u32,
@@ -44,7 +50,18 @@ impl WholeFileReader {
             return Err(FileError::IsDirectory);
         }
         let len = i32::try_from(metadata.size).map_err(|_| FileError::TooLarge)?.cast_unsigned();
-        Ok(Self { mount: mount.clone(), file: mount.open_file(inode)?, len, offset: 0 })
+        let content = FileContent::Tree(mount.clone(), mount.open_file(inode)?);
+        Ok(Self { content, len, offset: 0 })
+    }
+
+    /// Like [`open`](Self::open), for a file that may be in a layer.
+    pub fn open_in(namespace: &FileNamespace, inode: InodeRef) -> Result<Self, FileError> {
+        let Some(content) = namespace.layer_content(inode) else {
+            let (mount, inode) = namespace.locate(inode)?;
+            return Self::open(mount, inode);
+        };
+        let len = u32::try_from(content.len()).map_err(|_| FileError::TooLarge)?;
+        Ok(Self { content: FileContent::Layer(content.clone()), len, offset: 0 })
     }
 
     /// Returns the next chunk with its offset, or `None` at the end. Fails if the file has been
@@ -61,9 +78,16 @@ impl WholeFileReader {
             crate::coop::yield_now().await;
         }
         let mut chunk = vec![0; count as usize];
-        let read = self.mount.read_file(&self.file, offset.into(), &mut chunk);
-        if wait_io(caller, read).await? < count as usize {
-            return Err(FileError::Unavailable);
+        match &self.content {
+            FileContent::Tree(mount, file) => {
+                let read = mount.read_file(file, offset.into(), &mut chunk);
+                if wait_io(caller, read).await? < count as usize {
+                    return Err(FileError::Unavailable);
+                }
+            }
+            FileContent::Layer(bytes) => {
+                chunk.copy_from_slice(&bytes[offset as usize..][..count as usize]);
+            }
         }
         self.offset += count;
         Ok(Some((offset, chunk)))

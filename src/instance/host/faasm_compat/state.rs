@@ -224,8 +224,7 @@ async fn write_from_file(
         // As from libc, an absolute path is relative to the preopened directory.
         let start = (!path.starts_with('/')).then(|| InodeRef::Tree(namespace.workdir.working_dir));
         let inode = namespace.resolve(start, path.trim_start_matches('/'), true)?.existing()?;
-        let (mount, inode) = namespace.locate(inode)?;
-        WholeFileReader::open(mount, inode)
+        WholeFileReader::open_in(&namespace, inode)
     });
     let mut reader = reader.map_err(|error| failed(&path, error))?;
     let host = match state::state_host(caller) {

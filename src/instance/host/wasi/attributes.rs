@@ -8,7 +8,7 @@ use wasmtime::Linker;
 use super::descriptors::{OpenFileKind, rights};
 use super::errors::{WasiResult, errno, return_errno};
 use super::files::{mounted_namespace, wait_io};
-use super::paths::{FOLLOW, GuestPath, prepare_lookup, read_path};
+use super::paths::{FOLLOW, GuestPath, prepare_lookup, prepare_path, read_path};
 use super::wasi_state;
 use crate::files::FileKind;
 use crate::instance::files::{FileNamespace, InodeRef};
@@ -55,7 +55,7 @@ async fn entry_at(
     if name.is_empty() {
         return open_entry(caller, fd).await;
     }
-    let (namespace, start) = prepare_lookup(caller, fd, rights::PATH_FILESTAT_GET).await?;
+    let (namespace, start) = prepare_path(caller, fd, rights::PATH_FILESTAT_GET, &name).await?;
     let inode = namespace.resolve(start, &name, true)?.existing()?;
     Ok((namespace, Some(inode)))
 }
@@ -91,8 +91,13 @@ async fn usage(caller: &mut Guest<'_>, fd: u32, path: GuestPath, into: u32) -> W
     let (namespace, inode) = entry_at(caller, fd, path).await?;
     let words: [u64; 4] = match inode {
         None | Some(InodeRef::Synthetic(_)) => [0; 4],
+        Some(inode) if inode.mounted_layer().is_some() => [0; 4],
         Some(inode) => {
-            let (mount, _) = namespace.locate(inode)?;
+            let mount = match inode {
+                // New files in the directory go to the tree that overlays the layer.
+                InodeRef::Layer(_) => &namespace.workdir.mount,
+                _ => namespace.locate(inode)?.0,
+            };
             let (capacity, used) = mount.capacity_and_usage();
             let entries = mount.with_tree(|tree| tree.len());
             [capacity, used, FileNamespace::max_entries(mount) as u64, entries as u64]

@@ -29,6 +29,7 @@ pub mod errno {
     pub const NOTSUP: i32 = 58;
     pub const PERM: i32 = 63;
     pub const PIPE: i32 = 64;
+    pub const ROFS: i32 = 69;
     pub const SPIPE: i32 = 70;
     pub const XDEV: i32 = 75;
     /// The descriptor lacks the required right.
@@ -80,6 +81,7 @@ impl From<FileError> for WasiFailure {
             FileError::Outside => errno::ACCES,
             FileError::Locked => errno::AGAIN,
             FileError::Denied => errno::PERM,
+            FileError::ReadOnly => errno::ROFS,
             FileError::Unavailable | FileError::LockLost => errno::IO,
         })
     }

@@ -12,7 +12,7 @@ use crate::clock::now_ns;
 use crate::files::change::{InodeAttributes, ROOT};
 use crate::files::{FileKind, FileMetadata};
 use crate::instance::files::synthetic::{DeviceFile, SyntheticEntry, SyntheticKind};
-use crate::instance::files::{FileNamespace, InodeRef, InstanceFiles};
+use crate::instance::files::{FileNamespace, FileSource, InodeRef, InstanceFiles};
 use crate::instance::host::{guest, imports, waits};
 use crate::instance::network::rules::NetworkProtocol;
 use crate::instance::network::socket::GuestSocket;
@@ -34,6 +34,8 @@ const TYPE_SYMLINK: u8 = 7;
 const USER_ID: u32 = 1000;
 /// The times of synthetic files whose contents do not change: 2026-01-01, in nanoseconds.
 const BUILT_IN_TIME: u64 = 1_767_225_600_000_000_000;
+/// The device number of a function's first layer. Lower ones belong to the other file systems.
+const FIRST_LAYER_DEVICE: u64 = 4;
 /// WASI's `fstflags` bits.
 const ACCESSED: u32 = 1;
 const ACCESSED_NOW: u32 = 2;
@@ -59,6 +61,22 @@ pub async fn mounted_namespace(caller: &mut Guest<'_>) -> WasiResult<Arc<FileNam
     };
     let namespace = wait_io(caller, source.mount()).await?;
     wasi_state(caller).files = InstanceFiles::Mounted(namespace.clone());
+    Ok(namespace)
+}
+
+/// Returns a namespace with the caller's layers, without mounting the user's tree.
+pub async fn layer_namespace(caller: &mut Guest<'_>) -> WasiResult<Arc<FileNamespace>> {
+    let source = match &wasi_state(caller).files {
+        InstanceFiles::Mounted(namespace)
+        | InstanceFiles::Unmounted(FileSource { layers_only: Some(namespace), .. }) => {
+            return Ok(namespace.clone());
+        }
+        InstanceFiles::Unmounted(source) => source.clone(),
+    };
+    let namespace = wait_io(caller, Box::pin(source.mount_layers())).await?;
+    if let InstanceFiles::Unmounted(source) = &mut wasi_state(caller).files {
+        source.layers_only = Some(namespace.clone());
+    }
     Ok(namespace)
 }
 
@@ -269,6 +287,10 @@ async fn filestat(caller: &mut Guest<'_>, fd: u32, into: u32) -> WasiResult<()> 
             wait_io(caller, file.mount.refresh()).await?;
             Stat::of(file.inode, &file.mount.metadata(file.cached.inode)?)
         }
+        OpenFileKind::Synthetic(inode @ InodeRef::Layer(_), _)
+        | OpenFileKind::Directory(inode @ InodeRef::Layer(_)) => {
+            stat_of(&*layer_namespace(caller).await?, *inode)?
+        }
         OpenFileKind::Synthetic(inode, text) => {
             Stat { size: text.len() as u64, ..Stat::synthetic(*inode) }
         }
@@ -310,7 +332,11 @@ impl Stat {
     fn of(inode: InodeRef, metadata: &FileMetadata) -> Self {
         let attributes = &metadata.attributes;
         Self {
-            device: if let InodeRef::Tmp(_) = inode { 2 } else { 1 },
+            device: match inode {
+                InodeRef::Layer(entry) => FIRST_LAYER_DEVICE + u64::from(entry.layer),
+                InodeRef::Tmp(_) => 2,
+                _ => 1,
+            },
             inode: metadata.inode,
             kind: kind_of(Some(metadata.kind)),
             mode: match metadata.kind {
@@ -318,7 +344,8 @@ impl Stat {
                 FileKind::Directory if inode == InodeRef::Tmp(ROOT) => 0o1777,
                 FileKind::Directory | FileKind::File => (attributes.mode & 0o7777) as u16,
             },
-            owner: USER_ID,
+            // The SDK's `access` denies writes to what root owns.
+            owner: if inode.mounted_layer().is_some() { 0 } else { USER_ID },
             links: u64::from(attributes.links),
             size: metadata.size,
             times: [attributes.accessed, attributes.modified, attributes.changed],
@@ -404,7 +431,9 @@ async fn set_times(caller: &mut Guest<'_>, fd: u32, times: WasiResult<NewTimes>)
     let namespace = mounted_namespace(caller).await?;
     let inode = match &open.kind {
         OpenFileKind::Root => namespace.resolve(None, ".", true)?.existing()?,
-        OpenFileKind::Directory(inode) => *inode,
+        OpenFileKind::Directory(inode) | OpenFileKind::Synthetic(inode @ InodeRef::Layer(_), _) => {
+            *inode
+        }
         _ => return Ok(()),
     };
     Ok(wait_io(caller, namespace.set_times(inode, accessed, modified)).await?)
@@ -420,7 +449,9 @@ async fn read_directory(
     used: u32,
 ) -> WasiResult<()> {
     let open = wasi_state(caller).table.get(fd)?;
+    let is_layer = matches!(open.kind, OpenFileKind::Directory(it) if it.mounted_layer().is_some());
     let namespace = match open.kind {
+        _ if is_layer => layer_namespace(caller).await?,
         OpenFileKind::Root | OpenFileKind::Directory(_) => mounted_namespace(caller).await?,
         _ => return Err(errno::NOTDIR.into()),
     };
@@ -432,7 +463,7 @@ async fn read_directory(
     if namespace.is_partial(directory) {
         return Err(errno::ACCES.into());
     }
-    if cookie == 0 {
+    if cookie == 0 && !is_layer {
         wait_io(caller, namespace.refresh()).await?;
     }
     // Only the end of the directory may leave the buffer partly filled: that is how a guest detects it.

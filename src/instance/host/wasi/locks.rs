@@ -15,6 +15,7 @@ use super::poll::MAX_SLEEP;
 use super::wasi_state;
 use crate::files::locks::{FLOCK, FileLock, LockOwner, RECORD_LOCKS};
 use crate::files::{FileError, LockRequest};
+use crate::instance::files::InodeRef;
 use crate::instance::host::state::block_if_pending;
 use crate::instance::host::waits::{self, Interrupted};
 use crate::instance::host::{guest, imports};
@@ -127,6 +128,15 @@ async fn legacy_lock(
     find_conflict(caller, lock).await?.map_or(Ok(()), |_| Err(errno::AGAIN.into()))
 }
 
+/// Whether an open file is in a layer. Nothing can change it, so all locks on it are granted.
+fn is_in_layer(open: &OpenFile) -> bool {
+    matches!(
+        open.kind,
+        OpenFileKind::Directory(InodeRef::Layer(_))
+            | OpenFileKind::Synthetic(InodeRef::Layer(_), _)
+    )
+}
+
 /// Returns the inode to lock for an open file or directory.
 async fn target_of(caller: &mut Guest<'_>, open: &OpenFile) -> WasiResult<LockTarget> {
     let inode = match &open.kind {
@@ -155,12 +165,18 @@ async fn build_request(
 }
 
 async fn find_conflict(caller: &mut Guest<'_>, lock: GuestLock) -> WasiResult<Option<FileLock>> {
+    if is_in_layer(&lock.open) {
+        return Ok(None);
+    }
     let (target, request) = build_request(caller, &lock).await?;
     Ok(wait_io(caller, target.mount.conflicting_lock(&request)).await?)
 }
 
 /// Acquires, converts or releases a lock, waiting up to `timeout` for conflicting owners.
 async fn set_lock(caller: &mut Guest<'_>, lock: GuestLock, timeout: Duration) -> WasiResult<()> {
+    if is_in_layer(&lock.open) {
+        return Ok(());
+    }
     let (target, request) = build_request(caller, &lock).await?;
     let (mount, id) = (&target.mount, request.owner);
     // Converting a lock lets others in, just as releasing it does.

@@ -7,7 +7,7 @@ use wasmtime::Linker;
 
 use super::descriptors::{OpenFile, OpenFileKind, flags, rights};
 use super::errors::{WasiFailure, WasiResult, errno, return_errno};
-use super::files::{NewTimes, mounted_namespace, parse_times, stat_of, wait_io};
+use super::files::{NewTimes, layer_namespace, mounted_namespace, parse_times, stat_of, wait_io};
 use super::{MODULE, process, wasi_state};
 use crate::files::MAX_PATH;
 use crate::files::change::NewEntry;
@@ -61,6 +61,23 @@ pub(super) async fn prepare_lookup(
     let namespace = mounted_namespace(caller).await?;
     wait_io(caller, namespace.refresh()).await?;
     Ok((namespace, start))
+}
+
+/// Like [`prepare_lookup`], but does not access the user's tree if `path` stays within a layer.
+pub(super) async fn prepare_path(
+    caller: &mut Guest<'_>,
+    fd: u32,
+    right: u64,
+    path: &str,
+) -> WasiResult<(Arc<FileNamespace>, PathStart)> {
+    if !wasi_state(caller).settings.layers.is_empty() {
+        let start = start_directory(caller, fd, right)?;
+        let namespace = layer_namespace(caller).await?;
+        if namespace.stays_in_layer(start, path) {
+            return Ok((namespace, start));
+        }
+    }
+    prepare_lookup(caller, fd, right).await
 }
 
 pub fn add(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
@@ -148,7 +165,7 @@ async fn open(caller: &mut Guest<'_>, name: &str, args: PathOpenArgs) -> WasiRes
     let mut needed = rights::OPEN;
     needed |= if has(CREATE) { rights::CREATE_FILE } else { 0 };
     needed |= if has(TRUNCATE) { rights::PATH_SET_SIZE } else { 0 };
-    let (namespace, start) = prepare_lookup(caller, args.fd, needed).await?;
+    let (namespace, start) = prepare_path(caller, args.fd, needed, name).await?;
     if (args.rights | args.inherited) & dropped_rights != 0 {
         return Err(errno::NOTCAPABLE.into());
     }
@@ -177,6 +194,7 @@ async fn open(caller: &mut Guest<'_>, name: &str, args: PathOpenArgs) -> WasiRes
         OpenedPath::File(file) => OpenFileKind::File(file),
         OpenedPath::Directory(inode) => OpenFileKind::Directory(inode),
         OpenedPath::Synthetic(entry) => open_synthetic(caller, entry)?,
+        OpenedPath::LayerFile(inode, content) => OpenFileKind::Synthetic(inode, content),
     };
     let file = OpenFile::new(kind, args.rights, flags);
     if dropped_rights != 0 {
@@ -209,6 +227,7 @@ fn generate(caller: &mut Guest<'_>, file: SyntheticFile) -> WasiResult<Bytes> {
         user: state.call.key.user.as_str(),
         arguments: &process::args(state),
         clock: process::clock(state, 1).expect("clock 1 is the monotonic clock"),
+        ca_certificates: &state.call.entry.settings.ca_certificates,
     };
     Ok(file.contents(&info))
 }
@@ -245,7 +264,7 @@ async fn filestat(
     into: u32,
 ) -> WasiResult<()> {
     let name = read_path(caller, path)?;
-    let (namespace, start) = prepare_lookup(caller, fd, rights::PATH_FILESTAT_GET).await?;
+    let (namespace, start) = prepare_path(caller, fd, rights::PATH_FILESTAT_GET, &name).await?;
     let inode = namespace.resolve(start, &name, lookup_flags & FOLLOW != 0)?.existing()?;
     let mut stat = stat_of(&namespace, inode)?;
     if let InodeRef::Synthetic(entry) = inode
@@ -340,7 +359,7 @@ async fn read_link(
     used: u32,
 ) -> WasiResult<()> {
     let name = read_path(caller, path)?;
-    let (namespace, start) = prepare_lookup(caller, fd, rights::READ_LINK).await?;
+    let (namespace, start) = prepare_path(caller, fd, rights::READ_LINK, &name).await?;
     let inode = namespace.resolve(start, &name, false)?.existing()?;
     let target = namespace.link_target(inode)?.ok_or(errno::INVAL)?;
     let bytes = &target.as_bytes()[..target.len().min(capacity as usize)];

@@ -194,7 +194,7 @@ async fn read_chunk(
             let rest = usize::try_from(offset).ok().and_then(|offset| text.get(offset..));
             let rest = rest.unwrap_or_default();
             let count = rest.len().min(into.len());
-            into.iter_mut().zip(rest).for_each(|(into, byte)| *into = *byte);
+            into[..count].copy_from_slice(&rest[..count]);
             count
         }
         OpenFileKind::Device(DeviceFile::Stdin) => {
