@@ -402,7 +402,8 @@ impl StateMachine {
             let reason = format!("a function can be pinned to at most {MAX_PINNED_NODES} nodes");
             return CommandResponse::Rejected(reason);
         }
-        if let Err(reason) = self.check_quota(&key, &entry) {
+        let registered = self.functions.iter().map(|(key, entry)| (key, &**entry));
+        if let Err(reason) = check_function_quota(&self.users, registered, &key, &entry) {
             return CommandResponse::OverQuota(reason);
         }
         if !entry.settings.domains.is_empty() {
@@ -425,29 +426,6 @@ impl StateMachine {
         self.functions.insert(key.clone(), entry.clone());
         changes.push(MachineChange::Function(key, Some(entry)));
         CommandResponse::Done
-    }
-
-    /// Checks that registering a function stays within the user's quotas.
-    fn check_quota(&self, key: &FunctionKey, entry: &FunctionEntry) -> Result<(), String> {
-        let Some(quotas) = self.users.get(key.user.as_str()).map(|user| user.quotas) else {
-            return Ok(());
-        };
-        let others = self.functions.iter().filter(|(k, _)| k.user == key.user && *k != key);
-        let entries: Vec<_> = others.map(|(_, other)| &**other).chain([entry]).collect();
-        let bytes = quota_bytes(entries.iter().copied());
-        if quotas.functions > 0 && entries.len() > quotas.functions as usize {
-            let limit = counted(quotas.functions, "function");
-            return Err(format!("quota exceeded: user {} can register at most {limit}", key.user));
-        }
-        if quotas.bytes > 0 && bytes > quotas.bytes {
-            let max = quotas.bytes;
-            return Err(format!(
-                "quota exceeded: the functions of user {} would total {bytes} bytes, but the \
-                 limit is {max}",
-                key.user
-            ));
-        }
-        Ok(())
     }
 
     fn delete_function(
@@ -525,6 +503,31 @@ impl StateMachine {
         changes.push(MachineChange::SessionEnded(id));
         CommandResponse::Done
     }
+}
+
+/// Checks that registering a function in addition to `registered` stays within its user's quotas.
+pub fn check_function_quota<'a>(
+    users: &UserTable,
+    registered: impl Iterator<Item = (&'a FunctionKey, &'a FunctionEntry)>,
+    key: &FunctionKey,
+    entry: &'a FunctionEntry,
+) -> Result<(), String> {
+    let Some(quotas) = users.get(key.user.as_str()).map(|user| user.quotas) else { return Ok(()) };
+    let others = registered.filter(|(other, _)| other.user == key.user && *other != key);
+    let entries: Vec<_> = others.map(|(_, other)| other).chain([entry]).collect();
+    if quotas.functions > 0 && entries.len() > quotas.functions as usize {
+        let limit = counted(quotas.functions, "function");
+        return Err(format!("quota exceeded: user {} can register at most {limit}", key.user));
+    }
+    let (bytes, max) = (quota_bytes(entries), quotas.bytes);
+    if max > 0 && bytes > max {
+        return Err(format!(
+            "quota exceeded: the functions of user {} would total {bytes} bytes, but the limit is \
+             {max}",
+            key.user
+        ));
+    }
+    Ok(())
 }
 
 /// The number of bytes that a function counts towards the registry's size limit.

@@ -62,6 +62,7 @@ mod three_nodes_tests;
 pub use error::{ConsensusStartError, ProposeError};
 pub use handle::Consensus;
 pub use locks::request::{LockError, LockGrant, LockListener};
+pub use machine::check_function_quota;
 pub use setup::{ConsensusSetup, FirstStart};
 
 use crate::id::{Incarnation, NodeId};

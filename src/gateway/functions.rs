@@ -5,30 +5,27 @@ use std::time::{Duration, Instant};
 
 use axum::body::HttpBody;
 use axum::extract::Request;
-use bytes::Bytes;
 use http::header::HOST;
 use http::uri::Authority;
 use http::{HeaderMap, StatusCode, Uri};
-use tokio::runtime::Handle;
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
 use super::extract::{EmptyQuery, FunctionPath};
+use super::snapshots::{self, TakenSnapshot};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
+use super::upload::package::{self, CheckedPackage};
 use super::{body, request, upload};
 use crate::api::calls::{DeletedView, FunctionView, FunctionsView};
 use crate::clock::now_ms;
+use crate::consensus::check_function_quota;
 use crate::errno::Errno;
 use crate::handles::NodeHandles;
-use crate::id::{BlobHash, FunctionKey};
+use crate::id::FunctionKey;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings};
-use crate::wire::module::{InvalidModule, MAX_MODULE, check_program};
+use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings, StoredBlob};
+use crate::wire::package::{InvalidPackage, MAX_PACKAGE};
 
-/// Sized for 128 MiB of code on one busy core.
-const COMPILE_TIMEOUT: Duration = Duration::from_secs(1800);
-/// Timeout for storing a module durably on a majority of its replicas.
-const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often an upload checks whether its node was removed; well within the time for which a
 /// removed node keeps serving.
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -94,8 +91,9 @@ async fn wait_for_node_removal(handles: &NodeHandles) -> ApiError {
     ApiError::new(Errno::Unavailable, detail)
 }
 
-/// `PUT /v1/functions/{user}/{name}`: uploads a function. Returns once the module is durable on a
-/// majority of its replicas and every node with a live session has registered the function.
+/// `PUT /v1/functions/{user}/{name}`: uploads a function. Returns once the module and its layers
+/// are durable on a majority of their replicas and every node with a live session has registered
+/// the function.
 pub async fn put(
     gateway: Gateway,
     principal: RequestPrincipal,
@@ -117,37 +115,30 @@ pub async fn put(
     upload::check_network(&key.user, &settings.network, allowed)?;
     upload::check_pins(&options.pin, || handles.consensus.members())?;
     let budget = gateway.budget.for_user(&principal.name);
-    if body.size_hint().lower() > MAX_MODULE as u64 {
-        return Err(upload::invalid_module_error(InvalidModule::TooLarge));
+    if body.size_hint().lower() > MAX_PACKAGE as u64 {
+        return Err(package::invalid_package_error(InvalidPackage::TooLarge));
     }
-    let buffered = body::read(body, gateway.options.body_bytes.min(MAX_MODULE), &budget).await?;
-    let wasm = buffered.bytes.clone();
-    upload::check_module(&wasm)?;
-    let size = wasm.len() as u64;
-    let hash = validate_and_hash(wasm.clone(), handles.net.runtime()).await?;
-    let store = async {
-        let compiling = handles.functions.compile(hash, wasm.clone());
-        let compiled = tokio::time::timeout(COMPILE_TIMEOUT, compiling).await;
-        compiled.map_err(|_| compile_timeout_error())??;
-        handles.blobs.put(wasm, Instant::now() + STORE_TIMEOUT).await?;
-        // The artifact then precedes the function in the log, so no first call has to compile.
-        handles.functions.wait_for_artifact(&hash).await;
-        Ok::<_, ApiError>(())
-    };
-    tokio::select! {
-        biased;
-        error = wait_for_node_removal(handles) => return Err(error),
-        stored = store => stored?,
-    }
+    let buffered = body::read(body, gateway.options.body_bytes.min(MAX_PACKAGE), &budget).await?;
+    upload::check_module(&buffered.bytes)?;
+    let package = CheckedPackage::check(handles, &key.user, buffered.bytes.clone()).await?;
+    package.apply_to(&mut settings);
+    let StoredBlob { hash, size } = package.module;
     let mut entry = FunctionEntry {
         wasm: hash,
         size,
         version: 0,
-        uploaded_ms: now_ms(),
+        uploaded_ms: 0,
         limits,
         options,
         settings: Arc::new(settings),
     };
+    let snapshot = tokio::select! {
+        biased;
+        error = wait_for_node_removal(handles) => return Err(error),
+        stored = store(&gateway, &key, &entry, &package) => stored?,
+    };
+    Arc::make_mut(&mut entry.settings).image = snapshot.image;
+    entry.uploaded_ms = now_ms();
     let (user, name, proposed) = (key.user.to_string(), key.name.to_string(), entry.clone());
     let command = match *entry.settings == FunctionSettings::default() {
         true => ConsensusCommand::PutFunction { user, name, entry: proposed },
@@ -159,7 +150,31 @@ pub async fn put(
     };
     entry.version = commit_change(&gateway, &key, command).await?;
     tracing::info!(function = %key, hash = %hash, version = entry.version, "function uploaded");
-    state::json_ok(&view(&gateway, &head.headers, &key, &entry))
+    state::json_ok(&FunctionView {
+        warnings: snapshot.warning.into_iter().collect(),
+        initialization_log: snapshot.log,
+        ..view(&gateway, &head.headers, &key, &entry)
+    })
+}
+
+/// Stores the blobs of a function, including its snapshot if it is to have one.
+async fn store(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    entry: &FunctionEntry,
+    package: &CheckedPackage,
+) -> Result<TakenSnapshot, ApiError> {
+    // The registration checks the quota again, but by then the blobs have been stored.
+    let consensus = &gateway.handles.consensus;
+    let own = consensus.functions(Some(key.user.as_str()));
+    let own = own.iter().map(|(key, entry)| (key, &**entry));
+    check_function_quota(&consensus.users(), own, key, entry).map_err(quota_error)?;
+    package.store(&gateway.handles).await?;
+    let requested = entry.settings.snapshot;
+    match requested.unwrap_or(package.defaults.snapshot) {
+        true => snapshots::take(gateway, key, entry, requested.is_some()).await,
+        false => Ok(TakenSnapshot::default()),
+    }
 }
 
 /// `DELETE /v1/functions/{user}/{name}`
@@ -186,30 +201,18 @@ async fn commit_change(
         CommandResponse::Done | CommandResponse::Joined(_) | CommandResponse::Lock(_) => {}
         CommandResponse::NotFound => return Err(function_not_found(key)),
         CommandResponse::Rejected(reason) => return Err(ApiError::invalid(reason)),
-        CommandResponse::OverQuota(reason) => {
-            return Err(ApiError::new(Errno::Quota, reason).with_status(StatusCode::FORBIDDEN));
-        }
+        CommandResponse::OverQuota(reason) => return Err(quota_error(reason)),
     }
     gateway.wait_for_propagation(applied.index, &format!("the change to {key}")).await?;
     Ok(applied.index)
 }
 
-/// Validates and hashes a module on the blocking pool, so that no control thread is stalled.
-async fn validate_and_hash(bytes: Bytes, control: &Handle) -> Result<BlobHash, ApiError> {
-    let work = move || {
-        check_program(&bytes).map(|()| BlobHash::of(&bytes)).map_err(upload::invalid_module_error)
-    };
-    let failed = |error| ApiError::internal(format!("failed to validate the module: {error}"));
-    control.spawn_blocking(work).await.map_err(failed)?
+fn quota_error(reason: String) -> ApiError {
+    ApiError::new(Errno::Quota, reason).with_status(StatusCode::FORBIDDEN)
 }
 
 fn function_not_found(key: &FunctionKey) -> ApiError {
     let detail =
         format!("function {key} not found; list functions with `faasm functions {}`", key.user);
     ApiError::new(Errno::NoEnt, detail)
-}
-
-fn compile_timeout_error() -> ApiError {
-    let detail = format!("the module did not compile within {} s", COMPILE_TIMEOUT.as_secs());
-    ApiError::new(Errno::TimedOut, detail)
 }

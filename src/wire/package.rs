@@ -71,6 +71,9 @@ pub struct PackageDefaults {
     /// Whether to take a snapshot at upload.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub snapshot: bool,
+    /// Whether stdout becomes the output of a call. It does not apply to an endpoint.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stdout_is_output: bool,
     /// The layer in which a name that is missing from the working directory is looked up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub working_directory_layer: Option<String>,

@@ -23,7 +23,8 @@ fn random_package(rng: &mut StdRng) -> Package {
         })
         .collect();
     let working_directory_layer = layers.last().map(|layer| layer.name.clone());
-    let defaults = PackageDefaults { snapshot: rng.random(), working_directory_layer };
+    let (snapshot, stdout_is_output) = rng.random();
+    let defaults = PackageDefaults { snapshot, stdout_is_output, working_directory_layer };
     let mask: u8 = rng.random();
     let package = Package { module: PackagePart::Inline(module()), layers, defaults };
     package.thin(|hash| (hash.0[0] ^ mask).is_multiple_of(3))

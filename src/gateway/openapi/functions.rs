@@ -61,6 +61,11 @@ fn invoke(api: &mut OperationSet) {
         .query("in", Time, "Like `async`, but start after this delay.")
         .query("at", Text, "Like `async`, but start at this time, such as `2030-01-31T18:00:00Z`.")
         .query("stream", Switch, "Stream the log as the response body.")
+        .query(
+            "logs",
+            Switch,
+            "If the call prints anything, respond with frames of log and outcome.",
+        )
         .query("fail", OneOf(&["status"]), "Respond with 502 if the return value is not 0.")
         .query("mpi", Number, "Run an MPI job with this number of ranks.")
         .query("map_by", OneOf(&["slot", "node"]), "With `mpi`: how ranks are mapped to nodes.")
@@ -72,6 +77,7 @@ fn invoke(api: &mut OperationSet) {
         .response(200, "The output, regardless of the return value; with `stream`, the log.")
         .with(call_result)
         .raw(TEXT)
+        .raw("application/vnd.faasm.frames")
         .response(202, "The call was accepted.")
         .json::<SubmittedView>()
         .response(502, "With `fail`, the output of a non-zero return. As JSON, a node failure.")

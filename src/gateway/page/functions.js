@@ -7,8 +7,8 @@ import { card, empty, endpointLink, field, form, input, select, table } from './
 
 /** Rows that are drawn; the search finds the others. */
 const ROWS = 200;
-/** The largest module that nodes take. */
-const MAX_MODULE = 128 << 20;
+/** The size limit of a module with its layers. */
+const MAX_MODULE = 256 << 20;
 const NAME = '[\\w\\-][\\w.\\-]{0,63}';
 const POLICIES = { '': 'bin-pack', spread: 'spread', locality: 'locality' };
 const ACCESS = { '': 'no', token: 'with a token', public: 'public' };

@@ -34,7 +34,7 @@ fn what_cannot_be_a_function_is_refused_by_client_and_node_with_what_to_do() {
         assert!(answer.status == 400 && answer.text().contains(words), "{}", answer.text());
     }
 
-    for size in [129_u64 << 20, 20 << 30] {
+    for size in [257_u64 << 20, 20 << 30] {
         std::fs::File::create(home.path("a.wasm")).unwrap().set_len(size).unwrap();
         home.fails("upload alice/a a.wasm", 125, "larger than 128MiB");
         // The answer comes though no byte of the body does.

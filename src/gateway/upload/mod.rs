@@ -1,4 +1,7 @@
-//! Parses and validates the limits, placement and settings of a function upload.
+//! Parses and validates the limits, placement and settings of a function upload. [`package`]
+//! handles its body.
+
+pub(super) mod package;
 
 use std::ops::RangeInclusive;
 

@@ -1,0 +1,147 @@
+//! Checks the body of an upload and stores its parts. The parts of a package that a registered
+//! function already has are neither checked, compiled nor stored again.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+
+use super::invalid_module_error;
+use crate::errno::Errno;
+use crate::gateway::error::ApiError;
+use crate::handles::NodeHandles;
+use crate::id::{BlobHash, FunctionKey, Name};
+use crate::instance::layers::LayerTree;
+use crate::wire::function::{FunctionEntry, FunctionSettings, StoredBlob, StoredLayer};
+use crate::wire::module::{InvalidModule, MAX_MODULE, check_program};
+use crate::wire::package::{InvalidPackage, Package, PackageDefaults, PackageLayer, PackagePart};
+
+/// Sized for 128 MiB of code on one busy core.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Timeout for storing a blob durably on a majority of its replicas.
+const STORE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A valid package, with the content of the parts that the cluster lacks.
+pub struct CheckedPackage {
+    pub module: StoredBlob,
+    layers: Vec<StoredLayer>,
+    pub defaults: PackageDefaults,
+    new_module: Option<Bytes>,
+    new_layers: Vec<Bytes>,
+}
+
+/// The registered functions, as seen by an upload for `user`.
+struct Registry {
+    user: Name,
+    functions: Vec<(FunctionKey, Arc<FunctionEntry>)>,
+}
+
+/// Returns the module or layer of a function that has a given hash.
+type BlobFinder = fn(&FunctionEntry, BlobHash) -> Option<StoredBlob>;
+
+fn find_module(entry: &FunctionEntry, hash: BlobHash) -> Option<StoredBlob> {
+    (entry.wasm == hash).then(|| entry.module())
+}
+
+fn find_layer(entry: &FunctionEntry, hash: BlobHash) -> Option<StoredBlob> {
+    entry.settings.layers.iter().map(|layer| layer.archive).find(|archive| archive.hash == hash)
+}
+
+impl Registry {
+    /// Returns the blob of a part, and its content if that is new. A hash alone may refer only to
+    /// the user's own functions: it does not prove that the user has ever had the content.
+    fn resolve(
+        &self,
+        part: PackagePart,
+        find: BlobFinder,
+    ) -> Result<(StoredBlob, Option<Bytes>), ApiError> {
+        let hash = part.hash();
+        let PackagePart::Inline(bytes) = part else {
+            let mut own = self.functions.iter().filter(|(key, _)| key.user == self.user);
+            let found = own.find_map(|(_, entry)| find(entry, hash));
+            return found.map(|blob| (blob, None)).ok_or_else(|| {
+                let detail = format!(
+                    "no function of user {} has the part {hash}; upload the whole package",
+                    self.user
+                );
+                ApiError::new(Errno::Stale, detail)
+            });
+        };
+        let is_new = self.functions.iter().all(|(_, entry)| find(entry, hash).is_none());
+        Ok((StoredBlob { hash, size: bytes.len() as u64 }, is_new.then_some(bytes)))
+    }
+}
+
+impl CheckedPackage {
+    /// Splits, hashes and validates a body on the blocking pool, so that no request is stalled.
+    pub async fn check(handles: &NodeHandles, user: &Name, body: Bytes) -> Result<Self, ApiError> {
+        let (consensus, user) = (handles.consensus.clone(), user.clone());
+        let work = move || {
+            let package = Package::parse(&body).map_err(invalid_package_error)?;
+            // An ordinary module is always stored, which also restores its blob if that was lost.
+            let is_ordinary =
+                package.layers.is_empty() && matches!(package.module, PackagePart::Inline(_));
+            let functions = if is_ordinary { Vec::new() } else { consensus.functions(None) };
+            Self::new(package, &Registry { user, functions })
+        };
+        let failed = |error| ApiError::internal(format!("failed to validate the module: {error}"));
+        handles.net.runtime().spawn_blocking(work).await.map_err(failed)?
+    }
+
+    fn new(package: Package, registry: &Registry) -> Result<Self, ApiError> {
+        let (module, new_module) = registry.resolve(package.module, find_module)?;
+        if let Some(wasm) = &new_module {
+            if wasm.len() > MAX_MODULE {
+                return Err(invalid_module_error(InvalidModule::TooLarge));
+            }
+            check_program(wasm).map_err(invalid_module_error)?;
+        }
+        let (mut layers, mut new_layers) = (Vec::new(), Vec::new());
+        for PackageLayer { name, archive } in package.layers {
+            let (archive, content) = registry.resolve(archive, find_layer)?;
+            if let Some(content) = content {
+                LayerTree::parse(content.clone()).map_err(|reason| {
+                    ApiError::invalid(format!("invalid archive for the layer {name}: {reason}"))
+                })?;
+                new_layers.push(content);
+            }
+            layers.push(StoredLayer { name, archive });
+        }
+        Ok(Self { module, layers, defaults: package.defaults, new_module, new_layers })
+    }
+
+    /// Records the layers and the defaults in a function's settings.
+    pub fn apply_to(&self, settings: &mut FunctionSettings) {
+        settings.layers = self.layers.clone();
+        settings.working_directory_layer = self.defaults.working_directory_layer.clone();
+        settings.stdout_is_output |= self.defaults.stdout_is_output && !settings.http;
+    }
+
+    /// Compiles a new module, and returns when all new parts are durable.
+    pub async fn store(&self, handles: &NodeHandles) -> Result<(), ApiError> {
+        let hash = self.module.hash;
+        if let Some(wasm) = &self.new_module {
+            let compiling = handles.functions.compile(hash, wasm.clone());
+            let compiled = tokio::time::timeout(COMPILE_TIMEOUT, compiling).await;
+            compiled.map_err(|_| compile_timeout_error())??;
+        }
+        let deadline = Instant::now() + STORE_TIMEOUT;
+        let parts = self.new_module.iter().chain(&self.new_layers);
+        let puts: Vec<_> = parts.map(|part| handles.blobs.put(part.clone(), deadline)).collect();
+        try_join_all(puts).await?;
+        // The artifact then precedes the function in the log, so no first call has to compile.
+        handles.functions.wait_for_artifact(&hash).await;
+        Ok(())
+    }
+}
+
+pub fn invalid_package_error(reason: InvalidPackage) -> ApiError {
+    let code = if reason == InvalidPackage::TooLarge { Errno::TooBig } else { Errno::Inval };
+    ApiError::new(code, format!("the body {reason}"))
+}
+
+fn compile_timeout_error() -> ApiError {
+    let detail = format!("the module did not compile within {} s", COMPILE_TIMEOUT.as_secs());
+    ApiError::new(Errno::TimedOut, detail)
+}
