@@ -34,6 +34,7 @@ mod monitor;
 mod network;
 mod peers;
 mod security;
+mod snapshots;
 mod state_large;
 mod state_locks;
 mod state_nodes;
