@@ -1,5 +1,97 @@
-"""Functions, state and files of a faasm cluster, with the same API inside a function and outside."""
+"""Functions, state and files of a faasm cluster, with the same API inside a function and outside.
 
+    import faasm
+
+    @faasm.function
+    def square(x: int) -> int:
+        return x * x
+
+    print(faasm.get(square.remote(7)))
+    print(faasm.invoke("hello", b"world").output)    # an uploaded function, in any language
+    faasm.state.set("greeting", b"hello")
+    faasm.files.upload("data", "/data")
+
+Importing this package is cheap: tasks, futures and the HTTP client are loaded on first use.
+"""
+
+from . import errors, files, state
+from ._call import CallResult
+from ._cluster import Session, available_resources, cluster_resources, init, is_initialized, nodes, shutdown
+from ._invoke import in_function, invoke, invoke_async, read_input, write_output
+from ._snapshot import after_restore, is_taking_snapshot
 from .errors import FaasmError
+from .state import lock
 
-__all__ = ["FaasmError"]
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from . import exceptions
+    from ._future import Future
+    from ._tasks import (
+        DeploymentError,
+        Executor,
+        ObjectRef,
+        RemoteError,
+        RemoteFunction,
+        SerializationError,
+        as_completed,
+        cancel,
+        function,
+        get,
+        put,
+        remote,
+        wait,
+    )
+
+__all__ = [
+    "CallResult",
+    "DeploymentError",
+    "Executor",
+    "FaasmError",
+    "Future",
+    "ObjectRef",
+    "RemoteError",
+    "RemoteFunction",
+    "SerializationError",
+    "Session",
+    "after_restore",
+    "as_completed",
+    "available_resources",
+    "cancel",
+    "cluster_resources",
+    "errors",
+    "exceptions",
+    "files",
+    "function",
+    "get",
+    "in_function",
+    "init",
+    "invoke",
+    "invoke_async",
+    "is_initialized",
+    "is_taking_snapshot",
+    "lock",
+    "nodes",
+    "put",
+    "read_input",
+    "remote",
+    "shutdown",
+    "state",
+    "wait",
+    "write_output",
+]
+
+# Hidden from type checkers, which would otherwise accept any attribute.
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        if name not in __all__:
+            raise AttributeError(f"module 'faasm' has no attribute {name!r}")
+        from importlib import import_module
+
+        if name == "exceptions":
+            return import_module(".exceptions", __name__)
+        value = globals()[name] = getattr(import_module("._future" if name == "Future" else "._tasks", __name__), name)
+        return value
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})

@@ -6,6 +6,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from typing_extensions import Buffer
+
 
 class CallOptions:
     """How to run a call. An instance is immutable by convention, and may be shared by many calls.
@@ -58,7 +60,24 @@ class CallResult:
         return f"CallResult(result={self.result}, output=<{len(self.output)} bytes>, call_id={self.call_id!r})"
 
 
+def as_bytes(data: Data) -> Bytes:
+    """Returns text as UTF-8, and any other buffer as flat bytes, without a copy if it is contiguous."""
+    if isinstance(data, bytes):
+        return data
+    if isinstance(data, str):
+        return data.encode()
+    try:
+        view = memoryview(data)
+    except TypeError:
+        raise TypeError(f"expected bytes, a buffer or a str, not {type(data).__name__}; serialise it first") from None
+    try:
+        return view.cast("B")
+    except (TypeError, ValueError):
+        return view.tobytes()
+
+
 if TYPE_CHECKING:
+    Data = Buffer | str
     Bytes = bytes | bytearray | memoryview
     OnDone = Callable[[CallResult | Exception], None]
     OnLog = Callable[[bytes], None]

@@ -3,12 +3,49 @@
 from __future__ import annotations
 
 import concurrent.futures
-from typing import TYPE_CHECKING, TypeVar
+from collections.abc import Generator
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from . import _session
 
 if TYPE_CHECKING:
     from ._backend import Backend, RunningCall
 
 T = TypeVar("T")
+
+# A function has no background thread, so its awaited futures are polled, at up to this interval.
+MAX_POLL_INTERVAL = 0.05
+
+
+class _DrivingEvent:
+    """Replaces the event of `concurrent.futures.wait` and `as_completed`, so that they drive the backend."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._is_set = False
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    def set(self) -> None:
+        if not self._is_set:
+            self._is_set = True
+            self._backend.notify()
+
+    def clear(self) -> None:
+        self._is_set = False
+
+    def wait(self, timeout: float | None = None) -> bool:
+        return self._backend.wait(self.is_set, timeout)
+
+
+class _Waiters(list[Any]):
+    """The waiters of a future inside a function. A waiter is added before its event can be set."""
+
+    def append(self, waiter: Any) -> None:
+        if not isinstance(waiter.event, _DrivingEvent):
+            waiter.event = _DrivingEvent(_session.backend())
+        super().append(waiter)
 
 
 class Future(concurrent.futures.Future[T]):
@@ -18,6 +55,9 @@ class Future(concurrent.futures.Future[T]):
         super().__init__()
         self._backend = backend
         self._call: RunningCall | None = None
+        self._is_cancelling = False
+        if _session.INSIDE:
+            self._waiters = _Waiters()
 
     def result(self, timeout: float | None = None) -> T:
         """Waits for the call, and returns its result or raises its exception."""
@@ -31,17 +71,40 @@ class Future(concurrent.futures.Future[T]):
 
     def cancel(self) -> bool:
         """Cancels the call and its descendants. Returns False if it has already completed."""
+        call = self._call
+        if not super().cancel():
+            return False
         with self._condition:
-            if self.done():
-                return self.cancelled()
-            call, self._call = self._call, None
-            super().cancel()
+            if self._is_cancelling:
+                return True
+            self._is_cancelling = True
             # `concurrent.futures.wait` ignores a cancellation until this acknowledgement.
             self.set_running_or_notify_cancel()
+        self._call = None
         if call is not None:
             call.cancel()
         self._backend.notify()
         return True
+
+    def __await__(self) -> Generator[Any, None, T]:
+        import asyncio
+
+        return (self._poll() if _session.INSIDE else asyncio.wrap_future(self)).__await__()
+
+    async def _poll(self) -> T:
+        import asyncio
+
+        interval = 0.0005
+        try:
+            while not self._backend.wait(self.done, 0):
+                await asyncio.sleep(interval)
+                interval = min(2 * interval, MAX_POLL_INTERVAL)
+        except asyncio.CancelledError:
+            self.cancel()
+            raise
+        if self.cancelled():
+            raise asyncio.CancelledError
+        return self.result()
 
     def _resolve(self, value: T) -> None:
         """Sets the result, unless the future was cancelled."""

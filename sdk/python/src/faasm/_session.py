@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import sys
 
+from .errors import NotSupportedError
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from ._backend import Backend
@@ -26,3 +28,10 @@ def backend() -> Backend:
     from ._driver import connect
 
     return connect()
+
+
+def function_backend(operation: str) -> Backend:
+    """Returns the backend for an operation on the current call, without connecting to a cluster."""
+    if current is None and not INSIDE:
+        raise NotSupportedError(f"faasm.{operation}() works only inside a function; see faasm.in_function()")
+    return backend()

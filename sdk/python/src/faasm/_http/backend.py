@@ -1,0 +1,136 @@
+"""The backend of a process outside the cluster."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from .._call import CallOptions
+from ..errors import NotSupportedError, TimedOutError
+from .blocking import BlockingClient, Request
+from .call import Call, invocation_path
+from .cluster import Cluster
+from .config import Target
+from .local_node import find_binary
+from .loop import EventLoop
+from .response import Response
+from .state import HttpState
+
+if TYPE_CHECKING:
+    from .._call import Bytes, OnDone, OnLog
+
+MAX_CACHED_PATHS = 1024
+# A command may have to build the Python runtime.
+COMMAND_TIMEOUT = 2 * 3600
+
+
+class HttpBackend(HttpState):
+    """Implements `Backend`, which documents the methods, and adds what only a driver can do."""
+
+    def __init__(self, target: Target, user: str | None, max_in_flight: int) -> None:
+        self.cluster = Cluster(target)
+        self.cluster.connect()
+        self.client = BlockingClient(self.cluster)
+        # The options of `init` that concern tasks.
+        self.runtime_env: dict[str, Any] = {}
+        self.log_to_driver = True
+        self._paths: dict[tuple[str, CallOptions], bytes] = {}
+        self._close_callbacks: list[Callable[[], object]] = []
+        self._cores = 0
+        self._loop = EventLoop(self.cluster, max_in_flight)
+        try:
+            identity = self.request("GET", "/v1/whoami").json()
+        except BaseException:
+            self.close()
+            raise
+        super().__init__(self.client, user or identity["user"])
+
+    def read_input(self) -> bytes:
+        raise NotSupportedError("faasm.read_input() works only inside a function; see faasm.in_function()")
+
+    def write_output(self, data: Bytes) -> None:
+        raise NotSupportedError("faasm.write_output() works only inside a function; see faasm.in_function()")
+
+    def start(
+        self, function: str, data: Bytes, options: CallOptions, on_done: OnDone, on_log: OnLog | None = None
+    ) -> Call:
+        path = self._paths.get((function, options))
+        if path is None:
+            if len(self._paths) >= MAX_CACHED_PATHS:
+                self._paths.clear()
+            path = self._paths[function, options] = invocation_path(self.user, function, options)
+        call = Call(path, data, on_done, self._loop.cancel)
+        call.on_log = on_log if self.log_to_driver else None
+        call.retries = options.retries
+        self._loop.submit(call)
+        return call
+
+    def wait(self, is_done: Callable[[], bool], timeout: float | None = None) -> bool:
+        return self._loop.wait(is_done, timeout)
+
+    def notify(self) -> None:
+        self._loop.wake()
+
+    def request(self, method: str, path: str, body: Bytes = b"", headers: Mapping[str, str] | None = None) -> Response:
+        """Sends any request of the HTTP API. An error status raises a `FaasmError`."""
+        return self.client.request(Request(method, path, body, headers or {}))
+
+    def capacity(self) -> int:
+        """Returns the number of cores that the cluster had when this was first asked."""
+        if not self._cores:
+            nodes = self.request("GET", "/v1/nodes/usage").json()["nodes"]
+            self._cores = max(1, sum(node["usage"]["cores"] for node in nodes if node.get("usage")))
+        return self._cores
+
+    def command(
+        self,
+        args: Sequence[str | os.PathLike[str]],
+        input: bytes | None = None,
+        cwd: str | os.PathLike[str] | None = None,
+    ) -> subprocess.CompletedProcess[bytes]:
+        """Runs the `faasm` binary against this cluster, and captures its output. The exit code is not checked."""
+        node = self.cluster.choose()
+        if node is None:
+            raise self.cluster.unreachable()
+        # The token goes into the environment, because other users can read arguments.
+        target = self.cluster.target
+        selection = {"FAASM_CLUSTER": node.url, "FAASM_TOKEN": target.token or "", "FAASM_CA": str(target.ca or "")}
+        command = [find_binary("deploying a function"), *args]
+        try:
+            return subprocess.run(
+                command,
+                input=input or b"",
+                cwd=cwd,
+                env={**os.environ, **selection},
+                capture_output=True,
+                timeout=COMMAND_TIMEOUT,
+                check=False,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise TimedOutError(str(error)) from None
+
+    def on_close(self, callback: Callable[[], object]) -> None:
+        """Registers a callback for shutdown. It can still send requests, and does not run in a forked child."""
+        self._close_callbacks.append(callback)
+
+    def close(self) -> None:
+        """Runs the callbacks, cancels all calls and closes all connections."""
+        try:
+            while self._close_callbacks:
+                try:
+                    self._close_callbacks.pop()()
+                except Exception:  # noqa: BLE001 - The remaining steps must run.
+                    traceback.print_exc()
+        finally:
+            self._loop.close()
+            self.client.close()
+            self.cluster.stop()
+
+    def abandon(self) -> None:
+        """Closes a forked child's copies of the connections, without affecting the parent."""
+        self._close_callbacks.clear()
+        self._loop.abandon()
+        self.client.close()

@@ -1,0 +1,89 @@
+"""One invocation: its request line, its progress, and the decoding of its outcome."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+from urllib.parse import quote
+
+from .._call import CallOptions, CallResult
+from ..errors import FaasmError, InvalidArgumentError
+from .config import NAME
+from .response import Response
+
+if TYPE_CHECKING:
+    from .._call import Bytes, OnDone, OnLog
+
+FRAMES_TYPE = "application/vnd.faasm.frames"
+FRAME_HEADER_BYTES = 5
+
+
+class Call:
+    """An invocation that is queued or in flight."""
+
+    __slots__ = ("_on_cancel", "cancelled", "data", "give_up_at", "on_done", "on_log", "path", "retries")
+
+    def __init__(self, path: bytes, data: Bytes, on_done: OnDone, on_cancel: Callable[[Call], None]) -> None:
+        self.path = path
+        self.data = data
+        self.on_done = on_done
+        self.on_log: OnLog | None = None
+        self.retries = 0
+        self.cancelled = False
+        # Set when the cluster is first found unavailable.
+        self.give_up_at = math.inf
+        self._on_cancel = on_cancel
+
+    def cancel(self) -> None:
+        """Cancels the call. This takes no lock, so a finalizer may call it."""
+        if not self.cancelled:
+            self.cancelled = True
+            self._on_cancel(self)
+
+
+def invocation_path(user: str, function: str, options: CallOptions) -> bytes:
+    """Returns the path and query that invoke a function."""
+    owner, slash, name = function.rpartition("/")
+    owner = owner if slash else user
+    if not NAME.fullmatch(owner) or not NAME.fullmatch(name):
+        raise InvalidArgumentError(f"invalid function name {function!r}: expected NAME or USER/NAME")
+    query = [("arg", argument) for argument in options.args]
+    query += [("env", f"{name}={value}") for name, value in (options.env or {}).items()]
+    timeout = None if options.timeout is None else f"{math.ceil(options.timeout * 1000)}ms"
+    others = {"timeout": timeout, "mpi": options.ranks, "policy": options.policy, "node": options.node}
+    query += [(key, str(value)) for key, value in others.items() if value is not None]
+    parameters = "".join(f"&{key}={quote(value, safe='')}" for key, value in query)
+    return f"/v1/functions/{owner}/{name}/invoke?logs{parameters}".encode()
+
+
+class FrameDecoder:
+    """Decodes the response of a call that has a log."""
+
+    def __init__(self, call_id: str | None) -> None:
+        self._call_id = call_id
+        self._buffer = bytearray()
+        self._output = b""
+        self.logs: list[bytes] = []
+        self.outcome: CallResult | FaasmError | None = None
+
+    def feed(self, data: Bytes) -> None:
+        """Consumes the next bytes of the body, and updates `logs` and `outcome`."""
+        buffer = self._buffer
+        buffer += data
+        while len(buffer) >= FRAME_HEADER_BYTES:
+            end = FRAME_HEADER_BYTES + int.from_bytes(buffer[1:FRAME_HEADER_BYTES], "big")
+            if len(buffer) < end:
+                return
+            kind, payload = buffer[:1], bytes(memoryview(buffer)[FRAME_HEADER_BYTES:end])
+            del buffer[:end]
+            if kind == b"L":
+                self.logs.append(payload)
+            elif kind == b"O":
+                self._output = payload
+            elif kind == b"R":
+                summary = json.loads(payload)
+                self.outcome = CallResult(self._output, summary["result"], self._call_id, summary["node"])
+            elif kind == b"E":
+                self.outcome = Response(500, {}, payload).error()

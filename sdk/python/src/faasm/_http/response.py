@@ -1,0 +1,44 @@
+"""HTTP responses and the errors in them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from ..errors import FaasmError, NodeLostError, UnavailableError, from_code
+
+# Nodes never ask for a longer wait.
+MAX_RETRY_AFTER = 30.0
+
+
+class Response(NamedTuple):
+    """A complete response. Header names are in lower case."""
+
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+
+    def json(self) -> Any:
+        """Parses the body."""
+        try:
+            return json.loads(self.body)
+        except ValueError:
+            raise UnavailableError("the response is not JSON; check that the address is a faasm node's") from None
+
+    def error(self) -> FaasmError:
+        """Converts an error response to an exception."""
+        try:
+            error = json.loads(self.body)["error"]
+            return from_code(error["code"], error["detail"], error.get("call"))
+        except (ValueError, KeyError, TypeError):
+            # A proxy wrote this, and may have forwarded the request.
+            kind = NodeLostError if self.status >= 500 else FaasmError
+            return kind(f"unexpected response with HTTP status {self.status}: {self.body[:200]!r}")
+
+    def retry_after(self, error: FaasmError) -> float | None:
+        """Returns the seconds to wait if the node rejected the request without acting on it, else None."""
+        if self.status not in (429, 503) or error.call_id or isinstance(error, NodeLostError):
+            return None
+        seconds = self.headers.get("retry-after", "")
+        return min(float(seconds), MAX_RETRY_AFTER) if seconds.isdecimal() else 1.0

@@ -1,0 +1,154 @@
+"""State and files from outside a function."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import errno
+import importlib.util
+import os
+import time
+import unittest
+
+from support import Cluster
+
+import faasm
+from faasm import errors, files, state
+
+cluster = Cluster()
+setUpModule, tearDownModule = cluster.start, cluster.stop
+
+
+class State(unittest.TestCase):
+    def test_a_value_is_set_read_and_deleted_under_any_key(self) -> None:
+        for key in ("plain", "a/../b//c?d#e %41+é", "..", "/"):
+            with self.subTest(key=key):
+                state.set(key, key)
+                self.assertEqual(state.get(key), key.encode())
+                self.assertIn(key, state.keys(key))
+                state.delete(key)
+                self.assertFalse(state.exists(key))
+
+    def test_a_missing_value_raises_unless_there_is_a_default(self) -> None:
+        for operation in (state.get, state.size, state.delete, state.buffer):
+            self.assertRaises(errors.NotFoundError, operation, "missing")
+        self.assertIsNone(state.get("missing", None))
+        state.delete("missing", missing_ok=True)
+
+    def test_ranges_are_clipped_like_slices(self) -> None:
+        for value in (b"", b"0123"):
+            state.set("range", value)
+            self.assertEqual(state.size("range"), len(value))
+            for offset in (0, 1, 4, 9):
+                for length in (None, 0, 2, 9):
+                    self.assertEqual(state.get("range", offset=offset, length=length), value[offset:][:length])
+
+    def test_a_write_stays_within_the_value(self) -> None:
+        state.create("zeros", 4)
+        self.assertRaises(errors.AlreadyExistsError, state.create, "zeros", 9)
+        state.write("zeros", 1, b"ab")
+        self.assertRaises(ValueError, state.write, "zeros", 3, b"ab")
+        self.assertEqual(state.get("zeros"), b"\0ab\0")
+
+    def test_concurrent_appends_and_updates_are_not_lost(self) -> None:
+        def work(_: int) -> None:
+            state.append("appended", b"ab")
+            state.update("counter", lambda old: str(int(old or 0) + 1))
+
+        with concurrent.futures.ThreadPoolExecutor(4) as pool:
+            list(pool.map(work, range(20)))
+        self.assertEqual((state.get("appended"), state.get("counter")), (b"ab" * 20, b"20"))
+        self.assertRaises(errors.TooLargeError, state.append, "appended", bytes(9 << 20))
+
+    def test_a_push_keeps_what_others_wrote_to_other_chunks(self) -> None:
+        with state.buffer("chunks", create=4 * 4096, offset=100) as mine:
+            mine[0], mine[-1] = 1, 2
+            state.write("chunks", 4096, b"other")
+            mine.push()
+            self.assertEqual(state.get("chunks").replace(b"\0", b""), b"\1other\2")
+            mine[1], mine[2] = 3, 4
+            mine.push(2, 1)
+            mine.pull()
+            self.assertEqual(bytes(mine).replace(b"\0", b""), b"\1\4other\2")
+            self.assertRaises(ValueError, mine.push, len(mine), 1)
+        self.assertRaises(ValueError, mine.pull)
+
+    @unittest.skipUnless(importlib.util.find_spec("numpy"), "numpy is not installed")
+    def test_an_array_shares_the_memory_of_its_buffer(self) -> None:
+        weights = state.buffer("weights", create=48)
+        weights.array("float64", (2, 3))[1, 2] = 1.5
+        weights.push()
+        state.set("transposed", weights.array(shape=(2, 3)).T)
+        self.assertEqual(memoryview(state.get("weights")).cast("d")[5], 1.5)
+        self.assertEqual(state.size("transposed"), 48)
+
+    def test_a_lock_names_the_alternative(self) -> None:
+        with self.assertRaisesRegex(errors.NotSupportedError, "state.update"), faasm.lock("key"):
+            pass
+
+    def test_invalid_arguments_are_rejected(self) -> None:
+        for key in ("", "\0", "é" * 257):
+            self.assertRaises(ValueError, state.get, key)
+        self.assertRaises(ValueError, state.get, "key", offset=-1)
+        self.assertRaises(TypeError, state.set, "key", 5)
+
+
+class Files(unittest.TestCase):
+    def test_files_are_written_listed_renamed_and_removed(self) -> None:
+        files.write("one/b é?%41+.txt", "text")
+        files.mkdir("/one/a/deep")
+        files.mkdir("/one/a")
+        listed = files.list("one")
+        self.assertEqual([(e.name, e.kind, e.size) for e in listed], [("a", "directory", 0), ("b é?%41+.txt", "file", 4)])
+        self.assertAlmostEqual(listed[1].modified, time.time(), delta=600)
+        self.assertIn("one", [entry.name for entry in files.list()])
+        files.rename("one/b é?%41+.txt", "one/c &d")
+        self.assertEqual(files.read("one/c &d"), b"text")
+        files.remove("one", recursive=True)
+        self.assertFalse(files.exists("one"))
+
+    def test_errors_are_those_of_the_os_module(self) -> None:
+        files.write("two/file", b"")
+        self.assertRaises(FileNotFoundError, files.read, "two/missing")
+        self.assertRaises(FileNotFoundError, files.open, "two/missing")
+        self.assertRaises(IsADirectoryError, files.read, "two")
+        self.assertRaises(IsADirectoryError, files.open, "two")
+        self.assertRaises(IsADirectoryError, files.write, "two", b"")
+        self.assertRaises(NotADirectoryError, files.list, "two/file")
+        self.assertRaises(FileExistsError, files.mkdir, "two/file")
+        self.assertFalse(files.exists("two/file/below"))
+        with self.assertRaises(OSError) as caught:
+            files.remove("two")
+        self.assertEqual(caught.exception.errno, errno.ENOTEMPTY)
+
+    def test_an_open_file_can_be_read_by_lines_and_at_offsets(self) -> None:
+        with files.open("lines", "w") as text:
+            text.write("é\nsecond\n")
+        with files.open("lines") as text:
+            self.assertEqual(list(text), ["é\n", "second\n"])
+        data = os.urandom(3 << 20)
+        files.write("random", data)
+        with files.open("random", "rb") as binary:
+            binary.seek(-5, os.SEEK_END)
+            self.assertEqual(binary.read(), data[-5:])
+            binary.seek(1)
+            self.assertTrue(binary.read() == data[1:])
+            files.write("random", b"replaced")
+            binary.seek(0)
+            self.assertRaisesRegex(OSError, "changed", binary.read)
+
+    def test_a_directory_makes_the_round_trip(self) -> None:
+        source = cluster.write("source/sub dir/é.txt", "content").parents[1]
+        (source / "link").symlink_to("sub dir/é.txt")
+        (source / "empty").mkdir()
+        files.upload(source, "up/tree")
+        files.upload(source / "link", "up/tree/single")
+        copy = cluster.directory / "new/copy"
+        files.download("up/tree", copy)
+        files.download("up/tree/link", copy / "again")
+        self.assertEqual(sorted(os.listdir(copy)), ["again", "empty", "link", "single", "sub dir"])
+        self.assertEqual({(copy / name).read_text() for name in ("again", "link", "single")}, {"content"})
+        self.assertTrue((copy / "link").is_symlink())
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,145 @@
+"""How `init` finds or starts a cluster."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import unittest
+from pathlib import Path
+from unittest import mock
+
+from support import BINARY, PATIENCE, Cluster, eventually
+
+import faasm
+from faasm import errors
+
+cluster = Cluster()
+tokens: dict[str, str] = {}
+
+
+def setUpModule() -> None:
+    cluster.start()
+    unittest.addModuleCleanup(cluster.stop)
+    for user in ("alice", "bob"):
+        tokens[user] = json.loads(cluster.run("user", "add", user, "--json").stdout)["token"]
+
+
+class InitTest(unittest.TestCase):
+    def setUp(self) -> None:
+        """Gives each test a home directory without a cluster."""
+        self.home = cluster.directory / self.id()
+        self.home.mkdir()
+        environment = mock.patch.dict(os.environ, HOME=str(self.home), XDG_CONFIG_HOME="")
+        environment.start()
+        self.addCleanup(environment.stop)
+        self.addCleanup(faasm.shutdown)
+        del os.environ["FAASM_DATA_DIR"]
+
+
+class Selection(InitTest):
+    def test_the_command_line_selects_the_same_user(self) -> None:
+        directory = self.home / ".config/faasm"
+        directory.mkdir(parents=True)
+        (self.home / "a.token").write_text(f"# mine\r\nFAASM_TOKEN='{tokens['alice']}'\r\n", encoding="utf-16")
+        (directory / "config.toml").write_text(
+            f'current = "prod"\n[clusters.Prod]\nurl = "{cluster.nodes[0]["http"]}"\ntoken-file = "~/a.token"\n'
+            f'[clusters.dir]\ndata_dir = "{os.path.relpath(cluster.data_dir, directory)}"\n',
+            encoding="utf-8-sig",
+        )
+        bob, data_dir = tokens["bob"], str(cluster.data_dir)
+        cases: list[tuple[dict[str, str], dict[str, str], str]] = [
+            ({}, {}, "alice"),
+            ({"address": "dir"}, {}, "admin"),
+            ({}, {"FAASM_TOKEN": f" {bob}\r"}, "bob"),
+            ({}, {"FAASM_DATA_DIR": data_dir}, "admin"),
+            ({}, {"FAASM_CLUSTER": cluster.url, "FAASM_TOKEN": bob}, "bob"),
+            ({"address": "prod"}, {"FAASM_CLUSTER": cluster.url, "FAASM_TOKEN": bob}, "alice"),
+            ({"data_dir": data_dir}, {"FAASM_CLUSTER": cluster.url, "FAASM_TOKEN": bob}, "admin"),
+            ({"data_dir": data_dir}, {"FAASM_TOKEN": bob}, "bob"),
+            ({"address": cluster.url, "token": str(self.home / "a.token")}, {"FAASM_TOKEN": bob}, "alice"),
+        ]
+        flags = {"address": "--cluster", "data_dir": "--data-dir", "token": "--token"}
+        for number, (arguments, variables, user) in enumerate(cases):
+            with self.subTest(case=number), mock.patch.dict(os.environ, variables):
+                command = [BINARY, "whoami", "--json", *(f"{flags[key]}={value}" for key, value in arguments.items())]
+                self.assertEqual(json.loads(subprocess.check_output(command, timeout=PATIENCE))["user"], user)
+                with faasm.init(**arguments) as session:
+                    self.assertEqual(session.user, user)
+
+    def test_the_admin_token_is_not_sent_to_a_cluster_that_is_given_by_address(self) -> None:
+        os.environ["FAASM_DATA_DIR"] = str(cluster.data_dir)
+        self.assertRaises(errors.PermissionDeniedError, faasm.init, cluster.url)
+        self.assertFalse(faasm.is_initialized())
+
+    def test_a_directory_whose_address_belongs_to_another_cluster_is_rejected(self) -> None:
+        (self.home / "cluster.toml").write_text(f'id = "{"0" * 32}"\n[[nodes]]\nhttp = "{cluster.nodes[0]["http"]}"\n')
+        self.assertRaisesRegex(errors.UnavailableError, "belongs to cluster", faasm.init, data_dir=self.home)
+
+    def test_invalid_selections_name_the_cause(self) -> None:
+        for pattern, address, options in [
+            ("no cluster named prod", "prod", {}),
+            ("invalid cluster address", "http://127.0.0.1:port", {}),
+            ("invalid token", cluster.url, {"token": "two words"}),
+            ("no valid CA certificate", cluster.url, {"ca": cluster.data_dir / "cluster.toml"}),
+            ("no cluster found", "auto", {}),
+            ("no cluster found", None, {"data_dir": self.home}),
+        ]:
+            self.assertRaisesRegex(errors.FaasmError, pattern, faasm.init, address, **options)
+
+    def test_a_token_is_not_sent_to_another_machine_without_tls(self) -> None:
+        from faasm._http.node import Node
+
+        # Creating a node opens no connection.
+        self.assertRaisesRegex(ValueError, "unencrypted", Node, "http://node.invalid:7001", "token")
+
+    def test_init_is_idempotent_but_does_not_ignore_other_arguments(self) -> None:
+        for _ in range(2):
+            faasm.init(data_dir=cluster.data_dir, user="bob")
+        self.assertEqual(faasm.init().user, "bob")
+        self.assertRaisesRegex(ValueError, "shutdown", faasm.init, temporary=True)
+        self.assertEqual(faasm.init(num_cpus=1, ignore_reinit_error=True).user, "bob")
+        self.assertEqual([(node["NodeID"], node["Alive"]) for node in faasm.nodes()], [("n1", True)])
+        self.assertLessEqual(faasm.available_resources()["CPU"], faasm.cluster_resources()["CPU"])
+
+
+class TemporaryNode(InitTest):
+    def test_a_missing_or_failing_binary_is_reported(self) -> None:
+        os.environ["FAASM"] = str(self.home / "faasm")
+        self.assertRaisesRegex(errors.UnavailableError, "requires the faasm command", faasm.init)
+        (self.home / "faasm").write_text("#!/bin/sh\necho the disk is full >&2\nexit 1\n")
+        (self.home / "faasm").chmod(0o755)
+        self.assertRaisesRegex(errors.UnavailableError, "the disk is full", faasm.init)
+
+    def test_it_survives_ctrl_c_and_exits_when_the_driver_is_killed(self) -> None:
+        source = """
+            import faasm, os, signal, sys, time
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            faasm.init(num_cpus=1)
+            faasm.state.set("key", b"kept")
+            try:
+                os.killpg(0, signal.SIGINT)
+                time.sleep(60)
+            except KeyboardInterrupt:
+                pass
+            assert faasm.cluster_resources()["CPU"] == 1
+            directory = faasm._session.backend().cluster.target.ca.parents[1]
+            if os.fork() == 0:
+                print(faasm.state.get("key").decode(), directory, flush=True)
+            sys.stdin.read()
+        """
+        command = [sys.executable, cluster.write("temporary.py", source)]
+        pipe = subprocess.PIPE
+        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True, start_new_session=True) as driver:
+            value, _, directory = driver.stdout.readline().strip().partition(" ")
+            self.assertEqual(value, "kept", value or driver.stderr.read())
+            self.assertTrue(Path(directory).exists())
+            driver.send_signal(signal.SIGKILL)
+            # The forked child is still running.
+            eventually(lambda: not Path(directory).exists(), "the node deletes its data")
+
+
+if __name__ == "__main__":
+    unittest.main()
