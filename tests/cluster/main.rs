@@ -33,6 +33,7 @@ mod listings;
 mod monitor;
 mod network;
 mod peers;
+mod python;
 mod security;
 mod snapshots;
 mod state_large;

@@ -22,7 +22,10 @@ import time
 import unittest
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 SDK = Path(__file__).resolve().parents[1]
 REPOSITORY = SDK.parents[1]
@@ -107,7 +110,7 @@ class Cluster:
             os.environ["FAASM_DATA_DIR"] = self._previous
         shutil.rmtree(self.directory, ignore_errors=True)
 
-    def __enter__(self) -> Cluster:
+    def __enter__(self) -> Self:
         self.start()
         return self
 

@@ -98,7 +98,8 @@ class Files(unittest.TestCase):
         files.mkdir("/one/a/deep")
         files.mkdir("/one/a")
         listed = files.list("one")
-        self.assertEqual([(e.name, e.kind, e.size) for e in listed], [("a", "directory", 0), ("b é?%41+.txt", "file", 4)])
+        entries = [(entry.name, entry.kind, entry.size) for entry in listed]
+        self.assertEqual(entries, [("a", "directory", 0), ("b é?%41+.txt", "file", 4)])
         self.assertAlmostEqual(listed[1].modified, time.time(), delta=600)
         self.assertIn("one", [entry.name for entry in files.list()])
         files.rename("one/b é?%41+.txt", "one/c &d")
@@ -142,6 +143,8 @@ class Files(unittest.TestCase):
         (source / "empty").mkdir()
         files.upload(source, "up/tree")
         files.upload(source / "link", "up/tree/single")
+        self.assertEqual(files.stat("up/tree/link").kind, "link")
+        self.assertRaises(NotADirectoryError, files.list, "up/tree/link")
         copy = cluster.directory / "new/copy"
         files.download("up/tree", copy)
         files.download("up/tree/link", copy / "again")

@@ -33,15 +33,19 @@ class Failover(ClusterTest):
         data = os.urandom(3 << 20)
         self.assertTrue(faasm.invoke("steps", data).output == data)
         # Each node is the coordinator of one call of each kind.
+        started: list[bytes] = []
+        steps = ["print", "x", "await", "finish"]
         calls = {
             (retries, number): faasm.invoke_async(
-                "steps", args=["mark", f"runs-{retries}-{number}", "sleep", "3000"], retries=retries
+                "steps", args=["mark", f"runs-{retries}-{number}", *steps], retries=retries, on_log=started.append
             )
             for retries in (0, 1)
             for number in range(3)
         }
-        eventually(lambda: len(state.keys("runs-")) == 6, "all calls have started")
+        eventually(lambda: len(started) == 6, "all calls have started")
         cluster.kill(0)
+        eventually(lambda: not faasm.nodes()[0]["Alive"], "the node is reported as down")
+        state.set("finish", b"")
         failed = [key for key, future in calls.items() if future.exception(PATIENCE)]
         self.assertEqual([retries for retries, _ in failed], [0])
         self.assertIsInstance(calls[failed[0]].exception(), errors.NodeLostError)
@@ -53,9 +57,13 @@ class Failover(ClusterTest):
 
     def test_a_node_that_stops_responding_is_given_up(self) -> None:
         cluster = self.start(3, "")
-        futures = [faasm.invoke_async("steps", args=["mark", "runs", "sleep", "3000"]) for _ in range(3)]
-        eventually(lambda: state.get("runs", b"") == b"xxx", "all calls have started")
+        started: list[bytes] = []
+        steps = ["print", "x", "await", "finish"]
+        futures = [faasm.invoke_async("steps", args=steps, on_log=started.append) for _ in range(3)]
+        eventually(lambda: len(started) == 3, "all calls have started")
         os.kill(cluster.nodes[0]["pid"], signal.SIGSTOP)
+        eventually(lambda: any(future.done() for future in futures), "the stopped node's call fails")
+        state.set("finish", b"")
         failures = [type(error) for future in futures if (error := future.exception(PATIENCE))]
         self.assertEqual(failures, [errors.NodeLostError])
         self.assertNotEqual(faasm.invoke("steps").node, "n1")

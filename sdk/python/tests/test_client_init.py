@@ -64,7 +64,8 @@ class Selection(InitTest):
         flags = {"address": "--cluster", "data_dir": "--data-dir", "token": "--token"}
         for number, (arguments, variables, user) in enumerate(cases):
             with self.subTest(case=number), mock.patch.dict(os.environ, variables):
-                command = [BINARY, "whoami", "--json", *(f"{flags[key]}={value}" for key, value in arguments.items())]
+                options = [f"{flags[key]}={value}" for key, value in arguments.items()]
+                command = [BINARY, "user", "whoami", "--json", *options]
                 self.assertEqual(json.loads(subprocess.check_output(command, timeout=PATIENCE))["user"], user)
                 with faasm.init(**arguments) as session:
                     self.assertEqual(session.user, user)
@@ -131,8 +132,8 @@ class TemporaryNode(InitTest):
             sys.stdin.read()
         """
         command = [sys.executable, cluster.write("temporary.py", source)]
-        pipe = subprocess.PIPE
-        with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True, start_new_session=True) as driver:
+        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+        with subprocess.Popen(command, **pipes, text=True, start_new_session=True) as driver:
             value, _, directory = driver.stdout.readline().strip().partition(" ")
             self.assertEqual(value, "kept", value or driver.stderr.read())
             self.assertTrue(Path(directory).exists())

@@ -78,15 +78,17 @@ def invoke(function: str, input: Data = b"", **options: Unpack[InvokeOptions]) -
         FaasmError: The call could not be started, trapped, exceeded a limit, or was lost.
     """
     outcomes: list[CallResult | Exception] = []
+    backend = _session.backend()
     call = _start(function, input, options, outcomes.append)
     try:
-        _session.backend().wait(lambda: bool(outcomes))
+        backend.wait(lambda: bool(outcomes))
     except BaseException:
         call.cancel()
         raise
-    if isinstance(outcomes[0], Exception):
-        raise outcomes.pop()
-    return outcomes[0]
+    outcome = outcomes.pop()
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
 
 
 def invoke_async(function: str, input: Data = b"", **options: Unpack[InvokeOptions]) -> Future[CallResult]:

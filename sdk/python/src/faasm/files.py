@@ -26,7 +26,9 @@ if TYPE_CHECKING:
 
     StrPath = str | os.PathLike[str]
 
-__all__ = ["FileInfo", "download", "exists", "list", "mkdir", "open", "read", "remove", "rename", "stat", "upload", "write"]
+__all__ = [
+    "FileInfo", "download", "exists", "list", "mkdir", "open", "read", "remove", "rename", "stat", "upload", "write",
+]  # fmt: skip
 
 
 def read(path: StrPath) -> bytes:

@@ -170,7 +170,7 @@ class Buffer:
         offset = offset or 0
         length = len(self) - offset if length is None else length
         if not 0 <= offset <= offset + length <= len(self):
-            raise InvalidArgumentError(f"{length} bytes at offset {offset} are not within the {len(self)} of the buffer")
+            raise InvalidArgumentError(f"offset {offset} and length {length} exceed a buffer of {len(self)} bytes")
         self._open().push_range(offset, length)
 
     def pull(self) -> None:

@@ -6,6 +6,7 @@ import collections
 import contextlib
 import http.client
 import select
+import ssl
 import time
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -198,7 +199,7 @@ def _send(connection: http.client.HTTPConnection, node: Node, request: Request) 
     connection.sock.settimeout(READ_TIMEOUT if request.is_read else WRITE_TIMEOUT)
     content = body if isinstance(body, (bytes, bytearray, memoryview)) else _blocks(body, length)
     # A node may reject an upload before its end. If it sent no response, reading that fails.
-    with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+    with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
         connection.request(request.method, node.prefix + request.path, content, headers)
 
 

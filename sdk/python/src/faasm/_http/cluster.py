@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import errno
 import http.client
 import json
 import re
@@ -40,6 +41,7 @@ MAX_IDLE = 20.0
 MAX_PROBE_BYTES = 1 << 20
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
+_TURNED_AWAY = (ConnectionResetError, ssl.SSLEOFError, UnavailableError)
 
 
 class Cluster:
@@ -141,6 +143,9 @@ class Cluster:
                 self._verify(status, body)
         except (*NETWORK_ERRORS, UnavailableError) as error:
             self.report_failure(node, error)
+            # Neither a node at its connection limit nor a lack of descriptors here means that calls are lost.
+            if isinstance(error, _TURNED_AWAY) or getattr(error, "errno", None) == errno.EMFILE:
+                node.heard_at = time.monotonic()
             if isinstance(error, ssl.SSLCertVerificationError):
                 self._reload_ca(node)
             delay = MONITOR_INTERVAL * 2 ** min(node.failed_probes, 8)

@@ -48,7 +48,8 @@ def resolve(given: Selection) -> Selection:
     is_named = bool(NAME.fullmatch(cluster)) if cluster else not data_dir
     # The environment's credentials belong to the cluster that the environment names.
     if not inherited or inherited == cluster or (cluster and not is_named):
-        given = replace(given, token=given.token or _variable("FAASM_TOKEN"), ca=given.ca or _path(_variable("FAASM_CA")))
+        token, ca = _variable("FAASM_TOKEN"), _path(_variable("FAASM_CA"))
+        given = replace(given, token=given.token or token, ca=given.ca or ca)
     if is_named:
         return _resolve_name(cluster, given)
     return replace(given, cluster=cluster and base_url(cluster), data_dir=data_dir)

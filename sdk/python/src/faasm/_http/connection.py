@@ -57,7 +57,8 @@ class ResponseParser:
             return self._keep(data)
         lines = head.decode("latin-1").lower().split("\r\n")
         self.status = int(lines[0][9:12])
-        self.headers = headers = {}
+        headers: dict[str, str] = {}
+        self.headers = headers
         for line in lines[1:]:
             name, _, value = line.partition(":")
             headers[name] = value.strip()
@@ -128,7 +129,8 @@ class Connection:
         self.parser = ResponseParser()
         # While this is not empty, the node cannot have started the call.
         self.unsent: list[memoryview] = []
-        headers = "".join(f"{name}: {value}\r\n" for name, value in {"host": node.authority, **node.credentials}.items())
+        fields = {"host": node.authority, **node.credentials}
+        headers = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
         fixed = [text.encode().replace(b"%", b"%%") for text in (node.prefix, headers)]
         self._template = b"POST " + fixed[0] + b"%b HTTP/1.1\r\n" + fixed[1] + b"content-length: %d\r\n\r\n%b"
         self._tls = tls if node.tls else None
@@ -182,7 +184,8 @@ class Connection:
         if code := self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(code, os.strerror(code))
         if self._tls:
-            self._sock = self._tls.wrap_socket(self._sock, server_hostname=self.node.host, do_handshake_on_connect=False)
+            host = self.node.host
+            self._sock = self._tls.wrap_socket(self._sock, server_hostname=host, do_handshake_on_connect=False)
             self._tls = None
         if isinstance(self._sock, ssl.SSLSocket):
             try:

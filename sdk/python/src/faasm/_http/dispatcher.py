@@ -3,7 +3,7 @@
 A call occupies a connection until it completes. Short calls are fastest over a few reused
 connections, while slow calls need one each. Each node therefore has a window of calls in flight,
 which is adjusted like TCP's congestion window: it doubles while calls wait in the queue and those
-in flight are slow, and it shrinks when the node rejects a call.
+in flight are slow, and it shrinks when they are fast or the node rejects one.
 
 A call is sent again only if it cannot have started, or if its node was lost and it has retries.
 """
@@ -31,6 +31,9 @@ from .response import Response
 INITIAL_WINDOW = 32
 # How often windows are adjusted. Calls that take longer than this count as slow.
 ADJUST_INTERVAL = 0.02
+# A node that completes this many calls in an interval keeps the client busy. With a larger window
+# they would only queue there, and then look slow.
+BUSY_RATE = 64
 # A node admits 2,000 requests of one user by default. The rest are left for state and files.
 DEFAULT_MAX_WINDOW = 1900
 # Descriptors that are left for the rest of the program.
@@ -293,7 +296,7 @@ class Dispatcher:
         self.timer = min(self.timer, until)
 
     def _adjust(self, now: float) -> None:
-        if not self.queue or any(node.up for node in self._cluster.nodes):
+        if not self.queue or self._in_flight or any(node.up for node in self._cluster.nodes):
             self._unreachable_since = math.inf
         else:
             self._unreachable_since = min(self._unreachable_since, now)
@@ -302,8 +305,10 @@ class Dispatcher:
         if not self.queue:
             return
         for pool in self._pools.values():
-            is_slow = pool.completed < pool.window or pool.window < INITIAL_WINDOW
-            if is_slow and now >= pool.frozen_until and pool.window <= len(pool.busy):
+            is_slow = pool.completed < min(pool.window, BUSY_RATE) or pool.window < INITIAL_WINDOW
+            if pool.completed >= 2 * BUSY_RATE and pool.window > INITIAL_WINDOW:
+                pool.window = max(INITIAL_WINDOW, pool.window * 3 // 4)
+            elif is_slow and now >= pool.frozen_until and pool.window <= len(pool.busy):
                 others = sum(len(other.busy) + len(other.idle) for other in self._pools.values() if other is not pool)
                 wanted = min(max(1, 2 * pool.window), self._max_window)
                 pool.window = max(1, _reserve_descriptors(others + wanted) - others)

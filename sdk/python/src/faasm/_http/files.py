@@ -38,7 +38,7 @@ class HttpFiles:
         return _info(self._json("GET", path, "info"))
 
     def list(self, path: str) -> Iterator[FileInfo]:
-        if self.stat(path).kind == "file":
+        if not self._is_directory(path):
             raise _os_error(errno.ENOTDIR, path)
         after: str | None = None
         while True:
@@ -87,7 +87,7 @@ class HttpFiles:
                 self.write(target, file if status.st_size else spool, f"parents&mode={status.st_mode & 0o777:o}")
 
     def download(self, source: str, target: str) -> None:
-        if self.stat(source).kind == "directory":
+        if self._is_directory(source):
             self._download_directory(source, target)
             return
         # A failed download leaves the target unchanged.
@@ -100,9 +100,17 @@ class HttpFiles:
             if os.path.exists(partial):
                 os.remove(partial)
 
+    def _is_directory(self, path: str) -> bool:
+        """Follows links. Only a file has an ETag."""
+        kind = self.stat(path).kind
+        if kind != "link":
+            return kind == "directory"
+        with _os_errors(path), closing(self._client.stream(Request("GET", self._url(path)))) as download:
+            return "etag" not in download.headers
+
     def _download_directory(self, source: str, target: str) -> None:
         if not hasattr(tarfile, "tar_filter"):
-            raise NotSupportedError("this Python cannot extract archives safely; update it, or use `faasm files get -r`")
+            raise NotSupportedError("this Python cannot extract archives safely; use `faasm files get -r`")
         with _os_errors(source):
             download = self._client.stream(Request("GET", self._url(source, "pack")))
         stream: Any = download
@@ -242,6 +250,7 @@ def _os_errors(path: str) -> Iterator[None]:
         raise _os_error(errno.ENOENT, path) from None
     except AlreadyExistsError as error:
         reason = error.detail.rpartition(": ")[2]
-        raise _os_error(next((code for text, code in _CONFLICTS.items() if text in reason), errno.EEXIST), path) from None
+        code = next((code for text, code in _CONFLICTS.items() if text in reason), errno.EEXIST)
+        raise _os_error(code, path) from None
     except SourceError as error:
         raise OSError(errno.EIO, f"Failed to read the source: {error}", path) from None

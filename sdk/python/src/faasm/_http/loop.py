@@ -61,11 +61,11 @@ class EventLoop:
         if self._closed:
             call.cancelled = True
             raise CallCancelledError(CLOSED)
-        # If the lock is taken, possibly by this thread below a finalizer, the leader sends the call.
         if dispatcher.saturated:
             return
         is_guarded = self._guard.enter()
         try:
+            # If the lock is taken, possibly by this thread below a finalizer, the leader sends the call.
             if not self._lock.acquire(False):
                 self.wake()
                 return
@@ -234,21 +234,24 @@ class EventLoop:
                     traceback.print_exc()
         if self._followers:
             for gate, is_done in self._followers.copy().items():
-                if is_done() and self._followers.pop(gate, None):
+                if is_done() and self._followers.pop(gate, None) is not None:
                     gate.release()
                     self._last_wait = monotonic()
+
+    def _lead_in_background(self) -> bool:
+        """Leads until it has served a follower, which is likely to wait again."""
+        seen = self._last_wait
+        return self._try_lead(lambda: self._last_wait != seen, math.inf)
 
     def _run_in_background(self) -> None:
         delay = TAKEOVER_DELAY
         while not self._closed:
             sleep(delay)
-            seen = self._last_wait
-            if monotonic() - seen < TAKEOVER_DELAY:
+            if monotonic() - self._last_wait < TAKEOVER_DELAY:
                 delay = TAKEOVER_DELAY
                 continue
             try:
-                # It steps down once it has served a follower, which is likely to wait again.
-                has_led = self._try_lead(lambda seen=seen: self._last_wait != seen, math.inf)  # type: ignore[misc]
+                has_led = self._lead_in_background()
             except BaseException:  # noqa: BLE001 - A callback must not stop this thread, not even with SystemExit.
                 traceback.print_exc()
                 has_led = True
