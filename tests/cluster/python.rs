@@ -21,7 +21,7 @@ macro_rules! modules {
 }
 
 mod quick {
-    modules!(client, client_data, client_init);
+    modules!(client, client_data, client_init, client_parsing);
 }
 
 /// Most of these need the Python runtime, and are skipped without it.

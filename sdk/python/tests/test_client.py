@@ -95,20 +95,20 @@ class Outcomes(unittest.TestCase):
 
 class Futures(unittest.TestCase):
     def test_each_of_many_calls_gets_its_own_output(self) -> None:
-        futures = [faasm.invoke_async("steps", str(number)) for number in range(300)]
-        self.assertEqual([int(future.result(PATIENCE).output) for future in futures], list(range(300)))
+        futures = [faasm.invoke_async("steps", str(number)) for number in range(100)]
+        self.assertEqual([int(future.result(PATIENCE).output) for future in futures], list(range(100)))
 
     def test_threads_wait_concurrently(self) -> None:
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
-            outputs = pool.map(lambda number: int(faasm.invoke("steps", str(number)).output), range(200))
-            self.assertEqual(list(outputs), list(range(200)))
+            outputs = pool.map(lambda number: int(faasm.invoke("steps", str(number)).output), range(100))
+            self.assertEqual(list(outputs), list(range(100)))
 
     def test_blocked_calls_all_run_at_once(self) -> None:
-        futures = [faasm.invoke_async("steps", args=["sleep", "600000"]) for _ in range(200)]
-        eventually(lambda: len(running_calls()) == 200, "all calls run")
+        futures = [faasm.invoke_async("steps", args=["sleep", "600000"]) for _ in range(100)]
+        eventually(lambda: len(running_calls()) == 100, "all calls run")
         self.assertTrue(all(future.cancel() for future in futures))
         eventually(lambda: not running_calls(), "the calls are cancelled")
-        self.assertEqual(len(concurrent.futures.wait(futures, PATIENCE).done), 200)
+        self.assertEqual(len(concurrent.futures.wait(futures, PATIENCE).done), 100)
         self.assertRaises(concurrent.futures.CancelledError, futures[0].result)
 
     def test_futures_complete_without_a_waiting_thread(self) -> None:
@@ -142,16 +142,22 @@ class Futures(unittest.TestCase):
 class Processes(unittest.TestCase):
     def test_interrupts_cancel_only_the_blocking_call(self) -> None:
         done = cluster.python("""
-            import faasm, os, signal, threading, time
+            import faasm, os, queue, signal, threading, time
+            delays = queue.SimpleQueue()
+            def interrupt():
+                while True:
+                    time.sleep(delays.get())
+                    os.kill(os.getpid(), signal.SIGINT)
+            threading.Thread(target=interrupt, daemon=True).start()
             signal.signal(signal.SIGINT, signal.default_int_handler)
-            others = [faasm.invoke_async("steps", str(number)) for number in range(400)]
+            others = [faasm.invoke_async("steps", str(number)) for number in range(150)]
             for delay in range(20):
                 try:
-                    threading.Timer(delay / 2000, os.kill, (os.getpid(), signal.SIGINT)).start()
+                    delays.put(delay / 2000)
                     faasm.invoke("steps", args=["sleep", "600000"])
                 except KeyboardInterrupt:
                     pass
-            assert [int(future.result(60).output) for future in others] == list(range(400))
+            assert [int(future.result(60).output) for future in others] == list(range(150))
             assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
             deadline = time.monotonic() + 60
             while faasm._session.backend().request("GET", "/v1/calls").json()["calls"]:

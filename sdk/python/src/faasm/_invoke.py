@@ -162,8 +162,10 @@ class _LogPrinter:
         self._decoder: codecs.IncrementalDecoder | None = None
 
     def write(self, piece: bytes, is_last: bool = False) -> None:
+        from ._terminal import printable
+
         self._decoder = self._decoder or codecs.getincrementaldecoder("utf-8")("replace")
-        print(self._decoder.decode(piece, is_last), end="", file=sys.stdout, flush=True)
+        print(printable(self._decoder.decode(piece, is_last), sys.stdout), end="", flush=True)
 
     def finish(self) -> None:
         if self._decoder:

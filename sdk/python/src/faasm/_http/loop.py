@@ -56,29 +56,16 @@ class EventLoop:
 
     def submit(self, call: Call) -> None:
         """Queues a call, and sends it at once if a window allows."""
-        dispatcher = self._dispatcher
-        dispatcher.queue.append(call)
-        if self._closed:
-            call.cancelled = True
-            raise CallCancelledError(CLOSED)
-        if dispatcher.saturated:
-            return
-        is_guarded = self._guard.enter()
         try:
-            # If the lock is taken, possibly by this thread below a finalizer, the leader sends the call.
-            if not self._lock.acquire(False):
-                self.wake()
-                return
-            try:
-                timer = dispatcher.timer
-                dispatcher.dispatch(monotonic())
-                if dispatcher.timer < timer or dispatcher.ready:
-                    self.wake()
-            finally:
-                self._lock.release()
-        finally:
-            if is_guarded:
-                self._leave_guard(call)
+            self._dispatcher.queue.append(call)
+            if self._closed:
+                raise CallCancelledError(CLOSED)
+            if not self._dispatcher.saturated:
+                self._dispatch()
+        except BaseException:
+            # The caller does not get the call, and so could not cancel it.
+            call.cancel()
+            raise
 
     def cancel(self, call: Call) -> None:
         """Makes the leader close a cancelled call's connection."""
@@ -141,13 +128,24 @@ class EventLoop:
         self._wake_reader.close()
         self._wake_writer.close()
 
-    def _leave_guard(self, call: Call) -> None:
+    def _dispatch(self) -> None:
+        dispatcher = self._dispatcher
+        is_guarded = self._guard.enter()
         try:
-            self._guard.leave()
-        except BaseException:
-            # The caller does not get the call, and so could not cancel it.
-            call.cancel()
-            raise
+            # If the lock is taken, possibly by this thread below a finalizer, the leader dispatches.
+            if not self._lock.acquire(False):
+                self.wake()
+                return
+            try:
+                timer = dispatcher.timer
+                dispatcher.dispatch(monotonic())
+                if dispatcher.timer < timer or dispatcher.ready:
+                    self.wake()
+            finally:
+                self._lock.release()
+        finally:
+            if is_guarded:
+                self._guard.leave()
 
     def _on_nodes_changed(self) -> None:
         self._nodes_changed = True
