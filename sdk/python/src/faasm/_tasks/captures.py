@@ -1,0 +1,117 @@
+"""Detects changes to the variables that a function or class captured, without pickling it again."""
+
+from __future__ import annotations
+
+import io
+import logging
+import pickle
+import re
+import types
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from .reducers import LRU_CACHE_TYPE, REDUCERS
+from .refs import ObjectRef
+
+ATOMS = frozenset({type(None), bool, int, float, complex, str, bytes})
+
+_MISSING = object()
+# These are immutable or sent by name, or else their own variables are watched.
+_OPAQUE = (
+    *REDUCERS.keys() - {types.MethodType, types.MappingProxyType, memoryview},
+    type,
+    types.FunctionType,
+    LRU_CACHE_TYPE,
+    re.Pattern,
+    range,
+    logging.Logger,
+    io.IOBase,
+    ObjectRef,
+)
+
+
+def _is_constant(value: object) -> bool:
+    if type(value) in ATOMS or isinstance(value, _OPAQUE) or hasattr(type(value), "_faasm_variant"):
+        return True
+    return type(value) in (tuple, frozenset) and all(map(_is_constant, value))  # type: ignore[call-overload]
+
+
+def _contents(cell: types.CellType) -> object:
+    try:
+        return cell.cell_contents
+    except ValueError:
+        return _MISSING
+
+
+class _Probe(pickle.Pickler):
+    """Pickles data only, to compare it. Functions and classes are represented by their identity."""
+
+    def reducer_override(self, value: Any) -> Any:
+        if value is not int and (isinstance(value, _OPAQUE) or hasattr(type(value), "_faasm_variant")):
+            return int, (id(value),)
+        reducer = REDUCERS.get(type(value))
+        return reducer(value) if reducer else NotImplemented
+
+
+class Captures:
+    """The variables of a definition, with the values that they had when it was pickled."""
+
+    def __init__(self) -> None:
+        # The function or class, the variable's name and its value.
+        self.variables: list[tuple[str, str, object]] = []
+        self._bindings: list[tuple[Mapping[str, Any], str, object]] = []
+        self._cells: list[tuple[types.CellType, object]] = []
+        self._mutable: dict[int, object] = {}
+        self._contents: bytes | None = None
+
+    def watch(self, owner: str, name: str, value: object) -> None:
+        """Watches a value for mutation."""
+        self.variables.append((owner, name, value))
+        if not _is_constant(value):
+            self._mutable[id(value)] = value
+
+    def read(self, owner: str, namespace: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
+        """Returns those of the variables that exist, and watches all of them."""
+        values = {}
+        for name in names:
+            value = namespace.get(name, _MISSING)
+            self._bindings.append((namespace, name, value))
+            if value is not _MISSING:
+                values[name] = value
+                self.watch(owner, name, value)
+        return values
+
+    def read_cells(self, owner: str, cells: dict[str, types.CellType]) -> dict[str, Any]:
+        """Does the same for the cells of a closure."""
+        values = {}
+        for name, cell in cells.items():
+            value = _contents(cell)
+            self._cells.append((cell, value))
+            if value is not _MISSING:
+                values[name] = value
+                self.watch(owner, name, value)
+        return values
+
+    def seal(self) -> None:
+        """Records the contents of the mutable values."""
+        if self._mutable:
+            self._contents = self._probe()
+
+    def is_rebound(self) -> bool:
+        """Tells whether a variable refers to another object now."""
+        for namespace, name, value in self._bindings:
+            if namespace.get(name, _MISSING) is not value:
+                return True
+        return bool(self._cells) and any(_contents(cell) is not value for cell, value in self._cells)
+
+    def is_mutated(self) -> bool:
+        """Tells whether a value may have changed in place. The cost is proportional to the size of the values."""
+        return bool(self._mutable) and (self._contents is None or self._contents != self._probe())
+
+    def _probe(self) -> bytes | None:
+        buffer = io.BytesIO()
+        try:
+            _Probe(buffer, 5).dump(list(self._mutable.values()))
+        except Exception:
+            return None  # Counts as changed, so the real pickler runs and reports the cause.
+        return buffer.getvalue()

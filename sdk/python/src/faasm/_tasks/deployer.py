@@ -1,0 +1,179 @@
+"""Deploys the functions that run a driver's tasks.
+
+An *environment* is the set of modules that the driver's tasks have needed so far. It has one
+function for each variant in use, named by the hashes of both. Task definitions travel with the
+calls, so editing a script usually deploys nothing. Definitions that are slow to load are moved into
+the snapshot once the tasks have spent as long on loading them as a deployment takes.
+"""
+
+from __future__ import annotations
+
+import pickle
+import sys
+import tempfile
+import threading
+import warnings
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from ..errors import FaasmError, NotFoundError
+from . import progress
+from .errors import DeploymentError
+from .modules import Modules, standard_modules_of_main
+from .needs import COMMON_MODULES, THREADS, Needs, declared_variants
+from .options import Options, Variant, parse_variant, variant_id
+from .project import Project
+from .sessions import Session
+
+if TYPE_CHECKING:
+    from .._backend import RunningCall
+    from .parcels import Definition
+    from .store import Store
+    from .target import Place
+
+# A definition is moved into the snapshot after this many loads that took this long in total.
+_PRELOAD_AFTER_LOADS = 3
+_PRELOAD_AFTER_SECONDS = 2.0
+_MAX_PRELOADED = 4
+
+
+class _Environment:
+    """A project, the needs that it meets, and those of its functions that exist."""
+
+    def __init__(self, project: Project, needs: Needs, definitions: list[Definition]) -> None:
+        self.project = project
+        self.needs = needs
+        self.definitions = definitions
+        self.places: dict[Variant, Place] = {}
+        self._specs = [(name, _spec(name)) for name in project.modules.project if name in sys.modules]
+
+    def is_reloaded(self) -> bool:
+        """Tells whether one of the user's modules was reloaded, as is common in notebooks."""
+        return bool(self._specs) and any(_spec(name) is not spec for name, spec in self._specs)
+
+
+def _spec(name: str) -> object:
+    return getattr(sys.modules.get(name), "__spec__", None)
+
+
+class Deployer:
+    """The `Target` of a driver."""
+
+    def __init__(self, backend: Any) -> None:
+        # Returns the tasks in flight, whose functions must not be collected.
+        self.running: Callable[[], Iterable[Any]] = list
+        self._backend = backend
+        self._defaults = parse_variant({"runtime_env": getattr(backend, "runtime_env", None)})
+        self._session = Session(backend)
+        self._lock = threading.RLock()
+        self._current: _Environment | None = None
+        self._variants: set[Variant] = set()
+
+    def store(self) -> Store:
+        return self._session.store
+
+    def prepare(self, variant: Variant, needs: Needs) -> Place:
+        current = self._current
+        if current is not None and needs <= current.needs and not current.is_reloaded():
+            place = current.places.get(variant)
+            if place is not None:
+                return place
+        with self._lock:
+            current = self._current
+            return self._extend(needs | {variant}, current.definitions if current else []).places[variant]
+
+    def start(self, place: Place, data: bytes, options: Options, events: Any) -> RunningCall:
+        call: RunningCall = self._backend.start(
+            f"{place[1]}-{place[2]}", data, options.call, events.on_done, events.on_log
+        )
+        return call
+
+    def forget(self, place: Place) -> bool:
+        current = self._current
+        if current is not None:
+            current.places = {variant: other for variant, other in current.places.items() if other[1] != place[1]}
+        return True
+
+    def observe(self, definition: Definition, seconds: float) -> None:
+        count, total = definition.load_times
+        definition.load_times = count + 1, total + seconds
+        if count + 1 >= _PRELOAD_AFTER_LOADS and total + seconds >= _PRELOAD_AFTER_SECONDS:
+            definition.load_times = 0, float("-inf")
+            threading.Thread(target=self._preload, args=(definition,), name="faasm-preload", daemon=True).start()
+
+    def _preload(self, definition: Definition) -> None:
+        with self._lock:
+            current = self._current
+            if current is None or any(other.digest == definition.digest for other in current.definitions):
+                return
+            variants: Needs = {task.options.variant for task in self.running()}
+            try:
+                if variants:
+                    self._extend(variants, [*current.definitions, definition][-_MAX_PRELOADED:], is_quiet=True)
+            except FaasmError:
+                pass  # This is only an optimization. Tasks go on loading the definition themselves.
+
+    def _extend(self, needs: Needs, definitions: list[Definition], is_quiet: bool = False) -> _Environment:
+        """Makes an environment current that meets these needs too."""
+        current = self._current
+        all_needs = needs | (current.needs if current else {*COMMON_MODULES, *standard_modules_of_main()})
+        names = {need for need in all_needs if isinstance(need, str)}
+        modules = Modules.resolve(names - {THREADS} - COMMON_MODULES)
+        variants = {need for need in needs if isinstance(need, Variant)}
+        variants.update(*(declared_variants.get(name, ()) for name in modules.project))
+        all_variants = variants | self._variants
+        project = Project(modules, THREADS in names, pickle.dumps(definitions, 5), self._defaults, all_variants)
+        environment = _Environment(project, set(names), definitions)
+        if current is not None and current.project.name == project.name:
+            environment.places = dict(current.places)
+        in_use = {task.place[1] for task in self.running()} | ({current.project.name} if current else set())
+        self._session.hold({project.name, *in_use})
+        is_changed = False
+        for variant in variants - environment.places.keys():
+            is_changed |= self._deploy(project, variant, is_quiet)
+            environment.places[variant] = (self._session.store.prefix, project.name, variant_id(variant))
+        environment.needs.update(environment.places)
+        self._current, self._variants = environment, all_variants
+        if is_changed or current is None:
+            try:
+                self._session.collect()
+            except FaasmError as error:
+                warnings.warn(f"could not delete unused task functions and objects: {error}", stacklevel=1)
+        return environment
+
+    def _deploy(self, project: Project, variant: Variant, is_quiet: bool) -> bool:
+        """Uploads a function unless it exists. Returns whether it did."""
+        name = f"{self._backend.user}/{project.name}-{variant_id(variant)}"
+        try:
+            self._backend.request("GET", f"/v1/functions/{name}")
+            return False
+        except NotFoundError:
+            pass
+        if not is_quiet:
+            progress.show("Deploying the tasks' modules...")
+        try:
+            error = self._upload(name, project, variant, with_optional=True)
+            if error and "FAASM_EQUOTA" in error:
+                self._session.collect(spare_functions=0)
+                error = self._upload(name, project, variant, with_optional=True)
+            if error and project.has_optional_requirements(variant):
+                error = self._upload(name, project, variant, with_optional=False)
+        finally:
+            progress.erase()
+        if error:
+            raise DeploymentError(f"cannot deploy the task: {error}")
+        return True
+
+    def _upload(self, name: str, project: Project, variant: Variant, with_optional: bool) -> str | None:
+        """Returns the command's error, if it failed."""
+        with tempfile.TemporaryDirectory(prefix="faasm-tasks-") as directory:
+            project.write(Path(directory), variant, with_optional)
+            done = self._backend.command(["--json", "upload", name, directory])
+        messages = done.stderr if isinstance(done.stderr, str) else done.stderr.decode("utf-8", "replace")
+        if done.returncode:
+            return messages.strip().replace("faasm: error: ", "") or f"faasm exited with status {done.returncode}"
+        for line in messages.splitlines():
+            if line.startswith("faasm: warning: "):
+                warnings.warn(line.removeprefix("faasm: warning: "), RuntimeWarning, stacklevel=1)
+        return None

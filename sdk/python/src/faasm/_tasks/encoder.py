@@ -1,0 +1,289 @@
+"""Turns values into the items that `parcels` describes."""
+
+from __future__ import annotations
+
+import collections
+import hashlib
+import io
+import pickle
+import sys
+import threading
+import traceback
+from collections.abc import Callable
+from types import FunctionType, ModuleType
+from typing import Any
+
+from .._future import Future
+from . import classes, reducers
+from .captures import ATOMS, Captures
+from .errors import SerializationError
+from .functions import FunctionReducer
+from .needs import Needs
+from .parcels import Definition, Failure, Item, ValueRef, definition_at, reference_at
+from .source import CodeTable
+from .store import LARGE, Store, Stored
+
+# Large values beyond this total go through the state, to keep a call well below the limit on its input.
+_MAX_INLINE_BYTES = 64 << 20
+# Bounds on the cache of definitions, which keeps functions and what they captured alive.
+_CACHED_DEFINITIONS = 256
+_CACHED_BYTES = 256 << 20
+_SCALARS = ATOMS - {str, bytes}
+_PICKLING_ERRORS = (pickle.PicklingError, TypeError, AttributeError, ValueError, RuntimeError)
+
+
+def is_importable(value: Any) -> bool:
+    """Tells whether the cluster can import a function or class by its name."""
+    name = getattr(value, "__module__", None)
+    module = sys.modules.get(name) if isinstance(name, str) else None
+    if module is None or name == "__main__" or module is sys.modules.get("__main__"):
+        return False
+    if getattr(module, "__spec__", None) is None:
+        return False  # It was created at run time.
+    found: Any = module
+    for part in value.__qualname__.split("."):
+        found = getattr(found, part, None)
+    return found is value
+
+
+class _Pickler(pickle.Pickler):
+    """Pickles data. Functions and classes that cannot be imported become definitions."""
+
+    def __init__(self, encoder: Encoder) -> None:
+        self.buffer = io.BytesIO()
+        super().__init__(self.buffer, 5)
+        self.encoder = encoder
+        self.definitions: list[Definition] = []
+        self.refs: list[Item] = []
+        self._ordinary_types: set[type] = set()
+
+    def by_value(self, value: Any) -> Any:
+        encoder = self.encoder
+        if encoder.origin and isinstance(value, type) and classes.token_of(value).startswith(encoder.origin):
+            return classes.known_class, (classes.token_of(value),)
+        self.definitions.append(encoder.define(value))
+        return definition_at, (len(self.definitions) - 1,)
+
+    def reducer_override(self, value: Any) -> Any:
+        kind = type(value)
+        if kind in self._ordinary_types:
+            return NotImplemented
+        needs = self.encoder.needs
+        if kind is FunctionType or kind is reducers.LRU_CACHE_TYPE or isinstance(value, type):
+            if is_importable(value):
+                needs.add(value.__module__)
+                return NotImplemented
+            return (isinstance(value, type) and reducers.reduce_builtin_type(value)) or self.by_value(value)
+        if isinstance(value, ModuleType):
+            needs.add(value.__name__)
+            kind = ModuleType
+        reducer = reducers.REDUCERS.get(kind)
+        if reducer is not None:
+            if isinstance(getattr(value, "__self__", None), ModuleType):
+                needs.add(value.__self__.__name__)
+            return reducer(value)
+        if isinstance(value, Future):
+            self.encoder.append_outcome(self.refs, value)
+            return reference_at, (len(self.refs) - 1,)
+        if isinstance(value, BaseException):
+            return reducers.reduce_exception(value)
+        if value is sys.stdout or value is sys.stderr:
+            return getattr, (sys, "stdout" if value is sys.stdout else "stderr")
+        if hasattr(kind, "_faasm_variant"):
+            needs.add(value._faasm_variant)
+        elif not isinstance(value, io.IOBase):
+            self._ordinary_types.add(kind)
+            if is_importable(kind):
+                needs.add(kind.__module__)
+        return NotImplemented
+
+
+class _DefinitionPickler(_Pickler):
+    """Pickles a function or class together with those that it refers to."""
+
+    def __init__(self, encoder: Encoder) -> None:
+        super().__init__(encoder)
+        self.captures = Captures()
+        self.functions = FunctionReducer(encoder.needs, self.captures)
+
+    def by_value(self, value: Any) -> Any:
+        if isinstance(value, type):
+            attributes = self.captures.read(value.__qualname__, vars(value), classes.attributes_of(value))
+            return classes.reduce_class(value, attributes)
+        if isinstance(value, FunctionType):
+            return reducers.reduce_single_dispatch(value) or self.functions.reduce(value)
+        return reducers.reduce_lru_cache(value)
+
+
+class _Entry:
+    """A cached definition."""
+
+    __slots__ = ("captures", "definition", "last_use", "needs", "size")
+
+    def __init__(self, definition: Definition, pickler: _DefinitionPickler, size: int) -> None:
+        self.definition = definition
+        self.captures = pickler.captures
+        self.needs = pickler.encoder.needs
+        self.size = size
+        self.last_use: Callable[[], Future[Any] | None] = lambda: None
+
+    def is_current(self) -> bool:
+        if self.captures.is_rebound():
+            return False
+        if self.size >= LARGE:
+            # Comparing large values for each of many tasks would cost more than the tasks.
+            future = self.last_use()
+            if future is not None and not future.done():
+                return True
+        return not self.captures.is_mutated()
+
+
+class Definitions:
+    """Caches definitions until what they captured changes."""
+
+    def __init__(self, store: Callable[[], Store]) -> None:
+        self.store = store
+        self._entries: collections.OrderedDict[int, _Entry] = collections.OrderedDict()
+        self._size = 0
+        self._lock = threading.Lock()
+
+    def entry(self, value: Any) -> _Entry:
+        """Returns the current definition of a function or class."""
+        # An entry keeps its value alive, so the id is not reused.
+        entry = self._entries.get(id(value))
+        if entry is not None and entry.is_current():
+            return entry
+        entry = self._define(value)
+        with self._lock:
+            replaced = self._entries.pop(id(value), None)
+            self._size += entry.size - (replaced.size if replaced else 0)
+            self._entries[id(value)] = entry
+            while len(self._entries) > _CACHED_DEFINITIONS or (self._size > _CACHED_BYTES and len(self._entries) > 1):
+                self._size -= self._entries.popitem(last=False)[1].size
+        return entry
+
+    def _define(self, value: Any) -> _Entry:
+        pickler = _DefinitionPickler(Encoder(self))
+        try:
+            pickler.dump(value)
+        except SerializationError:
+            raise
+        except _PICKLING_ERRORS as error:
+            raise self._explain(value, pickler.captures, error) from error
+        pickler.captures.seal()
+        data = pickler.buffer.getvalue()
+        code = CodeTable.of(pickler.functions.codes)
+        digest = hashlib.sha256(code.sources)
+        digest.update(data)
+        if pickler.refs:
+            digest.update(pickle.dumps(pickler.refs, 5))
+        if not all(source.text for _, source in pickler.functions.codes):
+            digest.update(code.bytecode or b"")
+        payload = data if len(data) < LARGE else self.store().share(data, may_inline=False)
+        definition = Definition(digest.digest()[:16], (code.sources, code.bytecode), payload, pickler.refs)
+        definition.value = value
+        return _Entry(definition, pickler, len(data))
+
+    def _explain(self, value: Any, captures: Captures, error: Exception) -> SerializationError:
+        """Names the variable that cannot be pickled. The innermost one was captured last."""
+        for owner, name, captured in reversed(captures.variables):
+            try:
+                pickler = _Pickler(Encoder(self))
+                pickler.by_value = lambda value: (int, ())  # type: ignore[method-assign]
+                pickler.dump(captured)
+            except _PICKLING_ERRORS as cause:
+                return SerializationError(
+                    f"cannot send {value.__qualname__}: the variable {name!r} of {owner} cannot be pickled ({cause}); "
+                    "create it inside the task, or in a module that the task imports"
+                )
+        return SerializationError(f"cannot send {value.__qualname__}: {error}")
+
+
+class Encoder:
+    """Encodes the values of one message, and collects what its receiver needs."""
+
+    __slots__ = ("_definitions", "_inline_bytes", "entries", "needs", "origin", "pending", "shares")
+
+    def __init__(self, definitions: Definitions) -> None:
+        self._definitions = definitions
+        self._inline_bytes = 0
+        self.needs: Needs = set()
+        self.entries: list[_Entry] = []
+        # The receiver's `classes.origin`. Its own classes are sent as tokens.
+        self.origin = ""
+        # Whether large values may go through the state.
+        self.shares = False
+        # If not None, incomplete futures are recorded here with the place of their outcome, instead of awaited.
+        self.pending: list[tuple[Any, Any, Future[Any]]] | None = None
+
+    def define(self, value: Any) -> Definition:
+        """Returns the definition of a function or class."""
+        entry = self._definitions.entry(value)
+        self.needs |= entry.needs
+        self.entries.append(entry)
+        return entry.definition
+
+    def encode(self, value: Any) -> Item:
+        """Returns the item for a value."""
+        kind = type(value)
+        if kind in _SCALARS or (kind is str and (len(value) < LARGE or not self.shares)):
+            return value
+        if kind is bytes:
+            return self._payload(value)
+        if kind is FunctionType and not is_importable(value):
+            return None, (self.define(value),), ()
+        pickler = _Pickler(self)
+        try:
+            pickler.dump(value)
+        except SerializationError:
+            raise
+        except _PICKLING_ERRORS as error:
+            raise SerializationError(f"cannot send a value of type {kind.__qualname__}: {error}") from error
+        return self._payload(pickler.buffer.getvalue()), pickler.definitions, pickler.refs
+
+    def encode_stored(self, value: Any) -> Item:
+        """Returns the item for a value. If the value is large, it is stored in the state."""
+        self.shares = False
+        item = (pickle.dumps(value, 5), (), ()) if type(value) is str else self.encode(value)
+        data = item[0] if type(item) is tuple else item
+        if type(data) is not bytes or len(data) < LARGE:
+            return item
+        stored = self._definitions.store().add(data)
+        return (stored, *item[1:]) if type(item) is tuple else stored
+
+    def _payload(self, data: bytes) -> bytes | Stored:
+        if len(data) < LARGE or not self.shares:
+            return data
+        self._inline_bytes += len(data)
+        return self._definitions.store().share(data, may_inline=self._inline_bytes <= _MAX_INLINE_BYTES)
+
+    def append_outcome(self, items: list[Item], future: Future[Any]) -> None:
+        """Appends the item of a future's outcome, or reserves its place."""
+        if self.pending is not None and not future.done():
+            self.pending.append((items, len(items), future))
+            items.append(None)
+        else:
+            items.append(self.outcome(future))
+
+    def outcome(self, future: Future[Any]) -> Item:
+        """Waits for a future, and returns the item of its result or its exception."""
+        if isinstance(future, ValueRef):
+            self.needs |= future.needs
+            return future.item
+        future._backend.wait(future.done)
+        try:
+            error = future.exception()
+        except Exception as cancelled:
+            error = cancelled
+        return self.encode(future.result()) if error is None else self.failure(error)
+
+    def failure(self, error: BaseException) -> Failure:
+        """Returns the item for an exception."""
+        text = "".join(traceback.format_exception(error))
+        summary = "".join(traceback.format_exception_only(error)).strip()
+        try:
+            # Re-raising `SystemExit` or `KeyboardInterrupt` would silently end the receiver.
+            item = self.encode(error) if isinstance(error, Exception) else None
+        except Exception as cause:
+            item, summary = None, f"{summary} (the exception could not be sent: {cause})"
+        return Failure(item, summary, text)

@@ -1,0 +1,138 @@
+"""A `concurrent.futures.Executor` that runs functions as tasks."""
+
+from __future__ import annotations
+
+import collections
+import concurrent.futures
+import functools
+import itertools
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, TypeVar
+
+from .current import runner
+from .remote_function import RemoteFunction
+from .options import Options
+from .refs import ObjectRef, interrupt
+
+T = TypeVar("T")
+Gate = concurrent.futures.Future[None]
+
+
+def _run_chunk(function: Callable[..., T], chunk: list[tuple[Any, ...]]) -> list[T]:
+    return [function(*arguments) for arguments in chunk]
+
+
+def _with_initializer(initializer: Any, initargs: Any, function: Any) -> Callable[..., Any]:
+    # A closure is sent as one definition, so the function sees the globals that the initializer sets.
+    def run(*args: Any, **kwargs: Any) -> Any:
+        initializer(*initargs)
+        return function(*args, **kwargs)
+
+    return run
+
+
+class Executor(concurrent.futures.Executor):
+    """Runs functions in the cluster, as `ProcessPoolExecutor` does in processes.
+
+    `max_workers` limits the tasks that run at once. Every task has a fresh instance, so `initializer`
+    runs before each one. The other options are those of `faasm.function`.
+    """
+
+    def __init__(
+        self,
+        max_workers: int | None = None,
+        *,
+        initializer: Callable[..., object] | None = None,
+        initargs: tuple[Any, ...] = (),
+        **options: Any,
+    ) -> None:
+        if max_workers is not None and max_workers <= 0:
+            raise ValueError("max_workers must be greater than 0")
+        self._options = Options(options)
+        self._initializer = initializer
+        self._initargs = initargs
+        self._initialized: tuple[Any, Any] = (None, None)
+        self._max_workers = max_workers
+        self._lock = threading.Lock()
+        self._is_shut_down = False
+        self._futures: dict[concurrent.futures.Future[Any], None] = {}
+        # The tasks beyond `max_workers`, each with the future that holds it back.
+        self._gates: collections.OrderedDict[concurrent.futures.Future[Any], Gate] = collections.OrderedDict()
+
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> ObjectRef[T]:  # type: ignore[override]
+        """Submits `fn(*args, **kwargs)` as a task."""
+        function, options = self._unwrap(fn)
+        return self._submit(function, args, kwargs, options)
+
+    def _unwrap(self, function: Any) -> tuple[Any, Options]:
+        if isinstance(function, RemoteFunction):
+            return function.__wrapped__, Options({**function._options.given, **self._options.given})
+        return function, self._options
+
+    def _submit(self, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any], options: Options) -> ObjectRef[Any]:
+        if self._is_shut_down:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+        if self._initializer is not None:
+            pair = self._initialized
+            if pair[0] is not function:
+                pair = self._initialized = function, _with_initializer(self._initializer, self._initargs, function)
+            function = pair[1]
+        gate = None if self._max_workers is None else Gate()
+        future = runner().submit(function, args, kwargs, options, gate)
+        with self._lock:
+            self._futures[future] = None
+            if gate is not None:
+                self._gates[future] = gate
+        future.add_done_callback(self._on_done)
+        self._open_gates()
+        return future
+
+    def _on_done(self, future: concurrent.futures.Future[Any]) -> None:
+        with self._lock:
+            del self._futures[future]
+            self._gates.pop(future, None)
+        self._open_gates()
+
+    def _open_gates(self) -> None:
+        while self._max_workers is not None:
+            with self._lock:
+                if not self._gates or len(self._futures) - len(self._gates) >= self._max_workers:
+                    return
+                _, gate = self._gates.popitem(last=False)
+            gate.set_result(None)
+
+    def map(
+        self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1, **more: Any
+    ) -> Iterator[T]:
+        """Like `map(fn, *iterables)`. Each task processes `chunksize` items, and all are submitted at once."""
+        if chunksize < 1:
+            raise ValueError("chunksize must be at least 1")
+        if chunksize == 1:
+            return super().map(fn, *iterables, timeout=timeout, **more)
+        function, options = self._unwrap(fn)
+        items = zip(*iterables, strict=False)
+        chunks = iter(lambda: list(itertools.islice(items, chunksize)), [])
+        task: Any = RemoteFunction(functools.partial(_run_chunk, function), options.given)
+        return itertools.chain.from_iterable(super().map(task, chunks, timeout=timeout, **more))
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Accepts no more tasks. `cancel_futures` cancels those that have not started, and `wait` waits for the rest."""
+        with self._lock:
+            self._is_shut_down = True
+            futures: list[Any] = list(self._futures)
+        if cancel_futures:
+            interrupt(future for future in futures if not future.running())
+        try:
+            for future in futures if wait else ():
+                future._backend.wait(future.done)
+        except KeyboardInterrupt:
+            interrupt(futures)
+            raise
+
+    def __exit__(self, kind: Any, error: Any, traceback: Any) -> None:
+        if isinstance(error, KeyboardInterrupt):
+            with self._lock:
+                futures = list(self._futures)
+            interrupt(futures)
+        self.shutdown()

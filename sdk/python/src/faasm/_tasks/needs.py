@@ -1,0 +1,25 @@
+"""What a pickle needs in the function that loads it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from .options import Variant
+
+    # Dotted names of modules or their members, `THREADS`, and the variants of the tasks that it may submit.
+    Needs = set[str | Variant]
+else:
+    Needs = set
+
+THREADS = "<threads>"
+# Every deployment imports these, so that most scripts share one.
+COMMON_MODULES = frozenset(
+    "abc base64 bisect builtins cmath collections collections.abc concurrent concurrent.futures contextlib copy "
+    "copyreg csv dataclasses datetime decimal enum errno fractions functools hashlib heapq io itertools json logging "
+    "math operator os pathlib pickle posixpath random re statistics string struct sys threading time traceback types "
+    "typing uuid warnings".split()
+)
+
+# The variants of the tasks that each module declares. A task that imports the module may submit them.
+declared_variants: dict[str, set[Variant]] = {}

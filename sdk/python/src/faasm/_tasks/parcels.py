@@ -1,0 +1,189 @@
+"""The serialized form of values, and how it is loaded.
+
+An *item* is a small atom, which stands for itself, a `Failure`, or a *parcel*. A parcel is a tuple
+of a pickle, the definitions that it uses, and the items of the futures inside it. A *definition* is
+a function or class by value. It is separate so that it is pickled once for many tasks.
+"""
+
+from __future__ import annotations
+
+import io
+import pickle
+import sys
+import time
+from types import CodeType
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from .. import _session
+from .errors import RemoteError, RemoteTraceback, SerializationError
+from .refs import ObjectRef
+from .source import CodeTable
+from .store import Stored
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from .needs import Needs
+
+T = TypeVar("T")
+Item = Any
+
+# Modules that exist under another name in some Python or numpy versions.
+_RENAMED_MODULES = {"pathlib._local": "pathlib", "numpy._core": "numpy.core"}
+_CACHED_TABLES = 1024
+
+# The definitions in this function's snapshot, by digest.
+preloaded: dict[bytes, Any] = {}
+# The cluster's bytecode for code tables, by their sources.
+bytecode_cache: dict[bytes, bytes] = {}
+# In a function: the digest and duration of each load, and the tables that had to be compiled.
+load_times: list[tuple[bytes, float]] = []
+compiled: dict[bytes, bytes] = {}
+
+
+def cache_bytecode(tables: dict[bytes, bytes]) -> None:
+    """Keeps what a task compiled, so that later tasks need not."""
+    if len(bytecode_cache) > _CACHED_TABLES:
+        bytecode_cache.clear()
+    bytecode_cache.update(tables)
+
+
+class Definition:
+    """A function or class, with everything that it refers to."""
+
+    __slots__ = ("code", "data", "digest", "load_times", "refs", "value")
+
+    def __init__(self, digest: bytes, code: tuple[bytes, bytes | None], data: bytes | Stored, refs: list[Item]) -> None:
+        self.digest = digest
+        self.code = CodeTable(*code)
+        self.data = data
+        self.refs = refs
+        self.value: Any = None
+        # On the driver: how many tasks reported a slow load, and the sum of the durations.
+        self.load_times = (0, 0.0)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        sources = self.code.sources
+        code = (sources, self.code.bytecode or bytecode_cache.get(sources))
+        return Definition, (self.digest, code, self.data, self.refs)
+
+    def load(self) -> Any:
+        """Returns the function or class."""
+        if self.value is None:
+            self.value = preloaded.get(self.digest)
+        if self.value is None:
+            start = time.perf_counter()
+            had_bytecode = self.code.bytecode is not None
+            self.value = _Unpickler(self.data, (), self.refs, self.code.load()).load()
+            if _session.INSIDE:
+                load_times.append((self.digest, time.perf_counter() - start))
+                if not had_bytecode and self.code.bytecode is not None:
+                    compiled[self.code.sources] = self.code.bytecode
+        return self.value
+
+
+class Failure:
+    """An exception, with a description in case the receiver cannot load it."""
+
+    __slots__ = ("error", "summary", "traceback")
+
+    def __init__(self, error: Item, summary: str, traceback: str) -> None:
+        self.error = error
+        self.summary = summary
+        self.traceback = traceback
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Failure, (self.error, self.summary, self.traceback)
+
+    def exception(self) -> BaseException:
+        """Returns the exception, with its remote traceback as its cause."""
+        try:
+            error = load(self.error)
+        except Exception as cause:
+            error = RemoteError(f"{self.summary} (the exception could not be loaded here: {cause})")
+        if not isinstance(error, BaseException):
+            error = RemoteError(self.summary)
+        object.__setattr__(error, "__cause__", RemoteTraceback("\n" + self.traceback.rstrip()))
+        return error  # type: ignore[no-any-return]
+
+
+class ValueRef(ObjectRef[T]):
+    """A completed future that holds its value in serialized form. Each `result()` returns a new copy."""
+
+    def __init__(self, item: Item, needs: Needs | None = None) -> None:
+        super().__init__(_session.backend())
+        self.item = item
+        self.needs = needs or set()
+        if type(item) is Failure:
+            self.set_exception(item.exception())
+        else:
+            self.set_result(None)  # type: ignore[arg-type]
+
+    def result(self, timeout: float | None = None) -> T:
+        """Returns the value."""
+        return load(self.item)  # type: ignore[no-any-return]
+
+
+def definition_at(index: int) -> Any:
+    """Stands for one of a parcel's definitions. The unpickler substitutes its own lookup."""
+    raise NotImplementedError
+
+
+def reference_at(index: int) -> Any:
+    """Stands for one of a parcel's futures. The unpickler substitutes its own lookup."""
+    raise NotImplementedError
+
+
+class _Unpickler(pickle.Unpickler):
+    def __init__(self, data: bytes | Stored, definitions: Any, refs: list[Item], codes: list[CodeType]) -> None:
+        super().__init__(io.BytesIO(data.read() if isinstance(data, Stored) else data))
+        # None of these may refer to the unpickler, or its memo would form a cycle with the data.
+        self._lookups = {
+            "code_at": codes.__getitem__,
+            "definition_at": lambda index: definitions[index].load(),
+            "reference_at": lambda index: ValueRef(refs[index]),
+        }
+
+    def find_class(self, module: str, name: str) -> Any:
+        if name in self._lookups and module.startswith("faasm."):
+            return self._lookups[name]
+        if module == "__main__" and _session.INSIDE:
+            raise SerializationError(f"__main__.{name} is pickled by name, but tasks do not run the driver's script")
+        if module not in sys.modules:
+            for new, old in _RENAMED_MODULES.items():
+                if module.startswith(new) and not _is_importable(new):
+                    module = old + module.removeprefix(new)
+        return super().find_class(module, name)
+
+
+def _is_importable(module: str) -> bool:
+    try:
+        __import__(module)
+    except ImportError:
+        return False
+    return True
+
+
+def load(item: Item) -> Any:
+    """Returns the value of an item, or raises its exception."""
+    if type(item) is not tuple:
+        if type(item) is Failure:
+            raise item.exception()
+        return item.read() if type(item) is Stored else item
+    data, definitions, refs = item
+    return definitions[0].load() if data is None else _Unpickler(data, definitions, refs, []).load()
+
+
+def stored_in(item: Item) -> Iterator[Stored]:
+    """Yields the stored objects that an item refers to."""
+    parts: list[Any] = []
+    if type(item) is Stored:
+        yield item
+    elif type(item) is Failure:
+        parts = [item.error]
+    elif type(item) is Definition:
+        parts = [item.data, *item.refs]
+    elif type(item) is tuple:
+        parts = [item[0], *item[1], *item[2]]
+    for part in parts:
+        yield from stored_in(part)

@@ -1,0 +1,156 @@
+"""Writes the project from which the `faasm` command builds a function for tasks."""
+
+from __future__ import annotations
+
+import functools
+import hashlib
+import json
+import os
+import shutil
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from .distributions import choose_requirements, read_requirements
+from .errors import DeploymentError
+from .modules import Modules, directory_files
+from .options import MAX_SECONDS, Variant
+
+NAME_PREFIX = "faasm-task-"
+_ENTRY = "_faasm_tasks.py"
+_DEFINITIONS = "_faasm_tasks.pickle"
+# Data beyond this belongs in the user's files, where it is uploaded once.
+_MAX_INCLUDED_BYTES = 100 << 20
+_ENTRY_TEXT = """\
+from pathlib import Path
+from faasm._tasks.worker import main as faasm_main, prepare_snapshot
+{imports}
+prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_bytes(), {directory!a})
+"""
+
+
+def script_directory() -> Path:
+    """Returns the directory of the script, or the working directory if there is no script."""
+    script = getattr(sys.modules["__main__"], "__file__", None)
+    return Path(script).resolve().parent if script and os.path.isfile(script) else Path.cwd()
+
+
+@functools.cache
+def _package_digest() -> str:
+    sources = sorted(Path(__file__).parents[1].rglob("*.py"))
+    return hashlib.sha256(b"".join(source.read_bytes() for source in sources)).hexdigest()
+
+
+def _file_digest(path: Path) -> str:
+    try:
+        return hashlib.sha256(path.read_bytes()).hexdigest()
+    except OSError as error:
+        raise DeploymentError(f"cannot read a file that a task needs: {error}") from None
+
+
+def _included_files(variant: Variant) -> dict[str, Path]:
+    root = script_directory()
+    found = [] if variant.working_dir is None else [(Path(variant.working_dir), Path(variant.working_dir))]
+    for pattern in variant.include:
+        if os.path.isabs(pattern) or ".." in Path(pattern).parts:
+            raise DeploymentError(f"include={pattern!r} must be relative to {root}, and inside it")
+        matches = [root] if pattern == "." else list(root.glob(pattern))
+        if not matches:
+            raise DeploymentError(f"include={pattern!r} matches no file in {root}")
+        found += [(root, match) for match in matches]
+    files: dict[str, Path] = {}
+    size = 0
+    for base, match in found:
+        for file in directory_files(match) if match.is_dir() else [match]:
+            if not file.is_file():
+                raise DeploymentError(f"cannot include {file}: it is not a file or directory")
+            if files.setdefault(file.relative_to(base).as_posix(), file) is file:
+                size += file.stat().st_size
+            if size > _MAX_INCLUDED_BYTES:
+                raise DeploymentError(f"the files to include from {base} exceed 100 MiB; upload data with faasm.files")
+    return files
+
+
+def _explicit_requirements(requirements: Iterable[str]) -> list[str]:
+    found: list[str] = []
+    for requirement in requirements:
+        if requirement.endswith(".txt"):
+            found += read_requirements(Path(requirement) if os.path.exists(requirement) else script_directory() / requirement)
+        else:
+            found.append(requirement)
+    return found
+
+
+def _toml(value: Any) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{_toml(key)} = {_toml(item)}" for key, item in value.items()) + "}"
+    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+
+
+class Project:
+    """The code that all variants of a deployment share. `name` identifies its contents."""
+
+    def __init__(self, modules: Modules, threads: bool, definitions: bytes, defaults: Variant, variants: Iterable[Variant]):
+        self.modules = modules
+        self._threads = threads
+        self._definitions = definitions
+        self._defaults = defaults
+        # A variant's name covers its options, so the files that they refer to have to be covered here.
+        inputs = [self._inputs(variant) for variant in {Variant(), *variants}]
+        files = {(name, path) for files, _ in inputs for name, path in files.items()}
+        contents = [
+            _package_digest(),
+            sorted((name, _file_digest(path)) for name, path in files),
+            sorted({requirement for _, requirements in inputs for requirement in requirements}),
+            sorted(modules.preloaded),
+            [threads, modules.uses_numpy, hashlib.sha256(definitions).hexdigest(), defaults],
+        ]
+        self.name = NAME_PREFIX + hashlib.sha256(json.dumps(contents).encode()).hexdigest()[:20]
+
+    def _inputs(self, variant: Variant, with_optional: bool = True) -> tuple[dict[str, Path], list[str]]:
+        modules = self.modules
+        files = {**_included_files(self._defaults), **_included_files(variant), **modules.files}
+        installed = [
+            item for item, is_certain in modules.distributions.items() if is_certain or (with_optional and item.is_pure)
+        ]
+        explicit = _explicit_requirements(self._defaults.requirements + variant.requirements)
+        missing = modules.missing if with_optional else ()
+        return files, choose_requirements(installed, missing, explicit, script_directory())
+
+    def has_optional_requirements(self, variant: Variant) -> bool:
+        """Tells whether some requirements serve only imports that may never run."""
+        return self._inputs(variant)[1] != self._inputs(variant, with_optional=False)[1]
+
+    def write(self, directory: Path, variant: Variant, with_optional: bool) -> None:
+        """Writes the project of a variant."""
+        files, requirements = self._inputs(variant, with_optional)
+        for name, path in files.items():
+            (directory / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(path, directory / name)
+        has_working_dir = variant.working_dir is not None or self._defaults.working_dir is not None
+        entry = _ENTRY_TEXT.format(
+            imports="import numpy" if self.modules.uses_numpy else "",
+            modules=sorted(self.modules.preloaded),
+            definitions=_DEFINITIONS,
+            directory="/opt/app" if has_working_dir else None,
+        )
+        (directory / _ENTRY).write_text(entry, "utf-8")
+        (directory / _DEFINITIONS).write_bytes(self._definitions)
+        build = {"entry": _ENTRY, "include": ["**"], "requirements": requirements}
+        upload = {
+            "memory": variant.memory,
+            "run-time": variant.timeout or f"{MAX_SECONDS}s",
+            "output": "1GiB",
+            "log": "64MiB",
+            "dir": "/",
+            "policy": variant.policy,
+            "net": list(variant.net),
+            "env": dict(self._defaults.env + variant.env),
+        }
+        sections = {"build": {**build, "threads": self._threads or variant.threads}, "upload": upload}
+        lines = []
+        for section, settings in sections.items():
+            lines.append(f"[{section}]")
+            lines += [f"{key} = {_toml(value)}" for key, value in settings.items() if value or key == "requirements"]
+        (directory / "faasm.toml").write_text("\n".join(lines) + "\n", "utf-8")

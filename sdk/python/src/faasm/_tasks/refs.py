@@ -1,0 +1,213 @@
+"""The future of a task, and the functions that wait for futures."""
+
+from __future__ import annotations
+
+import collections
+import concurrent.futures
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, TypeVar, overload
+
+from .._future import Future
+from ..errors import InvalidArgumentError, TimedOutError
+
+if TYPE_CHECKING:
+    from .._backend import Backend
+
+T = TypeVar("T")
+F = TypeVar("F", bound=Future[Any])
+
+
+class GetTimeoutError(TimedOutError, *{concurrent.futures.TimeoutError} - {TimeoutError}):  # type: ignore[misc]
+    """A result was not ready in time. The task keeps running."""
+
+
+class ObjectRef(Future[T]):
+    """The result of a task, or a value from `faasm.put`. It is a `concurrent.futures.Future`.
+
+    As an argument of a task, it is replaced by its value. Inside another value, it stays a future.
+    """
+
+    # The futures that the task is still waiting for.
+    _upstream: Sequence[concurrent.futures.Future[Any]] = ()
+    _is_started = False
+
+    def result(self, timeout: float | None = None) -> T:
+        """Waits for the task, and returns its result or raises its exception. Ctrl-C cancels the task."""
+        try:
+            return super().result(timeout)
+        except KeyboardInterrupt:
+            interrupt([self])
+            raise
+
+    def get(self, timeout: float | None = None) -> T:
+        """The same as `faasm.get(self)`."""
+        return get(self, timeout=timeout)
+
+    def running(self) -> bool:
+        """Tells whether the task was sent to the cluster and has not completed."""
+        return self._is_started and not self.done()
+
+    def future(self) -> ObjectRef[T]:
+        """Returns this future. Ray needs this conversion."""
+        return self
+
+
+def interrupt(futures: Iterable[concurrent.futures.Future[Any]]) -> None:
+    """Cancels tasks, and the tasks whose results they are waiting for."""
+    # The last one first, so that no queued task takes the place of a cancelled one.
+    stack = list(futures)
+    while stack:
+        future = stack.pop()
+        upstream = getattr(future, "_upstream", ())
+        if not future.done() and future.cancel():
+            stack.extend(upstream)
+
+
+def _checked(operation: str, futures: Iterable[F]) -> list[F]:
+    if isinstance(futures, Future | str | bytes) or not isinstance(futures, Iterable):
+        raise TypeError(f"faasm.{operation} expects a list of futures, not {type(futures).__name__}")
+    items = list(futures)
+    for item in items:
+        if not isinstance(item, Future):
+            raise TypeError(f"faasm.{operation} expects futures from .remote() or faasm.put, not {type(item).__name__}")
+    return items
+
+
+class Completions:
+    """Collects futures in the order in which they complete."""
+
+    def __init__(self, backend: Backend) -> None:
+        self.done: collections.deque[Any] = collections.deque()
+        self._backend = backend
+
+    def watch(self, future: Future[Any]) -> None:
+        """Adds the future to `done` when it completes."""
+        future.add_done_callback(self._add)
+
+    def _add(self, future: object) -> None:
+        self.done.append(future)
+        self._backend.notify()
+
+
+def _wait_for(futures: Sequence[Future[Any]], is_done: Callable[[], bool], timeout: float | None) -> bool:
+    try:
+        return futures[0]._backend.wait(is_done, timeout)
+    except KeyboardInterrupt:
+        interrupt(futures)
+        raise
+
+
+@overload
+def get(futures: Future[T], timeout: float | None = None) -> T: ...
+@overload
+def get(futures: Iterable[Future[T]], timeout: float | None = None) -> list[T]: ...
+def get(futures: Any, timeout: float | None = None) -> Any:
+    """Returns the result of a future, or the list of the results of several.
+
+    Raises the exception of the first task in the list that failed, or a `TimeoutError` if the results
+    are not ready after `timeout` seconds. Ctrl-C cancels the tasks.
+    """
+    if isinstance(futures, Future):
+        return futures.result() if timeout is None else get([futures], timeout)[0]
+    items = _checked("get", futures)
+    deadline = None if timeout is None else time.monotonic() + timeout
+    try:
+        results = []
+        for future in items:
+            if deadline is not None and not future._backend.wait(future.done, max(0, deadline - time.monotonic())):
+                unfinished = sum(not item.done() for item in items)
+                raise GetTimeoutError(f"{unfinished} of {len(items)} results were not ready after {timeout} s")
+            results.append(future.result())
+        return results
+    except KeyboardInterrupt:
+        interrupt(items)
+        raise
+
+
+def wait(
+    futures: Iterable[F], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True
+) -> tuple[list[F], list[F]]:
+    """Waits until `num_returns` futures have completed, or for `timeout` seconds.
+
+    Returns at most `num_returns` completed futures, and the others, both in their original order.
+    `fetch_local` has no effect, because results always come to the caller.
+    """
+    items = _checked("wait", futures)
+    if not items:
+        return [], []
+    if not 1 <= num_returns <= len(items):
+        raise InvalidArgumentError(f"num_returns must be between 1 and {len(items)}, not {num_returns}")
+    ready = _first_done(items, num_returns)
+    if len(ready) < num_returns:
+        backend = items[0]._backend
+        watcher = _Watcher(backend, items)
+        try:
+            _wait_for(items, lambda: len(watcher.done) >= num_returns, timeout)
+        finally:
+            watcher.close()
+        ready = _first_done(items, num_returns)
+    done = [items[index] for index in ready]
+    for index in reversed(ready):
+        del items[index]
+    return done, items
+
+
+def _first_done(items: Sequence[Future[Any]], count: int) -> list[int]:
+    indices = []
+    for index, future in enumerate(items):
+        if future._state not in ("PENDING", "RUNNING"):
+            indices.append(index)
+            if len(indices) == count:
+                break
+    return indices
+
+
+class _Watcher:
+    """Counts completions. Unlike a callback it can be removed, so that calling `wait` in a loop leaks nothing."""
+
+    def __init__(self, backend: Backend, futures: Sequence[Future[Any]]) -> None:
+        self.done: list[object] = []
+        self._backend = backend
+        self._watched: list[Any] = []
+        for future in futures:
+            with future._condition:
+                if future._state in ("PENDING", "RUNNING"):
+                    list.append(future._waiters, self)  # type: ignore[misc]
+                    self._watched.append(future)
+                else:
+                    self.done.append(future)
+
+    def add_result(self, future: object) -> None:
+        self.done.append(future)
+
+    add_exception = add_cancelled = add_result
+
+    def close(self) -> None:
+        for future in self._watched:
+            with future._condition:
+                future._waiters.remove(self)
+
+
+def as_completed(futures: Iterable[F], timeout: float | None = None) -> Iterator[F]:
+    """Yields futures as they complete. Raises a `TimeoutError` if some are not ready after `timeout` seconds."""
+    items = list(dict.fromkeys(_checked("as_completed", futures)))
+    if not items:
+        return
+    deadline = None if timeout is None else time.monotonic() + timeout
+    completions = Completions(items[0]._backend)
+    for future in items:
+        completions.watch(future)
+    for count in range(len(items), 0, -1):
+        remaining = None if deadline is None else max(0, deadline - time.monotonic())
+        if not _wait_for(items, lambda: bool(completions.done), remaining):
+            raise GetTimeoutError(f"{count} of {len(items)} results were not ready after {timeout} s")
+        yield completions.done.popleft()
+
+
+def cancel(future: Future[Any], *, force: bool = False, recursive: bool = True) -> bool:
+    """Cancels a task and the tasks that it submitted. Returns False if it has already completed.
+
+    A running task is aborted at once, so Ray's `force` and `recursive` have no effect.
+    """
+    return _checked("cancel", [future])[0].cancel()

@@ -1,0 +1,143 @@
+"""Leases on a driver's objects and functions, and garbage collection of what no lease covers.
+
+A driver renews a lease in the state while it runs, and deletes its objects when it exits. If it is
+killed, the next driver of the same user collects them: at once on the same machine, and elsewhere
+when the lease has expired. The most recent functions are kept for reuse.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import json
+import os
+import socket
+import threading
+import time
+import urllib.parse
+from typing import Any
+
+from ..errors import FaasmError, NotFoundError
+from .options import MAX_SECONDS
+from .project import NAME_PREFIX
+from .store import PREFIX, Store, new_prefix
+
+_LEASE = "lease"
+_RENEWAL_SECONDS = 60
+# Long enough for a laptop to sleep through a break, and for clocks that disagree.
+_EXPIRY_SECONDS = 2 * 3600
+_DELETION_INTERVAL = 0.5
+# How many functions that no driver uses are kept, so that running a script again deploys nothing.
+SPARE_FUNCTIONS = 8
+
+
+def _machine() -> str:
+    """Identifies the set of processes in which this one's id is meaningful."""
+    try:
+        with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as boot:
+            return f"{socket.gethostname()} {boot.read().strip()} {os.readlink('/proc/self/ns/pid')}"
+    except OSError:
+        return ""
+
+
+def _is_live(lease: dict[str, Any]) -> bool:
+    if lease["machine"] and lease["machine"] == _machine():
+        try:
+            os.kill(lease["pid"], 0)
+        except ProcessLookupError:
+            return False
+        except PermissionError:
+            pass
+    return bool(time.time() - lease["renewed"] < _EXPIRY_SECONDS)
+
+
+class Session:
+    """One driver's lease and objects."""
+
+    def __init__(self, backend: Any) -> None:
+        self._backend = backend
+        self.store = Store(backend, new_prefix(), self.collect)
+        self._environments: set[str] = set()
+        self._closed = threading.Event()
+        self._lock = threading.Lock()
+        self._renew()
+        backend.on_close(self._close)
+        threading.Thread(target=self._maintain, name="faasm-session", daemon=True).start()
+
+    def hold(self, environments: set[str]) -> None:
+        """Protects the functions of exactly these environments."""
+        if environments != self._environments:
+            self._environments = environments
+            self._renew()
+
+    def _renew(self) -> None:
+        with self._lock:
+            lease = {"machine": _machine(), "pid": os.getpid(), "renewed": time.time()}
+            data = json.dumps({**lease, "environments": sorted(self._environments)}).encode()
+            if not self._closed.is_set():
+                try:
+                    self._backend.state_set(self.store.prefix + _LEASE, data)
+                except FaasmError as error:
+                    if error.code != "FAASM_EQUOTA":
+                        raise
+                    self.collect()
+                    self._backend.state_set(self.store.prefix + _LEASE, data)
+
+    def _maintain(self) -> None:
+        renewed = time.time()
+        while not self._closed.wait(_DELETION_INTERVAL):
+            # A failure is repaired by the next round, by `_close`, or by another driver.
+            with contextlib.suppress(FaasmError):
+                self.store.delete_released()
+                if time.time() - renewed > _RENEWAL_SECONDS:
+                    self.store.forget_recent()
+                    self._renew()
+                    renewed = time.time()
+
+    def _close(self) -> None:
+        with self._lock:
+            self._closed.set()
+        # If the cluster is unreachable, the lease remains, and another driver collects the session.
+        with contextlib.suppress(FaasmError):
+            self._delete(list(self._backend.state_keys(self.store.prefix)))
+
+    def _delete(self, keys: list[str]) -> None:
+        for key in sorted(keys, key=lambda key: key.endswith(_LEASE)):
+            with contextlib.suppress(NotFoundError):
+                self._backend.state_delete(key)
+
+    def _read_lease(self, session: str) -> dict[str, Any] | None:
+        """Returns the lease of a session that is still running, and None otherwise."""
+        try:
+            lease: dict[str, Any] = json.loads(self._backend.state_get(f"{PREFIX}{session}/{_LEASE}", 0, None))
+            return lease if _is_live(lease) else None
+        except NotFoundError:
+            # A function that submits tasks has no lease, but it cannot run for longer than this.
+            started = session.partition("-")[0]
+            return None if started.isdigit() and time.time() - int(started) > MAX_SECONDS + _EXPIRY_SECONDS else {}
+        except (ValueError, LookupError, TypeError):
+            return {}  # It is not one of ours.
+
+    def collect(self, spare_functions: int = SPARE_FUNCTIONS) -> None:
+        """Deletes the objects of sessions that have ended, and the older functions that no session uses."""
+        sessions = collections.defaultdict(list)
+        for key in self._backend.state_keys(PREFIX):
+            sessions[key.removeprefix(PREFIX).partition("/")[0]].append(key)
+        held = set(self._environments)
+        for session, keys in sessions.items():
+            lease = {} if self.store.prefix == f"{PREFIX}{session}/" else self._read_lease(session)
+            if lease is None:
+                self._delete(keys)
+            else:
+                held.update(lease.get("environments", ()))
+        user = self._backend.user
+        listing = json.loads(self._backend.request("GET", f"/v1/functions?user={urllib.parse.quote(user)}").body)
+        unused = [
+            entry
+            for entry in listing["functions"]
+            if entry["function"].startswith(f"{user}/{NAME_PREFIX}")
+            and entry["function"].partition("/")[2].rpartition("-")[0] not in held
+        ]
+        for entry in sorted(unused, key=lambda entry: -entry["uploaded_ms"])[spare_functions:]:
+            with contextlib.suppress(NotFoundError):
+                self._backend.request("DELETE", f"/v1/functions/{entry['function']}")
