@@ -27,10 +27,12 @@ _INTERNAL_ATTRIBUTES = {
     "__annotations_cache__",
     "__dataclass_fields__",
     "__dataclass_params__",
+    "__dict__",
     "__orig_bases__",
     "__parameters__",
     "__slotnames__",
     "__slots__",
+    "__weakref__",
     "_abc_impl",
 }
 _DATACLASS_OPTIONS = ("init", "repr", "eq", "order", "unsafe_hash", "frozen")

@@ -1,0 +1,73 @@
+"""Which files and packages are deployed for tasks. These tests need no cluster."""
+
+import importlib
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+import support  # noqa: F401
+
+from faasm._tasks.distributions import Distribution, choose_requirements
+from faasm._tasks.errors import DeploymentError
+from faasm._tasks.modules import Modules
+
+
+class Deployment(unittest.TestCase):
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.root = Path(directory.name, "my projèct")
+        self.write(".git/HEAD", "")
+        for path in (self.root, self.root / "site-packages"):
+            sys.path.insert(0, str(path))
+            self.addCleanup(sys.path.remove, str(path))
+
+    def write(self, name, text, encoding="utf-8"):
+        (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / name).write_bytes(text.encode(encoding))
+        importlib.invalidate_caches()
+
+    def install(self, name, module, *files):
+        self.write(f"site-packages/{module}.py", "")
+        self.write(f"site-packages/{name}-1.2.dist-info/METADATA", f"Name: {name}\nVersion: 1.2\n")
+        self.write(f"site-packages/{name}-1.2.dist-info/RECORD", "".join(f"{f},,\n" for f in [f"{module}.py", *files]))
+
+    def test_imports_are_followed_without_running_them(self):
+        self.write("first.py", "import zipfile\nfrom space.second import name\nraise SystemExit")
+        self.write("space/second.py", "if __name__ == '__main__':\n    import unrelated")
+        self.write("unrelated.py", "")
+        modules = Modules.resolve(["first"])
+        self.assertEqual(set(modules.files), {"first.py", "space/second.py"})
+        self.assertEqual(modules.preloaded, {"first", "space.second", "zipfile"})
+
+    def test_installed_packages_are_named_with_their_versions(self):
+        self.install("Py_Thing", "thing")
+        self.install("plotter", "plotter", "plotter.so")
+        self.write("first.py", "import thing\ndef plot():\n    import plotter")
+        expected = {Distribution("py-thing", "1.2", True): True, Distribution("plotter", "1.2", False): False}
+        self.assertEqual(Modules.resolve(["first"]).distributions, expected)
+
+    def test_a_package_that_no_index_has_is_sent_itself(self):
+        self.install("private", "private")
+        self.write("site-packages/private-1.2.dist-info/direct_url.json", "{}")
+        self.assertEqual(set(Modules.resolve(["private"]).files), {"private.py"})
+
+    def test_a_module_that_cannot_be_sent_is_named(self):
+        self.write("broken.py", "def")
+        self.assertRaisesRegex(DeploymentError, "module broken", Modules.resolve, ["broken"])
+
+    def test_explicit_requirements_precede_the_projects_and_those_the_drivers(self):
+        self.write("requirements.txt", "A>=1  # comment\r\n-r more.txt\r\npandas\r\n", "utf-16")
+        self.write("more.txt", "b[extra]==2 \\\n  --hash=sha256:00\n")
+        installed = [Distribution(name, "9", True) for name in "abc"]
+        self.assertEqual(choose_requirements(installed, [], ["a==3"], self.root), ["a==3", "b[extra]==2", "c==9"])
+
+    def test_the_projects_requirements_supply_a_module_that_is_not_installed(self):
+        self.write("pyproject.toml", '[project]\ndependencies = ["faasm", "PyYAML", "six"]')
+        self.assertEqual(choose_requirements([], ["six"], [], self.root / "src"), ["six"])
+        self.assertEqual(choose_requirements([], ["yaml"], [], self.root), ["PyYAML", "six"])
+
+
+if __name__ == "__main__":
+    unittest.main()

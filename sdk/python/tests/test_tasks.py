@@ -1,0 +1,277 @@
+"""Tasks on a cluster, from drivers in their own processes."""
+
+import importlib.util
+import json
+import os
+import pty
+import signal
+import subprocess
+import sys
+import textwrap
+import unittest
+
+from support import COMMAND_TIMEOUT, SDK, Cluster, eventually, needs_numpy, needs_runtime
+
+cluster = Cluster()
+setUpModule, tearDownModule = cluster.start, cluster.stop
+
+ENDLESS = """
+    import time, faasm
+    @faasm.function
+    def endless():
+        print("started")
+        time.sleep(3600)
+"""
+
+
+def listing(command, *args):
+    return json.loads(cluster.run("--json", command, *args).stdout)
+
+
+def task_functions():
+    return {entry["function"] for entry in listing("functions")["functions"]}
+
+
+def running_calls():
+    import faasm._session
+
+    return json.loads(faasm._session.backend().request("GET", "/v1/calls").body)["calls"]
+
+
+def objects():
+    import faasm
+
+    return list(faasm.state.keys("faasm.tasks/"))
+
+
+@needs_runtime
+class Drivers(unittest.TestCase):
+    def start(self, source, **options):
+        command = [sys.executable, cluster.write("background.py", source)]
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, **options)
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        return process
+
+    def run_driver(self, *args, **options):
+        command = [sys.executable, *args]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_TIMEOUT, check=False, **options)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def test_the_api(self):
+        self.run_driver(SDK / "tests/drivers/tasks.py")
+
+    def test_serialization(self):
+        self.run_driver(SDK / "tests/drivers/serialization.py")
+
+    def test_prints_keep_their_stream_and_the_script_runs_once(self):
+        done = cluster.python("""
+            import sys, faasm
+            print("driver")
+            @faasm.remote
+            def inner():
+                print("inner é")
+                print("warning", file=sys.stderr)
+            @faasm.remote
+            def outer():
+                inner.remote().result()
+                print("outer", end="")
+            outer.remote().result()
+        """)
+        self.assertEqual((done.stdout, done.stderr), ("driver\ninner é\nouter", "warning\n"))
+
+    def test_programs_from_the_command_line_and_from_stdin(self):
+        program = "import faasm\nprint(faasm.function(lambda x: x + 1).remote(1).result())"
+        self.assertEqual(self.run_driver("-c", program, "argument"), "2\n")
+        with cluster.write("input.py", program).open() as file:
+            self.assertEqual(self.run_driver("-", stdin=file), "2\n")
+
+    def test_ctrl_c_cancels_the_task_even_if_the_driver_goes_on(self):
+        driver = self.start(f"""{ENDLESS}
+    try:
+        faasm.get([endless.remote()])
+    except KeyboardInterrupt:
+        print("interrupted", flush=True)
+        input()
+        """)
+        self.assertEqual(driver.stdout.readline(), "started\n")
+        driver.send_signal(signal.SIGINT)
+        self.assertEqual(driver.stdout.readline(), "interrupted\n")
+        eventually(lambda: not running_calls(), "the task is cancelled")
+
+    def test_a_terminal_shows_the_progress_of_a_map(self):
+        reader, terminal = pty.openpty()
+        self.addCleanup(os.close, reader)
+        source = f"{ENDLESS}\n    list(endless.starmap([(), ()]))"
+        self.start(source, stderr=terminal, env={**os.environ, "TERM": "xterm"})
+        os.close(terminal)
+        shown = b""
+        while b"] 0/2" not in shown:
+            shown += os.read(reader, 4096)
+
+    def test_the_next_driver_collects_the_objects_of_a_killed_one(self):
+        driver = self.start("import faasm; kept = faasm.put(bytes(1 << 20)); print(flush=True); input()")
+        driver.stdout.readline()
+        other = "import faasm; faasm.function(abs).remote(faasm.put(-1)).result(); kept = faasm.put(bytes(1 << 20))"
+        cluster.python(other)
+        self.assertEqual(len(objects()), 2, "a running driver keeps its lease and its object")
+        driver.kill()
+        driver.wait()
+        cluster.python(other)
+        self.assertEqual(objects(), [])
+
+    def test_old_functions_are_deleted_and_a_deleted_one_is_deployed_again(self):
+        done = cluster.python("""
+            import json, faasm
+            from faasm._tasks.current import runner
+            backend = runner().backend
+            names = lambda: [f["function"] for f in json.loads(backend.request("GET", "/v1/functions").body)["functions"]]
+            task = faasm.function(abs)
+            task.remote(1).result()
+            for name in names():
+                backend.request("DELETE", f"/v1/functions/{name}")
+            print(task.remote(-2).result())
+            import graphlib
+            faasm.function(lambda: graphlib.__name__).remote().result()
+            task.remote(1).result()
+            import colorsys
+            faasm.function(lambda: colorsys.__name__).remote().result()
+            print(len(names()))
+            runner().target._session.collect(spare_functions=0)
+            print(len(names()), task.remote(-3).result())
+        """)
+        self.assertEqual(done.stdout, "2\n3\n2 3\n")
+
+    def test_a_slow_definition_moves_into_the_snapshot(self):
+        done = cluster.python("""
+            import time, faasm
+            class Slow:
+                def __reduce__(self):
+                    return load, ()
+            def load():
+                time.sleep(0.7)
+                return time.time_ns()
+            loaded = Slow()
+            task = faasm.function(lambda _: loaded)
+            results = task.map(range(10_000), max_in_flight=2)
+            print(any(next(results) == next(results) for _ in range(200)))
+        """)
+        self.assertEqual(done.stdout, "True\n")
+
+    def test_tasks_of_a_script_that_itself_runs_in_the_cluster(self):
+        script = cluster.write("inside/main.py", """
+            import faasm
+            @faasm.function(retries=1)
+            def square(x):
+                print("task", x)
+                return x * x
+            print(sum(square.map([2])), faasm.get(square.remote(faasm.put(3))))
+        """)  # fmt: skip
+        done = cluster.run("run", script)
+        self.assertIn("task 2\ntask 3\n4 9\n", done.stdout + done.stderr)
+
+    @unittest.skipUnless(importlib.util.find_spec("ipykernel"), "ipykernel is not installed")
+    def test_a_notebook(self):
+        from jupyter_client.manager import start_new_kernel
+
+        manager, client = start_new_kernel(startup_timeout=COMMAND_TIMEOUT, cwd=cluster.directory)
+        self.addCleanup(manager.shutdown_kernel, now=True)
+        self.addCleanup(client.stop_channels)
+
+        def run(cell):
+            texts = []
+            hook = lambda message: texts.append(message["content"].get("text", ""))  # noqa: E731
+            reply = client.execute_interactive(textwrap.dedent(cell), output_hook=hook, timeout=COMMAND_TIMEOUT)
+            return "".join(texts + reply["content"].get("traceback", []))
+
+        cluster.write("notebook_helper.py", "VALUE = 1")
+        run("import dataclasses, importlib, faasm, notebook_helper\n%pwd\nscale = 2")
+        run("@dataclasses.dataclass\nclass Box:\n    value: int")
+        run("@faasm.function\ndef box(x):\n    print('in')\n    return Box(scale * notebook_helper.VALUE // x)")
+        self.assertEqual(run("print(await box.remote(1) == Box(2))"), "in\nTrue\n")
+        cluster.write("notebook_helper.py", "VALUE = 100")
+        self.assertEqual(run("scale = 3; importlib.reload(notebook_helper); print(*box.map([1]))"), "in\nBox(value=300)\n")
+        self.assertIn("return Box(scale", run("box.remote(0).result()"))
+
+
+@needs_runtime
+class Modules(unittest.TestCase):
+    def test_only_the_imported_modules_are_sent_and_only_when_they_change(self):
+        cluster.write("private.txt", "not for the cluster")
+        cluster.write("shapes/__init__.py", "from .sizes import size")
+        cluster.write("shapes/size.txt", "3")
+        cluster.write("shapes/sizes.py", """
+            import pathlib, constants
+            def size():
+                return constants.FACTOR * int(pathlib.Path(__file__).with_name("size.txt").read_text())
+            def plot():
+                import not_installed_anywhere
+        """)  # fmt: skip
+        driver = """
+            import os, faasm, shapes
+            print(faasm.function(lambda: (shapes.size() + {}, "private.txt" in os.listdir("/opt/app"))).remote().result())
+        """
+        cluster.write("constants.py", "FACTOR = 2")
+        self.assertEqual(cluster.python(driver.format(0)).stdout, "(6, False)\n")
+        deployed = task_functions()
+        self.assertEqual(cluster.python(driver.format(1)).stdout, "(7, False)\n")
+        self.assertEqual(task_functions(), deployed)
+        cluster.write("constants.py", "FACTOR = 10")
+        self.assertEqual(cluster.python(driver.format(0)).stdout, "(30, False)\n")
+
+    def test_data_files(self):
+        cluster.write("data/a.txt", "included")
+        cluster.run("files", "put", cluster.write("b.txt", "uploaded"), "admin/b.txt")
+        done = cluster.python("""
+            import faasm
+            from pathlib import Path
+            read = faasm.function(lambda name: Path(__file__).parent.joinpath(name).read_text(), include="data/*.txt")
+            plain = faasm.function(lambda name: Path(name).read_text())
+            print(read.remote("data/a.txt").result(), plain.remote("b.txt").result())
+            print(plain.remote("driver.py").exception())
+        """)
+        self.assertRegex(done.stdout, "included uploaded\n.*only on this machine")
+
+    def test_a_task_can_start_threads(self):
+        done = cluster.python("""
+            import faasm
+            from concurrent.futures import ThreadPoolExecutor
+            print(faasm.function(lambda: list(ThreadPoolExecutor(2).map(abs, [-1, -2]))).remote().result())
+        """)
+        self.assertEqual(done.stdout, "[1, 2]\n")
+
+    @needs_numpy
+    @unittest.skipUnless(importlib.util.find_spec("numpy"), "numpy is not installed")
+    def test_numpy(self):
+        done = cluster.python("""
+            import faasm, numpy as np
+            from numpy.random import rand
+            matrix = np.arange(250_000.0).reshape(500, 500)
+            row_sums = faasm.remote(lambda m: m.sum(axis=1))
+            print(np.array_equal(faasm.get(row_sums.remote(faasm.put(matrix))), matrix.sum(axis=1)))
+            print(len(set(faasm.function(lambda _: rand()).map(range(3)))))
+        """)
+        self.assertEqual(done.stdout, "True\n3\n")
+
+
+@needs_runtime
+class Failover(unittest.TestCase):
+    def test_tasks_with_retries_survive_the_loss_of_a_node(self):
+        with Cluster(nodes=3) as three:
+            done = three.python(f"""
+                import os, signal, time, faasm
+                @faasm.function(retries=3, policy="spread")
+                def slow(x):
+                    time.sleep(0.2)
+                    return x
+                results = slow.map(range(60), max_in_flight=12)
+                first = next(results)
+                os.kill({three.nodes[0]["pid"]}, signal.SIGKILL)
+                print([first, *results] == list(range(60)))
+            """)
+        self.assertEqual(done.stdout, "True\n")
+
+
+if __name__ == "__main__":
+    unittest.main()
