@@ -25,6 +25,7 @@ _INTERNAL_ATTRIBUTES = {
     "__annotate_func__",
     "__annotations__",
     "__annotations_cache__",
+    "__classdictcell__",
     "__dataclass_fields__",
     "__dataclass_params__",
     "__dict__",

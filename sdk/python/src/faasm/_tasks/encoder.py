@@ -69,11 +69,12 @@ class _Pickler(pickle.Pickler):
         if kind in self._ordinary_types:
             return NotImplemented
         needs = self.encoder.needs
-        if kind is FunctionType or kind is reducers.LRU_CACHE_TYPE or isinstance(value, type):
+        is_class = issubclass(kind, type)  # Unlike `isinstance`, this excludes `list[int]` in Python 3.10.
+        if is_class or kind is FunctionType or kind is reducers.LRU_CACHE_TYPE:
             if is_importable(value):
                 needs.add(value.__module__)
                 return NotImplemented
-            return (isinstance(value, type) and reducers.reduce_builtin_type(value)) or self.by_value(value)
+            return (is_class and reducers.reduce_builtin_type(value)) or self.by_value(value)
         if isinstance(value, ModuleType):
             needs.add(value.__name__)
             kind = ModuleType
