@@ -50,6 +50,9 @@ class Backend:
         self.worker.stdin.flush()
         events.on_done(types.SimpleNamespace(output=pickle.load(self.worker.stdout), result=0))
 
+    def cores(self):
+        return 1
+
     def store(self):
         raise AssertionError("the values of these tests are small")
 

@@ -73,6 +73,9 @@ class Deployer:
     def store(self) -> Store:
         return self._session.store
 
+    def cores(self) -> int:
+        return int(self._backend.capacity())
+
     def prepare(self, variant: Variant, needs: Needs) -> Place:
         current = self._current
         if current is not None and needs <= current.needs and not current.is_reloaded():

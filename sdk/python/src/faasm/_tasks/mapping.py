@@ -34,16 +34,11 @@ def start_map(submit: Callable[[Any], ObjectRef[Any]], inputs: Iterable[Any], op
     return results
 
 
-def _default_window() -> int:
-    capacity = getattr(runner().backend, "capacity", None)
-    return max(_MIN_WINDOW, _WINDOW_PER_CORE * capacity()) if capacity else _MIN_WINDOW
-
-
 def _results(
     submit: Callable[[Any], ObjectRef[Any]], inputs: Iterator[Any], options: MapOptions
 ) -> Generator[Any, None, None]:
     backend, bar = runner().backend, options.bar
-    size = options.max_in_flight or _default_window()
+    size = options.max_in_flight or max(_MIN_WINDOW, _WINDOW_PER_CORE * runner().target.cores())
     window: collections.OrderedDict[ObjectRef[Any], None] = collections.OrderedDict()
     completions = Completions(backend)
     count = 0

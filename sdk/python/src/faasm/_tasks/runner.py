@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from .target import Target
 
 # Each call in flight takes a connection or an instance. Further tasks wait here.
-MAX_IN_FLIGHT = 256
+_MIN_IN_FLIGHT = 512
+_IN_FLIGHT_PER_CORE = 8
 # How often a task is resubmitted because another driver's garbage collection deleted its function.
 _MAX_REDEPLOYMENTS = 2
 
@@ -53,8 +54,9 @@ class Task:
 
     def cancel(self) -> None:
         """Is called when the future is cancelled."""
-        if self.call is not None:
-            self.call.cancel()
+        call, self.call = self.call, None
+        if call is not None:
+            call.cancel()
         if self._printer is not None:
             self._printer.finish()
         self._runner.release(self)
@@ -79,8 +81,10 @@ class Task:
             if not isinstance(error, Exception):
                 raise
         else:
-            if self.future.cancelled():
-                self.cancel()  # Another thread cancelled the future before there was a call.
+            if self.future._call is None:  # Another thread has completed or cancelled the future meanwhile.
+                if self.future.cancelled():
+                    self.cancel()
+                self.call = None
 
     def _fill_arguments(self) -> None:
         encoder = self.encoder
@@ -186,7 +190,9 @@ class Runner:
         self.backend = backend
         self.target = target
         self.definitions = Definitions(target.store)
-        self._lock = threading.Lock()
+        self._max_in_flight = max(_MIN_IN_FLIGHT, _IN_FLIGHT_PER_CORE * target.cores())
+        # Reentrant, because the garbage collector may close a map, which cancels its tasks.
+        self._lock = threading.RLock()
         self._blocked: dict[Task, int] = {}
         self._queue: collections.deque[Task] = collections.deque()
         self._running: set[Task] = set()
@@ -263,7 +269,7 @@ class Runner:
         # Only one thread starts tasks at a time. This also turns a chain of failures into a loop.
         while True:
             with self._lock:
-                if self._is_starting or not self._queue or len(self._running) >= MAX_IN_FLIGHT:
+                if self._is_starting or not self._queue or len(self._running) >= self._max_in_flight:
                     return
                 task = self._queue.popleft()
                 if task.future._call is None:

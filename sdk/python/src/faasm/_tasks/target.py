@@ -28,6 +28,9 @@ class Target(Protocol):
     def store(self) -> Store:
         """Returns the store for large values."""
 
+    def cores(self) -> int:
+        """Returns the number of cores in the cluster, or 1 if it is unknown."""
+
     def prepare(self, variant: Variant, needs: Needs) -> Place:
         """Returns a function that meets the needs, deploying it if necessary."""
 
@@ -53,6 +56,9 @@ class NestedTarget:
     def store(self) -> Store:
         return self._store
 
+    def cores(self) -> int:
+        return 1
+
     def prepare(self, variant: Variant, needs: Needs) -> Place:
         prefix, environment, own = self._context[:3]
         wanted = variant_id(variant) if environment else own
@@ -68,7 +74,7 @@ class NestedTarget:
     def start(self, place: Place, data: bytes, options: Options, events: Any) -> RunningCall:
         _, environment, variant = place
         call: RunningCall
-        if variant == self._context.variant:
+        if not environment:
             call = self._backend.start_entry(WORKER, data, events.on_done)
         else:
             call = self._backend.start(f"{environment}-{variant}", data, _NO_OPTIONS, events.on_done)
