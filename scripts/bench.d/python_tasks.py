@@ -44,7 +44,7 @@ def text() -> object:
     counts: dict[str, int] = {}
     for word in " ".join(f"w{index * 7919 % 5003}" for index in range(150_000)).split():
         counts[word.upper()] = counts.get(word.upper(), 0) + 1
-    return sorted(counts.items(), key=lambda item: (-item[1], item[0]))[0]
+    return sorted(counts.items(), key=lambda item: (-item[1], item[0]))[:3]
 
 
 def objects() -> int:

@@ -191,7 +191,9 @@ class Drivers(unittest.TestCase):
         run("@faasm.function\ndef box(x):\n    print('in')\n    return Box(scale * notebook_helper.VALUE // x)")
         self.assertEqual(run("print(await box.remote(1) == Box(2))"), "in\nTrue\n")
         cluster.write("notebook_helper.py", "VALUE = 100")
-        self.assertEqual(run("scale = 3; importlib.reload(notebook_helper); print(*box.map([1]))"), "in\nBox(value=300)\n")
+        self.assertEqual(
+            run("scale = 3; importlib.reload(notebook_helper); print(*box.map([1]))"), "in\nBox(value=300)\n"
+        )
         self.assertIn("return Box(scale", run("box.remote(0).result()"))
 
 

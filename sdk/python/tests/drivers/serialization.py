@@ -41,7 +41,7 @@ def remotely(function, *args, **kwargs):
 def run_cell(name, text, namespace):
     """Runs code as a notebook does."""
     linecache.cache[name] = (len(text), None, text.splitlines(keepends=True), name)
-    exec(compile(text, name, "exec"), namespace)
+    exec(compile(text, name, "exec"), namespace)  # noqa: S102
 
 
 def is_even(number):
@@ -145,7 +145,7 @@ class Planet(enum.Enum):
 
 class Colour(str, enum.Enum):
     RED = "red"
-    CRIMSON = "red"
+    CRIMSON = "red"  # noqa: PIE796
 
 
 class Access(enum.IntFlag):
@@ -221,7 +221,7 @@ class Functions(unittest.TestCase):
         self.check(use_context_manager)
 
     def test_lambdas_on_one_line_are_told_apart(self):
-        functions = [lambda x: x + 1, lambda x: x - 1, lambda x: x + 2, lambda x: (lambda y: x * y)(3), lambda x: "a"]
+        functions = [lambda x: x + 1, lambda x: x - 1, lambda x: x + 2, lambda x: max([3], key=lambda y: x * y), lambda x: "a"]
         for function in [*functions, *[lambda x, f=lambda: 5: x + f() + i for i in range(2)]]:  # noqa: B023
             self.check(function, 10)
 
@@ -306,7 +306,7 @@ class Classes(unittest.TestCase):
         self.check(lambda point, others: isinstance(point, Point) and point in others, Point(1), {Point(1)})
 
     def test_dataclasses(self):
-        self.check(lambda: sorted([Point(2), Point(1, 3.0)])[0].moved())
+        self.check(lambda: min(Point(2), Point(1, 3.0)).moved())
         self.check(lambda: (repr(Labelled(1, label="a")), dataclasses.asdict(Labelled(1)), repr(Basket(2))))
         self.check(lambda: dataclasses.replace(Point(1), y=2) == Point(1, 2) and hash(Point(1)) == hash(Point(1)))
         self.assertRaises(dataclasses.FrozenInstanceError, remotely, lambda: setattr(Point(1), "x", 2))

@@ -112,6 +112,6 @@ class Captures:
         buffer = io.BytesIO()
         try:
             _Probe(buffer, 5).dump(list(self._mutable.values()))
-        except Exception:
-            return None  # Counts as changed, so the real pickler runs and reports the cause.
+        except Exception:  # noqa: BLE001 - This counts as changed, so the real pickler runs and reports the cause.
+            return None
         return buffer.getvalue()

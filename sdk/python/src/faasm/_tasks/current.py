@@ -31,7 +31,7 @@ def runner() -> Runner:
     with _lock:
         if existing is None or existing.backend is not backend:
             if _session.INSIDE:
-                existing = Runner(backend, NestedTarget(backend, context and Context(*context)))
+                existing = Runner(backend, NestedTarget(backend, Context(*context) if context else None))
                 atexit.register(_finish, existing)
             else:
                 from .deployer import Deployer

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import collections
+import concurrent.futures
 import hashlib
 import io
 import pickle
@@ -274,7 +275,7 @@ class Encoder:
         future._backend.wait(future.done)
         try:
             error = future.exception()
-        except Exception as cancelled:
+        except concurrent.futures.CancelledError as cancelled:
             error = cancelled
         return self.encode(future.result()) if error is None else self.failure(error)
 
@@ -285,6 +286,6 @@ class Encoder:
         try:
             # Re-raising `SystemExit` or `KeyboardInterrupt` would silently end the receiver.
             item = self.encode(error) if isinstance(error, Exception) else None
-        except Exception as cause:
+        except Exception as cause:  # noqa: BLE001 - Pickling runs the user's code.
             item, summary = None, f"{summary} (the exception could not be sent: {cause})"
         return Failure(item, summary, text)

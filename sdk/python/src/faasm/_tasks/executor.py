@@ -60,7 +60,7 @@ class Executor(concurrent.futures.Executor):
         # The tasks beyond `max_workers`, each with the future that holds it back.
         self._gates: collections.OrderedDict[concurrent.futures.Future[Any], Gate] = collections.OrderedDict()
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> ObjectRef[T]:  # type: ignore[override]
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> ObjectRef[T]:
         """Submits `fn(*args, **kwargs)` as a task."""
         function, options = self._unwrap(fn)
         return self._submit(function, args, kwargs, options)
@@ -103,7 +103,12 @@ class Executor(concurrent.futures.Executor):
             gate.set_result(None)
 
     def map(
-        self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1, **more: Any
+        self,
+        fn: Callable[..., T],
+        *iterables: Iterable[Any],
+        timeout: float | None = None,
+        chunksize: int = 1,
+        **more: Any,
     ) -> Iterator[T]:
         """Like `map(fn, *iterables)`. Each task processes `chunksize` items, and all are submitted at once."""
         if chunksize < 1:
@@ -130,7 +135,7 @@ class Executor(concurrent.futures.Executor):
             interrupt(futures)
             raise
 
-    def __exit__(self, kind: Any, error: Any, traceback: Any) -> None:
+    def __exit__(self, kind: object, error: object, traceback: object) -> None:
         if isinstance(error, KeyboardInterrupt):
             with self._lock:
                 futures = list(self._futures)

@@ -100,7 +100,7 @@ class FunctionReducer:
         modules = [value for value in [*global_values.values(), *closure_values.values()] if type(value) is ModuleType]
         submodules = [submodule for module in modules for submodule in _submodules(module, source.names)]
 
-        identity = {name: namespace[name] for name in ("__name__", "__package__") if name in namespace}
+        identity: dict[str, Any] = {name: namespace[name] for name in ("__name__", "__package__") if name in namespace}
         arguments = (
             Call(code_at, len(self.codes) - 1),
             self._namespaces.setdefault(id(namespace), identity),

@@ -99,7 +99,7 @@ class Failure:
         """Returns the exception, with its remote traceback as its cause."""
         try:
             error = load(self.error)
-        except Exception as cause:
+        except Exception as cause:  # noqa: BLE001 - Unpickling runs the user's code.
             error = RemoteError(f"{self.summary} (the exception could not be loaded here: {cause})")
         if not isinstance(error, BaseException):
             error = RemoteError(self.summary)

@@ -76,7 +76,9 @@ def _explicit_requirements(requirements: Iterable[str]) -> list[str]:
     found: list[str] = []
     for requirement in requirements:
         if requirement.endswith(".txt"):
-            found += read_requirements(Path(requirement) if os.path.exists(requirement) else script_directory() / requirement)
+            found += read_requirements(
+                Path(requirement) if os.path.exists(requirement) else script_directory() / requirement
+            )
         else:
             found.append(requirement)
     return found
@@ -91,7 +93,9 @@ def _toml(value: Any) -> str:
 class Project:
     """The code that all variants of a deployment share. `name` identifies its contents."""
 
-    def __init__(self, modules: Modules, threads: bool, definitions: bytes, defaults: Variant, variants: Iterable[Variant]):
+    def __init__(
+        self, modules: Modules, threads: bool, definitions: bytes, defaults: Variant, variants: Iterable[Variant]
+    ):
         self.modules = modules
         self._threads = threads
         self._definitions = definitions
@@ -137,8 +141,8 @@ class Project:
         )
         (directory / _ENTRY).write_text(entry, "utf-8")
         (directory / _DEFINITIONS).write_bytes(self._definitions)
-        build = {"entry": _ENTRY, "include": ["**"], "requirements": requirements}
-        upload = {
+        build: dict[str, Any] = {"entry": _ENTRY, "include": ["**"], "requirements": requirements}
+        upload: dict[str, Any] = {
             "memory": variant.memory,
             "run-time": variant.timeout or f"{MAX_SECONDS}s",
             "output": "1GiB",

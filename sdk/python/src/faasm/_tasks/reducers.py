@@ -101,12 +101,12 @@ def reduce_exception(error: BaseException) -> Reduction:
     """Reduces an exception without calling its constructor, whose parameters often differ from its `args`."""
     if isinstance(type(error).__reduce__, types.FunctionType):
         return NotImplemented  # type: ignore[no-any-return]
-    _, arguments, *state = error.__reduce__()
+    _, arguments, *state = typing.cast(Reduction, error.__reduce__())
     # Error numbers differ between WASI and the driver's system, so they are sent by name.
     has_number = isinstance(error, OSError) and isinstance(error.errno, int) and arguments[:1] == (error.errno,)
     is_system_error = has_number and type(error).__module__ in ("builtins", "io")
-    code = errno.errorcode.get(typing.cast(int, arguments[0])) if is_system_error else None
-    attributes = dict(typing.cast(Any, state[0])) if state and state[0] else {}
+    code = errno.errorcode.get(arguments[0]) if is_system_error else None
+    attributes = dict(state[0]) if state and state[0] else {}
     if isinstance(error, AttributeError):
         attributes.pop("obj", None)
     return _make_exception, (type(error), arguments, code), attributes, None, None, _set_attributes

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import concurrent.futures
 import functools
 import inspect
 import types
@@ -135,7 +136,7 @@ def _split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
     parts: list[ObjectRef[Any]] = [ObjectRef(whole._backend) for _ in range(count)]
     incomplete = list(parts)
 
-    def distribute(future: ObjectRef[Any]) -> None:
+    def distribute(future: concurrent.futures.Future[Any]) -> None:
         error = None if future.cancelled() else future.exception()
         for index, part in enumerate(incomplete):
             if future.cancelled():

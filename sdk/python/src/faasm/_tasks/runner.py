@@ -115,7 +115,7 @@ class Task:
                     is_retried = isinstance(error, self.options.retry_exceptions) and self._count_retry()
                 else:
                     value = _load_result(item)
-        except Exception as cause:
+        except Exception as cause:  # noqa: BLE001 - The future reports it.
             error = cause
         except BaseException:
             self.future.cancel()  # Ctrl-C arrived on this thread.
@@ -180,7 +180,9 @@ def _load_result(item: parcels.Item) -> Any:
     try:
         return parcels.load(item)
     except ImportError as error:
-        raise SerializationError(f"cannot load the task's result, which needs a module on the driver: {error}") from error
+        raise SerializationError(
+            f"cannot load the task's result, which needs a module on the driver: {error}"
+        ) from error
 
 
 class Runner:

@@ -73,9 +73,8 @@ class NestedTarget:
 
     def start(self, place: Place, data: bytes, options: Options, events: Any) -> RunningCall:
         _, environment, variant = place
-        call: RunningCall
         if not environment:
-            call = self._backend.start_entry(WORKER, data, events.on_done)
+            call: RunningCall = self._backend.start_entry(WORKER, data, events.on_done)
         else:
             call = self._backend.start(f"{environment}-{variant}", data, _NO_OPTIONS, events.on_done)
         return call

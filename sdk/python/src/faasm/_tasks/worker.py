@@ -102,7 +102,7 @@ def main() -> bytes:
     encoder.origin = context[3]
     try:
         item = encoder.encode(_run(request))
-    except BaseException as error:
+    except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
         # The traceback starts at the task's function.
         frames = error.__traceback__
         while frames is not None and frames.tb_next is not None and frames.tb_frame.f_globals is globals():
