@@ -181,7 +181,7 @@ class Drivers(unittest.TestCase):
 
         def run(cell):
             texts = []
-            hook = lambda message: texts.append(message["content"].get("text", ""))  # noqa: E731
+            hook = lambda message: texts.append(message["content"].get("text", ""))
             reply = client.execute_interactive(textwrap.dedent(cell), output_hook=hook, timeout=COMMAND_TIMEOUT)
             return "".join(texts + reply["content"].get("traceback", []))
 

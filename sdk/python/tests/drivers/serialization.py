@@ -221,7 +221,13 @@ class Functions(unittest.TestCase):
         self.check(use_context_manager)
 
     def test_lambdas_on_one_line_are_told_apart(self):
-        functions = [lambda x: x + 1, lambda x: x - 1, lambda x: x + 2, lambda x: max([3], key=lambda y: x * y), lambda x: "a"]
+        functions = [
+            lambda x: x + 1,
+            lambda x: x - 1,
+            lambda x: x + 2,
+            lambda x: max([3], key=lambda y: x * y),
+            lambda x: "a",
+        ]
         for function in [*functions, *[lambda x, f=lambda: 5: x + f() + i for i in range(2)]]:  # noqa: B023
             self.check(function, 10)
 

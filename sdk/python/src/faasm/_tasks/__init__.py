@@ -12,8 +12,8 @@ sessions                              garbage collection
 from .current import put
 from .errors import DeploymentError, RemoteError, SerializationError
 from .executor import Executor
-from .remote_function import RemoteFunction, function, remote
 from .refs import GetTimeoutError, ObjectRef, as_completed, cancel, get, wait
+from .remote_function import RemoteFunction, function, remote
 
 __all__ = [
     "DeploymentError",

@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
 
 from .current import runner
-from .remote_function import RemoteFunction
 from .options import Options
 from .refs import ObjectRef, interrupt
+from .remote_function import RemoteFunction
 
 T = TypeVar("T")
 Gate = concurrent.futures.Future[None]

@@ -15,10 +15,7 @@ else:
 THREADS = "<threads>"
 # Every deployment imports these, so that most scripts share one.
 COMMON_MODULES = frozenset(
-    "abc base64 bisect builtins cmath collections collections.abc concurrent concurrent.futures contextlib copy "
-    "copyreg csv dataclasses datetime decimal enum errno fractions functools hashlib heapq io itertools json logging "
-    "math operator os pathlib pickle posixpath random re statistics string struct sys threading time traceback types "
-    "typing uuid warnings".split()  # noqa: SIM905
+    ["abc", "base64", "bisect", "builtins", "cmath", "collections", "collections.abc", "concurrent", "concurrent.futures", "contextlib", "copy", "copyreg", "csv", "dataclasses", "datetime", "decimal", "enum", "errno", "fractions", "functools", "hashlib", "heapq", "io", "itertools", "json", "logging", "math", "operator", "os", "pathlib", "pickle", "posixpath", "random", "re", "statistics", "string", "struct", "sys", "threading", "time", "traceback", "types", "typing", "uuid", "warnings"]
 )
 
 # The variants of the tasks that each module declares. A task that imports the module may submit them.

@@ -13,6 +13,7 @@ import re
 import sys
 from typing import Any
 
+from .._terminal import printable
 from . import progress
 
 _STDOUT_BEGINS, _STDOUT_ENDS = b"\x0e", b"\x0f"
@@ -86,9 +87,8 @@ def _print(name: str, data: bytes) -> None:
     stream = getattr(sys, name)
     if data and stream is not None:
         progress.erase()
-        encoding = getattr(stream, "encoding", None) or "utf-8"
         try:
-            stream.write(data.decode("utf-8", "replace").encode(encoding, "backslashreplace").decode(encoding))
+            stream.write(printable(data.decode("utf-8", "replace"), stream))
             stream.flush()
         except (OSError, ValueError):
             pass  # The stream is closed, as with `| head`. That must not fail the task.

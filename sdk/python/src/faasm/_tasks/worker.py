@@ -25,9 +25,12 @@ _directory: str | None = None
 
 def prepare_snapshot(modules: list[str], definitions: bytes, directory: str | None) -> None:
     """Imports modules and loads definitions, so that tasks need not."""
+    from .._runtime import shutdown
+
     global _directory
     _directory = directory
     output.install()
+    shutdown.install()  # Registers the new streams, which would otherwise be finalized in every call.
     _enter_directory()
     package = sys.modules[__name__.partition(".")[0]]
     for name in package.__all__:
