@@ -76,7 +76,7 @@ impl Upload {
     fn rejection(&self, user: &Person<'_>) -> String {
         let answer = self.send(user, RESTORED);
         assert!(answer.status >= 400, "the upload should fail: {}", answer.text());
-        answer.json::<Value>()["error"]["message"].as_str().expect("a message").to_owned()
+        answer.json::<Value>()["error"]["detail"].as_str().expect("a message").to_owned()
     }
 }
 

@@ -25,10 +25,9 @@ fn no_route_returns_a_snapshot_and_the_quota_includes_it() {
     assert_eq!(call(&alice, RESTORED, "", ""), (0, String::new()));
 
     let listing = "GET /v1/calls?phase=all";
-    let calls = wait_for("both initializations are listed", PATIENCE, || {
+    let calls = wait_for("both calls and both initializations are listed", PATIENCE, || {
         let calls = alice.ask(1, listing, b"").json::<Value>()["calls"].as_array()?.clone();
-        let count = calls.iter().filter(|call| call.to_string().contains("@init")).count();
-        (count == 2).then_some(calls)
+        (calls.len() == 4).then_some(calls)
     });
     let mut requests =
         ["functions", "functions/alice/restored", "state/alice", "files/alice/?pack", "jobs"]

@@ -1,4 +1,4 @@
-//! C++, threads, MPI, Rust and Go from a snapshot.
+//! C++, libraries, threads, MPI, Rust and Go from a snapshot.
 
 use std::path::Path;
 use std::process::Command;
@@ -16,6 +16,22 @@ fn static_objects_and_exceptions_work() {
     assert_ne!(call(&alice, RESTORED, "", "random"), call(&alice, RESTORED, "", "random"));
     let log = alice.invoke(1, RESTORED, "stream", b"uncaught").text();
     assert!(log.contains("what():  nobody catches this"), "{log}");
+}
+
+#[test]
+fn a_call_can_load_a_library() {
+    let cluster = Processes::up(1);
+    let alice = cluster.add_user("alice", &[]);
+    let paths = ["count.c", "libcount.so"].map(|name| cluster.dir().join(name));
+    let [source, library] = paths.each_ref().map(|path| path.to_str().unwrap());
+    std::fs::write(source, "int count(void) { static int calls; return ++calls; }").unwrap();
+    cluster.done(&["cc", "-shared", source, "-o", library]);
+    cluster.done(&["files", "put", library, "alice/lib/libcount.so"]);
+    let guest = Upload::of("snapshots/loading").option("output=stdout");
+    guest.register_both(&alice);
+    assert_eq!(call_both(&alice, "", ""), (0, "4 1".into()));
+    let message = guest.variable("LEAVE", "1").rejection(&alice);
+    assert!(message.contains("a loaded shared library"), "{message}");
 }
 
 #[test]
@@ -89,6 +105,8 @@ fn a_go_reactor_is_initialized_once() {
 
     let cluster = Processes::up(1);
     let alice = cluster.add_user("alice", &[]);
+    // The compilation can take longer than the tests' HTTP client waits, so the command line goes first.
+    cluster.done(&["upload", "alice/compiled", file("probe.wasm").to_str().unwrap()]);
     let guest = Upload::of_module(&file("probe.wasm")).option("output=stdout");
     guest.register(&alice, RESTORED);
     assert_ne!(call(&alice, RESTORED, "", "random"), call(&alice, RESTORED, "", "random"));
