@@ -29,6 +29,7 @@ mod http_client;
 mod installed;
 mod jobs;
 mod large_listing;
+mod layers;
 mod listings;
 mod monitor;
 mod network;
