@@ -130,7 +130,10 @@ def _last_name(node: ast.expr) -> str | None:
 
 def _recovers_from_import_error(handler: ast.ExceptHandler) -> bool:
     caught = handler.type.elts if isinstance(handler.type, ast.Tuple) else [handler.type]
-    catches = any(kind is None or _last_name(kind) in IMPORT_ERRORS for kind in caught)
+    # A name in lower case is a variable, which may hold any exception.
+    catches = any(
+        kind is None or (name := _last_name(kind) or "") in IMPORT_ERRORS or name.islower() for kind in caught
+    )
     return catches and not isinstance(handler.body[-1], ast.Raise)
 
 

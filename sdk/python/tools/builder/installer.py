@@ -114,7 +114,7 @@ class ResolutionRecorder:
                 chains[child] = list(dict.fromkeys([*chains[parent], result.mapping[child].project_name]))
                 pending.append(child)
         packages: dict[str, Any] = {}
-        provided = [(requirement, []) for requirement in self._hidden[None]]
+        provided: list[tuple[Any, list[str]]] = [(requirement, []) for requirement in self._hidden[None]]
         for key in pending[1:]:
             candidate = result.mapping[key]
             provided += [(requirement, chains[key]) for requirement in self._hidden.get(candidate, [])]

@@ -61,12 +61,13 @@ class _ImportGraph:
         broken, is_caught = [extension], False
         for module in broken:
             importers = self._importers(module)
-            is_guarded = any(statement.is_guarded for _, statement in importers)
             is_public = not any(part.startswith("_") for part in module.split("."))
             # Only the user imports such a module, so it is part of the interface.
             if is_public and ("." not in module or not importers):
                 return False
-            is_caught |= is_guarded
+            if module == extension and any(it.is_in_function and not it.is_guarded for _, it in importers):
+                return False
+            is_caught |= any(statement.is_guarded for _, statement in importers)
             failing = (name for name, statement in importers if not (statement.is_guarded or statement.is_in_function))
             broken.extend(sorted(set(failing).difference(broken)))
         return is_caught

@@ -26,6 +26,12 @@ INSTALL_TIMEOUT_SECONDS = 1800
 PROBE_TIMEOUT_SECONDS = 60
 # The end of pip's output names the cause of a failure.
 MAX_ERROR_LINES = 25
+MAX_ERROR_LINE_LENGTH = 300
+# The line with which pip starts on a package, from an index or from a file, with the requirements that lead to it.
+COLLECTED = re.compile(
+    r"^(?:Collecting |Processing (?:[^(\n]*/)?)(\w[\w.-]*?)(?:-\d[\w.]*)?(?![\w.-]).*?(?: \(from (.*)\))?$",
+    re.MULTILINE,
+)
 # uv's variables, with those of pip that they stand in for.
 INDEX_ALIASES = {
     "UV_DEFAULT_INDEX": "PIP_INDEX_URL",
@@ -44,7 +50,8 @@ class Pip:
 
     def __init__(self, runtime_directory: Path, scratch: Path) -> None:
         self._scratch = scratch
-        self._environment = _environment()
+        # The wheels that are built here lack their extensions, so the user's own pip must not find them.
+        self._environment = _environment() | {"PIP_CACHE_DIR": str(runtime_directory / "pip-cache")}
         self._python = self._find_python()
         self._directory = runtime_directory / f"pip-{PIP_VERSION}"
         if not self._directory.is_dir():
@@ -66,9 +73,9 @@ class Pip:
     def _run(self, command: list[str | Path], directory: Path, timeout: int) -> tuple[bool, str]:
         # A file rather than a pipe, which a process that a build leaves behind would hold open.
         with tempfile.TemporaryFile() as log:
-            options: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
+            options: dict[str, Any] = {"cwd": directory, "stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
             try:
-                done = subprocess.run(command, cwd=directory, env=self._environment, timeout=timeout, **options)
+                done = subprocess.run(command, env=self._environment, timeout=timeout, check=False, **options)
             except subprocess.TimeoutExpired:
                 raise BuildError(f"pip did not finish within {timeout} s; check the network connection") from None
             if done.returncode == -signal.SIGINT:
@@ -123,9 +130,9 @@ def _environment() -> dict[str, str]:
 
 
 def _tail(output: str) -> str:
-    routine = ("Collecting ", "Downloading ", "Using cached ", "Looking in ", "Processing ")
+    routine = ("Collecting ", "Downloading ", "Using cached ", "Looking in ", "Processing ", "copying ", "creating ")
     lines = [line for line in output.splitlines() if line.strip() and not line.lstrip().startswith(routine)]
-    return "\n".join(f"  {line}" for line in lines[-MAX_ERROR_LINES:])
+    return "\n".join(f"  {line[:MAX_ERROR_LINE_LENGTH]}" for line in lines[-MAX_ERROR_LINES:])
 
 
 def _install_error(output: str, origin: str, packages: dict[str, Any]) -> BuildError:
@@ -136,7 +143,7 @@ def _install_error(output: str, origin: str, packages: dict[str, Any]) -> BuildE
         chain = packages.get(name, {}).get("chain", [])
     elif "subprocess-exited-with-error" in output:
         # pip runs a package's build backend for its metadata right after collecting it.
-        for collected in re.finditer(r"^Collecting ([\w.-]+).*?(?: \(from (.*)\))?$", output, re.MULTILINE):
+        for collected in COLLECTED.finditer(output):
             parents = (re.match(r"\w[\w.-]*", parent) for parent in reversed((collected[2] or "").split("->")))
             name, chain = normalize(collected[1]), [normalize(parent[0]) for parent in parents if parent]
     if name is None:

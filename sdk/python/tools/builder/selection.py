@@ -165,7 +165,8 @@ class FileSelection:
                 if (not omits or self._include.reaches_into(name)) and not self._is_link_upwards(name):
                     yield from self._walk(name, omits)
             elif stat.S_ISREG(status.st_mode):
-                if self._include.matches(name) or not (is_omitted or OMITTED_FILES.match(base)):
+                omits = is_omitted or OMITTED_FILES.match(base) is not None
+                if not omits or self._include.matches(name):
                     yield name, status.st_size
 
     def _status(self, name: str) -> os.stat_result | None:
