@@ -25,6 +25,8 @@ SDK_SOURCES = Path(__file__).resolve().parents[2] / "src"
 SDK_PACKAGES = ("faasm", "pyfaasm")
 # What a project's tests import has no bearing on the function.
 TEST_FILE = re.compile(r"(.*/)?(tests?/.*|test_[^/]*|[^/]*_test\.py|conftest\.py)")
+# A function that mentions one of these names writes or returns its own output.
+OUTPUT_NAMES = re.compile(rb"\b(faasm_main|write_output)\b")
 
 
 def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path]) -> None:
@@ -60,6 +62,9 @@ def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path])
     # A rank starts once, in the working directory of its job.
     if not is_mpi:
         defaults = {"snapshot": True, "working_directory_layer": "app"}
+        # What a plain script prints is its result, as under `python`.
+        if ":" not in project.entry and not any(OUTPUT_NAMES.search(files.get(name, b"")) for name in program.modules):
+            defaults["stdout_is_output"] = True
     layers.write_package(output, runtime.interpreter(with_numpy, with_threads), parts, defaults)
     cache.evict()
 
