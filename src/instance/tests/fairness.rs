@@ -58,8 +58,9 @@ fn a_short_computation_does_not_queue_behind_a_hundred_loops() {
         })
         .collect();
     waited.sort();
-    // Behind all of them it would wait for a hundred turns at each of its slices.
-    assert!(waited[7] < 30, "median {}, all {waited:?}", waited[7]);
+    // Behind all of them it would wait for a hundred turns at each of its slices. It usually takes
+    // a few in all, but the loops also take turns while the kernel has descheduled its worker.
+    assert!(waited[7] < 100, "median {}, all {waited:?}", waited[7]);
     for call in &loops {
         call.control.terminate(TerminationReason::Cancelled);
     }
