@@ -31,7 +31,8 @@ pub fn unrestorable(reason: &str) -> wasmtime::Error {
 /// only the guest's libc knows of, it reports in the last line of the log before it exits.
 pub fn unrestorable_reason<'a>(error: &'a CallError, log: &'a str) -> Option<&'a str> {
     let last_line = log.lines().next_back().filter(|_| error.code == Errno::Failed);
-    [error.detail.as_str()].into_iter().chain(last_line).find(|text| text.starts_with(PREFIX))
+    let from_libc = last_line.and_then(|line| line.get(line.rfind(PREFIX)?..));
+    error.detail.starts_with(PREFIX).then_some(error.detail.as_str()).or(from_libc)
 }
 
 /// Fails if the module does not support snapshots.
@@ -42,7 +43,8 @@ pub fn check_support(module: &ReadyModule) -> Result<()> {
     }
     if !has_initializer(&module.module) {
         return Err(unrestorable(
-            "the module has no initialization to run; export a function named `_faasm_zygote`",
+            "the module has no initialization to run; export a function named `_faasm_zygote`, \
+             or use `faasm::initialize!` in Rust",
         ));
     }
     if module.exports.snapshot.is_none() {
