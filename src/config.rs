@@ -218,8 +218,8 @@ pub struct FunctionOptions {
     pub instances: usize,
     /// The maximum private memory of all instances, as a percentage of the machine's memory.
     pub memory_percent: u8,
-    /// The size of the in-memory cache of compiled modules. A larger cache avoids reloading
-    /// modules.
+    /// The size of each of the in-memory caches of compiled modules, layers and snapshots. Larger
+    /// caches avoid reloading them.
     #[serde(with = "SizeSetting")]
     pub module_cache: usize,
     /// The destinations that functions may connect to if no admin has set network rules for their

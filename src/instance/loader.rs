@@ -54,6 +54,7 @@ pub struct ModuleLoader {
     warm: Option<WarmPool>,
     fingerprint: u64,
     linker: Linker<InstanceState>,
+    without_pool: Linker<InstanceState>,
     threaded: Option<Linker<InstanceState>>,
     cache: SizedCache<ReadyModule>,
     artifacts: ArtifactDirectory,
@@ -71,6 +72,8 @@ pub struct ModuleLoader {
 pub struct ModuleLoaderSetup {
     pub engine: Engine,
     pub linker: Linker<InstanceState>,
+    /// The linker for instances that start from a snapshot.
+    pub without_pool: Linker<InstanceState>,
     /// The linker for modules with threads, which have their own engine; `None` if threads are
     /// disabled.
     pub threaded: Option<Linker<InstanceState>>,
@@ -97,6 +100,7 @@ impl ModuleLoader {
             engine: setup.engine,
             warm: setup.warm,
             linker: setup.linker,
+            without_pool: setup.without_pool,
             threaded: setup.threaded,
             cache: SizedCache::new(setup.cache),
             compiled_here: Mutex::default(),
@@ -121,7 +125,33 @@ impl ModuleLoader {
         module: &str,
         name: &str,
     ) -> Option<Extern> {
-        self.linker.get(store, module, name).ok()
+        let linker = if self.has_pool(store.engine()) { &self.linker } else { &self.without_pool };
+        linker.get(store, module, name).ok()
+    }
+
+    /// Whether an instance of this engine has a pool slot, and so did not start from a snapshot.
+    pub fn has_pool(&self, engine: &Engine) -> bool {
+        !Engine::same(engine, self.without_pool.engine())
+    }
+
+    /// Returns the module for the engine without a pool.
+    pub async fn without_pool(self: &Arc<Self>, module: &Arc<ReadyModule>) -> LoadedModule {
+        if !self.has_pool(module.module.engine()) {
+            return Ok(module.clone());
+        }
+        if let Some(copy) = module.without_pool.get() {
+            return Ok(copy.clone());
+        }
+        let (this, module) = (self.clone(), module.clone());
+        let copy = move || {
+            let code = TrustedArtifact::from_module(&module.module, false)
+                .and_then(|artifact| artifact.load(this.without_pool.engine()))
+                .map_err(|error| ModuleError::Unavailable(format!("{error:#}")))?;
+            let copy = Arc::new(ReadyModule::new(&this.without_pool, &code)?);
+            Ok(module.without_pool.get_or_init(|| copy).clone())
+        };
+        let failed = |_| ModuleError::Unavailable("the loader task failed".into());
+        self.control.spawn_blocking(copy).await.map_err(failed)?
     }
 
     /// Hashes a large buffer without blocking a guest worker.

@@ -1,9 +1,8 @@
 //! A compiled module with its imports resolved and its exports looked up.
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use wasmtime::{ExternType, InstancePre, Linker, MemoryType, Module, ModuleExport};
 
@@ -66,8 +65,8 @@ pub struct ReadyModule {
     pub initial_pages: Option<InitialPages>,
     /// The same module in the warm pool, if it is eligible.
     pub warm: Option<WarmModule>,
-    /// The same module in the engine without a pool, while a snapshot uses it.
-    pub without_pool: Mutex<Weak<ReadyModule>>,
+    /// The same module in the engine without a pool, once a call from a snapshot has needed it.
+    pub without_pool: OnceLock<Arc<ReadyModule>>,
     /// Bytes of its code and data in memory.
     pub size: usize,
     /// The module cache's logical time of the last use.

@@ -145,6 +145,7 @@ impl Functions {
         let modules = ModuleLoader::open(ModuleLoaderSetup {
             engine: engine.clone(),
             linker: linker(&engine).map_err(failed)?,
+            without_pool,
             threaded,
             warm,
             dir: dir.clone(),
@@ -164,13 +165,8 @@ impl Functions {
         let runner = Arc::new(InstanceRunner {
             layers: LayerCache::new(source.clone(), options.module_cache, control.clone()),
             executor: actors.executor.clone(),
-            snapshots: SnapshotLoader::new(
-                modules.clone(),
-                without_pool,
-                options.module_cache,
-                control.clone(),
-            ),
-            idle: IdleInstances::new(workers, control.clone()),
+            snapshots: SnapshotLoader::new(modules.clone(), options.module_cache, control.clone()),
+            idle: IdleInstances::new(workers, options.warm_pool, control.clone()),
             modules,
             control,
             workers: guests.handle().clone(),

@@ -272,6 +272,13 @@ pub async fn load(caller: &mut Guest<'_>, bytes: Vec<u8>) -> LibraryResult<usize
             "the library was built with -pthread or -fopenmp; rebuild it without threads".into(),
         ));
     }
+    let module = match modules.has_pool(caller.engine()) {
+        true => module,
+        false => match suspend(caller, Box::pin(modules.without_pool(&module))).await {
+            Ok(ready) => ready,
+            Err(error) => return Ok(Err(error.to_string())),
+        },
+    };
     let resources = module.module.resources_required();
     if resources.num_memories > 0 || resources.num_tables > 0 {
         return Ok(Err("the library defines its own memory or function table".into()));

@@ -36,8 +36,10 @@ pub struct IdleInstances {
 }
 
 impl IdleInstances {
-    pub fn new(workers: usize, control: Handle) -> Self {
-        Self { instances: Mutex::default(), limit: workers * IDLE_PER_WORKER, control }
+    /// Unless `is_enabled`, no instance is kept.
+    pub fn new(workers: usize, is_enabled: bool, control: Handle) -> Self {
+        let limit = if is_enabled { workers * IDLE_PER_WORKER } else { 0 };
+        Self { instances: Mutex::default(), limit, control }
     }
 
     pub fn take(&self, snapshot: &Arc<Snapshot>, user: &Name) -> Option<WasmInstance> {
@@ -50,7 +52,7 @@ impl IdleInstances {
     /// Resets a detached instance and keeps it, in place of the least recently used one if
     /// necessary.
     pub fn recycle(&self, mut instance: WasmInstance) {
-        let surplus = match instance.reset() {
+        let surplus = match (self.limit > 0).then(|| instance.reset()).flatten() {
             Some((snapshot, user)) => {
                 let mut instances = self.instances.lock();
                 instances.push_back(IdleInstance { snapshot, user, instance });

@@ -32,7 +32,6 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use wasmtime::Linker;
 
 pub use exports::{SnapshotExports, export_globals};
 pub use idle::IdleInstances;
@@ -40,11 +39,9 @@ pub use obstacles::unrestorable_reason;
 pub use restore::RestoredState;
 
 use super::cache::{CacheValue, SizedCache};
-use super::deserialize::TrustedArtifact;
 use super::loader::ModuleLoader;
 use super::memory::image::MemoryImage;
-use super::module::{ReadyModule, shared_memory};
-use super::state::InstanceState;
+use super::module::ReadyModule;
 use crate::errno::{CallError, Errno};
 use crate::id::BlobHash;
 use format::DecodedSnapshot;
@@ -82,8 +79,6 @@ impl CacheValue for Snapshot {
 /// Loads and caches snapshots.
 pub struct SnapshotLoader {
     modules: Arc<ModuleLoader>,
-    /// The linker of the engine without a pool.
-    linker: Arc<Linker<InstanceState>>,
     cache: SizedCache<Snapshot>,
     /// Makes concurrent calls wait for one download.
     loading: Mutex<HashMap<BlobHash, Weak<tokio::sync::Mutex<()>>>>,
@@ -92,14 +87,8 @@ pub struct SnapshotLoader {
 
 impl SnapshotLoader {
     /// `cache` is the size of the cache, in bytes.
-    pub fn new(
-        modules: Arc<ModuleLoader>,
-        linker: Linker<InstanceState>,
-        cache: usize,
-        control: Handle,
-    ) -> Self {
-        let (linker, cache) = (Arc::new(linker), SizedCache::new(cache));
-        Self { modules, linker, cache, loading: Mutex::default(), control }
+    pub fn new(modules: Arc<ModuleLoader>, cache: usize, control: Handle) -> Self {
+        Self { modules, cache: SizedCache::new(cache), loading: Mutex::default(), control }
     }
 
     pub fn cached(&self, hash: &BlobHash) -> Option<Arc<Snapshot>> {
@@ -118,11 +107,11 @@ impl SnapshotLoader {
             return Ok(snapshot);
         }
         let bytes = self.modules.fetch_blob(hash).await.map_err(load_error(Errno::Unavailable))?;
-        let (module, linker) = (module.clone(), self.linker.clone());
+        let module = self.modules.without_pool(module).await.map_err(load_error(Errno::Failed))?;
         let prepare = move || {
             let decoded = DecodedSnapshot::decode(&bytes, wasm)?;
             Ok(Arc::new(Snapshot {
-                module: without_pool(module, &linker)?,
+                module,
                 monotonic_ns: decoded.monotonic_ns,
                 image: MemoryImage::new(decoded.memory_size, &decoded.pages)?,
                 globals: decoded.globals,
@@ -144,24 +133,6 @@ impl SnapshotLoader {
         loading.insert(hash, Arc::downgrade(&lock));
         lock
     }
-}
-
-/// Returns the module for the engine without a pool. All snapshots of a module share one copy.
-fn without_pool(
-    module: Arc<ReadyModule>,
-    linker: &Linker<InstanceState>,
-) -> wasmtime::Result<Arc<ReadyModule>> {
-    if shared_memory(&module.module).is_some() {
-        return Ok(module);
-    }
-    let mut shared = module.without_pool.lock();
-    if let Some(copy) = shared.upgrade() {
-        return Ok(copy);
-    }
-    let code = TrustedArtifact::from_module(&module.module, false)?.load(linker.engine())?;
-    let copy = Arc::new(ReadyModule::new(linker, &code)?);
-    *shared = Arc::downgrade(&copy);
-    Ok(copy)
 }
 
 fn load_error<E: std::fmt::Display>(code: Errno) -> impl FnOnce(E) -> CallError {
