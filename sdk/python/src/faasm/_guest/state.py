@@ -27,16 +27,16 @@ _BEYOND_END = 1 << 41
 _LOCK_KEY_CHARACTERS = 120
 # How often a range is clipped again if the value keeps shrinking.
 _ATTEMPTS = 8
+# The host's locks belong to the whole call, so its threads first take one of these.
+_THREAD_LOCKS = [_thread.allocate_lock() for _ in range(32)]
 
 
 class _ReplicaLock:
     """Excludes other threads and calls from a replica. Its name differs from the key, which programs may lock."""
 
-    # The host's locks belong to the whole call.
-    _threads = _thread.allocate_lock()
-
     def __init__(self, key: str) -> None:
         self._name = "faasm.replica:" + key[-_LOCK_KEY_CHARACTERS:]
+        self._threads = _THREAD_LOCKS[hash(self._name) % len(_THREAD_LOCKS)]
 
     def __enter__(self) -> None:
         self._threads.acquire()

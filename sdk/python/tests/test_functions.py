@@ -1,0 +1,19 @@
+"""Tests of what runs inside a Python function. They share one node, which compiles the interpreter once."""
+
+import unittest
+
+from functions.handlers import *  # noqa: F403
+from functions.project import cluster
+from functions.scripts import *  # noqa: F403
+from functions.web import *  # noqa: F403
+from support import RUNTIME
+
+
+def setUpModule() -> None:
+    if (RUNTIME / "python.wasm").exists():
+        cluster.start()
+        unittest.addModuleCleanup(cluster.stop)
+
+
+if __name__ == "__main__":
+    unittest.main()
