@@ -2,10 +2,10 @@
 
 import unittest
 
-from functions.handlers import *  # noqa: F403
+from functions.handlers import *
 from functions.project import cluster
-from functions.scripts import *  # noqa: F403
-from functions.web import *  # noqa: F403
+from functions.scripts import *
+from functions.web import *
 from support import RUNTIME
 
 

@@ -54,7 +54,7 @@ def install() -> None:
 def _reject_thread(*args: object, **options: object) -> NoReturn:
     raise RuntimeError(
         "can't start new thread: this function was built without threads; "
-        "set `threads = true` under [build] in faasm.toml"
+        "set `threads = true` under [build] in faasm.toml, or build it with FAASM_PYTHON_THREADS=yes"
     )
 
 

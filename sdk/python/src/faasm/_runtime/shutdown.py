@@ -223,6 +223,6 @@ def _wrappers_first(objects: list[Any]) -> list[Any]:
             postorder.append(item)
         return is_early
 
-    for item in sorted(reversed(objects), key=_layer):
+    for item in sorted(objects[::-1], key=_layer):
         visit(item, 0)
-    return sorted(reversed(postorder), key=lambda item: not visited[id(item)][1])
+    return sorted(postorder[::-1], key=lambda item: not visited[id(item)][1])

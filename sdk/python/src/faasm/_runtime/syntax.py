@@ -55,7 +55,7 @@ def _run_on_import(root: _ast.AST) -> Iterator[_ast.AST]:
 
 def bound_names(tree: _ast.Module) -> set[str]:
     """Returns the global names that importing the module may bind."""
-    names = set()
+    names: set[str] = set()
     for node in _run_on_import(tree):
         if isinstance(node, _DEFINITIONS):
             names.add(node.name)
@@ -68,7 +68,7 @@ def bound_names(tree: _ast.Module) -> set[str]:
 
 def imported_packages(tree: _ast.Module) -> set[str]:
     """Returns the top-level packages that importing the module may import directly."""
-    names = set()
+    names: set[str] = set()
     for node in _run_on_import(tree):
         if isinstance(node, _ast.Import):
             names.update(alias.name for alias in node.names)
