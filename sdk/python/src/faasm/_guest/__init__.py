@@ -38,16 +38,3 @@ def _require_call(operation: str) -> None:
             f"{operation}() was called while the module was imported for the snapshot, before any call; "
             "move it into the handler, or upload with --snapshot=false"
         )
-
-
-def preload_api() -> None:
-    """Imports, for a snapshot, what the package `faasm` would import on first use in every call."""
-    import faasm
-
-    from .. import _session
-    from .._runtime import chained  # noqa: F401
-
-    _session.backend()
-    for name in ("read_input", "invoke", "state", "files"):
-        getattr(faasm, name, None)
-    __import__("faasm._future")

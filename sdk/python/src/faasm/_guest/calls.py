@@ -8,7 +8,7 @@ import time
 
 import _faasm
 
-from .._call import CallResult
+from .._call import CallOptions, CallResult
 from ..errors import CapacityError, FaasmError, NodeLostError, NotSupportedError, QuotaExceededError, from_code
 from .failures import ETIMEDOUT
 
@@ -16,7 +16,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from .._call import Bytes, CallOptions, OnDone, OnLog
+    from .._call import Bytes, OnDone, OnLog
 
 # A host call cannot be woken by another thread, so with threads a wait checks its condition this often, in seconds.
 _THREAD_POLL = 0.005
@@ -34,7 +34,7 @@ def milliseconds(timeout: float | None) -> int:
 class Call:
     """A chained call and what is needed to run it again."""
 
-    def __init__(self, owner: Calls, function: str, data: Bytes, options: CallOptions, on_done: OnDone) -> None:
+    def __init__(self, owner: Calls, function: str | None, data: Bytes, options: CallOptions, on_done: OnDone) -> None:
         self.owner = owner
         self.function = function
         self.data = data
@@ -58,10 +58,6 @@ class Calls:
         self._running: dict[int, Call] = {}
         self._deadlines: dict[int, float] = {}
 
-    def has_calls(self) -> bool:
-        """Returns whether any call has yet to be collected."""
-        return bool(self._running)
-
     def take(self, number: int) -> Call | None:
         """Removes a running call. If threads compete for it, only one gets it."""
         self._deadlines.pop(number, None)
@@ -79,6 +75,12 @@ class Calls:
         if user and user != os.environ.get("USER"):
             raise NotSupportedError(f"cannot call {function!r}: a function can only call those of its own user")
         call = Call(self, name, data, options, on_done)
+        self._submit(call)
+        return call
+
+    def start_entry(self, target: str, data: Bytes, on_done: OnDone) -> Call:
+        """Starts a call of this function that runs `MODULE:NAME` instead of its program."""
+        call = Call(self, None, b"".join((target.encode(), b"\n", data)), CallOptions(), on_done)
         self._submit(call)
         return call
 

@@ -42,7 +42,6 @@ class _PatchingFinder:
 def install() -> None:
     """Registers the patches, before any of their modules is imported."""
     _patches["ssl"] = _trust_net_ca
-    _patches["concurrent.futures._base"] = _deliver_while_waiting
     if not _faasm.HAS_THREADS:
         for name in ("start_new", "start_new_thread", "start_joinable_thread"):
             setattr(_thread, name, _reject_thread)
@@ -88,28 +87,6 @@ def _run_anyio_inline(to_thread: Any) -> None:
 
     __import__("anyio.lowlevel")
     to_thread.run_sync = run_sync
-
-
-def _deliver_while_waiting(futures: Any) -> None:
-    """Makes `concurrent.futures.wait` and `as_completed` collect chained calls, for which no thread waits."""
-    import threading
-
-    from .. import _session
-
-    class DeliveringEvent(threading.Event):
-        def wait(self, timeout: float | None = None) -> bool:
-            backend = _session.current
-            if backend is None or not backend.has_calls():  # type: ignore[attr-defined]
-                return super().wait(timeout)
-            return backend.wait(self.is_set, timeout)
-
-    original = futures._Waiter.__init__
-
-    def initialize(self: Any) -> None:
-        original(self)
-        self.event = DeliveringEvent()
-
-    futures._Waiter.__init__ = initialize
 
 
 def _trust_net_ca(ssl: Any) -> None:

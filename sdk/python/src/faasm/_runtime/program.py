@@ -9,6 +9,7 @@ from _frozen_importlib_external import SourceFileLoader, spec_from_file_location
 
 import _faasm
 
+from .. import _session
 from . import preload, syntax
 from .preload import PROJECT
 
@@ -25,6 +26,11 @@ _NUMPY = "/opt/numpy"
 _DEPENDENCIES = "/opt/packages"
 # The module name of an entry whose own name is taken or is not an identifier.
 _FALLBACK_NAME = "__faasm_main__"
+# The modules that the package `faasm` loads on first use, and the words that suggest such a use.
+_LAZY_API = {
+    "faasm._future": (b"invoke_async",),
+    "faasm._tasks.worker": (b"faasm.function", b".remote", b"faasm.Executor", b"faasm as "),
+}
 
 
 class Program:
@@ -43,14 +49,17 @@ class Program:
             self.load()
         elif self.path is not None:
             self.early_output = preload.preload_capturing_output(self.path)
-        if self.path is None or _project_mentions(b"import faasm", b"from faasm", b"pyfaasm"):
-            from .._guest import preload_api
-
-            preload_api()
+        # Every call would otherwise repeat what the API does on its first use.
+        _session.backend()
+        sources = _project_sources()
+        if b"faasm" in sources:
+            for module, words in _LAZY_API.items():
+                if any(word in sources for word in words):
+                    __import__(module)
 
     def is_imported_once(self) -> bool:
         """Returns whether the snapshot may run the module's own code."""
-        return not (os.path.isdir(_NUMPY) and _project_mentions(b"mpi4py"))
+        return not (os.path.isdir(_NUMPY) and b"mpi4py" in _project_sources())
 
     def load(self) -> None:
         """Does what must precede `run`, unless the snapshot has."""
@@ -250,12 +259,11 @@ def _importable_name(path: str) -> str:
     return ".".join(parts)
 
 
-def _project_mentions(*words: bytes) -> bool:
+def _project_sources() -> bytes:
+    sources = []
     for directory, _, names in os.walk(PROJECT):
         for name in names:
             if name.endswith(".py"):
                 with open(f"{directory}/{name}", "rb") as file:
-                    source = file.read()
-                if any(word in source for word in words):
-                    return True
-    return False
+                    sources.append(file.read())
+    return b"\n".join(sources)
