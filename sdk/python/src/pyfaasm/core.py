@@ -12,7 +12,6 @@ if not _session.INSIDE:
     raise ImportError("pyfaasm.core works only inside a function; run the program with `faasm run`")
 
 import _faasm
-
 from faasm._runtime import chained
 
 TYPE_CHECKING = False

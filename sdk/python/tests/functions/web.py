@@ -145,7 +145,7 @@ class Asgi(Client):
 class Https(unittest.TestCase):
     def test_a_private_certificate_is_trusted_only_with_net_ca(self) -> None:
         key, certificate = cluster.directory / "key.pem", cluster.directory / "certificate.pem"
-        options = "-x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1".split()
+        options = ["-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1"]
         subprocess.run(["openssl", "req", *options, "-keyout", key, "-out", certificate], check=True, capture_output=True)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(certificate, key)

@@ -50,7 +50,7 @@ def prepare_snapshot() -> int:
         _program.prepare()
         for hook in _faasm.snapshot_hooks:
             hook()
-    except BaseException as error:
+    except BaseException as error:  # noqa: BLE001
         code = shutdown.report(error)
         if isinstance(error, SystemExit):
             print(
@@ -89,6 +89,6 @@ def run_call(arguments: list[str] | None) -> int:
             current.load()
             _snapshot.run_hooks()
             code = current.run()
-    except BaseException as error:
+    except BaseException as error:  # noqa: BLE001
         code = shutdown.report(error)
     return shutdown.complete(code)

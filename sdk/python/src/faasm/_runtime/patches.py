@@ -66,7 +66,7 @@ def _run_executor_inline(base_events: Any) -> None:
             future: concurrent.futures.Future[object] = concurrent.futures.Future()
             try:
                 future.set_result(function(*args, **options))
-            except BaseException as error:
+            except BaseException as error:  # noqa: BLE001
                 future.set_exception(error)
             return future
 

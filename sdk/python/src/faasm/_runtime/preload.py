@@ -105,7 +105,7 @@ def _preload_module(name: str, members: Sequence[str], path: str, seen: set[str]
     # Warnings are attributed to the importing file, and some are shown only for the script itself.
     importer = {"__name__": "__main__" if len(seen) == 1 else "", "__file__": path, "arguments": (name, members)}
     try:
-        exec(compile("__import__(arguments[0], None, None, arguments[1])", path, "exec"), importer)
+        exec(compile("__import__(arguments[0], None, None, arguments[1])", path, "exec"), importer)  # noqa: S102
     except _NotPreloadable as stop:
         if stop.source is None or not (name + ".").startswith(stop.name + "."):
             return name.partition(".")[0] == _MPI
@@ -113,7 +113,7 @@ def _preload_module(name: str, members: Sequence[str], path: str, seen: set[str]
             return _preload_once(stop.source, seen)
         rest = name[len(stop.name) + 1 :]
         return _preload_submodules(os.path.dirname(stop.source), rest, members, seen)
-    except (Exception, SystemExit):
+    except (Exception, SystemExit):  # noqa: BLE001
         return False
     return True
 

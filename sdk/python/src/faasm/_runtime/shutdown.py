@@ -88,7 +88,7 @@ def report(error: BaseException) -> int:
         _faasm.call_detached(sys.excepthook, type(error), error, traceback)
     except SystemExit as request:
         return _exit_code(request.code)
-    except BaseException as failure:
+    except BaseException as failure:  # noqa: BLE001
         failure.__suppress_context__ = True
         failure.__traceback__ = failure.__traceback__ and failure.__traceback__.tb_next
         print("Error in sys.excepthook:", file=sys.stderr)
@@ -113,7 +113,7 @@ def flush_streams() -> bool:
         try:
             if stream is not None and _is_open(stream):
                 stream.flush()
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001
             _has_lost_data = True
             os.write(2, f"Exception ignored on flushing {stream!r}:\n{type(error).__name__}: {error}\n".encode())
     return not _has_lost_data
@@ -125,7 +125,7 @@ def complete(code: int) -> int:
     if threading is not None:
         try:
             threading._shutdown()
-        except BaseException as error:
+        except BaseException as error:  # noqa: BLE001
             code = code or report(error)
     atexit._run_exitfuncs()
     has_daemons = _faasm.begin_finalization()
@@ -163,7 +163,7 @@ def _pending_finalizers(objects: list[Any]) -> list[Any]:
 def _needs_closing(stream: _IOBase) -> bool:
     try:
         return not stream.closed
-    except Exception:
+    except Exception:  # noqa: BLE001
         # Its finaliser would ignore it too.
         return False
 
@@ -223,6 +223,9 @@ def _wrappers_first(objects: list[Any]) -> list[Any]:
             postorder.append(item)
         return is_early
 
-    for item in sorted(objects[::-1], key=_layer):
+    # Reversing twice keeps unrelated objects in their order.
+    objects.reverse()
+    for item in sorted(objects, key=_layer):
         visit(item, 0)
-    return sorted(postorder[::-1], key=lambda item: not visited[id(item)][1])
+    postorder.reverse()
+    return sorted(postorder, key=lambda item: not visited[id(item)][1])
