@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import textwrap
 
@@ -24,6 +25,7 @@ class Project:
         """Invokes the function. The result's stderr is the call's log."""
         variables = [word for variable in env for word in ("-e", variable)]
         done = cluster.run("invoke", self.name, *variables, "--", *args, input=input, check=False)
+        done.stderr = re.sub(r"(?m)^faasm: (call|returned) .*\n", "", done.stderr)
         return done
 
     def output(self, *args: str, input: str = "", env: tuple[str, ...] = ()) -> str:

@@ -47,6 +47,8 @@ def install() -> None:
             setattr(_thread, name, _reject_thread)
         _patches["asyncio.base_events"] = _run_executor_inline
         _patches["anyio.to_thread"] = _run_anyio_inline
+        # Otherwise tqdm warns that it cannot start the thread that refreshes idle bars.
+        _patches["tqdm.std"] = lambda module: setattr(module.tqdm, "monitor_interval", 0)
     sys.meta_path.insert(sys.meta_path.index(PathFinder), _PatchingFinder)
 
 

@@ -107,6 +107,7 @@ def _preload_module(name: str, members: Sequence[str], path: str, seen: set[str]
     try:
         exec(compile("__import__(arguments[0], None, None, arguments[1])", path, "exec"), importer)  # noqa: S102
     except _NotPreloadable as stop:
+        _forget_orphans()
         if stop.source is None or not (name + ".").startswith(stop.name + "."):
             return name.partition(".")[0] == _MPI
         if not stop.source.endswith("/__init__.py"):
@@ -114,8 +115,17 @@ def _preload_module(name: str, members: Sequence[str], path: str, seen: set[str]
         rest = name[len(stop.name) + 1 :]
         return _preload_submodules(os.path.dirname(stop.source), rest, members, seen)
     except (Exception, SystemExit):  # noqa: BLE001
+        _forget_orphans()
         return False
     return True
+
+
+def _forget_orphans() -> None:
+    """Removes the submodules of packages whose import was aborted. A second import would not bind them."""
+    for name in sorted(sys.modules):
+        parent = name.rpartition(".")[0]
+        if parent and parent not in sys.modules:
+            del sys.modules[name]
 
 
 def _preload_submodules(directory: str, name: str, members: Sequence[str], seen: set[str]) -> bool:
