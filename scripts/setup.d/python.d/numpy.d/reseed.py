@@ -10,8 +10,7 @@ from secrets import randbits
 from typing import Any
 
 import _faasm  # type: ignore[import-not-found]
-
-from . import bit_generator  # type: ignore[misc,attr-defined]
+from numpy.random import bit_generator  # type: ignore[import-not-found]
 
 MT19937_KEY_BYTES = 624 * 4
 

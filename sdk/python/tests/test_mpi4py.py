@@ -1,0 +1,83 @@
+"""mpi4py programs under `faasm mpirun`, compared with native mpi4py under Open MPI."""
+
+from __future__ import annotations
+
+import functools
+import os
+import shutil
+import unittest
+from pathlib import Path
+
+import native
+from support import Cluster, needs_numpy
+
+PROGRAM = Path(__file__).parent / "scientific/messages.py"
+OPEN_MPI = shutil.which("mpirun.openmpi")
+
+cluster = Cluster(nodes=3)
+setUpModule, tearDownModule = cluster.start, cluster.stop
+
+
+@functools.cache
+def native_output() -> str:
+    """Returns what the program prints on four native ranks."""
+    variables = native.environment(native.NUMPY)
+    variables["PYTHONPATH"] += os.pathsep + native.environment(native.MPI4PY)["PYTHONPATH"]
+    variables["MPI4PY_MPIABI"] = "openmpi"
+    options = ["--allow-run-as-root", "--oversubscribe", "--mca", "btl", "self,vader", "-n", "4"]
+    return native.output([str(OPEN_MPI), *options, native.PYTHON, PROGRAM], variables)
+
+
+@needs_numpy
+@unittest.skipUnless(OPEN_MPI, "Open MPI is not installed")
+class Comparison(unittest.TestCase):
+    def setUp(self) -> None:
+        self.program = cluster.write("messages.py", PROGRAM.read_text())
+
+    def test_ranks_on_one_node_observe_what_native_ranks_do(self) -> None:
+        done = cluster.run("mpirun", "-n", "4", "--hosts", "n1", "--oversubscribe", self.program)
+        self.assertEqual(done.stdout, native_output())
+
+    def test_ranks_on_three_nodes_observe_what_native_ranks_do(self) -> None:
+        done = cluster.run("mpirun", "-n", "4", "--map-by", "node", "--hosts", "n1,n2,n3", "python", self.program)
+        self.assertEqual(done.stdout, native_output())
+
+
+@needs_numpy
+class Jobs(unittest.TestCase):
+    def test_an_uncaught_exception_in_one_rank_aborts_the_job(self) -> None:
+        script = cluster.write("failing.py", """
+            from mpi4py import MPI
+            if MPI.COMM_WORLD.rank == 1:
+                raise KeyError("lost")
+            MPI.COMM_WORLD.Barrier()
+        """)
+        done = cluster.run("mpirun", "-n", "2", "--hosts", "n1", script, check=False)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("KeyError: 'lost'", done.stderr)
+
+    def test_ranks_have_arguments_input_files_and_their_own_random_numbers(self) -> None:
+        cluster.write("ranks.py", """
+            import sys
+            import numpy as np
+            import numpy.random
+            from mpi4py import MPI
+            draws = MPI.COMM_WORLD.gather(np.random.random())
+            if draws:
+                print(sys.argv[1:], input(), np.loadtxt("numbers.txt").sum(), len(set(draws)))
+        """)
+        cluster.write("numbers.txt", "1 2 3")
+        command = ["mpirun", "-n", "2", "--hosts", "n1", "--file", "numbers.txt", "ranks.py", "--size", "5"]
+        self.assertEqual(cluster.run(*command, input="typed\n").stdout, "['--size', '5'] typed 6.0 2\n")
+
+    def test_a_program_can_initialise_and_finalise_explicitly(self) -> None:
+        script = cluster.write("explicit.py", """
+            import mpi4py
+            mpi4py.rc.initialize = False
+            from mpi4py import MPI
+            assert not MPI.Is_initialized()
+            MPI.Init()
+            print(MPI.COMM_WORLD.allreduce(1))
+            MPI.Finalize()
+        """)
+        self.assertEqual(cluster.run("mpirun", "-n", "2", "--hosts", "n1", script).stdout, "2\n2\n")

@@ -1,0 +1,148 @@
+"""numpy inside functions: its results compared with native numpy, snapshots, state and pickles."""
+
+from __future__ import annotations
+
+import json
+import sys
+import unittest
+from pathlib import Path
+
+import native
+from support import Cluster, needs_numpy
+
+ARRAYS = Path(__file__).parent / "scientific/arrays.py"
+
+cluster = Cluster()
+setUpModule, tearDownModule = cluster.start, cluster.stop
+
+
+def draws_of_calls(setup: str, draw: str) -> list[list[float]]:
+    """Runs `setup` before the snapshot, and returns the list `draw` as each of three calls evaluates it."""
+    cluster.write("draws/main.py", f"""
+        import json
+        import numpy as np
+        {setup}
+        def faasm_main():
+            return json.dumps([float(number) for number in {draw}])
+    """)
+    cluster.run("upload", "admin/draws", "draws/main.py", "--snapshot")
+    return [json.loads(cluster.run("invoke", "admin/draws").stdout) for _ in range(3)]
+
+
+@needs_numpy
+class Results(unittest.TestCase):
+    def test_results_equal_those_of_native_numpy(self) -> None:
+        results = cluster.run("run", cluster.write("arrays/main.py", ARRAYS.read_text())).stdout
+        native.output([native.PYTHON, ARRAYS, "--compare"], native.environment(native.NUMPY), results)
+
+    def test_threads_compute_at_the_same_time(self) -> None:
+        script = cluster.write("threads/main.py", """
+            from concurrent.futures import ThreadPoolExecutor
+            import numpy as np
+
+            def error(seed):
+                a = np.random.default_rng(seed).normal(size=(150, 150))
+                return abs(np.fft.ifft(np.fft.fft(a @ np.linalg.inv(a))) - np.eye(150)).max()
+
+            print(max(ThreadPoolExecutor(4).map(error, range(16))) < 1e-8)
+        """)
+        self.assertEqual(cluster.run("run", script).stdout, "True\n")
+
+    def test_running_out_of_memory_raises_an_exception(self) -> None:
+        script = cluster.write("memory/main.py", """
+            import numpy as np
+            # The first allocation fails in C, and the second one in C++.
+            for allocate in (lambda: np.ones(2**27), lambda: np.fft.fft(np.ones(2), 2_000_003)):
+                try:
+                    allocate()
+                except MemoryError:
+                    print("MemoryError")
+        """)
+        self.assertEqual(cluster.run("run", script, "--memory", "128MiB").stdout, "MemoryError\n" * 2)
+
+
+@needs_numpy
+class Snapshots(unittest.TestCase):
+    def test_generators_without_a_seed_differ_in_every_call(self) -> None:
+        setup = (
+            "r = np.random; r.normal(); sequence = r.SeedSequence(); legacy = r.RandomState(); legacy.normal(); "
+            "renewed = r.RandomState(1); renewed.seed(); "
+            "all = [r, legacy, renewed, r.default_rng(), *r.default_rng().spawn(2), r.Generator(r.Philox().jumped())]"
+        )
+        spawned = "*all[3].spawn(1), r.default_rng(sequence), r.default_rng(r.get_bit_generator().spawn(1)[0])"
+        calls = draws_of_calls(setup, f"[source.normal() for source in (*all, {spawned})]")
+        numbers = [number for call in calls for number in call]
+        self.assertEqual(len(set(numbers)), 30)
+
+    def test_generators_with_a_seed_repeat_in_every_call(self) -> None:
+        setup = (
+            "r = np.random; r.seed(1); "
+            "all = [r, r.RandomState(2), r.default_rng(3), *r.default_rng(4).spawn(1), r.Generator(r.PCG64(5).jumped())]"
+        )
+        draw = "[source.random() for source in all]"
+        program = f"import numpy as np; {setup}; print({draw})"
+        expected = json.loads(native.output([native.PYTHON, "-c", program], native.environment(native.NUMPY)))
+        self.assertEqual(draws_of_calls(setup, draw), [expected] * 3)
+
+
+@needs_numpy
+class State(unittest.TestCase):
+    def test_an_array_is_the_value_itself_and_outlives_its_buffer(self) -> None:
+        script = cluster.write("state/main.py", """
+            import gc
+            import faasm
+            import numpy as np
+            first = faasm.state.buffer("matrix", create=48).array(np.float64, (2, 3))
+            gc.collect()
+            with faasm.state.buffer("matrix") as second:
+                first += np.arange(3)
+                print(second.array().tolist(), first.flags.owndata)
+                second.push()
+            print(np.frombuffer(faasm.state.get("matrix")).sum(), first.sum())
+        """)
+        self.assertEqual(cluster.run("run", script).stdout, "[0.0, 1.0, 2.0, 0.0, 1.0, 2.0] False\n6.0 6.0\n")
+
+
+DRIVER = """
+    import warnings
+    import faasm
+    import numpy as np
+
+    @faasm.function
+    def copy(value):
+        return repr(np.asarray(value).tolist()), value.copy()
+
+    @faasm.function
+    def draw(generator):
+        return generator.random(3)
+
+    warnings.simplefilter("error")
+    faasm.init()
+    cube = np.arange(24).reshape(2, 3, 4)
+    for value in (
+        cube, cube.T, cube[::-1, ::2], cube.transpose(1, 0, 2), np.arange(300_000.0), cube.astype(">i2"), cube > 5,
+        np.int64(2**40), np.complex64(1j), np.array(["a", "βc"]), np.array([1, "a", None], object),
+        np.array(["2024-02-29"], "M8[D]"), np.array([(1, 2.5)], "i1,f8"), np.array([(1, "a", 2)], "i4,O,i4"),
+        np.ma.masked_less(cube, 5),
+    ):
+        seen, returned = copy.remote(value).result()
+        assert seen == repr(np.asarray(value).tolist()), (seen, value)
+        assert repr(returned) == repr(value) and returned.dtype == value.dtype, (returned, value)
+    for make in (np.random.default_rng, np.random.RandomState):
+        assert (draw.remote(make(1)).result() == make(1).random(3)).all()
+"""
+
+
+@needs_numpy
+class Drivers(unittest.TestCase):
+    def exchange_arrays(self, requirement: str) -> None:
+        version = "{}.{}".format(*sys.version_info)
+        cluster.python(DRIVER, env=native.environment(requirement, version))
+
+    @unittest.skipIf(sys.version_info >= (3, 13), "numpy 1.26 requires Python 3.12 or earlier")
+    def test_arrays_travel_to_and_from_numpy_1(self) -> None:
+        self.exchange_arrays("numpy==1.26.4")
+
+    @unittest.skipIf(sys.version_info >= (3, 14), "numpy 2.2 requires Python 3.13 or earlier")
+    def test_arrays_travel_to_and_from_numpy_2(self) -> None:
+        self.exchange_arrays("numpy==2.2.6")
