@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # numpy and mpi4py: their extension modules, the interpreters that contain them, and their layer. Sourced, never run.
 # shellcheck disable=SC2154 # shares its variables with ../python
+set -euo pipefail
 
 readonly numpy_files=$own/numpy.d
 
