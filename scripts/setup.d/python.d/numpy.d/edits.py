@@ -155,6 +155,8 @@ def main() -> None:
     accelerate()
     # WebAssembly has no floating-point status flags. numpy also uses them to report errors of integer arithmetic.
     edit(f"{CORE}/src/npymath/ieee754.c.src", r"^#  include <fenv\.h>$", r"\g<0>" + STATUS_FLAGS)
+    # Reusing temporary arrays needs `dladdr`, with which a module can load libraries and compiles far more slowly.
+    edit(f"{ARRAY}/temp_elide.c", r"^#if .*HAVE_BACKTRACE.*", "#if 0")
     # `_umath_linalg` already contains these sources.
     edit("numpy/numpy/linalg/meson.build", r"(lapack_litemodule\.c',\n).*\n.*lapack_lite_sources,\n", r"\1")
     # Programs for 64-bit Linux describe int64 arrays as MPI.LONG, which has 32 bits here.
