@@ -87,6 +87,13 @@ class Outcomes(unittest.TestCase):
         for options in ({"args": "abc"}, {"args": [1]}, {"unknown": 1}, {"input": 5}):
             self.assertRaises(TypeError, faasm.invoke, "steps", **options)
 
+    def test_the_node_rejects_parameters_that_contradict_logs_or_append(self) -> None:
+        request = faasm._session.backend().request
+        for other in ("async", "in=1s", "stream", "fail=status"):
+            path = f"/v1/functions/admin/steps/invoke?logs&{other}"
+            self.assertRaisesRegex(ValueError, "logs", request, "POST", path)
+        self.assertRaisesRegex(ValueError, "append", request, "PUT", "/v1/state/admin/k?append", b"", {"if-match": "*"})
+
     def test_an_mpi_job_returns_the_logs_of_all_ranks(self) -> None:
         log: list[bytes] = []
         done = faasm.invoke("steps", b"in", ranks=3, args=["print", "rank\n"], on_log=log.append)
