@@ -59,7 +59,7 @@ class Backend:
     def notify(self):
         pass
 
-    def observe(self, definition, seconds):
+    def observe(self, definition, seconds, variant, may_block):
         pass
 
 

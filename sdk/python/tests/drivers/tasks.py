@@ -199,6 +199,12 @@ class Objects(unittest.TestCase):
         data[LARGE // 2] ^= 1
         self.assertEqual(item.remote(data, LARGE // 2).result(), data[LARGE // 2])
 
+    def test_a_shared_member_of_a_tuple_is_stored_once(self):
+        before, table = stored_objects(), [os.urandom(1024) for _ in range(128)]
+        item = faasm.function(lambda pair: pair[0][pair[1]])
+        self.assertEqual(list(item.map((table, index) for index in range(8))), table[:8])
+        self.assertEqual(len(stored_objects() - before), 1)
+
     def test_an_object_lives_as_long_as_it_is_referenced(self):
         before, key = stored_objects(), new_key()
         length = faasm.function(lambda values, _: len(faasm.get(values[0])))

@@ -8,6 +8,7 @@ the snapshot once the tasks have spent as long on loading them as a deployment t
 
 from __future__ import annotations
 
+import contextlib
 import pickle
 import sys
 import tempfile
@@ -98,24 +99,26 @@ class Deployer:
             current.places = {variant: other for variant, other in current.places.items() if other[1] != place[1]}
         return True
 
-    def observe(self, definition: Definition, seconds: float) -> None:
+    def observe(self, definition: Definition, seconds: float, variant: Variant, may_block: bool) -> None:
         count, total = definition.load_times
         definition.load_times = count + 1, total + seconds
-        if count + 1 >= _PRELOAD_AFTER_LOADS and total + seconds >= _PRELOAD_AFTER_SECONDS:
-            definition.load_times = 0, float("-inf")
-            threading.Thread(target=self._preload, args=(definition,), name="faasm-preload", daemon=True).start()
+        if count + 1 < _PRELOAD_AFTER_LOADS or total + seconds < _PRELOAD_AFTER_SECONDS:
+            return
+        definition.load_times = 0, float("-inf")
+        if may_block:
+            self._preload(definition, variant)
+        else:
+            threading.Thread(
+                target=self._preload, args=(definition, variant), name="faasm-preload", daemon=True
+            ).start()
 
-    def _preload(self, definition: Definition) -> None:
-        with self._lock:
+    def _preload(self, definition: Definition, variant: Variant) -> None:
+        # This is only an optimization. If it fails, tasks go on loading the definition themselves.
+        with self._lock, contextlib.suppress(FaasmError):
             current = self._current
-            if current is None or any(other.digest == definition.digest for other in current.definitions):
-                return
-            variants: Needs = {task.options.variant for task in self.running()}
-            try:
-                if variants:
-                    self._extend(variants, [*current.definitions, definition][-_MAX_PRELOADED:], is_quiet=True)
-            except FaasmError:
-                pass  # This is only an optimization. Tasks go on loading the definition themselves.
+            if current is not None and all(other.digest != definition.digest for other in current.definitions):
+                variants: Needs = {variant, *(task.options.variant for task in self.running())}
+                self._extend(variants, [*current.definitions, definition][-_MAX_PRELOADED:], is_quiet=True)
 
     def _extend(self, needs: Needs, definitions: list[Definition], is_quiet: bool = False) -> _Environment:
         """Makes an environment current that meets these needs too."""

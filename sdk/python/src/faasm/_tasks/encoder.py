@@ -9,6 +9,7 @@ import io
 import pickle
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Callable
 from types import FunctionType, ModuleType
@@ -18,9 +19,9 @@ from .._future import Future
 from . import classes, reducers
 from .captures import ATOMS, Captures
 from .errors import SerializationError
-from .functions import FunctionReducer
+from .functions import Call, FunctionReducer
 from .needs import Needs
-from .parcels import Definition, Failure, Item, ValueRef, definition_at, reference_at
+from .parcels import Definition, Failure, Item, ValueRef, definition_at, part_at, reference_at
 from .source import CodeTable
 from .store import LARGE, Store, Stored
 
@@ -29,6 +30,10 @@ _MAX_INLINE_BYTES = 64 << 20
 # Bounds on the cache of definitions, which keeps functions and what they captured alive.
 _CACHED_DEFINITIONS = 256
 _CACHED_BYTES = 256 << 20
+# Roughly how much longer unpickling in a task takes than pickling on the driver.
+_LOAD_TO_DUMP_RATIO = 4
+# Tuples and dictionaries up to this length often just group the arguments of a task.
+_MAX_GROUP = 16
 _SCALARS = ATOMS - {str, bytes}
 _PICKLING_ERRORS = (pickle.PicklingError, TypeError, AttributeError, ValueError, RuntimeError)
 
@@ -45,6 +50,14 @@ def is_importable(value: Any) -> bool:
     for part in value.__qualname__.split("."):
         found = getattr(found, part, None)
     return found is value
+
+
+def _looks_large(value: Any, may_be_container: bool) -> bool:
+    if type(value) in (bytes, str, bytearray):
+        return len(value) >= LARGE
+    if type(value).__name__ == "ndarray":
+        return bool(value.nbytes >= LARGE)
+    return may_be_container and type(value) in (list, tuple, dict, set) and len(value) > _MAX_GROUP
 
 
 class _Pickler(pickle.Pickler):
@@ -120,13 +133,16 @@ class _DefinitionPickler(_Pickler):
 class _Entry:
     """A cached definition."""
 
-    __slots__ = ("captures", "definition", "last_use", "needs", "size")
+    __slots__ = ("captures", "definition", "last_use", "load_estimate", "needs", "size")
 
     def __init__(self, definition: Definition, pickler: _DefinitionPickler, size: int) -> None:
         self.definition = definition
         self.captures = pickler.captures
         self.needs = pickler.encoder.needs
         self.size = size
+        start = time.thread_time()
+        self.captures.seal()
+        self.load_estimate = (time.thread_time() - start) * _LOAD_TO_DUMP_RATIO
         self.last_use: Callable[[], Future[Any] | None] = lambda: None
 
     def is_current(self) -> bool:
@@ -172,7 +188,6 @@ class Definitions:
             raise
         except _PICKLING_ERRORS as error:
             raise self._explain(value, pickler.captures, error) from error
-        pickler.captures.seal()
         data = pickler.buffer.getvalue()
         code = CodeTable.of(pickler.functions.codes)
         digest = hashlib.sha256(code.sources)
@@ -235,6 +250,8 @@ class Encoder:
         if kind is FunctionType and not is_importable(value):
             return None, (self.define(value),), ()
         pickler = _Pickler(self)
+        if self.shares and kind in (tuple, dict) and 1 < len(value) <= _MAX_GROUP:
+            value = self._detach_large_members(value, pickler.refs)
         try:
             pickler.dump(value)
         except SerializationError:
@@ -242,6 +259,21 @@ class Encoder:
         except _PICKLING_ERRORS as error:
             raise SerializationError(f"cannot send a value of type {kind.__qualname__}: {error}") from error
         return self._payload(pickler.buffer.getvalue()), pickler.definitions, pickler.refs
+
+    def _detach_large_members(self, group: Any, refs: list[Item]) -> Any:
+        """Encodes the large members of a tuple or dictionary separately, so that tasks can share them."""
+        members = list(group.values() if type(group) is dict else group)
+        # Separate pickles cannot share objects, so a container is detached only if nothing else could refer into it.
+        is_alone = sum(type(member) not in ATOMS for member in members) == 1
+        parts: dict[int, Call] = {}
+        for member in members:
+            if id(member) not in parts and _looks_large(member, is_alone):
+                parts[id(member)] = Call(part_at, len(refs))
+                refs.append(self.encode(member))
+        if not parts:
+            return group
+        members = [parts.get(id(member), member) for member in members]
+        return dict(zip(group, members, strict=True)) if type(group) is dict else tuple(members)
 
     def encode_stored(self, value: Any) -> Item:
         """Returns the item for a value. If the value is large, it is stored in the state."""

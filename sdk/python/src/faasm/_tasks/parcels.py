@@ -1,7 +1,7 @@
 """The serialized form of values, and how it is loaded.
 
 An *item* is a small atom, which stands for itself, a `Failure`, or a *parcel*. A parcel is a tuple
-of a pickle, the definitions that it uses, and the items of the futures inside it. A *definition* is
+of a pickle, the definitions that it uses, and the items of the futures and detached members inside it. A *definition* is
 a function or class by value. It is separate so that it is pickled once for many tasks.
 """
 
@@ -134,6 +134,11 @@ def reference_at(index: int) -> Any:
     raise NotImplementedError
 
 
+def part_at(index: int) -> Any:
+    """Stands for a member that was encoded separately. The unpickler substitutes its own lookup."""
+    raise NotImplementedError
+
+
 class _Unpickler(pickle.Unpickler):
     def __init__(self, data: bytes | Stored, definitions: Any, refs: list[Item], codes: list[CodeType]) -> None:
         super().__init__(io.BytesIO(data.read() if isinstance(data, Stored) else data))
@@ -141,6 +146,7 @@ class _Unpickler(pickle.Unpickler):
         self._lookups = {
             "code_at": codes.__getitem__,
             "definition_at": lambda index: definitions[index].load(),
+            "part_at": lambda index: load(refs[index]),
             "reference_at": lambda index: ValueRef(refs[index]),
         }
 

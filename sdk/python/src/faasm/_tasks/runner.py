@@ -19,7 +19,7 @@ from .encoder import Definitions, Encoder
 from .errors import SerializationError
 from .output import LogPrinter
 from .refs import ObjectRef
-from .store import handle
+from .store import LARGE, handle
 
 if TYPE_CHECKING:
     from .._backend import Backend, RunningCall
@@ -172,7 +172,7 @@ class Task:
             for digest, seconds in extras.get("load_times", ()):
                 for entry in self.encoder.entries:
                     if entry.definition.digest == digest:
-                        target.observe(entry.definition, seconds)
+                        target.observe(entry.definition, seconds, self.options.variant, may_block=False)
         return item
 
 
@@ -227,10 +227,13 @@ class Runner:
                     container[index] = encoder.encode(value)  # type: ignore[index]
         task = Task(self, options, encoder, (options.num_returns, encoder.encode(function), items, named))
         future = task.future
-        for entry in encoder.entries:
-            entry.last_use = weakref.ref(future)
         # Deploying here reports errors to the submitter, and keeps it off the thread that delivers results.
         self.target.prepare(options.variant, encoder.needs)
+        for entry in encoder.entries:
+            if entry.size >= LARGE:
+                entry.last_use = weakref.ref(future)
+                # Hundreds of tasks could start before the first one reports its load time.
+                self.target.observe(entry.definition, entry.load_estimate, options.variant, may_block=True)
         if pending or after is not None:
             self._block(task, [upstream for _, _, upstream in pending], after)
         else:

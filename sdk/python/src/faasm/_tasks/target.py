@@ -40,8 +40,8 @@ class Target(Protocol):
     def forget(self, place: Place) -> bool:
         """Notes that a function does not exist. Returns whether `prepare` can replace it."""
 
-    def observe(self, definition: Definition, seconds: float) -> None:
-        """Notes that a task took this long to load a definition."""
+    def observe(self, definition: Definition, seconds: float, variant: Variant, may_block: bool) -> None:
+        """Notes that a task took, or will take, this long to load a definition."""
 
 
 class NestedTarget:
@@ -84,5 +84,5 @@ class NestedTarget:
             self._missing.add(place[2])
         return place[2] in self._missing
 
-    def observe(self, definition: Definition, seconds: float) -> None:
+    def observe(self, definition: Definition, seconds: float, variant: Variant, may_block: bool) -> None:
         pass
