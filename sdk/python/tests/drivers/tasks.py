@@ -52,6 +52,19 @@ def colour():
     return os.environ.get("COLOUR")
 
 
+@faasm.remote
+class Log:
+    def __init__(self, *entries):
+        self.entries = list(entries)
+
+    def add(self, entry):
+        self.entries.append(entry)
+        return 1 / entry
+
+    def read(self):
+        return self.entries
+
+
 def eventually(condition):
     deadline = time.monotonic() + PATIENCE
     while not condition():
@@ -69,7 +82,7 @@ def release(key):
 
 def stored_objects():
     gc.collect()
-    return {key for key in faasm.state.keys("faasm.tasks/") if not key.endswith("/lease")}
+    return {key for key in faasm.state.keys("faasm.tasks/") if not key.endswith("/lease") and "/actor-" not in key}
 
 
 class Futures(unittest.TestCase):
@@ -82,8 +95,7 @@ class Futures(unittest.TestCase):
 
     def test_mistakes_are_reported_at_once(self):
         self.assertRaisesRegex(TypeError, "add.*missing", add.remote)
-        self.assertRaisesRegex(TypeError, "unknown task option 'memroy'", faasm.function, memroy=1)
-        self.assertRaisesRegex(NotImplementedError, "no actors.*faasm.state", faasm.remote, Futures)
+        self.assertRaisesRegex(TypeError, "unknown task option 'memroy'", faasm.function, abs, memroy=1)
         self.assertRaisesRegex(TypeError, "expects futures", faasm.get, [1])
 
     def test_a_future_as_an_argument_is_replaced_by_its_result(self):
@@ -270,6 +282,28 @@ class Executors(unittest.TestCase):
 
         with faasm.Executor(2, initializer=initialize, initargs=(10,)) as executor:
             self.assertEqual(list(executor.map(lambda x: x + OFFSET, range(5), chunksize=2)), [10, 11, 12, 13, 14])
+
+
+class Actors(unittest.TestCase):
+    def test_calls_run_in_order_and_an_exception_keeps_the_changes(self):
+        log, other = Log.remote(identity.remote(-1)), Log.remote()
+        futures = [log.add.remote(number) for number in range(10)]
+        self.assertEqual(faasm.get([log.read.remote(), other.read.remote()]), [list(range(-1, 10)), []])
+        self.assertRaises(ZeroDivisionError, faasm.get, futures[0])
+
+    def test_tasks_share_an_actor(self):
+        log = Log.remote()
+        faasm.function(lambda handle, entry: handle.add.remote(entry).result()).for_each([log] * 8, range(1, 9))
+        self.assertEqual(
+            sorted(faasm.function(lambda: log.read.remote().result()).remote().result()), list(range(1, 9))
+        )
+
+    def test_failures(self):
+        log = Log.remote()
+        faasm.kill(log)
+        self.assertRaisesRegex(faasm.FaasmError, "killed", faasm.get, log.read.remote())
+        self.assertRaisesRegex(TypeError, "unexpected", faasm.get, Log.remote(wrong=1).read.remote())
+        self.assertRaisesRegex(NotImplementedError, "faasm.state", Log.options, name="shared")
 
 
 unittest.main()

@@ -1,14 +1,13 @@
 """Tasks: Python functions that a driver, or another task, runs in the cluster.
 
-remote_function, mapping, executor, refs  the public API
-runner, current, target, protocol     submitting tasks, and their messages
-worker, output                        running a task inside a function
-encoder, parcels, store               values
-functions, classes, source, captures  functions and classes by value
-deployer, environment, distributions  the functions that run tasks, on the driver
-sessions                              garbage collection
+- `remote_function`, `mapping`, `executor`, `actors` and `refs` are the public API.
+- `runner`, `current`, `target` and `protocol` submit tasks; `worker` and `output` run them.
+- `encoder`, `parcels`, `reducers` and `store` serialize values.
+- `functions`, `classes`, `source` and `captures` send functions and classes by value.
+- `deployer`, `project`, `modules` and `distributions` deploy what tasks import, and `sessions` deletes it.
 """
 
+from .actors import kill
 from .current import put
 from .errors import DeploymentError, RemoteError, SerializationError
 from .executor import Executor
@@ -27,6 +26,7 @@ __all__ = [
     "cancel",
     "function",
     "get",
+    "kill",
     "put",
     "remote",
     "wait",

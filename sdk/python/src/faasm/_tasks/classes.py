@@ -54,7 +54,7 @@ def token_of(cls: type) -> str:
     token = _tokens.get(cls)
     if token is None:
         origin = origin or os.urandom(8).hex()
-        token = _tokens[cls] = f"{origin}.{next(_numbers)}"
+        token = _tokens[cls] = f"{origin}.{next(_numbers)}."
         _classes[token] = cls
     return token
 

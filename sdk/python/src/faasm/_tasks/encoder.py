@@ -226,7 +226,7 @@ class Encoder:
         self._inline_bytes = 0
         self.needs: Needs = set()
         self.entries: list[_Entry] = []
-        # The receiver's `classes.origin`. Its own classes are sent as tokens.
+        # The receiver has the classes whose tokens start with this, so they are sent as tokens.
         self.origin = ""
         # Whether large values may go through the state.
         self.shares = False

@@ -64,6 +64,28 @@ def interrupt(futures: Iterable[concurrent.futures.Future[Any]]) -> None:
             stack.extend(upstream)
 
 
+def split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
+    """Returns a future for each of a task's results. Cancelling one cancels the task."""
+    parts: list[ObjectRef[Any]] = [ObjectRef(whole._backend) for _ in range(count)]
+    incomplete = list(parts)
+
+    def distribute(future: concurrent.futures.Future[Any]) -> None:
+        error = None if future.cancelled() else future.exception()
+        for index, part in enumerate(incomplete):
+            if future.cancelled():
+                part.cancel()
+            elif error is not None:
+                part._reject(error)
+            else:
+                part._resolve(future.result()[index])
+        incomplete.clear()
+
+    for part in parts:
+        part._call = whole  # type: ignore[assignment]
+    whole.add_done_callback(distribute)
+    return parts
+
+
 def _checked(operation: str, futures: Iterable[F]) -> list[F]:
     if isinstance(futures, Future | str | bytes) or not isinstance(futures, Iterable):
         raise TypeError(f"faasm.{operation} expects a list of futures, not {type(futures).__name__}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import concurrent.futures
 import functools
 import inspect
 import types
@@ -10,13 +9,13 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Siz
 from typing import Any, Generic, ParamSpec, TypeVar, overload
 
 from .._session import INSIDE
-from ..errors import NotSupportedError
 from . import progress as bars
+from .actors import ActorClass
 from .current import runner
 from .mapping import MapOptions, start_map
 from .needs import declared_variants
 from .options import RAY_DEFAULTS, Options, Variant
-from .refs import ObjectRef
+from .refs import ObjectRef, split
 from .source import lines_of
 
 P = ParamSpec("P")
@@ -65,7 +64,7 @@ class RemoteFunction(Generic[P, R]):
         """
         future = self._submit(args, kwargs)
         count = self._options.num_returns
-        return future if count == 1 else _split(future, count)
+        return future if count == 1 else split(future, count)
 
     spawn = remote
 
@@ -131,42 +130,18 @@ class RemoteFunction(Generic[P, R]):
             pass
 
 
-def _split(whole: ObjectRef[Any], count: int) -> list[ObjectRef[Any]]:
-    """Returns a future for each of a task's results. Cancelling one cancels the task."""
-    parts: list[ObjectRef[Any]] = [ObjectRef(whole._backend) for _ in range(count)]
-    incomplete = list(parts)
-
-    def distribute(future: concurrent.futures.Future[Any]) -> None:
-        error = None if future.cancelled() else future.exception()
-        for index, part in enumerate(incomplete):
-            if future.cancelled():
-                part.cancel()
-            elif error is not None:
-                part._reject(error)
-            else:
-                part._resolve(future.result()[index])
-        incomplete.clear()
-
-    for part in parts:
-        part._call = whole  # type: ignore[assignment]
-    whole.add_done_callback(distribute)
-    return parts
-
-
-def _decorate(target: Any, options: Mapping[str, Any]) -> Any:
+def _decorate(target: Any, options: Mapping[str, Any], defaults: Mapping[str, Any]) -> Any:
     if target is None:
-        Options(options)  # Reports a mistake at the decorator.
-        return functools.partial(_decorate, options=options)
+        return functools.partial(_decorate, options=options, defaults=defaults)
     if isinstance(target, type):
-        raise NotSupportedError(
-            f"{target.__name__} is a class, and faasm has no actors: every task runs in a fresh instance. "
-            "Keep what tasks share in faasm.state, for example with faasm.state.update or faasm.state.lock"
-        )
+        actor = ActorClass(target, options)
+        declared_variants.setdefault(target.__module__, set()).add(actor._faasm_variant)
+        return actor
     if not callable(target):
         raise TypeError(f"expected a function, not {type(target).__name__}; options must be given by keyword")
     if isinstance(target, RemoteFunction):
         return target.options(**options)
-    task: RemoteFunction[Any, Any] = RemoteFunction(target, options)
+    task: RemoteFunction[Any, Any] = RemoteFunction(target, {**defaults, **options})
     if not INSIDE:
         declared_variants.setdefault(vars(task)["__module__"], set()).add(task._faasm_variant)
         if isinstance(target, types.FunctionType):
@@ -196,13 +171,15 @@ def function(target: Any = None, /, **options: Any) -> Any:
             policy: The placement policy, such as `"spread"`.
             num_returns: The number of futures that `remote` returns.
     """
-    return _decorate(target, options)
+    return _decorate(target, options, {})
 
 
+@overload
+def remote(target: type, /, **options: Any) -> ActorClass: ...  # type: ignore[overload-overlap]
 @overload
 def remote(target: Callable[P, R], /, **options: Any) -> RemoteFunction[P, R]: ...
 @overload
 def remote(**options: Any) -> Callable[[Callable[P, R]], RemoteFunction[P, R]]: ...
 def remote(target: Any = None, /, **options: Any) -> Any:
-    """The same as `faasm.function`, with Ray's name and its default of three retries."""
-    return _decorate(target, {**RAY_DEFAULTS, **options})
+    """The same as `faasm.function`, with Ray's name and its default of three retries. A class becomes an actor."""
+    return _decorate(target, options, RAY_DEFAULTS)
