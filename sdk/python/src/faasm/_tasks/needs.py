@@ -15,53 +15,12 @@ else:
 THREADS = "<threads>"
 # Every deployment imports these, so that most scripts share one.
 COMMON_MODULES = frozenset(
-    [
-        "abc",
-        "base64",
-        "bisect",
-        "builtins",
-        "cmath",
-        "collections",
-        "collections.abc",
-        "concurrent",
-        "concurrent.futures",
-        "contextlib",
-        "copy",
-        "copyreg",
-        "csv",
-        "dataclasses",
-        "datetime",
-        "decimal",
-        "enum",
-        "errno",
-        "fractions",
-        "functools",
-        "hashlib",
-        "heapq",
-        "io",
-        "itertools",
-        "json",
-        "logging",
-        "math",
-        "operator",
-        "os",
-        "pathlib",
-        "pickle",
-        "posixpath",
-        "random",
-        "re",
-        "statistics",
-        "string",
-        "struct",
-        "sys",
-        "threading",
-        "time",
-        "traceback",
-        "types",
-        "typing",
-        "uuid",
-        "warnings",
-    ]
+    """
+    abc array base64 binascii bisect builtins cmath collections collections.abc concurrent concurrent.futures contextlib
+    copy copyreg csv dataclasses datetime decimal enum errno fractions functools gc genericpath hashlib heapq io itertools
+    json logging math numbers operator os os.path pathlib pickle posix posixpath random re statistics string struct sys
+    textwrap threading time traceback types typing uuid warnings zlib
+    """.split()  # noqa: SIM905
 )
 
 # The variants of the tasks that each module declares. A task that imports the module may submit them.
