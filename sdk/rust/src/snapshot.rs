@@ -198,7 +198,7 @@ pub mod entry_points {
     /// Runs `main` and the exit handlers.
     ///
     /// # Safety
-    /// It must be called once, after [`initialize`].
+    /// It must be called once, after [`initialize()`].
     pub unsafe fn main() {
         let code = __main_void();
         __wasm_call_dtors();

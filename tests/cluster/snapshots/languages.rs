@@ -4,13 +4,23 @@ use std::path::Path;
 use std::process::Command;
 
 use super::{PLAIN, RESTORED, Upload, call, call_both, value};
+use crate::common::guests::guest;
 use crate::common::processes::Processes;
+
+/// Has the cluster compile a large module first, which can take longer than the tests' HTTP client
+/// waits for an upload.
+fn compiled(cluster: &Processes, module: &Path) -> Upload {
+    cluster.done(&["upload", "alice/compiled", module.to_str().unwrap()]);
+    Upload::of_module(module)
+}
 
 #[test]
 fn static_objects_and_exceptions_work() {
     let cluster = Processes::up(1);
     let alice = cluster.add_user("alice", &[]);
-    Upload::of("snapshots/exceptions").option("output=stdout").register_both(&alice);
+    compiled(&cluster, &guest("snapshots/exceptions"))
+        .option("output=stdout")
+        .register_both(&alice);
     assert_eq!(call_both(&alice, "", "one").1, "1 saved destructor");
     assert_eq!(call_both(&alice, "", "two").1, "unknown destructor");
     assert_ne!(call(&alice, RESTORED, "", "random"), call(&alice, RESTORED, "", "random"));
@@ -27,7 +37,7 @@ fn a_call_can_load_a_library() {
     std::fs::write(source, "int count(void) { static int calls; return ++calls; }").unwrap();
     cluster.done(&["cc", "-shared", source, "-o", library]);
     cluster.done(&["files", "put", library, "alice/lib/libcount.so"]);
-    let guest = Upload::of("snapshots/loading").option("output=stdout");
+    let guest = compiled(&cluster, &guest("snapshots/loading")).option("output=stdout");
     guest.register_both(&alice);
     assert_eq!(call_both(&alice, "", ""), (0, "4 1".into()));
     let message = guest.variable("LEAVE", "1").rejection(&alice);
@@ -105,9 +115,7 @@ fn a_go_reactor_is_initialized_once() {
 
     let cluster = Processes::up(1);
     let alice = cluster.add_user("alice", &[]);
-    // The compilation can take longer than the tests' HTTP client waits, so the command line goes first.
-    cluster.done(&["upload", "alice/compiled", file("probe.wasm").to_str().unwrap()]);
-    let guest = Upload::of_module(&file("probe.wasm")).option("output=stdout");
+    let guest = compiled(&cluster, &file("probe.wasm")).option("output=stdout");
     guest.register(&alice, RESTORED);
     assert_ne!(call(&alice, RESTORED, "", "random"), call(&alice, RESTORED, "", "random"));
     assert_eq!(value(&alice, "initializations"), "+");
