@@ -1,5 +1,6 @@
 """Follows imports from the entry, to find the project's modules and the packages that they need."""
 
+import functools
 import marshal
 import os
 import posixpath
@@ -99,6 +100,9 @@ class Program:
         # Whether the function cannot start without the module, by file name.
         self.modules: dict[str, bool] = {}
         self.external: dict[str, ExternalImport] = {}
+        # Thousands of imports ask about the same few paths.
+        self._is_file = functools.cache(lambda name: os.path.isfile(self._root / name))
+        self._is_directory = functools.cache(lambda name: os.path.isdir(self._root / name))
         self._pending: list[tuple[str, str]] = []
         self._directories = ["", *self.extra_path]
         self.script = settings.entry if settings.is_script_entry else None
@@ -150,11 +154,11 @@ class Program:
         found = []
         for count in range(1, len(parts) + 1):
             base = posixpath.join(directory, *parts[:count])
-            if os.path.isfile(self._root / base / "__init__.py"):
+            if self._is_file(f"{base}/__init__.py"):
                 found.append((f"{base}/__init__.py", ".".join(parts[:count])))
-            elif os.path.isfile(self._root / f"{base}.py"):
+            elif self._is_file(f"{base}.py"):
                 return [*found, (f"{base}.py", ".".join(parts[: count - 1]))]
-            elif not os.path.isdir(self._root / base):
+            elif not self._is_directory(base):
                 break
         return found
 
