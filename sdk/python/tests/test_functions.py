@@ -8,6 +8,11 @@ from functions.scripts import *
 from functions.web import *
 from support import RUNTIME
 
+# unittest runs the `setUpModule` of a class's own module.
+for case in [it for it in globals().values() if isinstance(it, type)]:
+    case.__module__ = __name__
+del case
+
 
 def setUpModule() -> None:
     if (RUNTIME / "python.wasm").exists():
