@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # CPython itself: a native interpreter for the build, libpython, the modules and the standard library. Sourced, never run.
 # shellcheck disable=SC2154 # shares its variables with ../python
+set -euo pipefail
 
 # The configured source tree. It stays for later steps and for CPython's test suite.
 readonly tree=$root/build/cpython
@@ -36,6 +37,7 @@ configure_cpython() {
     # On WASI, these files lower the recursion limits, and avoid CPU clocks and other functions that the SDK has.
     sed -i 's/__wasi__/__plain_wasi__/' Include/cpython/pystate.h Parser/parser.c Python/{marshal.c,thread_pthread.h} \
         Modules/{timemodule.c,posixmodule.c,clinic/posixmodule.c.h}
+    patch --strip=1 --fuzz=0 <"$own/speed.patch"
     CONFIG_SITE=$own/config.site bounded ./configure --host=wasm32-unknown-wasip1 --build="$(./config.guess)" \
         CC=faasm-cc AR=ar OPT=-O2 CPPFLAGS="-I$prefix/include" --prefix=/opt/python --with-build-python="$native" \
         --with-{pymalloc,system-expat,pkg-config=no,tzpath=/usr/share/zoneinfo} --enable-ipv6 --disable-test-modules \
@@ -48,6 +50,21 @@ configure_cpython() {
     keep_license python-bundled Doc/license.rst
 }
 
+# A call costs several times more in WebAssembly than in native code, so the compiler inlines across these objects.
+readonly hot_objects=(
+    Objects/{abstract,call,obmalloc,object,unicodectype}.o Python/{ceval,frame,gc,pystate}.o Modules/{_json,_sre/sre}.o
+    Objects/{bool,descr,dict,float,gen,list,long,method,range,set,slice,tuple,type,unicode}object.o
+)
+
+# Link-time optimization would add minutes to every link. It runs once instead, and its results replace its inputs.
+compile_hot_objects() {
+    local index
+    bounded make -j "$jobs" EXTRA_CFLAGS="-O3 -flto=thin" "${hot_objects[@]}"
+    bounded "$("$cc" -print-prog-name=wasm-ld)" --relocatable --lto-O3 --thinlto-jobs="$jobs" --lto-obj-path=optimized \
+        "${hot_objects[@]}" -o unused.o
+    for index in "${!hot_objects[@]}"; do mv "optimized$((index + 1))" "${hot_objects[index]}"; done
+}
+
 build_libpython() {
     local archives=(libpython3.13.a Modules/_hacl/libHacl_Hash_SHA2.a Modules/_decimal/libmpdec/libmpdec.a)
     cd "$tree" || return
@@ -55,6 +72,9 @@ build_libpython() {
     find . -name '*.o' -delete
     cp "$own/Setup.local" Modules
     bounded make Makefile
+    compile_hot_objects
+    # With inlining, its frames are so large that the C stack would overflow before the recursion limit is reached.
+    bounded make EXTRA_CFLAGS=-fno-inline-functions Python/compile.o
     bounded make -j "$jobs" "${archives[@]}"
     mv "${archives[@]}" "$prefix/lib"
     find . -name '*.o' -delete
@@ -112,9 +132,10 @@ cpython_steps() {
     rebuild_without native "$native"
     step native "Compiling a native Python for the build" build_native "${sources[cpython]}" "${sources[zlib]}"
     rebuild_without configure "$tree/Makefile"
-    step configure "Configuring CPython" configure_cpython "${sources[cpython]}" "$own/config.site" "$toolchain"
-    step libpython "Compiling CPython" build_libpython "$own/Setup.local" \
-        @{configure,ffi,zlib,bzip2,xz,expat,sqlite,openssl}
+    step configure "Configuring CPython" configure_cpython "${sources[cpython]}" "$own"/{config.site,speed.patch} \
+        "$toolchain"
+    step libpython "Compiling CPython" build_libpython "$own/Setup.local" "${hot_objects[*]}" \
+        "$(declare -f compile_hot_objects)" @{configure,ffi,zlib,bzip2,xz,expat,sqlite,openssl}
     rebuild_without stdlib "$root/stdlib.tar"
     step stdlib "Packing the standard library" pack_stdlib @native @libpython "${certifi[*]}" "$(declare -f pack_layer)"
     # Everything that link_interpreters depends on.

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The C libraries behind Python's standard library. Each is installed under $prefix. Sourced, never run.
 # shellcheck disable=SC2154 # shares its variables with ../python
+set -euo pipefail
 
 # compile_library NAME OPTION... compiles the sources on its input, one per line, into $prefix/lib/libNAME.a.
 compile_library() {

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The pinned sources of the Python runtime, and how they are downloaded. Sourced, never run.
 # shellcheck disable=SC2034,SC2154 # shares its variables with ../python
+set -euo pipefail
 
 # Each entry has a SHA-256 hash, a SHA-1 hash, a path on a Debian mirror, and the upstream URL if upstream publishes the
 # same file. Debian removes superseded versions from its mirrors, but snapshot.debian.org keeps every file under its

@@ -4,6 +4,7 @@
 # A step's key is a hash of its function and its inputs. The key is deleted before the step runs and stored when it has
 # succeeded, so an interrupted build resumes at the step that was interrupted.
 # shellcheck disable=SC2154 # shares its variables with ../python
+set -euo pipefail
 
 # The key of every step so far, and the steps that --check found to be missing or outdated.
 declare -A step_keys=()
