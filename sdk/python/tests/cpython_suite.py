@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import fnmatch
 import json
+import os
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -81,7 +82,8 @@ class Suite:
             self._cluster.run("files", "put", TESTS, f"{self._cluster.user}/cpython/test")
         if function not in self._uploaded:
             flags = ["--output", "stdout,64MiB", "--log", "16MiB", "--memory", "2GiB", "--run-time", "10m"]
-            self._cluster.run("upload", function, FUNCTION / "main.py", *flags, *(["--threads", "2"] * threads))
+            environment = {**os.environ, "FAASM_PYTHON_THREADS": "yes" if threads else "no"}
+            self._cluster.run("upload", function, FUNCTION / "main.py", *flags, env=environment)
             self._uploaded.add(function)
         return function
 

@@ -1,0 +1,106 @@
+"""The interpreter and its standard library, and the scripts that build them."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from support import COMMAND_TIMEOUT, REPOSITORY, RUNTIME, Cluster, needs_runtime
+
+GUESTS = Path(__file__).parent / "guests"
+
+
+@needs_runtime
+class Interpreter(unittest.TestCase):
+    cluster = Cluster()
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.cluster.start()
+        cls.addClassCleanup(cls.cluster.stop)
+
+    def run_guest(self, name: str, *args: str, threads: bool = False) -> str:
+        environment = {**os.environ, "FAASM_PYTHON_THREADS": "yes" if threads else "no"}
+        return self.cluster.run("run", GUESTS / name, "--output", "stdout", "--", *args, env=environment).stdout
+
+    def test_the_standard_library_is_complete(self) -> None:
+        self.run_guest("stdlib.py")
+
+    def test_recursion_raises_no_earlier_than_natively(self) -> None:
+        command = [RUNTIME / "native/bin/python3.13", "-I", GUESTS / "recursion.py"]
+        # CPython's own limit is too high for sorted() on the usual 8 MiB stack.
+        unlimited = ["bash", "-c", 'ulimit -s "$(ulimit -Hs)" && exec "$@"', "bash"]
+        native = json.loads(subprocess.check_output([*unlimited, *command], timeout=COMMAND_TIMEOUT))
+        for threads in (False, True):
+            depths = json.loads(self.run_guest("recursion.py", "thread" if threads else "main", threads=threads))
+            for kind, depth in native.items():
+                with self.subTest(kind, threads=threads):
+                    self.assertGreaterEqual(depths[kind], depth)
+
+
+class BuildScripts(unittest.TestCase):
+    def setUp(self) -> None:
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.root = Path(directory.name)
+        for name in ("downloads", "logs", "steps"):
+            (self.root / name).mkdir()
+
+    def bash(self, script: str, check: str = "no") -> subprocess.CompletedProcess[str]:
+        prelude = 'source "$1/lib.sh"; source "$1/setup.d/python.d/steps.sh"; root=$2 check=$3\n'
+        command = ["bash", "-c", prelude + script, "python", str(REPOSITORY / "scripts"), str(self.root), check]
+        return subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_TIMEOUT)
+
+    def build(self, check: str = "no") -> tuple[int, str]:
+        """Runs two steps, of which the second fails while `broken` exists. Returns the status and those that ran."""
+        ran = self.root / "ran"
+        ran.write_text("")
+        done = self.bash(
+            """
+            first() { printf first, >>"$root/ran"; }
+            second() { test ! -e "$root/broken"; printf second, >>"$root/ran"; }
+            step first First first "$root/input"
+            step second Second second @first
+            exit ${#outdated_steps[@]}
+            """,
+            check,
+        )
+        return done.returncode, ran.read_text()
+
+    def test_a_step_runs_again_only_if_an_input_changed(self) -> None:
+        (self.root / "input").write_text("a")
+        self.assertEqual(self.build(), (0, "first,second,"))
+        self.assertEqual(self.build(), (0, ""))
+        (self.root / "input").write_text("b")
+        self.assertEqual(self.build(check="yes"), (2, ""))
+        self.assertEqual(self.build(), (0, "first,second,"))
+
+    def test_a_build_resumes_at_the_step_that_failed(self) -> None:
+        (self.root / "broken").touch()
+        self.assertEqual(self.build(), (1, "first,"))
+        (self.root / "broken").unlink()
+        self.assertEqual(self.build(), (0, "second,"))
+
+    def fetch(self, snapshot: str) -> subprocess.CompletedProcess[str]:
+        """Fetches zlib through a fake curl. Mirrors lack the file, and snapshot.debian.org has the given content."""
+        pinned = hashlib.sha256(b"genuine").hexdigest()
+        return self.bash(
+            f"""
+            source <(sed 's/^declare -rA/declare -A/' "$1/setup.d/python.d/sources.sh")
+            sources[zlib]="{pinned} SHA1 pool/main/z/zlib/zlib.tar.gz"
+            curl() {{ [[ ${{!#}} == */file/SHA1 ]] && printf {snapshot} >"${{@: -2:1}}"; }}
+            cat "$(fetch_source zlib)"
+            """
+        )
+
+    def test_a_source_that_left_the_mirrors_is_fetched_from_the_snapshot_archive(self) -> None:
+        self.assertEqual(self.fetch("genuine").stdout, "genuine")
+
+    def test_a_source_with_another_hash_is_rejected(self) -> None:
+        self.assertIn("wrong checksum", self.fetch("altered").stderr)
+        self.assertEqual(os.listdir(self.root / "downloads"), [])
