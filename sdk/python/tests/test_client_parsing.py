@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import unittest
 
-import support  # noqa: F401 - It selects this checkout.
+import support
 
 from faasm import errors
 from faasm._http.call import FRAMES_TYPE
