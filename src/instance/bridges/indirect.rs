@@ -28,7 +28,9 @@ use crate::instance::patch::ModulePatch;
 const MAX_CALL_SITES: usize = 1 << 18;
 const MAX_CALL_TYPES: usize = 1_024;
 const MAX_CALLEE_TYPES: usize = 256;
-const MAX_NAMED_CALLEES: usize = 16_384;
+/// wasmtime searches all exports for each access to a global that it compiles. The program's own
+/// functions come first, so those without a name are usually from libraries.
+const MAX_NAMED_CALLEES: usize = 512;
 const MAX_NAME_LEN: usize = 300;
 /// The limits of a valid function, which a rewritten one must not exceed.
 const MAX_BODY_BYTES: usize = 7_654_321;
