@@ -112,7 +112,9 @@ pack_layer() {
 
 pack_stdlib() {
     local library=layer/lib/python3.13 wheel
-    mkdir -p $library/lib-dynload layer/ssl
+    mkdir -p $library/lib-dynload layer/{bin,ssl}
+    # platform.libc_ver(), among others, reads the file that sys.executable names.
+    echo "The interpreter is the function's module. It cannot be started as a process." >layer/bin/python3
     tar -c -C "$tree/Lib" --exclude=__pycache__ --exclude=./{test,idlelib,tkinter,turtle.py,turtledemo} \
         --exclude=./{curses,ensurepip,venv/scripts,__phello__,__hello__.py} . | tar -x -C $library
     # The paths of this machine mean nothing to a function.

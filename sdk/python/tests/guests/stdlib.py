@@ -9,6 +9,7 @@ import hashlib
 import importlib
 import lzma
 import os
+import platform
 import shutil
 import socket
 import sqlite3
@@ -90,6 +91,10 @@ class StandardLibrary(unittest.TestCase):
         ctypes.memmove(buffer, b"\x01\x02", 2)
         self.assertEqual(ctypes.cast(buffer, ctypes.POINTER(ctypes.c_uint16))[0], 0x0201)
         self.assertRaisesRegex(OSError, "cannot load shared libraries", ctypes.CDLL, "libc.so.6")
+
+    def test_the_platform_can_be_described(self) -> None:
+        self.assertEqual(platform.libc_ver(), ("", ""))
+        self.assertEqual(platform.architecture()[0], "32bit")
 
     def test_starting_a_process_raises_os_error(self) -> None:
         self.assertRaises(OSError, subprocess.run, ["true"])
