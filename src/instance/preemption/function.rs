@@ -11,7 +11,6 @@ use super::call_costs::CallCosts;
 use super::layout::{INTEGER_SLOTS, Layout, VECTOR_SLOTS};
 use super::loops::{self, LocalSet, LoopInfo};
 use super::placement::{PlacedSafepoint, place_safepoints};
-use super::side_exits;
 use crate::instance::patch::ModulePatch;
 
 /// The most locals that a valid function has, including its parameters.
@@ -20,22 +19,11 @@ const MAX_LOCALS: usize = 50_000;
 #[derive(Default)]
 pub struct InstrumentedFunction {
     pub body: Vec<u8>,
-    /// Marks the branch of every safepoint and side exit as unlikely.
+    /// Marks the branch of every safepoint as unlikely.
     pub hints: Vec<BranchHint>,
     /// The number of slots up to the last one that the function uses.
     pub slots: u32,
     pub uses_bulk_functions: bool,
-}
-
-impl InstrumentedFunction {
-    /// Appends an `if` to the function's code, with a hint that its condition is false.
-    fn unlikely_if<'a>(&mut self, bytes: &'a mut Vec<u8>) -> InstructionSink<'a> {
-        let branch_func_offset = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        self.hints.push(BranchHint { branch_func_offset, branch_hint_value: 0 });
-        let mut code = InstructionSink::new(bytes);
-        code.if_(BlockType::Empty);
-        code
-    }
 }
 
 pub struct FunctionInstrumenter<'a> {
@@ -88,7 +76,6 @@ impl FunctionInstrumenter<'_> {
         let placed = place_safepoints(&self.calls, &instructions, |it| bulk(it).is_some())?;
         let mut placed = placed.into_iter().peekable();
         let loops = loops::analyze(&instructions)?;
-        let mut side_exits = side_exits::find(&instructions).into_iter().peekable();
         let mut patch = ModulePatch::new(self.wasm, body.range());
         let (locals, local_count) = local_types(parameters, body)?;
         let mut budget_local = None;
@@ -122,11 +109,6 @@ impl FunctionInstrumenter<'_> {
                 let bytes = patch.replace(*at..instructions[position + 1].1)?;
                 InstructionSink::new(bytes).call(operation.index(&self.layout));
                 result.uses_bulk_functions = true;
-            } else if let Operator::BrIf { relative_depth } = instruction
-                && side_exits.next_if_eq(&position).is_some()
-            {
-                let bytes = patch.replace(*at..instructions[position + 1].1)?;
-                result.unlikely_if(bytes).br(relative_depth + 1).end();
             } else {
                 self.layout.renumbering.instruction(instruction, *at, &mut patch)?;
             }
@@ -209,7 +191,10 @@ impl FunctionInstrumenter<'_> {
                 test.i32_const(0).i32_le_s();
             }
         }
-        let code = &mut result.unlikely_if(bytes);
+        let branch_func_offset = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        result.hints.push(BranchHint { branch_func_offset, branch_hint_value: 0 });
+        let code = &mut InstructionSink::new(bytes);
+        code.if_(BlockType::Empty);
         for &SavedLocal { local, ty, global } in &safepoint.saved {
             match ty {
                 ValType::I32 => code.local_get(local).i64_extend_i32_u(),

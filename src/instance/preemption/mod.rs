@@ -17,7 +17,6 @@
 //! | `placement`, `call_costs`, `control` | where safepoints go, and what each one charges |
 //! | `loops` | which locals a safepoint saves, and how a loop can be left |
 //! | `function` | the code of a safepoint |
-//! | `side_exits` | branch hints for interpreters, which only this last pass can place |
 //! | `bulk` | `memory.copy` and `memory.fill` |
 //! | `layout`, `rewrite` | the items that are added to the module |
 //! | `host` | the host's side of a safepoint |
@@ -31,7 +30,6 @@ mod layout;
 mod loops;
 mod placement;
 mod rewrite;
-mod side_exits;
 #[cfg(test)]
 mod tests;
 

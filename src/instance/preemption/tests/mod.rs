@@ -163,26 +163,6 @@ fn a_large_jump_table_is_not_charged_for_its_targets() {
     assert!(guest.store.data().yields <= 1, "{}", guest.store.data().yields);
 }
 
-#[test]
-fn the_branches_of_an_interpreter_keep_their_targets_and_values() {
-    let bit = |bit: u32| format!("(i32.and (local.get 0) (i32.const {bit}))");
-    let add = |it: u32| format!("(local.set 1 (i32.add (local.get 1) (i32.const {it})))");
-    let body = [
-        format!("(block (br_table {} (local.get 0)))", "0 ".repeat(100)),
-        format!("(block (block (br_if 1 {}) (br_if 0 {}) {}) {})", bit(1), bit(2), add(1), add(10)),
-        format!("(if {} (then (br_if 0 {}) {}))", bit(4), bit(8), add(100)),
-        format!("(loop {} (br_if 0 (i32.lt_u (local.get 1) (i32.const 3000))))", add(1_000)),
-        format!("(drop (br_if 0 (i32.const -1) {}))", bit(16)),
-        format!("(block (result i32) (drop (br_if 0 (i32.const -2) {})) (local.get 1))", bit(32)),
-    ];
-    let head = r#"(export "run") (param i32) (result i32) (local i32)"#;
-    let mut guests = Guest::both(&parse(&format!("(func {head} {})", body.concat())));
-    for input in 0..64 {
-        let [expected, actual] = guests.each_mut().map(|it| it.call::<i32, i32>("run", input));
-        assert_eq!(actual, expected, "input {input}");
-    }
-}
-
 /// Each inner loop is shorter than the budget, so its work must be carried over.
 #[test]
 fn the_work_of_a_loop_is_charged_however_it_is_left() {
