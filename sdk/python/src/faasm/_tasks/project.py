@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from .._http.local_node import find_binary
 from .distributions import choose_requirements, read_requirements
 from .errors import DeploymentError
 from .modules import Modules, directory_files
@@ -38,8 +39,10 @@ def script_directory() -> Path:
 
 @functools.cache
 def _package_digest() -> str:
-    sources = sorted(Path(__file__).parents[1].rglob("*.py"))
-    return hashlib.sha256(b"".join(source.read_bytes() for source in sources)).hexdigest()
+    """Changes with this package and with the command, which supplies the runtime, so that an upgrade redeploys."""
+    command = os.stat(find_binary("deploying tasks"))
+    sources = [source.read_bytes() for source in sorted(Path(__file__).parents[1].rglob("*.py"))]
+    return hashlib.sha256(b"".join([b"%d" % command.st_size, *sources])).hexdigest()
 
 
 def _file_digest(path: Path) -> str:
