@@ -152,6 +152,7 @@ class Drivers(unittest.TestCase):
             def load():
                 time.sleep(0.7)
                 return time.time_ns()
+            faasm.function(abs).remote(1).result()
             loaded = Slow()
             task = faasm.function(lambda _: loaded)
             results = task.map(range(10_000), max_in_flight=2)

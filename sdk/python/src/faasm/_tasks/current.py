@@ -38,7 +38,7 @@ def runner() -> Runner:
 
                 deployer = Deployer(backend)
                 existing = Runner(backend, deployer)
-                deployer.running = existing.running
+                deployer.running, deployer.recent = existing.running, existing.definitions.recent
         return existing
 
 

@@ -2,14 +2,13 @@
 
 An *environment* is the set of modules that the driver's tasks have needed so far. It has one
 function for each variant in use, named by the hashes of both. Task definitions travel with the
-calls, so editing a script usually deploys nothing. Definitions that are slow to load are moved into
-the snapshot once the tasks have spent as long on loading them as a deployment takes.
+calls, so editing a script usually deploys nothing. The snapshot caches those that were in use at
+the upload, and others once the tasks have spent as long on loading them as a deployment takes.
 """
 
 from __future__ import annotations
 
 import contextlib
-import pickle
 import sys
 import tempfile
 import threading
@@ -64,6 +63,7 @@ class Deployer:
     def __init__(self, backend: Any) -> None:
         # Returns the tasks in flight, whose functions must not be collected.
         self.running: Callable[[], Iterable[Any]] = list
+        self.recent: Callable[[Needs], list[Definition]] = lambda needs: []
         self._backend = backend
         self._defaults = parse_variant({"runtime_env": getattr(backend, "runtime_env", None)})
         self._session = Session(backend)
@@ -129,7 +129,8 @@ class Deployer:
         variants = {need for need in needs if isinstance(need, Variant)}
         variants.update(*(declared_variants.get(name, ()) for name in modules.project))
         all_variants = variants | self._variants
-        project = Project(modules, THREADS in names, pickle.dumps(definitions, 5), self._defaults, all_variants)
+        project = Project(modules, THREADS in names, definitions, self._defaults, all_variants)
+        project.extra_definitions = self.recent(all_needs)
         environment = _Environment(project, set(names), definitions)
         if current is not None and current.project.name == project.name:
             environment.places = dict(current.places)

@@ -29,6 +29,7 @@ from .store import LARGE, Store, Stored
 _MAX_INLINE_BYTES = 64 << 20
 # Bounds on the cache of definitions, which keeps functions and what they captured alive.
 _CACHED_DEFINITIONS = 256
+_RECENT_DEFINITIONS = 16
 _CACHED_BYTES = 256 << 20
 # Roughly how much longer unpickling in a task takes than pickling on the driver.
 _LOAD_TO_DUMP_RATIO = 4
@@ -179,6 +180,12 @@ class Definitions:
             while len(self._entries) > _CACHED_DEFINITIONS or (self._size > _CACHED_BYTES and len(self._entries) > 1):
                 self._size -= self._entries.popitem(last=False)[1].size
         return entry
+
+    def recent(self, needs: Needs) -> list[Definition]:
+        """Returns the latest small, self-contained definitions that need no more than this."""
+        with self._lock:
+            entries = list(self._entries.values())[-_RECENT_DEFINITIONS:]
+        return [e.definition for e in entries if e.size < LARGE and not e.definition.refs and e.needs <= needs]
 
     def _define(self, value: Any) -> _Entry:
         pickler = _DefinitionPickler(Encoder(self))

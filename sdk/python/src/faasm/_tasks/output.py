@@ -23,7 +23,8 @@ _MAX_LINE = 64 << 10
 
 # In a nested task: its log so far.
 captured: bytearray | None = None
-_is_installed = False
+# Dropping these would close the descriptors.
+_original_streams: list[object] = []
 
 
 class _LogWriter(io.RawIOBase):
@@ -49,13 +50,13 @@ class _LogWriter(io.RawIOBase):
 
 def install() -> None:
     """Redirects a task's `sys.stdout` and `sys.stderr`."""
-    global _is_installed
-    if not _is_installed:
-        _is_installed = True
+    if not _original_streams:
+        _original_streams.extend([sys.stdout, sys.stderr])
         sys.stdout, sys.stderr = (
             io.TextIOWrapper(_LogWriter(descriptor), "utf-8", "backslashreplace", line_buffering=True)
             for descriptor in (1, 2)
         )
+        sys.__stdout__, sys.__stderr__ = sys.stdout, sys.stderr  # type: ignore[misc]
 
 
 class LogPrinter:

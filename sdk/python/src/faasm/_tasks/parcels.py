@@ -180,6 +180,13 @@ def load(item: Item) -> Any:
     return definitions[0].load() if data is None else _Unpickler(data, definitions, refs, []).load()
 
 
+def pack_function(item: Item) -> tuple[bytes | None, Item]:
+    """If a task's function is a definition, returns its digest and its pickle, which a snapshot makes unnecessary."""
+    if type(item) is tuple and item[0] is None:
+        return item[1][0].digest, pickle.dumps(item, 5)
+    return None, item
+
+
 def stored_in(item: Item) -> Iterator[Stored]:
     """Yields the stored objects that an item refers to."""
     parts: list[Any] = []

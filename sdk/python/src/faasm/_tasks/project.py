@@ -6,6 +6,7 @@ import functools
 import hashlib
 import json
 import os
+import pickle
 import shutil
 import sys
 from collections.abc import Iterable
@@ -17,6 +18,7 @@ from .distributions import choose_requirements, read_requirements
 from .errors import DeploymentError
 from .modules import Modules, directory_files
 from .options import MAX_SECONDS, Variant
+from .parcels import Definition
 
 NAME_PREFIX = "faasm-task-"
 _ENTRY = "_faasm_tasks.py"
@@ -97,11 +99,13 @@ class Project:
     """The code that all variants of a deployment share. `name` identifies its contents."""
 
     def __init__(
-        self, modules: Modules, threads: bool, definitions: bytes, defaults: Variant, variants: Iterable[Variant]
+        self, modules: Modules, threads: bool, definitions: list[Definition], defaults: Variant, variants: Iterable[Variant]
     ):
         self.modules = modules
         self._threads = threads
         self._definitions = definitions
+        # These are preloaded too. A snapshot works without them, so they do not affect the name.
+        self.extra_definitions: list[Definition] = []
         self._defaults = defaults
         # A variant's name covers its options, so the files that they refer to have to be covered here.
         inputs = [self._inputs(variant) for variant in {Variant(), *variants}]
@@ -111,7 +115,7 @@ class Project:
             sorted((name, _file_digest(path)) for name, path in files),
             sorted({requirement for _, requirements in inputs for requirement in requirements}),
             sorted(modules.preloaded),
-            [threads, modules.uses_numpy, hashlib.sha256(definitions).hexdigest(), defaults],
+            [threads, modules.uses_numpy, [item.digest.hex() for item in definitions], defaults],
         ]
         self.name = NAME_PREFIX + hashlib.sha256(json.dumps(contents).encode()).hexdigest()[:20]
 
@@ -143,7 +147,7 @@ class Project:
             directory="/opt/app" if has_working_dir else None,
         )
         (directory / _ENTRY).write_text(entry, "utf-8")
-        (directory / _DEFINITIONS).write_bytes(self._definitions)
+        (directory / _DEFINITIONS).write_bytes(pickle.dumps(self._definitions + self.extra_definitions, 5))
         build: dict[str, Any] = {"entry": _ENTRY, "include": ["**"], "requirements": requirements}
         upload: dict[str, Any] = {
             "memory": variant.memory,

@@ -1,9 +1,10 @@
 """The messages between a task and its caller. Both are pickled tuples.
 
-    request: VERSION, context, num_returns, function, [argument...], {name: argument}
+    request: VERSION, context, num_returns, digest, function, [argument...], {name: argument}
     reply:   outcome, extras
 
-The function, the arguments and the outcome are items, as in `parcels`. `extras` is None or a
+The function, the arguments and the outcome are items, as in `parcels`; for `digest`, see
+`parcels.pack_function`. `extras` is None or a
 dictionary with these optional keys:
 
     log         what a nested task printed

@@ -68,7 +68,9 @@ class Task:
             if encoder.pending:
                 self._fill_arguments()
             self.place = target.prepare(self.options.variant, encoder.needs)
-            data = pickle.dumps((protocol.VERSION, (*self.place, classes.origin, INSIDE), *self.request), 5)
+            context = (*self.place, classes.origin, INSIDE)
+            count, function, args, kwargs = self.request
+            data = pickle.dumps((protocol.VERSION, context, count, *parcels.pack_function(function), args, kwargs), 5)
             self.future._is_started = True
             self.call = target.start(self.place, data, self.options, self)
         except BaseException as error:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import importlib
+import logging
 import os
 import pickle
 import sys
@@ -12,26 +14,31 @@ from typing import Any
 
 from .. import _session
 from . import classes, current, output, parcels, protocol
+from .captures import ATOMS
 from .encoder import Definitions, Encoder
 from .errors import DeploymentError
 from .needs import COMMON_MODULES
 
 # Faster loads of definitions are not reported, since a new snapshot could hardly pay for itself.
-_SLOW_LOAD_SECONDS = 0.0005
+_SLOW_LOAD_SECONDS = 0.0002
+# Enough for the interpreter to specialize every instruction on the way.
+_WARM_UP_RUNS = 16
 
 _definitions = Definitions(lambda: current.runner().target.store())
 _directory: str | None = None
+_is_prepared = False
 
 
 def prepare_snapshot(modules: list[str], definitions: bytes, directory: str | None) -> None:
     """Imports modules and loads definitions, so that tasks need not."""
     from .._runtime import shutdown
 
-    global _directory
-    _directory = directory
+    global _directory, _is_prepared
+    _directory, _is_prepared = directory, True
     output.install()
     shutdown.install()  # Registers the new streams, which would otherwise be finalized in every call.
-    _enter_directory()
+    if directory is not None:
+        os.chdir(directory)
     package = sys.modules[__name__.partition(".")[0]]
     for name in package.__all__:
         with contextlib.suppress(ImportError):
@@ -44,71 +51,102 @@ def prepare_snapshot(modules: list[str], definitions: bytes, directory: str | No
         with contextlib.suppress(Exception):
             parcels.preloaded[definition.digest] = definition.load()
         classes.filled.clear()
+    _warm_up()
+    atexit.unregister(logging.shutdown)  # `main` registers it again if there is something to flush.
     parcels.load_times.clear()
     parcels.compiled.clear()
-    current.existing = None
+    current.existing = current.context = None
 
 
-def _enter_directory() -> None:
-    if _directory is not None:
-        os.chdir(_directory)
+def _warm_up() -> None:
+    """Runs a task, so that the snapshot has the specialized bytecode and the caches that each call would build."""
+
+    def task(*values: object) -> object:
+        return values
+
+    encoder = Encoder(_definitions)
+    function, args = encoder.encode(task), [encoder.encode(value) for value in (1, [_Sample()])]
+    context = protocol.Context("", "", "", "", False)
+    request = pickle.dumps((protocol.VERSION, tuple(context), 1, *parcels.pack_function(function), args, {}), 5)
+    for _ in range(_WARM_UP_RUNS):
+        _serve(request)
+
+
+class _Sample:
+    """An argument for `_warm_up`."""
 
 
 def _run(request: tuple[Any, ...]) -> Any:
-    version, _, num_returns, function_item, args, kwargs = request
-    if version != protocol.VERSION:
+    if request[0] != protocol.VERSION:
         raise DeploymentError("the faasm package and the faasm command are from different releases; update the older")
+    _, _, num_returns, digest, packed, args, kwargs = request
     load = parcels.load
-    function = load(function_item)
-    result = function(*[load(item) for item in args], **{name: load(item) for name, item in kwargs.items()})
-    if isinstance(result, types.CoroutineType):
+    function = parcels.preloaded.get(digest)
+    if function is None:
+        function = load(packed if digest is None else pickle.loads(packed))
+    if kwargs:
+        kwargs = {name: load(item) for name, item in kwargs.items()}
+    result = function(*[load(item) for item in args], **kwargs)
+    if type(result) is types.CoroutineType:
         import asyncio
 
         result = asyncio.run(result)
-    if isinstance(result, types.GeneratorType):
+    if num_returns > 1 or type(result) is types.GeneratorType:
         result = list(result)
-    if num_returns > 1:
-        result = list(result)
-        if len(result) != num_returns:
+        if num_returns not in (1, len(result)):
             raise ValueError(f"the task returned {len(result)} values, but num_returns={num_returns}")
     return result
 
 
-def _extras(item: parcels.Item) -> dict[str, Any]:
+def _extras(item: parcels.Item) -> dict[str, Any] | None:
     extras: dict[str, Any] = {}
-    sys.stdout.flush()
-    sys.stderr.flush()
-    if output.captured:
+    if output.captured is not None:
+        sys.stdout.flush()
+        sys.stderr.flush()
         extras["log"] = bytes(output.captured)
     if current.existing is not None:
         owned = [stored for stored in parcels.stored_in(item) if stored.owner is not None]
         extras["objects"] = [stored.key for stored in owned]
         for stored in owned:
             stored.owner = None
-    if parcels.compiled:
+    if parcels.load_times:
         extras["bytecode"] = parcels.compiled
-    slow = [entry for entry in parcels.load_times if entry[1] > _SLOW_LOAD_SECONDS]
-    if slow:
-        extras["load_times"] = slow
-    return extras
+        extras["load_times"] = [entry for entry in parcels.load_times if entry[1] > _SLOW_LOAD_SECONDS]
+    return extras if any(extras.values()) else None
 
 
-def main() -> bytes:
-    """The entry point of a task. Returns its reply."""
-    request = pickle.loads(_session.backend().read_input())
+def _encoder(origin: str) -> Encoder:
+    encoder = Encoder(_definitions)
+    encoder.origin = origin
+    return encoder
+
+
+def _serve(data: bytes) -> bytes:
+    request = pickle.loads(data)
+    del data
     context = current.context = request[1]
-    output.install()
-    _enter_directory()
     if context[4]:
         output.captured = bytearray()
-    encoder = Encoder(_definitions)
-    encoder.origin = context[3]
     try:
-        item = encoder.encode(_run(request))
+        item = _run(request)
+        if type(item) not in ATOMS:
+            item = _encoder(context[3]).encode(item)
     except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
         # The traceback starts at the task's function.
         frames = error.__traceback__
         while frames is not None and frames.tb_next is not None and frames.tb_frame.f_globals is globals():
             frames = frames.tb_next
-        item = encoder.failure(error.with_traceback(frames))
-    return pickle.dumps((item, _extras(item) or None), 5)
+        item = _encoder(context[3]).failure(error.with_traceback(frames))
+    return pickle.dumps((item, _extras(item)), 5)
+
+
+def main() -> bytes:
+    """The entry point of a task. Returns its reply."""
+    if not _is_prepared:
+        output.install()
+    elif _directory is not None:
+        os.chdir(_directory)
+    reply = _serve(_session.backend().read_input())
+    if _is_prepared and len(logging._handlerList) > 1:  # type: ignore[attr-defined]
+        atexit.register(logging.shutdown)
+    return reply
