@@ -236,6 +236,25 @@ class Modules(unittest.TestCase):
         """)
         self.assertRegex(done.stdout, "included uploaded\n.*only on this machine")
 
+    def test_a_temporary_node_gets_the_local_files_that_tasks_name(self):
+        cluster.write("words/a.txt", "one")
+        cluster.write("suffix.txt", "!")
+        done = cluster.python("""
+            import faasm, tempfile
+            from pathlib import Path
+            faasm.init(temporary=True)
+            read = faasm.function(lambda path: Path(path).read_text() + Path("suffix.txt").read_text())
+            print(read.remote("words/a.txt").result())
+            Path("words/a.txt").write_text("changed")
+            print(read.remote(Path("words/a.txt")).result())
+            with tempfile.TemporaryDirectory(dir="/tmp") as directory:
+                Path(directory, "b.txt").write_text("two")
+                print(faasm.function(lambda name: read.remote(f"{name}/b.txt").result()).remote(directory).result())
+            faasm.function(lambda: Path("result.txt").write_text("")).remote().result()
+        """)
+        self.assertEqual(done.stdout, "one!\nchanged!\ntwo!\n")
+        self.assertIn("deleted with it: '/result.txt'.", done.stderr)
+
     def test_a_task_can_start_threads(self):
         done = cluster.python("""
             import faasm

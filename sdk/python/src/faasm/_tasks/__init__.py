@@ -5,6 +5,7 @@
 - `encoder`, `parcels`, `reducers` and `store` serialize values.
 - `functions`, `classes`, `source` and `captures` send functions and classes by value.
 - `deployer`, `project`, `modules` and `distributions` deploy what tasks import, and `sessions` deletes it.
+- `mirror` copies local files to a temporary node.
 """
 
 from .actors import kill

@@ -32,14 +32,24 @@ def runner() -> Runner:
         if existing is None or existing.backend is not backend:
             if _session.INSIDE:
                 existing = Runner(backend, NestedTarget(backend, Context(*context) if context else None))
+                existing.links = context[5] if context else ()
                 atexit.register(_finish, existing)
             else:
-                from .deployer import Deployer
-
-                deployer = Deployer(backend)
-                existing = Runner(backend, deployer)
-                deployer.running, deployer.recent = existing.running, existing.definitions.recent
+                existing = _driver_runner(backend)
         return existing
+
+
+def _driver_runner(backend: Any) -> Runner:
+    from .._driver import _driver
+    from .deployer import Deployer
+    from .mirror import Mirror
+
+    deployer = Deployer(backend)
+    created = Runner(backend, deployer)
+    deployer.running, deployer.recent = created.running, created.definitions.recent
+    if _driver.node is not None:
+        created.mirror = Mirror(backend)
+    return created
 
 
 def _finish(nested: Runner) -> None:

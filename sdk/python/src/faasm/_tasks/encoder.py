@@ -22,7 +22,7 @@ from .errors import SerializationError
 from .functions import Call, FunctionReducer
 from .needs import Needs
 from .parcels import Definition, Failure, Item, ValueRef, definition_at, part_at, reference_at
-from .source import CodeTable
+from .source import CodeTable, walk
 from .store import LARGE, Store, Stored
 
 # Large values beyond this total go through the state, to keep a call well below the limit on its input.
@@ -134,13 +134,16 @@ class _DefinitionPickler(_Pickler):
 class _Entry:
     """A cached definition."""
 
-    __slots__ = ("captures", "definition", "last_use", "load_estimate", "needs", "size")
+    __slots__ = ("captures", "constants", "definition", "last_use", "load_estimate", "needs", "paths", "size")
 
     def __init__(self, definition: Definition, pickler: _DefinitionPickler, size: int) -> None:
         self.definition = definition
         self.captures = pickler.captures
         self.needs = pickler.encoder.needs
         self.size = size
+        self.constants = [item for code, _ in pickler.functions.codes for part in walk(code) for item in part.co_consts]
+        # The local files that the definition names, once a `Mirror` has looked for them.
+        self.paths: set[str] | None = None
         start = time.thread_time()
         self.captures.seal()
         self.load_estimate = (time.thread_time() - start) * _LOAD_TO_DUMP_RATIO

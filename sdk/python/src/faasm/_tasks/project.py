@@ -99,7 +99,12 @@ class Project:
     """The code that all variants of a deployment share. `name` identifies its contents."""
 
     def __init__(
-        self, modules: Modules, threads: bool, definitions: list[Definition], defaults: Variant, variants: Iterable[Variant]
+        self,
+        modules: Modules,
+        threads: bool,
+        definitions: list[Definition],
+        defaults: Variant,
+        variants: Iterable[Variant],
     ):
         self.modules = modules
         self._threads = threads

@@ -19,6 +19,8 @@ from typing import NamedTuple
 
 # Increment this with any change to the messages, or to a function that their pickles name.
 VERSION = 1
+# Where a temporary node has the files from the driver's /tmp.
+MIRRORED_TMP = "/.driver-tmp"
 WORKER = "faasm._tasks.worker:main"
 
 
@@ -30,3 +32,4 @@ class Context(NamedTuple):
     variant: str
     origin: str  # The caller's `classes.origin`.
     is_nested: bool
+    links: tuple[str, ...] = ()  # The entries of /tmp that link to `MIRRORED_TMP`.

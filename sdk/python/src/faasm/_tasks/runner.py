@@ -24,6 +24,7 @@ from .store import LARGE, handle
 if TYPE_CHECKING:
     from .._backend import Backend, RunningCall
     from .._call import CallResult
+    from .mirror import Mirror
     from .options import Options
     from .target import Target
 
@@ -68,7 +69,7 @@ class Task:
             if encoder.pending:
                 self._fill_arguments()
             self.place = target.prepare(self.options.variant, encoder.needs)
-            context = (*self.place, classes.origin, INSIDE)
+            context = (*self.place, classes.origin, INSIDE, self._runner.links)
             count, function, args, kwargs = self.request
             data = pickle.dumps((protocol.VERSION, context, count, *parcels.pack_function(function), args, kwargs), 5)
             self.future._is_started = True
@@ -194,6 +195,8 @@ class Runner:
         self.backend = backend
         self.target = target
         self.definitions = Definitions(target.store)
+        self.mirror: Mirror | None = None
+        self.links: tuple[str, ...] = ()
         self._max_in_flight = max(_MIN_IN_FLIGHT, _IN_FLIGHT_PER_CORE * target.cores())
         # Reentrant, because the garbage collector may close a map, which cancels its tasks.
         self._lock = threading.RLock()
@@ -229,6 +232,8 @@ class Runner:
                     container[index] = encoder.encode(value)  # type: ignore[index]
         task = Task(self, options, encoder, (options.num_returns, encoder.encode(function), items, named))
         future = task.future
+        if self.mirror is not None:
+            self.links = self.mirror.prepare([*args, *kwargs.values()], encoder.entries)
         # Deploying here reports errors to the submitter, and keeps it off the thread that delivers results.
         self.target.prepare(options.variant, encoder.needs)
         for entry in encoder.entries:

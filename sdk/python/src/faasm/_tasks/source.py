@@ -54,11 +54,12 @@ class Source(NamedTuple):
 _sources: dict[tuple[str, CodeType], Source] = {}
 
 
-def _walk(code: CodeType) -> Iterator[CodeType]:
+def walk(code: CodeType) -> Iterator[CodeType]:
+    """Yields a code object and those inside it."""
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _walk(constant)
+            yield from walk(constant)
 
 
 def _unshift(code: CodeType) -> CodeType:
@@ -92,7 +93,7 @@ def _compile(source: Source) -> CodeType | None:
         warnings.simplefilter("ignore")
         flags = source.flags | ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
         module = compile(program, source.filename, "exec", flags, dont_inherit=True)
-    for code in _walk(module):
+    for code in walk(module):
         if code.co_firstlineno == line and code.co_name == source.name:
             return code if source.position is None else _unshift(code)
     return None
@@ -165,7 +166,7 @@ def _with_names(source: Source, code: CodeType) -> Source:
     global_names: set[str] = set()
     names: set[str] = set()
     imports: set[str] = set()
-    for part in _walk(code):
+    for part in walk(code):
         names.update(part.co_names)
         operands: list[object] = [0, None]
         for instruction in dis.get_instructions(part):

@@ -128,6 +128,8 @@ def _serve(data: bytes) -> bytes:
     if context[4]:
         output.captured = bytearray()
     try:
+        for name in context[5]:
+            os.symlink(f"{protocol.MIRRORED_TMP}/{name}", f"/tmp/{name}")
         item = _run(request)
         if type(item) not in ATOMS:
             item = _encoder(context[3]).encode(item)
