@@ -21,6 +21,9 @@ static PyStatus configure(PyConfig *config)
     PyStatus status = PyConfig_SetString(config, &config->home, L"/opt/python");
     if (!PyStatus_Exception(status))
         status = PyConfig_SetString(config, &config->executable, L"/opt/python/bin/python3");
+    // Python does not derive it from a given search path. Without it, frozen modules such as `os` have no `__file__`.
+    if (!PyStatus_Exception(status))
+        status = PyConfig_SetString(config, &config->stdlib_dir, L"/opt/python/lib/python3.13");
     if (!PyStatus_Exception(status))
         status = PyWideStringList_Append(&config->module_search_paths, L"/opt/python/lib/python3.13");
     if (!PyStatus_Exception(status))
