@@ -54,7 +54,7 @@ class Jobs(unittest.TestCase):
         """)
         done = cluster.run("mpirun", "-n", "2", "--hosts", "n1", script, check=False)
         self.assertEqual(done.returncode, 1)
-        self.assertIn("KeyError: 'lost'", done.stderr)
+        self.assertIn("KeyError: 'lost'", done.stdout)
 
     def test_ranks_have_arguments_input_files_and_their_own_random_numbers(self) -> None:
         cluster.write("ranks.py", """

@@ -110,7 +110,7 @@ DRIVER = """
 
     @faasm.function
     def copy(value):
-        return repr(np.asarray(value).tolist()), value.copy()
+        return repr(np.asarray(value).tolist()), value.copy(order="K")
 
     @faasm.function
     def draw(generator):
