@@ -81,3 +81,12 @@ class Jobs(unittest.TestCase):
             MPI.Finalize()
         """)
         self.assertEqual(cluster.run("mpirun", "-n", "2", "--hosts", "n1", script).stdout, "2\n2\n")
+
+    def test_an_executor_gets_the_interpreter_with_threads(self) -> None:
+        script = cluster.write("pool.py", """
+            from mpi4py.futures import MPICommExecutor
+            with MPICommExecutor() as executor:
+                if executor is not None:
+                    print(list(executor.map(abs, [-2, 1, -3])))
+        """)
+        self.assertEqual(cluster.run("mpirun", "-n", "3", "--hosts", "n1", script).stdout, "[2, 1, 3]\n")

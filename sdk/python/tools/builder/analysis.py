@@ -12,6 +12,7 @@ THREAD_STARTERS = frozenset(
         "_thread.start_new_thread",
         "concurrent.futures.ThreadPoolExecutor",
         "concurrent.futures.thread.ThreadPoolExecutor",
+        "mpi4py.futures.MPICommExecutor",
         "multiprocessing.pool.ThreadPool",
         "multiprocessing.dummy.Pool",
         "multiprocessing.dummy.Process",
