@@ -109,11 +109,15 @@ def _exit_code(code: object) -> int:
 def flush_streams() -> bool:
     """Flushes stdout and stderr, including replaced ones, and returns whether that succeeded."""
     global _has_lost_data
-    for stream in {id(it): it for it in (sys.stdout, sys.__stdout__, sys.stderr, sys.__stderr__)}.values():
+    streams: tuple[Any, ...] = (sys.stdout, sys.stderr)
+    if sys.stdout is not sys.__stdout__ or sys.stderr is not sys.__stderr__:
+        streams += (sys.__stdout__, sys.__stderr__)
+    for stream in streams:
         try:
-            if stream is not None and _is_open(stream):
-                stream.flush()
+            stream.flush()
         except Exception as error:  # noqa: BLE001
+            if stream is None or not _is_open(stream):
+                continue
             _has_lost_data = True
             os.write(2, f"Exception ignored on flushing {stream!r}:\n{type(error).__name__}: {error}\n".encode())
     return not _has_lost_data
