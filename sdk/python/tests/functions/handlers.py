@@ -98,7 +98,9 @@ class Restoring(unittest.TestCase):
             for _ in range(2):
                 output = project.output("x", input="in", env=("A=call", "TZ=Asia/Tokyo"))
                 self.assertEqual(json.loads(output), [["import", "hook call False", "yes"], ["x"], "in", "JST", 9])
-                self.assertEqual(json.loads(project.output()), [["import", "hook upload False", "yes"], [], "", "UTC", 0])
+                self.assertEqual(
+                    json.loads(project.output()), [["import", "hook upload False", "yes"], [], "", "UTC", 0]
+                )
 
     def test_the_module_is_imported_only_at_upload(self) -> None:
         project = Project("once", "import os\ntoken = os.urandom(8).hex()\nfaasm_main = lambda: token")
@@ -158,6 +160,9 @@ def views():
         backend.state_map(f"many{number}", 0, None, False)
     return b" ".join(backend.state_get("mapped", *part) for part in [(0, None), (4, 9), (2, None), (9, 1)])
 
+def ranges():
+    return b"%d %s" % (faasm.state.size("resized"), faasm.state.get("resized", offset=2))
+
 def double(data):
     core.write_state_offset("faasm", 4, int(data), data)
     core.push_state_partial("faasm")
@@ -188,6 +193,11 @@ class Api(unittest.TestCase):
     def test_a_value_stays_mapped_exactly_while_a_view_exists(self) -> None:
         self.assertEqual(self.project.output("views"), "abcXYZ YZ cXYZ ")
         self.assertEqual(cluster.run("state", "get", f"{cluster.user}/mapped").stdout, "abcXYZ")
+
+    def test_a_range_follows_changes_of_the_size(self) -> None:
+        for value in ("abcd", "abcdefgh", "xyz"):
+            cluster.run("state", "put", f"{cluster.user}/resized", cluster.write("resized", value))
+            self.assertEqual(self.project.output("ranges"), f"{len(value)} {value[2:]}")
 
     def test_the_names_of_pyfaasm_work(self) -> None:
         self.assertEqual(self.project.output("compatible"), repr(([2, 6], (b"\x001\x003", b"3"), 0)))

@@ -194,7 +194,11 @@ class Preloading(ComparesWithNative):
             print(sorted(preloaded))
             import fractions
         """
-        files = {"package/__init__.py": "", "package/helper.py": "from . import other", "package/other.py": "import colorsys"}
+        files = {
+            "package/__init__.py": "",
+            "package/helper.py": "from . import other",
+            "package/other.py": "import colorsys",
+        }
         project = Project("preload", main, "--output", "stdout", files=files)
         self.assertEqual(project.output(), "['colorsys', 'shlex']\n")
 
@@ -261,7 +265,10 @@ class UnclosedFiles(unittest.TestCase):
         self.assertEqual([project.output(), project.output()], ["buffered"] * 2)
 
     def test_a_failed_flush_fails_the_call(self) -> None:
-        cases = {"kept": "file = open('/dev/full', 'w'); file.write('x')", "dropped": "open('/dev/full', 'w').write('x')"}
+        cases = {
+            "kept": "file = open('/dev/full', 'w'); file.write('x')",
+            "dropped": "open('/dev/full', 'w').write('x')",
+        }
         project = Project("full", select_by_argument(cases))
         for name in cases:
             done = project.call(name)

@@ -145,8 +145,19 @@ class Asgi(Client):
 class Https(unittest.TestCase):
     def test_a_private_certificate_is_trusted_only_with_net_ca(self) -> None:
         key, certificate = cluster.directory / "key.pem", cluster.directory / "certificate.pem"
-        options = ["-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1"]
-        subprocess.run(["openssl", "req", *options, "-keyout", key, "-out", certificate], check=True, capture_output=True)
+        options = [
+            "-x509",
+            "-newkey",
+            "rsa:2048",
+            "-nodes",
+            "-subj",
+            "/CN=test",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+        ]
+        subprocess.run(
+            ["openssl", "req", *options, "-keyout", key, "-out", certificate], check=True, capture_output=True
+        )
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(certificate, key)
 
@@ -163,4 +174,6 @@ class Https(unittest.TestCase):
         address = f"127.0.0.1:{server.server_port}"
         source = f"from urllib.request import urlopen\nexit(urlopen('https://{address}/', timeout=60).status)"
         self.assertIn("CERTIFICATE_VERIFY_FAILED", Project("https", source, "--net", address).call().stderr)
-        self.assertEqual(Project("https", source, "--net", address, "--net-ca", str(certificate)).call().returncode, 204)
+        self.assertEqual(
+            Project("https", source, "--net", address, "--net-ca", str(certificate)).call().returncode, 204
+        )

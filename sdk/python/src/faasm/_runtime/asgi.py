@@ -32,7 +32,9 @@ def _scope(variables: dict[str, str], state: dict[str, Any]) -> Message:
         "path": root + path,
         "raw_path": variables["REQUEST_URI"].partition("?")[0].encode("latin-1"),
         "query_string": variables["QUERY_STRING"].encode("latin-1"),
-        "headers": [(name.lower().replace("_", "-").encode(), text.encode("latin-1")) for name, text in headers.items()],
+        "headers": [
+            (name.lower().replace("_", "-").encode(), text.encode("latin-1")) for name, text in headers.items()
+        ],
         "client": (variables["REMOTE_ADDR"], int(variables["REMOTE_PORT"])),
         "server": (variables["SERVER_NAME"], int(variables["SERVER_PORT"])),
         "state": state,

@@ -21,6 +21,14 @@ PROJECT = "/opt/app"
 # Importing this module initialises MPI, and mpi4py is configured between its own imports.
 _MPI = "mpi4py"
 _CAPTURE_FILE = "/tmp/.faasm-preload"
+# What a library imports only on its first use, which would be in every call.
+_LAZY_IMPORTS = {
+    "socket": ("encodings.idna",),
+    "jinja2": ("encodings.unicode_escape",),
+    "requests": ("netrc", "encodings.ascii"),
+    "anyio": ("anyio._backends._asyncio",),
+    "datetime": ("_strptime",),
+}
 
 
 class _NotPreloadable(BaseException):
@@ -48,6 +56,20 @@ def preload_imports(path: str) -> None:
     sys.meta_path.insert(sys.meta_path.index(PathFinder), _ProjectGuard)
     try:
         _preload_file(path, {path})
+    finally:
+        sys.meta_path.remove(_ProjectGuard)
+
+
+def preload_lazy_imports() -> None:
+    """Imports what the loaded libraries will probably need."""
+    sys.meta_path.insert(sys.meta_path.index(PathFinder), _ProjectGuard)
+    try:
+        for library, names in _LAZY_IMPORTS.items():
+            for name in names if library in sys.modules else ():
+                try:
+                    __import__(name)
+                except (_NotPreloadable, ImportError):
+                    _forget_orphans()
     finally:
         sys.meta_path.remove(_ProjectGuard)
 

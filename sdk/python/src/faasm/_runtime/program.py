@@ -49,6 +49,7 @@ class Program:
             self.load()
         elif self.path is not None:
             self.early_output = preload.preload_capturing_output(self.path)
+        preload.preload_lazy_imports()
         # Every call would otherwise repeat what the API does on its first use.
         _session.backend()
         sources = _project_sources()
