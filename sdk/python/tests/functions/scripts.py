@@ -17,6 +17,10 @@ CASES = {
         print(__name__, __file__, __spec__, __package__, __doc__, type(__builtins__), sys.path[0], sys.argv)
         print(sys.modules["__main__"].__dict__ is globals(), sys._getframe().f_back, sys.exc_info())
     """,
+    "frozen_modules": """
+        import os, runpy
+        print([os.path.isfile(module.__file__) for module in (os, os.path, runpy)])
+    """,
     "stdin": "print(input('name? '), [line for line in sys.stdin], sys.stdin.read())",
     "exit_code": "exit(259)",
     "exit_message": "sys.exit('no such thing')",
