@@ -96,6 +96,9 @@ class StandardLibrary(unittest.TestCase):
         self.assertEqual(platform.libc_ver(), ("", ""))
         self.assertEqual(platform.architecture()[0], "32bit")
 
+    def test_frozen_modules_know_their_source(self) -> None:
+        self.assertEqual(os.__file__, "/opt/python/lib/python3.13/os.py")
+
     def test_starting_a_process_raises_os_error(self) -> None:
         self.assertRaises(OSError, subprocess.run, ["true"])
         self.assertRaises(OSError, os.fork)
