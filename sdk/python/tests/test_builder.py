@@ -1,8 +1,10 @@
 """What `faasm build` puts into the package of a Python function. No function is run."""
 
+import io
 import json
 import os
 import shutil
+import tarfile
 import unittest
 
 from packages import ProjectTest
@@ -53,6 +55,14 @@ class Files(ProjectTest):
         first = self.build().data
         self.root = shutil.copytree(self.root, self.parent / "other", copy_function=shutil.copy)
         self.assertTrue(self.build().data == first)
+
+    def test_data_files_keep_their_modification_times(self) -> None:
+        self.write({"main.py": "", "static/new.css": "", "static/old.css": ""})
+        os.utime(self.root / "static/new.css", (0, 1_700_000_000))
+        os.utime(self.root / "static/old.css", (0, 0))
+        with tarfile.open(fileobj=io.BytesIO(self.build().sections["faasm.layer.app"])) as archive:
+            self.assertEqual(archive.getmember("static/new.css").mtime, 1_700_000_000)
+            self.assertEqual(archive.getmember("static/old.css").mtime, 946_684_800)
 
     def test_too_much_data_is_an_error_that_names_the_file(self) -> None:
         self.write({"main.py": "", "huge.bin": ""})

@@ -50,13 +50,15 @@ def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path])
     _warn_about_missing_modules(program, installed)
 
     description = {"entry": project.entry, "path": program.extra_path}
+    # Web frameworks derive the validators of static files from these times.
+    modified = {name: int((project.root / name).stat().st_mtime) for name in files if not name.endswith(".py")}
     files[".faasm.json"] = json.dumps(description).encode()
     parts: dict[str, bytes | Path] = {"python": runtime.standard_library, "faasm": _sdk_layer(cache)}
     if with_numpy:
         parts["numpy"] = runtime.numpy_layer
     if installed.layer:
         parts["packages"] = installed.layer
-    parts["app"] = layers.pack("app", files, sources.compile)
+    parts["app"] = layers.pack("app", files, sources.compile, modified)
 
     defaults: dict[str, object] = {}
     # A rank starts once, in the working directory of its job.

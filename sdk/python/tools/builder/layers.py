@@ -38,8 +38,16 @@ def try_compile(source: bytes, filename: str) -> bytes:
         return b""
 
 
-def pack(layer: str, files: dict[str, bytes], compiler: Callable[[bytes, str], bytes] = try_compile) -> bytes:
-    """Returns the archive of a layer, with bytecode for its sources. The keys of `files` are relative paths."""
+def pack(
+    layer: str,
+    files: dict[str, bytes],
+    compiler: Callable[[bytes, str], bytes] = try_compile,
+    modified: dict[str, int] | None = None,
+) -> bytes:
+    """Returns the archive of a layer, with bytecode for its sources.
+
+    The keys of `files` are relative paths. `modified` has the modification times of those that need one.
+    """
     files = dict(files)
     for name in [name for name in files if name.endswith(".py")]:
         if bytecode := compiler(files[name], f"/opt/{layer}/{name}"):
@@ -48,7 +56,7 @@ def pack(layer: str, files: dict[str, bytes], compiler: Callable[[bytes, str], b
     parts = []
     for name, data in sorted(files.items()):
         header = tarfile.TarInfo(name)
-        header.size, header.mtime = len(data), MODIFICATION_TIME
+        header.size, header.mtime = len(data), max((modified or {}).get(name, 0), MODIFICATION_TIME)
         parts += [header.tobuf(tarfile.PAX_FORMAT, "utf-8"), data, bytes(-len(data) % tarfile.BLOCKSIZE)]
     return b"".join([*parts, bytes(2 * tarfile.BLOCKSIZE)])
 
