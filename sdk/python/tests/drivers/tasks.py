@@ -168,7 +168,8 @@ class Options(unittest.TestCase):
             self.assertRaises(ConnectionError, faasm.get, task.options(**options).remote(new_key()))
 
     def test_limits(self):
-        limited = faasm.function(timeout=0.5, memory="128MiB")
+        # The limit also covers the imports for the snapshot, which are slow on a debug build.
+        limited = faasm.function(timeout=15, memory="128MiB")
         self.assertRaises(TimeoutError, faasm.get, limited(time.sleep).remote(PATIENCE))
         self.assertRaises((MemoryError, faasm.FaasmError), faasm.get, limited(bytearray).remote(256 << 20))
 
