@@ -171,7 +171,7 @@ class Options(unittest.TestCase):
         # The limit also covers the imports for the snapshot, which are slow on a debug build.
         limited = faasm.function(timeout=15, memory="128MiB")
         self.assertRaises(TimeoutError, faasm.get, limited(time.sleep).remote(PATIENCE))
-        self.assertRaises((MemoryError, faasm.FaasmError), faasm.get, limited(bytearray).remote(256 << 20))
+        self.assertRaises((MemoryError, faasm.FaasmError), faasm.get, limited(lambda: bytearray(256 << 20)).remote())
 
     def test_an_exit_is_an_error(self):
         self.assertRaisesRegex(faasm.FaasmError, "status 3", faasm.get, faasm.function(os._exit).remote(3))

@@ -155,11 +155,19 @@ class _Unpickler(pickle.Unpickler):
             return self._lookups[name]
         if module == "__main__" and _session.INSIDE:
             raise SerializationError(f"__main__.{name} is pickled by name, but tasks do not run the driver's script")
+        if name == "_frombuffer" and module.startswith("numpy."):
+            return _array_from_buffer
         if module not in sys.modules:
             for new, old in _RENAMED_MODULES.items():
-                if module.startswith(new) and not _is_importable(new):
+                if module.startswith(new) and not _is_importable(module):
                     module = old + module.removeprefix(new)
         return super().find_class(module, name)
+
+
+def _array_from_buffer(buffer: Any, dtype: Any, shape: Any, order: str, axes: Any = None) -> Any:
+    """Rebuilds an array. numpy's own function differs between versions in its module and its parameters."""
+    flat = sys.modules["numpy"].frombuffer(buffer, dtype)
+    return flat.reshape(shape, order=order) if axes is None else flat.reshape(shape).transpose(axes)
 
 
 def _is_importable(module: str) -> bool:
