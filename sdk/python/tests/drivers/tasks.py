@@ -168,9 +168,10 @@ class Options(unittest.TestCase):
             self.assertRaises(ConnectionError, faasm.get, task.options(**options).remote(new_key()))
 
     def test_limits(self):
-        # The limit also covers the imports for the snapshot, which are slow on a debug build.
-        limited = faasm.function(timeout=15, memory="128MiB")
+        limited = faasm.function(timeout=0.1)
         self.assertRaises(TimeoutError, faasm.get, limited(time.sleep).remote(PATIENCE))
+        self.assertRaises(TimeoutError, faasm.get, limited(lambda: [_ for _ in itertools.count() if not _]).remote())
+        limited = faasm.function(memory="128MiB")
         self.assertRaises((MemoryError, faasm.FaasmError), faasm.get, limited(lambda: bytearray(256 << 20)).remote())
 
     def test_an_exit_is_an_error(self):

@@ -6,6 +6,7 @@ import functools
 import hashlib
 import math
 import os
+import re
 import sys
 from collections.abc import Mapping
 from typing import Any, NamedTuple
@@ -15,6 +16,7 @@ from ..errors import InvalidArgumentError, NotSupportedError
 
 # The longest deadline that a cluster allows. Tasks have no other limit by default.
 MAX_SECONDS = 86_400
+_UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86_400}
 _MAX_MEMORY = 4 << 30
 # A smaller number cannot be a size in bytes. It is one in MiB, as in Modal.
 _MIN_MEMORY_BYTES = 64 << 10
@@ -44,7 +46,7 @@ class Variant(NamedTuple):
     """The options that are fixed at upload. Each variant is a separate function in the cluster."""
 
     memory: str | None = None
-    timeout: str | None = None
+    timeout: float | None = None
     policy: str | None = None
     threads: bool = False
     net: tuple[str, ...] = ()
@@ -78,13 +80,15 @@ def _memory(value: Any) -> str | None:
     return f"{math.ceil(min(size, _MAX_MEMORY) / 1024)}KiB"
 
 
-def _timeout(value: Any) -> str | None:
-    if value is None or isinstance(value, str):
-        return value
+def _timeout(value: Any) -> float | None:
+    if value is None:
+        return None
     seconds = value.total_seconds() if hasattr(value, "total_seconds") else value
+    if isinstance(value, str) and (match := re.fullmatch(r"(\d+(?:\.\d+)?) ?(ms|s|m|h|d)", value)):
+        seconds = float(match[1]) * _UNIT_SECONDS[match[2]]
     if not isinstance(seconds, int | float) or not 0 < seconds <= MAX_SECONDS:
-        raise InvalidArgumentError(f"timeout= must be more than 0 and at most {MAX_SECONDS} seconds, not {value!r}")
-    return f"{math.ceil(seconds * 1000)}ms"
+        raise InvalidArgumentError(f'timeout= must be seconds or a time such as "5m", up to one day, not {value!r}')
+    return float(seconds)
 
 
 def parse_variant(given: Mapping[str, Any]) -> Variant:
