@@ -12,6 +12,9 @@ use crate::wire::function::{FunctionEntry, StoredBlob};
 
 /// Timeout for storing a snapshot durably on a majority of its replicas.
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The initialization may run this long even if calls may not, because it does the work that they
+/// are spared.
+const MIN_RUN_MS: u64 = 30_000;
 /// The most bytes of the initialization's log that a response includes, from its end.
 const MAX_LOG: usize = 16 << 10;
 
@@ -33,6 +36,7 @@ pub async fn take(
     is_required: bool,
 ) -> Result<TakenSnapshot, ApiError> {
     let mut entry = entry.clone();
+    entry.limits.run_ms = entry.limits.run_ms.max(MIN_RUN_MS);
     let settings = Arc::make_mut(&mut entry.settings);
     // The output is the snapshot, so what the function prints belongs in the log.
     settings.stdout_is_output = false;

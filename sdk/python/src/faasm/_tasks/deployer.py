@@ -22,7 +22,7 @@ from . import progress
 from .errors import DeploymentError
 from .modules import Modules, standard_modules_of_main
 from .needs import COMMON_MODULES, THREADS, Needs, declared_variants
-from .options import MAX_SECONDS, Options, Variant, parse_variant, variant_id
+from .options import Options, Variant, parse_variant, variant_id
 from .project import Project
 from .sessions import Session
 
@@ -36,8 +36,6 @@ if TYPE_CHECKING:
 _PRELOAD_AFTER_LOADS = 3
 _PRELOAD_AFTER_SECONDS = 2.0
 _MAX_PRELOADED = 4
-# A shorter run time limit is raised if the imports need more.
-_MAX_IMPORT_SECONDS = 60
 
 
 class _Environment:
@@ -176,17 +174,10 @@ class Deployer:
 
     def _upload(self, name: str, project: Project, variant: Variant, with_optional: bool) -> str | None:
         """Returns the command's error, if it failed."""
-        run_time = variant.timeout or MAX_SECONDS
-        while True:
-            with tempfile.TemporaryDirectory(prefix="faasm-tasks-") as directory:
-                project.write(Path(directory), variant, with_optional, run_time)
-                done = self._backend.command(["--json", "upload", name, directory])
-            messages: str = done.stderr.decode("utf-8", "replace")
-            if not done.returncode or "run-time limit" not in messages or run_time >= _MAX_IMPORT_SECONDS:
-                break
-            # The limit also applies to the snapshot's imports. The worker's alarm still enforces the timeout,
-            # except in a computation that makes no system call.
-            run_time = max(1, 2 * run_time)
+        with tempfile.TemporaryDirectory(prefix="faasm-tasks-") as directory:
+            project.write(Path(directory), variant, with_optional)
+            done = self._backend.command(["--json", "upload", name, directory])
+        messages: str = done.stderr.decode("utf-8", "replace")
         if done.returncode:
             return messages.strip().replace("faasm: error: ", "") or f"faasm exited with status {done.returncode}"
         for line in messages.splitlines():

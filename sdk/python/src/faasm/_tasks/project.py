@@ -18,7 +18,7 @@ from .._http.local_node import find_binary
 from .distributions import choose_requirements, read_requirements
 from .errors import DeploymentError
 from .modules import Modules, directory_files
-from .options import Variant
+from .options import MAX_SECONDS, Variant
 from .parcels import Definition
 
 NAME_PREFIX = "faasm-task-"
@@ -30,7 +30,7 @@ _ENTRY_TEXT = """\
 from pathlib import Path
 from faasm._tasks.worker import main as faasm_main, prepare_snapshot
 {imports}
-prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_bytes(), {directory!a}, {timeout})
+prepare_snapshot({modules!a}, Path(__file__).with_name({definitions!a}).read_bytes(), {directory!a})
 """
 
 
@@ -139,7 +139,7 @@ class Project:
         """Tells whether some requirements serve only imports that may never run."""
         return self._inputs(variant)[1] != self._inputs(variant, with_optional=False)[1]
 
-    def write(self, directory: Path, variant: Variant, with_optional: bool, run_time: float) -> None:
+    def write(self, directory: Path, variant: Variant, with_optional: bool) -> None:
         """Writes the project of a variant."""
         files, requirements = self._inputs(variant, with_optional)
         for name, path in files.items():
@@ -150,7 +150,6 @@ class Project:
             imports="import numpy" if self.modules.uses_numpy else "",
             modules=sorted(self.modules.preloaded),
             definitions=_DEFINITIONS,
-            timeout=variant.timeout,
             directory="/opt/app" if has_working_dir else None,
         )
         (directory / _ENTRY).write_text(entry, "utf-8")
@@ -158,7 +157,7 @@ class Project:
         build: dict[str, Any] = {"entry": _ENTRY, "include": ["**"], "requirements": requirements}
         upload: dict[str, Any] = {
             "memory": variant.memory,
-            "run-time": f"{math.ceil(1000 * run_time)}ms",
+            "run-time": f"{math.ceil(1000 * (variant.timeout or MAX_SECONDS))}ms",
             "output": "1GiB",
             "log": "64MiB",
             "dir": "/",

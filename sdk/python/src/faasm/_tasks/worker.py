@@ -8,13 +8,11 @@ import importlib
 import logging
 import os
 import pickle
-import signal
 import sys
 import types
 from typing import Any
 
 from .. import _session
-from ..errors import TimedOutError
 from . import classes, current, output, parcels, protocol
 from .captures import ATOMS
 from .encoder import Definitions, Encoder
@@ -28,19 +26,14 @@ _WARM_UP_RUNS = 16
 
 _definitions = Definitions(lambda: current.runner().target.store())
 _directory: str | None = None
-_timeout: float | None = None
 _is_prepared = False
 
 
-class _TimeIsUp(BaseException):
-    """Interrupts a task. `except Exception` does not catch it."""
-
-
-def prepare_snapshot(modules: list[str], definitions: bytes, directory: str | None, timeout: float | None) -> None:
+def prepare_snapshot(modules: list[str], definitions: bytes, directory: str | None) -> None:
     """Imports modules and loads definitions, so that tasks need not."""
     from .._runtime import shutdown
 
-    global _directory, _is_prepared, _timeout
+    global _directory, _is_prepared
     _directory, _is_prepared = directory, True
     output.install()
     shutdown.install()  # Registers the new streams, which would otherwise be finalized in every call.
@@ -59,7 +52,6 @@ def prepare_snapshot(modules: list[str], definitions: bytes, directory: str | No
             parcels.preloaded[definition.digest] = definition.load()
         classes.filled.clear()
     _warm_up()
-    _timeout = timeout
     atexit.unregister(logging.shutdown)  # `main` registers it again if there is something to flush.
     parcels.load_times.clear()
     parcels.compiled.clear()
@@ -106,21 +98,6 @@ def _run(request: tuple[Any, ...]) -> Any:
     return result
 
 
-def _run_with_timeout(request: tuple[Any, ...], seconds: float) -> Any:
-    def interrupt(*_: object) -> None:
-        raise _TimeIsUp
-
-    signal.signal(signal.SIGALRM, interrupt)
-    try:
-        # It repeats, in case the task catches everything.
-        signal.setitimer(signal.ITIMER_REAL, seconds, 1)
-        return _run(request)
-    except _TimeIsUp as cause:
-        raise TimedOutError(f"the task exceeded its timeout of {seconds:g} s") from cause
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-
-
 def _extras(item: parcels.Item) -> dict[str, Any] | None:
     extras: dict[str, Any] = {}
     if output.captured is not None:
@@ -153,7 +130,7 @@ def _serve(data: bytes) -> bytes:
     try:
         for name in context[5]:
             os.symlink(f"{protocol.MIRRORED_TMP}/{name}", f"/tmp/{name}")
-        item = _run(request) if _timeout is None else _run_with_timeout(request, _timeout)
+        item = _run(request)
         if type(item) not in ATOMS:
             item = _encoder(context[3]).encode(item)
     except BaseException as error:  # noqa: BLE001 - The caller re-raises it.
