@@ -9,7 +9,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from support import BINARY, COMMAND_TIMEOUT, REPOSITORY, Cluster, needs_numpy, needs_runtime
+from support import BINARY, COMMAND_TIMEOUT, REPOSITORY, RUNTIME, Cluster, needs_numpy, needs_runtime
 
 EXAMPLES = REPOSITORY / "examples/python"
 
@@ -54,7 +54,13 @@ class Tutorial(unittest.TestCase):
         self.addCleanup(self.shell, "faasm cluster down || true")
 
     def shell(self, line: str) -> str:
-        variables = {**os.environ, "XDG_DATA_HOME": str(self.home), "PATH": f"{self.home}/bin:{os.environ['PATH']}"}
+        # The default cluster is in the home directory, and must not be the developer's own.
+        variables = {
+            **os.environ,
+            "HOME": str(self.home),
+            "XDG_CACHE_HOME": str(RUNTIME.parents[1]),
+            "PATH": f"{self.home}/bin:{os.environ['PATH']}",
+        }
         options = {"cwd": self.home / "tutorial", "env": variables, "input": "", "timeout": COMMAND_TIMEOUT}
         done = subprocess.run(["bash", "-c", line], capture_output=True, text=True, check=False, **options)
         self.assertEqual(done.returncode, 0, f"{line}: {done.stderr}")
