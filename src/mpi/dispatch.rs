@@ -64,7 +64,7 @@ pub(crate) use waits;
 /// Defines all MPI imports in the linker.
 pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     super::environment::link(linker)?;
-    let tables = api::TABLES.iter().chain(api::env::TABLES);
+    let tables = api::TABLES.iter().chain(api::env::TABLES).chain(api::tools::TABLES);
     let handlers: HashMap<_, _> = tables.flat_map(|table| table.iter()).copied().collect();
     for function in abi::functions() {
         let import = MpiImport { function, handler: handlers.get(function.base_name).copied() };

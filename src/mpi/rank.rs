@@ -48,6 +48,12 @@ pub struct MpiRank {
     pub coll: api::coll::CollectiveApiState,
     /// Attribute keys and topologies.
     pub comm: api::comm::CommApiState,
+    /// Windows.
+    pub rma: api::rma::OneSidedApiState,
+    /// Open files.
+    pub io: api::io::FileApiState,
+    /// `None` unless the tool information interface is initialised.
+    pub tools: Option<Box<api::tools::ToolsApiState>>,
 }
 
 impl MpiRank {
@@ -78,6 +84,9 @@ impl MpiRank {
             types: api::types::DatatypeApiState::default(),
             coll: api::coll::CollectiveApiState::default(),
             comm: api::comm::CommApiState::default(),
+            rma: api::rma::OneSidedApiState::default(),
+            io: api::io::FileApiState::default(),
+            tools: None,
         }
     }
 

@@ -9,12 +9,23 @@
 pub mod coll;
 pub mod comm;
 pub mod env;
+pub mod io;
 pub mod p2p;
+pub mod rma;
+pub mod tools;
 pub mod topo;
 pub mod types;
 
 use super::dispatch::HandlerTable;
 
-/// The handler tables of all sections except `env`, which has its own list.
-pub const TABLES: &[HandlerTable] =
-    &[p2p::TABLE, types::TABLE, comm::TABLE, topo::TABLE, coll::TABLE, coll::OP_TABLE];
+/// The handler tables of all sections except `env` and `tools`, which have their own lists.
+pub const TABLES: &[HandlerTable] = &[
+    p2p::TABLE,
+    types::TABLE,
+    comm::TABLE,
+    topo::TABLE,
+    coll::TABLE,
+    coll::OP_TABLE,
+    rma::TABLE,
+    io::TABLE,
+];

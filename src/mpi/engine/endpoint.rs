@@ -321,6 +321,16 @@ impl RankEndpoint {
         }
     }
 
+    /// Returns what this rank has sent to each other rank.
+    pub fn sent_traffic(&self) -> Vec<super::RankTraffic> {
+        self.world.traffic(self.rank..self.rank + 1)
+    }
+
+    /// Returns the number of posted receives and of unexpected messages.
+    pub fn queue_lengths(&self) -> (usize, usize) {
+        self.local.mailbox.lock().lengths()
+    }
+
     /// Returns the requests of this rank's buffered sends, which are complete for the program but
     /// have not left this node.
     pub fn buffered_sends(&self) -> Vec<Arc<RankRequest>> {

@@ -155,6 +155,11 @@ impl RankInbox {
         self.remove_unexpected(slot)
     }
 
+    /// Returns the number of posted receives and of unexpected messages.
+    pub fn lengths(&self) -> (usize, usize) {
+        (self.posted.len(), self.unexpected.len())
+    }
+
     pub fn has_no_posted(&self) -> bool {
         self.posted.len() == 0
     }

@@ -10,7 +10,7 @@ use crate::mpi::constants as c;
 
 /// The largest payload, in bytes, that is copied out of the sender's memory before its receive is
 /// posted. A larger one waits for the receive, so that it is copied only once.
-const MAX_LOCAL_EAGER: u64 = 64 << 10;
+pub const MAX_LOCAL_EAGER: u64 = 64 << 10;
 /// The largest payload, in bytes, that is copied while the inbox is locked. Up to this size, the
 /// copy is faster than locking twice.
 const MAX_COPY_UNDER_LOCK: u64 = 1 << 10;

@@ -87,6 +87,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use endpoint::RankEndpoint;
+pub use inbox::{MAX_LOCAL_EAGER_BYTES, MAX_QUEUED};
+pub use local_send::MAX_LOCAL_EAGER;
 pub use message_ring::{CachePadded, MAX_SHORT_MESSAGE};
 pub use request::{RankRequest, RequestStatus};
 pub use world::{RankTraffic, RankWorld};

@@ -1,16 +1,18 @@
-//! Error handlers: selects the handler for an error, and invokes it.
+//! Error handlers: their handles, and their invocation.
 
 use wasmtime::Val;
 
+use super::error_subject::ErrorSubject;
+use crate::instance::RankEvent;
 use crate::mpi::abi::{AbiFunction, HandleKind};
 use crate::mpi::comm::Errhandler;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext, terminate_rank};
-use crate::mpi::dispatch::MpiHandler::Now;
-use crate::mpi::dispatch::{HandlerTable, waits};
+use crate::mpi::dispatch::HandlerTable;
+use crate::mpi::dispatch::MpiHandler::{Now, Wait};
 use crate::mpi::error::{MpiError, Result, error};
 use crate::mpi::handles::HandleTable;
-use crate::mpi::rank::{InitPhase, MpiRank};
+use crate::mpi::rank::MpiRank;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Comm_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Comm))),
@@ -18,15 +20,21 @@ pub const TABLE: HandlerTable = &[
     ("MPI_File_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::File))),
     ("MPI_Session_create_errhandler", Now(|cx, args| create(cx, args, HandleKind::Session))),
     ("MPI_Errhandler_free", Now(free)),
-    ("MPI_Comm_set_errhandler", Now(comm_set)),
-    ("MPI_Comm_get_errhandler", Now(comm_get)),
-    ("MPI_Comm_call_errhandler", waits!(comm_call)),
-    ("MPI_Session_set_errhandler", Now(session_set)),
-    ("MPI_Session_get_errhandler", Now(session_get)),
-    ("MPI_Session_call_errhandler", waits!(session_call)),
-    ("MPI_File_set_errhandler", Now(file_set)),
-    ("MPI_File_get_errhandler", Now(file_get)),
-    ("MPI_File_call_errhandler", waits!(file_call)),
+    ("MPI_Comm_set_errhandler", Now(|cx, args| set(cx, args, ErrorSubject::Comm))),
+    ("MPI_Comm_get_errhandler", Now(|cx, args| get(cx, args, ErrorSubject::Comm))),
+    ("MPI_Comm_call_errhandler", Wait(|cx, args| Box::pin(call(cx, args, ErrorSubject::Comm)))),
+    ("MPI_Win_set_errhandler", Now(|cx, args| set(cx, args, ErrorSubject::Win))),
+    ("MPI_Win_get_errhandler", Now(|cx, args| get(cx, args, ErrorSubject::Win))),
+    ("MPI_Win_call_errhandler", Wait(|cx, args| Box::pin(call(cx, args, ErrorSubject::Win)))),
+    ("MPI_File_set_errhandler", Now(|cx, args| set(cx, args, ErrorSubject::File))),
+    ("MPI_File_get_errhandler", Now(|cx, args| get(cx, args, ErrorSubject::File))),
+    ("MPI_File_call_errhandler", Wait(|cx, args| Box::pin(call(cx, args, ErrorSubject::File)))),
+    ("MPI_Session_set_errhandler", Now(|cx, args| set(cx, args, ErrorSubject::Session))),
+    ("MPI_Session_get_errhandler", Now(|cx, args| get(cx, args, ErrorSubject::Session))),
+    (
+        "MPI_Session_call_errhandler",
+        Wait(|cx, args| Box::pin(call(cx, args, ErrorSubject::Session))),
+    ),
 ];
 
 #[derive(Debug, Clone, Copy)]
@@ -41,8 +49,8 @@ struct UserErrhandler {
 #[derive(Debug)]
 pub struct Errhandlers {
     user_defined: HandleTable<UserErrhandler>,
-    /// The handler of `MPI_FILE_NULL`. It receives all file errors, because no file can be opened.
-    file: Errhandler,
+    /// The handler of `MPI_FILE_NULL`, which newly opened files inherit.
+    pub file: Errhandler,
     /// Guest memory for a handler's arguments, which is reused. `None` while it is in use.
     scratch: Option<u32>,
 }
@@ -51,17 +59,6 @@ impl Default for Errhandlers {
     fn default() -> Self {
         Self { user_defined: HandleTable::new(7), file: Errhandler::Return, scratch: None }
     }
-}
-
-/// The object on which an error is raised.
-#[derive(Debug, Clone, Copy)]
-enum ErrorSubject {
-    Comm(i32),
-    Session(i32),
-    /// `MPI_FILE_NULL`, the only file handle.
-    File,
-    /// No object has a handler, because MPI is not initialised or is finalised.
-    Nothing,
 }
 
 /// Invokes the error handler of the object that the call refers to. Returns the call's error code,
@@ -78,65 +75,19 @@ pub async fn raise(
         MpiError::Terminate(error) => return Err(error),
     };
     if function.name.starts_with("MPI_T_") {
-        // The functions of the tool interface do not invoke error handlers.
-        return Ok(code);
+        // The tool interface invokes no error handlers, and has one code for invalid arguments.
+        return Ok(if code < c::MPI_T_ERR_CANNOT_INIT { c::MPI_T_ERR_INVALID } else { code });
     }
-    let error_comm = cx.rank().p2p.error_comm.take();
-    let subject = error_subject(cx.rank(), function, args);
-    let handler = match (&error_comm, subject) {
-        (Some(comm), _) => comm.state.lock().errhandler,
-        (None, ErrorSubject::Comm(handle)) => match cx.rank().comm(handle) {
-            Ok(comm) => comm.state.lock().errhandler,
-            Err(_) => Errhandler::Fatal,
-        },
-        (None, ErrorSubject::Session(handle)) => cx.rank().env.sessions.errhandler(handle),
-        (None, ErrorSubject::File) => cx.rank().env.handlers.file,
-        (None, ErrorSubject::Nothing) => Errhandler::Fatal,
-    };
+    let (handler, handle) = super::error_subject::select_handler(cx, function, args);
     // The description of a predefined class would only repeat the reason.
     let label = match super::classes::name(code) {
         Some((name, _)) => name.as_bytes().to_vec(),
         None => cx.rank().env.classes.text(code).unwrap_or_default(),
     };
     let text = format!("{}: {}: {reason}", function.name, String::from_utf8_lossy(&label));
-    let handle = match (&error_comm, subject) {
-        (Some(comm), _) => cx.rank().handle_of(comm),
-        (None, ErrorSubject::Comm(handle) | ErrorSubject::Session(handle)) => handle,
-        (None, ErrorSubject::File) => c::MPI_FILE_NULL,
-        (None, ErrorSubject::Nothing) => c::MPI_COMM_NULL,
-    };
     match invoke_handler(cx, handler, handle, code, &text).await {
         Err(MpiError::Terminate(error)) => Err(error),
         _ => Ok(code),
-    }
-}
-
-/// Selects the call's session argument if it is valid, `MPI_FILE_NULL` for a file function, or the
-/// first communicator argument if it is valid. The fallback is `MPI_COMM_SELF`, or a session if MPI
-/// is not initialised.
-fn error_subject(rank: &MpiRank, function: &AbiFunction, args: &CallArguments) -> ErrorSubject {
-    if let Some(at) = function.first_handle_index(HandleKind::Session)
-        && rank.env.sessions.contains(args.i32(at))
-    {
-        return ErrorSubject::Session(args.i32(at));
-    }
-    let active = rank.phase == InitPhase::Active;
-    if active && function.name.starts_with("MPI_File_") {
-        return ErrorSubject::File;
-    }
-    let comm = function.first_handle_index(HandleKind::Comm).map(|at| args.i32(at));
-    match comm {
-        Some(c::MPI_COMM_WORLD | c::MPI_COMM_SELF) if !active => {}
-        Some(handle) if rank.comm(handle).is_ok() => return ErrorSubject::Comm(handle),
-        _ => {}
-    }
-    let self_has_default = rank.comm_self.state.lock().errhandler == Errhandler::Fatal;
-    match active {
-        // Before MPI 4, these errors were raised on `MPI_COMM_WORLD`, so older programs set a
-        // handler only there.
-        true if self_has_default => ErrorSubject::Comm(c::MPI_COMM_WORLD),
-        true => ErrorSubject::Comm(c::MPI_COMM_SELF),
-        false => rank.env.sessions.first().map_or(ErrorSubject::Nothing, ErrorSubject::Session),
     }
 }
 
@@ -264,73 +215,43 @@ fn acquire_handle(rank: &mut MpiRank, handler: Errhandler, kind: HandleKind) -> 
     inserted.ok_or_else(|| MpiError::new(c::MPI_ERR_NO_MEM, "too many error handlers"))
 }
 
-fn comm_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    let handler = resolve(cx.rank(), args.i32(1), HandleKind::Comm)?;
-    comm.state.lock().errhandler = handler;
-    if !matches!(handler, Errhandler::Fatal | Errhandler::Abort) {
-        cx.state().host.on_rank_event(crate::instance::RankEvent::ToleratesFailures);
+fn set(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    subject: fn(i32) -> ErrorSubject,
+) -> Result<()> {
+    let subject = subject(args.i32(0));
+    subject.errhandler(cx.rank())?;
+    let handler = resolve(cx.rank(), args.i32(1), subject.kind())?;
+    subject.set_errhandler(cx.rank(), handler)?;
+    // Errors of files return by default, so a program that asks for that has not prepared for the
+    // failure of other ranks.
+    let communicates = matches!(subject, ErrorSubject::Comm(_) | ErrorSubject::Win(_));
+    if communicates && !matches!(handler, Errhandler::Fatal | Errhandler::Abort) {
+        cx.state().host.on_rank_event(RankEvent::ToleratesFailures);
         cx.rank().endpoint.set_fault_tolerant(true);
     }
     Ok(())
 }
 
-fn comm_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    let handler = comm.state.lock().errhandler;
-    let handle = acquire_handle(cx.rank(), handler, HandleKind::Comm)?;
+fn get(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    subject: fn(i32) -> ErrorSubject,
+) -> Result<()> {
+    let subject = subject(args.i32(0));
+    let handler = subject.errhandler(cx.rank())?;
+    let handle = acquire_handle(cx.rank(), handler, subject.kind())?;
     cx.memory().write_i32(args.ptr(1), handle)
 }
 
-async fn comm_call(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let comm = cx.rank().comm(args.i32(0))?;
-    let handler = comm.state.lock().errhandler;
-    let reason = "the program called MPI_Comm_call_errhandler";
-    invoke_handler(cx, handler, args.i32(0), args.i32(1), reason).await
-}
-
-fn session_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handler = resolve(cx.rank(), args.i32(1), HandleKind::Session)?;
-    cx.rank().env.sessions.get(args.i32(0))?.errhandler = handler;
-    Ok(())
-}
-
-fn session_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handler = cx.rank().env.sessions.get(args.i32(0))?.errhandler;
-    let handle = acquire_handle(cx.rank(), handler, HandleKind::Session)?;
-    cx.memory().write_i32(args.ptr(1), handle)
-}
-
-async fn session_call(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let handler = cx.rank().env.sessions.get(args.i32(0))?.errhandler;
-    let reason = "the program called MPI_Session_call_errhandler";
-    invoke_handler(cx, handler, args.i32(0), args.i32(1), reason).await
-}
-
-/// Accepts only `MPI_FILE_NULL`, the only file handle that has an error handler.
-fn check_null_file(args: &CallArguments) -> Result<()> {
-    match args.i32(0) {
-        c::MPI_FILE_NULL => Ok(()),
-        handle => error(c::MPI_ERR_FILE, format!("invalid file handle {handle:#x}")),
-    }
-}
-
-fn file_set(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    check_null_file(args)?;
-    cx.rank().env.handlers.file = resolve(cx.rank(), args.i32(1), HandleKind::File)?;
-    Ok(())
-}
-
-fn file_get(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    check_null_file(args)?;
-    let handler = cx.rank().env.handlers.file;
-    let handle = acquire_handle(cx.rank(), handler, HandleKind::File)?;
-    cx.memory().write_i32(args.ptr(1), handle)
-}
-
-async fn file_call(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    check_null_file(args)?;
-    let handler = cx.rank().env.handlers.file;
-    let reason = "the program called MPI_File_call_errhandler";
-    invoke_handler(cx, handler, args.i32(0), args.i32(1), reason).await
+async fn call(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    subject: fn(i32) -> ErrorSubject,
+) -> Result<()> {
+    let subject = subject(args.i32(0));
+    let handler = subject.errhandler(cx.rank())?;
+    let reason = format!("the program called MPI_{:?}_call_errhandler", subject.kind());
+    invoke_handler(cx, handler, args.i32(0), args.i32(1), &reason).await
 }

@@ -2,6 +2,7 @@
 //! objects, sessions, memory allocation and version queries.
 
 pub mod classes;
+mod error_subject;
 mod errors;
 mod failures;
 pub mod handlers;

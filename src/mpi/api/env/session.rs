@@ -43,17 +43,8 @@ impl MpiSessions {
         self.0.iter().next().is_some()
     }
 
-    pub fn contains(&self, handle: i32) -> bool {
-        self.0.get(handle).is_some()
-    }
-
     pub fn first(&self) -> Option<i32> {
         self.0.iter().next().map(|(handle, _)| handle)
-    }
-
-    /// Returns the error handler of a session, or the fatal handler if the handle is invalid.
-    pub fn errhandler(&self, handle: i32) -> Errhandler {
-        self.0.get(handle).map_or(Errhandler::Fatal, |session| session.errhandler)
     }
 
     pub fn get(&mut self, handle: i32) -> Result<&mut MpiSession> {
