@@ -9,5 +9,6 @@ mod kernels;
 mod native;
 mod nodes;
 mod p2p;
+mod tools;
 mod topo;
 mod types;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// Programs of which nothing is particular to this MPI, and on how many ranks they run there. Left
 /// out is what asks for classes of errors that MPICH gives otherwise, for sends to the own rank
 /// that nobody has asked for yet, and what its builds do wrong.
-const PROGRAMS: [(&str, u32); 15] = [
+const PROGRAMS: &[(&str, u32)] = &[
     ("comm_between", 4),
     ("comm_callbacks", 3),
     ("comm_edges", 5),
@@ -25,6 +25,7 @@ const PROGRAMS: [(&str, u32); 15] = [
     ("p2p_persistent", 3),
     ("p2p_senders", 3),
     ("ring", 5),
+    ("tools_catalog", 1),
 ];
 const PATIENCE: Duration = Duration::from_secs(60);
 

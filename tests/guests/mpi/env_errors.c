@@ -65,7 +65,7 @@ static int told;
 static void of_file(MPI_File *file, int *code, ...) {
     int class = -1;
     MPI_Error_class(*code, &class);
-    told += *file == MPI_FILE_NULL && class == MPI_ERR_UNSUPPORTED_OPERATION;
+    told += *file == MPI_FILE_NULL && class == MPI_ERR_FILE;
 }
 
 /* What goes wrong with files goes to the handler of no file, which at first returns. */
@@ -75,15 +75,15 @@ static void files(void) {
     MPI_Comm_set_errhandler(MPI_COMM_WORLD, MPI_ERRORS_ARE_FATAL);
     MPI_Comm_set_errhandler(MPI_COMM_SELF, MPI_ERRORS_ARE_FATAL);
     CHECK(MPI_File_get_errhandler(MPI_FILE_NULL, &had) == 0 && had == MPI_ERRORS_RETURN);
-    FAILS(MPI_ERR_UNSUPPORTED_OPERATION,
+    FAILS(MPI_ERR_NO_SUCH_FILE,
           MPI_File_open(MPI_COMM_WORLD, "a", MPI_MODE_RDONLY, MPI_INFO_NULL, &file));
     CHECK(MPI_File_create_errhandler(of_file, &handler) == MPI_SUCCESS);
     CHECK(MPI_File_set_errhandler(MPI_FILE_NULL, handler) == MPI_SUCCESS);
     CHECK(MPI_File_get_errhandler(MPI_FILE_NULL, &had) == 0 && had == handler);
     CHECK(MPI_Errhandler_free(&had) == 0 && MPI_Errhandler_free(&handler) == 0);
-    FAILS(MPI_ERR_UNSUPPORTED_OPERATION, MPI_File_close(&file));
+    FAILS(MPI_ERR_FILE, MPI_File_close(&file));
     CHECK(told == 1);
-    int code = MPI_ERR_UNSUPPORTED_OPERATION;
+    int code = MPI_ERR_FILE;
     CHECK(MPI_File_call_errhandler(MPI_FILE_NULL, code) == MPI_SUCCESS && told == 2);
     FAILS(MPI_ERR_FILE, MPI_File_get_errhandler(MPI_File_fromint(0x1234), &had));
     CHECK(MPI_File_set_errhandler(MPI_FILE_NULL, MPI_ERRORS_RETURN) == MPI_SUCCESS);
@@ -96,7 +96,7 @@ int main(void) {
     int flag, threads;
     CHECK(MPI_Initialized(&flag) == MPI_SUCCESS && !flag);
     /* Calls of the tools interface have no handler. */
-    FAILS(MPI_ERR_UNSUPPORTED_OPERATION, MPI_T_init_thread(MPI_THREAD_SINGLE, &threads));
+    FAILS(MPI_T_ERR_NOT_INITIALIZED, MPI_T_finalize());
     CHECK(MPI_Init_thread(NULL, NULL, MPI_THREAD_MULTIPLE, &threads) == MPI_SUCCESS);
     CHECK(threads == MPI_THREAD_FUNNELED);
     CHECK(MPI_Query_thread(&threads) == MPI_SUCCESS && threads == MPI_THREAD_FUNNELED);
@@ -110,17 +110,7 @@ int main(void) {
     FAILS(MPI_ERR_OTHER, MPI_Init(NULL, NULL));
     strings();
     handlers();
-    FAILS(MPI_ERR_UNSUPPORTED_OPERATION, MPI_Win_fence(0, MPI_WIN_NULL));
-    MPI_Comm spawned;
-    char *names[] = {"a"};
-    int one[] = {1};
-    MPI_Info hints[] = {MPI_INFO_NULL};
-    FAILS(MPI_ERR_UNSUPPORTED_OPERATION,
-          MPI_Comm_spawn("a", MPI_ARGV_NULL, 1, MPI_INFO_NULL, 0, MPI_COMM_WORLD, &spawned,
-                         MPI_ERRCODES_IGNORE));
-    FAILS(MPI_ERR_UNSUPPORTED_OPERATION,
-          MPI_Comm_spawn_multiple(1, names, MPI_ARGVS_NULL, one, hints, 0, MPI_COMM_WORLD,
-                                  &spawned, MPI_ERRCODES_IGNORE));
+    FAILS(MPI_ERR_WIN, MPI_Win_fence(0, MPI_WIN_NULL));
     files();
     /* The names for Fortran that programs know from before. */
     CHECK(MPI_Comm_f2c(MPI_Comm_c2f(MPI_COMM_WORLD)) == MPI_COMM_WORLD);
