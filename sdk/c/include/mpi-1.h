@@ -91,8 +91,16 @@ MPI_1_FORTRAN(MPI_Win, MPI_Win)
 #undef MPI_1_FORTRAN
 
 /* A status is the same eight numbers in both. */
-#define MPI_F_STATUS_IGNORE ((MPI_Fint *)0)
-#define MPI_F_STATUSES_IGNORE ((MPI_Fint *)0)
+typedef MPI_Status MPI_F08_status;
+typedef MPI_Status MPI_F08_Status;
+
+/* Fortran's common blocks. Their addresses are null in a program without Fortran. */
+extern MPI_Fint faasm_mpi_status_ignore_[MPI_F_STATUS_SIZE] __attribute__((__weak__));
+extern MPI_Fint faasm_mpi_statuses_ignore_[MPI_F_STATUS_SIZE] __attribute__((__weak__));
+#define MPI_F_STATUS_IGNORE ((MPI_Fint *)faasm_mpi_status_ignore_)
+#define MPI_F_STATUSES_IGNORE ((MPI_Fint *)faasm_mpi_statuses_ignore_)
+#define MPI_F08_STATUS_IGNORE ((MPI_F08_status *)(void *)faasm_mpi_status_ignore_)
+#define MPI_F08_STATUSES_IGNORE ((MPI_F08_status *)(void *)faasm_mpi_statuses_ignore_)
 
 static __inline int MPI_Status_c2f(const MPI_Status *c, MPI_Fint *f)
 {
@@ -104,6 +112,28 @@ static __inline int MPI_Status_f2c(const MPI_Fint *f, MPI_Status *c)
 {
     __builtin_memcpy(c, f, sizeof *c);
     return MPI_SUCCESS;
+}
+
+static __inline int MPI_Status_c2f08(const MPI_Status *c, MPI_F08_status *f08)
+{
+    *f08 = *c;
+    return MPI_SUCCESS;
+}
+
+static __inline int MPI_Status_f082c(const MPI_F08_status *f08, MPI_Status *c)
+{
+    *c = *f08;
+    return MPI_SUCCESS;
+}
+
+static __inline int MPI_Status_f2f08(const MPI_Fint *f, MPI_F08_status *f08)
+{
+    return MPI_Status_f2c(f, f08);
+}
+
+static __inline int MPI_Status_f082f(const MPI_F08_status *f08, MPI_Fint *f)
+{
+    return MPI_Status_c2f(f08, f);
 }
 
 #ifdef __cplusplus

@@ -1,6 +1,7 @@
 //! Classifies the predefined datatypes by the operations that are defined on them.
 
 use crate::mpi::constants as c;
+use crate::mpi::types::BasicType;
 
 /// The groups of datatypes that the standard defines for reductions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,9 +63,11 @@ fn classify_integer(handle: i32) -> Option<(TypeClass, ElementLayout)> {
         c::MPI_UNSIGNED_SHORT | c::MPI_UINT16_T => (CInteger, ElementLayout::U16),
         c::MPI_INT | c::MPI_LONG | c::MPI_INT32_T | c::MPI_AINT => (CInteger, ElementLayout::I32),
         c::MPI_UNSIGNED | c::MPI_UNSIGNED_LONG | c::MPI_UINT32_T => (CInteger, ElementLayout::U32),
-        c::MPI_LONG_LONG_INT | c::MPI_INT64_T | c::MPI_COUNT | c::MPI_OFFSET => {
-            (CInteger, ElementLayout::I64)
-        }
+        c::MPI_LONG_LONG_INT
+        | c::MPI_INT64_T
+        | c::MPI_COUNT
+        | c::MPI_OFFSET
+        | BasicType::FORTRAN_AINT => (CInteger, ElementLayout::I64),
         c::MPI_UNSIGNED_LONG_LONG | c::MPI_UINT64_T => (CInteger, ElementLayout::U64),
         c::MPI_INTEGER1 => (FInteger, ElementLayout::I8),
         c::MPI_INTEGER2 => (FInteger, ElementLayout::I16),

@@ -81,17 +81,24 @@ const PAIRS: &[BasicTypeRow] = &pairs![
     MPI_2INTEGER 8 4 (MPI_INTEGER MPI_INTEGER),
 ];
 
+/// `MPI_AINT` as Fortran names it. `INTEGER(KIND=MPI_ADDRESS_KIND)` has 8 bytes, unlike `MPI_Aint`,
+/// so it needs a datatype of its own. The standard's ABI does not use this handle.
+const FORTRAN_AINT: &[BasicTypeRow] =
+    &[BasicTypeRow { handle: BasicType::FORTRAN_AINT, ..plain![MPI_AINT 8][0] }];
+
 /// The datatypes that have a different size in external32.
 const RESIZED_IN_EXTERNAL32: &[BasicTypeRow] = &[
     BasicTypeRow { external: 8, ..plain![MPI_AINT 4][0] },
     BasicTypeRow { external: 2, ..plain![MPI_WCHAR 4][0] },
 ];
 
+const ROWS: [&[BasicTypeRow]; 5] = [PLAIN, COMPLEX, PAIRS, FORTRAN_AINT, RESIZED_IN_EXTERNAL32];
+
 fn row(handle: i32) -> Option<&'static BasicTypeRow> {
     static ALL: OnceLock<Vec<Option<BasicTypeRow>>> = OnceLock::new();
     let all = ALL.get_or_init(|| {
         let mut all = vec![None; HANDLE_COUNT];
-        for row in [PLAIN, COMPLEX, PAIRS, RESIZED_IN_EXTERNAL32].into_iter().flatten() {
+        for row in ROWS.into_iter().flatten() {
             let index = usize::try_from(row.handle - FIRST_HANDLE).ok();
             if let Some(index) = index.and_then(|index| all.get_mut(index)) {
                 *index = Some(*row);
@@ -104,12 +111,15 @@ fn row(handle: i32) -> Option<&'static BasicTypeRow> {
 }
 
 impl BasicType {
+    /// The handle that `sdk/fortran/mpi` gives to `MPI_AINT`.
+    pub const FORTRAN_AINT: i32 = 0x204;
+
     pub fn from_handle(handle: i32) -> Option<Self> {
         row(handle).map(|_| Self(handle))
     }
 
     pub fn all() -> impl Iterator<Item = Self> {
-        let rows = [PLAIN, COMPLEX, PAIRS, RESIZED_IN_EXTERNAL32].into_iter().flatten();
+        let rows = ROWS.into_iter().flatten();
         rows.map(|row| Self(row.handle))
     }
 
@@ -177,7 +187,7 @@ mod tests {
     #[test]
     fn every_standard_datatype_exists_with_its_name() {
         let named = named();
-        assert_eq!(named.len(), BasicType::all().count());
+        assert_eq!(named.len() + FORTRAN_AINT.len(), BasicType::all().count());
         for (name, handle) in named {
             let basic =
                 BasicType::from_handle(handle).unwrap_or_else(|| panic!("{name} is not there"));
@@ -198,6 +208,7 @@ mod tests {
         }
         let sizes = [
             (c::MPI_AINT, 4),
+            (BasicType::FORTRAN_AINT, 8),
             (c::MPI_LONG, 4),
             (c::MPI_UNSIGNED_LONG, 4),
             (c::MPI_LONG_DOUBLE, 16),
