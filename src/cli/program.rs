@@ -1,5 +1,5 @@
-//! Resolves the program of `faasm mpirun`: a registered function, or a local module or Python
-//! script, which is uploaded under its file name if necessary.
+//! Resolves the program of `faasm mpirun`: a registered function, or a local module, source file or
+//! Python script, which is uploaded under its file name if necessary.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,7 +7,9 @@ use std::str::FromStr;
 
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult, file_error};
+use super::project::manifest::Project;
 use super::project::python::{self, PythonRecipe};
+use super::project::{build, sources};
 use super::upload::request::{UploadRequest, parse_package, read_module};
 use crate::api::calls::FunctionView;
 use crate::id::{FunctionKey, MAX_NAME_LEN};
@@ -63,8 +65,8 @@ pub fn check(program: &str) -> CliResult<()> {
     }
 }
 
-/// Returns the function that `program` names. An existing file is a module or a Python script;
-/// anything else must be `USER/NAME`.
+/// Returns the function that `program` names. An existing file is a module, a source file or a
+/// Python script; anything else must be `USER/NAME`.
 pub fn function(client: &ClusterClient, program: &str) -> CliResult<FunctionKey> {
     let path = Path::new(program);
     if path.is_file() {
@@ -104,6 +106,11 @@ fn register(client: &ClusterClient, path: &Path) -> CliResult<FunctionKey> {
         let module =
             PythonRecipe::Script(script.clone()).build(root, true, &mut BTreeSet::new())?;
         (module, function_name(&path.with_extension("wasm")))
+    } else if sources::is_source(path) && read_module(path).is_err() {
+        // A module may have the extension of a source file, as `solver.C` does.
+        let mut project = Project::find(Some(path))?;
+        project.ranks.get_or_insert(1);
+        (build::build_module(&project)?, function_name(&project.module))
     } else {
         (read_module(path).map_err(|error| CliError::local(error.message))?, function_name(path))
     };

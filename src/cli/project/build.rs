@@ -9,6 +9,7 @@ use bytes::Bytes;
 use clap::Args;
 use serde::Deserialize;
 
+use super::fortran;
 use super::manifest::{BuildRecipe, MANIFEST, Project};
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
@@ -20,8 +21,8 @@ use crate::cli::{GlobalArgs, out, sdk};
 /// Arguments of `faasm build`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A project is a directory with C, C++ or Python sources, a Cargo.toml, or a faasm.toml with a build
-command. The module of a Python function contains the interpreter and all dependencies.
+A project is a directory with C, C++, Fortran or Python sources, a Cargo.toml, or a faasm.toml with a
+build command. The module of a Python function contains the interpreter and all dependencies.
 
 Examples:
   faasm build
@@ -71,8 +72,18 @@ pub fn build_and_list_inputs(
 fn build_with_clang(project: &Project, sources: &[PathBuf]) -> CliResult<Bytes> {
     let scratch = ScratchDirectory::new()?;
     let module = scratch.path().join(format!("{}.wasm", project.name.name));
-    let wrapper = if project.ranks.is_some() { "sdk/c/faasm-mpicc" } else { "sdk/c/faasm-cc" };
-    let mut command = sdk::script(wrapper)?;
+    let has_fortran = sources.iter().any(|source| fortran::is_source(source));
+    let mut command = sdk::script(match (has_fortran, project.ranks.is_some()) {
+        (false, false) => "sdk/c/faasm-cc",
+        (false, true) => "sdk/c/faasm-mpicc",
+        (true, false) => "sdk/c/faasm-fc",
+        (true, true) => "sdk/c/faasm-mpifort",
+    })?;
+    if has_fortran {
+        // Module files stay out of the project's directory.
+        command.arg("-J").arg(scratch.path());
+    }
+    let sources = fortran::compilation_order(&project.root, sources)?;
     // If the build is interrupted, its temporary files are removed with the scratch directory.
     command.env("TMPDIR", scratch.path());
     command.args(console::colors_enabled_stderr().then_some("-fcolor-diagnostics"));
@@ -117,6 +128,8 @@ fn build_with_shell(project: &Project, line: &str) -> CliResult<Bytes> {
     command.env("FAASM", sdk::files::this_program()?);
     command.env("CC", sdk.join(format!("faasm-{mpi}cc")));
     command.env("CXX", sdk.join(format!("faasm-{mpi}c++")));
+    let fortran = sdk.join(if project.ranks.is_some() { "faasm-mpifort" } else { "faasm-fc" });
+    command.env("FC", &fortran).env("F77", &fortran);
     run_tool(project, &mut command)?;
     if !project.module.exists() {
         return Err(CliError::local(format!(

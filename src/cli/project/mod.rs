@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`manifest`] | finding a project and parsing its `faasm.toml` |
 //! | [`sources`] | finding source files and watching them for changes |
+//! | [`fortran`] | the order in which Fortran sources are compiled |
 //! | [`python`] | recognizing Python projects and running their builder |
 //! | [`target`] | choosing the cluster to run on |
 //! | [`call_logs`] | following the calls that `faasm dev` shows |
@@ -13,12 +14,13 @@
 pub mod build;
 mod call_logs;
 pub mod dev;
+mod fortran;
 pub mod manifest;
 pub mod new;
 pub mod python;
 pub mod run;
 mod serve;
-mod sources;
+pub mod sources;
 mod target;
 
 pub use self::build::BuildArgs;

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use super::fortran;
 use crate::cli::exit::{CliError, CliResult, file_error};
 
 const SOURCE_EXTENSIONS: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
@@ -12,7 +13,7 @@ const SOURCE_EXTENSIONS: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
 /// write some of them.
 const WATCHED_EXTENSIONS: &[&str] = &[
     "h", "hh", "hpp", "hxx", "inc", "inl", "tpp", "rs", "toml", "go", "zig", "swift", "ts", "js",
-    "py", "wat", "mk", "cmake", "sh", "env",
+    "py", "wat", "mk", "cmake", "sh", "env", "fh", "fi", "fpp",
 ];
 /// Build inputs that are recognized by their full name.
 const WATCHED_NAMES: &[&str] =
@@ -32,14 +33,19 @@ fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-/// Whether the path is a C or C++ source file.
+/// Whether the path is a C, C++ or Fortran source file.
 pub fn is_source(path: &Path) -> bool {
-    has_extension(path, SOURCE_EXTENSIONS) && !is_hidden(path)
+    (has_extension(path, SOURCE_EXTENSIONS) || fortran::is_source(path)) && !is_hidden(path)
 }
 
-/// Whether a source has a line that includes `mpi.h`.
+/// Whether a source has a line that includes `mpi.h`, or that uses MPI from Fortran.
 pub fn includes_mpi(source: &Path) -> bool {
-    String::from_utf8_lossy(&fs::read(source).unwrap_or_default()).lines().any(|line| {
+    let bytes = fs::read(source).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    if fortran::is_source(source) {
+        return fortran::ProgramUnits::scan(source, &text).uses_mpi();
+    }
+    text.lines().any(|line| {
         let is_directive = line.trim_start_matches([' ', '\t', '\u{feff}']).starts_with('#');
         is_directive && (line.contains("<mpi.h>") || line.contains("\"mpi.h\""))
     })
@@ -66,9 +72,9 @@ pub fn find_sources(root: &Path, named: &[PathBuf]) -> CliResult<Vec<PathBuf>> {
     }
     if found.is_empty() {
         return Err(CliError::usage(format!(
-            "{} contains no C or C++ sources, no Python scripts, no Cargo.toml and no faasm.toml \
-             with a build command; specify a project or a file, or create a project with \
-             `faasm new hello`",
+            "{} contains no C, C++ or Fortran sources, no Python scripts, no Cargo.toml and no \
+             faasm.toml with a build command; specify a project or a file, or create a project \
+             with `faasm new hello`",
             root.display()
         )));
     }
