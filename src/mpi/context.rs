@@ -14,6 +14,7 @@ use super::memory::RankMemory;
 use super::rank::MpiRank;
 use crate::coop::yield_now;
 use crate::instance::host::{guest, heap, waits};
+use crate::instance::memory::regions::RegionKind;
 use crate::instance::{
     AttachedRank, CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll,
 };
@@ -291,6 +292,14 @@ impl<'a> CallContext<'a> {
         let freed = heap::free(&mut self.caller, pointer).await;
         self.take_rank();
         Ok(freed?)
+    }
+
+    /// Maps a region into guest memory and returns its address, or `None` if it does not fit.
+    pub async fn map_region(&mut self, bytes: u64, kind: RegionKind) -> Result<Option<u32>> {
+        self.restore_rank();
+        let mapped = heap::map(&mut self.caller, bytes, kind).await;
+        self.take_rank();
+        Ok(mapped?.ok())
     }
 
     /// Returns the instance's state, which has its log, name and arguments.

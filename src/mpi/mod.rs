@@ -20,6 +20,7 @@
 //! | [`types`] | datatypes: layout, packing and decoding |
 //! | [`engine`] | point-to-point messages: matching, transfer and failures |
 //! | [`coll`], [`ops`] | collectives and reduction operations |
+//! | [`rma`] | one-sided communication |
 //! | [`handoff`], [`polling`] | scheduling of woken ranks, and of ranks that test in a loop |
 //! | [`metrics`] | metric names |
 
@@ -47,5 +48,6 @@ pub mod metrics;
 pub mod ops;
 pub mod polling;
 pub mod rank;
+pub mod rma;
 pub mod topology;
 pub mod types;

@@ -27,6 +27,7 @@ pub mod mpi;
 pub mod package;
 pub mod records;
 pub mod replicas;
+pub mod rma;
 pub mod shards;
 pub mod state;
 pub mod tar;

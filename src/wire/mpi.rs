@@ -89,6 +89,8 @@ pub enum MpiMessageKind {
     /// The body is the data of an announced message, sent unrequested now that there is credit for
     /// it.
     DeferredData(RankRoute, u64),
+    /// One-sided operations, or the reply to them.
+    Rma(RankRoute, super::rma::RmaMessage),
 }
 
 /// Opens a bulk stream on which the receiver pulls the data of a rendezvous message.

@@ -47,6 +47,13 @@ impl MemoryHandle {
         Self { pins: PinCount::new(), base: base as usize, len: AtomicUsize::new(len) }
     }
 
+    /// Returns a handle through which nothing can be accessed.
+    pub fn empty() -> Self {
+        let pins = PinCount::new();
+        pins.close();
+        Self { pins, base: 0, len: AtomicUsize::new(0) }
+    }
+
     /// Records that the memory has grown. It never shrinks or moves.
     ///
     /// # Safety

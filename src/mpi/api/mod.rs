@@ -6,6 +6,7 @@
 //! messages give only the cause, because [`env::raise`] prefixes the function name and the error
 //! class.
 
+mod borrowed_rank;
 pub mod coll;
 pub mod comm;
 pub mod env;

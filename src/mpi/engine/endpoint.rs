@@ -28,7 +28,7 @@ use crate::wire::mpi::{MpiMessageKind, RankRoute};
 #[derive(Debug)]
 #[repr(align(128))]
 pub struct RankEndpoint {
-    world: Arc<RankWorld>,
+    pub(super) world: Arc<RankWorld>,
     rank: u32,
     local: Arc<LocalRank>,
     has_exited: AtomicBool,

@@ -172,6 +172,7 @@ impl RankWorld {
         }
         let class = c::MPIX_ERR_PROC_FAILED;
         self.collectives.on_rank_exit(rank, class);
+        self.windows.on_rank_exit(rank);
         if let Some(local) = self.local_rank(rank) {
             let mut inbox = local.mailbox.lock();
             let (posted, sent) = (inbox.drain_posted(|_| true), inbox.drain_unexpected(|_| true));
@@ -312,6 +313,7 @@ impl RankWorld {
 
     /// Fails all pending sends and receives in the contexts that `is_affected` selects.
     fn fail_requests_in(self: &Arc<Self>, is_affected: impl Fn(u64) -> bool, class: i32) {
+        self.fail_windows(&is_affected, class);
         for (rank, local) in self.local_ranks() {
             let mut inbox = local.mailbox.lock();
             let posted = inbox.drain_posted(|posted| is_affected(posted.pattern.context));

@@ -37,6 +37,7 @@ impl RankWorld {
         }
         if !body.is_empty()
             && !matches!(header, MpiMessageKind::Eager(..) | MpiMessageKind::DeferredData(..))
+            && !matches!(header, MpiMessageKind::Rma(..))
         {
             return Err(malformed("unexpected payload in a control message"));
         }
@@ -81,6 +82,10 @@ impl RankWorld {
                 }
                 self.on_remote_abort(code, &reason);
                 Ok(())
+            }
+            MpiMessageKind::Rma(route, message) => {
+                self.check_route(peer, route)?;
+                self.accept_rma(peer.node, route, message, body)
             }
             MpiMessageKind::Revoke(context) => {
                 self.revoke(context);

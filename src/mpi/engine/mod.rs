@@ -59,6 +59,7 @@
 //! | `incoming` | validation and handling of messages from other nodes |
 //! | `bulk` | the payload streams of remote rendezvous |
 //! | `copy` | copies of payloads between memories |
+//! | `windows` | messages and failures of one-sided communication |
 //! | `poller` | busy-polling before a rank sleeps |
 //! | `failure` | failed ranks and nodes, revoked communicators and aborted jobs |
 //! | `failed_collectives` | propagation of one rank's error in a collective |
@@ -79,6 +80,7 @@ mod remote_ranks;
 mod request;
 #[cfg(test)]
 mod tests;
+mod windows;
 mod world;
 mod worlds;
 

@@ -43,6 +43,7 @@ pub struct RankWorld {
     /// `None` for a world that was created without a network.
     pub(super) remote: Option<RemoteRanks>,
     pub(super) collectives: SharedCollectives,
+    pub(super) windows: crate::mpi::rma::WindowTable,
     /// Set at the first exit, revocation, abort or abandoned collective. Until then, the send and
     /// receive paths need not lock `failures`.
     pub(super) has_failures: AtomicBool,
@@ -137,6 +138,7 @@ impl RankWorld {
             poll_backoff: PollBackoff::default(),
             remote,
             collectives,
+            windows: Default::default(),
             has_failures,
             failures,
             runtime,

@@ -362,7 +362,10 @@ impl WorldTable {
 impl Inbound for Worlds {
     fn message(&self, from: Peer, head: &[u8], body: Bytes) -> Result<(), MalformedMessage> {
         let message: MpiMessage = decode("MPI message", head)?;
-        if body.len() > crate::wire::mpi::MAX_EAGER {
+        // One-sided messages have limits of their own.
+        if body.len() > crate::wire::mpi::MAX_EAGER
+            && !matches!(message.kind, MpiMessageKind::Rma(..))
+        {
             return Err(malformed("the payload exceeds the eager limit"));
         }
         let world = {

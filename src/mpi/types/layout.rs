@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use crate::mpi::error::Result;
+use super::Datatype;
+use crate::mpi::error::{MpiError, Result};
 
 /// A node of the layout tree.
 #[derive(Debug, Clone)]
@@ -250,5 +251,45 @@ impl LayoutBuilder {
             expected = expected.checked_add(stride)?;
         }
         Some(first.repeated(self.nodes.len() as u64, stride))
+    }
+}
+
+/// `count` runs of `len` bytes, `stride` apart. Addresses are modulo 2^64.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StridedRuns {
+    pub address: i64,
+    pub len: u64,
+    pub stride: i64,
+    pub count: u64,
+}
+
+impl Datatype {
+    /// Passes the positions of data bytes `skip..skip + len` of a buffer at address `at` to `each`,
+    /// in packing order. Stops and returns `false` as soon as `each` does.
+    pub fn all_runs(
+        &self,
+        at: u64,
+        skip: u64,
+        len: u64,
+        each: impl FnMut(StridedRuns) -> bool,
+    ) -> bool {
+        self.visit(at, skip, len, &mut RunCallback(each)).is_ok()
+    }
+}
+
+struct RunCallback<F>(F);
+
+impl<F: FnMut(StridedRuns) -> bool> LayoutVisitor for RunCallback<F> {
+    fn run(&mut self, address: i64, len: u64) -> Result<()> {
+        self.strided(address, 0, len, 1)
+    }
+
+    fn strided(&mut self, address: i64, stride: i64, len: u64, count: u64) -> Result<()> {
+        let runs = match count == 1 || u64::try_from(stride) == Ok(len) {
+            true => StridedRuns { address, len: len * count, stride: 0, count: 1 },
+            false => StridedRuns { address, len, stride, count },
+        };
+        // The error only ends the traversal.
+        if (self.0)(runs) { Ok(()) } else { Err(MpiError::Code(0)) }
     }
 }

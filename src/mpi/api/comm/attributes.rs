@@ -1,4 +1,4 @@
-//! Attribute caching on communicators and datatypes, including the copy and delete callbacks.
+//! Attribute caching on communicators, datatypes and windows, with the copy and delete callbacks.
 
 use std::sync::Arc;
 
@@ -19,6 +19,8 @@ pub type CopiedAttributes = Vec<(Arc<AttributeKey>, u32)>;
 pub enum AttributeHolder {
     Comm(Arc<Communicator>, i32),
     Type(i32),
+    /// A window, whose private communicator holds its attributes.
+    Win(Arc<Communicator>, i32),
 }
 
 impl AttributeHolder {
@@ -31,16 +33,21 @@ impl AttributeHolder {
         Ok(Self::Type(handle))
     }
 
+    fn window(cx: &mut CallContext<'_>, handle: i32) -> Result<Self> {
+        Ok(Self::Win(cx.rank().rma.comm(handle)?, handle))
+    }
+
     fn owner(&self) -> AttributeOwner {
         match self {
             Self::Comm(..) => AttributeOwner::Comm,
             Self::Type(_) => AttributeOwner::Type,
+            Self::Win(..) => AttributeOwner::Win,
         }
     }
 
     fn handle(&self) -> i32 {
         match self {
-            Self::Comm(_, handle) | Self::Type(handle) => *handle,
+            Self::Comm(_, handle) | Self::Type(handle) | Self::Win(_, handle) => *handle,
         }
     }
 
@@ -50,7 +57,7 @@ impl AttributeHolder {
         change: impl FnOnce(&mut AttributeValues) -> R,
     ) -> R {
         match self {
-            Self::Comm(comm, _) => change(&mut comm.state.lock().attributes),
+            Self::Comm(comm, _) | Self::Win(comm, _) => change(&mut comm.state.lock().attributes),
             Self::Type(handle) => {
                 let types = &mut cx.rank().comm.types;
                 let result = change(types.entry(*handle).or_default());
@@ -272,7 +279,23 @@ pub async fn delete_type(cx: &mut CallContext<'_>, args: &CallArguments) -> Resu
     delete(cx, object, args).await
 }
 
-/// Windows are not supported, so every window handle is invalid.
-pub fn invalid_window(_cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    error(c::MPI_ERR_WIN, format!("invalid window {:#x}", args.i32(0)))
+pub async fn set_window_attribute(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let object = AttributeHolder::window(cx, args.i32(0))?;
+    set(cx, object, args).await
+}
+
+/// Looks up an attribute that is not predefined.
+pub fn get_window_attribute(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let object = AttributeHolder::window(cx, args.i32(0))?;
+    get(cx, &object, args)
+}
+
+pub async fn delete_window_attribute(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let object = AttributeHolder::window(cx, args.i32(0))?;
+    delete(cx, object, args).await
+}
+
+pub async fn delete_window_attributes(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
+    let object = AttributeHolder::window(cx, handle)?;
+    delete_all(cx, &object).await
 }

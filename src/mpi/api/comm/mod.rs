@@ -16,6 +16,9 @@ mod support;
 use std::collections::BTreeMap;
 
 pub use attributes::{copy_type_attributes, delete_type_attributes};
+pub use attributes::{
+    delete_window_attribute, delete_window_attributes, get_window_attribute, set_window_attribute,
+};
 pub use construct::{
     CommPlan, ParentComm, clear_handle, exchange_plans, insert, intracomm, write_comm,
 };
@@ -77,15 +80,12 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Keyval_free", MpiHandler::Now(keys::free_comm)),
     ("MPI_Comm_set_attr", waits!(attributes::set_comm)),
     ("MPI_Type_set_attr", waits!(attributes::set_type)),
-    ("MPI_Win_set_attr", MpiHandler::Now(attributes::invalid_window)),
     ("MPI_Attr_put", waits!(attributes::set_comm)),
     ("MPI_Comm_get_attr", waits!(attributes::get_comm)),
     ("MPI_Type_get_attr", waits!(attributes::get_type)),
-    ("MPI_Win_get_attr", MpiHandler::Now(attributes::invalid_window)),
     ("MPI_Attr_get", waits!(attributes::get_comm)),
     ("MPI_Comm_delete_attr", waits!(attributes::delete_comm)),
     ("MPI_Type_delete_attr", waits!(attributes::delete_type)),
-    ("MPI_Win_delete_attr", MpiHandler::Now(attributes::invalid_window)),
     ("MPI_Attr_delete", waits!(attributes::delete_comm)),
 ];
 

@@ -116,6 +116,7 @@ fn initialized(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 async fn finalize(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()> {
     crate::mpi::api::comm::finalize(cx).await?;
     crate::mpi::api::p2p::drain(cx).await;
+    Box::pin(crate::mpi::api::rma::finalize(cx)).await?;
     let rank = cx.rank();
     if rank.phase != InitPhase::Active {
         return error(c::MPI_ERR_OTHER, "MPI is not initialised");

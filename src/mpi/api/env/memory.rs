@@ -4,15 +4,9 @@ use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::dispatch::{HandlerTable, waits};
 use crate::mpi::error::{Result, error};
-
-use super::info::InfoHints;
+use crate::mpi::hints::{DEFAULT_ALIGNMENT, alignment};
 
 pub const TABLE: HandlerTable = &[("MPI_Alloc_mem", waits!(alloc)), ("MPI_Free_mem", waits!(free))];
-
-/// The alignment that the program's `malloc` guarantees.
-const DEFAULT_ALIGNMENT: u32 = 16;
-/// The largest alignment that a hint may request.
-const MAX_ALIGNMENT: u32 = 1 << 20;
 
 async fn alloc(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let out_of_memory =
@@ -32,31 +26,8 @@ async fn alloc(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     cx.memory().write_i32(args.ptr(2), aligned.cast_signed())
 }
 
-/// Returns the alignment that the hints request. An invalid value is ignored.
-fn alignment(hints: &InfoHints) -> u32 {
-    let hint = hints.get(&b"mpi_minimum_memory_alignment"[..]);
-    let number = hint.and_then(|hint| std::str::from_utf8(hint).ok()?.trim().parse::<u32>().ok());
-    number.filter(|n| n.is_power_of_two() && *n <= MAX_ALIGNMENT).unwrap_or(DEFAULT_ALIGNMENT)
-}
-
 async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let aligned = args.ptr(0);
     let pointer = cx.rank().env.aligned_allocations.remove(&aligned).unwrap_or(aligned);
     cx.free(pointer).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_powers_of_two_are_alignments() {
-        for (hint, expected) in
-            [("64", 64), ("4096", 4096), ("1", 1), ("48", 16), ("x", 16), ("4294967296", 16)]
-        {
-            let key = b"mpi_minimum_memory_alignment".to_vec();
-            assert_eq!(alignment(&[(key, hint.into())].into()), expected, "{hint}");
-        }
-        assert_eq!(alignment(&InfoHints::new()), DEFAULT_ALIGNMENT);
-    }
 }

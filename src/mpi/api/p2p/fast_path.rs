@@ -11,10 +11,10 @@ use super::check::{match_pattern, world_rank_of};
 use super::status::{self, WITHOUT_ERROR, encode_status};
 use crate::instance::InstanceState;
 use crate::instance::host::guest;
+use crate::mpi::api::borrowed_rank::with_rank;
 use crate::mpi::constants as c;
 use crate::mpi::engine::{Envelope, MAX_SHORT_MESSAGE};
 use crate::mpi::handoff;
-use crate::mpi::rank::{InitPhase, MpiRank};
 use crate::mpi::types::Datatype;
 
 pub type FastPath = fn(&mut Caller<'_, InstanceState>, &[i32]) -> bool;
@@ -24,7 +24,7 @@ pub fn find_fast_path(function: &str) -> Option<FastPath> {
     match function {
         "MPI_Send" => Some(|caller, args| send(caller, args).is_some()),
         "MPI_Recv" => Some(|caller, args| receive(caller, args).is_some()),
-        _ => None,
+        _ => crate::mpi::api::rma::find_fast_path(function),
     }
 }
 
@@ -73,21 +73,4 @@ fn small_message_len(address: i32, count: i32, datatype: i32) -> Option<usize> {
     };
     let is_address = len == 0 || address.cast_unsigned() > c::MPI_BUFFER_AUTOMATIC.cast_unsigned();
     usize::try_from(len).ok().filter(|len| is_address && *len <= MAX_SHORT_MESSAGE)
-}
-
-/// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
-/// nor user-defined operations.
-fn with_rank<T>(
-    caller: &mut Caller<'_, InstanceState>,
-    call: impl FnOnce(&MpiRank, &tokio::runtime::Handle) -> Option<T>,
-) -> Option<T> {
-    let (rank, workers) = caller.data_mut().single_threaded_rank()?;
-    let rank = rank.downcast_mut::<MpiRank>()?;
-    if rank.phase != InitPhase::Active || rank.coll.queue.is_used() {
-        return None;
-    }
-    rank.handoff.on_call_start();
-    let result = call(rank, workers)?;
-    rank.handoff.on_call_end(workers);
-    Some(result)
 }

@@ -1,0 +1,23 @@
+//! Gives a fast path access to its rank without a [context](crate::mpi::context::CallContext).
+
+use wasmtime::Caller;
+
+use crate::instance::InstanceState;
+use crate::mpi::rank::{InitPhase, MpiRank};
+
+/// Runs `call` on the rank, provided that MPI is initialised and the program has neither threads
+/// nor user-defined operations.
+pub fn with_rank<T>(
+    caller: &mut Caller<'_, InstanceState>,
+    call: impl FnOnce(&mut MpiRank, &tokio::runtime::Handle) -> Option<T>,
+) -> Option<T> {
+    let (rank, workers) = caller.data_mut().single_threaded_rank()?;
+    let rank = rank.downcast_mut::<MpiRank>()?;
+    if rank.phase != InitPhase::Active || rank.coll.queue.is_used() {
+        return None;
+    }
+    rank.handoff.on_call_start();
+    let result = call(rank, workers)?;
+    rank.handoff.on_call_end(workers);
+    Some(result)
+}

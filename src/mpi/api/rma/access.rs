@@ -1,0 +1,94 @@
+//! Issues puts, gets, accumulates and atomic operations.
+
+use std::sync::Arc;
+
+use super::arguments::{self, OperationKind};
+use crate::mpi::api::p2p::RequestEntry;
+use crate::mpi::constants as c;
+use crate::mpi::context::{CallArguments, CallContext};
+use crate::mpi::dispatch::RemainingWork;
+use crate::mpi::engine::{RankRequest, RequestStatus};
+use crate::mpi::error::Result;
+use crate::mpi::rank::MpiRank;
+use crate::mpi::rma::{Link, LocalOperation, wait_for_all};
+
+/// A larger operation within a node yields to other guests while it copies.
+const MAX_UNINTERRUPTED_BYTES: u64 = 8 << 20;
+
+/// `MPI_Put`, `MPI_Get` and the other operations without a request.
+pub fn issue(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    kind: OperationKind,
+) -> Result<Option<RemainingWork>> {
+    start(cx.rank(), args, kind, &mut None)
+}
+
+/// `MPI_Rput`, `MPI_Rget`, `MPI_Raccumulate` and `MPI_Rget_accumulate`
+pub fn issue_with_request(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    kind: OperationKind,
+) -> Result<Option<RemainingWork>> {
+    let (handle, address) =
+        (args.i32(kind.window_position()), args.ptr(kind.window_position() + 1));
+    let comm = cx.rank().rma.comm(handle)?;
+    cx.rank().p2p.check_capacity()?;
+    cx.memory().write_i32(address, c::MPI_REQUEST_NULL)?;
+    let request = RankRequest::pending();
+    let mut unclaimed = Some(request.clone());
+    let work = start(cx.rank(), args, kind, &mut unclaimed)?;
+    if unclaimed.is_some() {
+        // The operation is complete by the time that this call returns.
+        request.complete(RequestStatus::EMPTY, None);
+    }
+    let request = cx.rank().p2p.insert_on(&comm, RequestEntry::Once(request))?;
+    cx.memory().write_i32(address, request)?;
+    Ok(work)
+}
+
+/// Starts an operation. If it continues in the background, it takes `request` and completes it.
+fn start(
+    rank: &mut MpiRank,
+    args: &CallArguments,
+    kind: OperationKind,
+    request: &mut Option<Arc<RankRequest>>,
+) -> Result<Option<RemainingWork>> {
+    if matches!(kind, OperationKind::Put | OperationKind::Accumulate) {
+        rank.rma.spin.reset();
+    }
+    let window = rank.rma.window(args.i32(kind.window_position()))?;
+    let Some((target, operation)) = arguments::parse(kind, args, &rank.types, window)? else {
+        return Ok(None);
+    };
+    if request.is_some() {
+        window.epochs.check_passive()?;
+    }
+    let link = window.core.link(target)?;
+    let lock = window.epochs.on_operation(target)?;
+    match link {
+        Link::Local(_) if operation.bytes == 0 => Ok(None),
+        Link::Local(target) if operation.bytes <= MAX_UNINTERRUPTED_BYTES => {
+            let origin = &window.core.exposure;
+            LocalOperation { operation: &operation, origin, target }.run().map(|()| None)
+        }
+        Link::Local(target) => {
+            let (origin, target) = (window.core.exposure.clone(), target.clone());
+            Ok(Some(Box::pin(async move {
+                let (operation, origin, target) = (&operation, &*origin, &*target);
+                LocalOperation { operation, origin, target }.run_yielding().await
+            })))
+        }
+        Link::Remote(channel) => {
+            window.active_targets.insert(target);
+            if let Some(kind) = lock {
+                channel.lock(kind)?;
+            }
+            if operation.bytes == 0 {
+                return Ok(None);
+            }
+            let Some(capacity) = channel.issue(operation, request.take())? else { return Ok(None) };
+            Ok(Some(Box::pin(async move { wait_for_all(&[capacity]).await })))
+        }
+    }
+}

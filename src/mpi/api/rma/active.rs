@@ -1,0 +1,169 @@
+//! Active target synchronisation. A fence is a flush and a barrier. Post, start, complete and wait
+//! exchange empty messages on the window's private communicator.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::state::{RankWindow, check_assertion, flush_window};
+use super::storage::Flavor;
+use crate::mpi::api::comm::non_null;
+use crate::mpi::coll::{CollectiveOperation, CollectivePlan};
+use crate::mpi::comm::Communicator;
+use crate::mpi::constants as c;
+use crate::mpi::context::{CallArguments, CallContext};
+use crate::mpi::engine::{
+    Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, SendCompletion, SendPayload,
+};
+use crate::mpi::error::{MpiError, Result};
+use crate::mpi::rank::MpiRank;
+use crate::mpi::rma::{Completion, rma_error};
+
+/// The tag of a target's notification that its exposure epoch has started.
+const POSTED: i32 = 0;
+/// The tag of an origin's notification that its access epoch has ended.
+const COMPLETED: i32 = 1;
+
+const FENCE_ASSERTIONS: i32 =
+    c::MPI_MODE_NOSTORE | c::MPI_MODE_NOPUT | c::MPI_MODE_NOPRECEDE | c::MPI_MODE_NOSUCCEED;
+const POST_ASSERTIONS: i32 = c::MPI_MODE_NOCHECK | c::MPI_MODE_NOSTORE | c::MPI_MODE_NOPUT;
+
+/// `MPI_Win_fence`. A rank whose operations have failed still enters the barrier.
+pub async fn fence(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let (assertion, handle) = (args.i32(0), args.i32(1));
+    let window = cx.rank().rma.window(handle)?;
+    check_assertion(assertion, FENCE_ASSERTIONS)?;
+    window.epochs.fence(assertion & c::MPI_MODE_NOSUCCEED == 0)?;
+    let flushed = flush_window(cx, handle, Completion::Remote).await;
+    flushed.and(barrier(cx, handle).await)
+}
+
+pub async fn barrier(cx: &mut CallContext<'_>, handle: i32) -> Result<()> {
+    let comm = cx.rank().rma.comm(handle)?;
+    let (endpoint, tag) = (cx.rank().endpoint.clone(), comm.next_collective_tag());
+    let plan = CollectivePlan { endpoint, comm, tag, operation: CollectiveOperation::Barrier };
+    let remaining = plan.start_blocking(|done| cx.busy_poll_until(done))?;
+    match remaining {
+        Some(work) => cx.wait(work).await,
+        None => Ok(()),
+    }
+}
+
+/// `MPI_Win_post`. An origin that has failed is reported by the call that ends the epoch.
+pub fn post(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let rank = cx.rank();
+    let origins = ranks_in_window(rank, args)?;
+    check_assertion(args.i32(1), POST_ASSERTIONS)?;
+    let window = rank.rma.window(args.i32(2))?;
+    window.epochs.post()?;
+    if args.i32(1) & c::MPI_MODE_NOCHECK == 0 {
+        for origin in &origins {
+            notify(&rank.endpoint, &window.comm, *origin, POSTED);
+        }
+    }
+    window.exposure_epoch.origins = origins;
+    Ok(())
+}
+
+/// `MPI_Win_start`. Waits until all targets have posted, so that operations never have to.
+pub async fn start(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let handle = args.i32(2);
+    let targets = ranks_in_window(cx.rank(), args)?;
+    check_assertion(args.i32(1), c::MPI_MODE_NOCHECK)?;
+    cx.rank().rma.window(handle)?.epochs.check_can_open()?;
+    if args.i32(1) & c::MPI_MODE_NOCHECK == 0 {
+        let (comm, endpoint) = (cx.rank().rma.comm(handle)?, cx.rank().endpoint.clone());
+        let receives: Vec<_> =
+            targets.iter().map(|target| expect(&endpoint, &comm, *target, POSTED)).collect();
+        cx.wait(wait_for_notifications(&endpoint, &receives)).await?;
+    }
+    cx.rank().rma.window(handle)?.epochs.start(targets)
+}
+
+/// `MPI_Win_complete`. A notification follows the operations on the same ordered stream, so they
+/// only need to have left. On a dynamic window, their replies may carry errors.
+pub async fn complete(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let window = cx.rank().rma.window(args.i32(0))?;
+    let (targets, comm) = (window.epochs.complete()?, window.comm.clone());
+    let completion =
+        if window.flavor == Flavor::Dynamic { Completion::Remote } else { Completion::Local };
+    let mut result = flush_window(cx, args.i32(0), completion).await;
+    for target in targets {
+        let sent = notify(&cx.rank().endpoint, &comm, target, COMPLETED).status();
+        if let Some(status) = sent.filter(|status| status.error != c::MPI_SUCCESS) {
+            result = result.and(Err(rma_error(status.error)));
+        }
+    }
+    result
+}
+
+/// `MPI_Win_wait`
+pub async fn wait(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let endpoint = cx.rank().endpoint.clone();
+    let receives = std::mem::take(expect_origins(cx.rank(), args.i32(0))?);
+    let result = cx.wait(wait_for_notifications(&endpoint, &receives)).await;
+    cx.rank().rma.window(args.i32(0))?.epochs.end_exposure();
+    result
+}
+
+/// `MPI_Win_test`
+pub async fn test(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let is_done = expect_origins(cx.rank(), args.i32(0))?.iter().all(|receive| {
+        receive.fail_if_source_finalized();
+        receive.is_done()
+    });
+    cx.memory().write_i32(non_null(args.ptr(1))?, is_done.into())?;
+    if is_done {
+        return wait(cx, args).await;
+    }
+    cx.yield_after_miss().await;
+    Ok(())
+}
+
+/// Returns the receives for the end of the exposure epoch. They are posted only now, because a rank
+/// with posted receives gets its other messages more slowly.
+fn expect_origins(rank: &mut MpiRank, handle: i32) -> Result<&mut Vec<Arc<RankRequest>>> {
+    let RankWindow { comm, epochs, exposure_epoch, .. } = rank.rma.window(handle)?;
+    epochs.check_exposed()?;
+    for origin in exposure_epoch.origins.drain(..) {
+        exposure_epoch.receives.push(expect(&rank.endpoint, comm, origin, COMPLETED));
+    }
+    Ok(&mut exposure_epoch.receives)
+}
+
+/// Translates the group argument of a post or start to ranks of its window.
+fn ranks_in_window(rank: &mut MpiRank, args: &CallArguments) -> Result<Vec<u32>> {
+    let comm = rank.rma.comm(args.i32(2))?;
+    let group = rank.group(args.i32(0))?;
+    let ranks: Option<_> =
+        group.members().iter().map(|member| comm.group.rank_of(*member)).collect();
+    ranks.ok_or_else(|| {
+        MpiError::new(c::MPI_ERR_GROUP, "the group has a process that is not in the window")
+    })
+}
+
+fn notify(endpoint: &RankEndpoint, comm: &Communicator, to: u32, tag: i32) -> Arc<RankRequest> {
+    let envelope = Envelope { context: comm.context, source: comm.rank, tag };
+    let to = comm.group.members()[to as usize];
+    endpoint.send(to, envelope, SendPayload::Host(Bytes::new()), SendCompletion::Standard)
+}
+
+fn expect(endpoint: &RankEndpoint, comm: &Communicator, from: u32, tag: i32) -> Arc<RankRequest> {
+    let (context, world_source) = (comm.context, comm.group.world_rank(from));
+    let pattern = MatchPattern { context, source: Some(from), world_source, tag: Some(tag) };
+    endpoint.receive(pattern, ReceiveTarget::Host(0))
+}
+
+async fn wait_for_notifications(
+    endpoint: &RankEndpoint,
+    receives: &[Arc<RankRequest>],
+) -> Result<()> {
+    let mut result = Ok(());
+    for receive in receives {
+        let class = endpoint.wait_for_receive(receive).await.error;
+        if class != c::MPI_SUCCESS {
+            result = result.and(Err(rma_error(class)));
+        }
+    }
+    result
+}
