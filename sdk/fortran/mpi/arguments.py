@@ -25,8 +25,14 @@ class Conversion:
 WIDE_CALLEES = {
     **{
         f"MPI_{name}": f"PMPI_{name}_c"
-        for name in "File_get_type_extent Pack_external Pack_external_size Type_get_extent "
-        "Type_get_true_extent Unpack_external".split()
+        for name in [
+            "File_get_type_extent",
+            "Pack_external",
+            "Pack_external_size",
+            "Type_get_extent",
+            "Type_get_true_extent",
+            "Unpack_external",
+        ]
     },
     **{
         f"MPI_Type_create_{name}": f"faasm_mpi_create_{name}"
@@ -117,7 +123,9 @@ def convert_address(procedure: Procedure, argument: Argument) -> Conversion:
     if name == "array_of_addresses":
         count = "*max_addresses"
         before = f"MPI_Aint *c_{name} = faasm_mpi_narrow_outputs(&call, {count});"
-        return Conversion(f"c_{name}", before, f"{SUCCEEDED} faasm_mpi_widen({name}, c_{name}, {count});")
+        return Conversion(
+            f"c_{name}", before, f"{SUCCEEDED} faasm_mpi_widen({name}, c_{name}, {count});"
+        )
     if argument.shape:
         count = displacement_count(procedure, name)
         return converted("MPI_Aint *", name, f"faasm_mpi_displacements(&call, {name}, {count})")
@@ -135,7 +143,9 @@ def convert_attribute(procedure: Procedure, argument: Argument) -> Conversion:
     keyval = f"*{procedure.arguments[1].name}"
     if argument.is_input:
         before = f"void *box = faasm_mpi_box(&call, {keyval}, *attribute_val);"
-        return Conversion("box", before, f"if (error != MPI_SUCCESS) faasm_mpi_drop({keyval}, box);")
+        return Conversion(
+            "box", before, f"if (error != MPI_SUCCESS) faasm_mpi_drop({keyval}, box);"
+        )
     after = f"*attribute_val = faasm_mpi_unbox({keyval}, c_attribute_val);"
     return returned("void *", argument.name, f"if (error == MPI_SUCCESS && *flag) {after}")
 
@@ -151,7 +161,9 @@ def convert_callback(procedure: Procedure, argument: Argument) -> Conversion:
         adapter = f"faasm_mpi_{role}_adapter" + ("_c" if argument.c_type.endswith("_c") else "")
         value = f"({argument.c_type} *){adapter}"
         is_conversion = role in ("read", "write")
-        return Conversion(f"faasm_mpi_converts({name}) ? {value} : NULL" if is_conversion else value)
+        return Conversion(
+            f"faasm_mpi_converts({name}) ? {value} : NULL" if is_conversion else value
+        )
     callbacks = ", ".join(it.name for it in procedure.arguments if it.type is Type.PROCEDURE)
     if "eyval" in procedure.function:
         is_old = str(bool(OLD_ATTRIBUTE_FUNCTIONS.match(procedure.function))).lower()

@@ -9,7 +9,19 @@ from pathlib import Path
 
 HANDLES = [
     f"MPI_{name}"
-    for name in "Comm Datatype Errhandler File Group Info Message Op Request Session Win".split()
+    for name in [
+        "Comm",
+        "Datatype",
+        "Errhandler",
+        "File",
+        "Group",
+        "Info",
+        "Message",
+        "Op",
+        "Request",
+        "Session",
+        "Win",
+    ]
 ]
 
 
@@ -131,9 +143,18 @@ SCALAR_TYPES = {
     "MPI_F08_status": Type.F08_STATUS,
     **{handle: Type.HANDLE for handle in HANDLES},
 }
-LOGICALS = set(
-    "commute flag high is_set logical_false logical_true periods remain_dims reorder weighted".split()
-)
+LOGICALS = {
+    "commute",
+    "flag",
+    "high",
+    "is_set",
+    "logical_false",
+    "logical_true",
+    "periods",
+    "remain_dims",
+    "reorder",
+    "weighted",
+}
 # Here `flag` is a set of bits.
 AGREEMENTS = ("MPIX_Comm_agree", "MPIX_Comm_iagree")
 SHAPES = {"array_of_argv": "(count, *)", "ranges": "(3, *)", "array_of_statuses": "(*)"}

@@ -67,7 +67,8 @@ static bool is_box(int keyval, struct box *value)
 
 void *faasm_mpi_box(struct faasm_mpi_call *call, int keyval, int64_t value)
 {
-    return insert(call, &boxes, &(struct box){value, keyval}, sizeof(struct box), compare_addresses);
+    struct box box = {value, keyval};
+    return insert(call, &boxes, &box, sizeof box, compare_addresses);
 }
 
 int64_t faasm_mpi_unbox(int keyval, void *value)

@@ -2,7 +2,7 @@
 // invoked the communicator's error handler, so the call only returns its error.
 #include "bindings.h"
 
-#define QUERY(expression) (call->error == MPI_SUCCESS && (call->error = (expression)) == MPI_SUCCESS)
+#define QUERY(query) (call->error == MPI_SUCCESS && (call->error = (query)) == MPI_SUCCESS)
 
 bool faasm_mpi_is_root(struct faasm_mpi_call *call, MPI_Comm comm, int root)
 {
@@ -17,7 +17,9 @@ int faasm_mpi_peers(struct faasm_mpi_call *call, MPI_Comm comm)
     int is_inter, size;
     if (!QUERY(PMPI_Comm_test_inter(comm, &is_inter)))
         return 0;
-    return QUERY(is_inter ? PMPI_Comm_remote_size(comm, &size) : PMPI_Comm_size(comm, &size)) ? size : 0;
+    if (!QUERY(is_inter ? PMPI_Comm_remote_size(comm, &size) : PMPI_Comm_size(comm, &size)))
+        return 0;
+    return size;
 }
 
 int faasm_mpi_degree(struct faasm_mpi_call *call, MPI_Comm comm, bool is_outgoing)
