@@ -219,6 +219,15 @@ impl Name {
         }
     }
 
+    /// Derives a function name from a file name: removes `.wasm` and replaces invalid characters.
+    pub fn for_program(file: &str) -> Self {
+        let stem = file.strip_suffix(".wasm").unwrap_or(file).trim_start_matches('.');
+        let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
+        let name = stem.chars().map(|c| if allowed(c) { c } else { '_' });
+        let name: String = name.take(MAX_NAME_LEN).collect();
+        Self(if name.is_empty() { "program".into() } else { name.into() })
+    }
+
     /// Validates the user in `USER/…`, with a specific error if the text looks like a local path.
     pub fn parse_user_prefix(s: &str) -> Result<Self, IdError> {
         match s.split_once('/') {

@@ -145,7 +145,7 @@ impl LiveCall {
             },
             rank: match &self.spec.role {
                 CallRole::Rank(assignment, _) => Some(RankSummary {
-                    rank: assignment.rank,
+                    rank: assignment.job_rank(),
                     messages: sent.iter().map(|to| to.messages).fold(0, u64::saturating_add),
                     bytes: sent.iter().map(|to| to.bytes).fold(0, u64::saturating_add),
                 }),
@@ -220,7 +220,7 @@ impl LiveCall {
     pub(super) fn abort(&self, reason: TerminationReason) {
         match (&self.spec.role, self.rank.get()) {
             (CallRole::Rank(assignment, _), Some(rank)) if reason.is_user_requested() => {
-                let location = rank_location_suffix(assignment.rank, rank.blocked_in());
+                let location = rank_location_suffix(assignment.job_rank(), rank.blocked_in());
                 self.control.terminate_with_message(reason, &(reason.error().detail + &location));
             }
             _ => self.control.terminate(reason),

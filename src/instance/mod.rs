@@ -15,6 +15,7 @@
 //! | `patch`, `appending`, `renumbering`, `validation` | what the transformations of modules share |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
 //! | `loader`, `cache`, `artifact` | loading and caching compiled modules |
+//! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
 //! | `preemption`, `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
 //! | `run_next` | what a worker runs when its guest blocks or completes |
@@ -48,6 +49,7 @@ mod log;
 pub mod memory;
 pub mod metrics;
 mod module;
+pub mod module_file;
 pub mod network;
 mod outputs;
 mod patch;
@@ -117,6 +119,24 @@ impl Functions {
     /// Starts a task without blocking. `task.done` always receives exactly one [`TaskOutcome`]; at
     /// [`Functions::capacity`] it receives `FAASM_EFULL` immediately.
     pub fn run(&self, task: CallTask) {
+        match module_file::of_task(&task) {
+            None => self.start_task(task),
+            Some(file) => self.start_from_file(task, file),
+        }
+    }
+
+    #[cold]
+    fn start_from_file(&self, task: CallTask, file: crate::wire::processes::ModuleFile) {
+        let (functions, runner) = (self.clone(), &self.inner.runner);
+        let loading = module_file::preload(runner.modules.clone(), task, file);
+        runner.control.spawn(async move {
+            if let Some(task) = loading.await {
+                functions.start_task(task);
+            }
+        });
+    }
+
+    fn start_task(&self, task: CallTask) {
         let runner = &self.inner.runner;
         if !runner.count.try_acquire() {
             let detail = format!(

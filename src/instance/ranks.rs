@@ -2,13 +2,36 @@
 //! the MPI implementation.
 
 use std::any::Any;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
 
 use super::task::CallControl;
 use crate::errno::CallError;
 use crate::id::CallId;
 use crate::wire::jobs::{JobAbort, SentTraffic};
-use crate::wire::mpi::RankAssignment;
+use crate::wire::mpi::{RankAssignment, WorldId};
+use crate::wire::processes::{JobExpansion, ModuleFile, ProcessRequest, ProcessResult};
+
+/// A rank's channel to its job's launcher, which starts ranks and keeps ports and service names.
+pub trait ProcessManager: Send + Sync {
+    /// Sends a request and waits for the reply. `timeout` limits a wait at a port.
+    fn request(
+        &self,
+        request: ProcessRequest,
+        timeout: Option<Duration>,
+    ) -> BoxFuture<'_, ProcessResult>;
+}
+
+/// Observes a rank while it runs, and after it has exited.
+pub trait RankProbe: Send + Sync {
+    /// The traffic that it has sent to each peer.
+    fn sent_traffic(&self) -> Vec<SentTraffic>;
+    /// The MPI function in which it is blocked, if any.
+    fn blocked_in(&self) -> Option<&'static str>;
+}
 
 /// Attaches calls to their MPI world as ranks.
 pub trait RankProvider: Send + Sync {
@@ -19,18 +42,14 @@ pub trait RankProvider: Send + Sync {
         &self,
         assignment: &RankAssignment,
         control: &Arc<CallControl>,
-    ) -> Result<Box<dyn Any + Send + Sync>, CallError>;
+        manager: Arc<dyn ProcessManager>,
+    ) -> Result<(Box<AttachedRank>, Arc<dyn RankProbe>), CallError>;
 
-    /// The traffic that a local rank has sent to each peer in this attempt. It is queried while the
-    /// rank runs, and once after it exits.
-    fn sent_traffic(&self, _world: CallId, _attempt: u32, _rank: u32) -> Vec<SentTraffic> {
-        Vec::new()
-    }
+    /// Adds ranks to a job before they start on any node.
+    fn expand(&self, job: CallId, expansion: &JobExpansion) -> Result<(), CallError>;
 
-    /// The MPI function in which a local rank is blocked, if any.
-    fn blocked_in(&self, _world: CallId, _attempt: u32, _rank: u32) -> Option<&'static str> {
-        None
-    }
+    /// Removes added ranks that will not start.
+    fn withdraw(&self, world: WorldId, ranks: Range<u32>);
 
     /// Why this attempt was aborted, if it was. It is queried when a local rank has exited.
     fn aborted(&self, _world: CallId, _attempt: u32) -> Option<JobAbort> {
@@ -38,12 +57,14 @@ pub trait RankProvider: Send + Sync {
     }
 }
 
-/// The concrete type that [`RankProvider::attach_rank`] returns.
+/// A rank that is ready to run.
 pub struct AttachedRank {
     /// The MPI implementation's state for the rank.
     pub rank: Box<dyn Any + Send + Sync>,
     /// The number of the job's ranks on this node, including this one.
     pub local_ranks: u32,
+    /// Set if it was spawned from a module in the job's files.
+    pub module_file: Option<ModuleFile>,
 }
 
 impl AttachedRank {

@@ -7,13 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use super::plan::{HostCapacity, plan};
+use super::plan::{HostCapacity, RankMapping, plan};
 use super::queue::JobQueueEntry;
 use super::{JobRun, Jobs};
 use crate::backoff::Backoff;
 use crate::calls::spec::CallSpec;
-use crate::id::NodeId;
+use crate::id::{CallId, NodeId};
 use crate::plural::counted;
+use crate::scheduler::PlacementConstraints;
 use crate::wire::calls::CallReply;
 use crate::wire::jobs::{JobMessage, JobRequest, ReserveRanks};
 
@@ -23,10 +24,24 @@ const RESERVE_BACKOFF: (Duration, Duration) =
 /// How many mappings one attempt tries, if nodes have less capacity than they reported.
 const MAX_PLANS: usize = 4;
 
+pub(super) fn reserve_backoff() -> Backoff {
+    Backoff::new(RESERVE_BACKOFF.0, RESERVE_BACKOFF.1)
+}
+
+/// Ranks that run one function.
+pub(super) struct GangRequest<'a> {
+    pub job: CallId,
+    /// A call of that function.
+    pub spec: &'a CallSpec,
+    /// The acceptable numbers of ranks, the preferred one first. It is not empty.
+    pub sizes: &'a [u32],
+    pub map_by: RankMapping,
+}
+
 /// The permits that nodes have reserved for a job. Dropping it releases the unused ones.
 pub(super) struct GangReservation<'a> {
     jobs: &'a Jobs,
-    spec: &'a CallSpec,
+    job: CallId,
     /// Identifies this reservation, so that releasing it does not release a later one.
     pub ticket: u64,
     /// The node of each rank.
@@ -36,7 +51,7 @@ pub(super) struct GangReservation<'a> {
 impl Drop for GangReservation<'_> {
     fn drop(&mut self) {
         for node in self.ranks_by_node().into_keys() {
-            self.jobs.notify(node, self.spec.call, JobMessage::Release(self.ticket), &[]);
+            self.jobs.notify(node, self.job, JobMessage::Release(self.ticket), &[]);
         }
     }
 }
@@ -44,28 +59,39 @@ impl Drop for GangReservation<'_> {
 impl<'a> GangReservation<'a> {
     /// Waits until the job is first in its queue and there is capacity. Meanwhile, the job's status
     /// says what it is waiting for.
-    pub async fn acquire(run: &'a JobRun, spec: &'a CallSpec) -> Self {
-        let mut backoff = Backoff::new(RESERVE_BACKOFF.0, RESERVE_BACKOFF.1);
+    pub async fn acquire(run: &'a JobRun, spec: &CallSpec) -> Self {
+        let mut backoff = reserve_backoff();
+        let (sizes, map_by) = ([run.spec.ranks], run.spec.map_by);
+        let request = GangRequest { job: spec.call, spec, sizes: &sizes, map_by };
         loop {
             let ahead = run.queue_entry.lock().as_ref().map_or(0, JobQueueEntry::jobs_ahead);
             if ahead > 0 {
                 let jobs = counted(ahead, "job");
                 run.set_status(format!("waiting behind {jobs} of the same user"));
-            } else if let Some(reservation) = Self::try_acquire(run, spec).await {
-                return reservation;
+            } else {
+                let hosts = run.candidate_hosts(&spec.needs);
+                if let Some(reservation) = Self::try_acquire(run, &request, hosts).await {
+                    return reservation;
+                }
             }
-            // Jitter prevents a livelock between launchers that compete for the same permits.
-            let jitter = f64::from(run.jobs.calls.node.random_u128() as u8) / 255.0;
-            tokio::time::sleep(backoff.next_delay_with_jitter(jitter)).await;
+            tokio::time::sleep(run.next_delay(&mut backoff)).await;
         }
     }
 
-    async fn try_acquire(run: &'a JobRun, spec: &'a CallSpec) -> Option<Self> {
+    /// Reserves the first of the request's sizes that fits on `hosts`. If none does, the job's
+    /// status says why.
+    pub async fn try_acquire(
+        run: &'a JobRun,
+        request: &GangRequest<'_>,
+        mut hosts: Vec<HostCapacity>,
+    ) -> Option<Self> {
         let JobRun { spec: gang, jobs, .. } = run;
-        let ranks = counted(gang.ranks, "rank");
-        let mut hosts = candidate_hosts(run, spec);
+        let smallest = request.sizes.iter().copied().min().expect("a request has a size");
+        let ranks = counted(smallest, "rank");
         for _ in 0..MAX_PLANS {
-            let nodes = match plan(gang.ranks, gang.map_by, &hosts) {
+            let free: u64 = hosts.iter().map(|host| u64::from(host.free)).sum();
+            let size = request.sizes.iter().copied().find(|size| u64::from(*size) <= free);
+            let nodes = match plan(size.unwrap_or(smallest), request.map_by, &hosts) {
                 Ok(nodes) => nodes,
                 Err(shortage) => {
                     let noun = if gang.hosts.is_empty() { "available node" } else { "listed host" };
@@ -76,9 +102,9 @@ impl<'a> GangReservation<'a> {
                     return None;
                 }
             };
-            let reservation =
-                Self { jobs, spec, ticket: jobs.calls.node.random_u128() as u64, nodes };
-            let rejected = reservation.reserve().await;
+            let ticket = jobs.calls.node.random_u128() as u64;
+            let reservation = Self { jobs, job: request.job, ticket, nodes };
+            let rejected = reservation.reserve(request.spec).await;
             if rejected.is_empty() {
                 return Some(reservation);
             }
@@ -92,16 +118,16 @@ impl<'a> GangReservation<'a> {
 
     /// Requests the permits from all nodes. Returns the nodes that rejected the request, each with
     /// the number of ranks that it has capacity for.
-    async fn reserve(&self) -> BTreeMap<NodeId, u32> {
+    async fn reserve(&self, spec: &CallSpec) -> BTreeMap<NodeId, u32> {
         let requests = self.ranks_by_node().into_iter().map(|(node, ranks)| async move {
             let request = JobRequest::Reserve(ReserveRanks {
                 ticket: self.ticket,
-                user: self.spec.key.user.to_string(),
-                name: self.spec.key.name.to_string(),
+                user: spec.key.user.to_string(),
+                name: spec.key.name.to_string(),
                 ranks,
-                instances: self.spec.entry.limits.instances,
+                instances: spec.entry.limits.instances,
             });
-            match self.jobs.request(node, self.spec.call, request, Bytes::new()).await {
+            match self.jobs.request(node, self.job, request, Bytes::new()).await {
                 Some((CallReply::Done, _)) => None,
                 Some((CallReply::InsufficientCapacity(n), _)) => Some((node, n.min(ranks - 1))),
                 _ => Some((node, 0)),
@@ -117,19 +143,25 @@ impl<'a> GangReservation<'a> {
     }
 }
 
-/// The nodes that a job may use, in order of preference.
-fn candidate_hosts(run: &JobRun, spec: &CallSpec) -> Vec<HostCapacity> {
-    let node = &run.jobs.calls.node;
-    let mut nodes = node.scheduler.node_capacities(&spec.needs);
-    if run.spec.hosts.is_empty() {
-        nodes.sort_by_key(|host| (Reverse(host.free), host.node != node.me, host.node));
-        return nodes.into_iter().map(HostCapacity::from).collect();
+impl JobRun {
+    /// The nodes that the job's initial ranks may use, in order of preference.
+    pub(super) fn candidate_hosts(&self, needs: &PlacementConstraints) -> Vec<HostCapacity> {
+        let node = &self.jobs.calls.node;
+        let mut nodes = node.scheduler.node_capacities(needs);
+        if self.spec.hosts.is_empty() {
+            nodes.sort_by_key(|host| (Reverse(host.free), host.node != node.me, host.node));
+            return nodes.into_iter().map(HostCapacity::from).collect();
+        }
+        let listed = self.spec.hosts.iter().filter_map(|host| {
+            let capacity = nodes.iter().find(|capacity| capacity.node == host.node)?;
+            Some(HostCapacity::from(*capacity).with_slots(host.slots))
+        });
+        listed.collect()
     }
-    let listed = run.spec.hosts.iter().filter_map(|host| {
-        let capacity = nodes.iter().find(|capacity| capacity.node == host.node)?;
-        let max = host.slots.unwrap_or(u32::MAX);
-        let cores = host.slots.unwrap_or(capacity.cores);
-        Some(HostCapacity { node: capacity.node, free: capacity.free.min(max), cores })
-    });
-    listed.collect()
+
+    /// Jitter prevents a livelock between launchers that compete for the same permits.
+    pub(super) fn next_delay(&self, backoff: &mut Backoff) -> Duration {
+        let jitter = f64::from(self.jobs.calls.node.random_u128() as u8) / 255.0;
+        backoff.next_delay_with_jitter(jitter)
+    }
 }

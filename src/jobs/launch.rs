@@ -7,27 +7,29 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::mpsc;
 
+use super::attempt::{JobAttempt, SpawnOutcome, StartedRank};
 use super::gang::GangReservation;
 use super::outcome::{JobAction, OutcomeTally, summarize_waits};
-use super::run::JobRun;
+use super::run::{JobRun, QueuedSpawn};
 use super::tree::JobFiles;
 use crate::calls::Calls;
-use crate::calls::completion::{CallOutcome, Completion};
+use crate::calls::completion::CallOutcome;
 use crate::calls::live::LiveCall;
-use crate::calls::role::{CallRole, JobCall};
+use crate::calls::role::JobCall;
 use crate::calls::tree::CancelScope;
 use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::files::{FileError, JobResults};
-use crate::id::{Attempt, CallId};
+use crate::id::Attempt;
 use crate::instance::TerminationReason::{self, TimedOut};
 use crate::instance::{CallControl, TaskOutcome};
 use crate::plural::counted;
-use crate::wire::bundle;
-use crate::wire::calls::{CallEntry, CallTimes, PayloadKind};
-use crate::wire::mpi::RankAssignment;
+use crate::wire::calls::{CallTimes, PayloadKind};
+use crate::wire::jobs::RankRequestId;
 
 /// How long ranks may take to terminate by themselves after a failure or the deadline.
 const RANK_EXIT_GRACE: Duration = Duration::from_millis(500);
@@ -42,18 +44,11 @@ const OMITTED_FILES_RETENTION: Duration = Duration::from_secs(600);
 const MAX_LISTED_FILES: usize = 10;
 /// How long aborted ranks may take to terminate.
 const RANK_ABORT_TIMEOUT: Duration = Duration::from_secs(4);
+/// How many spawns of a job reserve capacity at once. Further ones wait in its queue.
+const MAX_CONCURRENT_SPAWNS: usize = 64;
 
-struct StartedRank {
-    rank: u32,
-    call: CallId,
-    completion: Arc<Completion>,
-}
-
-impl StartedRank {
-    async fn wait(&self) -> (u32, Arc<CallOutcome>) {
-        (self.rank, self.completion.wait().await)
-    }
-}
+/// The errors of the ranks that failed, each with its job rank.
+type RankErrors = Vec<(u32, CallError)>;
 
 /// Runs one job. Dropping it finishes the job's call, even after a panic.
 pub(super) struct JobLauncher {
@@ -109,14 +104,15 @@ impl JobLauncher {
                 reservation = GangReservation::acquire(run, &live.spec) => reservation,
             };
             *run.queue_entry.lock() = None;
-            run.begin_attempt(attempt, &reservation.nodes);
+            let spawns = run.begin_attempt(attempt, &reservation.nodes);
             live.ranks_started();
-            let ranks = self.start_ranks(attempt, &reservation);
-            let abort_reason = self.watch_ranks(&ranks).await;
+            let (current, ranks) = JobAttempt::start(run, live, attempt, &reservation);
+            let mut errors = RankErrors::new();
+            let abort_reason = self.watch_ranks(&current, &ranks, spawns, &mut errors).await;
             drop(reservation);
             let timed_out = || run.with_tally(|tally| tally.is_timed_out()).then_some(TimedOut);
             if let Some(reason) = abort_reason.or_else(timed_out) {
-                let error = Err(abort_error(reason, &ranks));
+                let error = Err(abort_error(reason, errors));
                 return self.collect_results(&ranks, files, error).await;
             }
             let lost = run.with_tally(|tally| tally.has_lost_node());
@@ -186,33 +182,27 @@ impl JobLauncher {
         }
     }
 
-    /// Creates a call for each rank, on the node that has reserved its permit.
-    fn start_ranks(&self, attempt: u32, reservation: &GangReservation<'_>) -> Vec<StartedRank> {
-        let job = &self.live.spec;
-        // The input's files are in the job's tree. Only rank 0 gets its stdin.
-        let inputs = [true, false].map(|is_first| bundle::without_files(&job.input, is_first));
-        let start = |rank| {
-            let call = CallId(self.calls.node.random_u128());
-            let input = inputs[usize::from(rank > 0)].clone();
-            let mut spec = self.live.child_spec(call, job.function(), CallEntry::Main, input);
-            Arc::make_mut(&mut spec.description).args.clone_from(&job.args);
-            let assignment =
-                RankAssignment { world: job.call, attempt, rank, nodes: reservation.nodes.clone() };
-            spec.role = CallRole::Rank(assignment, reservation.ticket);
-            let pending =
-                self.calls.create(Arc::new(spec), Attempt(0), None, Some(self.live.clone()));
-            StartedRank { rank, call, completion: pending.completion }
-        };
-        (0..self.run.spec.ranks).map(start).collect()
-    }
-
-    /// Waits until all ranks have terminated. After a failure or an abort of the job, ranks that do
-    /// not terminate by themselves are cancelled. Returns the reason if the job was aborted.
-    async fn watch_ranks(&self, ranks: &[StartedRank]) -> Option<TerminationReason> {
+    /// Spawns ranks on request, until all have terminated. After a failure or an abort of the job,
+    /// ranks that do not terminate by themselves are cancelled. Returns the reason if the job was
+    /// aborted.
+    async fn watch_ranks(
+        &self,
+        attempt: &JobAttempt<'_>,
+        ranks: &[StartedRank],
+        mut queue: mpsc::Receiver<QueuedSpawn>,
+        errors: &mut RankErrors,
+    ) -> Option<TerminationReason> {
         let Self { calls, run, live, .. } = self;
         let mut waits: FuturesUnordered<_> = ranks.iter().map(StartedRank::wait).collect();
         let (mut abort_reason, mut deadline, mut cancelled) = (None, None, false);
+        let mut spawns = FuturesUnordered::<BoxFuture<'_, (RankRequestId, SpawnOutcome)>>::new();
         loop {
+            // A job that is terminating starts no more ranks.
+            let may_spawn = deadline.is_none();
+            if !may_spawn && !spawns.is_empty() {
+                spawns.clear();
+                run.set_status("");
+            }
             let timer = async {
                 match deadline {
                     Some(deadline) => tokio::time::sleep_until(clock::at(deadline)).await,
@@ -230,12 +220,28 @@ impl JobLauncher {
                 }
                 next = waits.next() => {
                     let Some((rank, outcome)) = next else { return abort_reason };
+                    errors.extend(outcome.result.clone().err().map(|error| (rank, error)));
                     let (action, is_cause_known) = self.on_rank_finished(rank, &outcome);
                     if action == JobAction::Terminate && !cancelled {
                         let grace = if is_cause_known { RANK_EXIT_GRACE } else { FAILURE_CAUSE_TIMEOUT };
                         let latest = clock::now() + grace;
                         deadline = Some(deadline.map_or(latest, |deadline| latest.min(deadline)));
                     }
+                    false
+                }
+                Some((id, spawned)) = spawns.next() => {
+                    run.set_status("");
+                    let result = spawned.map(|(reply, ranks)| {
+                        waits.extend(ranks.iter().map(StartedRank::wait));
+                        reply
+                    });
+                    run.reply(vec![(id, result)]);
+                    false
+                }
+                Some((id, request)) = queue.recv(),
+                    if may_spawn && spawns.len() < MAX_CONCURRENT_SPAWNS =>
+                {
+                    spawns.push(Box::pin(async move { (id, attempt.spawn(request).await) }));
                     false
                 }
                 () = timer => {
@@ -259,6 +265,7 @@ impl JobLauncher {
     fn on_rank_finished(&self, rank: u32, outcome: &CallOutcome) -> (JobAction, bool) {
         let run = &self.run;
         run.output.finish_rank(rank);
+        run.remove_rank(rank);
         let (report, tolerant) = (outcome.rank.as_ref(), run.is_tolerant());
         run.with_tally(|tally| {
             (tally.add_outcome(rank, &outcome.result, report, tolerant), tally.is_cause_known())
@@ -290,13 +297,10 @@ fn omitted_files_message(omitted: &[String]) -> String {
 }
 
 /// The error of a job that was aborted or timed out, with where its ranks were waiting.
-fn abort_error(reason: TerminationReason, ranks: &[StartedRank]) -> CallError {
+fn abort_error(reason: TerminationReason, mut errors: RankErrors) -> CallError {
     let mut error = reason.error();
-    let outcomes: Vec<_> =
-        ranks.iter().filter_map(|rank| Some((rank.rank, rank.completion.outcome()?))).collect();
-    let errors =
-        outcomes.iter().filter_map(|(rank, outcome)| Some((*rank, outcome.result.as_ref().err()?)));
-    error.detail.push_str(&summarize_waits(errors));
+    errors.sort_unstable_by_key(|(rank, _)| *rank);
+    error.detail.push_str(&summarize_waits(errors.iter().map(|(rank, error)| (*rank, error))));
     error
 }
 

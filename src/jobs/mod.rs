@@ -8,18 +8,24 @@
 //! | [`queue`] | The order of jobs that wait for capacity; pure |
 //! | `gang`, [`reservations`] | Reservation of permits, on the launcher and on each node |
 //! | `run`, `launch` | A job on its launcher: starting, retrying and aborting ranks |
+//! | `attempt` | The calls of an attempt's initial and spawned ranks |
+//! | `ports` | The ports and service names of an attempt; pure |
+//! | `requests` | The requests of ranks to their launcher |
 //! | `ranks` | A rank on its node, and its messages to the launcher |
 //! | `outcome` | The job's outcome, from those of its ranks; pure |
 //! | `tree` | The file tree that all ranks share |
 //! | [`output`], [`stdin`] | The merged output of the ranks, and streamed input |
 
+mod attempt;
 mod gang;
 mod launch;
 mod outcome;
 pub mod output;
 pub mod plan;
+mod ports;
 pub mod queue;
 mod ranks;
+mod requests;
 pub mod reservations;
 mod run;
 pub mod stdin;
@@ -42,11 +48,13 @@ use crate::id::{CallId, NodeId};
 use crate::instance::{CallTask, RankProvider};
 use crate::wire::calls::{CallMessage, CallReply, CallRequest};
 use crate::wire::jobs::{JobMessage, JobRequest};
-use crate::wire::mpi::RankAssignment;
+use crate::wire::mpi::{MAX_RANKS, RankAssignment, WorldId};
+use crate::wire::processes::{MAX_JOB_RANKS, ProcessError};
 
 pub use plan::{HostSpec, JobSpec, RankMapping};
 use queue::JobQueue;
 use ranks::LocalRank;
+use requests::{LauncherClient, PendingRequests};
 use reservations::Reservations;
 pub use run::JobRun;
 
@@ -58,6 +66,7 @@ pub struct Jobs {
     queue: Arc<JobQueue>,
     launched: Mutex<HashMap<CallId, Arc<JobRun>>>,
     reservations: Mutex<Reservations>,
+    requests: Mutex<PendingRequests>,
     /// Ranks with output to flush at the next tick.
     unflushed: Mutex<Vec<Weak<LocalRank>>>,
 }
@@ -65,8 +74,9 @@ pub struct Jobs {
 impl Jobs {
     /// Creates the job manager and registers it with `calls`.
     pub fn new(calls: Arc<Calls>, worlds: Option<Arc<dyn RankProvider>>) -> Arc<Self> {
-        let (queue, launched, reservations, unflushed) = Default::default();
-        let jobs = Arc::new(Self { calls, worlds, queue, launched, reservations, unflushed });
+        let (queue, launched, reservations, requests, unflushed) = Default::default();
+        let jobs =
+            Arc::new(Self { calls, worlds, queue, launched, reservations, requests, unflushed });
         jobs.calls.set_jobs(Arc::<Self>::downgrade(&jobs));
         jobs
     }
@@ -117,6 +127,21 @@ impl Jobs {
             JobMessage::Printed(rank) => _ = run(rank).inspect(|run| run.output.write(rank, body)),
             JobMessage::ToleratesFailures(rank) => _ = run(rank).inspect(|run| run.set_tolerant()),
             JobMessage::Release(ticket) => self.reservations.lock().release((from, job, ticket)),
+            JobMessage::Request(id, request) => match run(id.rank) {
+                Some(run) => run.on_process_request(id, *request),
+                None => {
+                    let reply = JobMessage::Reply(id, Box::new(Err(ProcessError::Unavailable)));
+                    self.notify(from, job, reply, &[]);
+                }
+            },
+            JobMessage::Expire(id) => _ = run(id.rank).inspect(|run| run.on_wait_expired(id)),
+            JobMessage::Reply(id, reply) => self.requests.lock().complete((from, job, id), *reply),
+            JobMessage::Withdraw(attempt, first, count) => {
+                let end = first.saturating_add(count.min(MAX_RANKS)).min(MAX_JOB_RANKS);
+                if let Some(worlds) = &self.worlds {
+                    worlds.withdraw(WorldId { world: job, attempt }, first..end);
+                }
+            }
         }
     }
 
@@ -140,6 +165,12 @@ impl Jobs {
                 return (CallReply::Data(is_eof), chunk);
             }
             (JobRequest::WriteStdin(..) | JobRequest::ReadStdin(_), _) => CallReply::Unknown,
+            (JobRequest::Expand(expansion), _) => {
+                match self.worlds.as_ref().map(|worlds| worlds.expand(job, &expansion)) {
+                    Some(Ok(())) => CallReply::Done,
+                    _ => CallReply::Unknown,
+                }
+            }
             // Changes to the files of a completed job are never read.
             (JobRequest::WillWriteFiles, run) => {
                 run.inspect(|run| run.set_has_files());
@@ -215,14 +246,18 @@ impl JobPort for Jobs {
         assignment: &RankAssignment,
         task: &mut CallTask,
     ) -> Result<Arc<dyn RankCall>, CallError> {
+        let mut probe = None;
         if let Some(worlds) = &self.worlds {
-            task.rank = Some(worlds.attach_rank(assignment, &task.control)?);
+            let manager = LauncherClient::new(self.clone(), launcher, assignment);
+            let (rank, attached) = worlds.attach_rank(assignment, &task.control, manager)?;
+            task.rank = Some(rank);
+            probe = Some(attached);
         }
         if let Some(files) = &task.files {
             let mount = files.job_tree(&task.call.key.user, assignment.world, assignment.attempt);
             self.announce_changes(&mount, assignment.world, launcher);
             task.job_tree = Some(mount);
         }
-        Ok(LocalRank::new(self, launcher, assignment))
+        Ok(LocalRank::new(self, launcher, assignment, probe))
     }
 }

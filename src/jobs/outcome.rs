@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use rangemap::RangeMap;
+
 use crate::errno::{CallError, Errno};
 use crate::id::NodeId;
-use crate::wire::jobs::{JobAbort, JobTraffic, RankExitReport, SentTraffic};
+use crate::wire::jobs::{
+    JobAbort, JobTraffic, MAX_RANKS_FOR_RANK_TRAFFIC, RankExitReport, SentTraffic,
+};
 
-/// Up to this many ranks, traffic is recorded per pair of ranks; above it, per pair of nodes.
-const MAX_RANKS_FOR_RANK_TRAFFIC: usize = 32;
 /// If there are more pairs, the record keeps those with the most bytes.
 const MAX_TRAFFIC_PAIRS: usize = 1024;
 /// The maximum number of ranks that a message lists for one MPI function.
@@ -27,7 +29,8 @@ enum RankFault {
 /// The outcomes of a job's ranks so far.
 #[derive(Debug, Default)]
 pub struct OutcomeTally {
-    nodes: Vec<NodeId>,
+    /// The node of each rank that has started.
+    nodes: RangeMap<u32, NodeId>,
     /// The first rank whose own failure determines the job's outcome.
     first_fault: Option<(u32, RankFault)>,
     /// Failures after which the other ranks continued, because the job handles errors itself.
@@ -49,7 +52,35 @@ pub enum JobAction {
 impl OutcomeTally {
     /// `nodes` has the node of each rank.
     pub fn new(nodes: &[NodeId]) -> Self {
-        Self { nodes: nodes.to_vec(), ..Self::default() }
+        let mut tally = Self::default();
+        tally.add_ranks(0, nodes);
+        tally
+    }
+
+    /// Adds consecutive ranks. If they are now too many, the traffic so far is summed by node.
+    pub fn add_ranks(&mut self, first: u32, nodes: &[NodeId]) {
+        let was_by_node = self.by_node();
+        for (rank, node) in (first..).zip(nodes) {
+            self.nodes.insert(rank..rank + 1, *node);
+        }
+        if self.by_node() && !was_by_node {
+            for ((from, to), (messages, bytes)) in std::mem::take(&mut self.sent) {
+                self.add_traffic(from as u32, &SentTraffic { to: to as u32, messages, bytes });
+            }
+        }
+    }
+
+    pub fn node_of(&self, rank: u32) -> Option<NodeId> {
+        self.nodes.get(&rank).copied()
+    }
+
+    /// The number of ranks that have started on each node.
+    pub fn ranks_by_node(&self) -> BTreeMap<NodeId, u32> {
+        let mut counts = BTreeMap::new();
+        for (ranks, node) in self.nodes.iter() {
+            *counts.entry(*node).or_default() += ranks.end - ranks.start;
+        }
+        counts
     }
 
     /// Records that the launcher is aborting the remaining ranks, whose outcomes are then not
@@ -188,7 +219,7 @@ impl OutcomeTally {
     }
 
     fn describe(&self, rank: u32, fault: &RankFault) -> String {
-        let node = self.nodes[rank as usize];
+        let node = self.node_of(rank).expect("only a rank that has started can fail");
         let what = match fault {
             RankFault::ExitCode(code) => format!("exited with code {code}"),
             RankFault::NotFinalized(code) => {
@@ -204,7 +235,7 @@ impl OutcomeTally {
             false => (u64::from(rank), u64::from(sent.to)),
             true => (self.node_number(rank), self.node_number(sent.to)),
         };
-        if sent.to as usize >= self.nodes.len() {
+        if self.node_of(sent.to).is_none() {
             return;
         }
         let (messages, bytes) = self.sent.entry((from, to)).or_default();
@@ -213,11 +244,11 @@ impl OutcomeTally {
     }
 
     fn by_node(&self) -> bool {
-        self.nodes.len() > MAX_RANKS_FOR_RANK_TRAFFIC
+        self.nodes.last_range_value().is_some_and(|(it, _)| it.end > MAX_RANKS_FOR_RANK_TRAFFIC)
     }
 
     fn node_number(&self, rank: u32) -> u64 {
-        self.nodes.get(rank as usize).map_or(0, |node| node.0)
+        self.node_of(rank).map_or(0, |node| node.0)
     }
 
     /// Returns the traffic per pair, and whether the pairs are nodes instead of ranks.
@@ -433,6 +464,17 @@ mod tests {
         tally.begin_abort();
         tally.add_outcome(0, &Ok(0), Some(&deals), true);
         assert_eq!(tally.result().unwrap_err().code, Errno::TimedOut);
+    }
+
+    #[test]
+    fn traffic_is_summed_by_node_once_spawns_have_added_many_ranks() {
+        let mut tally = OutcomeTally::new(&NODES);
+        let sent = |to| SentTraffic { to, messages: 1, bytes: 5 };
+        let report = RankExitReport { sent: vec![sent(1), sent(2)], ..rank_report(true, None) };
+        tally.add_outcome(0, &Ok(0), Some(&report), false);
+        tally.add_ranks(3, &[NodeId(3); 30]);
+        let row = JobTraffic { from: 1, to: 2, messages: 2, bytes: 10 };
+        assert_eq!(tally.traffic(), (vec![row], true));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -173,7 +174,8 @@ pub struct JobOutput {
     changed: Notify,
     budget: Arc<OutputBudget>,
     user: Arc<UserAccount>,
-    max_log_bytes: usize,
+    bytes_per_rank: u64,
+    ranks: AtomicU64,
 }
 
 #[derive(Default)]
@@ -204,9 +206,19 @@ impl JobOutput {
         budget: Arc<OutputBudget>,
         user: Arc<UserAccount>,
     ) -> Self {
-        let max_bytes = bytes_per_rank.saturating_mul(u64::from(ranks)).min(MAX_LOG_BYTES);
+        let ranks = AtomicU64::new(ranks.into());
         let text = Mutex::new(OutputBuffers { merger: LineMerger::new(tag), ..Default::default() });
-        Self { text, changed: Notify::new(), budget, user, max_log_bytes: max_bytes as usize }
+        Self { text, changed: Notify::new(), budget, user, bytes_per_rank, ranks }
+    }
+
+    /// Enlarges the log for spawned ranks.
+    pub fn add_ranks(&self, count: u32) {
+        self.ranks.fetch_add(count.into(), Ordering::Relaxed);
+    }
+
+    fn max_log_bytes(&self) -> usize {
+        let ranks = self.ranks.load(Ordering::Relaxed);
+        self.bytes_per_rank.saturating_mul(ranks).min(MAX_LOG_BYTES) as usize
     }
 
     pub fn write(&self, rank: u32, text: &[u8]) {
@@ -246,7 +258,7 @@ impl JobOutput {
         }
         if !text.is_log_full {
             let len = text.log.len() + lines.len();
-            if len <= self.max_log_bytes && self.try_reserve(text, len) {
+            if len <= self.max_log_bytes() && self.try_reserve(text, len) {
                 return text.log.extend_from_slice(lines);
             }
             (text.is_log_full, text.overflow_offset) = (true, text.log.len());

@@ -118,6 +118,13 @@ pub struct HostCapacity {
     pub cores: u32,
 }
 
+impl HostCapacity {
+    /// Applies the number of slots from a host list, if it has one.
+    pub fn with_slots(self, slots: Option<u32>) -> Self {
+        slots.map_or(self, |slots| Self { free: self.free.min(slots), cores: slots, ..self })
+    }
+}
+
 impl From<crate::scheduler::NodeCapacity> for HostCapacity {
     fn from(host: crate::scheduler::NodeCapacity) -> Self {
         Self { node: host.node, free: host.free, cores: host.cores }

@@ -12,6 +12,7 @@ use crate::backoff::Backoff;
 use crate::calls::role::RankCall;
 use crate::id::{CallId, NodeId};
 use crate::instance::RankEvent;
+use crate::instance::ranks::RankProbe;
 use crate::wire::calls::{CallReply, INLINE_MAX};
 use crate::wire::jobs::{JobMessage, JobRequest, RankExitReport, SentTraffic};
 use crate::wire::mpi::RankAssignment;
@@ -29,25 +30,33 @@ pub(super) struct LocalRank {
     launcher: NodeId,
     job: CallId,
     attempt: u32,
+    /// The job rank.
     rank: u32,
+    /// `None` on a node without MPI.
+    probe: Option<Arc<dyn RankProbe>>,
     /// The final report, as far as it is known.
     report: Mutex<RankExitReport>,
     unsent: Mutex<Vec<u8>>,
 }
 
 impl LocalRank {
-    pub fn new(jobs: Arc<Jobs>, launcher: NodeId, assignment: &RankAssignment) -> Arc<Self> {
-        let RankAssignment { world: job, attempt, rank, .. } = *assignment;
+    pub fn new(
+        jobs: Arc<Jobs>,
+        launcher: NodeId,
+        assignment: &RankAssignment,
+        probe: Option<Arc<dyn RankProbe>>,
+    ) -> Arc<Self> {
+        let (job, attempt, rank) = (assignment.world, assignment.attempt, assignment.job_rank());
         let (report, unsent) = Default::default();
-        Arc::new(Self { jobs, launcher, job, attempt, rank, report, unsent })
+        Arc::new(Self { jobs, launcher, job, attempt, rank, probe, report, unsent })
     }
 
     /// Sends the buffered output to the launcher. What cannot be sent is retried at the next tick.
     pub fn flush(self: &Arc<Self>) {
         // The lock is held while sending, to preserve the order.
         let mut unsent = self.unsent.lock();
-        let message = JobMessage::Printed(self.rank);
-        let is_sent = |chunk: &&[u8]| self.jobs.notify(self.launcher, self.job, message, chunk);
+        let message = || JobMessage::Printed(self.rank);
+        let is_sent = |chunk: &&[u8]| self.jobs.notify(self.launcher, self.job, message(), chunk);
         let sent: usize = unsent.chunks(INLINE_MAX).take_while(is_sent).map(<[u8]>::len).sum();
         unsent.drain(..sent);
         if !unsent.is_empty() {
@@ -104,12 +113,11 @@ impl RankCall for LocalRank {
     }
 
     fn blocked_in(&self) -> Option<&'static str> {
-        self.jobs.worlds.as_ref()?.blocked_in(self.job, self.attempt, self.rank)
+        self.probe.as_ref()?.blocked_in()
     }
 
     fn sent_traffic(&self) -> Vec<SentTraffic> {
-        let worlds = self.jobs.worlds.as_ref();
-        worlds.map(|all| all.sent_traffic(self.job, self.attempt, self.rank)).unwrap_or_default()
+        self.probe.as_ref().map_or_else(Vec::new, |probe| probe.sent_traffic())
     }
 
     fn finish(self: Arc<Self>) -> RankExitReport {

@@ -5,22 +5,30 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 
 use super::launch::JobLauncher;
 use super::outcome::OutcomeTally;
 use super::output::JobOutput;
+use super::ports::{PortReplies, PortTable};
 use super::queue::JobQueueEntry;
 use super::stdin::JobStdin;
 use super::{JobSpec, Jobs};
 use crate::calls::live::LiveCall;
 use crate::calls::role::JobCall;
 use crate::calls::spec::CallSpec;
-use crate::id::NodeId;
+use crate::id::{CallId, NodeId};
 use crate::plural::counted;
-use crate::wire::jobs::JobRecord;
+use crate::wire::jobs::{JobMessage, JobRecord, RankRequestId};
+use crate::wire::mpi::MAX_RANKS;
+use crate::wire::processes::{MAX_JOB_RANKS, ProcessError, ProcessRequest, SpawnRequest};
+
+/// A spawn that the launcher has yet to process.
+pub(super) type QueuedSpawn = (RankRequestId, SpawnRequest);
 
 pub struct JobRun {
     pub(super) jobs: Arc<Jobs>,
+    call: CallId,
     pub spec: JobSpec,
     pub output: JobOutput,
     pub stdin: Mutex<JobStdin>,
@@ -37,8 +45,13 @@ pub struct JobRun {
 struct JobProgress {
     attempt: u32,
     status: String,
-    nodes: Arc<[NodeId]>,
     tally: Option<OutcomeTally>,
+    /// The node of each rank that has not terminated.
+    running: BTreeMap<u32, NodeId>,
+    /// The next unused job rank.
+    next_rank: u32,
+    ports: PortTable,
+    spawns: Option<mpsc::Sender<QueuedSpawn>>,
 }
 
 impl JobRun {
@@ -54,6 +67,7 @@ impl JobRun {
             JobOutput::new(job.tag_output, job.ranks, bytes_per_rank, budget, spec.user.clone());
         Arc::new(Self {
             jobs,
+            call: spec.call,
             stdin: Mutex::new(JobStdin::new(job.stdin)),
             spec: job,
             output,
@@ -69,14 +83,87 @@ impl JobRun {
         self.progress.lock().status = status.into();
     }
 
-    /// Starts an attempt whose ranks run on `nodes`.
-    pub(super) fn begin_attempt(&self, attempt: u32, nodes: &[NodeId]) {
+    /// Starts an attempt whose ranks run on `nodes`. Returns the queue of its spawns.
+    pub(super) fn begin_attempt(
+        &self,
+        attempt: u32,
+        nodes: &[NodeId],
+    ) -> mpsc::Receiver<QueuedSpawn> {
         self.is_tolerant.store(false, Ordering::Release);
+        let (sender, receiver) = mpsc::channel(MAX_RANKS as usize);
+        *self.progress.lock() = JobProgress {
+            attempt,
+            status: String::new(),
+            tally: Some(OutcomeTally::new(nodes)),
+            running: (0..).zip(nodes.iter().copied()).collect(),
+            next_rank: nodes.len() as u32,
+            ports: PortTable::new(format!("faasm:{}:{attempt}", self.call)),
+            spawns: Some(sender),
+        };
+        receiver
+    }
+
+    /// Returns the ranks that have not terminated, with their nodes.
+    pub(super) fn running_ranks(&self) -> Vec<(u32, NodeId)> {
+        self.progress.lock().running.iter().map(|(rank, node)| (*rank, *node)).collect()
+    }
+
+    /// Allocates consecutive job ranks and returns the first, unless they are exhausted.
+    pub(super) fn allocate_ranks(&self, count: u32) -> Option<u32> {
         let mut progress = self.progress.lock();
-        progress.attempt = attempt;
-        progress.status.clear();
-        progress.nodes = nodes.into();
-        progress.tally = Some(OutcomeTally::new(nodes));
+        let end = progress.next_rank.checked_add(count).filter(|end| *end <= MAX_JOB_RANKS)?;
+        Some(std::mem::replace(&mut progress.next_rank, end))
+    }
+
+    /// Records spawned ranks that are about to start.
+    pub(super) fn add_ranks(&self, first: u32, nodes: &[NodeId]) {
+        self.with_tally(|tally| tally.add_ranks(first, nodes));
+        self.progress.lock().running.extend((first..).zip(nodes.iter().copied()));
+        self.output.add_ranks(nodes.len() as u32);
+    }
+
+    /// Releases what a terminated rank has held on the launcher.
+    pub(super) fn remove_rank(&self, rank: u32) {
+        let mut progress = self.progress.lock();
+        progress.running.remove(&rank);
+        let replies = progress.ports.on_rank_exit(rank);
+        drop(progress);
+        self.reply(replies);
+    }
+
+    pub(super) fn on_process_request(&self, id: RankRequestId, request: ProcessRequest) {
+        let mut progress = self.progress.lock();
+        // Any other rank is being aborted, and needs no reply.
+        if id.attempt != progress.attempt || !progress.running.contains_key(&id.rank) {
+            return;
+        }
+        let replies = match request {
+            ProcessRequest::Port(request) => progress.ports.apply(id, request),
+            ProcessRequest::Spawn(request) => {
+                let queue = progress.spawns.as_ref();
+                match queue.is_some_and(|queue| queue.try_send((id, request)).is_ok()) {
+                    true => Vec::new(),
+                    false => vec![(id, Err(ProcessError::Unavailable))],
+                }
+            }
+        };
+        drop(progress);
+        self.reply(replies);
+    }
+
+    pub(super) fn on_wait_expired(&self, id: RankRequestId) {
+        let replies = self.progress.lock().ports.expire(id);
+        self.reply(replies);
+    }
+
+    /// Sends replies to those of their ranks that are still running.
+    pub(super) fn reply(&self, replies: PortReplies) {
+        for (id, result) in replies {
+            let node = self.progress.lock().running.get(&id.rank).copied();
+            if let Some(node) = node {
+                self.jobs.notify(node, self.call, JobMessage::Reply(id, Box::new(result)), &[]);
+            }
+        }
     }
 
     /// Accesses the rank outcomes of the current attempt, which must have begun.
@@ -86,7 +173,7 @@ impl JobRun {
 
     /// Whether `rank` runs on `node`, and so whether that node's messages about it count.
     pub(super) fn runs_rank_on(&self, rank: u32, node: NodeId) -> bool {
-        self.progress.lock().nodes.get(rank as usize) == Some(&node)
+        self.progress.lock().tally.as_ref().and_then(|tally| tally.node_of(rank)) == Some(node)
     }
 
     pub(super) fn set_tolerant(&self) {
@@ -114,14 +201,11 @@ impl JobCall for JobRun {
 
     fn record(&self) -> JobRecord {
         let progress = self.progress.lock();
-        let mut nodes = BTreeMap::new();
-        for node in progress.nodes.iter() {
-            *nodes.entry(*node).or_insert(0) += 1;
-        }
+        let nodes = progress.tally.as_ref().map_or_else(BTreeMap::new, OutcomeTally::ranks_by_node);
         let (traffic, by_node) =
             progress.tally.as_ref().map(OutcomeTally::traffic).unwrap_or_default();
         JobRecord {
-            ranks: self.spec.ranks,
+            ranks: self.spec.ranks.max(nodes.values().sum()),
             attempt: progress.attempt,
             note: progress.status.clone(),
             nodes: nodes.into_iter().collect(),
@@ -133,7 +217,13 @@ impl JobCall for JobRun {
     fn status(&self) -> String {
         let progress = self.progress.lock();
         match progress.status.is_empty() {
-            true => counted(self.spec.ranks, "rank"),
+            true => {
+                let ranks = counted(self.spec.ranks, "rank");
+                match progress.running.range(self.spec.ranks..).count() {
+                    0 => ranks,
+                    spawned => format!("{ranks} and {}", counted(spawned, "spawned rank")),
+                }
+            }
             false => progress.status.clone(),
         }
     }

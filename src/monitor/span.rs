@@ -75,17 +75,21 @@ impl SpanRole {
         sent: &[SentTraffic],
         waits_in: Option<&'static str>,
     ) -> Self {
-        let ranks = u32::try_from(assignment.nodes.len()).unwrap_or(u32::MAX);
+        let ranks = match &assignment.spawned {
+            Some(spawned) => spawned.initial_ranks,
+            None => u32::try_from(assignment.nodes.len()).unwrap_or(u32::MAX),
+        };
         let group = TrafficMatrix::group_size(ranks);
         let mut sums = BTreeMap::new();
-        for one in sent {
+        // The matrix has only the job's initial ranks.
+        for one in sent.iter().filter(|one| one.to < ranks && assignment.spawned.is_none()) {
             let to = one.to - one.to % group;
             let sum = sums.entry(to).or_insert(SentTraffic { to, messages: 0, bytes: 0 });
             sum.messages += one.messages;
             sum.bytes += one.bytes;
         }
         let sent = sums.into_values().collect();
-        let (rank, attempt) = (assignment.rank, assignment.attempt);
+        let (rank, attempt) = (assignment.job_rank(), assignment.attempt);
         Self::Rank(Box::new(RankSpan { rank, ranks, attempt, sent, waits_in }))
     }
 }

@@ -30,12 +30,7 @@ fn span(user: &str, call: u32, depth: u32) -> CallSpan {
 
 /// A rank that has sent one byte to each rank.
 fn rank(rank: u32, ranks: u32, epoch: u32) -> CallSpan {
-    let assignment = RankAssignment {
-        world: ROOT,
-        attempt: epoch,
-        rank,
-        nodes: vec![NodeId(1); ranks as usize],
-    };
+    let assignment = RankAssignment::new(ROOT, epoch, rank, vec![NodeId(1); ranks as usize]);
     let sent: Vec<_> = (0..ranks).map(|to| SentTraffic { to, messages: 1, bytes: 1 }).collect();
     let role = SpanRole::rank(&assignment, &sent, None);
     CallSpan { role, ..span("alice", 1 + epoch * ranks + rank, 1) }

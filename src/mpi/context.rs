@@ -15,9 +15,11 @@ use super::rank::MpiRank;
 use crate::coop::yield_now;
 use crate::instance::host::{guest, heap, waits};
 use crate::instance::memory::regions::RegionKind;
+use crate::instance::ranks::ProcessManager;
 use crate::instance::{
     AttachedRank, CallbackValues, GuestStop, GuestThread, InstanceState, skip_busy_poll,
 };
+use crate::wire::mpi::RankAssignment;
 
 /// An upper bound on the number of arguments of an MPI function.
 const MAX_ARGUMENTS: usize = 16;
@@ -359,10 +361,28 @@ pub fn terminate_rank(reason: &str) -> MpiError {
     MpiError::Terminate(wasmtime::Error::new(GuestStop::Fail(detail)))
 }
 
-/// Creates the MPI state for an instance that runs as a rank of a job.
+/// Creates the MPI state for an instance that runs as a rank of a world without a launcher.
 pub fn new_rank_state(endpoint: Arc<RankEndpoint>) -> Box<dyn std::any::Any + Send + Sync> {
-    let node = endpoint.node_of(endpoint.rank());
-    let here = (0..endpoint.size()).filter(|rank| endpoint.node_of(*rank) == node).count();
-    let local_ranks = u32::try_from(here).unwrap_or(u32::MAX);
-    Box::new(AttachedRank { rank: Box::new(MpiRank::new(endpoint)), local_ranks })
+    attached(MpiRank::new(endpoint))
+}
+
+/// Creates the MPI state for an instance that runs as an initial or a spawned rank of a job.
+pub fn job_rank_state(
+    endpoint: Arc<RankEndpoint>,
+    assignment: &RankAssignment,
+    manager: Arc<dyn ProcessManager>,
+) -> Box<AttachedRank> {
+    let first = assignment.job_rank() - assignment.rank;
+    let mut rank = MpiRank::in_world(endpoint, first..first + assignment.nodes.len() as u32);
+    (rank.dynamic.manager, rank.dynamic.universe) = (Some(manager), Some(assignment.universe));
+    if let Some(spawned) = &assignment.spawned {
+        api::dynamic::attach_parents(&mut rank, spawned.clone());
+    }
+    attached(rank)
+}
+
+fn attached(rank: MpiRank) -> Box<AttachedRank> {
+    let local_ranks = u32::try_from(rank.endpoint.local_rank_count()).unwrap_or(u32::MAX);
+    let module_file = rank.dynamic.spawned.as_ref().and_then(|spawned| spawned.process.module);
+    Box::new(AttachedRank { rank: Box::new(rank), local_ranks, module_file })
 }

@@ -17,10 +17,13 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
 /// Returns the variables as `NAME=value`.
 fn variables(state: &InstanceState) -> Vec<String> {
     let rank = state.mpi.as_ref().and_then(|mpi| mpi.downcast_ref::<MpiRank>());
-    let Some(endpoint) = rank.map(|rank| &rank.endpoint) else { return Vec::new() };
-    let (rank, size) = (endpoint.rank(), endpoint.size());
-    let node = endpoint.node_of(rank);
-    let local_below = |end: u32| (0..end).filter(|other| endpoint.node_of(*other) == node).count();
+    let Some(MpiRank { endpoint, world, dynamic, .. }) = rank else { return Vec::new() };
+    let (rank, size) = (world.rank, world.group.size());
+    let node = endpoint.node_of(endpoint.rank());
+    let local_below = |end: u32| {
+        let members = &world.group.members()[..end as usize];
+        members.iter().filter(|other| endpoint.node_of(**other) == node).count()
+    };
     let (local_rank, local_size) = (local_below(rank), local_below(size));
     let mut entries = vec![
         format!("HOSTNAME={}", endpoint.node_name()),
@@ -33,6 +36,8 @@ fn variables(state: &InstanceState) -> Vec<String> {
         format!("PMI_RANK={rank}"),
         format!("PMI_SIZE={size}"),
     ];
+    entries.extend(dynamic.universe.map(|size| format!("OMPI_UNIVERSE_SIZE={size}")));
+    entries.extend(dynamic.spawned.as_ref().map(|it| format!("PWD={}", it.process.directory)));
     // A program that has threads queries the thread count instead.
     entries.extend(state.thread.is_none().then(|| "OMP_NUM_THREADS=1".to_owned()));
     entries

@@ -48,6 +48,8 @@ pub struct MpiRank {
     pub coll: api::coll::CollectiveApiState,
     /// Attribute keys and topologies.
     pub comm: api::comm::CommApiState,
+    /// The parents, and the channel to the launcher.
+    pub dynamic: api::dynamic::DynamicApiState,
     /// Windows.
     pub rma: api::rma::OneSidedApiState,
     /// Open files.
@@ -57,9 +59,18 @@ pub struct MpiRank {
 }
 
 impl MpiRank {
+    /// Creates one of the job's initial ranks.
     pub fn new(endpoint: Arc<RankEndpoint>) -> Self {
-        let (rank, size) = (endpoint.rank(), endpoint.size());
-        let world = Communicator::new(0, ProcessGroup::new((0..size).collect()), rank, None);
+        let members = 0..endpoint.size();
+        Self::in_world(endpoint, members)
+    }
+
+    /// Creates a rank whose `MPI_COMM_WORLD` has these world ranks.
+    pub fn in_world(endpoint: Arc<RankEndpoint>, members: std::ops::Range<u32>) -> Self {
+        let (rank, first) = (endpoint.rank(), members.start);
+        let (context, group) = (api::comm::world_context(first), members.collect());
+        let world = Communicator::new(context, ProcessGroup::new(group), rank - first, None);
+        endpoint.register_members(context, world.group.members());
         world.state.lock().name = b"MPI_COMM_WORLD".to_vec();
         // Each rank's `MPI_COMM_SELF` has its own context, so that its errors affect no other rank.
         let comm_self = Communicator::new(
@@ -84,6 +95,7 @@ impl MpiRank {
             types: api::types::DatatypeApiState::default(),
             coll: api::coll::CollectiveApiState::default(),
             comm: api::comm::CommApiState::default(),
+            dynamic: api::dynamic::DynamicApiState::default(),
             rma: api::rma::OneSidedApiState::default(),
             io: api::io::FileApiState::default(),
             tools: None,

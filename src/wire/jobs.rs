@@ -3,10 +3,14 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::processes::{JobExpansion, ProcessRequest, ProcessResult};
 use crate::id::NodeId;
 
+/// Up to this many ranks, traffic is recorded per pair of ranks; above it, per pair of nodes.
+pub const MAX_RANKS_FOR_RANK_TRAFFIC: u32 = 32;
+
 /// A one-way message about a job.
-#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum JobMessage {
     /// The body is text that this rank printed.
     Printed(u32),
@@ -14,6 +18,23 @@ pub enum JobMessage {
     ToleratesFailures(u32),
     /// Releases the instance permits that are reserved under this ticket.
     Release(u64),
+    /// A rank's request to the launcher, which sends exactly one [`Self::Reply`].
+    Request(RankRequestId, Box<ProcessRequest>),
+    /// The rank's wait at a port has timed out. The reply says so, unless it has already been sent.
+    Expire(RankRequestId),
+    Reply(RankRequestId, Box<ProcessResult>),
+    /// Announced ranks will not start. The fields are the attempt, the first rank and their number.
+    Withdraw(u32, u32, u32),
+}
+
+/// Identifies a request of a rank to its launcher.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct RankRequestId {
+    pub attempt: u32,
+    /// The job rank.
+    pub rank: u32,
+    /// Unique on the rank's node.
+    pub number: u64,
 }
 
 /// A request about a job.
@@ -26,6 +47,8 @@ pub enum JobRequest {
     ReadStdin(u64),
     /// The sender is about to change the job's files, and waits for the `Done` reply.
     WillWriteFiles,
+    /// Announces spawned ranks. The reply is `Done` once the receiver can route their messages.
+    Expand(Box<JobExpansion>),
 }
 
 /// Reserves instance permits for ranks of a job, either for all of them or for none.
@@ -70,7 +93,7 @@ pub fn parse_written_files(note: &str) -> Option<usize> {
     Archive, Serialize, Deserialize, serde::Serialize, Clone, Copy, PartialEq, Eq, Debug, Default,
 )]
 pub struct SentTraffic {
-    /// The receiver's rank in `MPI_COMM_WORLD`.
+    /// The receiver's job rank.
     pub to: u32,
     pub messages: u64,
     pub bytes: u64,
@@ -111,7 +134,7 @@ pub struct JobTraffic {
 /// The part of a call's record that describes a job.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 pub struct JobRecord {
-    /// The number of ranks.
+    /// The number of ranks, including those that the attempt has spawned.
     pub ranks: u32,
     /// The current attempt, numbered like [`Attempt`](crate::id::Attempt).
     pub attempt: u32,

@@ -25,6 +25,7 @@ pub mod module;
 pub mod monitor;
 pub mod mpi;
 pub mod package;
+pub mod processes;
 pub mod records;
 pub mod replicas;
 pub mod rma;

@@ -3,9 +3,10 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::processes::SpawnedRank;
 use crate::id::{CallId, NodeId};
 
-/// Maximum number of ranks in a job.
+/// Maximum number of ranks that a job runs at once.
 pub const MAX_RANKS: u32 = 4096;
 /// Maximum size of an eager message, whose data travels with its envelope, in bytes.
 pub const MAX_EAGER: usize = 16 << 10;
@@ -18,9 +19,26 @@ pub struct RankAssignment {
     /// The job's root call.
     pub world: CallId,
     pub attempt: u32,
+    /// The rank in its `MPI_COMM_WORLD`.
     pub rank: u32,
-    /// The node of each rank.
+    /// The node of each rank in that communicator.
     pub nodes: Vec<NodeId>,
+    /// The value of `MPI_UNIVERSE_SIZE`.
+    pub universe: u32,
+    pub spawned: Option<Box<SpawnedRank>>,
+}
+
+impl RankAssignment {
+    /// The assignment of an initial rank, in a universe without spare slots.
+    pub fn new(world: CallId, attempt: u32, rank: u32, nodes: Vec<NodeId>) -> Self {
+        let universe = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
+        Self { world, attempt, rank, nodes, universe, spawned: None }
+    }
+
+    /// The number that identifies the rank among all that its job has started.
+    pub fn job_rank(&self) -> u32 {
+        self.spawned.as_ref().map_or(0, |spawned| spawned.first).saturating_add(self.rank)
+    }
 }
 
 /// Identifies one attempt of a job.
@@ -33,7 +51,7 @@ pub struct WorldId {
     pub attempt: u32,
 }
 
-/// The sender and the receiver of a message, as ranks in `MPI_COMM_WORLD`.
+/// The sender and the receiver of a message, as job ranks.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct RankRoute {
     pub from: u32,

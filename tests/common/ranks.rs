@@ -164,7 +164,7 @@ impl Ranks {
                 let nodes: Vec<_> = on.iter().map(|node| NodeId(*node)).collect();
                 return Box::new(move |rank, control| {
                     let node = self.nodes.iter().find(|node| node.id == nodes[rank as usize]);
-                    let seat = RankAssignment { world, attempt: 1, rank, nodes: nodes.clone() };
+                    let seat = RankAssignment::new(world, 1, rank, nodes.clone());
                     node.expect("there is such a node")
                         .worlds
                         .endpoint(&seat, control)

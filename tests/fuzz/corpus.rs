@@ -85,7 +85,7 @@ pub fn start(input_len: u64) -> StartCall {
 }
 
 fn seat() -> RankAssignment {
-    RankAssignment { world: CALL, attempt: 1, rank: 2, nodes: vec![NODE; 4] }
+    RankAssignment::new(CALL, 1, 2, vec![NODE; 4])
 }
 
 fn reserve() -> ReserveRanks {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::layer_overlay::LowerLayer;
 use super::synthetic::{SyntheticEntry, SyntheticKind};
@@ -35,6 +36,8 @@ pub struct FileNamespace {
     pub path_mode: PathMode,
     pub(super) layers: LayerSet,
     pub(super) lower: Option<LowerLayer>,
+    /// The target of the program's latest `chdir`. Its libc keeps the working directory itself.
+    changed_directory: Mutex<Option<String>>,
 }
 
 /// An open regular file in one of the trees.
@@ -106,7 +109,14 @@ impl FileNamespace {
     /// Creates a namespace in which `/tmp` is an ordinary directory of the tree.
     pub fn new(workdir: JobDirectory, path_mode: PathMode, layers: LayerSet) -> Arc<Self> {
         let lower = LowerLayer::of(&workdir, &layers);
-        Arc::new(Self { workdir, tmp: None, path_mode, layers, lower })
+        Arc::new(Self {
+            workdir,
+            tmp: None,
+            path_mode,
+            layers,
+            lower,
+            changed_directory: Mutex::default(),
+        })
     }
 
     /// Creates a namespace with a private in-memory `/tmp`.
@@ -117,7 +127,14 @@ impl FileNamespace {
         budget: Arc<ByteBudget>,
     ) -> Arc<Self> {
         let (tmp, lower) = (Some(TreeMount::in_memory(budget)), LowerLayer::of(&workdir, &layers));
-        Arc::new(Self { workdir, tmp, path_mode, layers, lower })
+        Arc::new(Self {
+            workdir,
+            tmp,
+            path_mode,
+            layers,
+            lower,
+            changed_directory: Mutex::default(),
+        })
     }
 
     /// Returns the tree that contains an inode, and the inode's number in it. Fails for synthetic
@@ -407,6 +424,17 @@ impl FileNamespace {
     ) -> Result<(), FileError> {
         let (mount, number) = self.locate(self.writable(inode, true).await?)?;
         mount.set_times(number, (accessed, modified)).await
+    }
+
+    /// Records that the program changes to the directory at this absolute path.
+    pub fn set_current_directory(&self, path: String) {
+        *self.changed_directory.lock() = Some(path);
+    }
+
+    /// Returns the absolute path against which the program resolves relative paths.
+    pub fn current_directory(&self) -> String {
+        let changed = self.changed_directory.lock().clone();
+        changed.unwrap_or_else(|| self.working_directory())
     }
 
     /// Sets the permission bits.

@@ -120,6 +120,10 @@ struct SymbolProvider {
 }
 
 impl LoadedLibraries {
+    pub(super) fn loader(&self) -> Arc<ModuleLoader> {
+        self.modules.clone()
+    }
+
     pub fn new(modules: Arc<ModuleLoader>, permits: Arc<ByteBudget>) -> Self {
         Self {
             modules,

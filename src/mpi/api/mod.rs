@@ -9,6 +9,7 @@
 mod borrowed_rank;
 pub mod coll;
 pub mod comm;
+pub mod dynamic;
 pub mod env;
 pub mod io;
 pub mod p2p;
@@ -25,6 +26,7 @@ pub const TABLES: &[HandlerTable] = &[
     types::TABLE,
     comm::TABLE,
     topo::TABLE,
+    dynamic::TABLE,
     coll::TABLE,
     coll::OP_TABLE,
     rma::TABLE,

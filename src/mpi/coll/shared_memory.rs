@@ -4,13 +4,14 @@
 //! [`WaitCondition`] that it needs. The ranks then copy or reduce directly between their memories.
 //! If the collective fails, every wait whose condition is not met returns the error.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rangemap::RangeMap;
 
 use super::cells::CellRegistry;
 use crate::mpi::constants as c;
@@ -92,7 +93,7 @@ pub struct SharedCollectives {
     pub cells: CellRegistry,
     any_exited: AtomicBool,
     /// The error class for each world rank that has exited.
-    exited: Mutex<BTreeMap<u32, i32>>,
+    exited: Mutex<RangeMap<u32, i32>>,
     disabled: AtomicBool,
 }
 
@@ -152,7 +153,10 @@ impl SharedCollectives {
         let shared = shared.clone();
         drop(active);
         if self.any_exited.load(Ordering::Acquire) {
-            let failed = self.exited.lock().clone();
+            let exited = self.exited.lock();
+            let class_of = |rank: &u32| Some((*rank, *exited.get(rank)?));
+            let failed: Vec<_> = group.members().iter().filter_map(class_of).collect();
+            drop(exited);
             failed.iter().for_each(|(rank, class)| shared.on_rank_exit(*rank, *class));
         }
         let seen_changes = AtomicU64::new(u64::MAX);
@@ -162,17 +166,23 @@ impl SharedCollectives {
     /// Records that a world rank has exited. Current and future collectives that need it fail with
     /// this error class.
     pub fn on_rank_exit(&self, world_rank: u32, class: i32) {
-        self.exited.lock().entry(world_rank).or_insert(class);
+        let mut exited = self.exited.lock();
+        if !exited.contains_key(&world_rank) {
+            exited.insert(world_rank..world_rank + 1, class);
+        }
+        drop(exited);
         self.any_exited.store(true, Ordering::Release);
         let active: Vec<_> = self.active.lock().values().cloned().collect();
         active.iter().for_each(|collective| collective.on_rank_exit(world_rank, class));
         self.cells.interrupt(|_, group| group.rank_of(world_rank).is_some());
     }
 
-    /// Returns the error class of the first world rank that has exited and satisfies `predicate`.
-    pub fn find_exit(&self, predicate: impl Fn(u32) -> bool) -> Option<i32> {
+    /// Returns the error class of the first member of a group that has exited and satisfies
+    /// `predicate`, which gets its rank in the group.
+    pub fn find_exit(&self, group: &ProcessGroup, predicate: impl Fn(u32) -> bool) -> Option<i32> {
         let exited = self.any_exited.load(Ordering::Acquire).then(|| self.exited.lock())?;
-        exited.iter().find(|(rank, _)| predicate(**rank)).map(|(_, class)| *class)
+        let mut members = (0..).zip(group.members());
+        members.find_map(|(rank, member)| exited.get(member).copied().filter(|_| predicate(rank)))
     }
 
     /// Fails the collectives in progress in a context with this error class.

@@ -307,10 +307,7 @@ impl CollectivePlan {
 
     /// Returns an error if a rank has exited without taking part in a collective.
     fn exit_error(&self, cells: &RankCells, sequence: u64) -> Option<MpiError> {
-        let is_missing = |world_rank: u32| {
-            let rank = self.comm.group.rank_of(world_rank);
-            rank.is_some_and(|rank| !cells.has_published(rank, sequence))
-        };
-        self.endpoint.shared_collectives()?.find_exit(is_missing).map(failed)
+        let is_missing = |rank: u32| !cells.has_published(rank, sequence);
+        self.endpoint.shared_collectives()?.find_exit(&self.comm.group, is_missing).map(failed)
     }
 }

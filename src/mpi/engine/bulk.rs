@@ -60,7 +60,7 @@ impl RankWorld {
     ) -> Result<Option<Bytes>, i32> {
         let lost = c::MPIX_ERR_PROC_FAILED;
         let remote = self.remote.as_ref().ok_or(lost)?;
-        let node = *self.nodes.get(pull.route.to as usize).ok_or(lost)?;
+        let node = self.find_node(pull.route.to).ok_or(lost)?;
         let bulk =
             remote.net.open_bulk(node, ServiceId::Mpi, pull, Instant::now() + STALL_TIMEOUT).await;
         let mut stream = bulk.map_err(|error| {

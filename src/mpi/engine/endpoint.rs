@@ -1,10 +1,12 @@
 //! A rank's interface to the engine: sends, receives, probes and failure handling.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
@@ -19,6 +21,7 @@ use super::{
 };
 use crate::id::NodeId;
 use crate::instance::CallControl;
+use crate::instance::ranks::RankProbe;
 use crate::mpi::coll::shared_memory::SharedCollectives;
 use crate::mpi::constants as c;
 use crate::wire::mpi::{MpiMessageKind, RankRoute};
@@ -32,15 +35,30 @@ pub struct RankEndpoint {
     rank: u32,
     local: Arc<LocalRank>,
     has_exited: AtomicBool,
+    /// The contexts whose members this rank has registered.
+    contexts: Mutex<HashSet<u64>>,
 }
 
 impl RankEndpoint {
     /// Creates the endpoint of a rank, which must be placed on this node.
     pub fn new(world: Arc<RankWorld>, rank: u32) -> Arc<Self> {
-        let local =
-            world.local_rank(rank).cloned().expect("an endpoint belongs to a rank on this node");
+        let local = world.local_rank(rank).expect("an endpoint belongs to a rank on this node");
+        Self::attach(world.clone(), rank, local.into_owned())
+    }
+
+    pub(super) fn attach(world: Arc<RankWorld>, rank: u32, local: Arc<LocalRank>) -> Arc<Self> {
         local.has_started.store(true, Ordering::Release);
-        Arc::new(Self { world, rank, local, has_exited: AtomicBool::new(false) })
+        Arc::new(Self {
+            world,
+            rank,
+            local,
+            has_exited: AtomicBool::new(false),
+            contexts: Mutex::default(),
+        })
+    }
+
+    pub(super) fn rank_probe(&self) -> Arc<dyn RankProbe> {
+        self.local.clone()
     }
 
     /// Creates the endpoint of a program that runs outside a job, as a world of one rank.
@@ -60,13 +78,18 @@ impl RankEndpoint {
         self.rank
     }
 
-    /// Returns the number of ranks in the world.
+    /// Returns the number of ranks with which the job started.
     pub fn size(&self) -> u32 {
         self.world.size()
     }
 
     pub fn node_of(&self, rank: u32) -> Option<NodeId> {
-        self.world.nodes.get(rank as usize).copied()
+        self.world.find_node(rank)
+    }
+
+    /// Returns the number of the job's ranks on this node.
+    pub fn local_rank_count(&self) -> usize {
+        self.world.local_ranks().count()
     }
 
     /// Returns the name of this rank's node.
@@ -87,6 +110,7 @@ impl RankEndpoint {
         self.world.broadcast(&MpiMessageKind::RankExited(self.rank, finalized));
         let reason = format!("rank {} of the MPI job exited without MPI_Finalize", self.rank);
         self.world.on_rank_exit(self.rank, finalized, &reason);
+        self.contexts.lock().drain().for_each(|context| self.world.unregister_members(context));
         self.world.remove_if_finished();
     }
 
@@ -97,7 +121,7 @@ impl RankEndpoint {
 
     /// Whether the world has ranks on other nodes.
     pub fn is_distributed(&self) -> bool {
-        self.world.is_distributed
+        self.world.is_distributed.load(Ordering::Relaxed)
     }
 
     /// Whether busy-polling is likely to succeed. It is not if ranks share workers, or after recent
@@ -108,7 +132,7 @@ impl RankEndpoint {
 
     /// Whether all ranks on this node can run at once.
     pub fn fits_workers(&self) -> bool {
-        self.world.fits_workers
+        self.world.fits_workers.load(Ordering::Relaxed)
     }
 
     /// Busy-polls a condition that does not depend on this rank's inbox. Returns `false` if the
@@ -186,7 +210,7 @@ impl RankEndpoint {
         };
         let sent = self.try_send_short(to, ShortMessage::new(self.rank, envelope, len, fill));
         if sent {
-            self.local.record_send(to, self.world.nodes.len(), len);
+            self.world.record_send(&self.local, to, len);
         }
         sent
     }
@@ -234,7 +258,7 @@ impl RankEndpoint {
     /// Counts a shared-memory copy between two local ranks as a message.
     pub fn record_traffic(&self, from: u32, to: u32, bytes: u64) {
         if let Some(local) = self.world.local_rank(from) {
-            local.record_send(to, self.world.nodes.len(), bytes);
+            self.world.record_send(&local, to, bytes);
         }
     }
 
@@ -247,11 +271,12 @@ impl RankEndpoint {
         payload: SendPayload,
         mode: SendCompletion,
     ) -> Arc<RankRequest> {
-        if to >= self.size() {
-            return RankRequest::completed(RequestStatus::failed(c::MPI_ERR_RANK));
+        if self.world.is_spawned(to) && !self.world.spawned.read().running.contains_key(&to) {
+            let class = self.world.send_error(to, envelope.context).unwrap_or(c::MPI_ERR_RANK);
+            return RankRequest::completed(RequestStatus::failed(class));
         }
         let bytes = payload.bytes();
-        self.local.record_send(to, self.world.nodes.len(), bytes);
+        self.world.record_send(&self.local, to, bytes);
         let receiver = self.world.local_rank(to);
         let is_synchronous = mode == SendCompletion::Synchronous;
         // An unreadable buffer skips this fast path, and `send_local` reports the error.
@@ -263,7 +288,7 @@ impl RankEndpoint {
         let (route, request) = (RankRoute { from: self.rank, to }, RankRequest::pending());
         let send = SendOperation { route, envelope, is_synchronous, request: &request };
         match receiver {
-            Some(receiver) => self.world.send_local(receiver, send, payload),
+            Some(receiver) => self.world.send_local(&receiver, send, payload),
             None => self.world.send_remote(send, payload),
         }
         request
@@ -482,12 +507,17 @@ impl RankEndpoint {
     /// Registers the world ranks of a communicator, so that failures of other ranks do not affect
     /// it.
     pub fn register_members(&self, context: u64, ranks: &[u32]) {
-        self.world.register_members(context, ranks);
+        let mut contexts = self.contexts.lock();
+        if !contexts.contains(&context) && self.world.register_members(context, ranks) {
+            contexts.insert(context);
+        }
     }
 
     /// Undoes [`Self::register_members`] when the rank frees the communicator.
     pub fn unregister_members(&self, context: u64) {
-        self.world.unregister_members(context);
+        if self.contexts.lock().remove(&context) {
+            self.world.unregister_members(context);
+        }
     }
 
     /// Acknowledges the failures in a communicator so far, so that they no longer interrupt

@@ -11,17 +11,19 @@
 //! inboxes are swept, and a new request checks for events with its inbox locked. Either the check
 //! sees the event, or the sweep sees the request.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::MutexGuard;
+use rangemap::RangeSet;
 
 use super::MatchPattern;
 use super::failed_collectives::FailedCollectives;
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
 use super::remote_ranks::PendingRemoteSend;
-use super::world::{LocalRank, RankWorld, fail_all};
+use super::world::{RankWorld, fail_all};
 use crate::id::NodeId;
 use crate::instance::{CallControl, TerminationReason};
 use crate::mpi::constants as c;
@@ -35,8 +37,7 @@ const MAX_CONTEXTS: usize = 1 << 16;
 /// The exits, failures, revocations and abort of a job, as far as this node knows.
 #[derive(Debug, Default)]
 pub struct FailureState {
-    /// The ranks that have exited, with `true` for those that failed.
-    pub exited: BTreeMap<u32, bool>,
+    pub exited: ExitedRanks,
     revoked: BTreeSet<u64>,
     /// The exit code and the reason, if the job was aborted.
     pub aborted: Option<(i32, String)>,
@@ -48,9 +49,34 @@ pub struct FailureState {
     pub abandoned_collectives: FailedCollectives,
 }
 
+/// The ranks that have exited. A job may spawn very many, so they are stored as ranges.
+#[derive(Debug, Default)]
+pub struct ExitedRanks {
+    all: RangeSet<u32>,
+    /// Those that did not finalize.
+    failed: BTreeSet<u32>,
+}
+
+impl ExitedRanks {
+    pub fn contains(&self, rank: u32) -> bool {
+        self.all.contains(&rank)
+    }
+
+    pub fn insert_finalized(&mut self, ranks: Range<u32>) {
+        if !ranks.is_empty() {
+            self.all.insert(ranks);
+        }
+    }
+
+    fn insert(&mut self, rank: u32, finalized: bool) {
+        self.all.insert(rank..rank + 1);
+        self.failed.extend((!finalized).then_some(rank));
+    }
+}
+
 impl FailureState {
     fn failed_ranks(&self) -> impl Iterator<Item = u32> {
-        self.exited.iter().filter(|(_, failed)| **failed).map(|(rank, _)| *rank)
+        self.exited.failed.iter().copied()
     }
 
     /// Whether this is the collective context of a communicator with a failed rank. Such a
@@ -84,8 +110,7 @@ impl FailureState {
         if let Some(class) = self.context_error(pattern.context) {
             return Some(class);
         }
-        let has_exited =
-            pattern.world_source.is_some_and(|source| self.exited.contains_key(&source));
+        let has_exited = pattern.world_source.is_some_and(|source| self.exited.contains(source));
         let lost = has_exited && !self.is_source_finalized(pattern);
         let failed =
             (lost || self.is_broken_collective(pattern.context)).then_some(c::MPIX_ERR_PROC_FAILED);
@@ -95,7 +120,8 @@ impl FailureState {
     /// Whether a point-to-point receive of the program names a source that has finalized. Such a
     /// receive stays posted, because the program may still cancel it.
     fn is_source_finalized(&self, pattern: &MatchPattern) -> bool {
-        let finalized = |source: u32| self.exited.get(&source) == Some(&false);
+        let finalized =
+            |source: u32| self.exited.contains(source) && !self.exited.failed.contains(&source);
         let is_point_to_point =
             pattern.context & 1 == 0 && pattern.context >> context_ids::KIND_SHIFT == 0;
         is_point_to_point && pattern.world_source.is_some_and(finalized)
@@ -123,7 +149,7 @@ impl RankWorld {
     /// its inbox locked.
     pub(super) fn send_error(&self, to: u32, context: u64) -> Option<i32> {
         let failures = self.lock_failures()?;
-        let lost = || failures.exited.contains_key(&to) || failures.is_broken_collective(context);
+        let lost = || failures.exited.contains(to) || failures.is_broken_collective(context);
         failures.context_error(context).or_else(|| lost().then_some(c::MPIX_ERR_PROC_FAILED))
     }
 
@@ -131,7 +157,7 @@ impl RankWorld {
     /// its communicator, because the local ranks may not have registered that communicator yet.
     pub(super) fn should_discard(&self, to: u32, context: u64) -> bool {
         let Some(failures) = self.lock_failures() else { return false };
-        failures.context_error(context).is_some() || failures.exited.contains_key(&to)
+        failures.context_error(context).is_some() || failures.exited.contains(to)
     }
 
     /// Returns an error class if nothing can be received in a context, not even a message that has
@@ -155,19 +181,16 @@ impl RankWorld {
         self.lock_failures().is_some_and(|failures| failures.has_pending_failure(rank, pattern))
     }
 
-    pub(super) fn local_ranks(&self) -> impl Iterator<Item = (u32, &Arc<LocalRank>)> {
-        self.ranks_of(self.me).filter_map(|rank| Some((rank, self.local_rank(rank)?)))
-    }
-
     /// Records that a rank on any node has exited, and fails the requests that depend on it.
     /// Messages from it whose payloads have already arrived can still be received.
     pub(super) fn on_rank_exit(self: &Arc<Self>, rank: u32, finalized: bool, reason: &str) {
         {
             let mut failures = self.failures.lock();
-            if failures.exited.contains_key(&rank) {
+            if failures.exited.contains(rank) {
                 return;
             }
-            failures.exited.insert(rank, !finalized);
+            failures.exited.insert(rank, finalized);
+            failures.acknowledged.retain(|(holder, _), _| *holder != rank);
             self.has_failures.store(true, Ordering::Release);
         }
         let class = c::MPIX_ERR_PROC_FAILED;
@@ -208,6 +231,9 @@ impl RankWorld {
             };
             remote.fail_sends(is_lost, class);
         }
+        if self.is_spawned(rank) {
+            self.retire(rank);
+        }
         if !finalized {
             self.abort_unless_tolerated(reason);
         }
@@ -227,8 +253,9 @@ impl RankWorld {
     }
 
     /// Applies earlier failures and an earlier abort to a rank that has just started.
-    pub(super) fn on_rank_start(self: &Arc<Self>, control: &CallControl) {
-        let failed = self.failed_ranks().first().copied();
+    pub(super) fn on_rank_start(self: &Arc<Self>, rank: u32, control: &CallControl) {
+        // The ranks that spawned this one may have done so to replace those that failed.
+        let failed = self.failed_ranks().first().copied().filter(|_| !self.is_spawned(rank));
         if let Some(rank) = failed {
             let reason = format!("rank {rank} of the MPI job exited without MPI_Finalize");
             self.abort_unless_tolerated(&reason);
@@ -240,7 +267,7 @@ impl RankWorld {
 
     /// Fails all ranks of a lost node.
     pub(super) fn on_node_lost(self: &Arc<Self>, node: NodeId) {
-        for rank in self.ranks_of(node) {
+        for (rank, _) in self.unfinished_ranks().into_iter().filter(|it| it.1 == node) {
             let reason = format!("rank {rank} of the MPI job was lost with its node {node}");
             self.on_rank_exit(rank, false, &reason);
         }
@@ -288,8 +315,9 @@ impl RankWorld {
             }
         }
         self.fail_requests_in(|_| true, c::MPI_ERR_PROC_ABORTED);
-        (0..self.size())
-            .for_each(|rank| self.collectives.on_rank_exit(rank, c::MPI_ERR_PROC_ABORTED));
+        for (rank, _) in self.unfinished_ranks() {
+            self.collectives.on_rank_exit(rank, c::MPI_ERR_PROC_ABORTED);
+        }
     }
 
     /// Revokes a communicator on this node. Returns `Some(false)` if it was already revoked, and
@@ -340,7 +368,8 @@ impl RankWorld {
     }
 
     /// Records the members of a communicator, so that failures of other ranks do not affect it.
-    pub(super) fn register_members(&self, context: u64, members: &[u32]) {
+    /// Returns `false` at the limit.
+    pub(super) fn register_members(&self, context: u64, members: &[u32]) -> bool {
         let mut failures = self.failures.lock();
         let has_capacity = failures.members.len() < MAX_CONTEXTS;
         match failures.members.get_mut(&(context & !1)) {
@@ -348,8 +377,9 @@ impl RankWorld {
             None if has_capacity => {
                 drop(failures.members.insert(context & !1, (members.into(), 1)))
             }
-            None => {}
+            None => return false,
         }
+        true
     }
 
     /// Forgets the members of a communicator once all local ranks have freed it.
@@ -365,7 +395,8 @@ impl RankWorld {
 
     /// Acknowledges the failures in a communicator for one rank, and returns the failed ranks.
     pub(super) fn acknowledge_failures(&self, rank: u32, context: u64) -> Vec<u32> {
-        let inbox = self.local_rank(rank).map(|local| local.mailbox.lock());
+        let local = self.local_rank(rank);
+        let inbox = local.as_ref().map(|local| local.mailbox.lock());
         let mut failures = self.failures.lock();
         let members = failures.members.get(&(context & !1)).cloned();
         let is_member =

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::inbox::{MESSAGE_OVERHEAD, MessageBody, UnexpectedMessage};
-use super::remote_ranks::credit_limit;
 use super::world::RankWorld;
 use super::{Envelope, RequestStatus};
+use crate::id::NodeId;
 use crate::mpi::constants as c;
 use crate::net::{BulkStream, Peer};
 use crate::wire::MalformedMessage;
@@ -30,7 +30,11 @@ impl RankWorld {
     ) -> Result<(), MalformedMessage> {
         let Some(remote) = &self.remote else { return Ok(()) };
         if !self.is_remote_member(peer) {
-            return Err(malformed("the sending node has no rank in the job"));
+            // While a spawn is being announced, nodes disagree on the members.
+            return match self.is_expanded() {
+                true => Ok(()),
+                false => Err(malformed("the sending node has no rank in the job")),
+            };
         }
         if !remote.is_current_link(peer.node, peer.link) {
             return Ok(());
@@ -69,8 +73,11 @@ impl RankWorld {
                 self.accept_buffered_payload(peer, route, send_id, body)
             }
             MpiMessageKind::RankExited(rank, finalized) => {
-                if self.nodes.get(rank as usize) != Some(&peer.node) {
-                    return Err(malformed("the exited rank is not on the sending node"));
+                match self.find_node(rank) {
+                    Some(node) if node == peer.node => {}
+                    // It was spawned while this node had no ranks in the job.
+                    None if self.is_expanded() => return Ok(()),
+                    _ => return Err(malformed("the exited rank is not on the sending node")),
                 }
                 let reason = format!("rank {rank} of the MPI job exited without MPI_Finalize");
                 self.on_rank_exit(rank, finalized, &reason);
@@ -92,7 +99,7 @@ impl RankWorld {
                 Ok(())
             }
             MpiMessageKind::CollectiveFailed(rank, context, tag, class) => {
-                if self.nodes.get(rank as usize) != Some(&peer.node) {
+                if !self.is_placed_on(rank, peer.node) {
                     let reason =
                         "the rank that abandoned the collective is not on the sending node";
                     return Err(malformed(reason));
@@ -108,17 +115,31 @@ impl RankWorld {
     }
 
     fn is_remote_member(&self, peer: Peer) -> bool {
-        peer.node != self.me && self.nodes.contains(&peer.node)
+        let hosts_spawned = || {
+            let spawned = self.spawned.read();
+            spawned.announced.contains(&peer.node)
+                || spawned.running.values().any(|node| *node == peer.node)
+        };
+        peer.node != self.me && (self.nodes.contains(&peer.node) || hosts_spawned())
+    }
+
+    /// Whether a rank is on a node. A node that joins a job does not learn where the ranks that
+    /// had exited were, and may still receive their last control messages.
+    fn is_placed_on(&self, rank: u32, node: NodeId) -> bool {
+        match self.find_node(rank) {
+            Some(found) => found == node,
+            None => self.failures.lock().exited.contains(rank),
+        }
     }
 
     /// Checks that a route leads from a rank on the peer to a rank on this node.
     fn check_route(&self, peer: Peer, route: RankRoute) -> Result<(), MalformedMessage> {
-        if self.nodes.get(route.from as usize) != Some(&peer.node) {
+        if !self.is_placed_on(route.from, peer.node) {
             return Err(malformed("the source rank is not on the sending node"));
         }
-        match self.local_rank(route.to) {
-            Some(_) => Ok(()),
-            None => Err(malformed("the destination rank is not on this node")),
+        match self.is_placed_on(route.to, self.me) {
+            true => Ok(()),
+            false => Err(malformed("the destination rank is not on this node")),
         }
     }
 
@@ -127,7 +148,7 @@ impl RankWorld {
         if body.len() > MAX_EAGER {
             return Err(malformed("the payload exceeds the eager limit"));
         }
-        let (cost, limit) = (body.len() as u64 + MESSAGE_OVERHEAD, credit_limit(self.size()));
+        let (cost, limit) = (body.len() as u64 + MESSAGE_OVERHEAD, self.credit(route));
         if let Some(remote) = &self.remote
             && !remote.flow.lock().charge_peer(route.to, route.from, cost, limit)
         {
@@ -146,6 +167,9 @@ impl RankWorld {
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
         self.check_route(peer, route)?;
+        if self.local_rank(route.to).is_none() {
+            return Ok(());
+        }
         let cost = self.charge_sender(route, &body)?;
         self.accept_message(route, envelope, MessageBody::Host(body), cost, send_id);
         Ok(())
@@ -161,8 +185,8 @@ impl RankWorld {
         body: Bytes,
     ) -> Result<(), MalformedMessage> {
         self.check_route(peer, route)?;
-        let cost = self.charge_sender(route, &body)?;
         let Some(local) = self.local_rank(route.to) else { return Ok(()) };
+        let cost = self.charge_sender(route, &body)?;
         if !local.mailbox.lock().attach_payload(route.from, send_id, body, cost) {
             self.release_credit(route.to, route.from, cost);
         }
@@ -213,7 +237,7 @@ impl RankWorld {
             drop(inbox);
             return self.acknowledge_message(route.to, &message);
         }
-        if let Err(message) = self.match_or_enqueue(route.to, local, inbox, message) {
+        if let Err(message) = self.match_or_enqueue(route.to, &local, inbox, message) {
             let reply_route = RankRoute { from: route.to, to: message.from };
             self.send_control(reply_route, MpiMessageKind::Rejected(reply_route, send_id));
         }

@@ -4,7 +4,8 @@
 //! A message is matched with a receive in the receiver's inbox. An *eager* send hands over its
 //! payload with its envelope and completes at once. A *rendezvous* send hands over only its
 //! envelope, and completes when a receive has matched it and the payload has been transferred.
-//! Ranks here are world ranks; a communicator supplies the context, the source and the tag.
+//! Ranks here are *world ranks*, which are the [job ranks](crate::wire::processes) of a job that
+//! spawns. A communicator supplies the context, the source and the tag.
 //!
 //! # The path of a send
 //! [`RankEndpoint::send`] calls `send_local` or `send_remote`, which choose the protocol. Whichever
@@ -51,6 +52,8 @@
 //! |---|---|
 //! | `endpoint` | a rank's interface to the engine |
 //! | `world`, `worlds` | one job's state on this node; the table of all jobs |
+//! | `spawned` | the ranks that spawns have added to a world |
+//! | `sent` | traffic counters |
 //! | `request` | completion of sends, receives and collectives |
 //! | `inbox`, `match_queue` | matching: the posted-receive and unexpected-message queues |
 //! | `mailbox`, `message_ring` | the fast path for short messages |
@@ -78,6 +81,8 @@ mod message_ring;
 mod poller;
 mod remote_ranks;
 mod request;
+mod sent;
+mod spawned;
 #[cfg(test)]
 mod tests;
 mod windows;

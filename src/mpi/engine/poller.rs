@@ -33,8 +33,10 @@ pub(super) struct RankPoller<'a> {
 impl<'a> RankPoller<'a> {
     /// Prepares to wait for a message from this world rank, or from any rank if it is `None`.
     pub fn new(world: &'a RankWorld, local: &'a Arc<LocalRank>, source: Option<u32>) -> Self {
-        let is_remote =
-            source.map_or(world.is_distributed, |source| world.local_rank(source).is_none());
+        let is_remote = match source {
+            Some(source) => world.local_rank(source).is_none(),
+            None => world.is_distributed.load(Ordering::Relaxed),
+        };
         let packets = world.remote.as_ref().filter(|_| is_remote).map(|remote| &remote.packets);
         Self { world, local, packets }
     }

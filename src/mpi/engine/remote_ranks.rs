@@ -29,6 +29,8 @@ use crate::wire::mpi::{MAX_EAGER, MpiEnvelope, MpiMessage, MpiMessageKind, RankR
 const TOTAL_CREDIT_PER_RANK: u64 = 16 << 20;
 const MIN_CREDIT: u64 = 32 << 10;
 const MAX_CREDIT: u64 = 256 << 10;
+/// The credit of a pair with a spawned rank. It is fixed, because the job's size is not.
+const SPAWNED_CREDIT: u64 = 64 << 10;
 
 /// The most bytes that a node buffers for one local rank's small sends that have no credit.
 pub const MAX_BUFFERED_BYTES: u64 = 16 << 20;
@@ -40,7 +42,7 @@ pub fn credit_limit(ranks: u32) -> u64 {
 
 /// The table of worlds, as a world sees it.
 pub trait WorldRegistry: Send + Sync {
-    /// Removes a world that has no ranks left on this node.
+    /// Removes a world if it has no ranks left on this node.
     fn remove_world(&self, world: WorldId);
 }
 
@@ -199,7 +201,8 @@ impl FlowControl {
     /// Records that an eager message has been received. Credit is returned in batches: this yields
     /// the amount once half of the limit has accumulated.
     fn release_peer_credit(&mut self, to: u32, from: u32, cost: u64, limit: u64) -> Option<u64> {
-        let pair = self.pairs.entry((to, from)).or_default();
+        // The pair is gone if a spawned rank has exited.
+        let pair = self.pairs.get_mut(&(to, from))?;
         pair.returnable += cost;
         debug_assert!(
             pair.returnable <= pair.peer_spent,
@@ -214,8 +217,15 @@ impl FlowControl {
 
     /// Restores credit that a remote rank has returned.
     pub fn restore_credit(&mut self, local: u32, remote: u32, cost: u64) {
-        let pair = self.pairs.entry((local, remote)).or_default();
-        pair.spent = pair.spent.saturating_sub(cost);
+        if let Some(pair) = self.pairs.get_mut(&(local, remote)) {
+            pair.spent = pair.spent.saturating_sub(cost);
+        }
+    }
+
+    /// Removes the credit of a rank that has exited.
+    pub fn forget_rank(&mut self, rank: u32) {
+        self.pairs.retain(|(local, remote), _| *local != rank && *remote != rank);
+        self.buffered_bytes.remove(&rank);
     }
 
     /// Reserves space for a buffered send, unless the rank has reached its limit.
@@ -266,6 +276,18 @@ impl RemoteRanks {
         let up = |node: &NodeId| Some((*node, net.peers().borrow().get(node)?.up?.link));
         let links = Mutex::new(nodes.iter().filter_map(up).collect());
         Self { packets: net.packet_receiver(), net, registry, flow: Mutex::default(), links }
+    }
+
+    /// Adopts the current connections to nodes that join the job. No messages can have been lost.
+    pub fn reset_links(&self, nodes: &[NodeId]) {
+        let peers = self.net.peers().borrow().clone();
+        let mut links = self.links.lock();
+        for node in nodes {
+            match peers.get(node).and_then(|status| status.up) {
+                Some(peer) => links.insert(*node, peer.link),
+                None => links.remove(node),
+            };
+        }
     }
 
     /// Whether this is the world's connection to a node. The first one that is seen becomes that.
@@ -321,7 +343,7 @@ impl RankWorld {
         header: MpiMessageKind,
         body: Bytes,
     ) -> bool {
-        let Some(remote) = &self.remote else { return false };
+        let Some(remote) = self.remote.as_ref().filter(|_| node != self.me) else { return false };
         let message = MpiMessage { world: self.id, kind: header };
         match remote.net.send(node, ServiceId::Mpi, &message, body) {
             Ok(()) => true,
@@ -352,9 +374,17 @@ impl RankWorld {
         }
     }
 
-    fn node_of(&self, rank: u32) -> NodeId {
-        debug_assert!(rank < self.size(), "ranks are validated before they are routed");
-        self.nodes.get(rank as usize).copied().unwrap_or(self.me)
+    /// Returns the node of a rank, or this node, to which nothing is sent, if the rank is unknown.
+    pub(super) fn node_of(&self, rank: u32) -> NodeId {
+        self.find_node(rank).unwrap_or(self.me)
+    }
+
+    /// Returns the credit, in bytes, that each rank of a pair has with the other.
+    pub(super) fn credit(&self, route: RankRoute) -> u64 {
+        match self.is_spawned(route.from.max(route.to)) {
+            true => SPAWNED_CREDIT,
+            false => credit_limit(self.size()),
+        }
     }
 
     /// Starts a send to a rank on another node, and chooses its protocol.
@@ -374,7 +404,7 @@ impl RankWorld {
             drop(flow);
             return request.fail(c::MPI_ERR_NO_MEM);
         }
-        let limit = credit_limit(self.size());
+        let limit = self.credit(send.route);
         let EnvelopeFrame { header, body, send_id, completes_send } = match small_payload {
             Some(body) if flow.try_spend(from, to, bytes + MESSAGE_OVERHEAD, limit) => {
                 flow.send_remote_eager(send, body)
@@ -413,7 +443,7 @@ impl RankWorld {
     pub(super) fn on_credit_returned(self: &Arc<Self>, route: RankRoute, bytes: u64) {
         let Some(remote) = &self.remote else { return };
         remote.flow.lock().restore_credit(route.from, route.to, bytes);
-        let limit = credit_limit(self.size());
+        let limit = self.credit(route);
         loop {
             // Dequeue under the lock, so that concurrent callers take the payloads in order.
             let mut flow = remote.flow.lock();
@@ -451,10 +481,12 @@ impl RankWorld {
     /// Releases the credit of a message from a remote rank, and returns it when a batch is due.
     pub(super) fn release_credit(self: &Arc<Self>, to: u32, from: u32, cost: u64) {
         let Some(remote) = &self.remote else { return };
-        let returned =
-            remote.flow.lock().release_peer_credit(to, from, cost, credit_limit(self.size()));
+        let route = RankRoute { from: to, to: from };
+        if self.is_spawned(from) && self.failures.lock().exited.contains(from) {
+            return;
+        }
+        let returned = remote.flow.lock().release_peer_credit(to, from, cost, self.credit(route));
         if let Some(returned) = returned {
-            let route = RankRoute { from: to, to: from };
             self.send_control(route, MpiMessageKind::Credit(route, returned));
         }
     }

@@ -1,25 +1,30 @@
 //! A world is the set of ranks of one attempt at a job. This is its state on one node, and the
 //! delivery of messages to its local ranks.
 
+use std::borrow::Cow;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 
 use super::failure::FailureState;
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
 use super::mailbox::{LockedInbox, RankMailbox};
 use super::remote_ranks::RemoteRanks;
+use super::sent::SentCounters;
+use super::spawned::SpawnedRanks;
 use super::{ReceiveTarget, RequestStatus, copy};
 use crate::actor::{catch_panic, panic_text};
 use crate::busy_poll::PollBackoff;
 use crate::id::{CallId, NodeId};
 use crate::instance::CallControl;
+use crate::instance::ranks::RankProbe;
 use crate::mpi::coll::shared_memory::SharedCollectives;
 use crate::mpi::constants as c;
+use crate::wire::jobs::SentTraffic;
 use crate::wire::mpi::WorldId;
 
 /// A copy of more bytes than this runs on the blocking pool.
@@ -30,14 +35,20 @@ const MAX_INLINE_COPY: u64 = 8 << 20;
 pub struct RankWorld {
     pub(super) id: WorldId,
     pub(super) me: NodeId,
-    /// The node of each rank.
+    /// The node of each initial rank.
     pub(super) nodes: Vec<NodeId>,
-    /// One entry for each rank. Only those of local ranks are used.
+    /// One entry for each initial rank. Only those of local ranks are used.
     pub(super) ranks: Vec<Arc<LocalRank>>,
+    /// Lock order: after `failures`. The paths between initial ranks never lock it.
+    pub(super) spawned: RwLock<SpawnedRanks>,
+    /// Set once `spawned` is in use.
+    pub(super) is_expanded: AtomicBool,
+    /// The number of ranks that can run on this node at once.
+    pub(super) workers: usize,
     /// Whether all local ranks can run at once, which busy-polling requires.
-    pub(super) fits_workers: bool,
+    pub(super) fits_workers: AtomicBool,
     /// Whether any rank is on another node.
-    pub(super) is_distributed: bool,
+    pub(super) is_distributed: AtomicBool,
     /// Suspends busy-polling after misses.
     pub(super) poll_backoff: PollBackoff,
     /// `None` for a world that was created without a network.
@@ -67,14 +78,7 @@ pub(super) struct LocalRank {
     pub has_started: AtomicBool,
     /// Whether the rank handles errors, so that another rank's failure need not abort the job.
     pub is_fault_tolerant: AtomicBool,
-    /// Traffic by destination rank, allocated on the first send.
-    sent: OnceLock<Box<[SentCounts]>>,
-}
-
-#[derive(Debug, Default)]
-struct SentCounts {
-    messages: AtomicU64,
-    bytes: AtomicU64,
+    sent: SentCounters,
 }
 
 /// The traffic from one rank to another.
@@ -86,16 +90,13 @@ pub struct RankTraffic {
     pub bytes: u64,
 }
 
-impl LocalRank {
-    /// Counts one message from this rank.
-    pub fn record_send(&self, to: u32, world_size: usize, bytes: u64) {
-        let all =
-            self.sent.get_or_init(|| (0..world_size).map(|_| SentCounts::default()).collect());
-        if let Some(sent) = all.get(to as usize) {
-            // These atomics are cheap, because there is rarely more than one writer.
-            sent.messages.fetch_add(1, Ordering::Relaxed);
-            sent.bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
+impl RankProbe for LocalRank {
+    fn sent_traffic(&self) -> Vec<SentTraffic> {
+        self.sent.totals()
+    }
+
+    fn blocked_in(&self) -> Option<&'static str> {
+        *self.blocked_call.lock()
     }
 }
 
@@ -133,8 +134,11 @@ impl RankWorld {
             me,
             nodes,
             ranks,
-            fits_workers,
-            is_distributed,
+            spawned: RwLock::default(),
+            is_expanded: AtomicBool::new(false),
+            workers,
+            fits_workers: AtomicBool::new(fits_workers),
+            is_distributed: AtomicBool::new(is_distributed),
             poll_backoff: PollBackoff::default(),
             remote,
             collectives,
@@ -165,7 +169,7 @@ impl RankWorld {
 
     /// Whether a local rank should busy-poll before it sleeps.
     pub(super) fn can_busy_poll(&self) -> bool {
-        self.fits_workers && self.poll_backoff.should_poll()
+        self.fits_workers.load(Ordering::Relaxed) && self.poll_backoff.should_poll()
     }
 
     /// Records this rank's core, and returns whether another local rank is busy-polling on the same
@@ -174,7 +178,7 @@ impl RankWorld {
         let core = rustix::thread::sched_getcpu() + 1;
         local.polling_core.store(core, Ordering::Relaxed);
         self.local_ranks().any(|(_, other)| {
-            !Arc::ptr_eq(local, other) && other.polling_core.load(Ordering::Relaxed) == core
+            !Arc::ptr_eq(local, &other) && other.polling_core.load(Ordering::Relaxed) == core
         })
     }
 
@@ -184,48 +188,80 @@ impl RankWorld {
         self.local_ranks().for_each(|(_, local)| drop(local.mailbox.lock()));
     }
 
+    /// Returns the number of initial ranks.
     pub(super) fn size(&self) -> u32 {
         u32::try_from(self.nodes.len()).unwrap_or(u32::MAX)
     }
 
-    /// Returns the state of a rank, if it is on this node.
-    pub(super) fn local_rank(&self, rank: u32) -> Option<&Arc<LocalRank>> {
-        let at = rank as usize;
-        self.ranks.get(at).filter(|_| self.nodes.get(at) == Some(&self.me))
+    /// Returns the state of a rank, if it is on this node. A spawned rank has none after its exit.
+    #[inline]
+    pub(super) fn local_rank(&self, rank: u32) -> Option<Cow<'_, Arc<LocalRank>>> {
+        match self.nodes.get(rank as usize) {
+            Some(node) => (*node == self.me).then(|| Cow::Borrowed(&self.ranks[rank as usize])),
+            None => self.local_spawned_rank(rank).map(Cow::Owned),
+        }
     }
 
-    pub(super) fn ranks_of(&self, node: NodeId) -> impl Iterator<Item = u32> {
-        (0..).zip(&self.nodes).filter_map(move |(rank, host)| (*host == node).then_some(rank))
+    #[inline(never)]
+    fn local_spawned_rank(&self, rank: u32) -> Option<Arc<LocalRank>> {
+        self.spawned.read().local.get(&rank).cloned()
     }
 
+    pub(super) fn local_ranks(&self) -> impl Iterator<Item = (u32, Cow<'_, Arc<LocalRank>>)> {
+        let initial = (0..).zip(self.nodes.iter().zip(&self.ranks));
+        let initial = initial.filter(|(_, (node, _))| **node == self.me);
+        let spawned = self.is_expanded().then(|| self.spawned.read().local.clone());
+        let spawned = spawned.into_iter().flatten().map(|(rank, local)| (rank, Cow::Owned(local)));
+        initial.map(|(rank, (_, local))| (rank, Cow::Borrowed(local))).chain(spawned)
+    }
+
+    /// Returns the node of a rank, or `None` if this node has never heard of it.
+    pub(super) fn find_node(&self, rank: u32) -> Option<NodeId> {
+        let initial = self.nodes.get(rank as usize).copied();
+        initial.or_else(|| self.spawned.read().nodes.get(&rank).copied())
+    }
+
+    /// Returns the nodes that receive this node's broadcasts.
     pub(super) fn other_nodes(&self) -> Vec<NodeId> {
-        let mut nodes = self.nodes.clone();
+        let mut nodes = match self.is_expanded() {
+            true => self.spawned.read().announced.iter().copied().collect(),
+            false => self.nodes.clone(),
+        };
         nodes.sort_unstable();
         nodes.dedup();
         nodes.retain(|node| *node != self.me);
         nodes
     }
 
+    /// Counts one message from a local rank.
+    pub(super) fn record_send(&self, from: &LocalRank, to: u32, bytes: u64) {
+        if !self.is_spawned(to) {
+            from.sent.record(to, self.nodes.len(), bytes);
+        } else if let Some(node) = self.find_node(to) {
+            from.sent.record_spawned(to, node, bytes);
+        }
+    }
+
     /// Returns the traffic from these local ranks, sorted by sender and receiver. Pairs without
     /// messages are omitted.
     pub(super) fn traffic(&self, senders: Range<u32>) -> Vec<RankTraffic> {
-        let rows = senders.filter_map(|from| Some((from, self.local_rank(from)?.sent.get()?)));
+        let rows = senders.filter_map(|from| Some((from, self.local_rank(from)?.sent.totals())));
         let pairs = rows.flat_map(|(from, row)| {
-            (0..).zip(row.iter()).map(move |(to, sent)| RankTraffic {
+            row.into_iter().map(move |SentTraffic { to, messages, bytes }| RankTraffic {
                 from,
                 to,
-                messages: sent.messages.load(Ordering::Relaxed),
-                bytes: sent.bytes.load(Ordering::Relaxed),
+                messages,
+                bytes,
             })
         });
-        pairs.filter(|pair| pair.messages > 0).collect()
+        pairs.collect()
     }
 
     /// Returns the local ranks that have started and not exited.
     pub(super) fn running_ranks(&self) -> Vec<u32> {
-        let exited = self.failures.lock().exited.clone();
+        let failures = self.failures.lock();
         let running = self.local_ranks().filter(|(rank, local)| {
-            local.has_started.load(Ordering::Acquire) && !exited.contains_key(rank)
+            local.has_started.load(Ordering::Acquire) && !failures.exited.contains(*rank)
         });
         running.map(|(rank, _)| rank).collect()
     }

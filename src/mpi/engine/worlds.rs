@@ -2,11 +2,12 @@
 //!
 //! A world is created when its first local rank starts, and removed when its last one exits. The
 //! ranks of a job start at slightly different times, so messages that arrive before their world
-//! exists are buffered.
+//! exists are buffered. The announcement of spawned ranks creates a world too, also on a node that
+//! had removed it.
 
-use std::any::Any;
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -22,12 +23,13 @@ use super::world::{RankTraffic, RankWorld};
 use crate::errno::{CallError, Errno};
 use crate::id::{CallId, NodeId};
 use crate::instance::CallControl;
-use crate::instance::ranks::RankProvider;
+use crate::instance::ranks::{AttachedRank, ProcessManager, RankProbe, RankProvider};
 use crate::mpi::constants as c;
 use crate::mpi::{context, metrics as names};
 use crate::net::{BulkStream, Inbound, Net, Peer, PeerTable, ServiceId};
-use crate::wire::jobs::{JobAbort, SentTraffic};
+use crate::wire::jobs::JobAbort;
 use crate::wire::mpi::{MAX_RANKS, MpiMessage, MpiMessageKind, MpiPull, RankAssignment, WorldId};
+use crate::wire::processes::JobExpansion;
 use crate::wire::{MalformedMessage, decode};
 
 /// How long early messages wait for their world's first local rank. A world of this age is also
@@ -69,6 +71,7 @@ struct WorldTable {
 
 struct LiveWorld {
     world: Arc<RankWorld>,
+    /// When it was created, or last expanded.
     created_at: Instant,
 }
 
@@ -181,22 +184,30 @@ impl Worlds {
         if assignment.nodes.get(assignment.rank as usize) != Some(&self.0.me) {
             return Err(invalid("the MPI rank is not assigned to this node"));
         }
-        let world = self.get_or_create_world(assignment)?;
-        if world.nodes != assignment.nodes {
+        let (world, rank) = (self.get_or_create_world(assignment)?, assignment.job_rank());
+        let first = rank - assignment.rank;
+        let matches = match assignment.spawned {
+            None => world.nodes == assignment.nodes,
+            Some(_) => {
+                let nodes = (first..first.saturating_add(ranks)).map(|rank| world.find_node(rank));
+                world.is_spawned(first) && nodes.eq(assignment.nodes.iter().copied().map(Some))
+            }
+        };
+        if !matches {
             return Err(invalid("the ranks of the MPI job were given different node lists"));
         }
-        let Some(local) = world.local_rank(assignment.rank) else {
+        let Some(local) = world.local_rank(rank).map(std::borrow::Cow::into_owned) else {
             return Err(invalid("the MPI rank is not assigned to this node"));
         };
-        if local.has_started.swap(true, std::sync::atomic::Ordering::AcqRel) {
+        if local.has_started.swap(true, Ordering::AcqRel) {
             return Err(CallError::new(Errno::Exist, "the MPI rank is already running"));
         }
         local.control.get_or_init(|| control.clone());
-        world.on_rank_start(control);
-        Ok(RankEndpoint::new(world, assignment.rank))
+        world.on_rank_start(rank, control);
+        Ok(RankEndpoint::attach(world, rank, local))
     }
 
-    /// Returns a rank's world. For the first local rank, creates it and replays its early messages.
+    /// Returns a rank's world, which the first local rank creates unless it was spawned.
     fn get_or_create_world(
         &self,
         assignment: &RankAssignment,
@@ -206,30 +217,24 @@ impl Worlds {
         if let Some(live) = table.live.get(&id) {
             return Ok(live.world.clone());
         }
-        if table.is_finished(id) {
-            return Err(CallError::new(
-                Errno::Stale,
-                "this attempt at the MPI job has already finished",
-            ));
+        if table.is_finished(id) || assignment.spawned.is_some() {
+            return Err(finished_error());
         }
-        let registry: Weak<dyn WorldRegistry> = self.0.weak_self.clone();
-        let (net, control) = (self.0.net.clone(), self.0.control.clone());
-        let remote = RemoteRanks::new(net, registry, &assignment.nodes);
-        let (me, nodes) = (self.0.me, assignment.nodes.clone());
-        let world =
-            Arc::new(RankWorld::new(id, me, nodes, Some(remote), (control, self.0.workers)));
-        // The table stays locked during the replay, so that no later message can overtake these.
-        if let Some(early) = table.early.remove(&id) {
-            table.early_bytes -= early.bytes;
-            for (peer, header, body) in early.messages {
-                if let Err(error) = world.handle_message(peer, header, body) {
-                    tracing::warn!(peer = %peer.node, %error, "ignoring a malformed MPI message");
-                }
-            }
-        }
-        table.live.insert(id, LiveWorld { world: world.clone(), created_at: Instant::now() });
+        let world = self.create_world(id, &assignment.nodes);
+        table.insert(world.clone());
         Ok(world)
     }
+
+    fn create_world(&self, id: WorldId, nodes: &[NodeId]) -> Arc<RankWorld> {
+        let WorldsInner { me, workers, net, control, weak_self, .. } = &*self.0;
+        let registry: Weak<dyn WorldRegistry> = weak_self.clone();
+        let remote = RemoteRanks::new(net.clone(), registry, nodes);
+        Arc::new(RankWorld::new(id, *me, nodes.to_vec(), Some(remote), (control.clone(), *workers)))
+    }
+}
+
+fn finished_error() -> CallError {
+    CallError::new(Errno::Stale, "this attempt at the MPI job has already finished")
 }
 
 impl RankProvider for Worlds {
@@ -237,24 +242,48 @@ impl RankProvider for Worlds {
         &self,
         assignment: &RankAssignment,
         control: &Arc<CallControl>,
-    ) -> Result<Box<dyn Any + Send + Sync>, CallError> {
-        Ok(context::new_rank_state(self.endpoint(assignment, control)?))
+        manager: Arc<dyn ProcessManager>,
+    ) -> Result<(Box<AttachedRank>, Arc<dyn RankProbe>), CallError> {
+        let endpoint = self.endpoint(assignment, control)?;
+        let probe = endpoint.rank_probe();
+        Ok((context::job_rank_state(endpoint, assignment, manager), probe))
     }
 
-    fn sent_traffic(&self, world: CallId, attempt: u32, rank: u32) -> Vec<SentTraffic> {
-        let traffic = self.traffic_of(WorldId { world, attempt }, rank..rank.saturating_add(1));
-        let sent = |pair: RankTraffic| SentTraffic {
-            to: pair.to,
-            messages: pair.messages,
-            bytes: pair.bytes,
-        };
-        traffic.into_iter().map(sent).collect()
+    fn expand(&self, job: CallId, expansion: &JobExpansion) -> Result<(), CallError> {
+        let invalid = || CallError::new(Errno::Inval, "invalid announcement of spawned MPI ranks");
+        if !expansion.is_valid() {
+            return Err(invalid());
+        }
+        let id = WorldId { world: job, attempt: expansion.attempt };
+        let mut table = self.0.table.lock();
+        if let Some(live) = table.live.get_mut(&id) {
+            if live.world.nodes != expansion.initial {
+                return Err(invalid());
+            }
+            live.created_at = Instant::now();
+            live.world.expand(expansion, false, false);
+            return Ok(());
+        }
+        let has_finished = table.is_finished(id);
+        if has_finished && !expansion.added.contains(&self.0.me) {
+            return Ok(());
+        }
+        table.finished.retain(|finished| finished.id != id || finished.aborted.is_some());
+        if table.is_finished(id) {
+            return Err(finished_error());
+        }
+        let world = self.create_world(id, &expansion.initial);
+        world.expand(expansion, true, has_finished);
+        table.insert(world);
+        Ok(())
     }
 
-    fn blocked_in(&self, world: CallId, attempt: u32, rank: u32) -> Option<&'static str> {
-        let id = WorldId { world, attempt };
-        let world = self.0.table.lock().live.get(&id).map(|live| live.world.clone())?;
-        *world.local_rank(rank)?.blocked_call.lock()
+    fn withdraw(&self, world: WorldId, ranks: Range<u32>) {
+        let live = self.0.table.lock().live.get(&world).map(|live| live.world.clone());
+        if let Some(world) = live {
+            world.withdraw(ranks);
+            world.remove_if_finished();
+        }
     }
 
     fn aborted(&self, world: CallId, attempt: u32) -> Option<JobAbort> {
@@ -273,31 +302,35 @@ impl RankWorld {
         else {
             return;
         };
-        let finished = {
-            let failures = self.failures.lock();
-            let has_started = |rank: &u32| {
-                let local = self.local_rank(*rank);
-                local.is_some_and(|local| {
-                    local.has_started.load(std::sync::atomic::Ordering::Acquire)
-                })
-            };
-            let mut local_ranks = self.ranks_of(self.me);
-            match failures.aborted {
-                // After an abort, do not wait for ranks that have not started.
-                Some(_) => local_ranks
-                    .all(|rank| failures.exited.contains_key(&rank) || !has_started(&rank)),
-                None => local_ranks.all(|rank| failures.exited.contains_key(&rank)),
-            }
-        };
-        if finished {
+        if self.is_finished_here() {
             registry.remove_world(self.id);
         }
+    }
+
+    fn is_finished_here(&self) -> bool {
+        let failures = self.failures.lock();
+        self.local_ranks().all(|(rank, local)| {
+            // After an abort, do not wait for ranks that have not started.
+            let is_abandoned =
+                failures.aborted.is_some() && !local.has_started.load(Ordering::Acquire);
+            failures.exited.contains(rank) || is_abandoned
+        })
     }
 }
 
 impl WorldRegistry for WorldsInner {
     fn remove_world(&self, id: WorldId) {
+        // Check again under the lock, because a spawn may have added ranks.
+        self.remove_world_if(id, |live| live.world.is_finished_here());
+    }
+}
+
+impl WorldsInner {
+    fn remove_world_if(&self, id: WorldId, condition: impl Fn(&LiveWorld) -> bool) {
         let mut table = self.table.lock();
+        if !table.live.get(&id).is_some_and(condition) {
+            return;
+        }
         let Some(live) = table.live.remove(&id) else { return };
         if table.finished.len() >= MAX_FINISHED_WORLDS {
             table.finished.pop_front();
@@ -312,6 +345,20 @@ impl WorldRegistry for WorldsInner {
 }
 
 impl WorldTable {
+    /// Adds a world and replays its early messages. The table is locked meanwhile, so that no later
+    /// message can overtake these.
+    fn insert(&mut self, world: Arc<RankWorld>) {
+        if let Some(early) = self.early.remove(&world.id) {
+            self.early_bytes -= early.bytes;
+            for (peer, header, body) in early.messages {
+                if let Err(error) = world.handle_message(peer, header, body) {
+                    tracing::warn!(peer = %peer.node, %error, "ignoring a malformed MPI message");
+                }
+            }
+        }
+        self.live.insert(world.id, LiveWorld { world, created_at: Instant::now() });
+    }
+
     /// Whether this attempt at a job has finished or been superseded.
     fn is_finished(&self, id: WorldId) -> bool {
         let newer = |known: &WorldId| known.world == id.world && known.attempt > id.attempt;
@@ -430,16 +477,17 @@ impl WorldsInner {
         }
         for (world, created_at) in live {
             let Some(remote) = &world.remote else { continue };
-            let nodes = world.other_nodes();
+            let nodes = world.occupied_nodes();
             let mut lost = remote.lost_nodes(&nodes, peers);
             let age = now.saturating_duration_since(created_at);
             if age > CONNECT_TIMEOUT {
                 lost.extend(remote.unconnected_nodes(&nodes));
             }
             lost.into_iter().for_each(|node| world.on_node_lost(node));
-            if age > START_TIMEOUT && world.running_ranks().is_empty() {
-                self.remove_world(world.id);
-            }
+            self.remove_world_if(world.id, |live| {
+                now.saturating_duration_since(live.created_at) > START_TIMEOUT
+                    && live.world.running_ranks().is_empty()
+            });
         }
     }
 }

@@ -106,7 +106,7 @@ async fn usage(caller: &mut Guest<'_>, fd: u32, path: GuestPath, into: u32) -> W
     Ok(guest::write(caller, into, words.map(u64::to_le_bytes).as_flattened())?)
 }
 
-/// Writes the canonical path of a directory, followed by a NUL.
+/// Writes the canonical path of the directory to which the program changes, followed by a NUL.
 async fn directory_path(
     caller: &mut Guest<'_>,
     fd: u32,
@@ -120,5 +120,6 @@ async fn directory_path(
     if path.len() > capacity as usize {
         return Err(errno::NAMETOOLONG.into());
     }
+    namespace.set_current_directory(path.trim_end_matches('\0').to_owned());
     Ok(guest::write(caller, into, path.as_bytes())?)
 }

@@ -78,11 +78,13 @@ fn environment(state: &InstanceState, extra: ExtraVariables) -> Vec<String> {
     if path_mode != PathMode::Absolute {
         all.push(format!("ZONEINFO={ZONE_DATABASE_PATH}"));
     }
-    all.extend(extra(state));
+    let extra = extra(state);
+    let inherited = extra.iter().find(|text| text.starts_with("PWD=")).cloned();
+    all.extend(extra);
     let settings = wasi.settings.environment.iter().chain(&wasi.settings.secrets);
     all.extend(settings.map(|(name, value)| format!("{name}={value}")));
     all.extend(wasi.job_environment.iter().cloned());
-    all.push(format!("PWD={directory}"));
+    all.push(inherited.unwrap_or_else(|| format!("PWD={directory}")));
     keep_last_values(all)
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::attributes::{self, AttributeHolder};
 use super::non_null;
-use crate::mpi::api::p2p;
+use crate::mpi::api::{dynamic, p2p};
 use crate::mpi::comm::{CommComparison, Communicator};
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
@@ -61,12 +61,15 @@ pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     remove(cx, args.ptr(0), handle, context)
 }
 
-/// Synchronises with all ranks first, so that none of them starts another operation on the
-/// communicator.
+/// Waits for this rank's pending operations on the communicator, and then for all other ranks to
+/// have done the same.
 pub async fn disconnect(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let (comm, handle) = comm_to_free(cx, args.ptr(0))?;
     let context = comm.context;
     attributes::delete_all(cx, &AttributeHolder::Comm(comm.clone(), handle)).await?;
+    for request in dynamic::pending_requests(cx.rank(), context) {
+        cx.wait(request.done()).await;
+    }
     let exchange_group = ExchangeGroup::for_comm(&cx.rank().endpoint, &comm);
     cx.wait(exchange::allgather_comm(exchange_group, comm, Ok(Default::default()))).await?;
     remove(cx, args.ptr(0), handle, context)
@@ -75,6 +78,7 @@ pub async fn disconnect(cx: &mut CallContext<'_>, args: &CallArguments) -> Resul
 fn remove(cx: &mut CallContext<'_>, address: u32, handle: i32, context: u64) -> Result<()> {
     let rank = cx.rank();
     rank.comms.remove(handle);
+    rank.dynamic.on_comm_freed(handle);
     rank.p2p.release_buffer(p2p::BufferOwner::Comm(context));
     rank.endpoint.unregister_members(context);
     cx.memory().write_i32(address, c::MPI_COMM_NULL)

@@ -142,10 +142,7 @@ pub fn insert_unregistered(cx: &mut CallContext<'_>, comm: Communicator) -> Resu
 /// Tells the engine that `context` has the same members as `comm`.
 pub fn register_members(endpoint: &RankEndpoint, comm: &Communicator, context: u64) {
     let remote = comm.remote.as_ref().map_or(&[][..], ProcessGroup::members);
-    // The engine assumes that an unregistered context contains all ranks.
-    if comm.group.members().len() + remote.len() < endpoint.size() as usize {
-        endpoint.register_members(context, &[comm.group.members(), remote].concat());
-    }
+    endpoint.register_members(context, &[comm.group.members(), remote].concat());
 }
 
 /// Registers the new communicator, if any, and writes its handle to guest memory.

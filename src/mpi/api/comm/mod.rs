@@ -106,8 +106,17 @@ impl CommApiState {
     /// communication.
     pub fn allocate_context(&mut self, world_rank: u32) -> u64 {
         self.allocated_contexts += 1;
-        ((u64::from(world_rank) + 1) << 40) | (self.allocated_contexts << 1)
+        context_base(world_rank) | (self.allocated_contexts << 1)
     }
+}
+
+fn context_base(world_rank: u32) -> u64 {
+    (u64::from(world_rank) + 1) << 40
+}
+
+/// Returns the context of the `MPI_COMM_WORLD` that starts at this world rank. No rank allocates it.
+pub fn world_context(first: u32) -> u64 {
+    if first == 0 { 0 } else { context_base(first) }
 }
 
 /// Deletes the attributes of `MPI_COMM_SELF` in reverse order of creation, as `MPI_Finalize`

@@ -26,9 +26,14 @@ pub fn value(cx: &mut CallContext<'_>, key: i32) -> Option<i32> {
         c::MPI_IO => c::MPI_ANY_SOURCE,
         c::MPI_HOST => c::MPI_PROC_NULL,
         // The clocks of different nodes are not synchronised.
-        c::MPI_WTIME_IS_GLOBAL | c::MPI_APPNUM => 0,
+        c::MPI_WTIME_IS_GLOBAL => 0,
+        c::MPI_APPNUM => cx.rank().dynamic.spawned.as_ref().map_or(0, |it| it.app.cast_signed()),
         c::MPI_LASTUSEDCODE => cx.rank().env.classes.last_used(),
-        c::MPI_UNIVERSE_SIZE => i32::try_from(cx.rank().endpoint.size()).unwrap_or(i32::MAX),
+        c::MPI_UNIVERSE_SIZE => {
+            let rank = cx.rank();
+            let size = rank.world.group.size().max(rank.dynamic.universe.unwrap_or(0));
+            i32::try_from(size).unwrap_or(i32::MAX)
+        }
         _ => return None,
     })
 }

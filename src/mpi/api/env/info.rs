@@ -53,7 +53,8 @@ pub fn insert(rank: &mut MpiRank, hints: InfoHints) -> Result<i32> {
 
 /// Returns the hints of `MPI_INFO_ENV`, which describe how the job was started.
 fn environment_hints(cx: &mut CallContext<'_>) -> InfoHints {
-    let size = cx.rank().endpoint.size().to_string();
+    let size = cx.rank().world.group.size().to_string();
+    let spawned = cx.rank().dynamic.spawned.as_ref().map(|it| it.process.info.clone());
     let threads = match cx.rank().env.thread_level {
         c::MPI_THREAD_FUNNELED => "MPI_THREAD_FUNNELED",
         c::MPI_THREAD_SERIALIZED => "MPI_THREAD_SERIALIZED",
@@ -70,7 +71,10 @@ fn environment_hints(cx: &mut CallContext<'_>) -> InfoHints {
         ("arch", "wasm32"),
         ("thread_level", threads),
     ];
-    all.map(|(key, value)| (key.into(), value.into())).into()
+    let mut hints: InfoHints = all.map(|(key, value)| (key.into(), value.into())).into();
+    let inherited = spawned.into_iter().flatten();
+    hints.extend(inherited.map(|(key, value)| (key.into_bytes(), value.into_bytes())));
+    hints
 }
 
 /// Sets a hint in an info object that the program passed. Does nothing for a predefined handle.

@@ -17,7 +17,6 @@ pub const TABLE: HandlerTable = &[
     ("MPI_Abi_set_fortran_info", MpiHandler::Now(|_, _| no_fortran())),
     ("MPI_Abi_get_fortran_booleans", MpiHandler::Now(fortran_booleans)),
     ("MPI_Abi_set_fortran_booleans", MpiHandler::Now(|_, _| no_fortran())),
-    ("MPI_Comm_get_parent", MpiHandler::Now(parent)),
 ];
 
 fn version(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -64,9 +63,4 @@ fn fortran_booleans(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
 
 fn no_fortran() -> Result<()> {
     error(c::MPI_ERR_ABI, "Fortran is not supported")
-}
-
-/// A job is never spawned by another job.
-fn parent(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    cx.memory().write_i32(args.ptr(0), c::MPI_COMM_NULL)
 }

@@ -62,9 +62,9 @@ pub fn process_set_group(
     name: &[u8],
 ) -> Result<ProcessGroup> {
     cx.rank().env.sessions.get(session)?;
-    let (rank, size) = (cx.rank().endpoint.rank(), cx.rank().endpoint.size());
+    let (rank, world) = (cx.rank().endpoint.rank(), cx.rank().world.clone());
     match PROCESS_SETS.iter().position(|set| set.as_bytes().eq_ignore_ascii_case(name)) {
-        Some(0) => Ok(ProcessGroup::in_session((0..size).collect(), session)),
+        Some(0) => Ok(ProcessGroup::in_session(world.group.members().to_vec(), session)),
         Some(_) => Ok(ProcessGroup::in_session(vec![rank], session)),
         None => error(c::MPI_ERR_ARG, "unknown process set name"),
     }

@@ -71,6 +71,17 @@ pub enum RequestProgress {
 }
 
 impl RegisteredRequest {
+    /// Returns the engine's requests with their context, if this one belongs to a communicator.
+    pub fn in_flight(&self) -> impl Iterator<Item = (u64, Arc<RankRequest>)> + use<> {
+        let context = self.comm.as_ref().map(|comm| comm.context);
+        let requests = match self.progress() {
+            RequestProgress::Inactive => [None, None],
+            RequestProgress::Single(request) => [Some(request), None],
+            RequestProgress::Pair(send, receive) => [Some(send), Some(receive)],
+        };
+        requests.into_iter().filter_map(move |request| context.zip(request))
+    }
+
     pub fn progress(&self) -> RequestProgress {
         match &self.entry {
             RequestEntry::Once(request)

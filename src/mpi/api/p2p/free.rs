@@ -5,12 +5,20 @@ use std::sync::atomic::Ordering;
 
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
+use crate::mpi::engine::RankRequest;
 use crate::mpi::error::{Result, error};
 
 use super::completion::RequestRef;
 use super::entry::RequestProgress;
 use super::generalized::{self, GeneralizedRequest};
-use super::{RequestEntry, RequestKind};
+use super::{PointToPointApiState, RegisteredRequest, RequestEntry, RequestKind};
+
+impl PointToPointApiState {
+    /// Returns the engine's requests behind all handles, with their contexts.
+    pub fn in_flight(&self) -> impl Iterator<Item = (u64, Arc<RankRequest>)> {
+        self.requests.iter().flat_map(|(_, registered)| registered.in_flight())
+    }
+}
 
 /// `MPI_Request_free`
 pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
@@ -20,13 +28,15 @@ pub async fn free(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
         let request = request.clone();
         return free_generalized(cx, reference, &request).await;
     }
-    let pending_send = p2p.remove(reference.handle).and_then(|freed| match freed.progress() {
+    let freed = p2p.remove(reference.handle);
+    cx.rank().dynamic.track_freed(freed.iter().flat_map(RegisteredRequest::in_flight));
+    let pending_send = freed.and_then(|freed| match freed.progress() {
         RequestProgress::Single(request) if freed.kind == RequestKind::Send => Some(request),
         RequestProgress::Pair(send, _) => Some(send),
         _ => None,
     });
     if let Some(request) = pending_send.filter(|request| !request.is_done()) {
-        p2p.track_orphan(request);
+        cx.rank().p2p.track_orphan(request);
     }
     cx.memory().write_i32(reference.address, c::MPI_REQUEST_NULL)
 }

@@ -67,7 +67,7 @@ pub struct EngineRank {
 /// Returns the assignment of a rank, in a job whose ranks are on these nodes.
 pub fn assignment(world: u128, attempt: u32, rank: u32, on: &[u64]) -> RankAssignment {
     let nodes = on.iter().map(|node| NodeId(*node)).collect();
-    RankAssignment { world: CallId(world), attempt, rank, nodes }
+    RankAssignment::new(CallId(world), attempt, rank, nodes)
 }
 
 /// Starts a rank.

@@ -1,0 +1,169 @@
+//! Process creation and management, within one job. The root of each call sends a request to the
+//! job's launcher, and broadcasts the reply to its group.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `spawn` | `MPI_Comm_spawn`, `MPI_Comm_spawn_multiple` |
+//! | `command` | resolving a command, its arguments and its info keys |
+//! | `keys` | parsers of info values; pure |
+//! | `ports` | ports, connections and service names |
+
+mod command;
+mod keys;
+mod ports;
+mod spawn;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::comm::{CommPlan, ParentComm, intracomm, non_null, write_comm};
+use crate::instance::ranks::ProcessManager;
+use crate::mpi::comm::{Communicator, Errhandler};
+use crate::mpi::constants as c;
+use crate::mpi::context::{CallArguments, CallContext};
+use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
+use crate::mpi::engine::RankRequest;
+use crate::mpi::error::{MpiError, Result, error};
+use crate::mpi::exchange::{ExchangeGroup, class_of};
+use crate::mpi::group::ProcessGroup;
+use crate::mpi::rank::MpiRank;
+use crate::wire::processes::{GroupOffer, ProcessError, ProcessReply, ProcessRequest, SpawnedRank};
+
+pub const TABLE: HandlerTable = &[
+    ("MPI_Comm_spawn", waits!(spawn::single)),
+    ("MPI_Comm_spawn_multiple", waits!(spawn::multiple)),
+    ("MPI_Comm_get_parent", MpiHandler::Now(get_parent)),
+    ("MPI_Open_port", waits!(ports::open)),
+    ("MPI_Close_port", waits!(ports::close)),
+    ("MPI_Comm_accept", waits!(ports::accept)),
+    ("MPI_Comm_connect", waits!(ports::connect)),
+    ("MPI_Publish_name", waits!(ports::publish)),
+    ("MPI_Unpublish_name", waits!(ports::unpublish)),
+    ("MPI_Lookup_name", waits!(ports::lookup)),
+    ("MPI_Comm_join", MpiHandler::Now(ports::join)),
+];
+
+/// How a rank was started, and how it reaches its launcher.
+#[derive(Default)]
+pub struct DynamicApiState {
+    /// `None` outside a job, as is `universe`.
+    pub manager: Option<Arc<dyn ProcessManager>>,
+    pub universe: Option<u32>,
+    pub spawned: Option<Box<SpawnedRank>>,
+    /// The handle of the intercommunicator to the parents.
+    parent: Option<i32>,
+    /// Requests that were freed before they were complete, with their contexts.
+    freed: Vec<(u64, Arc<RankRequest>)>,
+}
+
+impl DynamicApiState {
+    /// Forgets the parent communicator if this is its handle.
+    pub fn on_comm_freed(&mut self, handle: i32) {
+        self.parent.take_if(|parent| *parent == handle);
+    }
+
+    /// Tracks requests whose handle is freed, so that `MPI_Comm_disconnect` can wait for them.
+    pub fn track_freed(&mut self, requests: impl Iterator<Item = (u64, Arc<RankRequest>)>) {
+        if self.freed.len() == self.freed.capacity() {
+            self.freed.retain(|(_, request)| !request.is_done());
+            // Leave enough capacity that the cost of the scans stays linear.
+            self.freed.reserve(self.freed.len());
+        }
+        self.freed.extend(requests.filter(|(_, request)| !request.is_done()));
+    }
+}
+
+/// Returns a rank's requests in a context that may be incomplete, including freed ones.
+pub fn pending_requests(rank: &MpiRank, context: u64) -> Vec<Arc<RankRequest>> {
+    let all = rank.p2p.in_flight().chain(rank.dynamic.freed.iter().cloned());
+    all.filter(|(other, _)| *other == context).map(|(_, request)| request).collect()
+}
+
+/// Creates the parent communicator of a spawned rank, and sets its initial error handler.
+pub fn attach_parents(rank: &mut MpiRank, spawned: Box<SpawnedRank>) {
+    let GroupOffer { context, members } = &spawned.parents;
+    let remote = Some(ProcessGroup::new(members.clone()));
+    let parent = Communicator::new(*context, rank.world.group.clone(), rank.world.rank, remote);
+    parent.state.lock().name = b"MPI_COMM_PARENT".to_vec();
+    let requested = spawned.process.info.iter().find(|(key, _)| key == keys::INITIAL_ERRHANDLER);
+    let errhandler = requested.and_then(|(_, value)| keys::errhandler(value));
+    for comm in [&parent, &*rank.world, &*rank.comm_self] {
+        comm.state.lock().errhandler = errhandler.unwrap_or(Errhandler::Fatal);
+    }
+    super::comm::construct::register_members(&rank.endpoint, &parent, parent.context);
+    rank.dynamic.parent = rank.comms.insert(Arc::new(parent));
+    rank.dynamic.spawned = Some(spawned);
+}
+
+fn get_parent(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let parent = cx.rank().dynamic.parent.unwrap_or(c::MPI_COMM_NULL);
+    cx.memory().write_i32(args.ptr(0), parent)
+}
+
+/// Sends a request to the launcher and waits for the reply. A failure has the given error class.
+async fn request(
+    cx: &mut CallContext<'_>,
+    request: ProcessRequest,
+    timeout: Option<Duration>,
+    class: i32,
+) -> Result<ProcessReply> {
+    let result = match cx.rank().dynamic.manager.clone() {
+        Some(manager) => cx.wait(manager.request(request, timeout)).await,
+        None => Err(ProcessError::NoJob),
+    };
+    result.map_err(|error| MpiError::new(class, error.to_string()))
+}
+
+fn unexpected_reply() -> MpiError {
+    MpiError::new(c::MPI_ERR_INTERN, "the job's launcher sent an unexpected reply")
+}
+
+/// A collective call that connects a group to another one, through its root.
+struct RootedCall {
+    comm: Arc<Communicator>,
+    participants: ExchangeGroup,
+    /// Where the handle of the intercommunicator is written.
+    output: u32,
+}
+
+impl RootedCall {
+    /// Parses the root, the communicator and the output, which are consecutive arguments.
+    fn begin(cx: &mut CallContext<'_>, args: &CallArguments, root_at: usize) -> Result<Self> {
+        let (comm, root) = (intracomm(cx, args.i32(root_at + 1))?, args.i32(root_at));
+        let size = comm.group.size();
+        let Some(root) = u32::try_from(root).ok().filter(|root| *root < size) else {
+            return error(c::MPI_ERR_ROOT, format!("invalid root {root} (group size {size})"));
+        };
+        let output = non_null(args.ptr(root_at + 2))?;
+        cx.memory().write_i32(output, c::MPI_COMM_NULL)?;
+        let participants = ExchangeGroup::for_comm(&cx.rank().endpoint, &comm).with_leader(root);
+        Ok(Self { comm, participants, output })
+    }
+
+    fn is_root(&self) -> bool {
+        self.participants.is_leader()
+    }
+
+    fn offer(&self, cx: &mut CallContext<'_>) -> GroupOffer {
+        let context = CommPlan::with_new_context(cx).context;
+        GroupOffer { context, members: self.comm.group.members().to_vec() }
+    }
+
+    /// Returns the root's payload on every rank. Only the root passes `Some`.
+    async fn share(&self, cx: &mut CallContext<'_>, own: Option<Result<Bytes>>) -> Result<Bytes> {
+        let payload = own.as_ref().map(|own| own.as_ref().map(Bytes::clone).map_err(class_of));
+        let shared = cx.wait(self.participants.broadcast(payload)).await;
+        // The root's own error is more specific than the error of the broadcast.
+        own.transpose()?;
+        shared
+    }
+
+    /// Creates the intercommunicator from the plan's context and remote group.
+    fn finish(self, cx: &mut CallContext<'_>, plan: CommPlan) -> Result<()> {
+        let (local, remote) = (self.comm.group.clone(), ProcessGroup::new(plan.group));
+        let comm = ParentComm(self.comm).create_child(cx, plan.context, local, Some(remote));
+        write_comm(cx, self.output, comm)
+    }
+}
