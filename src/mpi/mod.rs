@@ -21,6 +21,7 @@
 //! | [`engine`] | point-to-point messages: matching, transfer and failures |
 //! | [`coll`], [`ops`] | collectives and reduction operations |
 //! | [`rma`] | one-sided communication |
+//! | [`io`] | files: views, data representations and collective buffering |
 //! | [`handoff`], [`polling`] | scheduling of woken ranks, and of ranks that test in a loop |
 //! | [`metrics`] | metric names |
 
@@ -43,6 +44,7 @@ pub mod group;
 pub mod handles;
 pub mod handoff;
 pub mod hints;
+pub mod io;
 pub mod memory;
 pub mod metrics;
 pub mod ops;

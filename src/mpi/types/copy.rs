@@ -140,7 +140,7 @@ impl Datatype {
     }
 
     /// Passes the positions of data bytes `skip..skip + len` to a visitor.
-    pub(super) fn visit<V: LayoutVisitor>(
+    pub fn visit<V: LayoutVisitor>(
         &self,
         at: u64,
         skip: u64,

@@ -139,7 +139,8 @@ fn widths(basic: BasicType) -> (usize, usize) {
     (each(basic.size()), each(basic.external_size()))
 }
 
-fn encode(basic: BasicType, from: &[u8], into: &mut [u8]) {
+/// Converts packed elements of a type that is not a pair to external32.
+pub fn encode(basic: BasicType, from: &[u8], into: &mut [u8]) {
     let (native, external) = widths(basic);
     if (native, external) == (1, 1) {
         return into.copy_from_slice(from);
@@ -151,7 +152,8 @@ fn encode(basic: BasicType, from: &[u8], into: &mut [u8]) {
     }
 }
 
-fn decode(basic: BasicType, from: &[u8], into: &mut [u8]) {
+/// The inverse of [`encode`].
+pub fn decode(basic: BasicType, from: &[u8], into: &mut [u8]) {
     let (native, external) = widths(basic);
     if (native, external) == (1, 1) {
         return into.copy_from_slice(from);

@@ -35,6 +35,8 @@ use std::sync::{Arc, OnceLock};
 
 pub use basic::BasicType;
 pub use constructors::find_f90;
+pub use external::{decode as decode_external, encode as encode_external};
+pub use layout::LayoutVisitor;
 use map::TypeMap;
 pub use recipe::{ContentsArrays, DarrayArgs, SubarrayArgs, TypeRecipe};
 

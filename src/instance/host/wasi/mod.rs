@@ -70,8 +70,8 @@ pub struct WasiState {
     whole_body: Option<Box<Bytes>>,
     /// A reusable buffer for copies between files and the guest.
     buffer: Vec<u8>,
-    /// Closed files whose flush failed. The call fails unless they can be flushed when it
-    /// completes.
+    /// Closed files whose flush failed, and files that are open without a descriptor. The call
+    /// fails unless they can be flushed when it completes.
     unflushed: Vec<RegularFile>,
     /// Counts the opens that were denied because the path was not uploaded with the job.
     logged_denials: usize,
@@ -111,8 +111,21 @@ impl WasiState {
         unflushed
     }
 
+    /// Registers a file that the host has opened for the guest without a descriptor.
+    pub fn flush_at_exit(&mut self, file: &RegularFile) {
+        if file.writer.is_some() {
+            self.unflushed.push(file.clone());
+        }
+    }
+
+    /// Undoes [`Self::flush_at_exit`] when the file is closed.
+    pub fn cancel_flush_at_exit(&mut self, file: &RegularFile) {
+        let writer_of = |file: &RegularFile| file.writer.as_ref().map(Arc::as_ptr);
+        self.unflushed.retain(|other| file.writer.is_none() || writer_of(other) != writer_of(file));
+    }
+
     /// Drops closed files that have since been deleted, so that their storage is reclaimed.
-    fn forget_unlinked(&mut self) {
+    pub fn forget_unlinked(&mut self) {
         self.unflushed.retain(RegularFile::is_linked);
     }
 }

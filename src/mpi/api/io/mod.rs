@@ -1,30 +1,93 @@
-//! File I/O.
+//! File handles, and the handlers of the I/O chapter. [`crate::mpi::io`] implements the files.
+//!
+//! | File | Responsibility |
+//! |---|---|
+//! | `table` | The handlers, by function name |
+//! | `open`, `paths` | Opening, closing and deleting files |
+//! | `control` | Size, consistency, hints and other properties |
+//! | `views`, `pointers` | Views and file pointers |
+//! | `access` | All forms of reading and writing |
+//! | `datarep` | User-defined data representations |
+//! | `publish` | Flushing writes before a rank signals others |
+
+mod access;
+mod control;
+mod datarep;
+mod open;
+mod paths;
+mod pointers;
+mod publish;
+mod table;
+mod views;
 
 use std::sync::Arc;
 
+pub use publish::{is_release_point, publish};
+pub use table::TABLE;
+
 use crate::mpi::comm::{Communicator, Errhandler};
-use crate::mpi::dispatch::HandlerTable;
+use crate::mpi::constants as c;
+use crate::mpi::context::CallContext;
+use crate::mpi::error::{MpiError, Result};
+use crate::mpi::handles::HandleTable;
+use crate::mpi::io::file::{MpiFile, RankFileActivity};
+use crate::mpi::io::representation::UserDatarep;
+use crate::mpi::types::TypeBudget;
 
-pub const TABLE: HandlerTable = &[];
+/// A rank's files and data representations.
+pub struct FileApiState {
+    files: HandleTable<Arc<MpiFile>>,
+    datareps: Vec<Arc<UserDatarep>>,
+    /// Limits the datatypes that describe the layouts of files.
+    layout_budget: TypeBudget,
+    activity: Arc<RankFileActivity>,
+    /// The number of the activity's writes that have been flushed.
+    published_writes: u64,
+}
 
-/// A rank's files.
-#[derive(Debug, Default)]
-pub struct FileApiState {}
+impl Default for FileApiState {
+    fn default() -> Self {
+        Self {
+            files: HandleTable::new(11),
+            datareps: Vec::new(),
+            layout_budget: TypeBudget::default(),
+            activity: Arc::default(),
+            published_writes: 0,
+        }
+    }
+}
 
 impl FileApiState {
     /// Returns the error handler of a file, or `None` if the handle is invalid.
-    pub fn errhandler(&self, _handle: i32) -> Option<Errhandler> {
-        None
+    pub fn errhandler(&self, handle: i32) -> Option<Errhandler> {
+        self.files.get(handle).map(|file| file.comm.state.lock().errhandler)
     }
 
     /// Returns whether the handle is valid.
-    pub fn set_errhandler(&mut self, _handle: i32, _handler: Errhandler) -> bool {
-        false
+    pub fn set_errhandler(&mut self, handle: i32, handler: Errhandler) -> bool {
+        let Some(file) = self.files.get(handle) else { return false };
+        file.comm.state.lock().errhandler = handler;
+        true
     }
 
     /// Returns the file whose private communicator this is. The errors of requests that were
     /// registered with that communicator go to the file's error handler.
-    pub fn handle_of(&self, _comm: &Arc<Communicator>) -> Option<i32> {
-        None
+    pub fn handle_of(&self, comm: &Arc<Communicator>) -> Option<i32> {
+        self.files.iter().find(|(_, file)| Arc::ptr_eq(&file.comm, comm)).map(|(handle, _)| handle)
     }
+}
+
+fn file_arg(cx: &mut CallContext<'_>, handle: i32) -> Result<Arc<MpiFile>> {
+    cx.rank().io.files.get(handle).cloned().ok_or_else(|| {
+        let reason = match handle {
+            c::MPI_FILE_NULL => "invalid file handle MPI_FILE_NULL".to_owned(),
+            _ => format!("invalid file handle {handle:#x}"),
+        };
+        MpiError::new(c::MPI_ERR_FILE, reason)
+    })
+}
+
+/// Validates an `MPI_Offset` argument.
+fn non_negative(value: i64, name: &str) -> Result<u64> {
+    u64::try_from(value).map_err(|_| MpiError::arg(format!("invalid {name} {value}")))
 }

@@ -195,6 +195,9 @@ pub fn describe_error(class: i32) -> &'static str {
         c::MPIX_ERR_PROC_FAILED => "a process that the message depends on has failed",
         c::MPIX_ERR_PROC_FAILED_PENDING => "a potential sender of the message has failed",
         c::MPIX_ERR_REVOKED => "the communicator was revoked",
+        c::MPI_ERR_QUOTA => "the user's storage quota is exhausted",
+        c::MPI_ERR_NO_SPACE => "there is no space for the file's data",
+        c::MPI_ERR_IO => "the file could not be read or written",
         _ => "the message could not be delivered",
     }
 }

@@ -39,6 +39,7 @@ mod wait;
 use std::sync::Arc;
 
 pub use buffer::{BufferOwner, drain};
+pub use check::{check_buffer, describe_error};
 pub use entry::{PersistentOperation, RegisteredRequest, RequestEntry, RequestKind};
 pub use fast_path::{FastPath, find_fast_path};
 pub use table::TABLE;
@@ -102,8 +103,8 @@ impl PointToPointApiState {
         self.insert_message(comm, entry, RequestKind::Other)
     }
 
-    /// Registers a send or a receive, which can be cancelled.
-    fn insert_message(
+    /// Registers a request whose kind determines what cancelling or freeing it does.
+    pub fn insert_message(
         &mut self,
         comm: &Arc<Communicator>,
         entry: RequestEntry,

@@ -1,0 +1,69 @@
+//! Moves and queries the individual and the shared file pointer.
+
+use bytes::Bytes;
+
+use super::{file_arg, non_negative};
+use crate::mpi::constants as c;
+use crate::mpi::context::{CallArguments, CallContext};
+use crate::mpi::error::{MpiError, Result, error};
+use crate::mpi::io::agreement::{agree_then, encode_words};
+use crate::mpi::io::file::MpiFile;
+
+/// Returns the position that a seek from `current` leads to.
+async fn seek_target(file: &MpiFile, current: u64, offset: i64, whence: i32) -> Result<u64> {
+    let origin = match whence {
+        c::MPI_SEEK_SET => 0,
+        c::MPI_SEEK_CUR => current,
+        c::MPI_SEEK_END => {
+            let size = file.size().await?;
+            file.view().end_position(size)
+        }
+        _ => return error(c::MPI_ERR_ARG, format!("invalid `whence` {whence}")),
+    };
+    let target = origin.checked_add_signed(offset).filter(|it| i64::try_from(*it).is_ok());
+    target.ok_or_else(|| MpiError::arg(format!("offset {offset} leads outside the view")))
+}
+
+/// `MPI_File_seek`
+pub async fn seek(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let file = file_arg(cx, args.i32(0))?;
+    file.mode.check_random_access()?;
+    let current = file.state.lock().position;
+    let target = cx.wait(seek_target(&file, current, args.int(1), args.i32(2))).await?;
+    file.state.lock().position = target;
+    Ok(())
+}
+
+/// `MPI_File_seek_shared`
+pub async fn seek_shared(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let file = file_arg(cx, args.i32(0))?;
+    let (group, offset, whence) = (file.exchange(), args.int(1), args.i32(2));
+    let words = [offset.cast_unsigned(), u64::from(whence.cast_unsigned())];
+    let arguments = file.mode.check_random_access().map(|()| encode_words(&words));
+    let seek = async {
+        let current = file.shared.fetch_add(0).await?.cast_unsigned();
+        let target = seek_target(&file, current, offset, whence).await?;
+        file.shared.swap(target.cast_signed()).await.map(|_| Bytes::new())
+    };
+    cx.wait(agree_then(&group, arguments, seek)).await.map(drop)
+}
+
+pub fn get_position(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let file = file_arg(cx, args.i32(0))?;
+    file.mode.check_random_access()?;
+    let position = file.state.lock().position;
+    cx.memory().write_i64(args.ptr(1), position.cast_signed())
+}
+
+pub async fn get_position_shared(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let file = file_arg(cx, args.i32(0))?;
+    file.mode.check_random_access()?;
+    let position = cx.wait(file.shared.fetch_add(0)).await?;
+    cx.memory().write_i64(args.ptr(1), position)
+}
+
+pub fn get_byte_offset(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+    let view = file_arg(cx, args.i32(0))?.view();
+    let offset = view.offset_of(non_negative(args.int(1), "offset")?)?;
+    cx.memory().write_i64(args.ptr(2), offset.cast_signed())
+}

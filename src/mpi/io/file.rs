@@ -1,0 +1,203 @@
+//! A rank's state of an open file, and independent data access.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use super::buffer::BufferStream;
+use super::hints::FileHints;
+use super::mode::{AccessDirection, AccessMode};
+use super::representation::DataRepresentation;
+use super::runs::{AccessPacer, RunCursor};
+use super::storage::FileStorage;
+use super::view::FileView;
+use crate::coop::yield_now;
+use crate::mpi::comm::Communicator;
+use crate::mpi::engine::{MemorySpan, RankEndpoint, RankRequest};
+use crate::mpi::error::Result;
+use crate::mpi::exchange::ExchangeGroup;
+use crate::mpi::rma::{CounterLock, SharedCounter};
+
+/// The number of accesses of one rank that may use collective buffering at the same time, which
+/// bounds its host memory. Further ones access the file directly.
+const MAX_BUFFERED_ACCESSES: usize = 4;
+
+/// What the files of one rank share.
+pub struct RankFileActivity {
+    /// Counts the writes that ranks on other nodes may read without `MPI_File_sync`.
+    pub writes: AtomicU64,
+    pub buffering_permits: Semaphore,
+}
+
+impl Default for RankFileActivity {
+    fn default() -> Self {
+        Self { writes: AtomicU64::new(0), buffering_permits: Semaphore::new(MAX_BUFFERED_ACCESSES) }
+    }
+}
+
+pub struct MpiFile {
+    pub endpoint: Arc<RankEndpoint>,
+    /// A private duplicate of the communicator that opened it. It holds the file's error handler.
+    pub comm: Arc<Communicator>,
+    pub storage: FileStorage,
+    /// The absolute path at which it was opened.
+    pub path: String,
+    pub mode: AccessMode,
+    /// The shared file pointer, in etypes, and the lock of atomic mode.
+    pub shared: SharedCounter,
+    /// The first rank of the communicator on each node.
+    pub node_leaders: Vec<u32>,
+    /// Whether ranks on other nodes may use the file, through this handle or another.
+    pub has_remote_users: bool,
+    pub activity: Arc<RankFileActivity>,
+    pub state: Mutex<MpiFileState>,
+}
+
+pub struct MpiFileState {
+    pub view: Arc<FileView>,
+    /// The individual file pointer, in etypes.
+    pub position: u64,
+    pub is_atomic: bool,
+    pub hints: FileHints,
+    /// The latest non-blocking independent access. Each waits for its predecessor.
+    pub last_independent: Option<Arc<RankRequest>>,
+    /// The same for collective accesses. They have their own queue, because they depend on other
+    /// ranks and must not delay independent ones.
+    pub last_collective: Option<Arc<RankRequest>>,
+    /// The active split collective: the name of its functions without `_begin` or `_end`.
+    pub split: Option<(&'static str, Arc<RankRequest>)>,
+}
+
+/// A validated data access.
+pub struct FileAccess {
+    pub direction: AccessDirection,
+    pub span: MemorySpan,
+    pub view: Arc<FileView>,
+    /// The first byte in the view's stream, from [`FileView::stream_start`].
+    pub start: u64,
+    /// The number of bytes in the file's representation.
+    pub len: u64,
+}
+
+impl FileAccess {
+    pub(super) fn runs(&self) -> RunCursor {
+        self.view.runs(self.start, self.len)
+    }
+
+    pub(super) fn stream(&self) -> BufferStream<'_> {
+        let is_external = matches!(self.view.representation, DataRepresentation::External32);
+        BufferStream::new(&self.span, is_external)
+    }
+}
+
+impl MpiFile {
+    pub fn view(&self) -> Arc<FileView> {
+        self.state.lock().view.clone()
+    }
+
+    /// Starts a collective call.
+    pub fn exchange(&self) -> ExchangeGroup {
+        ExchangeGroup::for_comm(&self.endpoint, &self.comm)
+    }
+
+    pub fn spans_nodes(&self) -> bool {
+        self.node_leaders.len() > 1
+    }
+
+    /// Whether writes are flushed before the rank signals others, and reads refresh the cache.
+    pub fn syncs_implicitly(&self) -> bool {
+        self.has_remote_users && self.state.lock().hints.implicit_sync
+    }
+
+    /// Waits for the non-blocking accesses that were started so far.
+    pub async fn wait_for_pending(&self) {
+        let pending = {
+            let state = self.state.lock();
+            [state.last_independent.clone(), state.last_collective.clone()]
+        };
+        for request in pending.into_iter().flatten() {
+            request.done().await;
+        }
+    }
+
+    /// Returns the size, including what other nodes have stored.
+    pub async fn size(&self) -> Result<u64> {
+        self.storage.refresh().await?;
+        Ok(self.storage.size())
+    }
+
+    /// Performs an independent access, and returns the number of buffer bytes transferred.
+    pub async fn access(&self, access: &FileAccess) -> Result<u64> {
+        if access.len == 0 {
+            return Ok(0);
+        }
+        let lock = self.begin_access(access.direction).await?;
+        let transferred = self.transfer(access).await;
+        let ended = self.end_access(access.direction, lock).await;
+        transferred.and_then(|bytes| ended.map(|()| bytes))
+    }
+
+    /// Takes the lock of atomic mode, and refreshes the cache if a read needs that.
+    pub async fn begin_access(&self, direction: AccessDirection) -> Result<Option<CounterLock>> {
+        let is_atomic = self.state.lock().is_atomic;
+        let lock = if is_atomic { Some(self.shared.lock().await?) } else { None };
+        let may_be_stale = (is_atomic && self.spans_nodes()) || self.syncs_implicitly();
+        if direction == AccessDirection::Read && may_be_stale {
+            self.storage.refresh().await?;
+        }
+        Ok(lock)
+    }
+
+    /// In atomic mode, stores a write before it releases the lock.
+    pub async fn end_access(
+        &self,
+        direction: AccessDirection,
+        lock: Option<CounterLock>,
+    ) -> Result<()> {
+        if direction == AccessDirection::Read {
+            return Ok(());
+        }
+        if lock.is_some() && self.spans_nodes() {
+            return self.storage.flush().await;
+        }
+        if self.syncs_implicitly() {
+            self.activity.writes.fetch_add(1, Ordering::Release);
+        }
+        self.storage.check_writeback()
+    }
+
+    /// Copies between the buffer and this node's cache. A read stops at the end of the file.
+    pub async fn transfer(&self, access: &FileAccess) -> Result<u64> {
+        let (mut runs, mut stream) = (access.runs(), access.stream());
+        let (mut data, mut pacer) = (Vec::new(), AccessPacer::default());
+        let is_write = access.direction == AccessDirection::Write;
+        while let Some(group) = runs.next_group()? {
+            data.resize(group.bytes() as usize, 0);
+            if is_write {
+                stream.produce(&mut data)?;
+            }
+            let len = group.len as usize;
+            for index in 0..group.count {
+                let (offset, at) = (group.offset_of(index), index as usize * len);
+                if is_write {
+                    self.storage.write(offset, &data[at..at + len]).await?;
+                } else {
+                    let count = self.storage.read(offset, &mut data[at..at + len]).await?;
+                    if count < len {
+                        stream.consume(&data[..at + count])?;
+                        return Ok(stream.transferred());
+                    }
+                }
+                if pacer.is_due(group.len) {
+                    yield_now().await;
+                }
+            }
+            if !is_write {
+                stream.consume(&data)?;
+            }
+        }
+        Ok(stream.transferred())
+    }
+}
