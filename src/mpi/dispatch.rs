@@ -67,7 +67,9 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     let tables = api::TABLES.iter().chain(api::env::TABLES).chain(api::tools::TABLES);
     let handlers: HashMap<_, _> = tables.flat_map(|table| table.iter()).copied().collect();
     for function in abi::functions() {
-        let import = MpiImport { function, handler: handlers.get(function.base_name).copied() };
+        let handler = handlers.get(function.base_name).copied();
+        let is_release_point = api::io::is_release_point(function.base_name);
+        let import = MpiImport { function, handler, is_release_point };
         for name in [function.name.to_owned(), format!("P{}", function.name)] {
             match import.handler {
                 Some(MpiHandler::Time(time)) => {
@@ -100,6 +102,8 @@ impl Future for Succeeded {
 struct MpiImport {
     function: &'static AbiFunction,
     handler: Option<MpiHandler>,
+    /// Whether the rank's file writes must be flushed before the call.
+    is_release_point: bool,
 }
 
 /// The outcome of trying to complete a call synchronously.
@@ -227,7 +231,7 @@ impl MpiImport {
     }
 
     fn try_complete(&self, cx: &mut CallContext<'_>, args: &CallArguments) -> CallProgress {
-        if cx.rank().coll.queue.is_used() {
+        if cx.rank().coll.queue.is_used() || self.must_publish(cx) {
             return CallProgress::NotStarted;
         }
         match self.handler {
@@ -250,6 +254,10 @@ impl MpiImport {
             }
             _ => self.call_nonblocking(cx, args),
         }
+    }
+
+    fn must_publish(&self, cx: &mut CallContext<'_>) -> bool {
+        self.is_release_point && cx.rank().io.has_unpublished_writes()
     }
 
     fn check_allowed(&self, cx: &mut CallContext<'_>) -> Result<()> {
@@ -284,6 +292,9 @@ impl MpiImport {
     ) -> wasmtime::Result<i32> {
         if pending.is_none() && cx.rank().coll.queue.is_used() {
             Box::pin(api::coll::apply_queued_ops(&mut cx)).await;
+        }
+        if pending.is_none() && self.must_publish(&mut cx) {
+            Box::pin(api::io::publish(&mut cx)).await;
         }
         let result = match (self.handler, pending) {
             (_, Some(PendingCall::Work(work))) => cx.wait(work).await.map(|()| 0),
