@@ -13,6 +13,7 @@ use faasm::api::calls::{CallsView, FunctionView, FunctionsView, JobView};
 mod failures;
 mod files;
 mod hybrid;
+mod io;
 mod output;
 mod sharing;
 

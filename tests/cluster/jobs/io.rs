@@ -1,0 +1,59 @@
+//! MPI-IO, on one node and on three. The programs in `tests/guests/mpi/io_*.c` check the results.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Output, Stdio};
+
+use crate::common::guests::guest;
+use crate::common::processes::Processes;
+
+/// Runs a program in a directory whose files it shares.
+fn run_in(cluster: &Processes, directory: &Path, layout: &[&str], program: &[&str]) -> Output {
+    let mut command = cluster.command(&["mpirun", "--timeout", "120s", "--in-place"]);
+    command.args(layout).arg(guest(&format!("mpi/{}", program[0]))).args(&program[1..]);
+    command.current_dir(directory).stdin(Stdio::null()).output().expect("faasm should start")
+}
+
+fn assert_pass(cluster: &Processes, layout: &[&str]) {
+    for program in ["io_files", "io_views", "io_shared", "io_datarep"] {
+        let directory = tempfile::tempdir().unwrap();
+        let output = run_in(cluster, directory.path(), layout, &[program]);
+        assert!(output.status.success(), "{program} with {layout:?}: {output:?}");
+    }
+}
+
+const THREE_NODES: &[&str] = &["-n", "4", "--map-by", "node"];
+
+#[test]
+fn files_behave_as_the_standard_says_on_three_nodes() {
+    assert_pass(&Processes::up(3), THREE_NODES);
+}
+
+#[test]
+fn one_node_gives_the_same_results() {
+    let cluster = Processes::up(1);
+    assert_pass(&cluster, &["-n", "1"]);
+    assert_pass(&cluster, &["-n", "3"]);
+}
+
+#[test]
+fn unusual_endings_never_lose_data_silently() {
+    let cluster = Processes::with_options(3, "[state]\nuser_bytes = 16777216\n");
+    let directory = tempfile::tempdir().unwrap();
+    let run = |case| run_in(&cluster, directory.path(), THREE_NODES, &["io_endings", case]);
+
+    let output = run("open");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(fs::read_to_string(directory.path().join("open")).unwrap(), "abcd");
+
+    let output = run("lost");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "survived\n".repeat(3), "{output:?}");
+
+    let output = run("truncated");
+    assert!(output.status.success(), "{output:?}");
+
+    // The program ignores that its data was not stored, so the job fails.
+    let output = run("full");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains("quota"), "{output:?}");
+}
