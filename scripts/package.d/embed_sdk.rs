@@ -10,8 +10,15 @@ use std::{env, fs};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-const CARRIED: &[&str] =
-    &["sdk/c", "sdk/faasm-cargo", "sdk/go", "sdk/templates", "scripts/lib.sh", "scripts/setup.d"];
+const CARRIED: &[&str] = &[
+    "sdk/c",
+    "sdk/faasm-cargo",
+    "sdk/fortran",
+    "sdk/go",
+    "sdk/templates",
+    "scripts/lib.sh",
+    "scripts/setup.d",
+];
 
 /// Cargo watches the files of this directory one by one, because running Python code creates
 /// bytecode in it, which must not cause a rebuild. A new file is noticed with the next edit.

@@ -14,7 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),
     ("State and files", &["state", "files", "locks", "shards"]),
     ("Administration", &["node", "settings", "user", "cert"]),
-    ("Compilers", &["cc", "c++", "mpicc", "mpic++", "sdk"]),
+    ("Compilers", &["cc", "c++", "fc", "mpicc", "mpic++", "mpifort", "sdk"]),
     ("Help", &["completion", "man", "help"]),
 ];
 

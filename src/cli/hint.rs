@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::GlobalArgs;
 
 /// Commands that do not contact a cluster.
-const OFFLINE: [&str; 13] = [
+const OFFLINE: [&str; 15] = [
     "node",
     "use",
     "settings",
@@ -20,6 +20,8 @@ const OFFLINE: [&str; 13] = [
     "cc",
     "c++",
     "mpicc",
+    "fc",
+    "mpifort",
     "completion",
     "cert init",
     "cert issue",

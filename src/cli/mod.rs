@@ -167,6 +167,11 @@ enum Command {
     /// Compile an MPI program written in C++.
     #[command(name = "mpic++", alias = "mpicxx")]
     Mpicxx(sdk::CompilerArgs),
+    /// Compile Fortran to a module; accepts gfortran options.
+    Fc(sdk::CompilerArgs),
+    /// Compile an MPI program written in Fortran.
+    #[command(aliases = ["mpif90", "mpif77"])]
+    Mpifort(sdk::CompilerArgs),
     /// Print the directory that contains the C and C++ headers and tools.
     Sdk(sdk::SdkArgs),
     /// Print a shell completion script.
@@ -256,6 +261,8 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Cc(args) => return Ok(sdk::compile(Wrapper::CC, &args)),
         Command::Cxx(args) => return Ok(sdk::compile(Wrapper::CXX, &args)),
         Command::Mpicc(args) => return Ok(sdk::compile(Wrapper::MPICC, &args)),
+        Command::Fc(args) => return Ok(sdk::compile(Wrapper::FC, &args)),
+        Command::Mpifort(args) => return Ok(sdk::compile(Wrapper::MPIFORT, &args)),
         Command::Mpicxx(args) => return Ok(sdk::compile(Wrapper::MPICXX, &args)),
         Command::Sdk(args) => sdk::locate(&args),
         Command::Completion(args) => manual::completion(Cli::command(), &args),

@@ -48,12 +48,13 @@ impl NewArgs {
             (Function, Language::C) => ("sdk/templates/c", "main.c"),
             (Function, Language::Cxx) => ("sdk/templates/c++", "main.cpp"),
             (Function, Language::Mpi) => ("sdk/templates/mpi", "main.c"),
+            (Function, Language::Fortran) => ("sdk/templates/fortran", "main.f90"),
             (Function, Language::Rust) => ("sdk/templates/rust", "src/main.rs"),
             (Function, Language::Python) => ("sdk/templates/python", "main.py"),
             (Http, Language::Python) => ("sdk/templates/python-http", "main.py"),
             (Http, Language::C) => ("sdk/templates/c-http", "main.c"),
             (Http, Language::Rust) => ("sdk/templates/rust-http", "src/main.rs"),
-            (Http, Language::Cxx | Language::Mpi) => {
+            (Http, Language::Cxx | Language::Mpi | Language::Fortran) => {
                 let message = "--template http requires --lang c, --lang rust or --lang python";
                 return Err(CliError::usage(message));
             }

@@ -1,4 +1,4 @@
-//! `faasm cc`, `c++`, `mpicc`, `mpic++`, `setup` and `sdk`. The SDK is embedded in this binary
+//! `faasm cc`, `c++`, `fc`, their MPI forms, `setup` and `sdk`. The SDK is embedded in this binary
 //! ([`files`]) and unpacked into the [`cache`], where the compiler driver ([`cc`]) uses it.
 
 pub mod cache;
@@ -27,17 +27,19 @@ pub enum Language {
     Mpi,
     #[value(aliases = ["py", "python3"])]
     Python,
+    #[value(alias = "f90")]
+    Fortran,
 }
 
 /// Arguments of `faasm cc` and the other compilers.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The options are those of gcc and clang; options for native processors and linkers are ignored. The
-defaults are -O2 and SIMD (-mno-simd128 disables it), and -g keeps debug information.
+The options are those of gcc, gfortran and clang; those for native processors and linkers are ignored.
+The defaults are -O2 and SIMD (-mno-simd128 disables it), and -g keeps debug information.
 
   -###                print the commands instead of running them
   --print-toolchain   print which compiler and libc are used; WASI_SDK_PATH selects a wasi-sdk
-  -show, --showme     print the underlying compiler command (mpicc and mpic++ only)
+  -show, --showme     print the underlying compiler command (MPI compilers only)
 
 A program that starts threads gets them. FAASM_CC_THREADS=yes or no overrides this.
 
@@ -46,6 +48,7 @@ Examples:
   faasm c++ -std=c++17 a.cpp b.cpp -o job.wasm
   faasm mpicc jacobi.c -lm -o jacobi.wasm
   faasm mpic++ -c solver.cpp
+  faasm mpifort -O3 -J modules grid.f90 main.f90 -o model.wasm
   make CC='faasm cc' CXX='faasm c++'")]
 pub struct CompilerArgs {
     /// Files and options for clang.
@@ -60,12 +63,13 @@ Packages are installed with apt-get, using sudo unless you are root. On systems 
 a wasi-sdk to /opt/wasi-sdk or set WASI_SDK_PATH. The exit code is 1 if anything is still missing
 afterwards.
 
-The Python runtime is built once from source, which takes several minutes.
+The runtimes for Python and Fortran are built once from source, which takes several minutes.
 
 Examples:
   faasm setup
   faasm setup --check
   faasm setup --lang rust
+  faasm setup --lang fortran
   faasm setup --lang python --with numpy")]
 pub struct SetupArgs {
     /// Only report what is missing.
@@ -132,6 +136,8 @@ pub fn compile_directly(line: &[OsString]) -> Option<u8> {
     let wrapper = match command.to_str()? {
         "cc" => Wrapper::CC,
         "c++" => Wrapper::CXX,
+        "fc" => Wrapper::FC,
+        "mpifort" => Wrapper::MPIFORT,
         "mpicc" => Wrapper::MPICC,
         "mpic++" => Wrapper::MPICXX,
         _ => return None,
@@ -144,7 +150,11 @@ pub fn compile_directly(line: &[OsString]) -> Option<u8> {
 /// Runs the installers and returns the exit code. The last one replaces this process.
 pub fn setup(args: &SetupArgs) -> CliResult<u8> {
     let others = args.lang.iter().filter(|language| **language != Language::Python);
-    let others = others.map(|language| if *language == Language::Rust { "rust" } else { "c" });
+    let others = others.map(|language| match language {
+        Language::Rust => "rust",
+        Language::Fortran => "fortran",
+        _ => "c",
+    });
     let others: Vec<&str> = others.collect();
     let mut toolchains = script("scripts/setup.d/toolchains")?;
     toolchains.args(["--toolchain", &args.toolchain]).args(args.check.then_some("--check"));

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::fortran::Untranslatable;
 use crate::cli::exit::CliError;
 
 pub type CcResult<T> = Result<T, CcError>;
@@ -24,6 +25,21 @@ pub enum CcError {
     MissingValue(String),
     #[error("{0} is not supported by clang, and ignoring it would change the program's behaviour")]
     UnsupportedOption(String),
+    #[error("{0} is not supported by flang, and ignoring it would change the program's behaviour")]
+    UnsupportedFortranOption(String),
+    #[error("the Fortran compiler is not installed; run `faasm setup --lang fortran`")]
+    NoFortran,
+    #[error("failed to build Fortran's {0} library")]
+    FortranLibrary(String),
+    #[error("{}: {error}", path.display())]
+    Untranslatable { path: PathBuf, error: Untranslatable },
+    #[error(
+        "C and Fortran return the result of {0} in different ways. If it is a structure with a \
+         single member, declare the function in Fortran with the type of that member"
+    )]
+    ScalarStructureResult(String),
+    #[error("-o cannot be used with -c, -S or -E and several sources")]
+    AmbiguousOutput,
     #[error("the response file {} includes itself", .0.display())]
     RecursiveResponseFile(PathBuf),
     #[error("FAASM_CC_THREADS must be yes or no")]

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use super::args::{Request, Stage};
-use super::process::Invocation;
+use super::fortran::libraries::{FortranToolchain, installed_compiler};
+use super::process::{Invocation, joined};
 use super::toolchain::Toolchain;
 use crate::cli::out;
 
@@ -48,6 +49,8 @@ const SERIAL_OPENMP: &[&str] = &["-fopenmp-simd", "-D_OPENMP=201811"];
 pub struct BuildContext {
     pub request: Request,
     pub toolchain: Toolchain,
+    /// The Fortran compiler, if there are Fortran sources.
+    pub fortran: Option<FortranToolchain>,
     /// The `sdk/c` directory.
     pub sdk: PathBuf,
     pub cache: PathBuf,
@@ -81,7 +84,10 @@ impl BuildContext {
         let is_pic = request.position_independent || request.stage == Stage::SharedLibrary;
         let has_threads = self.toolchain.threads.is_some();
         let has_openmp = request.openmp && has_threads && request.thread_setting != Some(false);
+        // This directory has `ISO_Fortran_binding.h`, of which clang has an incompatible copy.
+        let fortran = installed_compiler(&self.cache).map(|it| it.join("include"));
         self.clang(threaded, exceptions)
+            .args(fortran.map(|directory| joined("-isystem", directory)))
             .args_if(!request.strict_standard, &["-Dunix=1"])
             .args_if(request.wrapper.cxx, &["--driver-mode=g++"])
             .args(GCC_COMPATIBILITY)

@@ -225,7 +225,7 @@ fn matching_files(root: &Path, pattern: &str) -> CcResult<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn sorted_entries(directory: &Path) -> CcResult<Vec<PathBuf>> {
+pub fn sorted_entries(directory: &Path) -> CcResult<Vec<PathBuf>> {
     let entries = fs::read_dir(directory).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let mut paths: Vec<_> =
         entries.map_err(CcError::file(directory))?.iter().map(|e| e.path()).collect();
@@ -246,16 +246,23 @@ fn cache_key(context: &BuildContext, objects: &[LibraryObject]) -> CcResult<u128
         hasher.update(compiler.to_string().replace(&*context.sdk.to_string_lossy(), "").as_bytes());
     }
     objects.iter().for_each(|object| hasher.update(object.name.as_bytes()));
-    let mut paths = vec![context.sdk.join("src"), context.sdk.join("include")];
+    hash_files(&mut hasher, vec![context.sdk.join("src"), context.sdk.join("include")])?;
+    Ok(hasher.digest128())
+}
+
+/// Hashes the names and contents of files, and of all source files in directories.
+pub fn hash_files(hasher: &mut Xxh3, mut paths: Vec<PathBuf>) -> CcResult<()> {
     while let Some(path) = paths.pop() {
         if path.is_dir() {
-            paths.extend(sorted_entries(&path)?);
+            paths.extend(
+                sorted_entries(&path)?.into_iter().filter(|it| !it.ends_with("__pycache__")),
+            );
         } else {
             hasher.update(path.file_name().unwrap_or(path.as_os_str()).as_encoded_bytes());
             hasher.update(&read_file(&path)?);
         }
     }
-    Ok(hasher.digest128())
+    Ok(())
 }
 
 fn host_names(context: &BuildContext) -> CcResult<String> {

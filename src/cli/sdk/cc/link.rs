@@ -11,6 +11,7 @@ use super::cxx_library;
 use super::dynamic::{self, LinkInputs};
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
+use super::fortran;
 use super::library::{LibraryVariant, ObjectGroup, SdkLibrary};
 use super::objects::symbols::{self, ObjectSymbols};
 use super::objects::{self, LinkerInputs, ThreadLocals, archive};
@@ -77,6 +78,7 @@ struct LinkMode {
     /// Whether the program loads libraries, which may need anything from the libc and the SDK.
     loads_libraries: bool,
     has_serial_openmp: bool,
+    has_fortran: bool,
 }
 
 impl<'a> LinkStep<'a> {
@@ -86,6 +88,7 @@ impl<'a> LinkStep<'a> {
         exceptions: bool,
     ) -> CcResult<Self> {
         let (request, toolchain) = (&context.request, &context.toolchain);
+        let has_fortran = fortran::link::add_libraries(context, &mut inputs)?;
         let objects = inputs.resolve(request);
         let has_libraries = !inputs.shared_libraries().is_empty();
         let decision =
@@ -99,6 +102,7 @@ impl<'a> LinkStep<'a> {
             loads_libraries: !threaded
                 && (has_libraries || objects.needs_any(&["dlopen", "dlsym"])),
             has_serial_openmp: !threaded && objects.needs_prefix(OPENMP_PREFIX),
+            has_fortran,
         };
         let common_symbols = common_symbols::largest_definitions(&objects.uneven_common_symbols());
         let linker = context
@@ -171,7 +175,8 @@ impl<'a> LinkStep<'a> {
         let variant =
             if threaded { LibraryVariant::Threaded } else { LibraryVariant::SingleThreaded };
         let library = SdkLibrary::get(self.context, variant)?;
-        self.add([PROGRAM_OPTIONS, &format!("-Wl,-z,stack-size={STACK_BYTES}")]);
+        let stack = if self.mode.has_fortran { fortran::link::STACK_BYTES } else { STACK_BYTES };
+        self.add([PROGRAM_OPTIONS, &format!("-Wl,-z,stack-size={stack}")]);
         // No function pointer is then a small number, which a program may use as a marker.
         self.add(toolchain.archiver.is_none().then_some("-Wl,--table-base=16"));
         self.allow_undefined(&library)?;
@@ -235,12 +240,12 @@ impl<'a> LinkStep<'a> {
         Ok(self)
     }
 
-    /// A function may reference what does not exist, as Faasm's do. In an MPI program or in the
-    /// test program of a build system, that is an error.
+    /// A function may reference what does not exist, as Faasm's do. In an MPI or Fortran program
+    /// and in the test program of a build system, that is an error.
     fn allow_undefined(&mut self, library: &SdkLibrary) -> CcResult<()> {
         let request = &self.context.request;
         self.add(["-Xlinker".into(), joined("--allow-undefined-file=", library.host_names())]);
-        if request.wrapper.mpi || request.is_probe {
+        if request.wrapper.mpi || request.has_fortran() || request.is_probe {
             return Ok(());
         }
         self.add(["-Wl,--warn-unresolved-symbols", IMPORT_UNDEFINED]);
@@ -346,6 +351,12 @@ impl<'a> LinkStep<'a> {
         self.preparations.iter().try_for_each(Invocation::run)?;
         let mut output = self.linker.capture_stderr()?;
         let module = self.context.request.module_path();
+        if self.mode.has_fortran {
+            output.stderr = fortran::link::review_warnings(&output.stderr).inspect_err(|_| {
+                // Otherwise make would take the module for complete.
+                let _best_effort = module.is_file().then(|| std::fs::remove_file(module));
+            })?;
+        }
         // There is no module after `-o /dev/null` or `-Wl,--version`.
         if output.code != 0 || !module.is_file() {
             return output.report();

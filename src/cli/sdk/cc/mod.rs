@@ -1,5 +1,5 @@
-//! The compiler driver behind `faasm cc`, `c++`, `mpicc` and `mpic++`. It accepts the command lines
-//! that build systems write for gcc, and runs clang and wasm-ld.
+//! The compiler driver behind `faasm cc`, `c++`, `fc` and their MPI forms. It accepts the command
+//! lines that build systems write for gcc and gfortran, and runs clang, flang and wasm-ld.
 //!
 //! The arguments are parsed into a [`Request`], from which [`plan`] derives the steps to run.
 //!
@@ -9,6 +9,7 @@
 //! | `toolchain`, `flags` | Finding clang and a libc, and the options that they need |
 //! | `plan` | The steps of a build, their execution and `-###` |
 //! | `compile` | Compiling one source |
+//! | `fortran` | Compiling Fortran, and its libraries |
 //! | `diagnostics`, `longs` | Clang's serialized diagnostics, and the corrections for a 32-bit `long` |
 //! | `wide_arithmetic` | Detecting that clang has miscompiled 128-bit arithmetic |
 //! | `exceptions`, `threading` | Whether a program gets exceptions and threads |
@@ -31,6 +32,7 @@ mod dynamic;
 mod error;
 mod exceptions;
 mod flags;
+mod fortran;
 mod library;
 mod link;
 mod longs;
@@ -45,9 +47,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 pub use args::Wrapper;
-use args::{Command, Request};
+use args::{Command, Request, SourceFile};
 use error::{CcError, CcResult};
 use flags::BuildContext;
+use fortran::libraries::FortranToolchain;
 use plan::Plan;
 use toolchain::Toolchain;
 
@@ -77,6 +80,10 @@ fn run(wrapper: Wrapper, args: &[OsString]) -> CcResult<()> {
     match args::parse(wrapper, args, &sdk)? {
         Command::Print(text) => Ok(out::line(text)?),
         Command::PrintToolchain => Ok(out::line(Toolchain::find(&sdk, &cache)?.summary())?),
+        Command::PrintFortranIncludes => {
+            let directory = FortranToolchain::get(&sdk, &cache)?.include_directories().next_back();
+            Ok(directory.map_or(Ok(()), |directory| out::line(directory.display()))?)
+        }
         Command::Build(request) => build(*request, sdk, cache),
     }
 }
@@ -88,8 +95,21 @@ fn build(request: Request, sdk: PathBuf, cache: PathBuf) -> CcResult<()> {
     }
     let temporary = tempfile::Builder::new().prefix("faasm-cc-").tempdir();
     let temporary = temporary.map_err(CcError::file(&std::env::temp_dir()))?;
-    let context =
-        BuildContext { request, toolchain, sdk, cache, temporary: temporary.path().to_owned() };
+    let fortran = match request.sources.iter().any(SourceFile::is_fortran) {
+        true if !toolchain.reads_flang_ir() => {
+            return Err(CcError::MissingPackage("clang-19".into()));
+        }
+        true => Some(FortranToolchain::get(&sdk, &cache)?),
+        false => None,
+    };
+    let context = BuildContext {
+        request,
+        toolchain,
+        fortran,
+        sdk,
+        cache,
+        temporary: temporary.path().to_owned(),
+    };
     let plan = Plan::new(&context)?;
     if context.request.dry_run { plan.print() } else { plan.execute() }
 }

@@ -1,11 +1,15 @@
 //! The steps of a build: compiling each source, and then linking.
 
+use std::path::Path;
+
 use rayon::prelude::*;
 
 use super::args::Stage;
 use super::compile::{self, CompileStep};
 use super::error::{CcError, CcResult};
 use super::flags::BuildContext;
+use super::fortran::compile::FortranStep;
+use super::fortran::libraries::FortranToolchain;
 use super::link::LinkStep;
 use super::objects::LinkerInputs;
 use super::process::{Invocation, ToolOutput};
@@ -14,18 +18,23 @@ use super::{args, exceptions};
 use crate::cli::out;
 
 pub enum Plan<'a> {
-    /// One run of clang that needs nothing from the driver but its options.
+    /// One run of a compiler that needs nothing from the driver but its options.
     Forward(Invocation),
     Build(BuildPlan<'a>),
 }
 
 pub struct BuildPlan<'a> {
     context: &'a BuildContext,
-    compilations: Vec<CompileStep<'a>>,
+    compilations: Vec<Compilation<'a>>,
     /// The link command depends on what the objects contain, so it is derived from these only after
     /// the compilations.
     inputs: LinkerInputs,
     exceptions: bool,
+}
+
+enum Compilation<'a> {
+    Clang(CompileStep<'a>),
+    Fortran(FortranStep<'a>),
 }
 
 impl<'a> Plan<'a> {
@@ -34,6 +43,14 @@ impl<'a> Plan<'a> {
         // Clang rejects a single output for several sources.
         let is_ambiguous = request.output.is_some() && request.sources.len() > 1;
         let is_forwarded = match request.stage {
+            Stage::Preprocess | Stage::Compile if context.fortran.is_some() && is_ambiguous => {
+                return Err(CcError::AmbiguousOutput);
+            }
+            _ if context.fortran.is_some() => false,
+            Stage::Preprocess if request.wrapper.fortran && request.link_args.is_empty() => {
+                let flang = FortranToolchain::without_libraries(&context.cache)?.flang();
+                return Ok(Self::Forward(fortran_query(context, &flang)));
+            }
             Stage::Preprocess => true,
             Stage::Compile => is_ambiguous || request.sources.is_empty(),
             Stage::SharedLibrary | Stage::Program => false,
@@ -50,7 +67,12 @@ impl<'a> Plan<'a> {
         let inputs =
             if request.links() { LinkerInputs::read(request)? } else { Default::default() };
         let exceptions = exceptions::decide(context, &inputs)?;
-        let step = |index| CompileStep::new(context, index, exceptions);
+        let step = |index: usize| match &context.fortran {
+            Some(toolchain) if request.sources[index].is_fortran() => {
+                Compilation::Fortran(FortranStep::new(context, toolchain, index))
+            }
+            _ => Compilation::Clang(CompileStep::new(context, index, exceptions)),
+        };
         let compilations = (0..request.sources.len()).map(step).collect();
         Ok(Self::Build(BuildPlan { context, compilations, inputs, exceptions }))
     }
@@ -61,7 +83,14 @@ impl<'a> Plan<'a> {
         match self {
             Self::Forward(clang) => print(&clang),
             Self::Build(plan) => {
-                plan.compilations.iter().for_each(|step| print(&step.invocation()));
+                for step in &plan.compilations {
+                    match step {
+                        Compilation::Clang(step) => print(&step.invocation()),
+                        Compilation::Fortran(step) => {
+                            step.invocations().iter().for_each(|command| print(command));
+                        }
+                    }
+                }
                 if let Some(link) = plan.into_link_step()? {
                     print(&link);
                 }
@@ -89,9 +118,16 @@ impl<'a> BuildPlan<'a> {
         if wants_threads && toolchain.threads.is_none() && !request.links() {
             self.context.warn(ThreadWarning::Toolchain);
         }
+        let run = |step: &Compilation<'_>| match step {
+            Compilation::Clang(step) => step.run(),
+            Compilation::Fortran(step) => step.run(),
+        };
         let outputs: Vec<CcResult<ToolOutput>> = match &self.compilations[..] {
-            [step] => vec![step.run()],
-            steps => steps.par_iter().map(CompileStep::run).collect(),
+            // A Fortran source may use the modules of those before it.
+            steps if steps.len() == 1 || self.context.fortran.is_some() => {
+                steps.iter().map(run).collect()
+            }
+            steps => steps.par_iter().map(run).collect(),
         };
         let results: Vec<_> = outputs.into_iter().map(|output| output?.report()).collect();
         results.into_iter().collect()
@@ -102,10 +138,24 @@ impl<'a> BuildPlan<'a> {
         if !request.links() {
             return Ok(None);
         }
-        let objects: Vec<_> =
-            self.compilations.into_iter().filter_map(|step| step.object).collect();
+        let object = |step| match step {
+            Compilation::Clang(step) => step.object,
+            Compilation::Fortran(step) => step.output,
+        };
+        let objects: Vec<_> = self.compilations.into_iter().filter_map(object).collect();
         self.inputs.add_compiled(request, &objects)?;
         LinkStep::new(self.context, self.inputs, self.exceptions).map(Some)
+    }
+}
+
+/// Flang answers the queries for the compiler's version, and clang those for the target and paths.
+fn fortran_query(context: &BuildContext, flang: &Path) -> Invocation {
+    let queries = ["--version", "-v", "-dumpversion"];
+    match queries.into_iter().find(|query| context.request.has_option(&[query])) {
+        Some(query) => {
+            Invocation::new(flang).args(["--driver-mode=flang", "--target=wasm32-wasip1", query])
+        }
+        None => forwarded(context),
     }
 }
 

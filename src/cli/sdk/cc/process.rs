@@ -6,7 +6,7 @@ use std::fs::File;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use super::error::{CcError, CcResult};
 use crate::cli::out;
@@ -25,6 +25,13 @@ pub struct ToolOutput {
     pub code: u8,
     pub stdout: Vec<u8>,
     pub stderr: Vec<u8>,
+}
+
+impl From<Output> for ToolOutput {
+    fn from(output: Output) -> Self {
+        let code = output.status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1);
+        Self { code, stdout: output.stdout, stderr: output.stderr }
+    }
 }
 
 impl ToolOutput {
@@ -80,6 +87,16 @@ impl Invocation {
         self.spawn(Stdio::inherit(), Stdio::piped())
     }
 
+    /// Like [`Self::capture_stderr`], but a program that is terminated by a signal merely fails.
+    pub fn capture_stderr_of_crash(&self) -> CcResult<ToolOutput> {
+        let mut output = self.output(Stdio::inherit(), Stdio::piped())?;
+        if let Some(signal) = output.status.signal() {
+            let error = CcError::ToolKilled { program: self.program.clone(), signal };
+            output.stderr.extend(format!("{error}\n").bytes());
+        }
+        Ok(output.into())
+    }
+
     /// Runs the program and collects its stdout and stderr.
     pub fn capture(&self) -> CcResult<ToolOutput> {
         self.spawn(Stdio::piped(), Stdio::piped())
@@ -93,23 +110,22 @@ impl Invocation {
     }
 
     fn spawn(&self, stdout: Stdio, stderr: Stdio) -> CcResult<ToolOutput> {
+        let output = self.output(stdout, stderr)?;
+        if let Some(signal) = output.status.signal() {
+            out::stderr(&output.stderr);
+            return Err(CcError::ToolKilled { program: self.program.clone(), signal });
+        }
+        Ok(output.into())
+    }
+
+    fn output(&self, stdout: Stdio, stderr: Stdio) -> CcResult<Output> {
         let stdin = match &self.stdin {
             Some(path) => File::open(path).map_err(CcError::file(path))?.into(),
             None => Stdio::inherit(),
         };
-        let program = self.program.clone();
-        let mut command = Command::new(&program);
-        let output =
-            match command.args(&self.args).stdin(stdin).stdout(stdout).stderr(stderr).output() {
-                Ok(output) => output,
-                Err(error) => return Err(CcError::Spawn { program, error }),
-            };
-        if let Some(signal) = output.status.signal() {
-            out::stderr(&output.stderr);
-            return Err(CcError::ToolKilled { program, signal });
-        }
-        let code = output.status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1);
-        Ok(ToolOutput { code, stdout: output.stdout, stderr: output.stderr })
+        let mut command = Command::new(&self.program);
+        let output = command.args(&self.args).stdin(stdin).stdout(stdout).stderr(stderr).output();
+        output.map_err(|error| CcError::Spawn { program: self.program.clone(), error })
     }
 }
 

@@ -29,6 +29,10 @@ const WITH_VALUE: &str = "\
     -u --undefined -e --entry --export --export-if-defined -Map --Map --wrap -wrap -y -m -mllvm \
     -O --trace-symbol";
 
+/// The runtime libraries of Fortran compilers, and the Fortran bindings of MPI implementations.
+const FORTRAN_LIBRARIES: &str =
+    "gfortran FortranRuntime FortranDecimal mpifort mpichfort mpi_mpifh mpi_usempi*";
+
 /// The option whose value is expected next. It may come in a later `-Wl,` argument.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub enum PendingValue {
@@ -86,9 +90,13 @@ pub fn add_library(request: &mut Request, name: &OsStr) {
     let mut name = OsString::from(name);
     match name.to_str() {
         // These are part of the SDK or the toolchain.
-        Some("atomic" | "gcc" | "gcc_s" | "stdc++fs" | "dl") => return,
+        Some("atomic" | "gcc" | "gcc_s" | "stdc++fs" | "dl" | "quadmath") => return,
         Some("gomp" | "omp" | "iomp5") => {
             request.asks_for_threads = true;
+            return;
+        }
+        Some(name) if FORTRAN_LIBRARIES.split(' ').any(|pattern| matches(pattern, name)) => {
+            request.names_fortran_library = true;
             return;
         }
         Some("pthread") => request.names_thread_library = true,

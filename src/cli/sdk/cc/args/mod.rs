@@ -1,6 +1,6 @@
 //! Parses a compiler command line into a [`Request`].
 
-mod foreign;
+pub mod foreign;
 mod linker;
 mod mpi;
 mod request;
@@ -17,6 +17,7 @@ use mpi::MpiCommand;
 pub use request::{LinkArg, Request, SourceFile, SourceLanguage, Stage, Wrapper};
 
 use super::error::{CcError, CcResult};
+use super::fortran;
 
 /// Options of clang whose value is the next argument.
 const WITH_VALUE: &str = "\
@@ -46,6 +47,7 @@ const PROBE_PATHS: &[&str] = &[
 pub enum Command {
     Print(String),
     PrintToolchain,
+    PrintFortranIncludes,
     Build(Box<Request>),
 }
 
@@ -58,6 +60,7 @@ pub fn parse(mut wrapper: Wrapper, args: &[OsString], sdk: &Path) -> CcResult<Co
     if wrapper.mpi {
         args = match mpi::parse(wrapper, args, sdk) {
             MpiCommand::Print(text) => return Ok(Command::Print(text)),
+            MpiCommand::PrintFortranIncludes => return Ok(Command::PrintFortranIncludes),
             MpiCommand::Compile(args) => args,
         };
     }
@@ -114,6 +117,10 @@ impl ArgumentParser {
         let is_in = |list: &str| list.split(' ').any(|option| option == text);
         if text == "-" || !text.starts_with('-') {
             self.input(Path::new(&arg));
+        } else if self.request.wrapper.fortran
+            && self.request.fortran.parse(&arg, &mut self.rest)?
+        {
+            // Clang does not see the options for Fortran.
         } else if is_in(WITH_VALUE) {
             let value = self.value(&text)?;
             self.request.options.extend([arg, value]);
@@ -168,6 +175,12 @@ impl ArgumentParser {
         let request = &mut self.request;
         let c = if request.wrapper.cxx { SourceLanguage::Cxx } else { SourceLanguage::C };
         let language = match (&self.language, path.extension().and_then(OsStr::to_str)) {
+            (language, _) if fortran::options::is_source(path, language.as_deref()) => {
+                SourceLanguage::Fortran
+            }
+            (None, _) if request.wrapper.fortran && path == Path::new("-") => {
+                SourceLanguage::Fortran
+            }
             (Some(language), _) if language == "c" => SourceLanguage::C,
             (Some(language), _) if language == "c++" => SourceLanguage::Cxx,
             (Some(language), _) => {

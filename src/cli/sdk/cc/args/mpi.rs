@@ -13,12 +13,18 @@ const MPI_LIBRARIES: &[&str] =
 pub enum MpiCommand {
     /// The answer to a query.
     Print(String),
+    /// A query for the directory of `mpif.h` and the modules.
+    PrintFortranIncludes,
     /// The arguments that remain for the compiler.
     Compile(Vec<OsString>),
 }
 
 pub fn parse(wrapper: Wrapper, args: Vec<OsString>, sdk: &Path) -> MpiCommand {
-    let compiler = sdk.join(if wrapper.cxx { "faasm-c++" } else { "faasm-cc" });
+    let compiler = sdk.join(match wrapper {
+        Wrapper { fortran: true, .. } => "faasm-fc",
+        Wrapper { cxx: true, .. } => "faasm-c++",
+        _ => "faasm-cc",
+    });
     let (mut kept, mut show) = (Vec::new(), false);
     for arg in args {
         let text = arg.to_string_lossy();
@@ -32,6 +38,7 @@ pub fn parse(wrapper: Wrapper, args: Vec<OsString>, sdk: &Path) -> MpiCommand {
             | "compile_info" | "compile-info" | "link_info" | "link-info" => {
                 return MpiCommand::Print(String::new());
             }
+            "showme:incdirs" if wrapper.fortran => return MpiCommand::PrintFortranIncludes,
             "showme:incdirs" => return MpiCommand::Print(format!("{}/include", sdk.display())),
             "showme:command" => return MpiCommand::Print(compiler.display().to_string()),
             "showme:version" => return MpiCommand::Print("faasm, MPI 5.0".into()),

@@ -3,18 +3,23 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use crate::cli::sdk::cc::fortran::options::FortranOptions;
+
 /// The name under which the driver was invoked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Wrapper {
     pub cxx: bool,
+    pub fortran: bool,
     pub mpi: bool,
 }
 
 impl Wrapper {
-    pub const CC: Self = Self { cxx: false, mpi: false };
-    pub const CXX: Self = Self { cxx: true, mpi: false };
-    pub const MPICC: Self = Self { cxx: false, mpi: true };
-    pub const MPICXX: Self = Self { cxx: true, mpi: true };
+    pub const CC: Self = Self { cxx: false, fortran: false, mpi: false };
+    pub const CXX: Self = Self { cxx: true, ..Self::CC };
+    pub const FC: Self = Self { fortran: true, ..Self::CC };
+    pub const MPICC: Self = Self { mpi: true, ..Self::CC };
+    pub const MPICXX: Self = Self { mpi: true, ..Self::CXX };
+    pub const MPIFORT: Self = Self { mpi: true, ..Self::FC };
 }
 
 /// The last stage that a command runs. If several are requested, the earliest applies.
@@ -33,6 +38,7 @@ pub enum Stage {
 pub enum SourceLanguage {
     C,
     Cxx,
+    Fortran,
     /// Assembly, headers, and anything else that clang compiles without the driver's analyses.
     Other,
 }
@@ -49,6 +55,10 @@ pub struct SourceFile {
 impl SourceFile {
     pub fn is_stdin(&self) -> bool {
         self.path == Path::new("-")
+    }
+
+    pub fn is_fortran(&self) -> bool {
+        self.language == SourceLanguage::Fortran
     }
 
     /// The arguments that name this file to clang.
@@ -86,6 +96,7 @@ pub struct Request {
     pub options: Vec<OsString>,
     /// Options that select or add outputs, such as `-c` and `-MD`. Analyses run without them.
     pub output_options: Vec<OsString>,
+    pub fortran: FortranOptions,
     /// The level of the last `-O` option.
     pub optimization: Option<String>,
     pub debug_info: bool,
@@ -111,6 +122,7 @@ pub struct Request {
     /// Options of ELF linkers that wasm-ld lacks, with their values.
     pub elf_options: Vec<String>,
     pub names_cxx_library: bool,
+    pub names_fortran_library: bool,
 }
 
 impl Request {
@@ -122,6 +134,11 @@ impl Request {
     pub fn has_cxx(&self) -> bool {
         let is_cxx = |source: &SourceFile| source.language == SourceLanguage::Cxx;
         self.wrapper.cxx || self.names_cxx_library || self.sources.iter().any(is_cxx)
+    }
+
+    /// Whether the command is that of a Fortran compiler.
+    pub fn has_fortran(&self) -> bool {
+        self.wrapper.fortran || self.sources.iter().any(SourceFile::is_fortran)
     }
 
     pub fn optimizes_size(&self) -> bool {

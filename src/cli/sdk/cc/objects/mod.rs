@@ -89,7 +89,7 @@ impl LinkerInputs {
         self.0.push(LinkerInput::Opaque(arg.into()));
     }
 
-    /// Appends an object file of the SDK.
+    /// Appends an object file or an archive of the SDK.
     pub fn add_object(&mut self, path: &Path) -> CcResult<()> {
         self.add_file(path, true, false)
     }

@@ -1,0 +1,212 @@
+//! Compiles one Fortran source: flang, the translation, and clang.
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+
+use super::super::args::{SourceFile, Stage};
+use super::super::compile::stdin_path;
+use super::super::error::{CcError, CcResult};
+use super::super::flags::BuildContext;
+use super::super::process::{Invocation, ToolOutput, joined, read_file, write_file};
+use super::dependencies::{self, DependencyRule};
+use super::ir::{self, TranslationTarget};
+use super::libraries::FortranToolchain;
+use super::{fir, options};
+use crate::cli::out;
+
+/// The only target of flang 19 whose types have the sizes and alignments of wasm32's.
+const STAND_IN: &str = "i686-w64-windows-gnu";
+/// Flang's own optimizations run, but LLVM's are left to clang, which knows the real target.
+const WITHOUT_LLVM_PASSES: [&str; 2] = ["-mllvm", "-opt-bisect-limit=0"];
+/// The start of the line that the above prints for every pass.
+const SKIPPED_PASS: &[u8] = b"BISECT: ";
+/// Programs that were written for gfortran expect that automatic arrays and large local arrays are
+/// not on the stack. The number counts elements.
+const HEAP_ARRAYS: [&str; 4] =
+    ["-mmlir", "-fdynamic-heap-array", "-mmlir", "-fstack-array-size=65536"];
+const MACROS: [&str; 4] = ["-D__wasm__=1", "-D__wasm32__=1", "-D__wasi__=1", "-D__unix__=1"];
+
+pub struct FortranStep<'a> {
+    context: &'a BuildContext,
+    toolchain: &'a FortranToolchain,
+    source: &'a SourceFile,
+    /// A directory for this step's temporary files.
+    directory: PathBuf,
+    /// The object or assembly file, if the step produces one.
+    pub output: Option<PathBuf>,
+}
+
+impl<'a> FortranStep<'a> {
+    pub fn new(context: &'a BuildContext, toolchain: &'a FortranToolchain, index: usize) -> Self {
+        let request = &context.request;
+        let (source, directory) =
+            (&request.sources[index], context.temporary.join(index.to_string()));
+        let name = default_name(source, if request.has_option(&["-S"]) { "s" } else { "o" });
+        let output = match request.stage {
+            Stage::Preprocess => None,
+            Stage::Compile if request.has_option(&["-fsyntax-only"]) => None,
+            Stage::Compile => Some(request.output.clone().unwrap_or(name)),
+            Stage::SharedLibrary | Stage::Program => Some(directory.join(name)),
+        };
+        Self { context, toolchain, source, directory, output }
+    }
+
+    /// The commands, between which the driver translates the IR.
+    pub fn invocations(&self) -> Vec<Invocation> {
+        match &self.output {
+            Some(output) => vec![self.emitting_ir(self.front_end()), self.clang(output)],
+            None => vec![self.front_end().arg("-fsyntax-only")],
+        }
+    }
+
+    /// The directories of the user's modules and include files, in gfortran's order.
+    fn search_path(&self) -> Vec<PathBuf> {
+        let request = &self.context.request;
+        let parent = self.source.path.parent().filter(|path| !path.as_os_str().is_empty());
+        let mut directories = vec![PathBuf::from(".")];
+        directories.extend(parent.map(Path::to_owned));
+        directories.extend(options::include_directories(request));
+        directories.extend(request.fortran.module_directory.clone());
+        directories
+    }
+
+    /// Flang with the options for generating code.
+    fn flang(&self) -> Invocation {
+        let request = &self.context.request;
+        let level = match request.optimization.as_deref() {
+            Some("0") => "-O0",
+            Some("" | "1" | "g" | "s" | "z") => "-O1",
+            _ => "-O2",
+        };
+        Invocation::new(&self.toolchain.flang())
+            .args(["-fc1", "-triple", STAND_IN, level, "-mmlir", "-allow-assumed-rank"])
+            .args_if(level == "-O2", &["-fversion-loops-for-stride"])
+            .args_if(request.optimization.as_deref() == Some("fast"), &["-ffast-math"])
+            .args_if(request.debug_info, &["-debug-info-kind=line-tables-only"])
+            .args_if(request.openmp, &["-fopenmp"])
+            .args_if(std::io::stderr().is_terminal(), &["-fcolor-diagnostics"])
+            .args(HEAP_ARRAYS)
+            .args(MACROS)
+            .args(options::front_end_args(request))
+    }
+
+    /// Flang with the source, and all options except those for outputs.
+    fn front_end(&self) -> Invocation {
+        let options = &self.context.request.fortran;
+        let directories =
+            self.search_path().into_iter().chain(self.toolchain.include_directories());
+        let mut flang = self.flang().args(directories.map(|directory| joined("-I", directory)));
+        if let Some(directory) = &options.module_directory {
+            flang = flang.arg("-module-dir").arg(directory);
+        }
+        let stdin = self.source.is_stdin().then(|| stdin_path(self.context));
+        flang.args(options.source_args(self.source)).arg(&self.source.path).stdin(stdin)
+    }
+
+    fn emitting_ir(&self, flang: Invocation) -> Invocation {
+        let path = self.directory.join("flang.ll");
+        flang.args(WITHOUT_LLVM_PASSES).args(["-emit-llvm", "-o"]).arg(path)
+    }
+
+    fn clang(&self, output: &Path) -> Invocation {
+        let stage = if self.context.request.has_option(&["-S"]) { "-S" } else { "-c" };
+        let clang = self.context.compiler(false).args(["-w", "-fno-lto", stage, "-x", "ir"]);
+        clang.arg(self.directory.join("wasm.ll")).arg("-o").arg(output)
+    }
+
+    /// Runs the step, and returns the messages for the user.
+    pub fn run(&self) -> CcResult<ToolOutput> {
+        let request = &self.context.request;
+        std::fs::create_dir(&self.directory).map_err(CcError::file(&self.directory))?;
+        if request.stage == Stage::Preprocess && request.has_option(&["-E"]) {
+            self.write_dependencies()?;
+            let output = request.output.as_deref().unwrap_or(Path::new("-"));
+            return self.front_end().args(["-E", "-o"]).arg(output).capture_stderr();
+        }
+        let messages = match &self.output {
+            Some(output) => self.compile(output)?,
+            None => self.front_end().arg("-fsyntax-only").capture_stderr()?,
+        };
+        if messages.code == 0 {
+            self.write_dependencies()?;
+        }
+        Ok(messages)
+    }
+
+    fn compile(&self, output: &Path) -> CcResult<ToolOutput> {
+        let mut messages = run_flang(&self.emitting_ir(self.front_end()))?;
+        if messages.code != 0 && fir::can_work_around(&messages.stderr) {
+            messages = self.compile_through_fir()?;
+        }
+        if messages.code != 0 {
+            return Ok(messages);
+        }
+        let text = read_file(&self.directory.join("flang.ll"))?;
+        let target = TranslationTarget {
+            runtime: &self.toolchain.signatures()?,
+            aligns_wide_integers: self.context.toolchain.aligns_wide_integers(),
+        };
+        let text = ir::translate(&String::from_utf8_lossy(&text), &target)
+            .map_err(|error| CcError::Untranslatable { path: self.source.path.clone(), error })?;
+        write_file(&self.directory.join("wasm.ll"), text)?;
+        let clang = self.clang(output).capture_stderr()?;
+        messages.stderr.extend(clang.stderr);
+        Ok(ToolOutput { code: clang.code, ..messages })
+    }
+
+    fn compile_through_fir(&self) -> CcResult<ToolOutput> {
+        let path = self.directory.join("edited.fir");
+        let mut messages = run_flang(&self.front_end().args(["-emit-fir", "-o"]).arg(&path))?;
+        if messages.code != 0 {
+            return Ok(messages);
+        }
+        write_file(&path, fir::edit(&String::from_utf8_lossy(&read_file(&path)?)))?;
+        let rest = run_flang(&self.emitting_ir(self.flang().arg(&path)))?;
+        messages.stderr.extend(rest.stderr);
+        Ok(ToolOutput { code: rest.code, ..messages })
+    }
+
+    fn write_dependencies(&self) -> CcResult<()> {
+        let request = &self.context.request;
+        let is_only_output = request.has_option(&["-M", "-MM"]);
+        if !is_only_output && !request.has_option(&["-MD", "-MMD"]) {
+            return Ok(());
+        }
+        let last = |name| options::values(&request.output_options, name).pop().map(Path::new);
+        let object = request.output.clone().filter(|_| !is_only_output);
+        let object = object.unwrap_or_else(|| default_name(self.source, "o"));
+        let rule = DependencyRule {
+            target: match last("-MT") {
+                Some(target) => target.display().to_string(),
+                None => dependencies::escape(last("-MQ").unwrap_or(&object)),
+            },
+            source: &self.source.path,
+            module_directory: request.fortran.module_directory.as_deref().unwrap_or(Path::new("")),
+            search_path: &self.search_path(),
+        };
+        let preprocessed = self.front_end().without("-P").args(["-E", "-w"]).capture()?;
+        preprocessed.report()?;
+        let rule = rule.format(&String::from_utf8_lossy(&preprocessed.stdout));
+        let default = match is_only_output {
+            true => request.output.clone(),
+            false => Some(object.with_extension("d")),
+        };
+        match last("-MF").or(default.as_deref()) {
+            Some(path) => write_file(path, rule),
+            None => Ok(out::line(rule.trim_end())?),
+        }
+    }
+}
+
+fn default_name(source: &SourceFile, extension: &str) -> PathBuf {
+    Path::new(source.path.file_name().unwrap_or("-".as_ref())).with_extension(extension)
+}
+
+/// Flang aborts when it meets a construct that it does not implement, after a message that names it.
+fn run_flang(flang: &Invocation) -> CcResult<ToolOutput> {
+    let mut output = flang.capture_stderr_of_crash()?;
+    let lines = output.stderr.split_inclusive(|byte| *byte == b'\n');
+    let lines = lines.take_while(|line| !line.starts_with(b"LLVM ERROR: aborting"));
+    output.stderr = lines.filter(|it| !it.starts_with(SKIPPED_PASS)).flatten().copied().collect();
+    Ok(output)
+}

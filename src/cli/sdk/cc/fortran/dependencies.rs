@@ -1,0 +1,51 @@
+//! Writes rules for make, which flang cannot do. As with gfortran, the object and the modules that
+//! a source defines depend on the source, on the files that it includes and on the modules it uses.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+pub struct DependencyRule<'a> {
+    pub target: String,
+    pub source: &'a Path,
+    pub module_directory: &'a Path,
+    /// The directories in which the user's modules are searched.
+    pub search_path: &'a [PathBuf],
+}
+
+impl DependencyRule<'_> {
+    /// Formats the rule, given the output of `flang -E`.
+    pub fn format(&self, preprocessed: &str) -> String {
+        let (mut files, mut defined, mut used) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for line in preprocessed.lines() {
+            if let Some(marker) = line.strip_prefix("#line \"") {
+                files.extend(marker.rsplit_once('"').map(|(path, _)| PathBuf::from(path)));
+                continue;
+            }
+            let line = line.to_lowercase();
+            let words = line.split(|c: char| !c.is_alphanumeric() && !"_=!".contains(c));
+            match words.filter(|word| !word.is_empty()).collect::<Vec<_>>()[..] {
+                ["module", name] => drop(defined.insert(format!("{name}.mod"))),
+                ["use", "intrinsic" | "=", ..] => {}
+                ["use", "non_intrinsic", name, ..] | ["use" | "submodule", name, ..] => {
+                    used.push(format!("{name}.mod"));
+                }
+                _ => {}
+            }
+        }
+        let find = |name: &String| {
+            self.search_path.iter().map(|directory| directory.join(name)).find(|it| it.exists())
+        };
+        files.extend(used.iter().filter(|name| !defined.contains(*name)).filter_map(find));
+        let source = escape(self.source);
+        let files = files.iter().map(|path| escape(path)).filter(|path| *path != source);
+        let modules = defined.iter().map(|name| escape(&self.module_directory.join(name)));
+        let targets: Vec<_> = modules.chain([self.target.clone()]).collect();
+        let prerequisites: Vec<_> = std::iter::once(source.clone()).chain(files).collect();
+        format!("{}: {}\n", targets.join(" "), prerequisites.join(" "))
+    }
+}
+
+pub fn escape(path: &Path) -> String {
+    let path = path.strip_prefix(".").unwrap_or(path).to_string_lossy();
+    path.replace(' ', "\\ ").replace('#', "\\#").replace('$', "$$")
+}

@@ -1,0 +1,158 @@
+//! Adapts calls to the runtime library. Flang declares its functions with the types that they have
+//! on the machine that runs the compiler, where `size_t` and `long` have 64 bits. WebAssembly
+//! requires the exact types, so every call is checked against the library that will be linked.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use super::Untranslatable;
+use super::syntax::{Call, Module, derived_symbol, group_length, tokens};
+
+const RUNTIME_PREFIX: &str = "@_Fortran";
+/// Returns the calling thread's copy of a variable. The edits of FIR leave calls that have only the
+/// variable as their argument.
+const THREADPRIVATE: &str = "@_FortranFaasmThreadprivate";
+
+/// The WebAssembly types of the runtime library's functions.
+#[derive(Default)]
+pub struct RuntimeSignatures(HashMap<String, (String, String)>);
+
+impl RuntimeSignatures {
+    /// Reads lines of the form `name:parameters:result`, with a letter for each type: `i` and `I`
+    /// for integers of 32 and 64 bits, and `f` and `F` for floating-point numbers.
+    pub fn parse(text: &str) -> Self {
+        let entry = |line: &str| {
+            let (name, types) = line.split_once(':')?;
+            let (parameters, result) = types.split_once(':')?;
+            Some((format!("@{name}"), (parameters.to_owned(), result.to_owned())))
+        };
+        Self(text.lines().filter_map(entry).collect())
+    }
+}
+
+pub fn adapt_calls(module: &mut Module, runtime: &RuntimeSignatures) -> Result<(), Untranslatable> {
+    complete_threadprivate_calls(module)?;
+    // Flang names its specializations of runtime functions after them.
+    let defined: HashSet<_> = module.functions.iter().map(|it| it.name.clone()).collect();
+    for function in &mut module.functions {
+        for (number, line) in function.body.iter_mut().enumerate() {
+            if line.contains(RUNTIME_PREFIX)
+                && let Some(call) = Call::parse(&tokens(line))
+                && call.callee.starts_with(RUNTIME_PREFIX)
+                && !defined.contains(call.callee)
+            {
+                *line = adapt(&call, runtime, Some(number))
+                    .ok_or_else(|| Untranslatable::new(&function.name, describe(call.callee)))?;
+            }
+        }
+    }
+    // A declaration that cannot be adapted is unused, or one of its calls would have failed.
+    for line in module.declarations_mut() {
+        if let Some(adapted) = Call::parse(&tokens(line)).and_then(|it| adapt(&it, runtime, None)) {
+            *line = adapted;
+        }
+    }
+    Ok(())
+}
+
+fn describe(callee: &str) -> String {
+    let name = callee.trim_start_matches(RUNTIME_PREFIX).trim_start_matches('A');
+    match name.strip_suffix("F128") {
+        Some(name) => format!("the function `{}` in quadruple precision", name.to_lowercase()),
+        None => format!("the runtime function `{}`", &callee[1..]),
+    }
+}
+
+/// The WebAssembly types of a scalar parameter.
+fn lowered(scalar: &str) -> Option<&'static str> {
+    match scalar {
+        "ptr" | "i1" | "i8" | "i16" | "i32" => Some("i"),
+        "i64" => Some("I"),
+        "float" => Some("f"),
+        "double" => Some("F"),
+        "i128" | "fp128" => Some("II"),
+        _ => None,
+    }
+}
+
+/// Adapts the call in the line with this number, or a declaration if there is no number.
+fn adapt(call: &Call<'_, '_>, runtime: &RuntimeSignatures, line: Option<usize>) -> Option<String> {
+    let (parameters, result) = runtime.0.get(call.callee)?;
+    let mut parameters = parameters.as_str();
+    let (mut prefix, mut before, mut after) = (call.prefix.join(" "), Vec::new(), None);
+    match (&call.prefix[call.result_type()], result.as_str()) {
+        (["void"] | ["{", "}"], "") => {}
+        // These are returned through a pointer, which is the first parameter.
+        (["{", ..] | ["i128" | "fp128"], "") => parameters = parameters.strip_prefix('i')?,
+        ([declared @ ("i64" | "i32")], "i" | "I") if lowered(declared) != Some(result.as_str()) => {
+            let (actual, conversion) =
+                if result == "i" { ("i32", "sext") } else { ("i64", "trunc") };
+            prefix = format!("declare {actual}");
+            if let Some(line) = line {
+                let (name, value) = (call.prefix[0], format!("%result.{line}"));
+                prefix = format!("{value} = call {actual}");
+                after = Some(format!("{name} = {conversion} {actual} {value} to {declared}"));
+            }
+        }
+        ([declared], _) if lowered(declared) == Some(result.as_str()) => {}
+        _ => return None,
+    }
+    let mut arguments = Vec::new();
+    for (index, argument) in call.arguments.iter().enumerate() {
+        let (actual, conversion) = match (argument[0], parameters.get(..1)?) {
+            ("i64", "i") => ("i32", "trunc"),
+            ("i32", "I") => ("i64", "sext"),
+            (declared, _) => {
+                parameters = parameters.strip_prefix(lowered(declared)?)?;
+                arguments.push(argument.join(" "));
+                continue;
+            }
+        };
+        parameters = &parameters[1..];
+        arguments.push(match line {
+            Some(line) => {
+                let value = format!("%argument.{line}.{index}");
+                before.push(format!("{value} = {conversion} {} to {actual}", argument.join(" ")));
+                format!("{actual} {value}")
+            }
+            None => actual.to_owned(),
+        });
+    }
+    before.push(call.rewritten(&prefix, &arguments));
+    before.extend(after);
+    parameters.is_empty().then(|| before.join("\n"))
+}
+
+/// Adds the variable's size, a pointer to its initial value, and one to the thread's copy.
+fn complete_threadprivate_calls(module: &mut Module) -> Result<(), Untranslatable> {
+    let mut additions = BTreeSet::new();
+    for function in &mut module.functions {
+        for line in function.body.iter_mut().filter(|line| line.contains(THREADPRIVATE)) {
+            let tokens = tokens(line);
+            let Some(call) = Call::parse(&tokens) else { continue };
+            let variable = call.arguments.first().and_then(|it| it.get(1)).unwrap_or(&"");
+            let (value_type, linkage) = find_variable(&module.globals, variable)
+                .ok_or_else(|| Untranslatable::new(&function.name, "this use of threadprivate"))?;
+            let [initial, copy] = ["initial", "copy"].map(|it| derived_symbol(variable, it));
+            additions.insert(format!("{initial} = {linkage} global ptr null"));
+            additions.insert(format!("{copy} = {linkage} thread_local global ptr null"));
+            let end = format!("getelementptr ({value_type}, ptr null, i32 1)");
+            let arguments = format!("ptr {variable}, i32 ptrtoint (ptr {end} to i32)");
+            let arguments = format!("{arguments}, ptr {initial}, ptr {copy}");
+            *line = call.rewritten(&call.prefix.join(" "), &[arguments]);
+        }
+    }
+    for line in module.declarations_mut().filter(|line| line.contains(THREADPRIVATE)) {
+        *line = format!("declare ptr {THREADPRIVATE}(ptr, i32, ptr, ptr)");
+    }
+    module.globals.extend(additions);
+    Ok(())
+}
+
+/// The type of a global variable, and the linkage for symbols that belong to it.
+fn find_variable(globals: &[String], name: &str) -> Option<(String, &'static str)> {
+    let lines = globals.iter().filter(|line| line.starts_with(name));
+    let tokens = lines.map(|line| tokens(line)).find(|tokens| tokens.first() == Some(&name))?;
+    let rest = &tokens[tokens.iter().position(|token| *token == "global")? + 1..];
+    let linkage = if tokens.contains(&"internal") { "internal" } else { "weak" };
+    Some((rest[..group_length(rest)].join(" "), linkage))
+}

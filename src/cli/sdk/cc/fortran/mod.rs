@@ -1,0 +1,22 @@
+//! Compiles Fortran. Flang has no WebAssembly target, so it generates LLVM IR for a stand-in with
+//! the same sizes of types. The driver translates that IR, and clang optimizes and compiles it.
+//!
+//! | file or directory | responsibility |
+//! |---|---|
+//! | `options` | Suffixes, and the options of gfortran and flang |
+//! | `compile` | Compiling one source |
+//! | `fir` | Working around what flang cannot generate for the stand-in |
+//! | `ir` | The translation |
+//! | `dependencies` | `-M` and `-MD` |
+//! | `libraries` | Finding the compiler, and building the libraries in `sdk/fortran` |
+//! | `link` | What a link needs for Fortran |
+
+pub mod compile;
+mod dependencies;
+mod fir;
+mod ir;
+pub mod libraries;
+pub mod link;
+pub mod options;
+
+pub use ir::Untranslatable;

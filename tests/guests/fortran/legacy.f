@@ -1,0 +1,65 @@
+C     FORTRAN 77 AS IT IS WRITTEN, WITH LEGACY_LIBRARY.F.
+      PROGRAM LEGACY
+      IMPLICIT DOUBLE PRECISION (A-H,O-Z)
+      COMMON /SIZES/ N
+      COMMON /TABLE/ T(2)
+      COMMON SMALL
+      COMMON /AFTER/ GUARD
+      CHARACTER*8 NAME, UPPER
+      COMPLEX CDOT, C(2)
+      COMPLEX*16 ZDOT, Z(2)
+      REAL WORK(4)
+      INTEGER IWORK(4)
+      EQUIVALENCE (WORK, IWORK)
+      EXTERNAL SHOW, HALF, CDOT, UPPER, RAND
+      INTRINSIC DSQRT
+      POINTER (IP, OVER)
+      DIMENSION OVER(2)
+      DATA C /(1,2),(3,4)/, Z /(1,2),(3,4)/, IWORK /4*0/                SEQ00010
+      SQUARE(X) = X*X
+      GUARD = 1
+      SMALL = 2
+      CALL FILL
+      WRITE (*,100) T, SMALL, GUARD, SQUARE(3D0)
+  100 FORMAT (1X,5HVALUE,5F8.2)
+      WRITE (*,'(I5)') N
+      DO 10 I = 1, 3
+        CALL BRANCH(I, *20, *30)
+        WRITE (*,*) 'NORMAL'
+        GO TO 10
+   20   WRITE (*,*) 'FIRST'
+        GO TO 10
+   30   WRITE (*,*) 'SECOND'
+   10 CONTINUE
+      CALL START(5)
+      CALL STEP
+      CALL STEP
+      CALL REPORT('COUNT')
+      WRITE (*,100) HALF(3D0), THIRD(3D0), APPLY(HALF, 5D0),
+     &  APPLY(DSQRT, 4D0)
+      WRITE (*,100) CDOT(2, C, C), ZDOT(2, Z, Z)
+      CALL CAPPLY(CDOT, C)
+      NAME = UPPER('abc')
+      WRITE (*,*) NAME
+      CALL TAPPLY(UPPER)
+C     THE ARGUMENTS DIFFER FROM THE DUMMIES IN TYPE AND IN NUMBER.
+      CALL COPY4(1.5, IWORK)
+      CALL COPY4(7, IWORK(2))
+      CALL COPY4('ABCD', IWORK(3))
+      CALL COPY4(4HEFGH, IWORK(4), 99)
+      WRITE (*,'(F5.1,I3,1X,2A4)') WORK(1), (IWORK(I), I = 2, 4)
+      CALL TWICE(SHOW)
+      CALL LOCAL(3, 4)
+      IP = LOC(T)
+      WRITE (*,100) OVER
+      ASSIGN 50 TO LABEL
+      IF (N - 3) 40, 60, 60
+   40 GO TO LABEL
+   50 WRITE (*,*) 'NOT REACHED'
+   60 GO TO (50, 70), 2
+   70 WRITE (*,'(F5.1)') RAND(2.0)
+      END
+
+      SUBROUTINE LOCAL(I)
+      WRITE (*,'(I3)') I
+      END
