@@ -12,7 +12,7 @@ use super::project::python::{self, PythonRecipe};
 use super::project::{build, sources};
 use super::upload::request::{UploadRequest, parse_package, read_module};
 use crate::api::calls::FunctionView;
-use crate::id::{FunctionKey, MAX_NAME_LEN};
+use crate::id::{FunctionKey, Name};
 
 /// Options of `python` that make no difference to a job: unbuffered output, and no bytecode files.
 const IGNORED_PYTHON_OPTIONS: [&str; 2] = ["-u", "-B"];
@@ -133,11 +133,7 @@ fn register(client: &ClusterClient, path: &Path) -> CliResult<FunctionKey> {
 /// Derives a function name from a file name: removes `.wasm` and replaces invalid characters.
 pub fn function_name(path: &Path) -> String {
     let file = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-    let stem = file.strip_suffix(".wasm").unwrap_or(&file).trim_start_matches('.');
-    let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
-    let name = stem.chars().map(|c| if allowed(c) { c } else { '_' });
-    let name: String = name.take(MAX_NAME_LEN).collect();
-    if name.is_empty() { "program".to_owned() } else { name }
+    Name::for_program(&file).to_string()
 }
 
 #[cfg(test)]

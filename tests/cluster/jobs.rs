@@ -16,6 +16,7 @@ mod hybrid;
 mod io;
 mod output;
 mod sharing;
+mod spawn;
 
 /// A job has ended on all nodes within this time after one of its ranks, or a node, failed.
 const ENDS: Duration = Duration::from_secs(5);

@@ -295,6 +295,7 @@ pub fn heads() -> [Vec<Vec<u8>>; 14] {
             bytes(&CallMessage::Job(CALL, JobMessage::Printed(3))),
             bytes(&CallMessage::Job(CALL, JobMessage::ToleratesFailures(3))),
             bytes(&CallMessage::Job(CALL, JobMessage::Release(17))),
+            bytes(&CallMessage::Job(CALL, JobMessage::Withdraw(1, 4, 2))),
         ],
         vec![
             bytes(&CallRequest::FenceTree(CALL, 1)),

@@ -26,6 +26,7 @@ mod ports;
 mod process;
 mod schedules;
 mod sessions;
+mod spawns;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

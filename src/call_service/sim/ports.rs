@@ -201,6 +201,9 @@ impl InstanceHost for SimPorts {
     }
 
     fn run(&self, task: CallTask) {
+        if task.rank.is_some() {
+            return self.process.spawn(Box::pin(super::spawns::run_rank(task)));
+        }
         let world = self.world.clone();
         let process = self.process.clone();
         // Look it up now, because a newer attempt may have replaced it when the task starts.

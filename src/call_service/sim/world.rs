@@ -174,7 +174,8 @@ impl CallSimWorld {
         let table = watch::Sender::new(Arc::new(PeerTable::new()));
         let ports = ports::create(self, &process, &table, scheduler.clone());
         let store = Arc::new(SimCallStore { world: self.clone(), process: process.clone() });
-        let service = process.with_clock(|| CallService::new(ports, None, store));
+        let worlds = Arc::new(super::spawns::SimWorlds::default());
+        let service = process.with_clock(|| CallService::new(ports, Some(worlds), store));
         let watch =
             Arc::new(Mutex::new(process.with_clock(|| CallMaintenance::new(service.clone()))));
         let node =

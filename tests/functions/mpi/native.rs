@@ -25,6 +25,7 @@ const PROGRAMS: &[(&str, u32)] = &[
     ("p2p_persistent", 3),
     ("p2p_senders", 3),
     ("ring", 5),
+    ("spawn", 1),
     ("tools_catalog", 1),
 ];
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -7,6 +7,13 @@
 
 enum { LARGE = 100000 };
 
+/* MPICH's launcher cannot pass an empty argument. */
+#ifdef __wasm__
+#define LAST_ARGUMENT ""
+#else
+#define LAST_ARGUMENT "last"
+#endif
+
 static char *program;
 static int rank, size;
 static MPI_Comm parent;
@@ -88,7 +95,7 @@ static void multiple(void) {
         MPI_Barrier(parent);
         return;
     }
-    char *first[] = {"multiple", NULL}, *second[] = {"multiple", "two words", "", NULL};
+    char *first[] = {"multiple", NULL}, *second[] = {"multiple", "two words", LAST_ARGUMENT, NULL};
     char *commands[] = {program, program}, **argvs[] = {first, second};
     int counts[] = {1, 2}, codes[] = {-1, -1, -1, -1};
     MPI_Info infos[] = {MPI_INFO_NULL, MPI_INFO_NULL};
@@ -280,7 +287,10 @@ int main(int argc, char **argv) {
     MPI_Comm_size(MPI_COMM_WORLD, &size);
     MPI_Comm_get_parent(&parent);
     program = argv[0];
-    if (argc > 2) CHECK(rank > 0 && argc == 4 && !strcmp(argv[2], "two words") && !*argv[3]);
+    if (argc > 2) {
+        CHECK(rank > 0 && argc == 4);
+        CHECK(strcmp(argv[2], "two words") == 0 && strcmp(argv[3], LAST_ARGUMENT) == 0);
+    }
     for (size_t at = 0; at < sizeof cases / sizeof *cases; at++) {
         if (argc == 1 && cases[at].run == server) break;
         if (argc == 1 || strcmp(argv[1], cases[at].name) == 0) cases[at].run();

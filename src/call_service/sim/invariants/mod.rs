@@ -4,7 +4,7 @@ mod attempts_are_current;
 mod durable_records_last;
 mod every_call_ends;
 mod no_call_ends_twice;
-mod nothing_leaks;
+pub mod nothing_leaks;
 mod results_are_right;
 mod retries_are_counted;
 mod retries_do_not_overlap;

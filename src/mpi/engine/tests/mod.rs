@@ -5,3 +5,4 @@ mod failures;
 mod harness;
 mod hostile;
 mod local;
+mod spawned;
