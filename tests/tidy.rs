@@ -73,7 +73,7 @@ const EDGES: &[(&str, &[&str])] = &[
     // Knows nothing of clusters: it chains through its `CallHost`, and uses only `state::access`.
     ("instance", &["wire", "files", "state"]),
     // Imports beside those of `instance`, and the ranks behind them.
-    ("mpi", &["wire", "net", "instance"]),
+    ("mpi", &["wire", "net", "files", "instance"]),
     ("calls", &["wire", "net", "consensus", "scheduler", "files", "state", "instance", "monitor"]),
     ("jobs", &["wire", "scheduler", "files", "instance", "calls"]),
     // Root calls and what became of them; others keep the rows of accepted ones.

@@ -19,6 +19,9 @@ const PROGRAMS: &[(&str, u32)] = &[
     ("comm_overlap", 5),
     ("env_hints", 2),
     ("env_state", 2),
+    ("io_files", 2),
+    ("io_shared", 2),
+    ("io_views", 2),
     ("p2p_cancel", 3),
     ("p2p_modes", 3),
     ("p2p_odd", 3),
@@ -48,6 +51,8 @@ fn the_same_programs_pass_with_another_mpi() {
         assert!(made.status.success(), "{name} does not compile:\n{}", said(&made));
         let mut start = Command::new(compiler.with_file_name("mpiexec"));
         start.args(["-iface", "lo", "-n", &ranks.to_string()]).arg(&program);
+        let directory = tempfile::tempdir().expect("failed to create a working directory");
+        start.current_dir(directory.path());
         let ended = run(start);
         let _ = std::fs::remove_file(&program);
         assert!(ended.status.success(), "{name} on {ranks} ranks there:\n{}", said(&ended));

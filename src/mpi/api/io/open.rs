@@ -28,7 +28,7 @@ use crate::mpi::rma::SharedCounter;
 const MAX_OPEN_FILES: usize = 1024;
 
 /// The validated arguments of `MPI_File_open`.
-struct OpenRequest {
+struct FileOpenRequest {
     file: NamedFile,
     mode: AccessMode,
     hints: FileHints,
@@ -65,7 +65,7 @@ pub async fn open(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     let opened = cx.wait(open_everywhere(&endpoint, &comm, &request, first, storage)).await;
     let (storage, shared) = opened.inspect_err(|_| endpoint.unregister_members(first.context))?;
 
-    let OpenRequest { file, mode, hints } = request;
+    let FileOpenRequest { file, mode, hints } = request;
     if let Some(regular) = storage.regular() {
         cx.state().wasi.flush_at_exit(regular);
     }
@@ -100,7 +100,7 @@ async fn parse_request(
     cx: &mut CallContext<'_>,
     args: &CallArguments,
     nodes: usize,
-) -> Result<OpenRequest> {
+) -> Result<FileOpenRequest> {
     cx.memory().write_i32(args.ptr(4), c::MPI_FILE_NULL)?;
     let mode = AccessMode::parse(args.i32(2))?;
     let given = info::hints(cx, args.i32(3))?;
@@ -112,7 +112,7 @@ async fn parse_request(
     let mut hints =
         FileHints::new(&file.name.as_bytes()[..file.name.len().min(max_len)], nodes as u64);
     hints.update(&given);
-    Ok(OpenRequest { file, mode, hints })
+    Ok(FileOpenRequest { file, mode, hints })
 }
 
 fn too_many_files() -> MpiError {
@@ -136,10 +136,10 @@ fn inode_of(storage: &FileStorage) -> u64 {
 /// storage.
 async fn open_first(
     group: &ExchangeGroup,
-    request: Result<OpenRequest>,
+    request: Result<FileOpenRequest>,
     context: u64,
     is_shared: bool,
-) -> Result<(OpenRequest, FirstOpen, Option<FileStorage>)> {
+) -> Result<(FileOpenRequest, FirstOpen, Option<FileStorage>)> {
     let request = match request {
         Ok(request) => request,
         Err(error) => {
@@ -182,7 +182,7 @@ async fn open_first(
 async fn open_everywhere(
     endpoint: &Arc<RankEndpoint>,
     comm: &Communicator,
-    request: &OpenRequest,
+    request: &FileOpenRequest,
     first: FirstOpen,
     storage: Option<FileStorage>,
 ) -> Result<(FileStorage, SharedCounter)> {
