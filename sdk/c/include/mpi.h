@@ -1,5 +1,5 @@
-/* The MPI 5.0 standard ABI, for functions of faasm: every call of the standard, and what
- * it names. README.md beside this folder says which calls are not offered yet. */
+/* The MPI 5.0 standard ABI, for functions of faasm: every function of the standard,
+ * with its types and constants. */
 /* Written by sdk/c/mpi/generate from the tables there; change those. */
 #ifndef MPI_H
 #define MPI_H

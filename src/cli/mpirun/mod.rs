@@ -108,7 +108,7 @@ pub struct MpirunArgs {
     /// name, default to one rank, and pass everything after the program to it.
     #[arg(long, hide = true)]
     mpiexec: bool,
-    /// The function as USER/NAME, or a module file or Python script, which is uploaded if necessary,
+    /// The function as USER/NAME, or a module, source file or Python script, uploaded if necessary,
     /// followed by the arguments for `main`. If the arguments contain --, those before it are
     /// options of mpirun.
     #[arg(

@@ -1,6 +1,5 @@
 //! Handlers for the MPI functions, with one directory per section of the standard. Each section
-//! lists its handlers by name in a table. A function that is in no table fails with
-//! `MPI_ERR_UNSUPPORTED_OPERATION`.
+//! lists its handlers by name in a table. A test checks that every function has one.
 //!
 //! A handler accesses its arguments by their position in the function's C signature. Its error
 //! messages give only the cause, because [`env::raise`] prefixes the function name and the error
