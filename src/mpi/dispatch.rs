@@ -375,3 +375,19 @@ fn into_trap(error: MpiError) -> wasmtime::Error {
         MpiError::Code(code) => wasmtime::Error::msg(format!("MPI error {code}")),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_function_has_exactly_one_handler() {
+        let tables = api::TABLES.iter().chain(api::env::TABLES).chain(api::tools::TABLES);
+        let mut handled: Vec<_> = tables.flat_map(|table| table.iter()).map(|it| it.0).collect();
+        let functions = abi::functions().iter().filter(|function| !function.large);
+        let mut declared: Vec<_> = functions.map(|function| function.name).collect();
+        handled.sort_unstable();
+        declared.sort_unstable();
+        assert_eq!(handled, declared);
+    }
+}
