@@ -93,6 +93,9 @@ impl BuildContext {
             .args(GCC_COMPATIBILITY)
             .args_if(request.optimization.is_none(), &["-O2"])
             .args_if(has_threads, &["-matomics"])
+            // Ranks share memory through windows even without threads. The macro would select code
+            // that needs a libc with threads.
+            .args_if(!has_threads && request.wrapper.mpi, &["-matomics", "-U__wasm_atomics__"])
             .args_if(has_threads && request.asks_for_threads, &["-D_REENTRANT"])
             // An iteration costs more than in native code, so vectorized loops are interleaved.
             .args_if(!request.optimizes_size(), &["-mllvm", "-force-vector-interleave=4"])
