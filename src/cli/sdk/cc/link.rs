@@ -349,7 +349,10 @@ impl<'a> LinkStep<'a> {
 
     pub fn run(&self) -> CcResult<()> {
         self.preparations.iter().try_for_each(Invocation::run)?;
-        let mut output = self.linker.capture_stderr()?;
+        // Build systems copy the libraries from the output of `-v`, and some of Fortran's are temporary.
+        let linker = self.linker.clone();
+        let linker = if self.mode.has_fortran { linker.without("-v") } else { linker };
+        let mut output = linker.capture_stderr()?;
         let module = self.context.request.module_path();
         if self.mode.has_fortran {
             output.stderr = fortran::link::review_warnings(&output.stderr).inspect_err(|_| {

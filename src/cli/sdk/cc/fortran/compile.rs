@@ -24,7 +24,8 @@ const SKIPPED_PASS: &[u8] = b"BISECT: ";
 /// not on the stack. The number counts elements.
 const HEAP_ARRAYS: [&str; 4] =
     ["-mmlir", "-fdynamic-heap-array", "-mmlir", "-fstack-array-size=65536"];
-const MACROS: [&str; 4] = ["-D__wasm__=1", "-D__wasm32__=1", "-D__wasi__=1", "-D__unix__=1"];
+const MACROS: [&str; 5] =
+    ["-D__SIZEOF_POINTER__=4", "-D__wasm__=1", "-D__wasm32__=1", "-D__wasi__=1", "-D__unix__=1"];
 
 pub struct FortranStep<'a> {
     context: &'a BuildContext,

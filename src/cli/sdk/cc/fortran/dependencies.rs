@@ -32,16 +32,37 @@ impl DependencyRule<'_> {
                 _ => {}
             }
         }
-        let find = |name: &String| {
-            self.search_path.iter().map(|directory| directory.join(name)).find(|it| it.exists())
-        };
+        self.add_headers(self.source, &mut BTreeSet::new(), &mut files);
+        let find = |name: &String| self.find(name);
         files.extend(used.iter().filter(|name| !defined.contains(*name)).filter_map(find));
         let source = escape(self.source);
-        let files = files.iter().map(|path| escape(path)).filter(|path| *path != source);
+        let files: BTreeSet<_> = files.iter().map(|path| escape(path)).collect();
+        let files = files.into_iter().filter(|path| *path != source);
         let modules = defined.iter().map(|name| escape(&self.module_directory.join(name)));
         let targets: Vec<_> = modules.chain([self.target.clone()]).collect();
         let prerequisites: Vec<_> = std::iter::once(source.clone()).chain(files).collect();
         format!("{}: {}\n", targets.join(" "), prerequisites.join(" "))
+    }
+
+    fn find(&self, name: &str) -> Option<PathBuf> {
+        self.search_path.iter().map(|directory| directory.join(name)).find(|path| path.exists())
+    }
+
+    /// Adds the files that `#include` names. One that has only macros leaves no trace in flang's
+    /// output. A file that cannot be read is not in use, or preprocessing would have failed.
+    fn add_headers(&self, path: &Path, seen: &mut BTreeSet<String>, files: &mut BTreeSet<PathBuf>) {
+        let Ok(text) = std::fs::read(path) else { return };
+        for line in String::from_utf8_lossy(&text).lines() {
+            if let Some(directive) = line.trim_start().strip_prefix('#')
+                && directive.trim_start().starts_with("include")
+                && let Some(name) = directive.split(['"', '<', '>']).nth(1)
+                && seen.insert(name.to_owned())
+                && let Some(header) = self.find(name)
+            {
+                self.add_headers(&header, seen, files);
+                files.insert(header);
+            }
+        }
     }
 }
 

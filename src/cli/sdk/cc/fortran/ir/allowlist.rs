@@ -26,9 +26,9 @@ const KEYWORDS: &str = "\
     willreturn speculatable convergent mustprogress cold memory none read write readwrite";
 
 /// The attributes in quotes. Those that describe the processor are removed later.
-const NAMED_ATTRIBUTES: &str = "\
-    target-cpu target-features tune-cpu frame-pointer approx-func-fp-math no-infs-fp-math \
-    no-nans-fp-math no-signed-zeros-fp-math unsafe-fp-math";
+const NAMED_ATTRIBUTES: &str = "target-cpu target-features tune-cpu frame-pointer";
+/// The end of the attributes for `-ffast-math`, which mean the same on every target.
+const FAST_MATH_SUFFIX: &str = "-fp-math\"";
 
 /// Without the prefix `llvm.` and the suffixes for types.
 const INTRINSICS: &str = "\
@@ -65,7 +65,10 @@ fn check_line(tokens: &[&str]) -> Result<(), String> {
             tokens[0] == "attributes" && token.starts_with('"') && tokens[index - 1] != "=";
         if is_keyword && !KEYWORD_SET.contains(token) {
             return Err(describe(token));
-        } else if is_attribute && !is_in(NAMED_ATTRIBUTES, token.trim_matches('"')) {
+        } else if is_attribute
+            && !token.ends_with(FAST_MATH_SUFFIX)
+            && !is_in(NAMED_ATTRIBUTES, token.trim_matches('"'))
+        {
             return Err(format!("the LLVM attribute {token}"));
         } else if let Some(name) = token.strip_prefix("@llvm.")
             && !is_in(INTRINSICS, without_types(name))

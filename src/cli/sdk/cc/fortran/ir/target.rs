@@ -7,6 +7,15 @@ const REPLACEMENTS: &str = include_str!("replacements.ll");
 const PROCESSOR_ATTRIBUTES: [&str; 4] =
     ["\"target-cpu\"", "\"target-features\"", "\"tune-cpu\"", "\"frame-pointer\""];
 
+/// With `-fdefault-integer-8`, flang's `main` takes and returns integers of 64 bits.
+const NARROW_MAIN: &str = "\
+define i32 @main(i32 %count, ptr %arguments, ptr %environment) {
+  %wide = sext i32 %count to i64
+  %code = call i64 @wasm.main(i64 %wide, ptr %arguments, ptr %environment)
+  %narrow = trunc i64 %code to i32
+  ret i32 %narrow
+}";
+
 pub fn retarget(module: &mut Module) {
     module.globals.retain(|line| !line.starts_with("target "));
     for line in &mut module.globals {
@@ -18,6 +27,10 @@ pub fn retarget(module: &mut Module) {
         }
     }
     for function in &mut module.functions {
+        if let Some(rest) = function.header.strip_prefix("define i64 @main(i64 ") {
+            function.header = format!("define internal i64 @wasm.main(i64 {rest}");
+            module.globals.push(NARROW_MAIN.into());
+        }
         let tokens = tokens(&function.header);
         let Some(header) = Call::parse(&tokens) else { continue };
         let skipped = usize::from(header.suffix.first() == Some(&"unnamed_addr"));
