@@ -23,6 +23,7 @@ mod fencing;
 mod file_sweep;
 mod files;
 mod following;
+mod fortran;
 mod hostile;
 mod http;
 mod http_client;

@@ -1,0 +1,195 @@
+//! The Fortran compiler. The programs in `tests/guests/fortran` must print what they print with
+//! gfortran. The tests are skipped unless gfortran is installed and `faasm setup --lang fortran`
+//! has been run.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+use crate::common::processes::binary;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+/// `run` gives the command line of a native program to a module on a temporary node.
+const FUNCTIONS: &str = r#"
+    faasm() { "$FAASM" "$@"; }
+    run() { faasm run --temporary --quiet --output stdout "$1" -- "${@:2}"; }
+"#;
+
+/// A directory with the programs, whose name has a space and is not ASCII.
+struct Workspace(tempfile::TempDir);
+
+impl Workspace {
+    fn new() -> Option<Self> {
+        let directory = tempfile::Builder::new().prefix("fortran é").tempdir();
+        let workspace = Self(directory.expect("a directory should be created"));
+        if !workspace.output("faasm fc --version && gfortran --version").status.success() {
+            eprintln!("skipped: this test needs gfortran and `faasm setup --lang fortran`");
+            return None;
+        }
+        workspace.shell(r#"cp "$ROOT"/tests/guests/fortran/* . && mkdir native"#);
+        Some(workspace)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.0.path().join(name), text).expect("the file should be written");
+    }
+
+    fn output(&self, script: &str) -> Output {
+        let mut command = Command::new("bash");
+        command.args(["-ec", &format!("{FUNCTIONS}{script}")]);
+        command.env("ROOT", ROOT).env("FAASM", binary());
+        command.env("FAASM_SDK_DIR", Path::new(ROOT).join("sdk/c"));
+        command.current_dir(&self.0).stdin(Stdio::null()).output().expect("bash should start")
+    }
+
+    /// Runs a script that must succeed without messages, and returns its stdout.
+    #[track_caller]
+    fn shell(&self, script: &str) -> String {
+        let output = self.output(script);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && stderr.is_empty(), "{script}\n{stderr}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Builds `native/program`. The modules of the two compilers must not meet.
+    #[track_caller]
+    fn build_natively(&self, arguments: &str) {
+        self.shell(&format!(
+            "rm -f ./*.mod && gfortran -w -J native {arguments} -Wl,--no-warn-execstack \
+             -o native/program 2>/dev/null"
+        ));
+    }
+}
+
+#[track_caller]
+fn assert_prints_as_with_gfortran(arguments: &str) {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.build_natively(arguments);
+    let expected = workspace.shell("cd native && ./program");
+    assert!(!expected.is_empty(), "the native program should print its results");
+    for level in ["-O0 -g", "-O3"] {
+        workspace.shell(&format!("faasm fc -w {level} {arguments} -o program.wasm"));
+        assert_eq!(workspace.shell("run program.wasm"), expected, "with {level}");
+    }
+}
+
+#[test]
+fn intrinsic_functions_of_all_kinds() {
+    assert_prints_as_with_gfortran("numbers.f90");
+}
+
+#[test]
+fn quadruple_precision() {
+    assert_prints_as_with_gfortran("quad.f90");
+}
+
+#[test]
+fn array_expressions_and_arrays_larger_than_the_stack() {
+    assert_prints_as_with_gfortran("arrays.f90");
+}
+
+#[test]
+fn assignments_of_sections_of_any_shape() {
+    assert_prints_as_with_gfortran("sections.f90");
+}
+
+#[test]
+fn derived_types_and_polymorphism() {
+    assert_prints_as_with_gfortran("objects.f90");
+}
+
+#[test]
+fn internal_procedures_as_arguments() {
+    assert_prints_as_with_gfortran("closures.f90");
+}
+
+#[test]
+fn all_kinds_of_input_and_output() {
+    assert_prints_as_with_gfortran("files.f90");
+}
+
+#[test]
+fn legacy_code_with_mismatched_calls_and_common_blocks() {
+    assert_prints_as_with_gfortran("-std=legacy -fcray-pointer legacy.f legacy_library.f");
+}
+
+#[test]
+fn calls_between_fortran_and_c() {
+    assert_prints_as_with_gfortran("interop.f90 interop.c");
+}
+
+#[test]
+fn ieee_modules() {
+    assert_prints_as_with_gfortran("ieee.f90");
+}
+
+#[test]
+fn openmp_constructs() {
+    assert_prints_as_with_gfortran("-fopenmp openmp.f90");
+}
+
+#[test]
+fn arguments_stdin_extensions_and_exit_codes() {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.build_natively("environment.F90");
+    workspace.shell("faasm fc -w environment.F90 -o program.wasm");
+    for end in ["end", "stop", "code", "text", "error", "failure", "exit", "runtime"] {
+        let [native, ours] = ["native/program", "run program.wasm"].map(|program| {
+            let output = workspace.output(&format!("seq 4 | {program} {end} 'two words'"));
+            (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
+        });
+        assert_eq!(ours, native, "ending with {end}");
+    }
+}
+
+#[test]
+fn a_makefile_compiles_with_gfortrans_options_and_links_with_the_c_compiler() {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.write("size.h", "#define SIZE 3\n");
+    workspace.write(
+        "grid.F90",
+        "#include \"size.h\"\nmodule grid\nreal :: cells(SIZE*FACTOR)\nend module\n",
+    );
+    let long_line = format!("print '(3i2)',{:60}size(cells), kind(cells), kind(1)", "");
+    workspace.write("main.f", &format!("      use grid\n      {long_line}\n      end\n"));
+    let output = workspace.shell(
+        "options='-O2 -Wall -std=f2008 -march=native -mcmodel=medium -fPIC -fcheck=all -fbacktrace
+            -fallow-argument-mismatch -ffree-line-length-none -ffixed-line-length-132 -cpp -MMD
+            -fdefault-real-8 -fdefault-integer-8 -DFACTOR=2'
+        mkdir modules
+        faasm fc -c $options -J modules grid.F90
+        faasm fc -c $options -Imodules main.f
+        faasm cc main.o grid.o -lgfortran -lquadmath -lm -o program.wasm
+        cat grid.d main.d
+        run program.wasm",
+    );
+    let rules = "modules/grid.mod grid.o: grid.F90 size.h\nmain.o: main.f modules/grid.mod\n";
+    assert_eq!(output, format!("{rules} 6 8 8\n"));
+}
+
+#[test]
+fn what_cannot_be_translated_is_a_compile_error() {
+    let Some(workspace) = Workspace::new() else { return };
+    workspace.write("wrap.c", "struct t { double x; } wrap(void) { return (struct t){1}; }");
+    let wrap = "type, bind(c) :: t; real(8) x; end type
+        interface; type(t) function wrap() bind(c); import; end; end interface
+        print *, wrap()";
+    for (code, options, expected) in [
+        ("real(10) x; read *, x", "", "in `solve`: `real(10)` is not supported"),
+        ("real(16) x; read *, x; print *, erf(x)", "", "`erf` in quadruple precision"),
+        (
+            "use ieee_exceptions; logical l; call ieee_get_flag(ieee_invalid, l)",
+            "",
+            "ieee_get_flag",
+        ),
+        (wrap, "wrap.c", "the result of wrap in different ways"),
+        ("call missing", "", "undefined symbol: missing_"),
+        ("", "-finit-local-zero", "-finit-local-zero is not supported"),
+    ] {
+        workspace.write("bad.f90", &format!("subroutine solve\n{code}\nend\ncall solve\nend\n"));
+        let output = workspace.output(&format!("faasm fc bad.f90 {options} -o bad.wasm"));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && stderr.contains(expected), "{code}\n{stderr}");
+        assert!(!workspace.0.path().join("bad.wasm").exists(), "{code} should leave no module");
+    }
+}
