@@ -17,7 +17,7 @@ use super::batching::QueuedOperation;
 use super::error::{ProtocolViolation, rma_error};
 use super::exposure::Exposure;
 use super::operation::Operation;
-use super::outgoing::{Command, Completion, MAX_BACKLOG, OutgoingQueue, WaitGoal};
+use super::outgoing::{ChannelCommand, Completion, MAX_BACKLOG, OutgoingQueue, WaitGoal};
 use crate::mpi::engine::RankRequest;
 use crate::mpi::error::Result;
 use crate::wire::rma::{
@@ -54,7 +54,7 @@ impl Channel {
         let is_urgent = request.is_some() || operation.bytes >= SEND_THRESHOLD;
         let queued = QueuedOperation::new(operation, &self.origin.memory, request)?;
         let mut queue = self.queue.lock();
-        queue.push(Command::Access(Box::new(queued))).map_err(rma_error)?;
+        queue.push(ChannelCommand::Access(Box::new(queued))).map_err(rma_error)?;
         if let Some(bytes) = sent_bytes {
             self.origin.endpoint.record_traffic(self.origin.endpoint.rank(), self.target, bytes);
         }
@@ -69,20 +69,20 @@ impl Channel {
         let request = RankRequest::pending();
         let queued = QueuedOperation::on_counter(value, replaces, request.clone());
         let mut queue = self.queue.lock();
-        queue.push(Command::Access(Box::new(queued))).map_err(rma_error)?;
+        queue.push(ChannelCommand::Access(Box::new(queued))).map_err(rma_error)?;
         self.send_batches(&mut queue);
         Ok(request)
     }
 
     /// Queues a lock request, which is sent with the next operation or flush.
     pub fn lock(&self, kind: LockKind) -> Result<()> {
-        self.queue.lock().push(Command::Lock(kind)).map_err(rma_error)
+        self.queue.lock().push(ChannelCommand::Lock(kind)).map_err(rma_error)
     }
 
     /// Releases the lock. The request completes when the target has applied all operations.
     pub(super) fn unlock(&self) -> Result<Arc<RankRequest>> {
         let mut queue = self.queue.lock();
-        queue.push(Command::Unlock).map_err(rma_error)?;
+        queue.push(ChannelCommand::Unlock).map_err(rma_error)?;
         let goal = queue.unlock_goal();
         Ok(self.wait(&mut queue, goal))
     }

@@ -30,7 +30,7 @@ pub enum Completion {
 }
 
 #[derive(Debug)]
-pub enum Command {
+pub enum ChannelCommand {
     Lock(LockKind),
     Access(Box<QueuedOperation>),
     Unlock,
@@ -56,7 +56,7 @@ struct SentBatch {
 /// Commands are numbered from 1.
 #[derive(Debug, Default)]
 pub struct OutgoingQueue {
-    queue: VecDeque<Command>,
+    queue: VecDeque<ChannelCommand>,
     backlog: u64,
     in_flight: VecDeque<SentBatch>,
     sent: u64,
@@ -72,11 +72,11 @@ pub struct OutgoingQueue {
 
 impl OutgoingQueue {
     /// Queues a command, or returns the class of an earlier failure.
-    pub fn push(&mut self, command: Command) -> Result<(), i32> {
+    pub fn push(&mut self, command: ChannelCommand) -> Result<(), i32> {
         if let Some(class) = self.failure {
             return Err(class);
         }
-        if let Command::Access(queued) = &command {
+        if let ChannelCommand::Access(queued) = &command {
             self.backlog += queued.backlog();
             if queued.operation.action.fetches() {
                 self.last_fetch = self.issued() + 1;
@@ -152,10 +152,12 @@ impl OutgoingQueue {
         let (mut builder, first) = (BatchBuilder::new(capacity), self.sent);
         while !builder.batch.unlock {
             match self.queue.front_mut() {
-                Some(Command::Lock(kind)) if self.sent == first => builder.batch.lock = Some(*kind),
-                Some(Command::Lock(_)) | None => break,
-                Some(Command::Unlock) => builder.batch.unlock = true,
-                Some(Command::Access(queued)) => {
+                Some(ChannelCommand::Lock(kind)) if self.sent == first => {
+                    builder.batch.lock = Some(*kind)
+                }
+                Some(ChannelCommand::Lock(_)) | None => break,
+                Some(ChannelCommand::Unlock) => builder.batch.unlock = true,
+                Some(ChannelCommand::Access(queued)) => {
                     match (builder.append(self.sent + 1, queued, origin), &queued.request) {
                         (Ok(false), _) => break,
                         (Ok(true), Some(request)) if !queued.operation.action.fetches() => {
@@ -220,8 +222,8 @@ impl OutgoingQueue {
     pub fn fail(&mut self, class: i32) {
         self.failure = self.failure.or(Some(class));
         let queued = self.queue.drain(..).filter_map(|command| match command {
-            Command::Access(queued) => queued.request,
-            Command::Lock(_) | Command::Unlock => None,
+            ChannelCommand::Access(queued) => queued.request,
+            ChannelCommand::Lock(_) | ChannelCommand::Unlock => None,
         });
         let sent = self.in_flight.drain(..).flat_map(|batch| batch.results);
         let waiting = self.waiters.drain(..).map(|(_, request)| request);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::error::ProtocolViolation::{self, BatchTooLarge, InconsistentBatch};
 use super::locks::LockQueue;
-use super::outgoing::{Command, Completion, OutgoingQueue};
+use super::outgoing::{ChannelCommand, Completion, OutgoingQueue};
 use super::received::ReceivedBatch;
 use super::regions::ExposedRegions;
 use crate::instance::memory::handle::MemoryHandle;
@@ -85,8 +85,8 @@ fn a_flush_waits_for_a_reply_that_matches_its_batch() {
     let (mut queue, reply) = (OutgoingQueue::default(), RmaReply::default());
     let unexpected = Err(ProtocolViolation::UnexpectedReply);
     assert_eq!(queue.on_reply(&memory, &reply, Bytes::new()), unexpected);
-    queue.push(Command::Lock(Shared)).unwrap();
-    queue.push(Command::Unlock).unwrap();
+    queue.push(ChannelCommand::Lock(Shared)).unwrap();
+    queue.push(ChannelCommand::Unlock).unwrap();
     let goal = queue.goal(Completion::Remote);
     let flush = queue.wait(goal);
     let (batch, _) = queue.next_batch(&memory, MAX_BATCH_BYTES, None);
