@@ -9,6 +9,7 @@ mod kernels;
 mod native;
 mod nodes;
 mod p2p;
+mod rma;
 mod tools;
 mod topo;
 mod types;

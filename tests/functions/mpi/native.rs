@@ -29,6 +29,9 @@ const PROGRAMS: &[(&str, u32)] = &[
     ("p2p_senders", 3),
     ("ring", 5),
     ("spawn", 1),
+    ("rma_data", 2),
+    ("rma_sync", 2),
+    ("rma_windows", 2),
     ("tools_catalog", 1),
 ];
 const PATIENCE: Duration = Duration::from_secs(60);
