@@ -7,6 +7,12 @@ set(UNIX TRUE)
 
 set(CMAKE_C_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpicc")
 set(CMAKE_CXX_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpicxx")
+# Fortran is optional. Without it, check_language must not find this machine's compiler instead.
+set(CMAKE_Fortran_COMPILER "${CMAKE_CURRENT_LIST_DIR}/bin/mpifort")
+execute_process(COMMAND "${CMAKE_Fortran_COMPILER}" --version RESULT_VARIABLE lacks_fortran OUTPUT_QUIET ERROR_QUIET)
+if(lacks_fortran)
+  set(CMAKE_Fortran_COMPILER NOTFOUND)
+endif()
 set(MPIEXEC_EXECUTABLE "${CMAKE_CURRENT_LIST_DIR}/bin/mpiexec" CACHE FILEPATH "")
 set(CMAKE_CROSSCOMPILING_EMULATOR "${CMAKE_CURRENT_LIST_DIR}/bin/mpiexec")
 
