@@ -9,6 +9,9 @@
 
 #include <string.h>
 
+_Static_assert(sizeof(CFI_index_t) == 8 && sizeof(CFI_cdesc_t) == 24,
+               "ISO_Fortran_binding.h must have the 64-bit fields that flang generates");
+
 struct faasm_mpi_section {
     // Must be first: pending.c converts between the two pointers.
     struct faasm_mpi_operation operation;
