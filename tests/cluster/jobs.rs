@@ -12,6 +12,7 @@ use faasm::api::calls::{CallsView, FunctionView, FunctionsView, JobView};
 
 mod failures;
 mod files;
+mod fortran;
 mod hybrid;
 mod io;
 mod output;

@@ -1,0 +1,13 @@
+AC_INIT([total], [1])
+AC_PROG_CC
+AC_PROG_FC
+AC_FC_LIBRARY_LDFLAGS
+AC_FC_WRAPPERS
+AC_LANG([Fortran])
+AC_FC_SRCEXT([f90])
+AC_FC_MODULE_FLAG
+AC_OPENMP
+AC_CHECK_FUNC([MPI_Init], [], [AC_MSG_ERROR([MPI was not found])])
+AC_CHECK_FUNC([MPI_Nothing], [AC_MSG_ERROR([a missing function was found])])
+AC_CONFIG_FILES([Makefile])
+AC_OUTPUT
