@@ -153,7 +153,7 @@ impl RootedCall {
 
     /// Returns the root's payload on every rank. Only the root passes `Some`.
     async fn share(&self, cx: &mut CallContext<'_>, own: Option<Result<Bytes>>) -> Result<Bytes> {
-        let payload = own.as_ref().map(|own| own.as_ref().map(Bytes::clone).map_err(class_of));
+        let payload = own.as_ref().map(|own| own.as_ref().map_err(class_of).cloned());
         let shared = cx.wait(self.participants.broadcast(payload)).await;
         // The root's own error is more specific than the error of the broadcast.
         own.transpose()?;

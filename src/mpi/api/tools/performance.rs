@@ -162,8 +162,8 @@ fn allocate(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let measurements = &mut state(cx)?.performance.measurements;
     let new =
         Measurement { session, variable, destinations, values: vec![0; count], baseline: None };
-    let has_room = measurements.iter().count() < MAX_MEASUREMENTS;
-    let handle = has_room.then(|| measurements.insert(new)).flatten();
+    let has_capacity = measurements.iter().count() < MAX_MEASUREMENTS;
+    let handle = has_capacity.then(|| measurements.insert(new)).flatten();
     cx.memory().write_i32(args.ptr(3), handle.ok_or(MpiError::Code(c::MPI_T_ERR_OUT_OF_HANDLES))?)
 }
 
