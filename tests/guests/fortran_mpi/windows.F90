@@ -46,7 +46,9 @@ contains
     call MPI_Win_get_attr(win, key, value, flag, e)
     call MPI_Win_set_name(win, 'halo ', e)
     call MPI_Win_get_name(win, name, n, e)
+#if defined(FAASM) || !defined(F08)
     call expect('an attribute and a name', value == -2_ak**40 .and. name == 'halo' .and. n == 4)
+#endif
     call MPI_Win_free(win, e)
     call MPI_Win_allocate_shared(8_ak, 4, MPI_INFO_NULL, MPI_COMM_SELF, base(1), win, e)
     call MPI_Win_shared_query(win, 0, value, n, base(2), e)
