@@ -1,4 +1,4 @@
-! The kernels of `scripts/bench fortran`. Prints the name, the least seconds and a checksum of each.
+! The kernels of `scripts/bench fortran`. Prints the name, the median seconds and a checksum of each.
 module kernels
   implicit none
   type :: particle
@@ -183,16 +183,16 @@ contains
   subroutine measure(name, kernel)
     character(*), intent(in) :: name
     procedure(stencil) :: kernel
-    integer(8) :: start, finish, rate, least
+    integer(8) :: start, finish, rate, times(5), median
     real(8) :: check
     integer :: run
-    least = huge(least)
     do run = 1, 5
       call system_clock(start, rate)
       check = kernel()
       call system_clock(finish)
-      least = min(least, finish - start)
+      times(run) = finish - start
     end do
-    print '(a,f10.5,es16.7)', name, real(least, 8)/rate, check
+    median = minval(times, mask=[(count(times <= times(run)) >= 3, run = 1, 5)])
+    print '(a,f10.5,es16.7)', name, real(median, 8)/rate, check
   end subroutine
 end program
