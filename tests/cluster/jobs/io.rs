@@ -47,7 +47,9 @@ fn unusual_endings_never_lose_data_silently() {
     assert_eq!(fs::read_to_string(directory.path().join("open")).unwrap(), "abcd");
 
     let output = run("lost");
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "survived\n".repeat(3), "{output:?}");
+    let log = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(log.lines().filter(|line| *line == "survived").count(), 3, "{output:?}");
+    assert!(!output.status.success(), "{output:?}");
 
     let output = run("truncated");
     assert!(output.status.success(), "{output:?}");
