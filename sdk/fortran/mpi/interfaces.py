@@ -33,18 +33,20 @@ def declare_legacy(procedure: Procedure, argument: Argument) -> list[str]:
     """Declares an argument for the mpi module.
 
     Programs were written against implicit interfaces, so they pass scalars for arrays of one
-    element, and an argument has no intent.
+    element, and an argument has no intent. They also pass an element of an assumed-shape or
+    pointer array as the start of an array, which the `c` of `ignore_tkr` allows. Flang still
+    copies a section that is not contiguous.
     """
     name, shape = argument.name, argument.shape
     if argument.type is Type.PROCEDURE:
         return [f"external :: {name}"]
     if argument.type is Type.BUFFER:
-        return [f"integer :: {name}(*)", f"!dir$ ignore_tkr {name}"]
+        return [f"integer :: {name}(*)", f"!dir$ ignore_tkr (tkrc) {name}"]
     if argument.type is Type.STATUS:
         shape = "(8, *)" if shape else "(8)"
     lines = [f"{TYPE_NAMES.get(argument.type, 'integer')} :: {name}{shape}"]
     if shape and argument.type is not Type.STRING:
-        lines.append(f"!dir$ ignore_tkr (r) {name}")
+        lines.append(f"!dir$ ignore_tkr (rc) {name}")
     if name == "count" and procedure.has("partitions"):
         # MPI 4 declares it as an MPI_Count. Its low half comes first in memory.
         lines.append(f"!dir$ ignore_tkr (k) {name}")

@@ -14,7 +14,7 @@ const PLACEMENTS: [&str; 2] = ["--hosts n1", "--map-by node"];
 const OPEN_MPI_FORTRAN: &str = "mpifort.openmpi";
 const OPEN_MPI_FLAGS: &str = "-w -fallow-argument-mismatch -fcray-pointer -ffree-line-length-none";
 const OPEN_MPI_RUN: &str = "timeout 120 mpirun.openmpi --allow-run-as-root --oversubscribe \
-    --mca mpi_yield_when_idle 1 --mca btl self,tcp --mca btl_tcp_if_include lo -n 3";
+    --mca mpi_yield_when_idle 1 --mca btl_tcp_if_include lo -n 3";
 
 /// Whether `program --version` succeeds. Otherwise says what is skipped.
 fn is_installed(program: &str, skipped: &str) -> bool {

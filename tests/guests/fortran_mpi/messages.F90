@@ -26,10 +26,12 @@ end module operations
 program messages
   use operations
   implicit none
+  integer :: matrix(2, 3)
   call start()
   call statuses()
   call indices()
   call buffers()
+  call parts_of_arrays(matrix)
   call reductions()
   call topologies()
   call datatypes()
@@ -97,6 +99,7 @@ contains
 #endif
     call MPI_Waitany(3, requests, which, status, e)
     call show('any', [which, got(3)])
+    call MPI_Barrier(MPI_COMM_WORLD, e)
     call MPI_Send(rank + 10, 1, MPI_INTEGER, right, 1, MPI_COMM_WORLD, e)
     call MPI_Waitsome(3, requests, n, some, several, e)
     status = ELEMENT(several, 1)
@@ -130,6 +133,14 @@ contains
     call expect('the automatic buffer', c_associated(address, c_loc(MPI_BUFFER_AUTOMATIC)))
 #endif
 #endif
+  end subroutine
+
+  subroutine parts_of_arrays(a)
+    integer :: a(:, :), i
+    a = reshape([(10 * rank + i, i=1, 6)], [2, 3])
+    call MPI_Bcast(a(1, 2), 2, MPI_INTEGER, 1, MPI_COMM_WORLD, e)
+    call MPI_Bcast(a(2, :), 3, MPI_INTEGER, 2, MPI_COMM_WORLD, e)
+    call show('an element and a row', [a])
   end subroutine
 
   subroutine reductions()
