@@ -46,6 +46,7 @@ A program that starts threads gets them. FAASM_CC_THREADS=yes or no overrides th
 Examples:
   faasm cc hello.c -o hello.wasm
   faasm c++ -std=c++17 a.cpp b.cpp -o job.wasm
+  faasm fc -O3 orbit.f90 -o orbit.wasm
   faasm mpicc jacobi.c -lm -o jacobi.wasm
   faasm mpic++ -c solver.cpp
   faasm mpifort -O3 -J modules grid.f90 main.f90 -o model.wasm
