@@ -34,8 +34,8 @@ pub enum Language {
 /// Arguments of `faasm cc` and the other compilers.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The options are those of gcc, gfortran and clang; those for native processors and linkers are ignored.
-The defaults are -O2 and SIMD (-mno-simd128 disables it), and -g keeps debug information.
+The options are those of gcc, gfortran and clang; those for native processors and linkers are
+ignored. The defaults are -O2 and SIMD (-mno-simd128 disables it), and -g keeps debug information.
 
   -###                print the commands instead of running them
   --print-toolchain   print which compiler and libc are used; WASI_SDK_PATH selects a wasi-sdk
