@@ -24,6 +24,7 @@ static unsigned made, well;
 /* Handles that were given, by kind; the kind is in a handle's upper bits. */
 #define KINDS 11
 #define KEPT 8
+#define WINDOW 8
 static int kept[KINDS][KEPT];
 static const int bits[KINDS] = {1, 2, 5, 6, 3, 4, 7, 8, 10, 11, 9};
 
@@ -149,6 +150,18 @@ int main(int argc, char **argv) {
         tame = !wary && draw(3) > 0;
         fprintf(stderr, "%s\n", names[which]);
         call(which);
+        /* A new window has the fatal error handler, and its handle may be anywhere in the arena. */
+        if (strstr(names[which], "MPI_Win_")) {
+            MPI_Comm_set_errhandler(MPI_COMM_WORLD, MPI_ERRORS_RETURN);
+            MPI_Comm_set_errhandler(MPI_COMM_SELF, MPI_ERRORS_RETURN);
+            for (int at = 0; at < NEAR; at++) {
+                int window;
+                memcpy(&window, (char *)arena + at, sizeof window);
+                if (window >> 27 == bits[WINDOW]) {
+                    MPI_Win_set_errhandler((MPI_Win)(intptr_t)window, MPI_ERRORS_RETURN);
+                }
+            }
+        }
         wary = tame = 0;
         keep_handles();
     }
