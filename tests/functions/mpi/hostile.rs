@@ -45,6 +45,8 @@ const WAITS: &[&str] = &[
     "MPI_Waitall",
     "MPI_Waitany",
     "MPI_Waitsome",
+    "MPI_Win_start",
+    "MPI_Win_wait",
 ];
 
 fn c_type(pass: PassingMode) -> &'static str {
