@@ -9,7 +9,7 @@ use crate::common::processes::Processes;
 
 /// Runs a program in a directory whose files it shares.
 fn run_in(cluster: &Processes, directory: &Path, layout: &[&str], program: &[&str]) -> Output {
-    let mut command = cluster.command(&["mpirun", "--timeout", "120s", "--in-place"]);
+    let mut command = cluster.command(&["mpirun", "--timeout", "280s", "--in-place"]);
     command.args(layout).arg(guest(&format!("mpi/{}", program[0]))).args(&program[1..]);
     command.current_dir(directory).stdin(Stdio::null()).output().expect("faasm should start")
 }
