@@ -21,7 +21,9 @@ use crate::wire::users::UserEntry;
 use crate::wire::{MalformedMessage, decode, encode};
 
 /// The newest snapshot format.
-const SNAPSHOT_VERSION: u8 = 3;
+const SNAPSHOT_VERSION: u8 = 4;
+/// The format used while all sections are empty, so that older builds can read it.
+const VERSION_WITHOUT_SECTIONS: u8 = 3;
 /// The format used while no function or user has settings, so that older builds can read it.
 const VERSION_WITHOUT_SETTINGS: u8 = 2;
 /// The format of builds without shards and locks. It is read but no longer written.
@@ -50,6 +52,13 @@ struct MachineSnapshotV2 {
 struct MachineSnapshotV3 {
     base: MachineSnapshotV2,
     settings: Vec<(String, String, String)>,
+}
+
+/// Adds tables by name, each in an encoding of its own, so that a new table needs no new format.
+#[derive(Archive, Serialize, Deserialize)]
+struct MachineSnapshotV4 {
+    base: MachineSnapshotV3,
+    sections: Vec<(String, Vec<u8>)>,
 }
 
 #[derive(Archive, Serialize, Deserialize)]
@@ -81,10 +90,29 @@ impl StateMachine {
             .collect();
         let of_users = self.users.settings();
         settings.extend(of_users.map(|(user, text)| (user, String::new(), text)));
-        if settings.is_empty() {
+        let sections = self.sections();
+        if settings.is_empty() && sections.is_empty() {
             return prepend_version(VERSION_WITHOUT_SETTINGS, &encode(&base));
         }
-        prepend_version(SNAPSHOT_VERSION, &encode(&MachineSnapshotV3 { base, settings }))
+        let base = MachineSnapshotV3 { base, settings };
+        if sections.is_empty() {
+            return prepend_version(VERSION_WITHOUT_SECTIONS, &encode(&base));
+        }
+        prepend_version(SNAPSHOT_VERSION, &encode(&MachineSnapshotV4 { base, sections }))
+    }
+
+    /// The sections that are not empty.
+    fn sections(&self) -> Vec<(String, Vec<u8>)> {
+        let sections: Vec<(&str, Option<Vec<u8>>)> = vec![
+            // One `(name, bytes)` for each table. `None` omits a table that is empty.
+        ];
+        sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
+    }
+
+    /// Restores one section, after all tables outside the sections.
+    fn restore_section(&mut self, name: &str, _bytes: &[u8]) -> Result<(), String> {
+        // Ignoring a section would make this node's state diverge.
+        Err(format!("unknown section `{name}`; a newer build wrote this snapshot"))
     }
 
     fn snapshot_v1(&self) -> MachineSnapshotV1 {
@@ -116,16 +144,22 @@ impl StateMachine {
     pub fn restore(bytes: &[u8]) -> Result<Self, MalformedMessage> {
         let what = "state machine snapshot";
         let malformed = |reason: String| MalformedMessage { what, reason };
+        let mut sections = Vec::new();
         let (snapshot, settings) = match bytes.split_first() {
             Some((&VERSION_WITHOUT_SHARDS, rest)) => {
                 let (shards, locks) = (Vec::new(), LockTableSnapshot::default());
                 (MachineSnapshotV2 { base: decode(what, rest)?, shards, locks }, Vec::new())
             }
             Some((&VERSION_WITHOUT_SETTINGS, rest)) => (decode(what, rest)?, Vec::new()),
-            _ => {
-                let snapshot: MachineSnapshotV3 =
-                    decode(what, strip_version(what, SNAPSHOT_VERSION, bytes)?)?;
+            Some((&VERSION_WITHOUT_SECTIONS, rest)) => {
+                let snapshot: MachineSnapshotV3 = decode(what, rest)?;
                 (snapshot.base, snapshot.settings)
+            }
+            _ => {
+                let snapshot: MachineSnapshotV4 =
+                    decode(what, strip_version(what, SNAPSHOT_VERSION, bytes)?)?;
+                sections = snapshot.sections;
+                (snapshot.base.base, snapshot.base.settings)
             }
         };
         let MachineSnapshotV2 { base: v1, shards, locks } = snapshot;
@@ -160,6 +194,9 @@ impl StateMachine {
             let session = node.session.map(|(id, http)| LiveSession { id, http });
             machine.nodes.insert(node.node, NodeRecord { responses, session, log_id: node.log_id });
         }
+        for (name, bytes) in sections {
+            machine.restore_section(&name, &bytes).map_err(malformed)?;
+        }
         Ok(machine)
     }
 }
@@ -174,7 +211,7 @@ mod tests {
         let mut bytes = StateMachine::default().snapshot();
         bytes[0] = 9;
         let error = StateMachine::restore(&bytes).unwrap_err().to_string();
-        assert!(error.contains("version 9") && error.contains("reads version 3"), "{error}");
+        assert!(error.contains("version 9") && error.contains("reads version 4"), "{error}");
     }
 
     #[test]
@@ -199,7 +236,7 @@ mod tests {
         assert_eq!(users.apply(put("nobody")), CommandResponse::NotFound);
         assert_eq!(users.apply(put("admin")), CommandResponse::Done);
         let bytes = machine.snapshot();
-        assert_eq!(bytes[0], SNAPSHOT_VERSION);
+        assert_eq!(bytes[0], VERSION_WITHOUT_SECTIONS);
         let restored = StateMachine::restore(&bytes).unwrap();
         assert_eq!(restored, machine);
         assert_eq!(restored.users.get("admin").unwrap().settings.to_json(), settings);
