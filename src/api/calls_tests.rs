@@ -90,6 +90,7 @@ fn a_function_shows_its_limits_and_placement() {
             pin: vec![NodeId(3)],
         },
         settings: Default::default(),
+        meta: Default::default(),
     };
     let key = FunctionKey::new("alice", "count").unwrap();
     let value = serde_json::to_value(FunctionView::new(&key, &entry)).unwrap();

@@ -15,7 +15,7 @@ use crate::id::{FunctionKey, Name};
 use crate::plural::counted;
 use crate::scheduler::{FunctionPermit, FunctionUsage, InstancePermit, UserRunPermits};
 use crate::wire::calls::StartCall;
-use crate::wire::function::{FunctionEntry, FunctionSettings};
+use crate::wire::function::{FunctionEntry, FunctionSettings, VersionMeta};
 
 /// A version of a function, with its accounting on this node.
 #[derive(Debug, Clone)]
@@ -161,6 +161,7 @@ impl CallAccounts {
             limits: start.limits.clone(),
             options,
             settings,
+            meta: VersionMeta { number: start.version_number, ..VersionMeta::default() },
         };
         Ok(LocalFunction { key, entry: Arc::new(entry), usage })
     }

@@ -175,6 +175,7 @@ impl CallSpec {
             user: self.key.user.to_string(),
             name: self.key.name.to_string(),
             version: entry.version,
+            version_number: entry.meta.number,
             wasm: entry.wasm,
             limits: entry.limits.clone(),
             details: (!has_defaults).then(details),

@@ -206,7 +206,17 @@ impl Consensus {
         self.inner.shared.function(key)
     }
 
-    /// Subscribes to uploads.
+    /// The retained versions of a function, oldest first. The last is the current one.
+    pub fn function_versions(&self, key: &FunctionKey) -> Vec<Arc<FunctionEntry>> {
+        self.inner.shared.function_versions(key)
+    }
+
+    /// The retained versions of all functions at one instant, sorted by key.
+    pub fn all_function_versions(&self) -> Vec<(FunctionKey, Vec<Arc<FunctionEntry>>)> {
+        self.inner.shared.all_function_versions()
+    }
+
+    /// Subscribes to changes of functions and of their retained versions.
     pub fn watch_functions(&self) -> watch::Receiver<()> {
         self.inner.shared.watch_functions()
     }

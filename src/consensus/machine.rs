@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::domains::DomainTable;
 use super::entry;
+use super::history::VersionHistory;
 use super::locks::commands::LockProposer;
 use super::locks::table::{LockChange, LockTable};
 use super::membership::members::{MAX_NODES, MemberTable};
@@ -62,6 +63,8 @@ impl NodeRecord {
 pub enum MachineChange {
     /// A function was registered, or deleted if the entry is `None`.
     Function(FunctionKey, Option<Arc<FunctionEntry>>),
+    /// The earlier version with this number is no longer retained.
+    VersionDropped(FunctionKey, u64),
     Artifact(BlobHash, u64, BlobHash),
     ArtifactEvicted(BlobHash, u64),
     SessionOpened(LiveSession),
@@ -88,7 +91,9 @@ pub struct AppliedEntry {
 pub struct StateMachine {
     pub(super) applied: u64,
     pub(super) functions: BTreeMap<FunctionKey, Arc<FunctionEntry>>,
+    /// The size of the current versions. The history gets what is left of the limit.
     pub(super) registry_bytes: usize,
+    pub(super) history: VersionHistory,
     pub(super) artifacts: BTreeMap<(BlobHash, u64), (u64, BlobHash)>,
     pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
     pub(super) members: Arc<MemberTable>,
@@ -244,6 +249,7 @@ impl StateMachine {
                 }
                 self.put_function(index, &user, &name, entry, changes)
             }
+            ConsensusCommand::PutVersion(put) => self.put_version(index, &put, changes),
             ConsensusCommand::DeleteFunction { user, name } => {
                 self.delete_function(&user, &name, changes)
             }
@@ -398,20 +404,42 @@ impl StateMachine {
             Ok(key) => key,
             Err(error) => return CommandResponse::Rejected(error.to_string()),
         };
+        if let Err(response) = self.check_function(&key, &entry) {
+            return response;
+        }
+        entry.meta.number = self.functions.get(&key).map_or(1, |current| current.meta.number);
+        self.register_function(index, key, entry, changes)
+    }
+
+    pub(super) fn check_function(
+        &self,
+        key: &FunctionKey,
+        entry: &FunctionEntry,
+    ) -> Result<(), CommandResponse> {
         if entry.options.pin.len() > MAX_PINNED_NODES {
             let reason = format!("a function can be pinned to at most {MAX_PINNED_NODES} nodes");
-            return CommandResponse::Rejected(reason);
+            return Err(CommandResponse::Rejected(reason));
         }
         let registered = self.functions.iter().map(|(key, entry)| (key, &**entry));
-        if let Err(reason) = check_function_quota(&self.users, registered, &key, &entry) {
-            return CommandResponse::OverQuota(reason);
+        if let Err(reason) = check_function_quota(&self.users, registered, key, entry) {
+            return Err(CommandResponse::OverQuota(reason));
         }
         if !entry.settings.domains.is_empty() {
             let domains = DomainTable::new(&self.functions, &self.users);
-            if let Err(conflict) = domains.check_free(&key, &entry.settings.domains) {
-                return CommandResponse::Rejected(conflict.to_string());
+            if let Err(conflict) = domains.check_free(key, &entry.settings.domains) {
+                return Err(CommandResponse::Rejected(conflict.to_string()));
             }
         }
+        Ok(())
+    }
+
+    pub(super) fn register_function(
+        &mut self,
+        index: u64,
+        key: FunctionKey,
+        mut entry: FunctionEntry,
+        changes: &mut Vec<MachineChange>,
+    ) -> CommandResponse {
         let old = self.functions.get(&key).map_or(0, |old| registry_bytes(&key, old));
         let after = self.registry_bytes - old + registry_bytes(&key, &entry);
         if after > MAX_REGISTRY_BYTES {
@@ -437,6 +465,7 @@ impl StateMachine {
         let Ok(key) = FunctionKey::new(user, name) else { return CommandResponse::NotFound };
         let Some(old) = self.functions.remove(&key) else { return CommandResponse::NotFound };
         self.registry_bytes -= registry_bytes(&key, &old);
+        self.history.remove_function(&key);
         changes.push(MachineChange::Function(key, None));
         CommandResponse::Done
     }
@@ -535,7 +564,8 @@ pub(super) fn registry_bytes(key: &FunctionKey, entry: &FunctionEntry) -> usize 
     let names = key.user.as_str().len() + key.name.as_str().len();
     let is_default = *entry.settings == FunctionSettings::default();
     let settings = if is_default { 0 } else { entry.settings.to_json().len() };
-    ENTRY_OVERHEAD_BYTES + names + 8 * entry.options.pin.len() + settings
+    let declared: usize = entry.meta.declared.iter().map(String::len).sum();
+    ENTRY_OVERHEAD_BYTES + names + 8 * entry.options.pin.len() + settings + declared
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ mod error;
 #[doc(hidden)]
 pub mod fuzzing;
 mod handle;
+mod history;
 mod inbox;
 pub mod locks;
 mod machine;
@@ -45,6 +46,7 @@ mod setup;
 pub mod shards;
 mod shared;
 mod snapshot;
+mod versions;
 
 #[cfg(test)]
 mod lock_nodes_tests;

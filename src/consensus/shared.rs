@@ -26,6 +26,8 @@ use crate::wire::shards::{ShardEntry, ShardId};
 
 pub struct LocalReplica {
     functions: DashMap<FunctionKey, Arc<FunctionEntry>>,
+    /// The retained versions of each function, oldest first, including the current one.
+    versions: Mutex<BTreeMap<FunctionKey, Vec<Arc<FunctionEntry>>>>,
     functions_changed: watch::Sender<()>,
     /// Derived from the functions and the users.
     domains: ArcSwap<DomainTable>,
@@ -49,6 +51,7 @@ impl LocalReplica {
     pub fn new() -> Self {
         Self {
             functions: DashMap::new(),
+            versions: Mutex::default(),
             functions_changed: watch::Sender::new(()),
             domains: ArcSwap::default(),
             artifacts: DashMap::new(),
@@ -86,6 +89,23 @@ impl LocalReplica {
         let mut list: Vec<_> = all.map(|e| (e.key().clone(), e.value().clone())).collect();
         list.sort_by(|a, b| a.0.cmp(&b.0));
         list
+    }
+
+    pub fn function_versions(&self, key: &FunctionKey) -> Vec<Arc<FunctionEntry>> {
+        self.versions.lock().get(key).map_or_else(Vec::new, Vec::clone)
+    }
+
+    pub fn all_function_versions(&self) -> Vec<(FunctionKey, Vec<Arc<FunctionEntry>>)> {
+        self.versions.lock().iter().map(|(key, list)| (key.clone(), list.clone())).collect()
+    }
+
+    /// Replaces or removes the version of `key` that has `number`.
+    fn set_version(&self, key: &FunctionKey, number: u64, new: Option<Arc<FunctionEntry>>) {
+        let mut versions = self.versions.lock();
+        let list = versions.entry(key.clone()).or_default();
+        list.retain(|entry| entry.meta.number != number);
+        list.extend(new);
+        list.sort_by_key(|entry| entry.meta.number);
     }
 
     pub fn watch_functions(&self) -> watch::Receiver<()> {
@@ -165,10 +185,19 @@ impl LocalReplica {
         for change in changes {
             match change {
                 MachineChange::Function(key, Some(new)) => {
+                    self.set_version(&key, new.meta.number, Some(new.clone()));
                     self.functions.insert(key, new);
                     self.functions_changed.send_replace(());
                 }
-                MachineChange::Function(key, None) => drop(self.functions.remove(&key)),
+                MachineChange::Function(key, None) => {
+                    self.functions.remove(&key);
+                    self.versions.lock().remove(&key);
+                    self.functions_changed.send_replace(());
+                }
+                MachineChange::VersionDropped(key, number) => {
+                    self.set_version(&key, number, None);
+                    self.functions_changed.send_replace(());
+                }
                 MachineChange::Artifact(wasm, engine, artifact) => {
                     self.artifacts.insert((wasm, engine), artifact);
                 }
@@ -221,6 +250,11 @@ impl LocalReplica {
     /// Replaces the entire state. An entry that is in both the old and the new state stays visible
     /// throughout.
     pub fn replace(&self, machine: &StateMachine) {
+        let mut versions = BTreeMap::<_, Vec<_>>::new();
+        for (key, entry) in machine.retained_versions() {
+            versions.entry(key.clone()).or_default().push(entry.clone());
+        }
+        *self.versions.lock() = versions;
         for (key, entry) in machine.functions() {
             self.functions.insert(key.clone(), entry.clone());
         }

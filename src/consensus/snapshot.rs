@@ -105,14 +105,18 @@ impl StateMachine {
     fn sections(&self) -> Vec<(String, Vec<u8>)> {
         let sections: Vec<(&str, Option<Vec<u8>>)> = vec![
             // One `(name, bytes)` for each table. `None` omits a table that is empty.
+            ("versions", self.versions_section()),
         ];
         sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
     }
 
     /// Restores one section, after all tables outside the sections.
-    fn restore_section(&mut self, name: &str, _bytes: &[u8]) -> Result<(), String> {
-        // Ignoring a section would make this node's state diverge.
-        Err(format!("unknown section `{name}`; a newer build wrote this snapshot"))
+    fn restore_section(&mut self, name: &str, bytes: &[u8]) -> Result<(), String> {
+        match name {
+            "versions" => self.restore_versions(bytes),
+            // Ignoring a section would make this node's state diverge.
+            _ => Err(format!("unknown section `{name}`; a newer build wrote this snapshot")),
+        }
     }
 
     fn snapshot_v1(&self) -> MachineSnapshotV1 {

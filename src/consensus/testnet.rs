@@ -306,6 +306,7 @@ pub fn put(name: &str) -> ConsensusCommand {
         limits: Default::default(),
         options: Default::default(),
         settings: Default::default(),
+        meta: Default::default(),
     };
     ConsensusCommand::PutFunction { user: "alice".into(), name: name.into(), entry }
 }

@@ -23,8 +23,9 @@ use crate::errno::Errno;
 use crate::handles::NodeHandles;
 use crate::id::FunctionKey;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
-use crate::wire::function::{FunctionEntry, FunctionPut, FunctionSettings, StoredBlob};
+use crate::wire::function::{FunctionEntry, StoredBlob};
 use crate::wire::package::{InvalidPackage, MAX_PACKAGE};
+use crate::wire::versions::{PutCondition, put_command};
 
 /// How often an upload checks whether its node was removed; well within the time for which a
 /// removed node keeps serving.
@@ -131,6 +132,7 @@ pub async fn put(
         limits,
         options,
         settings: Arc::new(settings),
+        meta: Default::default(),
     };
     let snapshot = tokio::select! {
         biased;
@@ -139,15 +141,8 @@ pub async fn put(
     };
     Arc::make_mut(&mut entry.settings).image = snapshot.image;
     entry.uploaded_ms = now_ms();
-    let (user, name, proposed) = (key.user.to_string(), key.name.to_string(), entry.clone());
-    let command = match *entry.settings == FunctionSettings::default() {
-        true => ConsensusCommand::PutFunction { user, name, entry: proposed },
-        false => {
-            let put =
-                FunctionPut { user, name, entry: proposed, settings: entry.settings.to_json() };
-            ConsensusCommand::PutFunctionWithSettings(Box::new(put))
-        }
-    };
+    entry.meta.defaults = package.defaults.clone();
+    let command = put_command(&key, &entry, PutCondition::Always);
     entry.version = commit_change(&gateway, &key, command).await?;
     tracing::info!(function = %key, hash = %hash, version = entry.version, "function uploaded");
     state::json_ok(&FunctionView {
@@ -198,7 +193,10 @@ async fn commit_change(
     let consensus = &gateway.handles.consensus;
     let applied = consensus.propose(command, Instant::now() + PROPOSAL_TIMEOUT).await?;
     match applied.response {
-        CommandResponse::Done | CommandResponse::Joined(_) | CommandResponse::Lock(_) => {}
+        CommandResponse::Done
+        | CommandResponse::Joined(_)
+        | CommandResponse::Lock(_)
+        | CommandResponse::Version(_) => {}
         CommandResponse::NotFound => return Err(function_not_found(key)),
         CommandResponse::Rejected(reason) => return Err(ApiError::invalid(reason)),
         CommandResponse::OverQuota(reason) => return Err(quota_error(reason)),

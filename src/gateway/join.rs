@@ -220,7 +220,10 @@ async fn commit_change(
         CommandResponse::Rejected(reason) | CommandResponse::OverQuota(reason) => {
             return Err(ApiError::invalid(reason));
         }
-        CommandResponse::Done | CommandResponse::Joined(_) | CommandResponse::Lock(_) => {}
+        CommandResponse::Done
+        | CommandResponse::Joined(_)
+        | CommandResponse::Lock(_)
+        | CommandResponse::Version(_) => {}
     }
     gateway.wait_for_propagation(applied.index, "the change").await?;
     Ok(applied.response)

@@ -192,7 +192,10 @@ async fn commit_change(
     let (command, deadline) = (ConsensusCommand::User(command), Instant::now() + PROPOSAL_TIMEOUT);
     let applied = gateway.handles.consensus.propose(command, deadline).await?;
     match applied.response {
-        CommandResponse::Done | CommandResponse::Joined(_) | CommandResponse::Lock(_) => {}
+        CommandResponse::Done
+        | CommandResponse::Joined(_)
+        | CommandResponse::Lock(_)
+        | CommandResponse::Version(_) => {}
         CommandResponse::NotFound => return Err(user_not_found(name)),
         CommandResponse::Rejected(reason) | CommandResponse::OverQuota(reason) => {
             return Err(ApiError::new(Errno::Exist, reason));

@@ -57,6 +57,8 @@ pub struct StartCall {
     /// The function version that the caller resolved. It is sent with the module's hash, because a
     /// chained function pointer is valid only in the caller's module.
     pub version: u64,
+    /// The number by which users know that version.
+    pub version_number: u64,
     pub wasm: BlobHash,
     /// The limits of that version.
     pub limits: FunctionLimits,

@@ -3,7 +3,7 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::{BlobHash, Incarnation, NodeId};
-use crate::wire::function::{FunctionEntry, FunctionPut};
+use crate::wire::function::{FunctionEntry, FunctionPut, VersionPut};
 use crate::wire::locks::{LockCommand, LockResponse};
 use crate::wire::members::{KeyHash, MemberCommand};
 use crate::wire::shards::ShardCommand;
@@ -12,7 +12,8 @@ use crate::wire::users::UserCommand;
 /// A command of the replicated state machine.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub enum ConsensusCommand {
-    /// Registers a function, or a new version of it. The state machine sets `entry.version`.
+    /// Registers a function, or replaces its current version. The state machine sets
+    /// `entry.version`. Nodes propose `PutVersion` instead, but existing logs have this command.
     PutFunction {
         user: String,
         name: String,
@@ -53,6 +54,8 @@ pub enum ConsensusCommand {
     Lock(Box<LockCommand>),
     /// Registers a function that has settings.
     PutFunctionWithSettings(Box<FunctionPut>),
+    /// Adds a numbered version of a function, and retains the version that it replaces.
+    PutVersion(Box<VersionPut>),
 }
 
 /// The state machine's response to a [`ConsensusCommand`].
@@ -67,6 +70,8 @@ pub enum CommandResponse {
     OverQuota(String),
     /// The response to [`ConsensusCommand::Lock`].
     Lock(Box<LockResponse>),
+    /// A version of a function was added with this number.
+    Version(u64),
 }
 
 /// Identifies a session. One incarnation of a node may have several in succession.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::domain;
+use super::package::PackageDefaults;
 use crate::id::{BlobHash, NodeId};
 
 /// The limits of a function, which are set at upload and enforced by the node that runs a call.
@@ -344,7 +345,51 @@ pub struct FunctionPut {
     pub settings: String,
 }
 
-/// One registered function.
+/// The registration of a numbered version.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct VersionPut {
+    pub user: String,
+    pub name: String,
+    /// A [`NewVersion`](super::versions::NewVersion).
+    pub json: String,
+}
+
+/// The operation that created a version.
+#[derive(serde::Serialize, serde::Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[serde(rename_all = "lowercase")]
+pub enum VersionOrigin {
+    #[default]
+    Upload,
+    Config,
+    /// It is a copy of the version with this number.
+    Rollback(u64),
+}
+
+/// The number and the provenance of a version. None of it affects how calls run.
+#[derive(serde::Serialize, serde::Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(default)]
+pub struct VersionMeta {
+    /// Counts the versions of the function from 1.
+    pub number: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    pub origin: VersionOrigin,
+    /// The defaults of the uploaded package.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub defaults: PackageDefaults,
+    /// The settings that came from a project's manifest, such as `public` or `env=NAME`. The next
+    /// upload from a manifest does not keep them, so that removing one there takes effect.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub declared: Vec<String>,
+}
+
+impl Default for VersionMeta {
+    fn default() -> Self {
+        let (origin, defaults, declared) = Default::default();
+        Self { number: 1, origin, defaults, declared }
+    }
+}
+
+/// One version of a registered function.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct FunctionEntry {
     /// The hash of the module.
@@ -360,6 +405,9 @@ pub struct FunctionEntry {
     /// Serialized separately, because entries in existing logs do not have this field.
     #[rkyv(with = rkyv::with::Skip)]
     pub settings: Arc<FunctionSettings>,
+    /// Also serialized separately.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub meta: VersionMeta,
 }
 
 impl FunctionEntry {
@@ -428,6 +476,7 @@ mod tests {
                 limits: FunctionLimits::default(),
                 options: UploadOptions::default(),
                 settings: Arc::new(FunctionSettings { layers, image, ..Default::default() }),
+                meta: VersionMeta::default(),
             }
         };
         assert_eq!(quota_bytes(&[entry(&[], None), entry(&[], Some(5))]), 2005);

@@ -34,6 +34,7 @@ pub mod state;
 pub mod tar;
 pub mod token;
 pub mod users;
+pub mod versions;
 
 use rkyv::api::high::{HighDeserializer, HighSerializer, HighValidator};
 use rkyv::bytecheck::CheckBytes;

@@ -95,6 +95,7 @@ impl Cluster {
             limits,
             options,
             settings: Default::default(),
+            meta: Default::default(),
         };
         let command = ConsensusCommand::PutFunction {
             user: key.user.to_string(),

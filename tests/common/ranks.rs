@@ -121,6 +121,7 @@ impl Ranks {
             limits,
             options,
             settings: Default::default(),
+            meta: Default::default(),
         };
         let entry = Arc::new(entry);
         let endpoint = self.job(ranks);

@@ -88,6 +88,7 @@ impl World {
             limits: FunctionLimits::default(),
             options: Default::default(),
             settings: Arc::new(settings),
+            meta: Default::default(),
         };
         let (done, outcome) = mpsc::channel();
         self.functions.run(CallTask {

@@ -84,6 +84,7 @@ impl World {
             limits,
             options,
             settings: Default::default(),
+            meta: Default::default(),
         };
         let (done, outcome) = mpsc::channel();
         let control = CallControl::new();

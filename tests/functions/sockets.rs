@@ -80,6 +80,7 @@ impl NetworkWorld {
             limits: FunctionLimits::default(),
             options: Default::default(),
             settings: Arc::new(settings),
+            meta: Default::default(),
         };
         let (done, outcome) = mpsc::channel();
         let control = CallControl::new();

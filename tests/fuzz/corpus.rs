@@ -62,6 +62,7 @@ pub fn start(input_len: u64) -> StartCall {
         user: "alice".into(),
         name: "wordcount".into(),
         version: 17,
+        version_number: 3,
         wasm: BlobHash::of(b"module"),
         limits: FunctionLimits::default(),
         details: None,
@@ -216,6 +217,7 @@ fn entry() -> FunctionEntry {
         limits: FunctionLimits::default(),
         options,
         settings: Default::default(),
+        meta: Default::default(),
     }
 }
 

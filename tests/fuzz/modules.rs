@@ -141,6 +141,7 @@ fn run(input: &[u8], given: Bytes, limit: Duration) -> Result<u8, String> {
         limits,
         options: Default::default(),
         settings: Default::default(),
+        meta: Default::default(),
     };
     let (done, outcome) = mpsc::channel();
     let control = CallControl::new();

@@ -47,5 +47,6 @@ fn create_entry(name: &str) -> Arc<FunctionEntry> {
         limits,
         options,
         settings: Default::default(),
+        meta: Default::default(),
     })
 }

@@ -38,6 +38,7 @@ impl TreeFixture {
             limits: Default::default(),
             options: UploadOptions { retries, ..UploadOptions::default() },
             settings: Default::default(),
+            meta: Default::default(),
         });
         let key = FunctionKey::new("alice", "f").unwrap();
         let user = UserAccount::new(key.user.clone(), 10, 0);

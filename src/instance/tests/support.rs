@@ -115,6 +115,7 @@ impl FunctionFixture {
             limits,
             options: Default::default(),
             settings: Default::default(),
+            meta: Default::default(),
         })
     }
 

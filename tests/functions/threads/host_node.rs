@@ -84,6 +84,7 @@ impl ThreadNode {
             limits: FunctionLimits { memory: upload.memory.unwrap_or(limits.memory), ..limits },
             options: Default::default(),
             settings: Arc::new(FunctionSettings { threads: upload.threads, ..Default::default() }),
+            meta: Default::default(),
         };
         let call = CallDescription {
             call: CallId::random(),

@@ -1,0 +1,127 @@
+//! The earlier versions of functions, and the rules that decide which of them are retained.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+
+use crate::id::{BlobHash, FunctionKey, Name};
+use crate::wire::function::FunctionEntry;
+use crate::wire::versions::{MAX_VERSIONS, StoredVersion};
+
+/// A function and the number of one of its versions.
+pub type VersionId = (FunctionKey, u64);
+
+/// All retained versions except the current ones.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct VersionHistory {
+    functions: BTreeMap<FunctionKey, EarlierVersions>,
+    bytes: usize,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct EarlierVersions {
+    /// Oldest first, and never empty.
+    entries: Vec<Arc<FunctionEntry>>,
+    bytes: usize,
+}
+
+impl VersionHistory {
+    /// The earlier versions of a function, oldest first.
+    pub fn of(&self, key: &FunctionKey) -> &[Arc<FunctionEntry>] {
+        self.functions.get(key).map_or(&[], |versions| &versions.entries)
+    }
+
+    /// Adds a version that has just been replaced. Returns the version that this displaces, if any.
+    pub fn push(&mut self, key: &FunctionKey, entry: Arc<FunctionEntry>) -> Option<VersionId> {
+        let (versions, bytes) = (self.functions.entry(key.clone()).or_default(), size(&entry));
+        debug_assert!(
+            versions.entries.last().is_none_or(|last| last.meta.number < entry.meta.number),
+            "version numbers must increase"
+        );
+        versions.entries.push(entry);
+        versions.bytes += bytes;
+        self.bytes += bytes;
+        // The current version counts too.
+        let oldest = (versions.entries.len() >= MAX_VERSIONS).then(|| &versions.entries[0])?;
+        let id = (key.clone(), oldest.meta.number);
+        self.remove(&id);
+        Some(id)
+    }
+
+    pub fn remove_function(&mut self, key: &FunctionKey) {
+        if let Some(versions) = self.functions.remove(key) {
+            self.bytes -= versions.bytes;
+        }
+    }
+
+    fn remove(&mut self, (key, number): &VersionId) {
+        let versions = self.functions.get_mut(key).expect("the function has earlier versions");
+        let position = versions.entries.iter().position(|entry| entry.meta.number == *number);
+        let bytes = size(&versions.entries.remove(position.expect("the version is retained")));
+        versions.bytes -= bytes;
+        self.bytes -= bytes;
+        if versions.entries.is_empty() {
+            self.functions.remove(key);
+        }
+    }
+
+    /// Drops versions until the rest fit in `max` bytes of the registry, and returns them. The
+    /// largest history yields first, so that functions with large settings do not displace others.
+    pub fn trim_to_registry(&mut self, max: usize) -> Vec<VersionId> {
+        let mut dropped = Vec::new();
+        while self.bytes > max {
+            let largest = self.functions.iter().max_by_key(|(_, versions)| versions.bytes);
+            let (key, versions) = largest.expect("only versions take up bytes");
+            let id = (key.clone(), versions.entries[0].meta.number);
+            self.remove(&id);
+            dropped.push(id);
+        }
+        dropped
+    }
+
+    /// Drops a user's oldest versions until the distinct blobs of the rest and of the `current`
+    /// versions fit in `quota` bytes, and returns them. The newest earlier version of each function
+    /// is exempt, so that a bad upload can always be rolled back. So is a version that has no blob
+    /// beyond those of the exempt ones, because dropping it would free nothing.
+    pub fn trim_to_quota<'a>(
+        &mut self,
+        user: &Name,
+        current: impl Iterator<Item = &'a Arc<FunctionEntry>>,
+        quota: u64,
+    ) -> Vec<VersionId> {
+        let mut exempt: Vec<Arc<FunctionEntry>> = current.cloned().collect();
+        let mut candidates = Vec::new();
+        for (key, versions) in self.functions.iter().filter(|(key, _)| key.user == *user) {
+            let (newest, older) = versions.entries.split_last().expect("a history is never empty");
+            exempt.push(newest.clone());
+            candidates.extend(older.iter().map(|entry| (key.clone(), entry.clone())));
+        }
+        let mut needed = HashSet::new();
+        let blobs = exempt.iter().flat_map(|entry| entry.blobs());
+        let mut total: u128 =
+            blobs.filter(|blob| needed.insert(blob.hash)).map(|blob| u128::from(blob.size)).sum();
+        candidates.sort_by_key(|(_, entry)| std::cmp::Reverse(entry.version));
+        let mut dropped = Vec::new();
+        let mut retained = HashSet::new();
+        for (key, entry) in candidates {
+            let own = entry.blobs().filter(|blob| !needed.contains(&blob.hash));
+            let own: HashMap<BlobHash, u64> = own.map(|blob| (blob.hash, blob.size)).collect();
+            let new = own.iter().filter(|(hash, _)| !retained.contains(*hash));
+            let extra: u128 = new.map(|(_, size)| u128::from(*size)).sum();
+            // Once one version has not fit, no older one adds a blob.
+            total += extra;
+            if extra > 0 && total > u128::from(quota) {
+                dropped.push((key, entry.meta.number));
+            } else {
+                retained.extend(own.into_keys());
+            }
+        }
+        dropped.iter().for_each(|id| self.remove(id));
+        dropped
+    }
+}
+
+/// The bytes that an earlier version counts towards the registry's size limit. All nodes must agree
+/// on it, so fields that are added to the stored form must be omitted when they have their default.
+fn size(entry: &FunctionEntry) -> usize {
+    StoredVersion::from(entry).to_json().len()
+}

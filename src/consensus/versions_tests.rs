@@ -1,0 +1,142 @@
+use super::*;
+use crate::consensus::entry::encode_entry;
+use crate::consensus::shared::LocalReplica;
+use crate::consensus::testnet::{key, put};
+use crate::id::{BlobHash, Incarnation, NodeId};
+use crate::wire::consensus::{ConsensusCommand, LogProposal, RequestId};
+use crate::wire::versions::{import_command, put_command};
+
+/// A state machine, and a replica that follows its changes.
+struct Registry {
+    machine: StateMachine,
+    replica: LocalReplica,
+}
+
+impl Registry {
+    fn new() -> Self {
+        Self { machine: StateMachine::default(), replica: LocalReplica::new() }
+    }
+
+    fn apply(&mut self, command: ConsensusCommand) -> CommandResponse {
+        let index = self.machine.applied() + 1;
+        let id = RequestId { node: NodeId(1), incarnation: Incarnation(1), number: index };
+        let entry = encode_entry(&LogProposal { id, command });
+        let applied = self.machine.apply(index, &entry).unwrap();
+        self.replica.apply_changes(applied.changes);
+        applied.response
+    }
+
+    fn upload(&mut self, name: &str, entry: &FunctionEntry) {
+        let response = self.apply(put_command(&key(name), entry, PutCondition::Always));
+        assert!(matches!(response, CommandResponse::Version(_)), "{response:?}");
+    }
+
+    /// The retained numbers, on which the machine, its snapshot and the replica must agree.
+    fn numbers(&self, name: &str) -> Vec<u64> {
+        assert_eq!(StateMachine::restore(&self.machine.snapshot()).unwrap(), self.machine);
+        let own = self.machine.retained_versions().filter(|(other, _)| **other == key(name));
+        let versions: Vec<_> = own.map(|(_, entry)| entry.clone()).collect();
+        assert_eq!(self.replica.function_versions(&key(name)), versions);
+        versions.iter().map(|entry| entry.meta.number).collect()
+    }
+}
+
+/// An entry with a module of 100 bytes.
+fn entry(module: u64) -> FunctionEntry {
+    let ConsensusCommand::PutFunction { entry, .. } = put("f") else { panic!("not a put") };
+    FunctionEntry { wasm: BlobHash::of(&module.to_le_bytes()), size: 100, ..entry }
+}
+
+#[test]
+fn the_last_ten_versions_are_retained_until_the_function_is_deleted() {
+    let mut registry = Registry::new();
+    (1..=12).for_each(|module| registry.upload("f", &entry(module)));
+    assert_eq!(registry.numbers("f"), Vec::from_iter(3..=12));
+    registry.apply(ConsensusCommand::DeleteFunction { user: "alice".into(), name: "f".into() });
+    assert!(registry.numbers("f").is_empty());
+    registry.upload("f", &entry(1));
+    assert_eq!(registry.numbers("f"), [1]);
+}
+
+#[test]
+fn uploads_in_an_old_log_count_as_one_version() {
+    let mut registry = Registry::new();
+    (0..3).for_each(|_| drop(registry.apply(put("f"))));
+    assert_eq!(registry.numbers("f"), [1]);
+    assert_eq!(registry.machine.versions_section(), None);
+    registry.upload("f", &entry(1));
+    assert_eq!(registry.numbers("f"), [1, 2]);
+}
+
+#[test]
+fn a_change_to_a_replaced_version_is_not_applied() {
+    let mut registry = Registry::new();
+    let mut put_if =
+        |index| registry.apply(put_command(&key("f"), &entry(1), PutCondition::IfCurrent(index)));
+    assert_eq!(put_if(None), CommandResponse::Version(1));
+    assert_eq!(put_if(None), CommandResponse::NotFound);
+    assert_eq!(put_if(Some(1)), CommandResponse::Version(2));
+    assert_eq!(put_if(Some(1)), CommandResponse::NotFound);
+    assert_eq!(registry.numbers("f"), [1, 2]);
+}
+
+#[test]
+fn a_rollback_needs_its_source() {
+    let mut registry = Registry::new();
+    (1..=11).for_each(|module| registry.upload("f", &entry(module)));
+    let mut roll_back = |number| {
+        let mut entry = entry(number);
+        entry.meta.origin = VersionOrigin::Rollback(number);
+        registry.apply(put_command(&key("f"), &entry, PutCondition::Always))
+    };
+    assert_eq!(roll_back(1), CommandResponse::NotFound);
+    assert_eq!(roll_back(2), CommandResponse::Version(12));
+}
+
+#[test]
+fn an_import_keeps_its_number_and_is_idempotent() {
+    let mut registry = Registry::new();
+    let mut import = |number, module| {
+        let mut entry = entry(module);
+        entry.meta.number = number;
+        registry.apply(import_command(&key("f"), &entry))
+    };
+    assert!(matches!(import(0, 1), CommandResponse::Rejected(_)));
+    for number in [4, 7, 4, 7] {
+        assert_eq!(import(number, number), CommandResponse::Done);
+    }
+    assert!(matches!(import(7, 8), CommandResponse::Rejected(_)));
+    registry.upload("f", &entry(9));
+    assert_eq!(registry.numbers("f"), [4, 7, 8]);
+}
+
+#[test]
+fn history_yields_to_uploads_when_the_registry_is_full() {
+    let mut registry = Registry::new();
+    let settings = FunctionSettings { directory: "x".repeat(10_000), ..Default::default() };
+    let large = FunctionEntry { settings: Arc::new(settings), ..entry(1) };
+    (0..3).for_each(|_| registry.upload("small", &entry(1)));
+    (0..5).for_each(|_| registry.upload("large", &large));
+    // Stands for other functions, and leaves capacity for one large version.
+    let others = MAX_REGISTRY_BYTES - registry.machine.registry_bytes - 15_000;
+    registry.machine.registry_bytes += others;
+    registry.upload("new", &entry(1));
+    registry.machine.registry_bytes -= others;
+    assert_eq!(registry.numbers("large"), [4, 5]);
+    assert_eq!(registry.numbers("small"), [1, 2, 3]);
+}
+
+#[test]
+fn a_quota_drops_the_oldest_modules_but_never_the_previous_version() {
+    let trim = |modules: &[u64], quota| {
+        let mut registry = Registry::new();
+        modules.iter().for_each(|module| registry.upload("f", &entry(*module)));
+        let StateMachine { history, functions, .. } = &mut registry.machine;
+        history.trim_to_quota(&key("f").user, functions.values(), quota);
+        Vec::from_iter(history.of(&key("f")).iter().map(|entry| entry.meta.number))
+    };
+    assert_eq!(trim(&[1, 2, 3, 4, 5], 500), [1, 2, 3, 4]);
+    assert_eq!(trim(&[1, 2, 3, 4, 5], 399), [3, 4]);
+    assert_eq!(trim(&[1, 2, 3, 4, 5], 100), [4]);
+    assert_eq!(trim(&[5, 2, 2, 4, 5], 200), [1, 4], "version 1 shares the current module");
+}
