@@ -3,7 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::consensus::membership::users::UserTable;
 use crate::id::Name;
+use crate::wire::token_scope::TokenScope;
 use crate::wire::users::{UserEntry, UserQuotas, UserToken};
 
 /// A user.
@@ -29,13 +31,15 @@ pub struct UserView {
 }
 
 impl UserView {
-    pub fn new(name: &Name, user: &UserEntry) -> Self {
+    pub fn new(name: &Name, user: &UserEntry, users: &UserTable) -> Self {
+        let view =
+            |token: &UserToken| TokenView::new(token, users.scope(token.hash).map(|it| &**it));
         Self {
             user: name.to_string(),
             role: user.role.to_string(),
             quotas: user.quotas,
             created_ms: user.created_ms,
-            tokens: user.tokens.iter().map(TokenView::from).collect(),
+            tokens: user.tokens.iter().map(view).collect(),
             network: user.settings.network.clone(),
             domains: user.settings.domains.clone(),
         }
@@ -60,15 +64,46 @@ pub struct TokenView {
     pub created_ms: u64,
     /// When it expires, in milliseconds since 1970; 0 means never.
     pub expires_ms: u64,
+    /// What the token is limited to. If absent, it has all the rights of its user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<ScopeView>,
 }
 
-impl From<&UserToken> for TokenView {
-    fn from(token: &UserToken) -> Self {
+/// What a token is limited to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ScopeView {
+    /// `read-only` or `invoke`.
+    pub kind: String,
+    /// With `invoke`: the functions, each as `user/name`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub functions: Vec<String>,
+}
+
+impl From<&TokenScope> for ScopeView {
+    fn from(scope: &TokenScope) -> Self {
+        let (kind, functions) = match scope {
+            TokenScope::ReadOnly => ("read-only", Vec::new()),
+            TokenScope::Invoke(functions) => ("invoke", functions.iter().cloned().collect()),
+        };
+        Self { kind: kind.to_owned(), functions }
+    }
+}
+
+impl std::fmt::Display for ScopeView {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let separator = if self.functions.is_empty() { "" } else { ":" };
+        write!(f, "{}{separator}{}", self.kind, self.functions.join(","))
+    }
+}
+
+impl TokenView {
+    pub fn new(token: &UserToken, scope: Option<&TokenScope>) -> Self {
         Self {
             id: token.hash.short_id(),
             label: token.label.clone(),
             created_ms: token.created_ms,
             expires_ms: token.expires_ms,
+            scope: scope.map(ScopeView::from),
         }
     }
 }
@@ -95,4 +130,7 @@ pub struct WhoamiView {
     pub quotas: UserQuotas,
     /// The id of the request's token; null on a loopback cluster without users.
     pub token: Option<String>,
+    /// What the request's token is limited to, if anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<ScopeView>,
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::client::{ClusterClient, UserOptions};
+use super::client::{ClusterClient, TokenOptions, UserOptions};
 use super::exit::CliResult;
 use super::table::{TextTable, or_dash, size};
 use super::{GlobalArgs, out};
@@ -57,6 +57,8 @@ Example:
     #[command(after_help = "\
 Examples:
   faasm user token alice --label laptop --expires 30d
+  faasm user token alice --invoke alice/hook --label webhook
+  faasm user token admin --read-only --label prometheus
   faasm user token alice --revoke 0123456789ab")]
     Token(TokenArgs),
     /// List users with their limits and tokens.
@@ -114,6 +116,13 @@ struct TokenArgs {
     /// Lifetime of the new token, such as 12h or 30d [default: unlimited].
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     expires: Option<Duration>,
+    /// Limit the new token to requests that change nothing and run no function.
+    #[arg(long, conflicts_with_all = ["invoke", "revoke", "all"])]
+    read_only: bool,
+    /// Limit the new token to invoking this function, without changing its environment, and to
+    /// reading its calls. Can be repeated.
+    #[arg(long, value_name = "[USER/]NAME", conflicts_with_all = ["revoke", "all"])]
+    invoke: Vec<String>,
     /// Revoke the token with this id, as listed by `faasm user ls`.
     #[arg(long, value_name = "ID", conflicts_with_all = ["label", "expires", "all"])]
     revoke: Option<String>,
@@ -155,7 +164,9 @@ fn token(globals: &GlobalArgs, client: &ClusterClient, args: &TokenArgs) -> CliR
         return print_deleted(globals, client.revoke_all_tokens(&args.name)?, "Revoked");
     }
     let label = args.label.as_deref().unwrap_or_default();
-    print_new_token(globals, client.create_token(&args.name, label, args.expires)?)
+    let TokenArgs { expires, read_only, .. } = *args;
+    let options = TokenOptions { label, expires, read_only, invoke: &args.invoke };
+    print_new_token(globals, client.create_token(&args.name, &options)?)
 }
 
 fn print_deleted(globals: &GlobalArgs, view: DeletedView, done: &str) -> CliResult<()> {
@@ -217,11 +228,12 @@ fn table(users: &[UserView]) -> TextTable {
 }
 
 fn listing(users: &[UserView]) -> String {
-    let mut tokens = TextTable::new(&["TOKEN", "USER", "ENDS", "LABEL"]);
+    let mut tokens = TextTable::new(&["TOKEN", "USER", "ENDS", "LABEL", "SCOPE"]);
     for user in users {
         for token in &user.tokens {
             let expiry = format_expiry(token.expires_ms, now_ms());
-            tokens.row(&[&token.id, &user.user, &expiry, &token.label]);
+            let scope = token.scope.as_ref().map_or("full".to_owned(), ToString::to_string);
+            tokens.row(&[&token.id, &user.user, &expiry, &token.label, &scope]);
         }
     }
     format!("{}\n\n{tokens}", table(users))
@@ -234,9 +246,10 @@ fn whoami(me: &WhoamiView) -> String {
     };
     let [functions, bytes, running, requests] = quotas(&me.quotas);
     let (user, role) = (&me.user, &me.role);
+    let scope = me.scope.as_ref().map(|scope| format!("\nscope: {scope}")).unwrap_or_default();
     format!(
         "{user} ({role}), {by}\nlimits: functions {functions}, bytes {bytes}, running calls \
-         {running}, requests/s {requests}"
+         {running}, requests/s {requests}{scope}"
     )
 }
 
@@ -263,6 +276,7 @@ mod tests {
             label: "laptop".into(),
             created_ms: 1,
             expires_ms: 0,
+            scope: None,
         };
         let quotas = UserQuotas { running: 100, bytes: 1 << 20, ..UserQuotas::default() };
         let (user, role) = ("alice".to_owned(), "user".to_owned());
@@ -281,7 +295,7 @@ mod tests {
             text.contains("alice  user  -          1.0MiB  100      -           1       *:443"),
             "{text}"
         );
-        assert!(text.contains("0123456789ab  alice  never  laptop"), "{text}");
+        assert!(text.contains("0123456789ab  alice  never  laptop  full"), "{text}");
     }
 
     #[test]

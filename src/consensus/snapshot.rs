@@ -106,6 +106,7 @@ impl StateMachine {
         let sections: Vec<(&str, Option<Vec<u8>>)> = vec![
             // One `(name, bytes)` for each table. `None` omits a table that is empty.
             ("versions", self.versions_section()),
+            ("token-scopes", self.users.scopes_section()),
         ];
         sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
     }
@@ -114,6 +115,7 @@ impl StateMachine {
     fn restore_section(&mut self, name: &str, bytes: &[u8]) -> Result<(), String> {
         match name {
             "versions" => self.restore_versions(bytes),
+            "token-scopes" => Arc::make_mut(&mut self.users).restore_scopes(bytes),
             // Ignoring a section would make this node's state diverge.
             _ => Err(format!("unknown section `{name}`; a newer build wrote this snapshot")),
         }

@@ -2,7 +2,8 @@
 //!
 //! Every route declares a [`RouteAccess`] (see `routes.rs`), which [`guard`] enforces before the
 //! handler runs. The path extractors (`extract.rs`) check who owns a function or call, so a handler
-//! never receives an id that its caller may not access.
+//! never receives an id that its caller may not access. [`scope`] narrows all this for
+//! tokens that are limited to reading or invoking.
 //!
 //! *Open mode*: on loopback, while the first admin is the only user, a request without a token acts
 //! as the admin if its `Host` names this machine. An invalid, expired or revoked token is rejected
@@ -12,7 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{FromRequestParts, Request, State};
+use axum::extract::{FromRequestParts, MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::header::{AUTHORIZATION, HOST, ORIGIN};
@@ -22,11 +23,13 @@ use http::{HeaderMap, StatusCode};
 use tokio::sync::watch;
 
 use super::error::ApiError;
+use super::scope::{self, RoutedRequest};
 use crate::clock::now_ms;
 use crate::consensus::membership::users::{FIRST_ADMIN, UserTable};
 use crate::errno::Errno;
 use crate::id::Name;
 use crate::wire::members::TokenHash;
+use crate::wire::token_scope::TokenScope;
 use crate::wire::users::{UserQuotas, UserRole};
 
 /// Maximum interval between checks of a token's expiry, because the wall clock may be adjusted.
@@ -53,6 +56,8 @@ pub struct RequestPrincipal {
     pub since_ms: u64,
     /// The hash of the presented token; `None` in open mode.
     pub bearer_token_hash: Option<TokenHash>,
+    /// What the presented token is limited to, if anything.
+    pub scope: Option<Arc<TokenScope>>,
 }
 
 impl RequestPrincipal {
@@ -155,6 +160,11 @@ impl UserDirectory {
         Self::new(watch::channel(Arc::default()).1, true)
     }
 
+    /// Whether requests need no token while the first admin is the only user.
+    pub fn has_open_mode(&self) -> bool {
+        self.loopback
+    }
+
     /// Authenticates a request by its headers.
     pub fn authenticate(&self, headers: &HeaderMap) -> Result<RequestPrincipal, ApiError> {
         let users = self.users.borrow();
@@ -218,9 +228,9 @@ impl UserDirectory {
     }
 }
 
-/// Middleware that enforces a route's access level, and aborts the request if its token is revoked
-/// meanwhile. Requests to admin routes are not aborted: they are brief, and may themselves be
-/// revoking the token.
+/// Middleware that enforces a route's access level and the token's scope, and aborts the request if
+/// the token is revoked meanwhile. Requests to admin routes are not aborted: they are brief, and may
+/// themselves be revoking the token.
 pub async fn guard(
     State((directory, access)): State<(Arc<UserDirectory>, RouteAccess)>,
     request: Request,
@@ -234,6 +244,15 @@ pub async fn guard(
         Some(RequestCaller(Err(error))) => return error.clone().into_response(),
         None => return unauthorized("the request has no token").into_response(),
     };
+    if let Some(scope) = &principal.scope {
+        let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
+        let (method, query) = (request.method(), request.uri().query());
+        if let Err(error) =
+            scope::check_request(scope, RoutedRequest { method, route, access, query })
+        {
+            return error.into_response();
+        }
+    }
     if access == RouteAccess::Admin {
         return match require_admin(&principal) {
             Ok(()) => next.run(request).await,
@@ -272,7 +291,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the hash of the bearer token, or `None` without an `Authorization` header.
-fn bearer_token_hash(headers: &HeaderMap) -> Result<Option<TokenHash>, ApiError> {
+pub fn bearer_token_hash(headers: &HeaderMap) -> Result<Option<TokenHash>, ApiError> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let Some(value) = values.next() else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
@@ -289,14 +308,15 @@ fn bearer_token_hash(headers: &HeaderMap) -> Result<Option<TokenHash>, ApiError>
 fn principal_for_token(users: &UserTable, hash: TokenHash, now: u64) -> Option<RequestPrincipal> {
     let (name, user) = users.authenticate(hash, now)?;
     let (name, role, quotas, since_ms) = (name.clone(), user.role, user.quotas, user.created_ms);
-    Some(RequestPrincipal { name, role, quotas, since_ms, bearer_token_hash: Some(hash) })
+    let scope = users.scope(hash).cloned();
+    Some(RequestPrincipal { name, role, quotas, since_ms, bearer_token_hash: Some(hash), scope })
 }
 
 /// The principal in open mode. The user table may still be empty.
 fn open_mode_principal(users: &UserTable) -> Result<RequestPrincipal, ApiError> {
     let (name, role) = (Name::new(FIRST_ADMIN)?, UserRole::Admin);
     let quotas = users.get(FIRST_ADMIN).map(|user| user.quotas).unwrap_or_default();
-    Ok(RequestPrincipal { name, role, quotas, since_ms: 0, bearer_token_hash: None })
+    Ok(RequestPrincipal { name, role, quotas, since_ms: 0, bearer_token_hash: None, scope: None })
 }
 
 /// Time until the token expires, capped at [`EXPIRY_CHECK_INTERVAL`]; `None` if no expiry lies ahead.

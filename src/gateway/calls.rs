@@ -46,14 +46,15 @@ pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> Ha
             http: http.get(&row.call).map(HttpView::from),
             ..SummaryView::from(row)
         });
-        let calls = calls.collect();
+        let calls = calls.filter(|call| principal.scope_includes(&call.function)).collect();
         return state::json_ok(&CallsView { calls, next });
     }
     let calls = records.list_active(user, live_after, limit).await?;
     let last = calls.last().filter(|_| calls.len() == limit);
     let position = last.map(|call| request::format_cursor((call.since_us, call.call)));
     let next = position.map(|position| format!("{LIVE_CURSOR}{position}"));
-    let calls = calls.iter().map(SummaryView::from).collect();
+    let calls = calls.iter().map(SummaryView::from);
+    let calls = calls.filter(|call| principal.scope_includes(&call.function)).collect();
     state::json_ok(&CallsView { calls, next })
 }
 

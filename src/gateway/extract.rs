@@ -11,6 +11,7 @@ use super::error::ApiError;
 use super::query;
 use super::state::GatewayState;
 use crate::id::{CallId, FunctionKey, Name, NodeId};
+use crate::wire::calls::CallRecord;
 
 /// Longest path segment quoted in an error.
 const MAX_QUOTED: usize = 80;
@@ -49,7 +50,7 @@ impl<S: Send + Sync> FromRequestParts<S> for FunctionPath {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let (user, name) = (id_param(parts, "user").await?, id_param(parts, "name").await?);
         let key = FunctionKey::new(&user, &name)?;
-        RequestPrincipal::from_request_parts(parts, state).await?.authorize(&key.user)?;
+        RequestPrincipal::from_request_parts(parts, state).await?.authorize_function(&key)?;
         Ok(Self(key))
     }
 }
@@ -75,8 +76,14 @@ impl FromRequestParts<Arc<GatewayState>> for CallPath {
     ) -> Result<Self, ApiError> {
         let call = call_id(parts).await?;
         let principal = RequestPrincipal::from_request_parts(parts, gateway).await?;
-        if let Some(user) = principal.user_filter() {
-            gateway.handles.records.check_owner(call, user, principal.since_ms).await?;
+        if principal.user_filter().is_some() || principal.function_filter().is_some() {
+            // Older calls belonged to an earlier user of the same name.
+            let is_visible = |record: &CallRecord| {
+                principal.user_filter().is_none_or(|user| {
+                    record.user == user.as_str() && record.requested_us / 1000 >= principal.since_ms
+                }) && principal.scope_includes(&format!("{}/{}", record.user, record.name))
+            };
+            gateway.handles.records.check_visible(call, is_visible).await?;
         }
         Ok(Self(call))
     }
@@ -153,7 +160,14 @@ mod tests {
             );
         let mut request = Request::get(path).body(Body::empty()).unwrap();
         let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-        let caller = RequestPrincipal { name, role, quotas, since_ms: 0, bearer_token_hash: None };
+        let caller = RequestPrincipal {
+            name,
+            role,
+            quotas,
+            since_ms: 0,
+            bearer_token_hash: None,
+            scope: None,
+        };
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         let response = router.oneshot(request).await.unwrap();
         let status = response.status().as_u16();

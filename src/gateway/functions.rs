@@ -52,12 +52,18 @@ pub async fn list(
 /// `GET /v1/functions/{user}/{name}`
 pub async fn show(
     gateway: Gateway,
+    principal: RequestPrincipal,
     FunctionPath(key): FunctionPath,
     _: EmptyQuery,
     headers: HeaderMap,
 ) -> HandlerResult {
     let entry = gateway.handles.consensus.function(&key).ok_or_else(|| function_not_found(&key))?;
-    state::json_ok(&view(&gateway, &headers, &key, &entry))
+    let mut view = view(&gateway, &headers, &key, &entry);
+    if principal.function_filter().is_some() {
+        // A token for invoking needs the limits, but must not learn the environment.
+        view.settings = Default::default();
+    }
+    state::json_ok(&view)
 }
 
 /// Describes a function, with its URL on this node if it is an endpoint.

@@ -36,6 +36,7 @@ pub async fn invoke(
     }
     let budget = gateway.budget.for_user(&principal.name);
     let mut buffered = body::read(body, gateway.options.body_bytes, &budget).await?;
+    principal.authorize_input(&buffered.bytes)?;
     invoke.input = std::mem::take(&mut buffered.bytes);
     if invoke.trace == 0 {
         // Generated here, so that the span below carries it too.

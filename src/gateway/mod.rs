@@ -44,6 +44,7 @@ mod rate;
 pub mod request;
 mod routes;
 mod schedules;
+mod scope;
 pub mod server;
 pub mod service;
 mod snapshots;

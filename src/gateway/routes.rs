@@ -196,7 +196,14 @@ mod tests {
         let mut request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
         let known = role.map(|role| {
             let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-            RequestPrincipal { name, role, quotas, since_ms: 0, bearer_token_hash: None }
+            RequestPrincipal {
+                name,
+                role,
+                quotas,
+                since_ms: 0,
+                bearer_token_hash: None,
+                scope: None,
+            }
         });
         let caller = known.ok_or_else(|| unauthorized("the request has no token"));
         request.extensions_mut().insert(RequestCaller(caller));
@@ -306,6 +313,7 @@ mod tests {
             quotas,
             since_ms: 0,
             bearer_token_hash: token,
+            scope: None,
         };
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         let response = router.oneshot(request).await.unwrap();

@@ -188,6 +188,7 @@ mod tests {
             quotas,
             since_ms: 0,
             bearer_token_hash: None,
+            scope: None,
         }
     }
 

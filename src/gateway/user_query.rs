@@ -6,8 +6,10 @@ use super::error::ApiError;
 use crate::config::units::{parse_duration, parse_size};
 use crate::consensus::membership::users::MAX_LABEL_BYTES;
 use crate::gateway::query;
+use crate::id::{FunctionKey, Name};
 use crate::instance::network::rules::NetworkRule;
 use crate::wire::domain;
+use crate::wire::token_scope::TokenScope;
 use crate::wire::users::{UserQuotas, UserRole, UserSettings};
 
 const ALLOWED_PARAMETERS: &str = "role, functions, bytes, running, requests, net, domain";
@@ -62,6 +64,7 @@ pub struct TokenQuery {
     pub label: String,
     /// The token's lifetime; `None` if it never expires.
     pub expires: Option<Duration>,
+    pub scope: Option<TokenScope>,
 }
 
 pub fn parse_change(query: Option<&str>) -> Result<UserChange, ApiError> {
@@ -113,8 +116,14 @@ fn domains(value: &str) -> Result<Vec<String>, ApiError> {
     grants.map_err(|reason| query::invalid_parameter("domain", reason.to_string()))
 }
 
-pub fn parse_token_options(query: Option<&str>) -> Result<TokenQuery, ApiError> {
+/// Parses the options of a new token for `user`.
+pub fn parse_token_options(
+    query: Option<&str>,
+    user: &Name,
+    is_admin: bool,
+) -> Result<TokenQuery, ApiError> {
     let mut parsed = TokenQuery::default();
+    let (mut is_read_only, mut functions) = (false, Vec::new());
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "label" if value.len() <= MAX_LABEL_BYTES && !value.contains(char::is_control) => {
@@ -132,10 +141,38 @@ pub fn parse_token_options(query: Option<&str>) -> Result<TokenQuery, ApiError> 
                 }
                 parsed.expires = Some(lifetime);
             }
-            _ => return Err(query::unknown_parameter(&name, "label, expires")),
+            "read_only" => is_read_only |= query::parse_bool(&name, &value)?,
+            "invoke" => {
+                for function in value.split(',') {
+                    functions.push(parse_scope_function(function.trim(), user, is_admin)?);
+                }
+            }
+            _ => return Err(query::unknown_parameter(&name, "label, expires, read_only, invoke")),
         }
     }
+    parsed.scope = match (is_read_only, functions.is_empty()) {
+        (false, true) => None,
+        (true, true) => Some(TokenScope::ReadOnly),
+        (false, false) => Some(
+            TokenScope::invoke(&functions)
+                .map_err(|reason| query::invalid_parameter("invoke", reason))?,
+        ),
+        (true, false) => {
+            return Err(query::invalid_parameter("invoke", "cannot be combined with read_only"));
+        }
+    };
     Ok(parsed)
+}
+
+/// Parses `USER/NAME`, or `NAME` for a function of the token's user.
+fn parse_scope_function(text: &str, user: &Name, is_admin: bool) -> Result<FunctionKey, ApiError> {
+    let (owner, name) = text.split_once('/').unwrap_or((user.as_str(), text));
+    let key = FunctionKey::new(owner, name)?;
+    if !is_admin && key.user != *user {
+        let reason = format!("user {user} may invoke only its own functions, not {key}");
+        return Err(query::invalid_parameter("invoke", reason));
+    }
+    Ok(key)
 }
 
 pub(super) fn parse_count(name: &str, value: &str) -> Result<u32, ApiError> {
@@ -146,6 +183,23 @@ pub(super) fn parse_count(name: &str, value: &str) -> Result<u32, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse_token_options(query: Option<&str>) -> Result<TokenQuery, ApiError> {
+        super::parse_token_options(query, &Name::new("alice").unwrap(), false)
+    }
+
+    #[test]
+    fn a_token_has_at_most_one_scope() {
+        let scope =
+            |query| parse_token_options(Some(query)).map(|it| it.scope.unwrap().to_string());
+        assert_eq!(scope("read_only").unwrap(), "read-only");
+        assert_eq!(scope("invoke=g,alice/f&invoke=f").unwrap(), "invoke:alice/f,alice/g");
+        for query in
+            ["invoke", "invoke=", "invoke=f,", "invoke=*", "invoke=bob/f", "invoke=f&read_only"]
+        {
+            assert_eq!(scope(query).unwrap_err().status(), 400, "{query}");
+        }
+    }
 
     #[test]
     fn what_is_named_changes_and_the_rest_stays() {
@@ -161,7 +215,7 @@ mod tests {
     fn tokens_have_a_label_and_an_end() {
         let parsed = parse_token_options(Some("label=ci%20job&expires=30m")).unwrap();
         let expires = Some(Duration::from_secs(1800));
-        assert_eq!(parsed, TokenQuery { label: "ci job".into(), expires });
+        assert_eq!(parsed, TokenQuery { label: "ci job".into(), expires, scope: None });
         let month = parse_token_options(Some("expires=30d")).unwrap().expires;
         assert_eq!(month, Some(Duration::from_secs(30 * 86_400)));
         assert_eq!(parse_token_options(None).unwrap(), TokenQuery::default());

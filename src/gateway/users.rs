@@ -10,10 +10,10 @@ use super::access::{AdminCaller, RequestPrincipal};
 use super::error::ApiError;
 use super::extract::{EmptyQuery, TokenPath, UserPath};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
-use super::user_query::{self, UserChange};
+use super::user_query::{self, TokenQuery, UserChange};
 use super::values::{self, ValueRoutes};
 use crate::api::calls::DeletedView;
-use crate::api::users::{NewTokenView, TokenView, UserView, UsersView, WhoamiView};
+use crate::api::users::{NewTokenView, ScopeView, TokenView, UserView, UsersView, WhoamiView};
 use crate::clock::{now_ms, now_us};
 use crate::errno::Errno;
 use crate::id::Name;
@@ -36,13 +36,14 @@ pub async fn whoami(principal: RequestPrincipal, _: EmptyQuery) -> HandlerResult
         role: principal.role.to_string(),
         quotas: principal.quotas,
         token: principal.bearer_token_hash.map(|token| token.short_id()),
+        scope: principal.scope.as_deref().map(ScopeView::from),
     })
 }
 
 /// `GET /v1/users`
 pub async fn list(gateway: Gateway, _: AdminCaller, _: EmptyQuery) -> HandlerResult {
     let users = gateway.handles.consensus.users();
-    let users = users.all().iter().map(|(name, user)| UserView::new(name, user)).collect();
+    let users = users.all().iter().map(|(name, user)| UserView::new(name, user, &users)).collect();
     state::json_ok(&UsersView { users })
 }
 
@@ -58,7 +59,8 @@ pub async fn add(
     let role = params.role.unwrap_or(UserRole::User);
     put_user(&gateway, &name, (role, quotas), params, true).await?;
     tracing::info!(user = %name, %role, "user created");
-    issue_token(&gateway, &name, FIRST_TOKEN_LABEL.to_owned(), 0).await
+    let first = TokenQuery { label: FIRST_TOKEN_LABEL.to_owned(), ..TokenQuery::default() };
+    issue_token(&gateway, &name, first).await
 }
 
 /// `PATCH /v1/users/{user}`: updates the fields given in the query.
@@ -76,7 +78,7 @@ pub async fn set(
     tracing::info!(user = %name, %role, "user updated");
     let users = consensus.users();
     let user = users.get(name.as_str()).ok_or_else(|| user_not_found(&name))?;
-    state::json_ok(&UserView::new(&name, user))
+    state::json_ok(&UserView::new(&name, user, &users))
 }
 
 /// `DELETE /v1/users/{user}`: removes a user with its tokens, functions, running calls and values.
@@ -110,11 +112,10 @@ pub async fn create_token(
     UserPath(name): UserPath,
     uri: Uri,
 ) -> HandlerResult {
-    let params = user_query::parse_token_options(uri.query())?;
-    let expires = params.expires.map_or(0, |lifetime| {
-        now_ms().saturating_add(u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX))
-    });
-    issue_token(&gateway, &name, params.label, expires).await
+    let users = gateway.handles.consensus.users();
+    let is_admin = users.get(name.as_str()).is_none_or(|user| user.role == UserRole::Admin);
+    let options = user_query::parse_token_options(uri.query(), &name, is_admin)?;
+    issue_token(&gateway, &name, options).await
 }
 
 /// `DELETE /v1/users/{user}/tokens/{token}`
@@ -171,14 +172,17 @@ async fn remove_token(gateway: &GatewayState, name: &Name, token: String) -> Han
 async fn issue_token(
     gateway: &GatewayState,
     name: &Name,
-    label: String,
-    expires_ms: u64,
+    TokenQuery { label, expires, scope }: TokenQuery,
 ) -> HandlerResult {
+    let expires_ms = expires.map_or(0, |lifetime| {
+        now_ms().saturating_add(u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX))
+    });
     let text = token::generate();
     let hash = TokenHash::of(&text);
     let token = UserToken { hash, label, created_ms: now_ms(), expires_ms };
-    let view = TokenView::from(&token);
-    commit_change(gateway, name, UserCommand::PutToken { name: name.to_string(), token }).await?;
+    let view = TokenView::new(&token, scope.as_ref());
+    commit_change(gateway, name, UserCommand::put_token(name.to_string(), token, scope.as_ref()))
+        .await?;
     tracing::info!(user = %name, token = %hash.short_id(), "token created");
     state::json_ok(&NewTokenView { user: name.to_string(), token: text, about: view })
 }
@@ -189,6 +193,12 @@ async fn commit_change(
     name: &Name,
     command: UserCommand,
 ) -> Result<(), ApiError> {
+    let has_open_mode = gateway.directory.has_open_mode();
+    if gateway.handles.consensus.users().would_lock_out(&command, now_ms(), has_open_mode) {
+        let detail = "after this change, no admin would have an unexpired token without a scope; \
+             create another admin token first with `faasm user token NAME`";
+        return Err(ApiError::new(Errno::Exist, detail));
+    }
     let (command, deadline) = (ConsensusCommand::User(command), Instant::now() + PROPOSAL_TIMEOUT);
     let applied = gateway.handles.consensus.propose(command, deadline).await?;
     match applied.response {

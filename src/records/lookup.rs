@@ -51,19 +51,15 @@ impl Records {
         self.payload(&self.find_record(call).await?, PayloadKind::Log).await
     }
 
-    /// Checks that a call belongs to `user`. Another user's call is treated like one that does not
-    /// exist, with the same error and after querying the same nodes, so that its existence does not
-    /// leak. The same applies to calls from before `since_ms` (milliseconds since 1970), which
-    /// belonged to an earlier user of the same name.
-    pub async fn check_owner(
+    /// Checks that a call's record satisfies `is_visible`. Any other call is treated like one that
+    /// does not exist, with the same error and after querying the same nodes, so that its existence
+    /// does not leak.
+    pub async fn check_visible(
         &self,
         call: CallId,
-        user: &Name,
-        since_ms: u64,
+        is_visible: impl Fn(&CallRecord) -> bool + Send + Sync,
     ) -> Result<(), CallError> {
-        let is_own = |stored: &StoredRecord| {
-            stored.record.user == user.as_str() && stored.record.requested_us / 1000 >= since_ms
-        };
+        let is_own = |stored: &StoredRecord| is_visible(&stored.record);
         if self.lookup_here(call).as_ref().is_some_and(is_own) {
             return Ok(());
         }

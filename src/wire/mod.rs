@@ -33,6 +33,7 @@ pub mod shards;
 pub mod state;
 pub mod tar;
 pub mod token;
+pub mod token_scope;
 pub mod users;
 pub mod versions;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::members::TokenHash;
+use super::token_scope::TokenScope;
 
 /// What a user may do.
 #[derive(
@@ -85,6 +86,21 @@ pub struct UserToken {
     pub created_ms: u64,
     /// The expiry time, in milliseconds since 1970, or 0 for never.
     pub expires_ms: u64,
+}
+
+impl UserToken {
+    pub fn is_expired(&self, now_ms: u64) -> bool {
+        self.expires_ms != 0 && self.expires_ms <= now_ms
+    }
+}
+
+/// Adds a token together with its scope, so that it never exists without it.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct ScopedTokenPut {
+    pub name: String,
+    pub token: UserToken,
+    /// A [`TokenScope`], as JSON.
+    pub scope: String,
 }
 
 /// The settings that an admin defines for a user, besides the quotas.
@@ -169,4 +185,15 @@ pub enum UserCommand {
     },
     // Boxed to preserve the layout of entries in existing logs.
     PutSettings(Box<UserSettingsPut>),
+    PutScopedToken(Box<ScopedTokenPut>),
+}
+
+impl UserCommand {
+    /// The command that adds a token to the user `name`, with its scope if it has one.
+    pub fn put_token(name: String, token: UserToken, scope: Option<&TokenScope>) -> Self {
+        match scope.map(TokenScope::to_json) {
+            None => Self::PutToken { name, token },
+            Some(scope) => Self::PutScopedToken(Box::new(ScopedTokenPut { name, token, scope })),
+        }
+    }
 }

@@ -41,6 +41,7 @@ mod snapshots;
 mod state_large;
 mod state_locks;
 mod state_nodes;
+mod token_scopes;
 mod tokens;
 mod tutorial;
 mod upgrade;

@@ -38,7 +38,7 @@ pub use self::state::VersionConditions;
 pub use self::streaming::BodySource;
 pub use self::transport::IncomingReply;
 use self::transport::agent;
-pub use self::users::UserOptions;
+pub use self::users::{TokenOptions, UserOptions};
 use super::address::check_url;
 use super::cluster::layout::{self, ClusterDirectory};
 use super::cluster::standalone::StandaloneNode;

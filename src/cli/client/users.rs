@@ -22,6 +22,15 @@ pub struct UserOptions<'a> {
     pub domains: &'a [String],
 }
 
+/// The label, lifetime and scope of a new token.
+pub struct TokenOptions<'a> {
+    pub label: &'a str,
+    pub expires: Option<Duration>,
+    pub read_only: bool,
+    /// The only functions that the token may invoke, if any.
+    pub invoke: &'a [String],
+}
+
 impl ClusterClient {
     pub fn whoami(&self) -> CliResult<WhoamiView> {
         self.json(request("GET", "/v1/whoami"))
@@ -44,14 +53,11 @@ impl ClusterClient {
         self.json(request("DELETE", format!("/v1/users/{user}")))
     }
 
-    pub fn create_token(
-        &self,
-        user: &Name,
-        label: &str,
-        expires: Option<Duration>,
-    ) -> CliResult<NewTokenView> {
+    pub fn create_token(&self, user: &Name, options: &TokenOptions<'_>) -> CliResult<NewTokenView> {
+        let TokenOptions { label, expires, read_only, invoke } = *options;
         let req = request("POST", format!("/v1/users/{user}/tokens"));
-        self.json(req.param("label", [label]).duration("expires", expires))
+        let req = req.param("label", [label]).duration("expires", expires);
+        self.json(req.flag("read_only", read_only).param("invoke", invoke))
     }
 
     pub fn revoke_token(&self, user: &Name, id: &str) -> CliResult<DeletedView> {

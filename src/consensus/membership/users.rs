@@ -7,8 +7,10 @@ use crate::id::Name;
 use crate::wire::consensus::CommandResponse;
 use crate::wire::domain::grant_covers;
 use crate::wire::members::TokenHash;
+use crate::wire::token_scope::TokenScope;
 use crate::wire::users::{
-    UserCommand, UserEntry, UserQuotas, UserRole, UserSettings, UserSettingsPut, UserToken,
+    ScopedTokenPut, UserCommand, UserEntry, UserQuotas, UserRole, UserSettings, UserSettingsPut,
+    UserToken,
 };
 
 pub const MAX_USERS: usize = 10_000;
@@ -24,6 +26,8 @@ pub struct UserTable {
     users: BTreeMap<Name, UserEntry>,
     /// An index from each token to its user.
     tokens: HashMap<TokenHash, Name>,
+    /// The scopes of the tokens that have one. The stored form of a token has no field for it.
+    scopes: BTreeMap<TokenHash, Arc<TokenScope>>,
 }
 
 impl UserTable {
@@ -47,10 +51,29 @@ impl UserTable {
     /// The user of a token, unless the token is unknown or has expired.
     pub fn authenticate(&self, token: TokenHash, now_ms: u64) -> Option<(&Name, &UserEntry)> {
         let (name, user) = self.users.get_key_value(self.tokens.get(&token)?)?;
-        let valid = |known: &&UserToken| {
-            known.hash == token && (known.expires_ms == 0 || known.expires_ms > now_ms)
-        };
+        let valid = |known: &&UserToken| known.hash == token && !known.is_expired(now_ms);
         user.tokens.iter().find(valid).map(|_| (name, user))
+    }
+
+    /// What a token is limited to; `None` if it has all the rights of its user.
+    pub fn scope(&self, token: TokenHash) -> Option<&Arc<TokenScope>> {
+        self.scopes.get(&token)
+    }
+
+    /// Whether `command` would succeed and leave no admin able to authenticate, where one can now.
+    /// `has_open_mode` is whether requests need no token while the first admin is the only user.
+    ///
+    /// [`Self::apply`] makes a similar check, but counts expired tokens: most commands carry no
+    /// time, and existing logs must replay with the same results. The proposer therefore makes this
+    /// check as well.
+    pub fn would_lock_out(&self, command: &UserCommand, now_ms: u64, has_open_mode: bool) -> bool {
+        let is_manageable = |table: &Self| {
+            (has_open_mode && !table.requires_tokens()) || table.has_admin_token_at(None, now_ms)
+        };
+        let mut after = self.clone();
+        is_manageable(self)
+            && after.apply(command.clone()) == CommandResponse::Done
+            && !is_manageable(&after)
     }
 
     /// Whether every request needs a token, which is so once a user besides the first admin exists.
@@ -78,10 +101,17 @@ impl UserTable {
         self.users.insert(name, user);
     }
 
-    /// Whether an admin other than `except` has a token, so that the cluster can still be managed.
+    /// Like [`Self::has_admin_token_at`], but without regard to expiry.
     fn has_admin_token(&self, except: Option<&Name>) -> bool {
+        self.has_admin_token_at(except, 0)
+    }
+
+    /// Whether an admin other than `except` has a token with which the cluster can be managed.
+    fn has_admin_token_at(&self, except: Option<&Name>, now_ms: u64) -> bool {
+        let can_manage =
+            |token: &UserToken| !token.is_expired(now_ms) && self.scope(token.hash).is_none();
         let mut others = self.users.iter().filter(|(name, _)| Some(*name) != except);
-        others.any(|(_, user)| user.role == UserRole::Admin && !user.tokens.is_empty())
+        others.any(|(_, user)| user.role == UserRole::Admin && user.tokens.iter().any(can_manage))
     }
 
     /// Applies a command. Nothing changes unless the response is [`CommandResponse::Done`].
@@ -92,6 +122,7 @@ impl UserTable {
             | UserCommand::PutToken { name, .. }
             | UserCommand::RemoveToken { name, .. } => name,
             UserCommand::PutSettings(put) => &put.name,
+            UserCommand::PutScopedToken(put) => &put.name,
         };
         let name = match Name::new(name) {
             Ok(name) => name,
@@ -105,6 +136,7 @@ impl UserTable {
             UserCommand::PutToken { token, .. } => self.put_token(&name, token),
             UserCommand::RemoveToken { token, .. } => self.remove_token(&name, &token),
             UserCommand::PutSettings(put) => self.put_settings(&name, &put),
+            UserCommand::PutScopedToken(put) => self.put_scoped_token(&name, *put),
         }
     }
 
@@ -163,7 +195,10 @@ impl UserTable {
             return rejection;
         }
         let Some(user) = self.users.remove(name) else { return CommandResponse::NotFound };
-        user.tokens.iter().for_each(|token| drop(self.tokens.remove(&token.hash)));
+        for token in &user.tokens {
+            self.tokens.remove(&token.hash);
+            self.scopes.remove(&token.hash);
+        }
         CommandResponse::Done
     }
 
@@ -196,6 +231,19 @@ impl UserTable {
         CommandResponse::Done
     }
 
+    fn put_scoped_token(&mut self, name: &Name, put: ScopedTokenPut) -> CommandResponse {
+        let scope = match TokenScope::from_json(&put.scope) {
+            Ok(scope) => scope,
+            Err(error) => return CommandResponse::Rejected(error.to_string()),
+        };
+        let hash = put.token.hash;
+        let response = self.put_token(name, put.token);
+        if response == CommandResponse::Done {
+            self.scopes.insert(hash, Arc::new(scope));
+        }
+        response
+    }
+
     fn remove_token(&mut self, name: &Name, token: &str) -> CommandResponse {
         let has_other_access = self.has_admin_token(Some(name)) || !self.requires_tokens();
         let Some(user) = self.users.get_mut(name) else { return CommandResponse::NotFound };
@@ -203,11 +251,13 @@ impl UserTable {
         if !user.tokens.iter().any(is_revoked) {
             return CommandResponse::NotFound;
         }
-        if user.role == UserRole::Admin && !has_other_access && user.tokens.iter().all(is_revoked) {
+        let mut unscoped = user.tokens.iter().filter(|it| !self.scopes.contains_key(&it.hash));
+        if user.role == UserRole::Admin && !has_other_access && unscoped.all(is_revoked) {
             return last_token_error(name);
         }
         for token in user.tokens.extract_if(.., |known| is_revoked(known)) {
             self.tokens.remove(&token.hash);
+            self.scopes.remove(&token.hash);
         }
         CommandResponse::Done
     }
@@ -221,6 +271,21 @@ impl UserTable {
         let customized =
             self.users.iter().filter(|(_, user)| *user.settings != UserSettings::default());
         customized.map(|(name, user)| (name.to_string(), user.settings.to_json()))
+    }
+
+    /// The snapshot section with the scopes of tokens; `None` if no token has one.
+    pub(in crate::consensus) fn scopes_section(&self) -> Option<Vec<u8>> {
+        let scopes: Vec<_> = self.scopes.iter().map(|(hash, scope)| (hash.0, &**scope)).collect();
+        (!scopes.is_empty()).then(|| serde_json::to_vec(&scopes).expect("scopes are valid JSON"))
+    }
+
+    /// Restores the output of [`Self::scopes_section`].
+    pub(in crate::consensus) fn restore_scopes(&mut self, section: &[u8]) -> Result<(), String> {
+        let scopes: Vec<([u8; 32], TokenScope)> = serde_json::from_slice(section)
+            .map_err(|error| format!("invalid token scopes: {error}"))?;
+        self.scopes =
+            scopes.into_iter().map(|(hash, scope)| (TokenHash(hash), Arc::new(scope))).collect();
+        Ok(())
     }
 
     /// Restores the table from a snapshot. `settings` looks up a user's settings. Fails if a name

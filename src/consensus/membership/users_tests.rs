@@ -140,3 +140,56 @@ fn a_snapshot_restores_the_table() {
     assert_eq!(restored, users);
     assert_eq!(restored.authenticate(TokenHash::of("a"), 1).unwrap().0, &name("alice"));
 }
+
+fn add_read_only_token(user: &str, text: &str) -> UserCommand {
+    UserCommand::put_token(user.into(), token(text, 0), Some(&TokenScope::ReadOnly))
+}
+
+fn revoke(user: &str, text: &str) -> UserCommand {
+    UserCommand::RemoveToken { name: user.into(), token: TokenHash::of(text).short_id() }
+}
+
+#[test]
+fn a_scope_lasts_as_long_as_its_token() {
+    let mut users = bootstrapped();
+    users.apply(put("alice", UserRole::User));
+    for removal in [revoke("alice", "r"), UserCommand::Remove { name: "alice".into() }] {
+        assert_eq!(users.apply(add_read_only_token("alice", "r")), CommandResponse::Done);
+        assert_eq!(users.scope(TokenHash::of("r")), Some(&Arc::new(TokenScope::ReadOnly)));
+        assert_eq!(users.apply(removal), CommandResponse::Done);
+        assert_eq!(users.scopes_section(), None);
+    }
+    assert_ne!(users.apply(add_read_only_token(FIRST_ADMIN, "first")), CommandResponse::Done);
+    assert_eq!(users.scope(TokenHash::of("first")), None, "a rejected command changes nothing");
+}
+
+#[test]
+fn a_snapshot_of_the_state_machine_keeps_scopes() {
+    use crate::consensus::machine::StateMachine;
+    let mut users = bootstrapped();
+    users.apply(add_read_only_token(FIRST_ADMIN, "r"));
+    let machine = StateMachine { users: Arc::new(users), ..StateMachine::default() };
+    assert_eq!(StateMachine::restore(&machine.snapshot()).unwrap(), machine);
+}
+
+#[test]
+fn a_scoped_token_does_not_replace_the_last_admin_token() {
+    let mut users = bootstrapped();
+    users.apply(put("root", UserRole::Admin));
+    users.apply(add_read_only_token("root", "theirs"));
+    users.apply(add_read_only_token(FIRST_ADMIN, "own"));
+    assert!(matches!(users.apply(revoke(FIRST_ADMIN, "first")), CommandResponse::Rejected(_)));
+    assert_eq!(users.apply(revoke(FIRST_ADMIN, "own")), CommandResponse::Done);
+}
+
+#[test]
+fn an_expired_token_does_not_prevent_a_lockout() {
+    let mut users = bootstrapped();
+    users.apply(add_token(FIRST_ADMIN, token("until 10", 10)));
+    let command = revoke(FIRST_ADMIN, "first");
+    assert!(!users.would_lock_out(&command, 9, false));
+    assert!(users.would_lock_out(&command, 10, false));
+    assert!(!users.would_lock_out(&command, 10, true), "open mode needs no token");
+    assert_eq!(users.apply(command), CommandResponse::Done, "existing logs replay as before");
+    assert!(users.would_lock_out(&put("alice", UserRole::User), 10, true));
+}

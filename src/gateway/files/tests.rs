@@ -104,6 +104,7 @@ impl FilesFixture {
             quotas,
             since_ms: 0,
             bearer_token_hash: None,
+            scope: None,
         };
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         self.router.clone().oneshot(request).await.unwrap()

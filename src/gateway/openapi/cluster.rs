@@ -1,6 +1,6 @@
 //! Operations on the cluster itself: users, nodes, certificates, health.
 
-use super::operation::ParameterKind::{Number, OneOf, Size, Switch, Text, Time};
+use super::operation::ParameterKind::{Number, OneOf, RepeatedText, Size, Switch, Text, Time};
 use super::operation::{OperationBuilder, OperationSet, TEXT};
 use crate::api::calls::{DeletedView, NodesView, ReadyView};
 use crate::api::certs::{CertsView, RotatedView};
@@ -32,6 +32,8 @@ fn users(api: &mut OperationSet) {
     api.add("POST /v1/users/{user}/tokens", "makeToken", "Create a token")
         .query("label", Text, "A human-readable label.")
         .query("expires", Time, "The token's lifetime. By default it never expires.")
+        .query("read_only", Switch, "Limit the token to requests that change nothing.")
+        .query("invoke", RepeatedText, "Limit the token to invoking these functions.")
         .returns::<NewTokenView>();
     api.add("DELETE /v1/users/{user}/tokens", "revokeTokens", "Revoke all tokens of a user")
         .returns::<DeletedView>();

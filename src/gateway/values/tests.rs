@@ -101,7 +101,14 @@ impl ValuesFixture {
     async fn send(&self, role: UserRole, mut request: http::Request<Body>) -> ValuesTestResponse {
         use tower::ServiceExt;
         let (name, quotas) = (Name::new("alice").unwrap(), UserQuotas::default());
-        let caller = RequestPrincipal { name, role, quotas, since_ms: 0, bearer_token_hash: None };
+        let caller = RequestPrincipal {
+            name,
+            role,
+            quotas,
+            since_ms: 0,
+            bearer_token_hash: None,
+            scope: None,
+        };
         request.extensions_mut().insert(RequestCaller(Ok(caller)));
         let response = self.router.clone().oneshot(request).await.unwrap();
         let (head, body) = response.into_parts();
@@ -401,6 +408,7 @@ async fn losing_the_version_mid_read_aborts_the_response() {
         quotas,
         since_ms: 0,
         bearer_token_hash: None,
+        scope: None,
     };
     let mut request = request;
     request.extensions_mut().insert(RequestCaller(Ok(caller)));

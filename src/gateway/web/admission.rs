@@ -60,6 +60,7 @@ impl EndpointAdmission {
             quotas: users.get(owner.as_str()).map(|user| user.quotas).unwrap_or_default(),
             since_ms: 0,
             bearer_token_hash: None,
+            scope: None,
         };
         let now = Instant::now();
         let assigned = connection.assign_to(&self.owners, owner, now);

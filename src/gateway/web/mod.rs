@@ -93,7 +93,7 @@ impl EndpointService {
             false if admission::is_preflight(head) => return Ok(admission::allow_preflight(head)),
             false => Some(self.directory.authenticate(&head.headers)?),
         };
-        caller.as_ref().map_or(Ok(()), |caller| caller.authorize(&target.key.user))?;
+        caller.as_ref().map_or(Ok(()), |caller| caller.authorize_endpoint(&target.key))?;
         check_not_draining(&self.gateway)?;
         let users = consensus.users();
         admission::remove_tokens(&mut head.headers, &users, caller.is_some());

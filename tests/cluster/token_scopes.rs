@@ -1,0 +1,111 @@
+//! Tokens that are limited to reading, or to invoking named functions.
+
+use faasm::wire::bundle;
+use serde_json::Value;
+
+use crate::common::people::Person;
+use crate::common::processes::Processes;
+
+const EMPTY: &[u8] = br#"(module (memory (export "memory") 1) (func (export "_start")))"#;
+
+fn token<'a>(cluster: &'a Processes, user: &str, scope: &[&str]) -> Person<'a> {
+    let token = cluster.done(&[&["user", "token", user], scope].concat());
+    Person { cluster, name: user.to_owned(), token: token.trim().to_owned() }
+}
+
+fn assert_statuses(person: &Person<'_>, expected: u16, requests: &[&str]) {
+    for request in requests {
+        let answer = person.ask(1, request, b"");
+        assert_eq!(answer.status, expected, "{request}: {}", answer.text());
+    }
+}
+
+#[test]
+fn scoped_tokens_do_only_what_they_name() {
+    let cluster = Processes::up(1);
+    let alice = cluster.add_user("alice", &[]);
+    for name in ["hook", "other"] {
+        let request = format!("PUT /v1/functions/alice/{name}?http");
+        let settings = [("faasm-settings", r#"{"environment":{"MODE":"private"}}"#)];
+        assert_eq!(alice.ask_with(1, &request, EMPTY, &settings).status, 200);
+    }
+    let hook = token(&cluster, "alice", &["--invoke", "hook"]);
+    let admins_hook = token(&cluster, "admin", &["--invoke", "alice/hook"]);
+    let reader = token(&cluster, "admin", &["--read-only"]);
+    cluster.kill(1);
+    cluster.restart();
+
+    let listing = cluster.done(&["user", "ls"]);
+    assert!(listing.contains("invoke:alice/hook") && listing.contains("read-only"), "{listing}");
+    let foreign = cluster.faasm(&["user", "token", "alice", "--invoke", "bob/hook"]);
+    assert!(String::from_utf8_lossy(&foreign.stderr).contains("only its own functions"));
+
+    let other = alice.submit(1, "other", "");
+    for invoker in [&hook, &admins_hook] {
+        check_invoker(invoker, &other);
+    }
+    cluster.done(&["invoke", "alice/hook", "--token", &hook.token, "--", "argument"]);
+    check_reader(&reader, &other);
+    check_endpoints(&alice, &hook, &reader);
+
+    // The admin's scoped tokens could not manage the cluster, and neither could an expired one.
+    token(&cluster, "admin", &["--expires", "1ms"]);
+    let me: Value = cluster.admin().ask(1, "GET /v1/whoami", b"").json();
+    let revoke = format!("DELETE /v1/users/admin/tokens/{}", me["token"].as_str().unwrap());
+    assert_statuses(&cluster.admin(), 409, &[&revoke]);
+}
+
+fn check_invoker(invoker: &Person<'_>, other_call: &str) {
+    let invoke = "POST /v1/functions/alice/hook/invoke";
+    let submitted: Value = invoker.ask(1, &format!("{invoke}?async"), b"").json();
+    let own = format!("GET /v1/calls/{}", submitted["call"].as_str().unwrap());
+    let (wait, output) = (format!("{own}?wait=60s"), format!("{own}/output"));
+    assert_statuses(invoker, 200, &[&format!("{invoke}?arg=x"), &wait, &output, "GET /v1/whoami"]);
+    assert_statuses(invoker, 404, &[&format!("GET /v1/calls/{other_call}")]);
+    let denied = [
+        &format!("{invoke}?env=MODE%3Dx"),
+        &format!("{}/retry", own.replace("GET", "POST")),
+        &format!("{own}/tree"),
+        "POST /v1/functions/alice/other/invoke",
+        "GET /v1/functions/alice/other",
+        "GET /v1/functions",
+        "PUT /v1/functions/alice/hook",
+        "PUT /v1/schedules/alice/s?function=hook&cron=*+*+*+*+*",
+        "GET /v1/state/alice",
+        "GET /v1/files/alice",
+        "GET /metrics",
+    ];
+    assert_statuses(invoker, 403, &denied);
+    let mut input = bundle::MAGIC.to_vec();
+    bundle::append(&mut input, bundle::ENVIRONMENT, b"MODE=x\0");
+    assert_eq!(invoker.ask(1, &format!("{invoke}?mpi=1"), &input).status, 403);
+    let function = invoker.ask(1, "GET /v1/functions/alice/hook", b"").text();
+    assert!(function.contains("limits") && !function.contains("private"), "{function}");
+    let calls = invoker.ask(1, "GET /v1/calls?phase=all", b"").text();
+    assert!(calls.contains("alice/hook") && !calls.contains("alice/other"), "{calls}");
+}
+
+fn check_reader(reader: &Person<'_>, call: &str) {
+    let call = format!("GET /v1/calls/{call}");
+    let allowed = ["GET /v1/functions", "GET /v1/state/alice", "GET /metrics", &call];
+    assert_statuses(reader, 200, &allowed);
+    let denied = [
+        "POST /v1/functions/alice/hook/invoke",
+        "PUT /v1/state/alice/key",
+        "DELETE /v1/functions/alice/hook",
+        "POST /v1/users/admin/tokens",
+        "POST /v1/nodes/tokens",
+    ];
+    assert_statuses(reader, 403, &denied);
+}
+
+fn check_endpoints(owner: &Person<'_>, hook: &Person<'_>, reader: &Person<'_>) {
+    let is_denied = |person: &Person<'_>, name: &str| {
+        let function: Value = owner.ask(1, &format!("GET /v1/functions/alice/{name}"), b"").json();
+        let request = crate::common::processes::agent().get(function["url"].as_str().unwrap());
+        let response = request.header("authorization", format!("Bearer {}", person.token)).call();
+        response.unwrap().status() == 403
+    };
+    assert!(!is_denied(hook, "hook"));
+    assert!(is_denied(hook, "other") && is_denied(reader, "hook"));
+}
