@@ -234,7 +234,7 @@ fn chunk_size(rate: u64) -> usize {
     (rate / 8).clamp(4 << 10, 1 << 20) as usize
 }
 
-fn path_of(hash: &BlobHash) -> Path {
+pub(super) fn path_of(hash: &BlobHash) -> Path {
     let name = hash.to_string();
     Path::from_iter([&name[..1], &name])
 }

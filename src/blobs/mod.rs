@@ -40,6 +40,7 @@ mod local;
 mod locks;
 mod members;
 pub mod metrics;
+pub mod offline;
 mod plan;
 mod remote;
 mod rendezvous;

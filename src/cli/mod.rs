@@ -38,6 +38,7 @@ mod out;
 mod program;
 mod progress;
 mod project;
+mod recover;
 mod schedule;
 mod sdk;
 mod secret;
@@ -153,6 +154,8 @@ enum Command {
     Cert(cert::CertArgs),
     /// Run a node in the foreground until SIGTERM or SIGINT.
     Node(node::NodeArgs),
+    /// Rebuild a cluster from one stopped node, after a majority of the voters was lost.
+    Recover(recover::RecoverArgs),
     /// Print all node settings with their defaults, as a file for --options.
     Settings(settings::SettingsArgs),
     /// Check for the compilers and runtimes that functions need, and install missing ones.
@@ -232,6 +235,7 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Invoke(args) => return invoke::run(globals, &args),
         Command::Mpirun(args) => return mpirun::run(globals, &args),
         Command::Node(args) => node::run(globals, &args),
+        Command::Recover(args) => recover::run(globals, &args),
         Command::Cluster(args) => cluster::run(globals, args),
         Command::Use(args) => named::run(globals, &args),
         Command::Settings(args) => settings::run(globals, &args),

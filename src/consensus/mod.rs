@@ -40,6 +40,7 @@ mod machine;
 pub mod membership;
 pub mod metrics;
 pub mod raft;
+pub mod recovery;
 mod service;
 pub mod sessions;
 mod setup;

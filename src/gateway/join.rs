@@ -16,7 +16,7 @@ use crate::api::nodes::{
     TokenRequest, TokenView, TokensView,
 };
 use crate::clock::now_ms;
-use crate::consensus::MemberView;
+use crate::consensus::{MemberView, ProposeError};
 use crate::consensus::membership::members::MemberTable;
 use crate::errno::Errno;
 use crate::id::NodeId;
@@ -33,6 +33,8 @@ const SESSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout for other nodes to report which blobs they hold.
 const BLOB_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
+const RECOVERY_HINT: &str = "If a majority is lost for good, stop the remaining nodes and rebuild \
+     the cluster from one of them with `faasm recover --data-dir DIR`";
 const TOKEN_PREFIX: &str = "faasm_join";
 
 /// `POST /v1/nodes/join`: admits a node. The join token in the body is the only credential.
@@ -44,6 +46,7 @@ pub async fn join(gateway: Gateway, request: Request) -> HandlerResult {
     let replaces = params.replaces.as_deref().map(str::parse::<NodeId>).transpose()?;
     if let Some(node) = replaces {
         let alternative = "or specify the node whose disk was lost";
+        require_quorum(&gateway).await?;
         // The node may have stopped a moment ago.
         let deadline = Instant::now() + SESSION_EXPIRY_TIMEOUT;
         while check_removable(&gateway, node, alternative).is_err() && Instant::now() < deadline {
@@ -161,11 +164,30 @@ async fn set_draining(gateway: &GatewayState, node: NodeId, draining: bool) -> H
 pub async fn remove(gateway: Gateway, NodePath(node): NodePath, uri: Uri) -> HandlerResult {
     if !request::parse_flag(uri.query(), "force")? {
         let alternative = "or force its removal, which terminates the calls running on it";
+        require_quorum(&gateway).await?;
         check_removable(&gateway, node, alternative)?;
     }
     commit_change(&gateway, MemberCommand::Remove { node }).await?;
     tracing::info!(%node, "node removed");
     state::json_ok(&ChangedView { node: node.to_string(), state: "removed".to_owned() })
+}
+
+/// Fails if there is no quorum. Sessions expire through Raft, so without a quorum
+/// a dead node would appear to be up.
+async fn require_quorum(gateway: &GatewayState) -> Result<(), ApiError> {
+    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
+    gateway.handles.consensus.read_barrier(deadline).await.map_err(with_hint)?;
+    Ok(())
+}
+
+/// An operator who changes the membership without a quorum is probably trying to restore one.
+fn with_hint(error: ProposeError) -> ProposeError {
+    match error {
+        ProposeError::NoQuorum(reason) => {
+            ProposeError::NoQuorum(format!("{reason}. {RECOVERY_HINT}"))
+        }
+        other => other,
+    }
 }
 
 /// Fails if the node is up and not draining. `alternative` is a second remedy for the message.
@@ -212,7 +234,7 @@ async fn commit_change(
 ) -> Result<CommandResponse, ApiError> {
     let (command, deadline) =
         (ConsensusCommand::Member(command), Instant::now() + PROPOSAL_TIMEOUT);
-    let applied = gateway.handles.consensus.propose(command, deadline).await?;
+    let applied = gateway.handles.consensus.propose(command, deadline).await.map_err(with_hint)?;
     match applied.response {
         CommandResponse::NotFound => {
             return Err(ApiError::new(Errno::NoEnt, "no such node or join token"));

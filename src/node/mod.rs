@@ -25,6 +25,7 @@ mod draining;
 mod modules;
 mod peers;
 mod precompile;
+pub mod recovery;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -46,6 +46,17 @@ pub fn has_identity(dir: &Path) -> bool {
     dir.join(IDENTITY_FILE).exists()
 }
 
+/// The node and the cluster that `dir` belongs to, or `None` if it is unused.
+pub fn read_identity(dir: &Path) -> Result<Option<(NodeId, ClusterId)>, DataIdentityError> {
+    let path = dir.join(IDENTITY_FILE);
+    let text = read(&path).map_err(|error| DataIdentityError::Io { path: path.clone(), error })?;
+    let Some(text) = text else { return Ok(None) };
+    let found = parse(&path, &text)?;
+    let reason = format!("invalid cluster id `{}`", found.cluster);
+    let cluster = found.cluster.parse().map_err(|_| DataIdentityError::Corrupt { path, reason })?;
+    Ok(Some((NodeId(found.node), cluster)))
+}
+
 /// Checks that `dir` is unused or belongs to this node and cluster, then increments and returns the
 /// incarnation. Blocks until the new incarnation is durable.
 pub fn next_incarnation(
@@ -81,12 +92,7 @@ fn read(path: &Path) -> std::io::Result<Option<String>> {
     Ok(Some(text))
 }
 
-fn check(
-    path: &Path,
-    text: &str,
-    node: NodeId,
-    cluster: ClusterId,
-) -> Result<u64, DataIdentityError> {
+fn parse(path: &Path, text: &str) -> Result<DataIdentity, DataIdentityError> {
     let corrupt = |reason: String| DataIdentityError::Corrupt { path: path.to_owned(), reason };
     let found: DataIdentity =
         serde_json::from_str(text).map_err(|error| corrupt(error.to_string()))?;
@@ -96,6 +102,16 @@ fn check(
             found.format
         )));
     }
+    Ok(found)
+}
+
+fn check(
+    path: &Path,
+    text: &str,
+    node: NodeId,
+    cluster: ClusterId,
+) -> Result<u64, DataIdentityError> {
+    let found = parse(path, text)?;
     if found.node != node.0 || found.cluster != cluster.to_string() {
         return Err(DataIdentityError::Foreign {
             path: path.to_owned(),
