@@ -9,6 +9,7 @@ pub mod monitor;
 pub mod nodes;
 pub mod query;
 pub mod times;
+pub mod upgrade;
 pub mod users;
 pub mod values;
 

@@ -3,6 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::wire::protocol::ProtocolRange;
+
 /// The body of `POST /v1/nodes/join`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -18,6 +20,9 @@ pub struct JoinRequest {
     /// The id of the node that it replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
+    /// The protocol versions that the joining node supports, which must include the cluster version.
+    #[serde(default)]
+    pub protocol: Option<ProtocolRange>,
 }
 
 /// The response to a join request: everything that the new node needs to start.

@@ -13,7 +13,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Functions", &["upload", "invoke", "mpirun", "schedule", "functions", "delete"]),
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),
     ("State and files", &["state", "files", "locks", "shards"]),
-    ("Administration", &["node", "recover", "settings", "user", "cert"]),
+    ("Administration", &["node", "recover", "upgrade", "settings", "user", "cert"]),
     ("Compilers", &["cc", "c++", "fc", "mpicc", "mpic++", "mpifort", "sdk"]),
     ("Help", &["completion", "man", "help"]),
 ];

@@ -51,6 +51,7 @@ mod tls;
 mod token;
 mod top;
 mod transfer;
+mod upgrade;
 mod upload;
 mod user;
 mod workdir;
@@ -156,6 +157,8 @@ enum Command {
     Node(node::NodeArgs),
     /// Rebuild a cluster from one stopped node, after a majority of the voters was lost.
     Recover(recover::RecoverArgs),
+    /// Show the state of a rolling upgrade, or finalize it.
+    Upgrade(upgrade::UpgradeArgs),
     /// Print all node settings with their defaults, as a file for --options.
     Settings(settings::SettingsArgs),
     /// Check for the compilers and runtimes that functions need, and install missing ones.
@@ -236,6 +239,7 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Mpirun(args) => return mpirun::run(globals, &args),
         Command::Node(args) => node::run(globals, &args),
         Command::Recover(args) => recover::run(globals, &args),
+        Command::Upgrade(args) => upgrade::run(globals, &args),
         Command::Cluster(args) => cluster::run(globals, args),
         Command::Use(args) => named::run(globals, &args),
         Command::Settings(args) => settings::run(globals, &args),

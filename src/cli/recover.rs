@@ -174,10 +174,14 @@ fn check_others_stopped(dir: &Path, recovery: &Recovery) -> CliResult<()> {
         client.readiness(&base, PROBE_TIMEOUT)
     };
     let members = recovery.report().removed.iter();
-    let bases = members.flat_map(|member| ["https", "http"].map(|s| format!("{s}://{}", member.http)));
+    let bases =
+        members.flat_map(|member| ["https", "http"].map(|s| format!("{s}://{}", member.http)));
     let running: Vec<ReadyView> = std::thread::scope(|scope| {
         let probes: Vec<_> = bases.map(|base| scope.spawn(|| probe(base))).collect();
-        probes.into_iter().filter_map(|probe| probe.join().expect("a probe does not panic")).collect()
+        probes
+            .into_iter()
+            .filter_map(|probe| probe.join().expect("a probe does not panic"))
+            .collect()
     });
     let message = match (running.iter().find(|view| view.ready), running.first()) {
         (Some(ReadyView { node, .. }), _) => format!(

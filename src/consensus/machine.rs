@@ -13,6 +13,7 @@ use super::locks::table::{LockChange, LockTable};
 use super::membership::members::{MAX_NODES, MemberTable};
 use super::membership::users::UserTable;
 use super::membership::voters::{self, VoterHealthMap};
+use super::protocol::table::ProtocolTable;
 use super::raft::dedup::{ProposalStatus, RecentResponses};
 use super::raft::group_config::GroupConfig;
 use super::shards::table::{ShardChangeContext, ShardTable};
@@ -70,6 +71,7 @@ pub enum MachineChange {
     SessionOpened(LiveSession),
     SessionEnded(SessionId),
     Members(Arc<MemberTable>),
+    Protocol(Arc<ProtocolTable>),
     Users(Arc<UserTable>),
     Shards(Arc<ShardTable>),
     /// A global lock was granted, released or rejected.
@@ -99,6 +101,7 @@ pub struct StateMachine {
     pub(super) members: Arc<MemberTable>,
     pub(super) users: Arc<UserTable>,
     pub(super) conf: GroupConfig,
+    pub(super) protocol: Arc<ProtocolTable>,
     pub(super) shards: Arc<ShardTable>,
     pub(super) locks: LockTable,
 }
@@ -270,6 +273,7 @@ impl StateMachine {
                 self.open_session(session, key, log_id, changes)
             }
             ConsensusCommand::ExpireSession { session } => self.expire_session(session, changes),
+            ConsensusCommand::Protocol(command) => self.apply_protocol(id, *command, changes),
             ConsensusCommand::Member(command) => {
                 self.apply_member_command(id.node, command, changes)
             }

@@ -16,6 +16,7 @@
 //! |---|---|
 //! | [`raft`] | log replication, storage, proposals and linearizable reads |
 //! | [`membership`] | members, voters and users |
+//! | [`protocol`] | the cluster version, for rolling upgrades |
 //! | [`sessions`] | node liveness |
 //! | [`shards`] | the primary and the replicas of each state shard |
 //! | [`locks`] | global locks and deadlock detection |
@@ -39,6 +40,7 @@ pub mod locks;
 mod machine;
 pub mod membership;
 pub mod metrics;
+pub mod protocol;
 pub mod raft;
 pub mod recovery;
 mod service;

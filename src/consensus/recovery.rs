@@ -151,6 +151,7 @@ fn replay(loaded: &LoadedLog) -> Result<StateMachine, FatalError> {
     for entry in loaded.entries.iter().filter(|entry| entry.index > snapshot_index) {
         if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
             machine.apply(entry.index, &entry.data)?;
+            machine.check_version()?;
         } else {
             machine.skip(entry.index);
         }

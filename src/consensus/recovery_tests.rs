@@ -66,7 +66,10 @@ fn a_draining_learner_becomes_the_only_member_and_the_primary_of_every_shard() {
     assert_eq!(log.machine.sessions().count(), 0);
     assert!(log.users().authenticate(hash, 3).is_some());
     for (_, shard) in log.shards().iter() {
-        assert_eq!((shard.owner, &shard.in_sync, &shard.targets), (LEARNER, &nodes(&[4]), &nodes(&[4])));
+        assert_eq!(
+            (shard.owner, &shard.in_sync, &shard.targets),
+            (LEARNER, &nodes(&[4]), &nodes(&[4]))
+        );
     }
     assert_eq!(log.shards().get(ShardId(1)).unwrap().epoch, 8, "the log's epoch is superseded");
 }

@@ -17,11 +17,13 @@ use super::locks::shared::LocalLockTable;
 use super::machine::{LiveSession, MachineChange, StateMachine};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
+use super::protocol::table::ProtocolTable;
 use super::shards::table::ShardTable;
 use crate::id::{BlobHash, FunctionKey, NodeId};
 use crate::wire::domain;
 use crate::wire::function::FunctionEntry;
 use crate::wire::members::KeyHash;
+use crate::wire::protocol::ClusterVersion;
 use crate::wire::shards::{ShardEntry, ShardId};
 
 pub struct LocalReplica {
@@ -37,6 +39,8 @@ pub struct LocalReplica {
     users: watch::Sender<Arc<UserTable>>,
     shards: watch::Sender<Arc<ShardTable>>,
     status: ArcSwap<RaftStatus>,
+    pub protocol: watch::Sender<Arc<ProtocolTable>>,
+    pub cluster_version: ClusterVersion,
     applied: watch::Sender<u64>,
     created: Instant,
     /// The lease expiry in nanoseconds after `created`, or 0 if there is no lease.
@@ -60,6 +64,8 @@ impl LocalReplica {
             users: watch::Sender::new(Arc::default()),
             shards: watch::Sender::new(Arc::default()),
             status: ArcSwap::default(),
+            protocol: watch::Sender::default(),
+            cluster_version: ClusterVersion::default(),
             applied: watch::Sender::new(0),
             created: Instant::now(),
             live_until: AtomicU64::new(0),
@@ -213,6 +219,7 @@ impl LocalReplica {
                     }
                 }),
                 MachineChange::Members(members) => drop(self.members.send_replace(members)),
+                MachineChange::Protocol(table) => drop(self.protocol.send_replace(table)),
                 MachineChange::Users(users) => drop(self.users.send_replace(users)),
                 MachineChange::Shards(shards) => drop(self.shards.send_replace(shards)),
                 MachineChange::Lock(change) => self.locks.apply_change(change),
@@ -268,6 +275,7 @@ impl LocalReplica {
         let sessions = machine.sessions().map(|session| (session.id.node, session.clone()));
         self.sessions.store(Arc::new(sessions.collect()));
         self.members.send_replace(machine.members().clone());
+        self.protocol.send_replace(machine.protocol.clone());
         self.users.send_replace(machine.users().clone());
         self.shards.send_replace(machine.shards().clone());
         self.locks.replace(machine.locks());

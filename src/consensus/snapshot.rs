@@ -10,6 +10,7 @@ use super::locks::table::{LockTable, LockTableSnapshot};
 use super::machine::{LiveSession, NodeRecord, StateMachine, registry_bytes};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
+use super::protocol::table::ProtocolTable;
 use super::raft::dedup::RecentResponses;
 use super::raft::group_config::GroupConfig;
 use super::shards::table::ShardTable;
@@ -107,6 +108,7 @@ impl StateMachine {
             // One `(name, bytes)` for each table. `None` omits a table that is empty.
             ("versions", self.versions_section()),
             ("token-scopes", self.users.scopes_section()),
+            ("protocol", self.protocol.to_section()),
         ];
         sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
     }
@@ -115,6 +117,7 @@ impl StateMachine {
     fn restore_section(&mut self, name: &str, bytes: &[u8]) -> Result<(), String> {
         match name {
             "versions" => self.restore_versions(bytes),
+            "protocol" => ProtocolTable::from_section(bytes).map(|it| self.protocol = Arc::new(it)),
             "token-scopes" => Arc::make_mut(&mut self.users).restore_scopes(bytes),
             // Ignoring a section would make this node's state diverge.
             _ => Err(format!("unknown section `{name}`; a newer build wrote this snapshot")),

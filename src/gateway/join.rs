@@ -16,8 +16,8 @@ use crate::api::nodes::{
     TokenRequest, TokenView, TokensView,
 };
 use crate::clock::now_ms;
-use crate::consensus::{MemberView, ProposeError};
 use crate::consensus::membership::members::MemberTable;
+use crate::consensus::{MemberView, ProposeError};
 use crate::errno::Errno;
 use crate::id::NodeId;
 use crate::net::{CertificateAuthority, SigningRequest, ca_hash};
@@ -44,6 +44,7 @@ pub async fn join(gateway: Gateway, request: Request) -> HandlerResult {
         .map_err(|error| ApiError::invalid(error.to_string()))?;
     let (quic, http) = (parse_address("quic", &params.quic)?, parse_address("http", &params.http)?);
     let replaces = params.replaces.as_deref().map(str::parse::<NodeId>).transpose()?;
+    super::upgrade::check_joiner(&gateway, params.protocol)?;
     if let Some(node) = replaces {
         let alternative = "or specify the node whose disk was lost";
         require_quorum(&gateway).await?;

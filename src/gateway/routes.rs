@@ -86,6 +86,8 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("DELETE", "/v1/nodes/{id}", Admin, join::remove),
         row("PUT", "/v1/nodes/{id}/drain", Admin, join::drain),
         row("DELETE", "/v1/nodes/{id}/drain", Admin, join::undrain),
+        row("GET", "/v1/upgrade", Admin, super::upgrade::status),
+        row("POST", "/v1/upgrade/finalize", Admin, super::upgrade::finalize),
         row("GET", "/v1/certs", Admin, certs::list),
         row("GET", "/v1/certs/ca", Open, certs::ca_certificates),
         row("POST", "/v1/certs/rotate", Admin, certs::rotate),

@@ -143,7 +143,9 @@ impl PeerState {
         let peer = Peer { node: self.node, incarnation: hello.incarnation, link: link_id };
         let queue_bytes = self.shared.options.queue_bytes;
         let executor = Arc::clone(&self.shared.executor);
-        let link = Arc::new(PeerLink::new(peer, conns, cert, queue_bytes, executor.clone()));
+        let protocol = self.shared.hello.negotiate(&hello).expect("the handshake found a version");
+        let link = PeerLink::new((peer, protocol), conns, cert, queue_bytes, executor.clone());
+        let link = Arc::new(link);
         if let Err(reason) = self.shared.mark_up(&self.slot, &link) {
             link.close(&ProtocolFault { code: CloseCode::Rejected, reason: reason.clone() });
             let _ = myself

@@ -109,8 +109,7 @@ pub(super) fn validate_hello(
 ) -> Result<u16, PeerRejection> {
     let ours = expected.ours;
     let (node, us) = (theirs.node, ours.node);
-    let version = theirs.protocol_max.min(ours.protocol_max);
-    if version < theirs.protocol_min.max(ours.protocol_min) {
+    let Some(version) = ours.negotiate(theirs) else {
         return Err(PeerRejection::Protocol {
             node,
             theirs_min: theirs.protocol_min,
@@ -119,7 +118,7 @@ pub(super) fn validate_hello(
             ours_min: ours.protocol_min,
             ours_max: ours.protocol_max,
         });
-    }
+    };
     if theirs.cluster != ours.cluster {
         let (theirs, ours) = (theirs.cluster, ours.cluster);
         return Err(PeerRejection::Cluster { node, theirs, us, ours });

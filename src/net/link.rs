@@ -52,6 +52,8 @@ pub(super) struct ServiceChannel {
 /// The control and data connections to a peer.
 pub(super) struct PeerLink {
     pub peer: Peer,
+    /// The protocol version that the handshake negotiated.
+    pub protocol: u16,
     /// Indexed by [`Plane`].
     conns: [Connection; 2],
     pub metrics: LinkMetrics,
@@ -75,7 +77,7 @@ impl PeerLink {
     /// Creates a link from connections that completed the handshake. Each service's queue holds at
     /// most `queue_bytes`.
     pub(super) fn new(
-        peer: Peer,
+        (peer, protocol): (Peer, u16),
         conns: [Connection; 2],
         peer_cert: PresentedCert,
         queue_bytes: usize,
@@ -89,6 +91,7 @@ impl PeerLink {
         };
         Self {
             peer,
+            protocol,
             conns,
             metrics: LinkMetrics::new(peer.node),
             channels: ServiceId::ALL.map(channel),

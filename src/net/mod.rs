@@ -417,6 +417,11 @@ impl Net {
         self.shared.table.subscribe()
     }
 
+    /// The protocol version of the connection to a node, if there is one.
+    pub fn protocol_version(&self, node: NodeId) -> Option<u16> {
+        self.shared.link(node).ok().map(|link| link.protocol)
+    }
+
     /// Whether a peer closed its last connection because this node was removed from the cluster.
     pub fn was_removed(&self) -> bool {
         self.shared.was_removed()

@@ -43,6 +43,7 @@ use crate::calls::ports::CallPorts;
 use crate::calls::spill::SpillDirectory;
 use crate::certs;
 use crate::config::NodeConfig;
+use crate::consensus::protocol::marker;
 use crate::consensus::{Consensus, ConsensusSetup, FirstStart};
 use crate::errno::Errno;
 use crate::gateway::{self, ClientTls, GatewayServer, GatewaySetup};
@@ -62,6 +63,7 @@ pub use self::data_dir::{ExposedDirectory, make_private};
 use self::draining::DrainMode;
 use crate::wire::load::MAX_MODULES;
 use crate::wire::members::KeyHash;
+use crate::wire::protocol::ProtocolRange;
 
 /// The subdirectory of the data directory that holds the node's certificate.
 pub const TLS_DIR: &str = "certs";
@@ -118,6 +120,7 @@ impl Node {
         std::fs::create_dir_all(dir)
             .with_context(|| format!("failed to create {}", dir.display()))?;
         data_dir::make_private_or_warn(dir);
+        let version = marker::open(dir, ProtocolRange::supported())?;
         let incarnation =
             crate::consensus::membership::identity::next_incarnation(dir, me, cluster)?;
         let identity = NodeIdentity::load(&dir.join(TLS_DIR))?;
@@ -149,6 +152,8 @@ impl Node {
         handles.net.open();
         let (net, consensus) = (handles.net.clone(), handles.consensus.clone());
         let control = handles.net.runtime();
+        let version =
+            consensus.follow_cluster_version(dir.clone(), version, is_bootstrap, control.clone());
         let certs = certs::run_renewal(me, config.certs_dir(), net.clone(), consensus.clone());
         let drain =
             DrainMode::new(handles.scheduler.clone(), handles.blobs.clone(), control.clone());
@@ -157,6 +162,7 @@ impl Node {
         let gateway_identity = sync_gateway_certificate(net, gateway.tls());
         let precompiler = precompile::run(handles.consensus.clone(), handles.functions.clone());
         let background_tasks = vec![
+            control.spawn(version).abort_handle(),
             control.spawn(certs).abort_handle(),
             control.spawn(members).abort_handle(),
             control.spawn(gateway_identity).abort_handle(),

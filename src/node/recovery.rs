@@ -15,10 +15,12 @@ use super::{BLOBS_DIR, RAFT_DIR, STATE_DIR};
 use crate::blobs::offline::has_intact_blob;
 use crate::clock::now_ms;
 use crate::consensus::membership::identity::{DataIdentityError, read_identity};
+use crate::consensus::protocol::marker::{self, VersionMarkerError};
 use crate::consensus::recovery::{OfflineLog, RaftRecoveryError, RecoveryInput};
 use crate::id::{ClusterId, NodeId};
 use crate::state::store::{OpenedShard, ShardStore, StoreError, StoreOptions};
 use crate::wire::members::TokenHash;
+use crate::wire::protocol::ProtocolRange;
 use crate::wire::replicas::ReplicaEpoch;
 use crate::wire::shards::{ShardEntry, ShardId};
 use crate::wire::users::{UserRole, UserToken};
@@ -33,6 +35,8 @@ pub enum RecoveryError {
     Io(PathBuf, std::io::Error),
     #[error(transparent)]
     Identity(#[from] DataIdentityError),
+    #[error(transparent)]
+    Version(#[from] VersionMarkerError),
     #[error(transparent)]
     Raft(#[from] RaftRecoveryError),
     #[error(transparent)]
@@ -102,6 +106,7 @@ pub struct Recovery {
 impl Recovery {
     /// Reads the data directory and works out what recovery would lose. Blocks on disk I/O.
     pub fn inspect(dir: &Path) -> Result<Self, RecoveryError> {
+        marker::check(dir, ProtocolRange::supported())?;
         let raft_dir = dir.join(RAFT_DIR);
         let identity = read_identity(dir)?.filter(|_| raft_dir.exists());
         let (me, cluster) = identity.ok_or_else(|| RecoveryError::NotANode(dir.to_owned()))?;
@@ -113,8 +118,10 @@ impl Recovery {
         let has_store = dir.join(STATE_DIR).join("log").exists();
         let store = has_store.then(|| open_store(dir)).transpose()?;
         let others = log.members().all().values().filter(|member| member.node != me);
-        let removed = others
-            .map(|member| RemovedMember { node: member.node.to_string(), http: member.http.clone() });
+        let removed = others.map(|member| RemovedMember {
+            node: member.node.to_string(),
+            http: member.http.clone(),
+        });
         let report = RecoveryReport {
             node: me.to_string(),
             removed: removed.collect(),
@@ -267,6 +274,9 @@ mod tests {
         report.add(ShardId(1), &entry(&[other]), &intact, me);
         report.add(ShardId(2), &entry(&[other, me]), &blank, me);
         report.add(ShardId(3), &entry(&[other]), &absent, me);
-        assert_eq!(report, ShardReport { in_sync: vec![0], out_of_date: vec![1], lost: vec![2, 3] });
+        assert_eq!(
+            report,
+            ShardReport { in_sync: vec![0], out_of_date: vec![1], lost: vec![2, 3] }
+        );
     }
 }

@@ -6,6 +6,7 @@ use crate::id::{BlobHash, Incarnation, NodeId};
 use crate::wire::function::{FunctionEntry, FunctionPut, VersionPut};
 use crate::wire::locks::{LockCommand, LockResponse};
 use crate::wire::members::{KeyHash, MemberCommand};
+use crate::wire::protocol::ProtocolCommand;
 use crate::wire::shards::ShardCommand;
 use crate::wire::users::UserCommand;
 
@@ -56,6 +57,7 @@ pub enum ConsensusCommand {
     PutFunctionWithSettings(Box<FunctionPut>),
     /// Adds a numbered version of a function, and retains the version that it replaces.
     PutVersion(Box<VersionPut>),
+    Protocol(Box<ProtocolCommand>),
 }
 
 /// The state machine's response to a [`ConsensusCommand`].

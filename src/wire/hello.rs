@@ -6,7 +6,8 @@
 //! may only append bytes, which older versions skip.
 
 use crate::id::{ClusterId, Incarnation, NodeId};
-use crate::wire::{MalformedMessage, PROTOCOL_MAX, PROTOCOL_MIN};
+use crate::wire::MalformedMessage;
+use crate::wire::protocol::ProtocolRange;
 
 pub const MAGIC: [u8; 8] = *b"faasmnet";
 /// The size of the magic and of the length field that follows it.
@@ -29,7 +30,15 @@ pub struct HelloMessage {
 impl HelloMessage {
     /// The hello of this build.
     pub fn new(cluster: ClusterId, node: NodeId, incarnation: Incarnation) -> Self {
-        Self { protocol_min: PROTOCOL_MIN, protocol_max: PROTOCOL_MAX, cluster, node, incarnation }
+        let ProtocolRange { min, max } = ProtocolRange::supported();
+        Self { protocol_min: min, protocol_max: max, cluster, node, incarnation }
+    }
+
+    /// The newest protocol version that both senders support.
+    pub fn negotiate(&self, other: &Self) -> Option<u16> {
+        let range =
+            |hello: &Self| ProtocolRange { min: hello.protocol_min, max: hello.protocol_max };
+        range(self).negotiate(range(other))
     }
 
     /// Encodes the message, including its prefix.

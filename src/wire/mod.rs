@@ -26,6 +26,7 @@ pub mod monitor;
 pub mod mpi;
 pub mod package;
 pub mod processes;
+pub mod protocol;
 pub mod records;
 pub mod replicas;
 pub mod rma;
@@ -44,11 +45,7 @@ use rkyv::ser::allocator::ArenaHandle;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// The oldest protocol version this build speaks.
-pub const PROTOCOL_MIN: u16 = 11;
-/// The newest protocol version this build speaks. It must be raised whenever a message changes, so
-/// that an incompatible peer gets a helpful handshake error instead of malformed messages.
-pub const PROTOCOL_MAX: u16 = 11;
+pub use self::protocol::{PROTOCOL_MAX, PROTOCOL_MIN};
 
 /// Maximum size of a message's archive, excluding its body, in bytes. It is checked before
 /// allocation.

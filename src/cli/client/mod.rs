@@ -19,6 +19,7 @@ mod streaming;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod upgrade;
 mod users;
 
 use std::path::{Path, PathBuf};

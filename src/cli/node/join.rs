@@ -46,6 +46,7 @@ pub fn join(
         quic: quic.to_string(),
         http: http.to_string(),
         replaces: args.replaces.map(|node| node.to_string()),
+        protocol: Some(crate::wire::protocol::ProtocolRange::supported()),
     };
     save_membership(node_dir, key, client.join(&request)?)
 }

@@ -3,6 +3,7 @@
 use super::log::DiskError;
 use crate::id::NodeId;
 use crate::wire::MalformedMessage;
+use crate::wire::protocol::UnsupportedVersion;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FatalError {
@@ -11,6 +12,8 @@ pub enum FatalError {
     /// A newer build wrote an entry or a snapshot.
     #[error("{0}: the cluster runs a newer version of faasm; upgrade this node")]
     UnsupportedFormat(#[from] MalformedMessage),
+    #[error(transparent)]
+    UnsupportedVersion(#[from] UnsupportedVersion),
     /// raft-rs rejected its configuration.
     #[error("failed to initialize Raft: {0}")]
     Raft(String),

@@ -88,6 +88,7 @@ impl<D: RaftDisk> RaftNode<D> {
             Some((_, data)) => StateMachine::restore(data)?,
             None => StateMachine::default(),
         };
+        machine.check_version()?;
         let raw = raw_node(settings, &loaded, &machine)?;
         let range = ELECTION_TICKS..=2 * ELECTION_TICKS;
         let mut node = Self {
@@ -321,6 +322,7 @@ impl<D: RaftDisk> RaftNode<D> {
         let meta = snapshot.get_metadata();
         let position = LogPosition { index: meta.index, term: meta.term };
         let machine = StateMachine::restore(&snapshot.data)?;
+        machine.check_version()?;
         let mut hard_state = hard_state.unwrap_or_else(|| self.log().hard_state().clone());
         hard_state.commit = hard_state.commit.max(position.index);
         let log = self.raw.mut_store();
@@ -341,6 +343,7 @@ impl<D: RaftDisk> RaftNode<D> {
             match entry.get_entry_type() {
                 EntryType::EntryNormal if !entry.data.is_empty() => {
                     step.applied.push(self.machine.apply(entry.index, &entry.data)?);
+                    self.machine.check_version()?;
                 }
                 EntryType::EntryConfChangeV2 => {
                     step.config_changes.extend(self.reconfigure(entry)?)

@@ -6,6 +6,7 @@ use crate::api::calls::{DeletedView, NodesView, ReadyView};
 use crate::api::certs::{CertsView, RotatedView};
 use crate::api::monitor::ClusterUsageView;
 use crate::api::nodes::{self, ChangedView};
+use crate::api::upgrade::UpgradeView;
 use crate::api::users::{NewTokenView, UserView, UsersView, WhoamiView};
 
 pub fn describe(api: &mut OperationSet) {
@@ -72,6 +73,10 @@ fn members(api: &mut OperationSet) {
     api.add("PUT /v1/nodes/{id}/drain", "drainNode", "Drain a node").returns::<ChangedView>();
     api.add("DELETE /v1/nodes/{id}/drain", "undrainNode", "Return a drained node to service")
         .returns::<ChangedView>();
+    api.add("GET /v1/upgrade", "getUpgrade", "Show the cluster version and each node's build")
+        .returns::<UpgradeView>();
+    api.add("POST /v1/upgrade/finalize", "finalizeUpgrade", "Raise the cluster version")
+        .returns::<UpgradeView>();
 }
 
 fn certificates(api: &mut OperationSet) {
