@@ -52,7 +52,7 @@ mod state;
 mod threads;
 pub mod tls;
 pub mod upgrade;
-mod upload;
+pub mod upload;
 pub mod user_limits;
 pub mod user_query;
 mod user_removal;
