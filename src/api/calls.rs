@@ -1,11 +1,14 @@
-//! JSON types for calls, functions, schedules and node status. Fields are only ever added.
+//! JSON types for calls, functions and node status. Fields are only ever added.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::call_details::ChildrenView;
+pub use super::errors::ErrorView;
 pub use super::jobs::{JobView, RankView, RanksView, TrafficView};
+pub use super::schedules::{ScheduleView, SchedulesView};
 use crate::consensus::{MemberView, RaftStatus};
-use crate::errno::{CallError, Errno};
+use crate::errno::Errno;
 use crate::id::{Attempt, FunctionKey, Incarnation, NodeId};
 use crate::net::PeerTable;
 use crate::wire::calls::{CallPhase, CallRecord, CallSummary};
@@ -18,24 +21,6 @@ use crate::wire::records::{CallRow, RowPhase};
 pub struct ErrorBody {
     /// The error.
     pub error: ErrorView,
-}
-
-/// An error code with an explanation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ErrorView {
-    /// The error code, such as `FAASM_ENOENT`.
-    pub code: String,
-    /// The cause and, if there is one, the remedy.
-    pub detail: String,
-    /// The id of the failed call; absent if no call was started.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub call: Option<String>,
-}
-
-impl From<&CallError> for ErrorView {
-    fn from(error: &CallError) -> Self {
-        Self { code: error.code.name().to_owned(), detail: error.detail.clone(), call: None }
-    }
 }
 
 /// The record of a call.
@@ -77,6 +62,9 @@ pub struct CallView {
     /// The request, if the call serves HTTP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<HttpView>,
+    /// The outcomes of its children; absent if it has not chained any calls, or its node was lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub children: Option<ChildrenView>,
 }
 
 /// A request to an endpoint.
@@ -162,6 +150,8 @@ impl From<&CallRecord> for CallView {
             trace: format!("{:032x}", record.trace),
             job: record.job.as_ref().map(JobView::from),
             http: record.http.as_deref().map(HttpView::from),
+            children: (record.details.children.as_deref())
+                .map(|children| ChildrenView::new(&record.user, children)),
         }
     }
 }
@@ -274,35 +264,6 @@ pub struct CallsView {
 
 /// The prefix of [`CallsView::next`] in a listing of queued and running calls.
 pub const LIVE_CURSOR: &str = "live-";
-
-/// A schedule.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ScheduleView {
-    /// The schedule's name, as `user/name`.
-    pub schedule: String,
-    /// The function that it calls, as `user/name`.
-    pub function: String,
-    /// Minute, hour, day of the month, month and weekday; optionally the second before them and
-    /// the year after them.
-    pub cron: String,
-    /// The time zone of the cron expression.
-    pub zone: String,
-    /// When it is due next, in milliseconds since 1970.
-    pub next_ms: u64,
-    /// Its next three due times, or fewer if it ends before; only in the response to a `PUT`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub upcoming_ms: Vec<u64>,
-}
-
-/// A page of schedules.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct SchedulesView {
-    /// The schedules on this page.
-    pub schedules: Vec<ScheduleView>,
-    /// The `after` parameter for the next page; absent on the last page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<String>,
-}
 
 /// A registered function.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

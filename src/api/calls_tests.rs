@@ -7,6 +7,7 @@ use super::*;
 use crate::errno::Errno;
 use crate::id::{Attempt, BlobHash, CallId};
 use crate::net::{Peer, PeerStatus};
+use crate::errno::CallError;
 use crate::wire::calls::{CallTimes, FunctionWork, PayloadRef};
 use crate::wire::function::{PlacementPolicy, UploadOptions};
 
@@ -41,6 +42,7 @@ fn record() -> CallRecord {
         trace: 0xf,
         job: None,
         http: None,
+        details: Default::default(),
     }
 }
 

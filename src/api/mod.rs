@@ -1,13 +1,16 @@
 //! The JSON types of the HTTP API, shared by the gateway and the CLI. Their doc comments appear in
 //! the OpenAPI document.
 
+pub mod call_details;
 pub mod calls;
 pub mod certs;
+pub mod errors;
 pub mod files;
 pub mod jobs;
 pub mod monitor;
 pub mod nodes;
 pub mod query;
+pub mod schedules;
 pub mod times;
 pub mod upgrade;
 pub mod users;

@@ -91,7 +91,7 @@ impl CallService {
 
     fn store_record(&self, record: CallRecord, body: Bytes) -> Result<(), MalformedMessage> {
         let Some(stored) = StoredRecord::from_wire(record, body) else {
-            let reason = "the body does not match its declared length".to_owned();
+            let reason = "the body does not match the record".to_owned();
             return Err(MalformedMessage { what: "call record", reason });
         };
         self.records.in_memory.insert(stored);
@@ -124,6 +124,9 @@ impl CallService {
                 }
                 None => CallReply::Unknown,
             },
+            CallRequest::Children(call) => {
+                calls.live(call).map_or(CallReply::Unknown, |it| CallReply::Children(it.children()))
+            }
             CallRequest::Cancel(call) => done_or(CallReply::Unknown, records.cancel_here(call)),
             CallRequest::List(limit, user, after) => {
                 CallReply::Calls(records.local_summaries(user.as_deref(), after, limit as usize))

@@ -14,6 +14,7 @@ use crate::errno::CallError;
 use crate::id::{Attempt, NodeId};
 use crate::wire::calls::{CallTimes, FunctionWork, PayloadKind, PayloadLocation, PayloadRef};
 use crate::wire::jobs::RankExitReport;
+use crate::wire::record_details::ChildSummary;
 
 /// The output or log of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,6 +75,8 @@ pub struct CallOutcome {
     pub work: Vec<FunctionWork>,
     /// Set if the call was a rank of an MPI job.
     pub rank: Option<RankExitReport>,
+    /// The outcomes of the calls that it chained, if any.
+    pub children: Option<Box<ChildSummary>>,
 }
 
 impl CallOutcome {
@@ -89,6 +92,7 @@ impl CallOutcome {
             never_started: false,
             work: Vec::new(),
             rank: None,
+            children: None,
         }
     }
 
@@ -108,8 +112,8 @@ impl CallOutcome {
 
     /// Replaces the result with `error`, and discards the output, the log and the rank's report.
     pub fn with_error(self, error: CallError) -> Self {
-        let Self { times, never_started, work, .. } = self;
-        Self { times, never_started, work, ..Self::failed(self.node, self.attempt, error) }
+        let Self { times, never_started, work, children, .. } = self;
+        Self { times, never_started, work, children, ..Self::failed(self.node, self.attempt, error) }
     }
 
     pub fn payload(&self, kind: PayloadKind) -> &CallPayload {

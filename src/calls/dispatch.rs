@@ -33,6 +33,9 @@ impl Calls {
     ) -> PendingCall {
         let completion = Arc::new(Completion::default());
         let (reject, rejection) = permit.is_none().then(oneshot::channel).unzip();
+        if let Some(parent) = &parent {
+            parent.on_child_created(&spec);
+        }
         let origin = CallOrigin { parent, completion: completion.clone(), rejection: reject };
         let call = UnplacedCall { spec, attempt, permit, rejected_by: Vec::new() };
         self.handle(TreeEvent::Created(call, origin));

@@ -31,10 +31,11 @@ impl Calls {
             endpoint.finish(&mut task);
         }
         let times = CallTimes { accepted_us: live.accepted_us, ..task.times };
-        if live.spec.role.job().is_none() {
+        let own_work = live.spec.role.job().is_none().then(|| {
             let busy_us = times.ended_us.saturating_sub(times.started_us);
-            live.add_work(&[FunctionWork { node, function: live.spec.label(), calls: 1, busy_us }]);
-        }
+            FunctionWork { node, function: live.spec.label(), calls: 1, busy_us }
+        });
+        let (work, children) = live.final_totals(own_work);
         match &task.result {
             Ok(_) => self.succeeded.increment(1),
             Err(error) => {
@@ -53,8 +54,9 @@ impl Calls {
             attempt: live.attempt,
             // True for a job that was aborted while it waited for capacity.
             never_started: times.started_us == 0 && live.control.termination_reason().is_some(),
-            work: live.take_work(),
+            work,
             rank,
+            children,
         };
         // A small output for another node travels with the report, so it is never spilled here.
         let len = outcome.output.memory_len();
@@ -125,6 +127,7 @@ impl Calls {
             clock: self.clock.timestamp(),
             capacity: self.node.scheduler.capacity(),
             rank: outcome.rank,
+            children: outcome.children,
         };
         if lapsed {
             let mut deferred = self.deferred_reports.lock();
@@ -157,7 +160,7 @@ impl Calls {
         done: CallDone,
         mut body: Bytes,
     ) -> Result<(), MalformedMessage> {
-        let CallDone { call, attempt, result, times, work, rank, .. } = done;
+        let CallDone { call, attempt, result, times, work, rank, children, .. } = done;
         let output = CallPayload::from_wire(&done.output, &mut body);
         let log = CallPayload::from_wire(&done.log, &mut body);
         let (Some(output), Some(log), true) = (output, log, body.is_empty()) else {
@@ -169,7 +172,7 @@ impl Calls {
         self.node.scheduler.record_capacity(node, done.capacity);
         let never_started = times.started_us == 0;
         let outcome =
-            CallOutcome { result, output, log, times, node, attempt, never_started, work, rank };
+            CallOutcome { result, output, log, times, node, attempt, never_started, work, rank, children };
         self.handle(TreeEvent::Reported(call, Box::new(outcome)));
         self.node.scheduler.offload_queued();
         Ok(())
@@ -201,8 +204,9 @@ impl Calls {
         if let Err(error) = &share {
             outcome = outcome.with_error(output_dropped_error(error));
         }
-        parent.add_work(&outcome.work);
-        self.recent_outcomes.lock().push(&spec, &outcome, clock::now());
+        let is_listed = parent.on_child_completed(&spec, &outcome);
+        self.recent_outcomes.lock().push(&spec, &outcome, is_listed, clock::now());
+        outcome.children = None;
         // The parent cannot read the log, which may share its buffer with a small output.
         if let (CallPayload::InMemory(output), 1..=INLINE_MAX, 1..) =
             (&mut outcome.output, len, outcome.log.memory_len())

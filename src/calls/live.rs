@@ -1,5 +1,6 @@
 //! An attempt on the node that runs it, and the resources that it holds there.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,8 @@ use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
 use super::accounts::{CallPermit, LocalFunction};
+use super::child_totals::{ChildTotals, add_work, summarise};
+use super::completion::CallOutcome;
 use super::endpoint::EndpointAttempt;
 use super::role::{CallRole, RankCall};
 use super::spec::{CallSpec, TreeSpec};
@@ -18,6 +21,7 @@ use crate::net::Peer;
 use crate::scheduler::{CallLoadGuard, RunPermit};
 use crate::wire::calls::{CallEntry, CallPhase, CallSummary, FunctionWork, OutputReader};
 use crate::wire::jobs::{RankSummary, rank_location_suffix};
+use crate::wire::record_details::ChildSummary;
 
 /// Identifies one attempt of a call.
 pub type AttemptId = (CallId, Attempt);
@@ -40,7 +44,10 @@ pub struct LiveCall {
     /// The ancestor list that all its children share.
     child_ancestors: OnceLock<Arc<[CallId]>>,
     resources: Mutex<CallResources>,
-    work: Mutex<Vec<FunctionWork>>,
+    /// The number of calls that it has chained. The ranks of a job are not counted.
+    chained: AtomicU32,
+    /// Allocated when the first child completes, to keep blocked calls small.
+    totals: Mutex<Option<Box<ChildTotals>>>,
     started_at: OnceLock<Instant>,
 }
 
@@ -76,7 +83,8 @@ impl LiveCall {
             wait_tracking: SetOnce::new(),
             child_ancestors: OnceLock::new(),
             resources: Mutex::new(resources),
-            work: Mutex::default(),
+            chained: AtomicU32::new(0),
+            totals: Mutex::default(),
             started_at: OnceLock::new(),
         })
     }
@@ -250,61 +258,35 @@ impl LiveCall {
         self.wait_tracking.wait().await;
     }
 
-    pub(super) fn add_work(&self, work: &[FunctionWork]) {
-        add_work(&mut self.work.lock(), work);
-    }
-
-    /// Takes the work totals of this call and its completed children.
-    pub(super) fn take_work(&self) -> Vec<FunctionWork> {
-        std::mem::take(&mut *self.work.lock())
-    }
-}
-
-/// The maximum number of work totals for a tree. Further functions are summed under one name.
-const MAX_WORK_ROWS: usize = 256;
-
-/// Adds `rows` to the totals in `sum`, by node and function.
-fn add_work(sum: &mut Vec<FunctionWork>, rows: &[FunctionWork]) {
-    for row in rows {
-        let same = |w: &FunctionWork| w.node == row.node && w.function == row.function;
-        let index = match sum.iter().position(same) {
-            Some(at) => at,
-            None if sum.len() < MAX_WORK_ROWS => {
-                sum.push(row.clone());
-                continue;
-            }
-            None => {
-                sum[MAX_WORK_ROWS - 1].function = "(others)".to_owned();
-                MAX_WORK_ROWS - 1
-            }
-        };
-        sum[index].calls = sum[index].calls.saturating_add(row.calls);
-        sum[index].busy_us = sum[index].busy_us.saturating_add(row.busy_us);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn work(node: u64, function: &str, calls: u64) -> FunctionWork {
-        FunctionWork { node: NodeId(node), function: function.into(), calls, busy_us: calls * 10 }
-    }
-
-    #[test]
-    fn work_is_summed_by_node_and_function() {
-        let mut sum = vec![work(1, "f", 1)];
-        add_work(&mut sum, &[work(1, "f", 2), work(2, "f", 1), work(1, "g", 1)]);
-        assert_eq!(sum, [work(1, "f", 3), work(2, "f", 1), work(1, "g", 1)]);
-    }
-
-    #[test]
-    fn the_rows_of_work_are_bounded_and_no_call_is_lost() {
-        let mut sum = Vec::new();
-        for function in 0..1000 {
-            add_work(&mut sum, &[work(1, &function.to_string(), 1)]);
+    /// Counts a child, before it can complete.
+    pub(super) fn on_child_created(&self, child: &CallSpec) {
+        if !child.role.is_rank() {
+            self.chained.fetch_add(1, Ordering::Relaxed);
         }
-        assert_eq!(sum.len(), MAX_WORK_ROWS);
-        assert_eq!(sum.iter().map(|w| w.calls).sum::<u64>(), 1000);
+    }
+
+    /// Adds a child's work and outcome to the totals. Returns whether it is a listed failure.
+    pub(super) fn on_child_completed(&self, child: &CallSpec, outcome: &CallOutcome) -> bool {
+        let mut totals = self.totals.lock();
+        let totals = totals.get_or_insert_default();
+        add_work(&mut totals.work, &outcome.work);
+        !child.role.is_rank() && totals.count(child.call, || child.label(), outcome)
+    }
+
+    /// Summarises its children so far.
+    pub fn children(&self) -> Option<Box<ChildSummary>> {
+        let outcomes = self.totals.lock().as_ref().map(|totals| totals.outcomes.clone());
+        summarise(outcomes.unwrap_or_default(), self.chained.load(Ordering::Relaxed))
+    }
+
+    /// The work of its completed children plus `own`, and the summary of its children.
+    pub(super) fn final_totals(
+        &self,
+        own: Option<FunctionWork>,
+    ) -> (Vec<FunctionWork>, Option<Box<ChildSummary>>) {
+        let taken = self.totals.lock().as_mut().map(|totals| std::mem::take(&mut totals.work));
+        let mut work = taken.unwrap_or_default();
+        add_work(&mut work, own.as_slice());
+        (work, self.children())
     }
 }

@@ -10,7 +10,7 @@
 //! | [`spec`], [`role`] | The description of a call |
 //! | [`tree`] | The state machine that decides the effects of each event |
 //! | `dispatch`, `admission` | Dispatch to the scheduler, another node or an instance |
-//! | `finish`, [`completion`] | Delivery of the outcome |
+//! | `finish`, [`completion`], `child_totals` | Delivery of the outcome, and its summary in the parent |
 //! | [`live`], `guest_host`, `locks` | An attempt on the node that runs it, and its host calls |
 //! | [`endpoint`] | The request and response bodies of a call that serves HTTP |
 //! | [`accounts`], [`budget`] | Per-user and per-function limits on calls and bytes |
@@ -23,6 +23,7 @@ pub mod accounts;
 mod admission;
 pub mod budget;
 mod child_outputs;
+mod child_totals;
 pub mod completion;
 mod dispatch;
 pub mod endpoint;

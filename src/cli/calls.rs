@@ -11,6 +11,7 @@ use super::exit::{CliError, CliResult, ExitCodes, file_error};
 use super::follow::{self, MAX_POLL_WAIT, PrintOutcome};
 use super::table::{TextTable, micros, or_dash, size};
 use super::{GlobalArgs, job_output, jobs, out};
+use crate::api::call_details::ChildrenView;
 use crate::api::calls::{CallView, CallsView, HttpView, LIVE_CURSOR};
 use crate::calls::MAX_DEADLINE;
 use crate::clock::now_us;
@@ -307,6 +308,9 @@ fn describe(call: &CallView) -> String {
     if let Some(error) = &call.error {
         add("error", format!("{}: {}", error.code, error.detail));
     }
+    if let Some(children) = &call.children {
+        add("children", child_counts(children));
+    }
     add("output", size(call.output_bytes));
     add("log", size(call.log_bytes));
     let times = &call.times;
@@ -320,14 +324,44 @@ fn describe(call: &CallView) -> String {
     add("trace", call.trace.clone());
     let traffic =
         call.job.as_ref().map(|job| jobs::add_job_rows(&mut table, job)).unwrap_or_default();
+    let failures = call.children.as_ref().map(failed_children).unwrap_or_default();
+    let text = jobs::append_section(table.to_string(), failures);
     if call.work.is_empty() {
-        return jobs::append_section(table.to_string(), traffic);
+        return jobs::append_section(text, traffic);
     }
     let mut work = TextTable::new(&["NODE", "FUNCTION", "CALLS", "BUSY"]);
     for row in &call.work {
         work.row(&[&row.node, &row.function, &row.calls, &micros(row.busy_us)]);
     }
-    jobs::append_section(format!("{table}\n\n{work}"), traffic)
+    jobs::append_section(format!("{text}\n\n{work}"), traffic)
+}
+
+fn child_counts(children: &ChildrenView) -> String {
+    let counts = format!("{} succeeded, {} failed", children.succeeded, children.failed);
+    match children.unfinished {
+        0 => counts,
+        unfinished => format!("{counts}, {unfinished} unfinished"),
+    }
+}
+
+/// A table of the failed children that the record lists; empty if there are none.
+fn failed_children(children: &ChildrenView) -> String {
+    if children.failures.is_empty() {
+        return String::new();
+    }
+    let mut table = TextTable::new(&["FAILED CHILD", "FUNCTION", "NODE", "ERROR"]);
+    for child in &children.failures {
+        let error = match &child.error {
+            // The first line of a trap is its cause. The child's own record has the backtrace.
+            Some(error) => format!("{}: {}", error.code, error.detail.lines().next().unwrap_or("")),
+            None => format!("returned {}", or_dash(child.result)),
+        };
+        table.row(&[&child.call, &child.function, &child.node, &error]);
+    }
+    match (children.failed as usize).saturating_sub(children.failures.len()) {
+        0 => table.to_string(),
+        omitted => format!("{table}\nand {omitted} more"),
+    }
 }
 
 #[cfg(test)]
@@ -359,6 +393,7 @@ mod tests {
             trace: "0f".into(),
             job: None,
             http: None,
+            children: None,
         }
     }
 

@@ -42,6 +42,9 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
 
 pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> CliResult<()> {
     let deleted = ClusterClient::find(globals)?.delete_function(&args.function)?;
+    for warning in &deleted.warnings {
+        out::note(format_args!("faasm: warning: {warning}"));
+    }
     out::report(globals, &deleted, format!("Deleted {}", deleted.deleted))
 }
 

@@ -8,12 +8,13 @@ use super::extract::{CallPath, EmptyQuery};
 use super::request::{self, CallsFilter};
 use super::state::{self, Gateway, HandlerResult};
 use super::{body, jobs};
+use crate::api::call_details::CallRequestView;
 use crate::api::calls::{
     CallView, CallsView, CancelledView, HttpView, LIVE_CURSOR, StdinView, SubmittedView,
     SummaryView,
 };
 use crate::id::Name;
-use crate::records::RootListing;
+use crate::records::{CallInput, RootListing};
 use crate::records::follow::LogFollower;
 use crate::wire::calls::INLINE_MAX;
 use crate::wire::records::{ListRows, MAX_ROWS};
@@ -66,7 +67,19 @@ pub async fn show(gateway: Gateway, CallPath(call): CallPath, uri: Uri) -> Handl
         true => records.record(call).await?,
         false => records.wait(call, wait).await?,
     };
-    state::json_ok(&CallView::from(&record))
+    state::json_ok(&CallView::from(&records.with_live_children(record).await))
+}
+
+/// `GET /v1/calls/{id}/request`: returns the function and arguments, if the input is retained.
+pub async fn request(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
+    let CallInput { function, args, len, .. } = gateway.handles.records.input(call).await?;
+    state::json_ok(&CallRequestView { function, args, input_bytes: len })
+}
+
+/// `GET /v1/calls/{id}/input`: returns the input, if it is retained.
+pub async fn input(gateway: Gateway, CallPath(call): CallPath, _: EmptyQuery) -> HandlerResult {
+    let records = &gateway.handles.records;
+    Ok(state::bytes(records.read_input(records.input(call).await?).await?))
 }
 
 /// `POST /v1/calls/{id}/retry`: resubmits a failed call as a new call.

@@ -16,7 +16,7 @@ use super::snapshots::{self, TakenSnapshot};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::upload::package::{self, CheckedPackage};
 use super::{body, request, upload};
-use crate::api::calls::{DeletedView, FunctionView, FunctionsView};
+use crate::api::calls::{FunctionView, FunctionsView};
 use crate::clock::now_ms;
 use crate::consensus::check_function_quota;
 use crate::errno::Errno;
@@ -187,7 +187,7 @@ pub async fn delete(
     let (user, name) = (key.user.to_string(), key.name.to_string());
     commit_change(&gateway, &key, ConsensusCommand::DeleteFunction { user, name }).await?;
     tracing::info!(function = %key, "function deleted");
-    state::json_ok(&DeletedView { deleted: key.to_string() })
+    super::schedules::after_function_deleted(&gateway, &key).await
 }
 
 /// Commits a registry change and waits until every live node has applied it. Returns its log index.

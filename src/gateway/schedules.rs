@@ -1,7 +1,7 @@
 //! Schedules: `/v1/schedules`.
 
 use axum::extract::Request;
-use http::Uri;
+use http::{StatusCode, Uri};
 
 use super::access::RequestPrincipal;
 use super::error::ApiError;
@@ -9,13 +9,17 @@ use super::extract::{EmptyQuery, FunctionPath};
 use super::request::{self, InvocationRequest, SchedulesFilter};
 use super::state::{self, Gateway, HandlerResult};
 use super::{body, query};
-use crate::api::calls::{DeletedView, ScheduleView, SchedulesView};
+use crate::api::calls::{DeletedView, SubmittedView};
+use crate::api::errors::split_result;
+use crate::api::schedules::{DeletedFunctionView, LastRunView, ScheduleView, SchedulesView};
 use crate::errno::Errno;
 use crate::id::{FunctionKey, Name};
-use crate::records::schedules::{self, ScheduleRule, ScheduleSummary};
+use crate::records::schedules::{self, LastRun, ScheduleRule, ScheduleSummary};
 
 /// The number of due times in the response to a `PUT`: enough to notice a mistaken rule.
 const UPCOMING_TIMES: usize = 3;
+/// The number of schedules that the deletion of a function warns about by name.
+const MAX_NAMED_SCHEDULES: usize = 20;
 
 /// `GET /v1/schedules`: lists a page of the caller's schedules, or of all schedules for an admin.
 pub async fn list(gateway: Gateway, principal: RequestPrincipal, uri: Uri) -> HandlerResult {
@@ -66,15 +70,45 @@ pub async fn put(
     let mut buffered = body::read(input, limit, &gateway.budget.for_user(&principal.name)).await?;
     invoke.input = std::mem::take(&mut buffered.bytes);
     let rule = ScheduleRule::new(cron, zone);
-    let function = invoke.key.name.to_string();
-    let next_ms =
-        schedules::add(&gateway.handles.invoker, &schedule.name, rule.clone(), invoke).await?;
-    let (user, name) = (schedule.user.to_string(), schedule.name.to_string());
+    let added = schedules::add(&gateway.handles.invoker, &schedule.name, rule, invoke).await?;
     // The rule was already evaluated successfully, so this stops only if it has no later time.
-    let times = std::iter::successors(Some(next_ms), |at| rule.next(*at).ok().flatten());
+    let times = std::iter::successors(added.next_ms, |at| added.rule.next(*at).ok().flatten());
     let upcoming_ms = times.take(UPCOMING_TIMES).collect();
-    let added = schedule_view(&ScheduleSummary { user, name, function, rule, next_ms });
-    state::json_ok(&ScheduleView { upcoming_ms, ..added })
+    state::json_ok(&ScheduleView { upcoming_ms, ..schedule_view(&added) })
+}
+
+/// `POST /v1/schedules/{user}/{name}/run`: creates an additional call now.
+pub async fn run(
+    gateway: Gateway,
+    FunctionPath(schedule): FunctionPath,
+    _: EmptyQuery,
+) -> HandlerResult {
+    let call = schedules::run_now(&gateway.handles.records, &schedule).await?;
+    let call = call.ok_or_else(|| not_found(&schedule))?;
+    state::json(StatusCode::ACCEPTED, &SubmittedView { call: call.to_string() })
+}
+
+/// `POST /v1/schedules/{user}/{name}/pause`.
+pub async fn pause(
+    gateway: Gateway,
+    FunctionPath(schedule): FunctionPath,
+    _: EmptyQuery,
+) -> HandlerResult {
+    set_paused(&gateway, &schedule, true).await
+}
+
+/// `POST /v1/schedules/{user}/{name}/resume`.
+pub async fn resume(
+    gateway: Gateway,
+    FunctionPath(schedule): FunctionPath,
+    _: EmptyQuery,
+) -> HandlerResult {
+    set_paused(&gateway, &schedule, false).await
+}
+
+async fn set_paused(gateway: &Gateway, schedule: &FunctionKey, paused: bool) -> HandlerResult {
+    let summary = schedules::set_paused(&gateway.handles.records, schedule, paused).await?;
+    state::json_ok(&schedule_view(&summary.ok_or_else(|| not_found(schedule))?))
 }
 
 /// `DELETE /v1/schedules/{user}/{name}`.
@@ -84,11 +118,46 @@ pub async fn delete(
     _: EmptyQuery,
 ) -> HandlerResult {
     if !schedules::remove(&gateway.handles.records, &schedule.user, &schedule.name).await? {
-        let detail =
-            format!("schedule {schedule} not found; list schedules with `faasm schedule ls`");
-        return Err(ApiError::new(Errno::NoEnt, detail));
+        return Err(not_found(&schedule));
     }
     state::json_ok(&DeletedView { deleted: schedule.to_string() })
+}
+
+/// The response to the deletion of a function. Its schedules remain, because the function may be
+/// uploaded again, so the response warns about them.
+pub async fn after_function_deleted(gateway: &Gateway, function: &FunctionKey) -> HandlerResult {
+    let limit = MAX_NAMED_SCHEDULES as u32 + 1;
+    let warn = |(at, name): (usize, &String)| {
+        let schedule = format!("{}/{name}", function.user);
+        match at {
+            MAX_NAMED_SCHEDULES => {
+                format!("more schedules call {function}; list them with `faasm schedule ls`")
+            }
+            _ => format!(
+                "schedule {schedule} still calls {function}, and its calls will fail; delete it \
+                 with `faasm schedule rm {schedule}`"
+            ),
+        }
+    };
+    let warnings = match schedules::names_calling(&gateway.handles.records, function, limit).await {
+        Ok(names) => names.iter().enumerate().map(warn).collect(),
+        Err(error) => vec![format!(
+            "failed to check whether schedules call {function} ({}); see `faasm schedule ls`",
+            error.code
+        )],
+    };
+    state::json_ok(&DeletedFunctionView { deleted: function.to_string(), warnings })
+}
+
+fn not_found(schedule: &FunctionKey) -> ApiError {
+    let detail = format!("schedule {schedule} not found; list schedules with `faasm schedule ls`");
+    ApiError::new(Errno::NoEnt, detail)
+}
+
+fn last_run_view(run: &LastRun) -> LastRunView {
+    let (result, error) = split_result(&run.result);
+    let LastRun { call, due_ms, ended_ms, .. } = *run;
+    LastRunView { call: call.to_string(), due_ms, ended_ms, result, error }
 }
 
 fn schedule_view(summary: &ScheduleSummary) -> ScheduleView {
@@ -98,7 +167,9 @@ fn schedule_view(summary: &ScheduleSummary) -> ScheduleView {
         function: format!("{}/{}", summary.user, summary.function),
         cron: summary.rule.cron.clone(),
         zone: zone.to_owned(),
-        next_ms: summary.next_ms,
+        next_ms: summary.next_ms.unwrap_or(0),
+        paused: summary.next_ms.is_none(),
+        last_run: summary.last_run.as_ref().map(last_run_view),
         upcoming_ms: Vec::new(),
     }
 }

@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
+use super::durable::AdmittedCall;
 use super::invoker::Invoker;
 use super::schedules;
 use crate::clock;
@@ -67,6 +68,7 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     if !row.schedule.is_empty() {
         return schedules::fire(&invoker.records, row, stored_spec, &input).await;
     }
+    let schedule = stored_spec.scheduled_by.clone().map(Box::new);
     let was_lost = row.phase == RowPhase::Running;
     let prior_attempts = row.prior_attempts + u32::from(was_lost);
     if prior_attempts > 0 {
@@ -85,11 +87,11 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
         stored_spec.into_request(row, input).and_then(|request| invoker.admit(request, Some(&next)))
     };
     match admitted {
-        Ok(call) => call.take_over().await,
+        Ok(call) => AdmittedCall { schedule, ..call }.take_over().await,
         Err(error) => match error.code {
             // Transient errors: this node or another one tries again in a later round.
             Errno::Unavailable | Errno::NoMem | Errno::Full | Errno::Quota => return Err(error),
-            _ => _ = rows.fail(row, error).await?,
+            _ => _ = invoker.records.fail_row(row, error).await?,
         },
     }
     Ok(())

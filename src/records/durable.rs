@@ -10,8 +10,10 @@ use tokio::sync::oneshot;
 
 use super::Records;
 use super::call_store::{CallStoreError, EncodedOutcome, deadline_for};
+use super::encoding::ScheduleOrigin;
 use super::retries::{self, ScheduledRetry};
 use super::root::{RootCall, RunningRoot};
+use super::schedule_runs::record_result;
 use crate::actor::catch_panic;
 use crate::backoff::Backoff;
 use crate::calls::accounts::{AdmissionGuard, CallPermit};
@@ -38,6 +40,8 @@ pub(super) struct AdmittedCall {
     pub admission: AdmissionGuard,
     /// Whether the call can be retried at all. A job with streamed stdin cannot.
     pub is_retryable: bool,
+    /// The schedule that created the call, if any.
+    pub schedule: Option<Box<ScheduleOrigin>>,
 }
 
 impl AdmittedCall {
@@ -79,14 +83,14 @@ impl AdmittedCall {
 
     /// Starts the call. The returned future waits for its outcome and records it.
     fn start(self) -> impl Future<Output = ()> {
-        let Self { records, root, permit, admission, is_retryable } = self;
+        let Self { records, root, permit, admission, is_retryable, schedule } = self;
         let running = RunningRoot::start(records, root, permit);
         drop(admission);
         async move {
             let outcome = running.wait_for_outcome().await;
             // Boxed, to keep the future small while it waits.
-            let recorded =
-                catch_panic(Box::pin(record_outcome(&running, &outcome, is_retryable))).await;
+            let record = Box::pin(record_outcome(&running, &outcome, is_retryable, schedule));
+            let recorded = catch_panic(record).await;
             if let Err(panic) = &recorded {
                 Box::pin(fail_after_panic(&running, panic)).await;
             }
@@ -100,7 +104,7 @@ impl AdmittedCall {
 async fn fail_after_panic(running: &RunningRoot, panic: &str) {
     let (records, row) = (&running.records, &running.root.row);
     let error = CallError::new(Errno::Failed, format!("internal runtime error: {panic}"));
-    retry_while_coordinator(records, row, || records.rows.fail(row, error.clone())).await;
+    retry_while_coordinator(records, row, || records.fail_row(row, error.clone())).await;
 }
 
 fn send_reply(client: Option<oneshot::Sender<CreateResult>>, response: CreateResult) {
@@ -116,6 +120,7 @@ async fn record_outcome(
     running: &RunningRoot,
     outcome: &CallOutcome,
     is_retryable: bool,
+    schedule: Option<Box<ScheduleOrigin>>,
 ) -> Option<Arc<CallOutcome>> {
     let RunningRoot { records, root, .. } = running;
     let RootCall { spec, row, .. } = &**root;
@@ -133,11 +138,16 @@ async fn record_outcome(
         let response = change_while_coordinator(records, row, op).await;
         running.settle(None);
         if let (Some(Ok(RowResponse::Done(waiting_row))), true) = (response, root.is_cancelled()) {
-            let cancel = || records.rows.fail(&waiting_row, TerminationReason::Cancelled.error());
+            let cancel = || records.fail_row(&waiting_row, TerminationReason::Cancelled.error());
             retry_while_coordinator(records, row, cancel).await;
             records.calls.cancel_tree(row.call);
         }
         return None;
+    }
+    // The schedule is updated first. If this node fails in between, the call's next coordinator
+    // updates it again, whereas nobody would do so for a completed call.
+    if let Some(schedule) = &schedule {
+        record_result(records, row, schedule, (&outcome.result).into()).await;
     }
     let mut encoded =
         EncodedOutcome::new(root.final_record(&records.calls, &outcome), &output, &log);
@@ -146,6 +156,9 @@ async fn record_outcome(
     if let Err(CallStoreError::Full(reason)) = response {
         // An outcome without output and log is exempt from the quota.
         outcome = outcome.with_error(CallError::new(Errno::Quota, reason));
+        if let Some(schedule) = &schedule {
+            record_result(records, row, schedule, (&outcome.result).into()).await;
+        }
         let record = root.final_record(&records.calls, &outcome);
         encoded = EncodedOutcome::new(record, &Bytes::new(), &Bytes::new());
         let write = || records.rows.write_outcome(row, &encoded);

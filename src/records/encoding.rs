@@ -11,10 +11,11 @@ use super::request::InvokeRequest;
 use super::stored::StoredRecord;
 use crate::calls::spec::CallSpec;
 use crate::errno::{CallError, Errno};
-use crate::id::{FunctionKey, NodeId};
+use crate::id::{CallId, FunctionKey, NodeId};
 use crate::jobs::JobSpec;
 use crate::wire::calls::{CallRecord, INLINE_MAX, PayloadRef, RecordedBytes};
 use crate::wire::function::PlacementPolicy;
+use crate::wire::record_details::{BriefResult, RecordDetails, call_id};
 use crate::wire::records::CallRow;
 use crate::{clock, wire};
 
@@ -55,6 +56,42 @@ pub struct StoredSpec {
     /// Set for a schedule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<ScheduleRule>,
+    /// Set for a schedule once one of its calls has completed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_run: Option<LastRun>,
+    /// Set for a call that a schedule created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scheduled_by: Option<ScheduleOrigin>,
+}
+
+/// The schedule that created a call.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct ScheduleOrigin {
+    pub name: String,
+    /// When the schedule was created, which distinguishes it from others that had its name.
+    pub created_us: u64,
+}
+
+/// The latest of a schedule's calls that has completed.
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct LastRun {
+    #[serde(with = "call_id")]
+    pub call: CallId,
+    /// When it was due, in milliseconds since 1970.
+    pub due_ms: u64,
+    /// The token of the coordinator that reported the result.
+    pub fencing_token: u32,
+    /// When it completed, in milliseconds since 1970.
+    pub ended_ms: u64,
+    pub result: BriefResult,
+}
+
+impl LastRun {
+    /// Whether this is a later call than `other`, or a later coordinator's result of the same call.
+    pub fn supersedes(&self, other: &Self) -> bool {
+        let position = |run: &Self| (run.due_ms, run.call, run.fencing_token);
+        position(self) > position(other)
+    }
 }
 
 impl StoredSpec {
@@ -73,6 +110,8 @@ impl StoredSpec {
             job: ranks.is_some(),
             ranks,
             schedule: None,
+            last_run: None,
+            scheduled_by: None,
         }
     }
 
@@ -110,13 +149,15 @@ impl StoredSpec {
     }
 }
 
-/// Encodes a call's record with its output and log. Small payloads come first, so that they are
-/// read together with the record.
+/// Encodes a call's record with its output and log. Small payloads and the details come first, so
+/// that they are read together with the record. The details extend to the first large payload.
 pub fn encode_outcome(mut record: CallRecord, output: &Bytes, log: &Bytes) -> Bytes {
     let is_small = |bytes: &Bytes| bytes.len() <= INLINE_MAX;
     let inline_lens =
         [output, log].map(|bytes| if is_small(bytes) { bytes.len() as u64 } else { 0 });
-    let mut from: u64 = inline_lens.iter().sum();
+    let mut details = Vec::new();
+    record.details.encode_into(&mut details);
+    let mut from = inline_lens.iter().sum::<u64>() + details.len() as u64;
     let mut locate = |bytes: &Bytes| {
         let len = bytes.len() as u64;
         if is_small(bytes) {
@@ -127,9 +168,9 @@ pub fn encode_outcome(mut record: CallRecord, output: &Bytes, log: &Bytes) -> By
     };
     record.output = locate(output);
     record.log = locate(log);
-    let mut parts = [output, log];
-    parts.sort_by_key(|bytes| !is_small(bytes));
-    join(&wire::encode(&record), &[parts[0], parts[1]])
+    let mut parts = [(is_small(output), &output[..]), (is_small(log), &log[..]), (true, &details[..])];
+    parts.sort_by_key(|(is_first, _)| !is_first);
+    join(&wire::encode(&record), &parts.map(|(_, bytes)| bytes))
 }
 
 /// Decodes a record from the first chunk of an outcome. Large payloads remain references into the
@@ -139,10 +180,14 @@ pub fn decode_outcome(bytes: &Bytes) -> Result<StoredRecord, CallError> {
     let mut record: CallRecord = wire::decode("record", &head).map_err(malformed)?;
     for payload in [&mut record.output, &mut record.log] {
         if let PayloadRef::Recorded(bytes) = payload {
+            rest.truncate(usize::try_from(bytes.offset).unwrap_or(usize::MAX));
             bytes.offset += (HEADER_LEN + head.len()) as u64;
         }
     }
-    StoredRecord::read(record, &mut rest).ok_or_else(|| malformed("the payloads are truncated"))
+    let stored = StoredRecord::read(record, &mut rest);
+    let mut stored = stored.ok_or_else(|| malformed("the payloads are truncated"))?;
+    stored.record.details = RecordDetails::decode(&rest).map_err(malformed)?;
+    Ok(stored)
 }
 
 fn join(head: &[u8], parts: &[&[u8]]) -> Bytes {
@@ -170,4 +215,33 @@ fn split(bytes: &Bytes) -> Result<(Bytes, Bytes), CallError> {
 
 fn malformed(reason: impl std::fmt::Display) -> CallError {
     CallError::new(Errno::Io, format!("failed to decode the record of a durable call: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::stored::empty_record;
+    use crate::wire::record_details::RetainedRequest;
+
+    #[test]
+    fn details_are_found_between_small_and_large_payloads() {
+        let request = RetainedRequest::if_small(&["a".into()], b"input");
+        let [small, large] = [3, INLINE_MAX + 1].map(|len| Bytes::from(vec![b'{'; len]));
+        // Without details, the encoding is that of earlier releases.
+        for details in [RecordDetails::default(), RecordDetails { request, ..Default::default() }] {
+            for (output, log) in [(&small, &small), (&small, &large), (&large, &small), (&large, &large)] {
+                let mut record = empty_record(CallId(1), "u", "f", NodeId(1));
+                record.details = details.clone();
+                let encoded = encode_outcome(record, output, log);
+                let stored = decode_outcome(&encoded).unwrap();
+                assert_eq!(stored.record.details, details);
+                let read = |reference, inline: &Bytes| match reference {
+                    PayloadRef::Recorded(at) => encoded.slice(at.offset as usize..).slice(..at.len as usize),
+                    _ => inline.clone(),
+                };
+                assert_eq!(read(stored.record.output, &stored.output), output);
+                assert_eq!(read(stored.record.log, &stored.log), log);
+            }
+        }
+    }
 }

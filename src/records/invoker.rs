@@ -1,7 +1,6 @@
 //! Creates root calls for clients.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,9 +33,6 @@ const RECORDING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Creates root calls, with this node as their coordinator.
 pub struct Invoker {
     pub(super) records: Arc<Records>,
-    /// The timestamp of the last request. It is strictly increasing, because together with the
-    /// coordinator it identifies a request.
-    requested_us: AtomicU64,
     sticky_shard: Mutex<StickyShard>,
 }
 
@@ -64,7 +60,7 @@ impl Drop for AwaitedRoot {
 
 impl Invoker {
     pub fn new(records: Arc<Records>) -> Arc<Self> {
-        Arc::new(Self { records, requested_us: AtomicU64::new(0), sticky_shard: Mutex::default() })
+        Arc::new(Self { records, sticky_shard: Mutex::default() })
     }
 
     /// Creates a call and waits for its outcome. Dropping the future cancels the call, unless it
@@ -236,7 +232,7 @@ impl Invoker {
             spec.attempt_log = Some(Arc::new(log));
         }
         let root = RootCall::new(spec, row);
-        Ok(AdmittedCall { records, root, permit, admission, is_retryable })
+        Ok(AdmittedCall { records, root, permit, admission, is_retryable, schedule: None })
     }
 
     /// A random id. Calls in quick succession get ids whose rows are in the same shard.
@@ -260,16 +256,13 @@ impl Invoker {
     }
 
     fn new_row(&self, spec: &CallSpec) -> Result<CallRow, CallError> {
-        let now = clock::now_us();
-        let next = |last: u64| now.max(last.saturating_add(1));
-        let last = self.requested_us.update(Ordering::AcqRel, Ordering::Acquire, next);
         let session = self.records.calls.node.consensus.own_session();
         Ok(CallRow {
             call: spec.call,
             user: spec.key.user.to_string(),
             name: spec.key.name.to_string(),
             schedule: String::new(),
-            requested_us: next(last),
+            requested_us: self.records.new_request_us(),
             phase: RowPhase::Running,
             fencing_token: spec.tree.fencing_token,
             prior_attempts: 0,

@@ -30,9 +30,9 @@
 //! | `endpoint`, `initialization` | Root calls that serve an HTTP request, or take a snapshot |
 //! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
-//! | `adoption`, [`schedules`], `cron` | Calls that have lost their coordinator, or are due |
+//! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
 //! | `removed_users` | Deletion of a removed user's calls |
-//! | `lookup`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
+//! | `lookup`, `inspection`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
 //! | `stored`, `table`, `in_memory` | Records, and their storage in memory |
 //! | `call_store`, `encoding` | The call store's client and encoding; [`crate::state::values::row_rules`] defines each request |
 
@@ -47,6 +47,7 @@ mod endpoint;
 pub mod follow;
 mod in_memory;
 mod initialization;
+mod inspection;
 mod invoker;
 mod listing;
 mod logged;
@@ -55,11 +56,13 @@ mod removed_users;
 mod request;
 mod retries;
 mod root;
+mod schedule_runs;
 pub mod schedules;
 mod stored;
 mod table;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use dashmap::DashMap;
@@ -68,6 +71,7 @@ pub use adoption::Adopter;
 pub use call_store::{CallStore, CallStoreError};
 pub use endpoint::EndpointCall;
 pub use in_memory::InMemoryRecords;
+pub use inspection::CallInput;
 pub use invoker::Invoker;
 pub use listing::RootListing;
 pub use logged::LoggedCall;
@@ -75,11 +79,13 @@ pub use request::{FinishedCall, InvokeRequest};
 pub use stored::StoredRecord;
 
 use crate::calls::Calls;
+use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::id::CallId;
 use crate::instance::TerminationReason;
 use crate::jobs::Jobs;
 use crate::wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
+use crate::wire::records::RowWriter;
 use call_store::RowClient;
 use root::RootCall;
 
@@ -92,12 +98,16 @@ pub struct Records {
     rows: RowClient,
     /// The calls that this node coordinates.
     roots: DashMap<CallId, Arc<RootCall>>,
+    /// The timestamp of the last request. It is strictly increasing, because together with this
+    /// node's id it identifies a request.
+    requested_us: AtomicU64,
 }
 
 impl Records {
     pub fn new(calls: Arc<Calls>, jobs: Arc<Jobs>, store: Arc<dyn CallStore>) -> Arc<Self> {
         let in_memory = InMemoryRecords::new(calls.node.clone());
-        Arc::new(Self { in_memory, calls, jobs, rows: RowClient(store), roots: DashMap::new() })
+        let (rows, roots, requested_us) = (RowClient(store), DashMap::new(), AtomicU64::new(0));
+        Arc::new(Self { in_memory, calls, jobs, rows, roots, requested_us })
     }
 
     /// Cancels a call and its descendants. If the call had already completed, returns its record,
@@ -126,7 +136,7 @@ impl Records {
         if let Some((row, _)) = self.rows.get(call).await?
             && (row.is_completed()
                 || (!self.has_coordinator(&row)
-                    && self.rows.fail(&row, TerminationReason::Cancelled.error()).await?))
+                    && self.fail_row(&row, TerminationReason::Cancelled.error()).await?))
         {
             return Ok(None);
         }
@@ -170,6 +180,17 @@ impl Records {
         self.calls.read(|tree| {
             tree.hosted().len() + roots.iter().filter(|root| tree.live(**root).is_none()).count()
         })
+    }
+
+    fn new_request_us(&self) -> u64 {
+        let now = clock::now_us();
+        let next = |last: u64| now.max(last.saturating_add(1));
+        next(self.requested_us.update(Ordering::AcqRel, Ordering::Acquire, next))
+    }
+
+    /// Identifies a new write of a schedule's spec.
+    fn new_writer(&self) -> RowWriter {
+        RowWriter { node: self.calls.node.me, requested_us: self.new_request_us() }
     }
 
     fn root(&self, call: CallId) -> Option<Arc<RootCall>> {

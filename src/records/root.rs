@@ -18,6 +18,7 @@ use crate::errno::{CallError, Errno};
 use crate::id::Attempt;
 use crate::wire::calls::{CallEntry, CallPhase, CallRecord, PayloadRef};
 use crate::wire::endpoint::HttpSummary;
+use crate::wire::record_details::{RecordDetails, RetainedRequest};
 use crate::wire::records::CallRow;
 
 /// A non-durable call that runs longer than this publishes an interim record, so that other nodes
@@ -97,12 +98,20 @@ impl RootCall {
         Some(request.summary(exchange.status()))
     }
 
+    /// Whether its arguments and input are all that a client needs to repeat it.
+    fn is_repeatable(&self) -> bool {
+        matches!(self.spec.role, CallRole::Plain) && self.spec.start == CallEntry::Main
+    }
+
     fn base_record(&self, calls: &Calls) -> CallRecord {
+        let retain = || RetainedRequest::if_small(&self.spec.args, &self.spec.input);
+        let request = self.is_repeatable().then(retain).flatten();
         CallRecord {
             coordinator_incarnation: calls.node.incarnation,
             trace: self.spec.tree.trace,
             job: self.spec.role.job().map(|job| job.record()),
             http: self.http().map(Box::new),
+            details: RecordDetails { request, ..RecordDetails::default() },
             ..StoredRecord::from_row(&self.row).record
         }
     }

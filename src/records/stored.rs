@@ -9,7 +9,11 @@ use crate::calls::recent_outcomes::ChainedOutcome;
 use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, CallId, Incarnation, NodeId};
 use crate::wire::calls::{CallPhase, CallRecord, CallTimes, FunctionWork, PayloadRef};
+use crate::wire::record_details::RecordDetails;
 use crate::wire::records::{CallRow, ListRows, RowPhase};
+
+/// The bytes that the encoding of typical details adds, which are reserved to avoid reallocation.
+const DETAILS_OVERHEAD: usize = 128;
 
 /// A record with its inline payloads.
 #[derive(Debug, Clone)]
@@ -31,9 +35,11 @@ impl StoredRecord {
         Self { record, output: output.1, log: log.1 }
     }
 
-    /// Parses a message. Returns `None` if the length of its body does not match the record.
+    /// Parses a message. Returns `None` if its body does not match the record.
     pub fn from_wire(record: CallRecord, mut body: Bytes) -> Option<Self> {
-        Self::read(record, &mut body).filter(|_| body.is_empty())
+        let mut stored = Self::read(record, &mut body)?;
+        stored.record.details = RecordDetails::decode(&body).ok()?;
+        Some(stored)
     }
 
     /// Takes the inline payloads of a record from the front of `bytes`.
@@ -49,7 +55,7 @@ impl StoredRecord {
 
     /// The variable part of its size in memory. Strings count too, because peers control them.
     pub(super) fn heap_size(&self) -> usize {
-        let CallRecord { user, name, result, work, http, .. } = &self.record;
+        let CallRecord { user, name, result, work, http, details, .. } = &self.record;
         let detail = match result {
             Some(Err(error)) => error.detail.len(),
             _ => 0,
@@ -57,12 +63,17 @@ impl StoredRecord {
         let work: usize =
             work.iter().map(|row| size_of::<FunctionWork>() + row.function.len()).sum();
         let http = http.as_ref().map_or(0, |http| http.bytes());
-        self.output.len() + self.log.len() + user.len() + name.len() + detail + work + http
+        let payloads = self.output.len() + self.log.len();
+        payloads + user.len() + name.len() + detail + work + http + details.heap_size()
     }
 
     /// The body of a message that carries this record.
     pub fn body(&self) -> Bytes {
-        [&self.output[..], &self.log[..]].concat().into()
+        let mut body = Vec::with_capacity(self.heap_size() + DETAILS_OVERHEAD);
+        body.extend_from_slice(&self.output);
+        body.extend_from_slice(&self.log);
+        self.record.details.encode_into(&mut body);
+        body.into()
     }
 
     /// The record of a call that has not completed, as far as its row describes it.
@@ -176,6 +187,7 @@ pub(super) fn with_outcome(record: CallRecord, outcome: &CallOutcome) -> CallRec
         result: Some(outcome.result.clone()),
         times: outcome.times,
         work: outcome.work.clone(),
+        details: RecordDetails { children: outcome.children.clone(), ..record.details },
         ..record
     }
 }
@@ -185,7 +197,7 @@ pub(super) fn result_code(result: &Result<u8, CallError>) -> i32 {
     result.as_ref().map_or_else(|error| error.code.code(), |code| i32::from(*code))
 }
 
-fn empty_record(call: CallId, user: &str, name: &str, coordinator: NodeId) -> CallRecord {
+pub(super) fn empty_record(call: CallId, user: &str, name: &str, coordinator: NodeId) -> CallRecord {
     CallRecord {
         call,
         user: user.to_owned(),
@@ -206,5 +218,6 @@ fn empty_record(call: CallId, user: &str, name: &str, coordinator: NodeId) -> Ca
         trace: 0,
         job: None,
         http: None,
+        details: RecordDetails::default(),
     }
 }

@@ -27,6 +27,7 @@ fn stored(call: u128, phase: CallPhase, output: &'static [u8]) -> StoredRecord {
         trace: 0,
         job: None,
         http: None,
+        details: Default::default(),
     };
     StoredRecord { record, output: Bytes::from_static(output), log: Bytes::new() }
 }

@@ -11,6 +11,7 @@ use crate::wire::function::{FunctionLimits, UploadOptions};
 use crate::wire::jobs::{JobMessage, JobRecord, JobRequest, RankExitReport, RankSummary};
 use crate::wire::load::NodeLoad;
 use crate::wire::mpi::RankAssignment;
+use crate::wire::record_details::{ChildSummary, RecordDetails};
 use crate::wire::records::{CallRow, ListRows};
 
 /// Inputs, outputs and logs up to this many bytes travel with the message.
@@ -177,6 +178,8 @@ pub struct CallDone {
     pub capacity: CapacityReport,
     /// How the rank exited, if the call was a rank of a job.
     pub rank: Option<RankExitReport>,
+    /// The outcomes of the calls that it chained, if any.
+    pub children: Option<Box<ChildSummary>>,
 }
 
 /// A node's current capacity, which is piggybacked on every response.
@@ -209,7 +212,7 @@ pub enum CallMessage {
     CancelTree(CallId, u32),
     /// Cancels all descendants of this call, which may itself have completed.
     CancelDescendants(CallId),
-    /// Stores a copy of this record. The body has the inline output, then the inline log.
+    /// Stores a copy of this record. The body has the inline output and log, then the details.
     StoreRecord(Box<CallRecord>),
     /// This call or one of its descendants is queued for a global lock.
     WaitsForLock(CallId),
@@ -269,6 +272,9 @@ pub struct CallRecord {
     /// not have this field.
     #[rkyv(with = rkyv::with::Skip)]
     pub http: Option<Box<HttpSummary>>,
+    /// Not part of the archive: it follows the inline payloads, in messages and on disk.
+    #[rkyv(with = rkyv::with::Skip)]
+    pub details: RecordDetails,
 }
 
 /// A request about calls. The response is a [`CallReply`].
@@ -301,6 +307,8 @@ pub enum CallRequest {
     Completed(Vec<CallId>),
     /// Like [`Self::TakeOver`], for an output that must be kept as long as its reader runs.
     TakeOverPinned(String, PayloadKey, u64, OutputReader),
+    /// Summarises the children of a call that runs on the receiver.
+    Children(CallId),
 }
 
 /// The parent that may read the output of a chained call.
@@ -340,7 +348,7 @@ pub enum CallReply {
     Done,
     /// The receiver does not know the call or job.
     Unknown,
-    /// The body has the inline output, then the inline log.
+    /// The body has the inline output and log, then the details.
     Record(Box<CallRecord>),
     /// The response to [`CallRequest::List`].
     Calls(Vec<CallSummary>),
@@ -359,6 +367,8 @@ pub enum CallReply {
     Completed(Vec<CallId>),
     /// Like [`Self::Record`], with [`CallRecord::http`].
     EndpointRecord(Box<CallRecord>, Box<HttpSummary>),
+    /// The response to [`CallRequest::Children`]; `None` if the call has not chained any.
+    Children(Option<Box<ChildSummary>>),
 }
 
 /// A line of `faasm ps`.

@@ -27,6 +27,7 @@ pub mod mpi;
 pub mod package;
 pub mod processes;
 pub mod protocol;
+pub mod record_details;
 pub mod records;
 pub mod replicas;
 pub mod rma;

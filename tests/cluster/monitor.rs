@@ -5,6 +5,8 @@ pub mod browser;
 mod openapi;
 mod otlp;
 mod page;
+mod records;
+mod schedules;
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

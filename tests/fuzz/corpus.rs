@@ -117,6 +117,7 @@ pub fn done(output: u64) -> CallDone {
         clock: 100,
         capacity: ROOM,
         rank: Some(rank_end()),
+        children: None,
     }
 }
 
@@ -188,6 +189,7 @@ pub fn record() -> CallRecord {
         trace: 7,
         job: Some(job()),
         http: None,
+        details: Default::default(),
     }
 }
 

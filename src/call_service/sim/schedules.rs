@@ -8,7 +8,7 @@ use super::world::SimCallNode;
 use crate::errno::CallError;
 use crate::id::Name;
 use crate::records::InvokeRequest;
-use crate::records::schedules::{self, ScheduleRule};
+use crate::records::schedules::{self, ScheduleRule, ScheduleSummary};
 use crate::wire::records::{ListRows, MAX_ROW_FRAGMENT};
 
 /// An input that is written in three chunks.
@@ -18,7 +18,7 @@ fn put(
     node: &SimCallNode,
     cron: &str,
     padding: u32,
-) -> impl Future<Output = Option<Result<u64, CallError>>> {
+) -> impl Future<Output = Option<Result<ScheduleSummary, CallError>>> {
     let rule = ScheduleRule::new(cron.to_owned(), String::new());
     let input = GuestProgram { seed: 1, depth: 0, padding }.to_input();
     let request = InvokeRequest { input, idempotency: None, ..request() };

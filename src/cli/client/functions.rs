@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::ClusterClient;
 use super::request::request;
-use crate::api::calls::{DeletedView, FunctionView, FunctionsView, SETTINGS_HEADER};
+use crate::api::calls::{FunctionView, FunctionsView, SETTINGS_HEADER};
+use crate::api::schedules::DeletedFunctionView;
 use crate::cli::exit::CliResult;
 use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
@@ -35,7 +36,7 @@ impl ClusterClient {
         self.json(req.body(module).timeout(UPLOAD_TIMEOUT))
     }
 
-    pub fn delete_function(&self, function: &FunctionKey) -> CliResult<DeletedView> {
+    pub fn delete_function(&self, function: &FunctionKey) -> CliResult<DeletedFunctionView> {
         self.json(request("DELETE", format!("/v1/functions/{function}")))
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::ClusterClient;
 use super::request::request;
-use crate::api::calls::{DeletedView, ScheduleView, SchedulesView};
+use crate::api::calls::{DeletedView, ScheduleView, SchedulesView, SubmittedView};
 use crate::cli::exit::CliResult;
 use crate::id::{FunctionKey, Name};
 
@@ -29,6 +29,18 @@ impl ClusterClient {
         let req = req.param("cron", [new.cron]).param("zone", [new.zone]);
         let req = req.param("function", [&new.function.name]).duration("timeout", new.timeout);
         self.json(req.param("arg", new.args).body(input))
+    }
+
+    pub fn run_schedule(&self, schedule: &FunctionKey) -> CliResult<SubmittedView> {
+        self.json(request("POST", format!("/v1/schedules/{schedule}/run")))
+    }
+
+    pub fn pause_schedule(&self, schedule: &FunctionKey) -> CliResult<ScheduleView> {
+        self.json(request("POST", format!("/v1/schedules/{schedule}/pause")))
+    }
+
+    pub fn resume_schedule(&self, schedule: &FunctionKey) -> CliResult<ScheduleView> {
+        self.json(request("POST", format!("/v1/schedules/{schedule}/resume")))
     }
 
     pub fn delete_schedule(&self, schedule: &FunctionKey) -> CliResult<DeletedView> {

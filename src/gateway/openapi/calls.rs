@@ -3,6 +3,7 @@
 use super::data::{file_conditions, file_write, ranged_read};
 use super::operation::ParameterKind::{Number, Switch, Text, Time};
 use super::operation::{BYTES, OperationSet, TEXT};
+use crate::api::call_details::CallRequestView;
 use crate::api::calls::{
     CallView, CallsView, CancelledView, DeletedView, StdinView, SubmittedView,
 };
@@ -40,6 +41,11 @@ fn calls(api: &mut OperationSet) {
     api.add("POST /v1/calls/{id}/retry", "retryCall", "Retry a failed durable call")
         .response(202, "The new call was accepted.")
         .json::<SubmittedView>();
+    api.add("GET /v1/calls/{id}/request", "getCallRequest", "Show how a call was invoked")
+        .returns::<CallRequestView>();
+    api.add("GET /v1/calls/{id}/input", "getInput", "Read the input of a call")
+        .response(200, "The input, if it is retained.")
+        .raw(BYTES);
     api.add("GET /v1/calls/{id}/output", "getOutput", "Read the output of a call")
         .query("failed", Switch, "Return the output even if the call failed.")
         .response(200, "The output.")

@@ -8,6 +8,7 @@ use crate::api::calls::{
     CALL_HEADER, DeletedView, ErrorBody, FunctionView, FunctionsView, NODE_HEADER, RESULT_HEADER,
     SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView,
 };
+use crate::api::schedules::DeletedFunctionView;
 use crate::wire::function::FunctionSettings;
 
 const POLICY: ParameterKind = OneOf(&["bin-pack", "spread", "locality"]);
@@ -51,7 +52,7 @@ fn registry(api: &mut OperationSet) {
         .body("The WebAssembly module, or a package of a module and its layers.")
         .returns::<FunctionView>();
     api.add("DELETE /v1/functions/{user}/{name}", "deleteFunction", "Remove a function")
-        .returns::<DeletedView>();
+        .returns::<DeletedFunctionView>();
 }
 
 fn invoke(api: &mut OperationSet) {
@@ -99,6 +100,13 @@ fn schedules(api: &mut OperationSet) {
         .returns::<ScheduleView>();
     api.add("DELETE /v1/schedules/{user}/{name}", "deleteSchedule", "Remove a schedule")
         .returns::<DeletedView>();
+    api.add("POST /v1/schedules/{user}/{name}/run", "runSchedule", "Run a schedule's call now")
+        .response(202, "The call was accepted.")
+        .json::<SubmittedView>();
+    api.add("POST /v1/schedules/{user}/{name}/pause", "pauseSchedule", "Pause a schedule")
+        .returns::<ScheduleView>();
+    api.add("POST /v1/schedules/{user}/{name}/resume", "resumeSchedule", "Resume a schedule")
+        .returns::<ScheduleView>();
 }
 
 fn call_parameters(operation: &mut OperationBuilder<'_>) {

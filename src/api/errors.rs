@@ -1,0 +1,36 @@
+//! The JSON representation of errors.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::errno::{CallError, Errno};
+use crate::wire::record_details::BriefResult;
+
+/// An error code with an explanation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ErrorView {
+    /// The error code, such as `FAASM_ENOENT`.
+    pub code: String,
+    /// The cause and, if there is one, the remedy.
+    pub detail: String,
+    /// The id of the failed call; absent if no call was started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub call: Option<String>,
+}
+
+impl From<&CallError> for ErrorView {
+    fn from(error: &CallError) -> Self {
+        Self { code: error.code.name().to_owned(), detail: error.detail.clone(), call: None }
+    }
+}
+
+/// Splits a result into the return value and the error, of which exactly one is set.
+pub fn split_result(result: &BriefResult) -> (Option<u8>, Option<ErrorView>) {
+    if let Ok(value) = u8::try_from(result.code) {
+        return (Some(value), None);
+    }
+    // A later build may have stored a code that this one does not know.
+    let known = Errno::ALL.iter().copied().find(|errno| errno.code() == result.code);
+    let code = known.unwrap_or(Errno::Failed).name().to_owned();
+    (None, Some(ErrorView { code, detail: result.detail.clone(), call: None }))
+}
