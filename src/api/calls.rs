@@ -30,6 +30,9 @@ pub struct CallView {
     pub call: String,
     /// The function, as `user/name`.
     pub function: String,
+    /// The function's version, counted from 1; absent if no node has resolved it for this call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_number: Option<u64>,
     /// `queued`, `running` or `done`.
     pub phase: String,
     /// The node that runs or ran it.
@@ -118,6 +121,7 @@ impl From<&CallRecord> for CallView {
         Self {
             call: record.call.to_string(),
             function: format!("{}/{}", record.user, record.name),
+            version_number: record.details.version_number,
             phase: phase_name(record.phase).to_owned(),
             node: record.node.map(|node| node.to_string()),
             home: record.coordinator.to_string(),

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::*;
+use crate::errno::CallError;
 use crate::errno::Errno;
 use crate::id::{Attempt, BlobHash, CallId};
 use crate::net::{Peer, PeerStatus};
-use crate::errno::CallError;
 use crate::wire::calls::{CallTimes, FunctionWork, PayloadRef};
 use crate::wire::function::{PlacementPolicy, UploadOptions};
 

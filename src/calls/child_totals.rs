@@ -39,8 +39,9 @@ impl ChildTotals {
 pub(super) fn summarise(outcomes: ChildSummary, chained: u32) -> Option<Box<ChildSummary>> {
     let completed = outcomes.succeeded + outcomes.failed;
     debug_assert!(completed <= chained, "a child completed before it was chained");
-    (chained > 0)
-        .then(|| Box::new(ChildSummary { unfinished: chained.saturating_sub(completed), ..outcomes }))
+    (chained > 0).then(|| {
+        Box::new(ChildSummary { unfinished: chained.saturating_sub(completed), ..outcomes })
+    })
 }
 
 /// The maximum number of work totals for a tree. Further functions are summed under one name.

@@ -113,7 +113,13 @@ impl CallOutcome {
     /// Replaces the result with `error`, and discards the output, the log and the rank's report.
     pub fn with_error(self, error: CallError) -> Self {
         let Self { times, never_started, work, children, .. } = self;
-        Self { times, never_started, work, children, ..Self::failed(self.node, self.attempt, error) }
+        Self {
+            times,
+            never_started,
+            work,
+            children,
+            ..Self::failed(self.node, self.attempt, error)
+        }
     }
 
     pub fn payload(&self, kind: PayloadKind) -> &CallPayload {

@@ -171,8 +171,18 @@ impl Calls {
         // Update the capacity first: the parent may chain its next call as soon as it wakes.
         self.node.scheduler.record_capacity(node, done.capacity);
         let never_started = times.started_us == 0;
-        let outcome =
-            CallOutcome { result, output, log, times, node, attempt, never_started, work, rank, children };
+        let outcome = CallOutcome {
+            result,
+            output,
+            log,
+            times,
+            node,
+            attempt,
+            never_started,
+            work,
+            rank,
+            children,
+        };
         self.handle(TreeEvent::Reported(call, Box::new(outcome)));
         self.node.scheduler.offload_queued();
         Ok(())

@@ -22,6 +22,7 @@ const MAX_TOTAL_BYTES: usize = 16 << 20;
 pub struct ChainedOutcome {
     pub call: CallId,
     pub key: FunctionKey,
+    pub version_number: u64,
     pub parent: Option<CallId>,
     /// Has no output.
     pub outcome: CallOutcome,
@@ -67,7 +68,8 @@ impl RecentOutcomes {
             ..*outcome
         };
         let (key, parent, trace) = (spec.key.clone(), spec.parent(), spec.tree.trace);
-        let entry = ChainedOutcome { call: spec.call, key, parent, outcome, trace, at: now };
+        let (call, version_number) = (spec.call, spec.entry.meta.number);
+        let entry = ChainedOutcome { call, key, version_number, parent, outcome, trace, at: now };
         if is_listed {
             self.listed.push(entry.clone(), MAX_LISTED_OUTCOMES);
         }

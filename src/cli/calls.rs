@@ -295,6 +295,9 @@ fn describe(call: &CallView) -> String {
     let mut add = |name: &str, value: String| table.row(&[&name, &value]);
     add("call", call.call.clone());
     add("function", call.function.clone());
+    if let Some(number) = call.version_number {
+        add("version", number.to_string());
+    }
     add("phase", call.phase.clone());
     add("node", or_dash(call.node.as_ref()));
     if let Some(parent) = &call.parent {
@@ -373,6 +376,7 @@ mod tests {
         CallView {
             call: "ab".into(),
             function: "alice/count".into(),
+            version_number: Some(4),
             phase: "done".into(),
             node: Some("n2".into()),
             home: "n1".into(),
@@ -402,6 +406,7 @@ mod tests {
         let expected = "\
 call      ab
 function  alice/count
+version   4
 phase     done
 node      n2
 result    3

@@ -43,7 +43,9 @@ enum ScheduleCommand {
     #[command(after_help = "Example:\n  faasm schedule resume nightly")]
     Resume(NameArgs),
     /// Delete a schedule.
-    #[command(after_help = "Examples:\n  faasm schedule rm nightly\n  faasm schedule rm alice/nightly")]
+    #[command(
+        after_help = "Examples:\n  faasm schedule rm nightly\n  faasm schedule rm alice/nightly"
+    )]
     Rm(NameArgs),
 }
 
@@ -123,7 +125,9 @@ fn add(globals: &GlobalArgs, args: &AddArgs) -> CliResult<()> {
 fn describe(added: &ScheduleView) -> String {
     if added.paused {
         let ScheduleView { schedule, function, .. } = added;
-        return format!("Schedule {schedule} calls {function}, and stays paused until it is resumed");
+        return format!(
+            "Schedule {schedule} calls {function}, and stays paused until it is resumed"
+        );
     }
     let zone = jiff::tz::TimeZone::get(&added.zone).unwrap_or(jiff::tz::TimeZone::UTC);
     let next = time_until_next(added);
@@ -190,7 +194,11 @@ fn pause(globals: &GlobalArgs, args: &NameArgs) -> CliResult<()> {
 fn resume(globals: &GlobalArgs, args: &NameArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
     let view = client.resume_schedule(&args.schedule.key(&client)?)?;
-    out::report(globals, &view, format!("Resumed {}, next {}", view.schedule, time_until_next(&view)))
+    out::report(
+        globals,
+        &view,
+        format!("Resumed {}, next {}", view.schedule, time_until_next(&view)),
+    )
 }
 
 fn remove(globals: &GlobalArgs, args: &NameArgs) -> CliResult<()> {

@@ -14,8 +14,8 @@ use crate::api::calls::{
     SummaryView,
 };
 use crate::id::Name;
-use crate::records::{CallInput, RootListing};
 use crate::records::follow::LogFollower;
+use crate::records::{CallInput, RootListing};
 use crate::wire::calls::INLINE_MAX;
 use crate::wire::records::{ListRows, MAX_ROWS};
 

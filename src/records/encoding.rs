@@ -168,7 +168,8 @@ pub fn encode_outcome(mut record: CallRecord, output: &Bytes, log: &Bytes) -> By
     };
     record.output = locate(output);
     record.log = locate(log);
-    let mut parts = [(is_small(output), &output[..]), (is_small(log), &log[..]), (true, &details[..])];
+    let mut parts =
+        [(is_small(output), &output[..]), (is_small(log), &log[..]), (true, &details[..])];
     parts.sort_by_key(|(is_first, _)| !is_first);
     join(&wire::encode(&record), &parts.map(|(_, bytes)| bytes))
 }
@@ -229,14 +230,18 @@ mod tests {
         let [small, large] = [3, INLINE_MAX + 1].map(|len| Bytes::from(vec![b'{'; len]));
         // Without details, the encoding is that of earlier releases.
         for details in [RecordDetails::default(), RecordDetails { request, ..Default::default() }] {
-            for (output, log) in [(&small, &small), (&small, &large), (&large, &small), (&large, &large)] {
+            for (output, log) in
+                [(&small, &small), (&small, &large), (&large, &small), (&large, &large)]
+            {
                 let mut record = empty_record(CallId(1), "u", "f", NodeId(1));
                 record.details = details.clone();
                 let encoded = encode_outcome(record, output, log);
                 let stored = decode_outcome(&encoded).unwrap();
                 assert_eq!(stored.record.details, details);
                 let read = |reference, inline: &Bytes| match reference {
-                    PayloadRef::Recorded(at) => encoded.slice(at.offset as usize..).slice(..at.len as usize),
+                    PayloadRef::Recorded(at) => {
+                        encoded.slice(at.offset as usize..).slice(..at.len as usize)
+                    }
                     _ => inline.clone(),
                 };
                 assert_eq!(read(stored.record.output, &stored.output), output);

@@ -111,7 +111,10 @@ impl RootCall {
             trace: self.spec.tree.trace,
             job: self.spec.role.job().map(|job| job.record()),
             http: self.http().map(Box::new),
-            details: RecordDetails { request, ..RecordDetails::default() },
+            details: RecordDetails {
+                request,
+                ..RecordDetails::of_version(self.spec.entry.meta.number)
+            },
             ..StoredRecord::from_row(&self.row).record
         }
     }

@@ -115,7 +115,9 @@ pub async fn add(
             Some(old) => {
                 if old.due_ms == PAUSED_DUE_MS {
                     new.due_ms = PAUSED_DUE_MS;
-                } else if old.phase == RowPhase::Waiting && rule.last(old.due_ms)? == Some(old.due_ms) {
+                } else if old.phase == RowPhase::Waiting
+                    && rule.last(old.due_ms)? == Some(old.due_ms)
+                {
                     // A time that has not fired yet stays due if the new rule has it too.
                     new.due_ms = new.due_ms.min(old.due_ms);
                 }
@@ -309,7 +311,8 @@ async fn create_call(
 ) -> Result<(), CallError> {
     let scheduled_by =
         Some(ScheduleOrigin { name: row.schedule.clone(), created_us: row.requested_us });
-    let mut stored_spec = StoredSpec { schedule: None, last_run: None, scheduled_by, ..stored_spec };
+    let mut stored_spec =
+        StoredSpec { schedule: None, last_run: None, scheduled_by, ..stored_spec };
     let mut new_call = CallRow {
         call,
         schedule: String::new(),

@@ -102,6 +102,7 @@ impl StoredRecord {
             requested_us: accepted_us,
             trace: spec.tree.trace,
             job: spec.role.job().map(|job| job.record()),
+            details: RecordDetails::of_version(spec.entry.meta.number),
             ..empty_record(spec.call, spec.key.user.as_str(), &spec.label(), node.me)
         })
     }
@@ -114,6 +115,7 @@ impl StoredRecord {
             coordinator_incarnation: node.incarnation,
             requested_us: outcome.times.accepted_us,
             trace,
+            details: RecordDetails::of_version(child.version_number),
             ..empty_record(call, key.user.as_str(), key.name.as_str(), node.me)
         };
         Self::new(with_outcome(record, outcome), [outcome.output.to_wire(), outcome.log.to_wire()])
@@ -197,7 +199,12 @@ pub(super) fn result_code(result: &Result<u8, CallError>) -> i32 {
     result.as_ref().map_or_else(|error| error.code.code(), |code| i32::from(*code))
 }
 
-pub(super) fn empty_record(call: CallId, user: &str, name: &str, coordinator: NodeId) -> CallRecord {
+pub(super) fn empty_record(
+    call: CallId,
+    user: &str,
+    name: &str,
+    coordinator: NodeId,
+) -> CallRecord {
     CallRecord {
         call,
         user: user.to_owned(),

@@ -21,6 +21,9 @@ pub const MAX_RETAINED_REQUEST: usize = 4 << 10;
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[serde(default)]
 pub struct RecordDetails {
+    /// The version of the function, counted from 1. Absent until a node has resolved the function.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version_number: Option<u64>,
     /// Absent if the call has not chained any calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub children: Option<Box<ChildSummary>>,
@@ -29,6 +32,10 @@ pub struct RecordDetails {
 }
 
 impl RecordDetails {
+    pub fn of_version(number: u64) -> Self {
+        Self { version_number: Some(number), ..Self::default() }
+    }
+
     /// Appends the encoding, which is empty for the default.
     pub fn encode_into(&self, bytes: &mut Vec<u8>) {
         if *self != Self::default() {
@@ -48,8 +55,18 @@ impl RecordDetails {
 }
 
 /// The outcomes of the calls that one attempt has chained directly.
-#[derive(Archive, rkyv::Serialize, rkyv::Deserialize, Serialize, Deserialize)]
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(
+    Archive,
+    rkyv::Serialize,
+    rkyv::Deserialize,
+    Serialize,
+    Deserialize,
+    Clone,
+    PartialEq,
+    Eq,
+    Debug,
+    Default,
+)]
 #[serde(default)]
 pub struct ChildSummary {
     /// The number that returned 0.
@@ -72,8 +89,9 @@ impl ChildSummary {
     }
 }
 
-#[derive(Archive, rkyv::Serialize, rkyv::Deserialize, Serialize, Deserialize)]
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(
+    Archive, rkyv::Serialize, rkyv::Deserialize, Serialize, Deserialize, Clone, PartialEq, Eq, Debug,
+)]
 pub struct FailedChild {
     #[serde(with = "call_id")]
     pub call: CallId,
@@ -84,8 +102,9 @@ pub struct FailedChild {
 }
 
 /// A result in the bounded form in which summaries store it.
-#[derive(Archive, rkyv::Serialize, rkyv::Deserialize, Serialize, Deserialize)]
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(
+    Archive, rkyv::Serialize, rkyv::Deserialize, Serialize, Deserialize, Clone, PartialEq, Eq, Debug,
+)]
 pub struct BriefResult {
     /// The return value, or a negative error code.
     pub code: i32,

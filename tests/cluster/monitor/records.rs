@@ -31,6 +31,7 @@ fn children_on_other_nodes_are_counted_and_their_failures_can_be_looked_up() {
     let response = CLUSTER.invoke(1, "parent", &arguments("child 30 0 1 trap 11 7"), b"");
     let root = response.header("faasm-call-id");
     let record = CLUSTER.record(3, root, "10s");
+    assert_eq!(record.version_number, Some(1));
     assert_eq!(counts(&record), Some((30, 12, 0)));
     let failures = record.children.unwrap().failures;
     assert_eq!((failures.len(), failures[1].result), (10, Some(7)));
@@ -63,7 +64,8 @@ fn small_inputs_and_those_of_failed_durable_calls_are_retained() {
     assert_eq!(get(small, "input").body, b"\xff\0\r\n");
 
     let large: Vec<u8> = (0..700_000_u32).map(|at| (at % 251) as u8).collect();
-    let [succeeded, failed] = ["arg=0", "arg=1"].map(|it| CLUSTER.submit(1, "exit_code", it, &large));
+    let [succeeded, failed] =
+        ["arg=0", "arg=1"].map(|it| CLUSTER.submit(1, "exit_code", it, &large));
     assert_eq!(CLUSTER.record(2, &succeeded, "20s").result, Some(0));
     assert_eq!(CLUSTER.record(2, &failed, "20s").result, Some(1));
     assert_eq!(get(&failed, "request").json::<CallRequestView>().input_bytes, 700_000);

@@ -36,7 +36,10 @@ fn a_paused_schedule_and_the_results_of_its_calls_survive_a_restart() {
     cluster.kill(1);
     cluster.restart();
     let listed = schedule(&cluster, &["ls"]);
-    assert!(listed.contains("paused") && listed.contains(&format!("succeeded  {first}")), "{listed}");
+    assert!(
+        listed.contains("paused") && listed.contains(&format!("succeeded  {first}")),
+        "{listed}"
+    );
     let children = cluster.record(1, &first, "0s").children.expect("the summary should be stored");
     assert_eq!((children.succeeded, children.failed, children.failures[0].result), (3, 1, Some(9)));
 
@@ -51,7 +54,10 @@ fn a_paused_schedule_and_the_results_of_its_calls_survive_a_restart() {
 
     let deleted = cluster.faasm(&["delete", "alice/f"]);
     let warning = String::from_utf8_lossy(&deleted.stderr);
-    assert!(deleted.status.success() && warning.contains("schedule alice/s still calls"), "{warning}");
+    assert!(
+        deleted.status.success() && warning.contains("schedule alice/s still calls"),
+        "{warning}"
+    );
     assert_eq!(cluster.ask(1, "POST /v1/schedules/alice/s/run", b"").status, 404);
     schedule(&cluster, &["resume", "alice/s"]);
     wait_for("the missing function to be reported", PATIENCE, || {
