@@ -11,6 +11,7 @@ pub mod monitor;
 pub mod nodes;
 pub mod query;
 pub mod schedules;
+pub mod secrets;
 pub mod times;
 pub mod upgrade;
 pub mod users;

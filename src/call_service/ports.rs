@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::calls::ports::{CallTransport, ConsensusView, InstanceHost};
 use crate::consensus::Consensus;
+use crate::errno::CallError;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::network::NetworkPolicy;
 use crate::instance::{CallTask, Functions};
@@ -80,6 +81,14 @@ impl CallTransport for Net {
 impl ConsensusView for Consensus {
     fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
         Consensus::function(self, key)
+    }
+
+    fn resolve_secrets(&self, key: &FunctionKey, entry: &Arc<FunctionEntry>) -> Option<Arc<FunctionEntry>> {
+        Consensus::resolve_secrets(self, key, entry).ok()
+    }
+
+    fn fetch_and_resolve_secrets<'a>(&'a self, key: &'a FunctionKey, entry: &'a Arc<FunctionEntry>) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>> {
+        Box::pin(async move { Ok(Consensus::fetch_and_resolve_secrets(self, key, entry).await?) })
     }
 
     fn session_is_live(&self) -> bool {

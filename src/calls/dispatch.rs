@@ -12,12 +12,13 @@ use super::guest_host::GuestHost;
 use super::live::LiveCall;
 use super::ports::no_session_error;
 use super::role::CallRole;
+use super::secrets;
 use super::spec::CallSpec;
 use super::tree::{CallOrigin, CallRoute, TreeEvent, UnplacedCall};
 use crate::clock;
 use crate::errno::{CallError, Errno};
 use crate::id::{Attempt, NodeId};
-use crate::instance::{CallTask, TerminationReason};
+use crate::instance::{CallDescription, CallTask, TerminationReason};
 use crate::scheduler::{QueuedStart, RemotePermit, RunPermit, StartTarget};
 use crate::wire::calls::{CallMessage, INLINE_MAX};
 
@@ -184,6 +185,20 @@ impl Calls {
     }
 
     fn run(self: &Arc<Self>, live: Arc<LiveCall>, run_permit: RunPermit) {
+        if let Some(call) = secrets::try_resolve(&*self.node.consensus, &live.spec.description) {
+            return self.run_resolved(live, run_permit, call);
+        }
+        let calls = self.clone();
+        self.node.spawn(async move {
+            let resolved = secrets::fetch_and_resolve(&*calls.node.consensus, &live.spec.description);
+            match resolved.await {
+                Ok(call) => calls.run_resolved(live, run_permit, call),
+                Err(error) => calls.finish_unstarted(&live, error),
+            }
+        });
+    }
+
+    fn run_resolved(self: &Arc<Self>, live: Arc<LiveCall>, run_permit: RunPermit, call: Arc<CallDescription>) {
         if let Some(reason) = live.control.termination_reason() {
             return self.finish_unstarted(&live, reason.error());
         }
@@ -205,7 +220,7 @@ impl Calls {
         span.in_scope(|| tracing::debug!("starting call"));
         let (calls, finished) = (self.clone(), live.clone());
         let mut task = CallTask {
-            call: spec.description.clone(),
+            call,
             control: live.control.clone(),
             host: GuestHost::new(self.clone(), live.clone()),
             state: self.node.state.clone(),

@@ -38,6 +38,7 @@ pub mod pinned_outputs;
 pub mod ports;
 pub mod recent_outcomes;
 pub mod role;
+mod secrets;
 pub mod session_watch;
 mod spans;
 pub mod spec;

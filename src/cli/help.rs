@@ -12,7 +12,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Clusters", &["cluster", "use", "nodes", "top"]),
     ("Functions", &["upload", "invoke", "mpirun", "schedule", "functions", "delete"]),
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),
-    ("State and files", &["state", "files", "locks", "shards"]),
+    ("State and files", &["state", "files", "secret", "locks", "shards"]),
     ("Administration", &["node", "recover", "upgrade", "settings", "user", "cert"]),
     ("Compilers", &["cc", "c++", "fc", "mpicc", "mpic++", "mpifort", "sdk"]),
     ("Help", &["completion", "man", "help"]),

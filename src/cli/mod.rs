@@ -42,6 +42,7 @@ mod recover;
 mod schedule;
 mod sdk;
 mod secret;
+mod secrets;
 mod settings;
 mod signals;
 mod state;
@@ -141,6 +142,8 @@ enum Command {
     Functions(functions::FunctionsArgs),
     /// Delete a function.
     Delete(functions::DeleteArgs),
+    /// Store secrets that functions receive as environment variables.
+    Secret(secrets::SecretArgs),
     /// List, read, write and delete state values.
     State(state::StateArgs),
     /// Upload, download and manage a user's files.
@@ -255,6 +258,7 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Retry(args) => calls::retry(globals, &args),
         Command::Schedule(args) => schedule::run(globals, args),
         Command::Nodes(args) => nodes::run(globals, &args),
+        Command::Secret(args) => secrets::run(globals, &args),
         Command::State(args) => state::run(globals, args),
         Command::Files(args) => files::run(globals, args),
         Command::Locks(args) => state::tables::locks(globals, &args),

@@ -6,7 +6,7 @@ use crate::wire::{MalformedMessage, decode, encode};
 const VERSION: u8 = 1;
 /// The size limit of a log entry. Commands are far smaller; the limit keeps a batch of proposals
 /// within one message.
-pub const MAX_ENTRY_BYTES: usize = 16 << 10;
+pub const MAX_ENTRY_BYTES: usize = 32 << 10;
 
 pub fn encode_entry(proposal: &LogProposal) -> Vec<u8> {
     prepend_version(VERSION, &encode(proposal))

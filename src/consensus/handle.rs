@@ -48,6 +48,7 @@ pub(super) struct ConsensusInner {
     pub shared: Arc<LocalReplica>,
     pub inbox: DriverInbox,
     pub transport: Arc<dyn RaftTransport>,
+    pub runtime: tokio::runtime::Handle,
     pub actor: ActorRef<SupervisorEvent>,
     /// The supervisor's task, taken by the first caller of `stop`.
     pub supervisor_task: Mutex<Option<JoinHandle<()>>>,
@@ -187,6 +188,7 @@ impl Consensus {
             let reason = match self.inner.transport.request(node, request, until).await {
                 Ok(ConsensusResponse::Applied(applied)) if applied >= index => return Ok(()),
                 Ok(ConsensusResponse::Applied(at)) => format!("its applied index is {at}"),
+                Ok(other) => format!("unexpected response {other:?}"),
                 Err(reason) => reason,
             };
             if Instant::now() + WAIT_APPLIED_RETRY_DELAY >= deadline {

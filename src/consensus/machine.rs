@@ -16,6 +16,7 @@ use super::membership::voters::{self, VoterHealthMap};
 use super::protocol::table::ProtocolTable;
 use super::raft::dedup::{ProposalStatus, RecentResponses};
 use super::raft::group_config::GroupConfig;
+use super::secrets::table::SecretTable;
 use super::shards::table::{ShardChangeContext, ShardTable};
 use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use crate::plural::counted;
@@ -73,6 +74,7 @@ pub enum MachineChange {
     Members(Arc<MemberTable>),
     Protocol(Arc<ProtocolTable>),
     Users(Arc<UserTable>),
+    Secrets(Arc<SecretTable>),
     Shards(Arc<ShardTable>),
     /// A global lock was granted, released or rejected.
     Lock(LockChange),
@@ -100,6 +102,7 @@ pub struct StateMachine {
     pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
     pub(super) members: Arc<MemberTable>,
     pub(super) users: Arc<UserTable>,
+    pub(super) secrets: Arc<SecretTable>,
     pub(super) conf: GroupConfig,
     pub(super) protocol: Arc<ProtocolTable>,
     pub(super) shards: Arc<ShardTable>,
@@ -278,6 +281,7 @@ impl StateMachine {
                 self.apply_member_command(id.node, command, changes)
             }
             ConsensusCommand::User(command) => self.apply_user_command(command, changes),
+            ConsensusCommand::Secrets(json) => self.apply_secret_command(&json, changes),
             ConsensusCommand::Shards(command) => self
                 .update_shards(id.node, changes, |shards, context| shards.apply(&command, context))
                 .map_or_else(CommandResponse::Rejected, |()| CommandResponse::Done),
@@ -387,6 +391,7 @@ impl StateMachine {
         let response = Arc::make_mut(&mut self.users).apply(command);
         if response == CommandResponse::Done {
             changes.push(MachineChange::Users(self.users.clone()));
+            removed.iter().for_each(|user| self.remove_secrets_of(user, changes));
             let is_owned = |key: &&FunctionKey| Some(key.user.as_str()) == removed.as_deref();
             let keys: Vec<FunctionKey> = self.functions.keys().filter(is_owned).cloned().collect();
             for key in keys {

@@ -17,6 +17,7 @@
 //! | [`raft`] | log replication, storage, proposals and linearizable reads |
 //! | [`membership`] | members, voters and users |
 //! | [`protocol`] | the cluster version, for rolling upgrades |
+//! | [`secrets`] | users' secrets, and the key that encrypts them |
 //! | [`sessions`] | node liveness |
 //! | [`shards`] | the primary and the replicas of each state shard |
 //! | [`locks`] | global locks and deadlock detection |
@@ -43,6 +44,7 @@ pub mod metrics;
 pub mod protocol;
 pub mod raft;
 pub mod recovery;
+pub mod secrets;
 mod service;
 pub mod sessions;
 mod setup;

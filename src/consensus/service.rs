@@ -74,15 +74,30 @@ impl ConsensusService {
         &self,
         request: ConsensusRequest,
     ) -> Option<impl Future<Output = ConsensusResponse> + Send + use<>> {
-        let ConsensusRequest::WaitApplied { index, wait_ms } = request;
         let permit = RequestPermit::try_acquire(&self.pending_requests)?;
-        let mut applied = self.shared.applied();
+        let (shared, runtime) = (self.shared.clone(), self.runtime.clone());
         Some(async move {
             let _permit = permit;
-            let wait = Duration::from_millis(wait_ms).min(MAX_REQUEST_WAIT);
-            // After a timeout, the response still reports the applied index.
-            let _ = tokio::time::timeout(wait, applied.wait_for(|now| *now >= index)).await;
-            ConsensusResponse::Applied(*applied.borrow())
+            match request {
+                ConsensusRequest::WaitApplied { index, wait_ms } => {
+                    let mut applied = shared.applied();
+                    let wait = Duration::from_millis(wait_ms).min(MAX_REQUEST_WAIT);
+                    // After a timeout, the response still reports the applied index.
+                    let _ = tokio::time::timeout(wait, applied.wait_for(|now| *now >= index)).await;
+                    ConsensusResponse::Applied(*applied.borrow())
+                }
+                ConsensusRequest::FetchKey(id) => {
+                    ConsensusResponse::Key(shared.secrets.keyring.get(id))
+                }
+                ConsensusRequest::StoreKey(key) => {
+                    let stored = runtime.spawn_blocking(move || shared.secrets.keyring.store(key));
+                    let stored = stored.await;
+                    if let Ok(Err(error)) = &stored {
+                        tracing::warn!(%error, "failed to store the key that encrypts secrets");
+                    }
+                    ConsensusResponse::KeyStored(matches!(stored, Ok(Ok(()))))
+                }
+            }
         })
     }
 }

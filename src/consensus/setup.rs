@@ -140,8 +140,9 @@ impl ConsensusSetup {
             FirstStart::Bootstrap(cluster) => configured_members(cluster),
             FirstStart::Join => Vec::new(),
         };
+        let runtime = runtime.clone();
         let inner =
-            ConsensusInner { me, configured, shared, inbox, transport, actor, supervisor_task };
+            ConsensusInner { me, configured, shared, inbox, transport, runtime, actor, supervisor_task };
         Ok((Consensus { inner: Arc::new(inner) }, service))
     }
 }

@@ -18,6 +18,7 @@ use super::machine::{LiveSession, MachineChange, StateMachine};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
 use super::protocol::table::ProtocolTable;
+use super::secrets::local::LocalSecrets;
 use super::shards::table::ShardTable;
 use crate::id::{BlobHash, FunctionKey, NodeId};
 use crate::wire::domain;
@@ -49,6 +50,7 @@ pub struct LocalReplica {
     failure: Mutex<Option<String>>,
     key: Mutex<Option<KeyHash>>,
     pub locks: LocalLockTable,
+    pub secrets: LocalSecrets,
 }
 
 impl LocalReplica {
@@ -73,6 +75,7 @@ impl LocalReplica {
             failure: Mutex::new(None),
             key: Mutex::new(None),
             locks: LocalLockTable::default(),
+            secrets: LocalSecrets::default(),
         }
     }
 
@@ -189,6 +192,9 @@ impl LocalReplica {
     pub fn apply_changes(&self, changes: Vec<MachineChange>) {
         let affects_domains = changes.iter().any(|change| self.affects_domains(change));
         for change in changes {
+            if let MachineChange::Function(key, None) = &change {
+                self.secrets.forget(key);
+            }
             match change {
                 MachineChange::Function(key, Some(new)) => {
                     self.set_version(&key, new.meta.number, Some(new.clone()));
@@ -221,6 +227,7 @@ impl LocalReplica {
                 MachineChange::Members(members) => drop(self.members.send_replace(members)),
                 MachineChange::Protocol(table) => drop(self.protocol.send_replace(table)),
                 MachineChange::Users(users) => drop(self.users.send_replace(users)),
+                MachineChange::Secrets(secrets) => self.secrets.set_table(secrets),
                 MachineChange::Shards(shards) => drop(self.shards.send_replace(shards)),
                 MachineChange::Lock(change) => self.locks.apply_change(change),
             }
@@ -277,6 +284,7 @@ impl LocalReplica {
         self.members.send_replace(machine.members().clone());
         self.protocol.send_replace(machine.protocol.clone());
         self.users.send_replace(machine.users().clone());
+        self.secrets.set_table(machine.secrets.clone());
         self.shards.send_replace(machine.shards().clone());
         self.locks.replace(machine.locks());
         self.rebuild_domains();

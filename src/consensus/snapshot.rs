@@ -13,6 +13,7 @@ use super::membership::users::UserTable;
 use super::protocol::table::ProtocolTable;
 use super::raft::dedup::RecentResponses;
 use super::raft::group_config::GroupConfig;
+use super::secrets::table::SecretTable;
 use super::shards::table::ShardTable;
 use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use crate::wire::consensus::{CommandResponse, SessionId};
@@ -109,6 +110,7 @@ impl StateMachine {
             ("versions", self.versions_section()),
             ("token-scopes", self.users.scopes_section()),
             ("protocol", self.protocol.to_section()),
+            ("secrets", self.secrets.section()),
         ];
         sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
     }
@@ -118,6 +120,7 @@ impl StateMachine {
         match name {
             "versions" => self.restore_versions(bytes),
             "protocol" => ProtocolTable::from_section(bytes).map(|it| self.protocol = Arc::new(it)),
+            "secrets" => SecretTable::from_section(bytes).map(|it| self.secrets = Arc::new(it)),
             "token-scopes" => Arc::make_mut(&mut self.users).restore_scopes(bytes),
             // Ignoring a section would make this node's state diverge.
             _ => Err(format!("unknown section `{name}`; a newer build wrote this snapshot")),

@@ -121,6 +121,7 @@ pub async fn put(
         || handles.functions.network_rules(&handles.calls.node.consensus.network_policy(&key.user));
     upload::check_network(&key.user, &settings.network, allowed)?;
     upload::check_pins(&options.pin, || handles.consensus.members())?;
+    handles.consensus.secrets().check_references(&key.user, &settings)?;
     let budget = gateway.budget.for_user(&principal.name);
     if body.size_hint().lower() > MAX_PACKAGE as u64 {
         return Err(package::invalid_package_error(InvalidPackage::TooLarge));
@@ -145,7 +146,9 @@ pub async fn put(
         error = wait_for_node_removal(handles) => return Err(error),
         stored = store(&gateway, &key, &entry, &package) => stored?,
     };
-    Arc::make_mut(&mut entry.settings).image = snapshot.image;
+    let settings = Arc::make_mut(&mut entry.settings);
+    (settings.image, settings.image_key) = (snapshot.image, snapshot.image_key);
+    handles.consensus.encrypt_settings(&key.user, settings).await?;
     entry.uploaded_ms = now_ms();
     entry.meta.defaults = package.defaults.clone();
     let command = put_command(&key, &entry, PutCondition::Always);

@@ -45,6 +45,7 @@ pub mod request;
 mod routes;
 mod schedules;
 mod scope;
+mod secrets;
 pub mod server;
 pub mod service;
 mod snapshots;

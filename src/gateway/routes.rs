@@ -13,7 +13,7 @@ use super::access::{RouteAccess, UserDirectory, guard};
 use super::error::ApiError;
 use super::state::{self, GatewayState, HandlerResult};
 use super::{
-    calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, schedules, users,
+    calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, schedules, secrets, users,
     values,
 };
 use crate::errno::Errno;
@@ -71,6 +71,9 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("PUT", "/v1/files/{user}/{*path}", User, files::put),
         row("DELETE", "/v1/files/{user}/{*path}", User, files::delete),
         row("POST", "/v1/files/{user}/{*path}", User, files::post),
+        row("GET", "/v1/secrets", User, secrets::list),
+        row("PUT", "/v1/secrets/{user}/{name}", User, secrets::put),
+        row("DELETE", "/v1/secrets/{user}/{name}", User, secrets::delete),
         row("GET", "/v1/locks", User, values::locks),
         row("GET", "/v1/shards", User, values::shards),
         row("GET", "/v1/whoami", User, users::whoami),

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+
 use super::error::ApiError;
 use super::state::GatewayState;
 use crate::errno::Errno;
 use crate::id::FunctionKey;
 use crate::instance::unrestorable_reason;
+use crate::wire::cipher::{CipherKey, IMAGE_CONTEXT};
 use crate::wire::function::{FunctionEntry, StoredBlob};
 
 /// Timeout for storing a snapshot durably on a majority of its replicas.
@@ -22,6 +25,8 @@ const MAX_LOG: usize = 16 << 10;
 pub struct TakenSnapshot {
     /// `None` if the initialization cannot be restored, in which case there is a warning.
     pub image: Option<StoredBlob>,
+    /// The key of the image, in the plain form. Empty unless the function has secrets.
+    pub image_key: String,
     pub warning: Option<String>,
     /// What the initialization printed.
     pub log: String,
@@ -44,18 +49,23 @@ pub async fn take(
         // There is no request yet, but this tells the function that it will serve some.
         settings.environment.insert("GATEWAY_INTERFACE".into(), "CGI/1.1".into());
     }
+    let has_secrets = settings.has_secrets();
     let (finished, log) = gateway.handles.invoker.initialize(key.clone(), entry).await?;
     let log = String::from_utf8_lossy(&log[log.len().saturating_sub(MAX_LOG)..]).into_owned();
     let Err(error) = finished.result else {
-        let size = finished.output.len() as u64;
+        let (bytes, image_key) = match has_secrets {
+            true => encrypt(gateway, finished.output).await?,
+            false => (finished.output, String::new()),
+        };
+        let size = bytes.len() as u64;
         let deadline = Instant::now() + STORE_TIMEOUT;
-        let hash = gateway.handles.blobs.put(finished.output, deadline).await?;
-        return Ok(TakenSnapshot { image: Some(StoredBlob { hash, size }), warning: None, log });
+        let hash = gateway.handles.blobs.put(bytes, deadline).await?;
+        return Ok(TakenSnapshot { image: Some(StoredBlob { hash, size }), image_key, warning: None, log });
     };
     let detail = match unrestorable_reason(&error, &log) {
         Some(reason) if !is_required => {
             let warning = format!("every call will repeat the initialization; {reason}");
-            return Ok(TakenSnapshot { image: None, warning: Some(warning), log });
+            return Ok(TakenSnapshot { warning: Some(warning), log, ..TakenSnapshot::default() });
         }
         Some(reason) => reason.to_owned(),
         None if log.is_empty() => format!("the function's initialization failed: {}", error.detail),
@@ -68,4 +78,13 @@ pub async fn take(
     // A trap is the module's fault, not the node's.
     let code = if error.code == Errno::Failed { Errno::Inval } else { error.code };
     Err(ApiError::new(code, detail).with_call(finished.call))
+}
+
+/// Encrypts an image, whose memory holds the secrets that the initialization read. It gets a key of
+/// its own, so that a restore into another cluster re-encrypts that key instead of the image.
+async fn encrypt(gateway: &GatewayState, image: Bytes) -> Result<(Bytes, String), ApiError> {
+    let key = CipherKey::generate();
+    let runtime = gateway.handles.net.runtime();
+    let encrypted = runtime.spawn_blocking(move || key.encrypt(IMAGE_CONTEXT, &image)).await;
+    Ok((encrypted.map_err(ApiError::internal)?.into(), key.expose()))
 }

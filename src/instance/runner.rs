@@ -258,7 +258,8 @@ impl InstanceRunner {
             Some((_, Some(snapshot))) => snapshot,
             Some((hash, None)) => {
                 let module = self.load_module(entry.wasm).await?;
-                let snapshot = Box::pin(self.snapshots.load(*hash, (entry.wasm, &module))).await?;
+                let image = (*hash, entry.settings.image_key.as_str());
+                let snapshot = Box::pin(self.snapshots.load(image, (entry.wasm, &module))).await?;
                 host.clock().observe_monotonic(snapshot.monotonic_ns);
                 snapshot
             }

@@ -69,6 +69,8 @@ use crate::wire::protocol::ProtocolRange;
 pub const TLS_DIR: &str = "certs";
 
 const RAFT_DIR: &str = "raft";
+/// Holds the key that encrypts secrets, which must not be in the Raft log.
+const KEYS_DIR: &str = "keys";
 const BLOBS_DIR: &str = "blobs";
 const COMPILED_DIR: &str = "compiled";
 const STATE_DIR: &str = "state";
@@ -164,6 +166,7 @@ impl Node {
         let background_tasks = vec![
             control.spawn(version).abort_handle(),
             control.spawn(certs).abort_handle(),
+            control.spawn(handles.consensus.clone().replicate_keys()).abort_handle(),
             control.spawn(members).abort_handle(),
             control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
@@ -308,6 +311,8 @@ async fn start_components(
 ) -> anyhow::Result<(NodeHandles, Worlds)> {
     let (me, dir, options) = (config.node, &config.data_dir, &config.options);
     let consensus = Consensus::start(consensus_setup(config, incarnation, http, key), &net).await?;
+    let keys = dir.join(KEYS_DIR);
+    consensus.open_keyring(&keys).with_context(|| format!("failed to read {}", keys.display()))?;
     let (members, control) = (consensus.clone(), net.runtime().clone());
     let blobs = Blobs::start(BlobSetup {
         me,

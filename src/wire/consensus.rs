@@ -4,6 +4,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::{BlobHash, Incarnation, NodeId};
 use crate::wire::function::{FunctionEntry, FunctionPut, VersionPut};
+use crate::wire::cipher::{CipherKey, KeyId};
 use crate::wire::locks::{LockCommand, LockResponse};
 use crate::wire::members::{KeyHash, MemberCommand};
 use crate::wire::protocol::ProtocolCommand;
@@ -58,6 +59,8 @@ pub enum ConsensusCommand {
     /// Adds a numbered version of a function, and retains the version that it replaces.
     PutVersion(Box<VersionPut>),
     Protocol(Box<ProtocolCommand>),
+    /// A [`SecretCommand`](super::secrets::SecretCommand), as JSON.
+    Secrets(Box<str>),
 }
 
 /// The state machine's response to a [`ConsensusCommand`].
@@ -170,12 +173,20 @@ pub enum ConsensusRequest {
         /// The timeout, in milliseconds.
         wait_ms: u64,
     },
+    /// Requests a key that encrypts secrets.
+    FetchKey(KeyId),
+    /// Asks the node to store a new key durably.
+    StoreKey(CipherKey),
 }
 
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConsensusResponse {
     /// The node's applied index.
     Applied(u64),
+    /// The requested key, if the node has it.
+    Key(Option<CipherKey>),
+    /// Whether the key is now durable on the node.
+    KeyStored(bool),
 }
 
 /// Maximum number of proposals in one [`ConsensusMessage::Propose`].

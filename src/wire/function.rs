@@ -144,6 +144,10 @@ pub struct FunctionSettings {
     /// Environment variables whose values are never shown.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
+    /// Environment variables whose values come from the user's stored secrets. Maps each variable to
+    /// the name of a secret.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secret_refs: BTreeMap<String, String>,
     /// The initial working directory, within the user's files. Empty means the root.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub directory: String,
@@ -200,6 +204,16 @@ pub struct FunctionSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
     pub image: Option<StoredBlob>,
+    /// The key of `image`, if that is encrypted. The stored form has it encrypted with the cluster
+    /// key. Only the server sets this, and it is never shown.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(skip)]
+    pub image_key: String,
+    /// In the stored form, the encrypted values of `secrets`, which then has empty ones. Only the
+    /// server sets this, and it is never shown.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[schemars(skip)]
+    pub encrypted_secrets: String,
 }
 
 /// A blob that belongs to a function.
@@ -253,8 +267,9 @@ impl FunctionSettings {
     /// Maximum size of the JSON form in a request, in bytes, because it becomes part of a Raft log
     /// entry.
     pub const MAX_JSON_BYTES: usize = 12 << 10;
-    /// The same limit for the stored form, which also has the fields that the server sets.
-    const MAX_STORED_BYTES: usize = Self::MAX_JSON_BYTES + (2 << 10);
+    /// The same limit for the stored form, which also has the fields that the server sets, and in
+    /// which encrypted secrets are a third larger.
+    const MAX_STORED_BYTES: usize = Self::MAX_JSON_BYTES * 4 / 3 + (3 << 10);
     /// Maximum number of concurrent threads of one call, including the main thread.
     pub const MAX_THREADS: u32 = 4_096;
     /// The environment variable with which a job overrides the `threads` setting for its ranks.
@@ -288,7 +303,24 @@ impl FunctionSettings {
 
     /// The settings without the fields that only the server sets.
     pub fn without_server_fields(&self) -> Self {
-        Self { layers: Vec::new(), working_directory_layer: None, image: None, ..self.clone() }
+        Self {
+            layers: Vec::new(),
+            working_directory_layer: None,
+            image: None,
+            image_key: String::new(),
+            encrypted_secrets: String::new(),
+            ..self.clone()
+        }
+    }
+
+    /// Whether the function gets any secret, inline or by reference.
+    pub fn has_secrets(&self) -> bool {
+        !self.secrets.is_empty() || !self.secret_refs.is_empty()
+    }
+
+    /// Whether a node must decrypt anything before it can run the function.
+    pub fn needs_decryption(&self) -> bool {
+        self.has_secrets() || !self.image_key.is_empty()
     }
 
     /// Parses and validates the settings that a user sent. They must not name blobs, because a hash
@@ -298,7 +330,8 @@ impl FunctionSettings {
         match settings == settings.without_server_fields() {
             true => Ok(settings),
             false => {
-                Err("only the server can set layers, working_directory_layer and image".into())
+                Err("only the server can set layers, working_directory_layer, image, image_key \
+                     and encrypted_secrets".into())
             }
         }
     }
@@ -322,6 +355,7 @@ impl FunctionSettings {
             return Err(format!("the number of threads must be at most {}", Self::MAX_THREADS));
         }
         let names = settings.environment.keys().chain(settings.secrets.keys());
+        let names = names.chain(settings.secret_refs.keys());
         let is_name = |name: &&String| !name.is_empty() && !name.contains(['=', '\0']);
         if let Some(name) = names.clone().find(|name| !is_name(name)) {
             return Err(format!("invalid environment variable name {name:?}"));

@@ -11,6 +11,7 @@
 pub mod blobs;
 pub mod bundle;
 pub mod calls;
+pub mod cipher;
 pub mod consensus;
 pub mod domain;
 pub mod endpoint;
@@ -31,6 +32,7 @@ pub mod record_details;
 pub mod records;
 pub mod replicas;
 pub mod rma;
+pub mod secrets;
 pub mod shards;
 pub mod state;
 pub mod tar;

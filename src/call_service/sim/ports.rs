@@ -17,6 +17,7 @@ use super::world::{CallFault, CallSimWorld};
 use crate::calls::ports::{CallPorts, CallTransport, ConsensusView, InstanceHost};
 use crate::clock;
 use crate::config::CallOptions;
+use crate::errno::CallError;
 use crate::id::{CallId, FunctionKey, Incarnation, Name, NodeId};
 use crate::instance::CallTask;
 use crate::instance::network::NetworkPolicy;
@@ -130,6 +131,15 @@ impl CallTransport for SimPorts {
 impl ConsensusView for SimPorts {
     fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>> {
         functions::entry(key)
+    }
+
+    /// Simulated functions have no secrets.
+    fn resolve_secrets(&self, _: &FunctionKey, entry: &Arc<FunctionEntry>) -> Option<Arc<FunctionEntry>> {
+        Some(entry.clone())
+    }
+
+    fn fetch_and_resolve_secrets<'a>(&'a self, _: &'a FunctionKey, entry: &'a Arc<FunctionEntry>) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>> {
+        Box::pin(async move { Ok(entry.clone()) })
     }
 
     fn session_is_live(&self) -> bool {

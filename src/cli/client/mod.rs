@@ -14,6 +14,7 @@ mod jobs;
 mod nodes;
 mod request;
 mod schedules;
+mod secrets;
 mod state;
 mod streaming;
 #[cfg(test)]

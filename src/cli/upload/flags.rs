@@ -13,7 +13,7 @@ use crate::cli::exit::{CliError, CliResult};
 use crate::cli::functions::parse_variable;
 use crate::config::ca_bundle;
 use crate::config::units::{parse_duration, parse_size};
-use crate::id::NodeId;
+use crate::id::{Name, NodeId};
 use crate::wire::function::{FunctionSettings, PlacementPolicy, RetryCause};
 
 /// All options of an upload.
@@ -80,6 +80,10 @@ pub struct FunctionFlags {
     /// Set an environment variable whose value is never displayed. Can be repeated.
     #[arg(long = "secret", value_name = "NAME[=VALUE]")]
     secrets: Vec<String>,
+    /// Set a variable to a secret stored with `faasm secret set`; NAME alone names both. Can be
+    /// repeated.
+    #[arg(long, value_name = "[VARIABLE=]NAME")]
+    use_secret: Vec<String>,
     /// Allow connections to HOST:PORT, such as api.example.org:443, *.example.org:443,
     /// 10.1.0.0/16:5432/udp or *:443. Can be repeated; without a rule, the function has no network
     /// access.
@@ -199,6 +203,14 @@ impl FunctionFlags {
         }
         for text in &self.secrets {
             settings.secrets.extend([parse_variable("--secret", text)?]);
+        }
+        for text in &self.use_secret {
+            let (variable, name) = text.split_once('=').unwrap_or((text, text));
+            // The error does not quote the text, in case it is a value.
+            let name = Name::new(name.trim()).map_err(|_| {
+                CliError::usage("--use-secret takes the name of one of the function's user's secrets")
+            })?;
+            settings.secret_refs.insert(variable.trim().to_owned(), name.to_string());
         }
         settings.network.extend_from_slice(&self.network);
         for file in &self.net_ca {

@@ -9,6 +9,7 @@ mod cluster;
 mod data;
 mod functions;
 mod operation;
+mod secrets;
 
 use schemars::generate::SchemaSettings;
 use serde_json::{Value, json};
@@ -26,6 +27,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
     settings.definitions_path = "/components/schemas".into();
     let mut api = OperationSet::new(settings.into_generator());
     functions::describe(&mut api);
+    secrets::describe(&mut api);
     calls::describe(&mut api);
     data::describe(&mut api);
     cluster::describe(&mut api);

@@ -44,6 +44,7 @@ use super::memory::image::MemoryImage;
 use super::module::ReadyModule;
 use crate::errno::{CallError, Errno};
 use crate::id::BlobHash;
+use crate::wire::cipher::{CipherKey, IMAGE_CONTEXT};
 use format::DecodedSnapshot;
 
 /// Each cached snapshot counts as at least this many bytes, which limits the descriptors and
@@ -98,7 +99,7 @@ impl SnapshotLoader {
     /// Loads a snapshot of `module`, whose hash is `wasm`.
     pub async fn load(
         &self,
-        hash: BlobHash,
+        (hash, image_key): (BlobHash, &str),
         (wasm, module): (BlobHash, &Arc<ReadyModule>),
     ) -> Result<Arc<Snapshot>, CallError> {
         let lock = self.loading_lock(hash);
@@ -108,7 +109,12 @@ impl SnapshotLoader {
         }
         let bytes = self.modules.fetch_blob(hash).await.map_err(load_error(Errno::Unavailable))?;
         let module = self.modules.without_pool(module).await.map_err(load_error(Errno::Failed))?;
+        let key = (!image_key.is_empty()).then(|| image_key.parse::<CipherKey>());
         let prepare = move || {
+            let bytes = match key {
+                Some(key) => key?.decrypt(IMAGE_CONTEXT, &bytes)?.into(),
+                None => bytes,
+            };
             let decoded = DecodedSnapshot::decode(&bytes, wasm)?;
             Ok(Arc::new(Snapshot {
                 module,

@@ -1,0 +1,84 @@
+//! Applies the commands on secrets to the state machine.
+
+use std::sync::Arc;
+
+use super::table::StoredSecret;
+use crate::consensus::machine::{MachineChange, StateMachine};
+use crate::id::FunctionKey;
+use crate::wire::consensus::CommandResponse;
+use crate::wire::secrets::SecretCommand;
+
+/// How many of the functions that use a secret an error names.
+const MAX_NAMED_FUNCTIONS: usize = 10;
+
+impl StateMachine {
+    pub(in crate::consensus) fn apply_secret_command(
+        &mut self,
+        json: &str,
+        changes: &mut Vec<MachineChange>,
+    ) -> CommandResponse {
+        let response = match serde_json::from_str(json) {
+            Err(error) => CommandResponse::Rejected(format!("invalid command on secrets: {error}")),
+            Ok(SecretCommand::AddKey { previous, id }) => {
+                match Arc::make_mut(&mut self.secrets).add_key(previous, id) {
+                    true => CommandResponse::Done,
+                    false => CommandResponse::Rejected("another node has added a key".into()),
+                }
+            }
+            Ok(SecretCommand::Put { user, name, ciphertext, updated_ms }) => {
+                self.put_secret(&user, &name, StoredSecret { ciphertext, updated_ms })
+            }
+            Ok(SecretCommand::Remove { user, name, force }) => {
+                self.remove_secret(&user, &name, force)
+            }
+        };
+        if response == CommandResponse::Done {
+            changes.push(MachineChange::Secrets(self.secrets.clone()));
+        }
+        response
+    }
+
+    fn put_secret(&mut self, user: &str, name: &str, secret: StoredSecret) -> CommandResponse {
+        // As for functions, an admin may use a user name that has no account.
+        if let Err(error) = FunctionKey::new(user, name) {
+            return CommandResponse::Rejected(error.to_string());
+        }
+        let stored = Arc::make_mut(&mut self.secrets).put(user, name, secret);
+        stored.map_or_else(CommandResponse::OverQuota, |()| CommandResponse::Done)
+    }
+
+    fn remove_secret(&mut self, user: &str, name: &str, force: bool) -> CommandResponse {
+        if self.secrets.get(user, name).is_none() {
+            return CommandResponse::NotFound;
+        }
+        let own = self.functions.iter().filter(|(key, _)| key.user.as_str() == user);
+        let mut users: Vec<String> = own
+            .filter(|(_, entry)| entry.settings.secret_refs.values().any(|used| used == name))
+            .map(|(key, _)| key.to_string())
+            .collect();
+        if force || users.is_empty() {
+            Arc::make_mut(&mut self.secrets).remove(user, name);
+            return CommandResponse::Done;
+        }
+        if users.len() > MAX_NAMED_FUNCTIONS {
+            let others = users.split_off(MAX_NAMED_FUNCTIONS).len();
+            users.push(format!("and {others} more"));
+        }
+        CommandResponse::Rejected(format!(
+            "secret {user}/{name} is used by {}; remove the references first, or add --force, \
+             after which their calls fail until the secret is set again",
+            users.join(", ")
+        ))
+    }
+
+    /// Removes the secrets of a user who was removed.
+    pub(in crate::consensus) fn remove_secrets_of(
+        &mut self,
+        user: &str,
+        changes: &mut Vec<MachineChange>,
+    ) {
+        if Arc::make_mut(&mut self.secrets).remove_user(user) {
+            changes.push(MachineChange::Secrets(self.secrets.clone()));
+        }
+    }
+}

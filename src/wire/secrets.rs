@@ -1,0 +1,29 @@
+//! The commands that change users' secrets and register the key that encrypts them. They are stored
+//! in the Raft log as JSON, and never contain a plaintext value or a key.
+
+use serde::{Deserialize, Serialize};
+
+use super::cipher::KeyId;
+use super::consensus::ConsensusCommand;
+
+/// Maximum size of a value, in bytes. It holds a private key with its certificate chain, and fits
+/// into one log entry when encrypted.
+pub const MAX_SECRET_BYTES: usize = 16 << 10;
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+#[serde(rename_all = "snake_case")]
+pub enum SecretCommand {
+    /// Makes `id` the key for new ciphertexts, unless the current key is no longer `previous`.
+    AddKey { previous: Option<KeyId>, id: KeyId },
+    /// Creates or replaces a secret.
+    Put { user: String, name: String, ciphertext: String, updated_ms: u64 },
+    /// Removes a secret. Unless forced, this is rejected while a function references it.
+    Remove { user: String, name: String, force: bool },
+}
+
+impl From<SecretCommand> for ConsensusCommand {
+    fn from(command: SecretCommand) -> Self {
+        let json = serde_json::to_string(&command).expect("a command has only strings and numbers");
+        Self::Secrets(json.into())
+    }
+}
