@@ -83,11 +83,19 @@ impl ConsensusView for Consensus {
         Consensus::function(self, key)
     }
 
-    fn resolve_secrets(&self, key: &FunctionKey, entry: &Arc<FunctionEntry>) -> Option<Arc<FunctionEntry>> {
+    fn resolve_secrets(
+        &self,
+        key: &FunctionKey,
+        entry: &Arc<FunctionEntry>,
+    ) -> Option<Arc<FunctionEntry>> {
         Consensus::resolve_secrets(self, key, entry).ok()
     }
 
-    fn fetch_and_resolve_secrets<'a>(&'a self, key: &'a FunctionKey, entry: &'a Arc<FunctionEntry>) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>> {
+    fn fetch_and_resolve_secrets<'a>(
+        &'a self,
+        key: &'a FunctionKey,
+        entry: &'a Arc<FunctionEntry>,
+    ) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>> {
         Box::pin(async move { Ok(Consensus::fetch_and_resolve_secrets(self, key, entry).await?) })
     }
 

@@ -190,7 +190,8 @@ impl Calls {
         }
         let calls = self.clone();
         self.node.spawn(async move {
-            let resolved = secrets::fetch_and_resolve(&*calls.node.consensus, &live.spec.description);
+            let resolved =
+                secrets::fetch_and_resolve(&*calls.node.consensus, &live.spec.description);
             match resolved.await {
                 Ok(call) => calls.run_resolved(live, run_permit, call),
                 Err(error) => calls.finish_unstarted(&live, error),
@@ -198,7 +199,12 @@ impl Calls {
         });
     }
 
-    fn run_resolved(self: &Arc<Self>, live: Arc<LiveCall>, run_permit: RunPermit, call: Arc<CallDescription>) {
+    fn run_resolved(
+        self: &Arc<Self>,
+        live: Arc<LiveCall>,
+        run_permit: RunPermit,
+        call: Arc<CallDescription>,
+    ) {
         if let Some(reason) = live.control.termination_reason() {
             return self.finish_unstarted(&live, reason.error());
         }

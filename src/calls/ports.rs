@@ -57,9 +57,17 @@ pub trait CallTransport: Send + Sync {
 pub trait ConsensusView: Send + Sync {
     fn function(&self, key: &FunctionKey) -> Option<Arc<FunctionEntry>>;
     /// The entry with its secrets decrypted, or `None` if this node lacks a key or a secret.
-    fn resolve_secrets(&self, key: &FunctionKey, entry: &Arc<FunctionEntry>) -> Option<Arc<FunctionEntry>>;
+    fn resolve_secrets(
+        &self,
+        key: &FunctionKey,
+        entry: &Arc<FunctionEntry>,
+    ) -> Option<Arc<FunctionEntry>>;
     /// Like `resolve_secrets`, but first obtains what is lacking from other nodes.
-    fn fetch_and_resolve_secrets<'a>(&'a self, key: &'a FunctionKey, entry: &'a Arc<FunctionEntry>) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>>;
+    fn fetch_and_resolve_secrets<'a>(
+        &'a self,
+        key: &'a FunctionKey,
+        entry: &'a Arc<FunctionEntry>,
+    ) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>>;
     /// Whether this node may start calls.
     fn session_is_live(&self) -> bool;
     /// The nodes with a live session.

@@ -141,8 +141,16 @@ impl ConsensusSetup {
             FirstStart::Join => Vec::new(),
         };
         let runtime = runtime.clone();
-        let inner =
-            ConsensusInner { me, configured, shared, inbox, transport, runtime, actor, supervisor_task };
+        let inner = ConsensusInner {
+            me,
+            configured,
+            shared,
+            inbox,
+            transport,
+            runtime,
+            actor,
+            supervisor_task,
+        };
         Ok((Consensus { inner: Arc::new(inner) }, service))
     }
 }

@@ -13,8 +13,8 @@ use super::access::{RouteAccess, UserDirectory, guard};
 use super::error::ApiError;
 use super::state::{self, GatewayState, HandlerResult};
 use super::{
-    calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, schedules, secrets, users,
-    values,
+    calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, schedules,
+    secrets, users, values,
 };
 use crate::errno::Errno;
 

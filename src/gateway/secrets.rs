@@ -69,7 +69,8 @@ pub async fn put(
 
 /// `DELETE /v1/secrets/{user}/{name}`
 pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri) -> HandlerResult {
-    let force = query::parse_single(uri.query(), "force", |value| query::parse_bool("force", value))?;
+    let force =
+        query::parse_single(uri.query(), "force", |value| query::parse_bool("force", value))?;
     let index = gateway.handles.consensus.remove_secret(&key, force == Some(true)).await?;
     gateway.wait_for_propagation(index, &format!("the removal of secret {key}")).await?;
     state::json_ok(&DeletedView { deleted: key.to_string() })
@@ -79,7 +80,8 @@ pub async fn delete(gateway: Gateway, FunctionPath(key): FunctionPath, uri: Uri)
 fn views(consensus: &Consensus, user: Option<&Name>) -> BTreeMap<(String, String), SecretView> {
     let (table, user) = (consensus.secrets(), user.map(Name::as_str));
     let mut views = BTreeMap::new();
-    for (owner, name, stored) in table.iter().filter(|(owner, ..)| user.is_none_or(|u| u == *owner)) {
+    for (owner, name, stored) in table.iter().filter(|(owner, ..)| user.is_none_or(|u| u == *owner))
+    {
         let (secret, updated_ms) = (format!("{owner}/{name}"), stored.updated_ms);
         let view = SecretView { secret, updated_ms, used_by: Vec::new(), snapshots: Vec::new() };
         views.insert((owner.to_owned(), name.to_owned()), view);

@@ -60,7 +60,12 @@ pub async fn take(
         let size = bytes.len() as u64;
         let deadline = Instant::now() + STORE_TIMEOUT;
         let hash = gateway.handles.blobs.put(bytes, deadline).await?;
-        return Ok(TakenSnapshot { image: Some(StoredBlob { hash, size }), image_key, warning: None, log });
+        return Ok(TakenSnapshot {
+            image: Some(StoredBlob { hash, size }),
+            image_key,
+            warning: None,
+            log,
+        });
     };
     let detail = match unrestorable_reason(&error, &log) {
         Some(reason) if !is_required => {

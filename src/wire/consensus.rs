@@ -3,8 +3,8 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::id::{BlobHash, Incarnation, NodeId};
-use crate::wire::function::{FunctionEntry, FunctionPut, VersionPut};
 use crate::wire::cipher::{CipherKey, KeyId};
+use crate::wire::function::{FunctionEntry, FunctionPut, VersionPut};
 use crate::wire::locks::{LockCommand, LockResponse};
 use crate::wire::members::{KeyHash, MemberCommand};
 use crate::wire::protocol::ProtocolCommand;

@@ -331,7 +331,8 @@ impl FunctionSettings {
             true => Ok(settings),
             false => {
                 Err("only the server can set layers, working_directory_layer, image, image_key \
-                     and encrypted_secrets".into())
+                     and encrypted_secrets"
+                    .into())
             }
         }
     }

@@ -134,11 +134,19 @@ impl ConsensusView for SimPorts {
     }
 
     /// Simulated functions have no secrets.
-    fn resolve_secrets(&self, _: &FunctionKey, entry: &Arc<FunctionEntry>) -> Option<Arc<FunctionEntry>> {
+    fn resolve_secrets(
+        &self,
+        _: &FunctionKey,
+        entry: &Arc<FunctionEntry>,
+    ) -> Option<Arc<FunctionEntry>> {
         Some(entry.clone())
     }
 
-    fn fetch_and_resolve_secrets<'a>(&'a self, _: &'a FunctionKey, entry: &'a Arc<FunctionEntry>) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>> {
+    fn fetch_and_resolve_secrets<'a>(
+        &'a self,
+        _: &'a FunctionKey,
+        entry: &'a Arc<FunctionEntry>,
+    ) -> BoxFuture<'a, Result<Arc<FunctionEntry>, CallError>> {
         Box::pin(async move { Ok(entry.clone()) })
     }
 

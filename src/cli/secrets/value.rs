@@ -66,7 +66,9 @@ fn read_line(mut terminal: impl Read) -> CliResult<Vec<u8>> {
         for (at, byte) in typed.iter().enumerate() {
             match *byte {
                 CTRL_C => return Err(CliError::local("cancelled; the secret was not changed")),
-                b'\r' | b'\n' | CTRL_D if typed[at + 1..].trim_ascii().is_empty() => return Ok(line),
+                b'\r' | b'\n' | CTRL_D if typed[at + 1..].trim_ascii().is_empty() => {
+                    return Ok(line);
+                }
                 // Several lines were pasted, and storing the first alone would go unnoticed.
                 b'\r' | b'\n' => {
                     return Err(CliError::usage("the prompt takes one line; use --from-file"));

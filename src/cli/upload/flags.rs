@@ -208,7 +208,9 @@ impl FunctionFlags {
             let (variable, name) = text.split_once('=').unwrap_or((text, text));
             // The error does not quote the text, in case it is a value.
             let name = Name::new(name.trim()).map_err(|_| {
-                CliError::usage("--use-secret takes the name of one of the function's user's secrets")
+                CliError::usage(
+                    "--use-secret takes the name of one of the function's user's secrets",
+                )
             })?;
             settings.secret_refs.insert(variable.trim().to_owned(), name.to_string());
         }

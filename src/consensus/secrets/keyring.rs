@@ -69,7 +69,8 @@ impl Keyring {
         let path = file_of(dir, &key);
         let partial = path.with_extension("new");
         let mut options = OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+        let mut file =
+            options.write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
         writeln!(file, "{}", key.expose())?;
         file.sync_all()?;
         fs::rename(&partial, &path)?;

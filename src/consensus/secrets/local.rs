@@ -60,7 +60,8 @@ impl LocalSecrets {
         {
             return Ok(cached.entry.clone());
         }
-        let settings = settings::resolve(&self.keyring, &table, key.user.as_str(), &stored.settings)?;
+        let settings =
+            settings::resolve(&self.keyring, &table, key.user.as_str(), &stored.settings)?;
         let entry = Arc::new(FunctionEntry { settings: Arc::new(settings), ..(**stored).clone() });
         let (stored, table) = (stored.clone(), Arc::clone(&table));
         self.resolved.insert(key.clone(), ResolvedFunction { stored, table, entry: entry.clone() });

@@ -51,7 +51,9 @@ pub fn encrypt(
 ) -> Result<(), SecretError> {
     if has_plain_values(settings) {
         if !settings.encrypted_secrets.is_empty() {
-            return Err(SecretError::Invalid("the settings mix plain and encrypted secrets".into()));
+            return Err(SecretError::Invalid(
+                "the settings mix plain and encrypted secrets".into(),
+            ));
         }
         let values: Vec<String> = settings.secrets.values_mut().map(std::mem::take).collect();
         let context = inline_context(user, settings);

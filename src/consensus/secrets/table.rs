@@ -108,7 +108,8 @@ impl SecretTable {
     /// Creates or replaces a secret. The error names the limit that this would exceed.
     pub(super) fn put(&mut self, user: &str, name: &str, new: StoredSecret) -> Result<(), String> {
         let old = self.get(user, name).map(|old| size_of(name, old));
-        let (count, own) = self.users.get(user).map_or((0, 0), |own| (own.by_name.len(), own.bytes));
+        let (count, own) =
+            self.users.get(user).map_or((0, 0), |own| (own.by_name.len(), own.bytes));
         let after = |before: usize| before - old.unwrap_or(0) + size_of(name, &new);
         let limit = if old.is_none() && count >= MAX_SECRETS_PER_USER {
             format!("a user can have at most {MAX_SECRETS_PER_USER} secrets")
@@ -148,7 +149,8 @@ impl SecretTable {
 
     /// Encodes the table for a snapshot, unless it is empty.
     pub(in crate::consensus) fn section(&self) -> Option<Vec<u8>> {
-        let secrets = self.iter().map(|(user, name, secret)| (user.into(), name.into(), secret.clone()));
+        let secrets =
+            self.iter().map(|(user, name, secret)| (user.into(), name.into(), secret.clone()));
         let section = SecretsSection { keys: self.keys.clone(), secrets: secrets.collect() };
         (*self != Self::default())
             .then(|| serde_json::to_vec(&section).expect("the table has only strings and numbers"))

@@ -11,7 +11,8 @@ use crate::wire::function::FunctionSettings;
 use crate::wire::secrets::MAX_SECRET_BYTES;
 
 fn keyring_with_key() -> (tempfile::TempDir, Keyring, CipherKey) {
-    let (dir, keyring, key) = (tempfile::tempdir().unwrap(), Keyring::default(), CipherKey::generate());
+    let (dir, keyring, key) =
+        (tempfile::tempdir().unwrap(), Keyring::default(), CipherKey::generate());
     keyring.open(&dir.path().join("keys")).unwrap();
     keyring.store(key).unwrap();
     (dir, keyring, key)
