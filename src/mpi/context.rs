@@ -309,6 +309,15 @@ impl<'a> CallContext<'a> {
         self.caller.data_mut()
     }
 
+    /// Reads the name of a communicator, datatype or window. MPI truncates one that is too long.
+    pub fn read_object_name(&self, at: u32) -> Result<Vec<u8>> {
+        let max = c::MPI_MAX_OBJECT_NAME.cast_unsigned() as usize - 1;
+        match self.memory.read_string(at, max)? {
+            Some(name) => Ok(name),
+            None => self.memory.read_vec(u64::from(at), max),
+        }
+    }
+
     /// Writes a NUL-terminated string to a buffer of `capacity` bytes at `at`, and its length
     /// without the NUL to `len_at`.
     pub fn write_string_with_len(

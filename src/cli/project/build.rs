@@ -14,6 +14,7 @@ use super::manifest::{BuildRecipe, MANIFEST, Project};
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
 use crate::cli::sdk::cache::ScratchDirectory;
+use crate::cli::sdk::cc::is_fortran_source;
 use crate::cli::table::size;
 use crate::cli::upload::request::read_module;
 use crate::cli::{GlobalArgs, out, sdk};
@@ -72,7 +73,7 @@ pub fn build_and_list_inputs(
 fn build_with_clang(project: &Project, sources: &[PathBuf]) -> CliResult<Bytes> {
     let scratch = ScratchDirectory::new()?;
     let module = scratch.path().join(format!("{}.wasm", project.name.name));
-    let has_fortran = sources.iter().any(|source| fortran::is_source(source));
+    let has_fortran = sources.iter().any(|source| is_fortran_source(source));
     let mut command = sdk::script(match (has_fortran, project.ranks.is_some()) {
         (false, false) => "sdk/c/faasm-cc",
         (false, true) => "sdk/c/faasm-mpicc",

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use super::fortran;
 use crate::cli::exit::{CliError, CliResult, file_error};
+use crate::cli::sdk::cc::{ProgramUnits, is_fortran_source};
 
 const SOURCE_EXTENSIONS: &[&str] = &["c", "cc", "cpp", "cxx", "c++", "C"];
 /// Extensions of other build inputs. The remaining files are not watched, because builds and calls
@@ -35,15 +35,15 @@ fn is_hidden(path: &Path) -> bool {
 
 /// Whether the path is a C, C++ or Fortran source file.
 pub fn is_source(path: &Path) -> bool {
-    (has_extension(path, SOURCE_EXTENSIONS) || fortran::is_source(path)) && !is_hidden(path)
+    (has_extension(path, SOURCE_EXTENSIONS) || is_fortran_source(path)) && !is_hidden(path)
 }
 
 /// Whether a source has a line that includes `mpi.h`, or that uses MPI from Fortran.
 pub fn includes_mpi(source: &Path) -> bool {
     let bytes = fs::read(source).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    if fortran::is_source(source) {
-        return fortran::ProgramUnits::scan(source, &text).uses_mpi();
+    if is_fortran_source(source) {
+        return ProgramUnits::scan(source, &text).uses_mpi();
     }
     text.lines().any(|line| {
         let is_directive = line.trim_start_matches([' ', '\t', '\u{feff}']).starts_with('#');

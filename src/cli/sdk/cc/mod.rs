@@ -51,6 +51,8 @@ use args::{Command, Request, SourceFile};
 use error::{CcError, CcResult};
 use flags::BuildContext;
 use fortran::libraries::FortranToolchain;
+pub use fortran::options::is_fortran_source;
+pub use fortran::units::ProgramUnits;
 use plan::Plan;
 use toolchain::Toolchain;
 

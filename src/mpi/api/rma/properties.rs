@@ -65,12 +65,7 @@ pub fn get_group(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 /// `MPI_Win_set_name`. A name that is too long is truncated.
 pub fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let comm = cx.rank().rma.comm(args.i32(0))?;
-    let address = non_null(args.ptr(1))?;
-    let max = c::MPI_MAX_OBJECT_NAME.cast_unsigned() as usize - 1;
-    let name = match cx.memory().read_string(address, max)? {
-        Some(name) => name,
-        None => cx.memory().read_vec(u64::from(address), max)?,
-    };
+    let name = cx.read_object_name(non_null(args.ptr(1))?)?;
     comm.state.lock().name = name;
     Ok(())
 }

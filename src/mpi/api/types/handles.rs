@@ -57,10 +57,7 @@ pub(super) fn set_name(cx: &mut CallContext<'_>, args: &CallArguments) -> Result
     if address == 0 {
         return error(c::MPI_ERR_ARG, "`type_name` is a null pointer");
     }
-    let name = match cx.memory().read_string(address, MAX_NAME)? {
-        Some(name) => name,
-        None => cx.memory().read_vec(u64::from(address), MAX_NAME)?,
-    };
+    let name = cx.read_object_name(address)?;
     cx.rank().types.entry_mut(args.i32(0))?.name = name;
     Ok(())
 }

@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use super::units::ProgramUnits;
+
 pub struct DependencyRule<'a> {
     pub target: String,
     pub source: &'a Path,
@@ -15,23 +17,15 @@ pub struct DependencyRule<'a> {
 impl DependencyRule<'_> {
     /// Formats the rule, given the output of `flang -E`.
     pub fn format(&self, preprocessed: &str) -> String {
-        let (mut files, mut defined, mut used) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
-        for line in preprocessed.lines() {
-            if let Some(marker) = line.strip_prefix("#line \"") {
-                files.extend(marker.rsplit_once('"').map(|(path, _)| PathBuf::from(path)));
-                continue;
-            }
-            let line = line.to_lowercase();
-            let words = line.split(|c: char| !c.is_alphanumeric() && !"_=!".contains(c));
-            match words.filter(|word| !word.is_empty()).collect::<Vec<_>>()[..] {
-                ["module", name] => drop(defined.insert(format!("{name}.mod"))),
-                ["use", "intrinsic" | "=", ..] => {}
-                ["use", "non_intrinsic", name, ..] | ["use" | "submodule", name, ..] => {
-                    used.push(format!("{name}.mod"));
-                }
-                _ => {}
-            }
-        }
+        let markers = preprocessed.lines().filter_map(|line| line.strip_prefix("#line \""));
+        let included = markers.filter_map(|marker| marker.rsplit_once('"'));
+        let mut files: BTreeSet<_> = included.map(|(path, _)| PathBuf::from(path)).collect();
+        // The preprocessor's output is valid in both forms. A submodule depends on its ancestor.
+        let units = ProgramUnits::scan_form(preprocessed, false);
+        let module_file = |name: &String| format!("{}.mod", name.split(':').next().unwrap_or(name));
+        let defined = units.defined.iter().filter(|name| !name.contains(':'));
+        let defined: BTreeSet<_> = defined.map(module_file).collect();
+        let used: Vec<_> = units.used.iter().map(module_file).collect();
         self.add_headers(self.source, &mut BTreeSet::new(), &mut files);
         let find = |name: &String| self.find(name);
         files.extend(used.iter().filter(|name| !defined.contains(*name)).filter_map(find));

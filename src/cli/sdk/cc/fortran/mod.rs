@@ -7,6 +7,7 @@
 //! | `compile` | Compiling one source |
 //! | `fir` | Working around what flang cannot generate for the stand-in |
 //! | `ir` | The translation |
+//! | `units` | The modules that a source defines and uses |
 //! | `dependencies` | `-M` and `-MD` |
 //! | `libraries` | Finding the compiler, and building the libraries in `sdk/fortran` |
 //! | `link` | What a link needs for Fortran |
@@ -18,5 +19,6 @@ mod ir;
 pub mod libraries;
 pub mod link;
 pub mod options;
+pub mod units;
 
 pub use ir::Untranslatable;

@@ -55,11 +55,17 @@ pub struct FortranOptions {
 pub fn is_source(path: &Path, language: Option<&OsStr>) -> bool {
     match language {
         Some(language) => LANGUAGES.iter().any(|known| language == *known),
-        None => {
-            let suffix = suffix(path).to_lowercase();
-            FIXED_SUFFIXES.contains(&&*suffix) || FREE_SUFFIXES.contains(&&*suffix)
-        }
+        None => is_fortran_source(path),
     }
+}
+
+/// Whether the suffix is one of Fortran's, in either case.
+pub fn is_fortran_source(path: &Path) -> bool {
+    has_fixed_form_suffix(path) || FREE_SUFFIXES.contains(&&*suffix(path).to_lowercase())
+}
+
+pub fn has_fixed_form_suffix(path: &Path) -> bool {
+    FIXED_SUFFIXES.contains(&&*suffix(path).to_lowercase())
 }
 
 fn suffix(path: &Path) -> &str {
@@ -108,8 +114,7 @@ impl FortranOptions {
         let suffix = suffix(&source.path);
         let language = source.explicit_language.as_deref().and_then(OsStr::to_str);
         let is_fixed_form = self.is_fixed_form.unwrap_or_else(|| {
-            language.is_some_and(|it| it.starts_with("f77"))
-                || FIXED_SUFFIXES.contains(&&*suffix.to_lowercase())
+            language.is_some_and(|it| it.starts_with("f77")) || has_fixed_form_suffix(&source.path)
         });
         let is_preprocessed = self.is_preprocessed.unwrap_or_else(|| match language {
             Some(language) => language.ends_with("cpp-input"),
