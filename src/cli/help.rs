@@ -14,6 +14,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),
     ("State and files", &["state", "files", "secret", "locks", "shards"]),
     ("Administration", &["node", "recover", "upgrade", "settings", "user", "cert"]),
+    ("Backups", &["backup", "restore"]),
     ("Compilers", &["cc", "c++", "fc", "mpicc", "mpic++", "mpifort", "sdk"]),
     ("Help", &["completion", "man", "help"]),
 ];

@@ -4,6 +4,7 @@
 //! client, [`exit`] defines errors and exit codes, and [`out`] and [`table`] format the output.
 
 mod address;
+mod backup;
 mod bundle;
 mod calls;
 mod cert;
@@ -152,6 +153,10 @@ enum Command {
     Locks(state::tables::LocksArgs),
     /// List state shards with their owners and replicas.
     Shards(state::tables::ShardsArgs),
+    /// Write a backup of the running cluster to a file or to S3.
+    Backup(backup::BackupArgs),
+    /// Restore a backup into an empty cluster, or verify it.
+    Restore(backup::RestoreArgs),
     /// Manage users, their limits and their tokens.
     User(user::UserArgs),
     /// List and rotate certificates, or create them for a manually configured cluster.
@@ -263,6 +268,8 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Files(args) => files::run(globals, args),
         Command::Locks(args) => state::tables::locks(globals, &args),
         Command::Shards(args) => state::tables::shards(globals, &args),
+        Command::Backup(args) => backup::create(globals, &args),
+        Command::Restore(args) => backup::restore(globals, &args),
         Command::User(args) => user::run(globals, args),
         Command::Cert(args) => cert::run(globals, &args),
         Command::New(args) => project::new::run(globals, &args),

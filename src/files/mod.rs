@@ -51,6 +51,7 @@
 //! | `patch` | Atomic multi-range writes, for databases |
 //! | `put`, `stage` | Atomic uploads of one file, and of many |
 //! | `stream` | Reading one version of a file without caching it |
+//! | `export` | Reading a whole tree for a backup |
 //! | `log`, `trees` | The traits that the state implements |
 //! | `job`, `client_paths` | The working directory of an MPI job, and its results |
 //! | `lazy`, `content_cache` | Lazy upload of a job's input files |
@@ -67,6 +68,7 @@ mod dedup;
 mod directory;
 mod dirty;
 mod error;
+pub mod export;
 mod extents;
 mod file;
 mod flush;

@@ -7,6 +7,7 @@ use metrics::{Counter, Gauge, Histogram};
 pub const REQUESTS: &str = "faasm_http_requests_total";
 pub const REQUEST_SECONDS: &str = "faasm_http_request_seconds";
 pub const REQUESTS_IN_FLIGHT: &str = "faasm_http_requests_under_way";
+pub const LAST_BACKUP: &str = "faasm_backup_last_success_timestamp_seconds";
 pub const CONNECTIONS: &str = "faasm_http_connections";
 pub const CONNECTIONS_REJECTED: &str = "faasm_http_connections_refused_total";
 pub const REQUESTS_ABANDONED: &str = "faasm_http_requests_abandoned_total";
@@ -21,6 +22,10 @@ pub fn describe() {
         "Time from receiving a request head to the response, in seconds"
     );
     metrics::describe_gauge!(REQUESTS_IN_FLIGHT, "HTTP requests in flight");
+    metrics::describe_gauge!(
+        LAST_BACKUP,
+        "When a backup through this node was last stored, in Unix time"
+    );
     metrics::describe_gauge!(CONNECTIONS, "Open HTTP connections");
     metrics::describe_counter!(
         CONNECTIONS_REJECTED,

@@ -16,6 +16,7 @@
 //! with it the call's future, which the handler awaits and never spawns.
 
 pub mod access;
+mod backup;
 pub mod body;
 mod body_drain;
 mod call_frames;

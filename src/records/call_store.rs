@@ -102,6 +102,11 @@ impl EncodedOutcome {
             bytes: encode_outcome(record, output, log),
         }
     }
+
+    /// Sets the time from which the retention of the row is counted.
+    pub fn ended_at(self, ended_ms: u64) -> Self {
+        Self { ended_ms, ..self }
+    }
 }
 
 /// Operations on whole rows. All are idempotent.

@@ -33,6 +33,7 @@
 //! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
 //! | `removed_users` | Deletion of a removed user's calls |
 //! | `lookup`, `inspection`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
+//! | [`transfer`] | Export and import, for backups |
 //! | `stored`, `table`, `in_memory` | Records, and their storage in memory |
 //! | `call_store`, `encoding` | The call store's client and encoding; [`crate::state::values::row_rules`] defines each request |
 
@@ -60,6 +61,7 @@ mod schedule_runs;
 pub mod schedules;
 mod stored;
 mod table;
+pub mod transfer;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

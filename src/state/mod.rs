@@ -20,6 +20,7 @@
 //! | `local` | Cached values, change detection, pushes, pulls and local locks |
 //! | `global`, `client`, `write_ids`, `grants` | The interface and the client of the global tier |
 //! | `stream`, `overview` | Large values and listings, for the gateway |
+//! | `export` | Sparse reads of one version, for backups |
 //! | `serve`, `primary_ops`, `pending_ops` | Operations at the primary |
 //! | `read_leases`, `quota`, `listing` | Read leases, user quotas and listings at the primary |
 //! | `driver`, `effects`, `apply`, `rebuild` | The driver thread |
@@ -35,6 +36,7 @@ mod client;
 mod content_cache;
 mod driver;
 mod effects;
+pub mod export;
 #[cfg(test)]
 pub mod fake;
 pub mod global;

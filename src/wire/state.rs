@@ -47,6 +47,10 @@ pub struct ValueVersion {
 }
 
 impl ValueVersion {
+    /// As [`PullOp::since`], it stands for a copy that is all zeros, so the response omits the
+    /// chunks that were never written. Such a pull also renews the pin of an older version.
+    pub const ZEROS: Self = Self { generation: u64::MAX, seq: 0 };
+
     /// Whether this version is the one with which the value was created.
     pub fn is_first(self) -> bool {
         self.generation & ((1 << 40) - 1) == self.seq
@@ -115,6 +119,10 @@ pub enum ValueOp {
     LeasedStat { node: NodeId },
     /// An operation on a durable call. The response is [`OwnerResponse::Row`].
     Row(Box<RowRequest>),
+    /// Lists up to [`MAX_EXTENTS`] appended elements from index `first` on. The response is
+    /// [`OwnerResponse::Pulled`] without a body: its extents are the elements' positions in the
+    /// value, and its length is the number of all elements.
+    ElementBounds { first: u64, at: Option<ValueVersion> },
 }
 
 /// Reads a range of a value at a single version.

@@ -135,6 +135,18 @@ impl UserSettings {
     }
 }
 
+/// Creates or overwrites a user from a backup. An existing user keeps its tokens.
+#[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
+pub struct UserRestore {
+    pub name: String,
+    pub role: UserRole,
+    pub quotas: UserQuotas,
+    /// The ids of the user's schedules and idempotent calls are derived from this time.
+    pub created_ms: u64,
+    /// All settings, as JSON.
+    pub settings: String,
+}
+
 /// Replaces a user's settings.
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct UserSettingsPut {
@@ -186,6 +198,7 @@ pub enum UserCommand {
     // Boxed to preserve the layout of entries in existing logs.
     PutSettings(Box<UserSettingsPut>),
     PutScopedToken(Box<ScopedTokenPut>),
+    Restore(Box<UserRestore>),
 }
 
 impl UserCommand {

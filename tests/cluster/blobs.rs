@@ -32,14 +32,14 @@ fn is_child() -> bool {
 }
 
 /// A server of S3's API on loopback. Dropping it ends it.
-struct Server {
+pub struct Server {
     process: Child,
-    endpoint: String,
+    pub endpoint: String,
 }
 
 impl Server {
     /// Starts one on a free port; none where it is not installed.
-    fn start() -> Option<Self> {
+    pub fn start() -> Option<Self> {
         let cache = std::env::var_os("FAASM_CACHE").map(PathBuf::from).or_else(|| {
             let home = || Some(Path::new(&std::env::var_os("HOME")?).join(".cache"));
             let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(home);
@@ -72,7 +72,7 @@ impl Server {
         Some(Self { process, endpoint })
     }
 
-    fn make_bucket(&self, name: &str) {
+    pub fn make_bucket(&self, name: &str) {
         let agent: ureq::Agent = ureq::Agent::config_builder().proxy(None).build().new_agent();
         let made = agent.put(format!("{}/{name}", self.endpoint)).send_empty();
         assert_eq!(made.expect("the bucket is made").status(), 200);

@@ -207,7 +207,9 @@ impl Memory {
                     body,
                 ))
             }
-            ValueOp::Write { .. } | ValueOp::Row(_) => Err(OpRejection::Invalid("no read".into())),
+            ValueOp::Write { .. } | ValueOp::Row(_) | ValueOp::ElementBounds { .. } => {
+                Err(OpRejection::Invalid("no read".into()))
+            }
         }
     }
 

@@ -4,6 +4,7 @@
 //! and fail over between nodes, and `identity` checks that a node belongs to the expected cluster.
 //! Each other file adds the routes of one resource to [`ClusterClient`].
 
+mod backup;
 mod calls;
 mod file_name;
 mod files;

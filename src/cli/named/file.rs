@@ -46,10 +46,7 @@ pub struct ClustersFile {
 impl ClustersFile {
     /// Reads the file; a missing one is empty.
     pub fn load() -> CliResult<Self> {
-        let directory = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
-        let directory =
-            directory.filter(|path| path.is_absolute()).unwrap_or(home().join(".config"));
-        let path = directory.join("faasm/config.toml");
+        let path = config_directory().join("config.toml");
         let text = match text::read(&path, MAX_FILE_BYTES) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             text => text.map_err(file_error(&path))?,
@@ -170,6 +167,12 @@ impl ClustersFile {
 
 fn as_toml(named: &NamedClusters) -> CliResult<String> {
     toml::to_string(named).map_err(CliError::local)
+}
+
+/// The directory of this user's configuration files.
+pub fn config_directory() -> PathBuf {
+    let directory = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
+    directory.filter(|path| path.is_absolute()).unwrap_or(home().join(".config")).join("faasm")
 }
 
 fn home() -> PathBuf {

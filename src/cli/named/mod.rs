@@ -9,6 +9,7 @@ use std::path::{self, Path};
 use clap::Args;
 use serde::Serialize;
 
+pub use self::file::config_directory;
 use self::file::{ClustersFile, NamedCluster};
 use super::address::{base_url, env_var};
 use super::credentials::ClientCredentials;

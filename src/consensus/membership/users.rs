@@ -9,8 +9,8 @@ use crate::wire::domain::grant_covers;
 use crate::wire::members::TokenHash;
 use crate::wire::token_scope::TokenScope;
 use crate::wire::users::{
-    ScopedTokenPut, UserCommand, UserEntry, UserQuotas, UserRole, UserSettings, UserSettingsPut,
-    UserToken,
+    ScopedTokenPut, UserCommand, UserEntry, UserQuotas, UserRestore, UserRole, UserSettings,
+    UserSettingsPut, UserToken,
 };
 
 pub const MAX_USERS: usize = 10_000;
@@ -122,6 +122,7 @@ impl UserTable {
             | UserCommand::PutToken { name, .. }
             | UserCommand::RemoveToken { name, .. } => name,
             UserCommand::PutSettings(put) => &put.name,
+            UserCommand::Restore(user) => &user.name,
             UserCommand::PutScopedToken(put) => &put.name,
         };
         let name = match Name::new(name) {
@@ -135,6 +136,7 @@ impl UserTable {
             UserCommand::Remove { .. } => self.remove(&name),
             UserCommand::PutToken { token, .. } => self.put_token(&name, token),
             UserCommand::RemoveToken { token, .. } => self.remove_token(&name, &token),
+            UserCommand::Restore(user) => self.restore_user(name, &user),
             UserCommand::PutSettings(put) => self.put_settings(&name, &put),
             UserCommand::PutScopedToken(put) => self.put_scoped_token(&name, *put),
         }
@@ -179,6 +181,18 @@ impl UserTable {
                 CommandResponse::Done
             }
         }
+    }
+
+    /// There is no check against a lockout: the backup has an admin with a token, who comes first.
+    fn restore_user(&mut self, name: Name, user: &UserRestore) -> CommandResponse {
+        let settings = match UserSettings::from_json(&user.settings) {
+            Ok(settings) => Arc::new(settings),
+            Err(reason) => return CommandResponse::Rejected(reason),
+        };
+        let tokens = self.users.remove(&name).map_or_else(Vec::new, |existing| existing.tokens);
+        let UserRestore { role, quotas, created_ms, .. } = *user;
+        self.users.insert(name, UserEntry { role, quotas, created_ms, tokens, settings });
+        CommandResponse::Done
     }
 
     fn put_settings(&mut self, name: &Name, put: &UserSettingsPut) -> CommandResponse {

@@ -2,6 +2,7 @@
 
 use super::operation::ParameterKind::{Number, OneOf, RepeatedText, Size, Switch, Text, Time};
 use super::operation::{OperationBuilder, OperationSet, TEXT};
+use crate::api::backup::{BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
 use crate::api::calls::{DeletedView, NodesView, ReadyView};
 use crate::api::certs::{CertsView, RotatedView};
 use crate::api::monitor::ClusterUsageView;
@@ -15,6 +16,8 @@ pub fn describe(api: &mut OperationSet) {
     api.tag = "nodes";
     members(api);
     certificates(api);
+    api.tag = "backups";
+    backups(api);
     api.tag = "monitoring";
     monitoring(api);
 }
@@ -89,6 +92,21 @@ fn certificates(api: &mut OperationSet) {
         .query("authority", Switch, "Also replace the certificate authority (CA).")
         .query("finish", Switch, "Stop trusting the previous CA.")
         .returns::<RotatedView>();
+}
+
+fn backups(api: &mut OperationSet) {
+    api.add("GET /v1/backup", "getBackup", "Stream a backup of the cluster")
+        .header(KEY_HEADER, "The key that encrypts the secrets. Required.")
+        .response(200, "The backup. It is complete only if it has its end marker.")
+        .raw(super::operation::BYTES);
+    api.add("PUT /v1/backup/stored", "reportBackupStored", "Record that a backup was stored")
+        .returns::<BackupStoredView>();
+    api.add("GET /v1/restore", "getRestoreStatus", "Show whether a backup can be restored")
+        .returns::<RestoreStatusView>();
+    api.add("PUT /v1/restore", "restore", "Restore a backup into an empty cluster")
+        .header(KEY_HEADER, "The key of the backup. Without it, secrets are omitted.")
+        .body("The backup, with its sections in restore order.")
+        .returns::<RestoredView>();
 }
 
 fn monitoring(api: &mut OperationSet) {

@@ -8,16 +8,16 @@ use super::log::ShardRecord;
 use super::{ShardStore, StoreError};
 use crate::id::NodeId;
 use crate::state::values::{
-    ApplyFault, BOUND_BYTES, CallRows, ChunkSource, DecisionContext, ElementBound, FileId,
-    OpDecision, ReadPlan, ReadTarget, RowFragment, ShardChangeRecord, ShardFileSystem, WriteStatus,
-    checksum_mismatch,
+    AppendedElements, ApplyFault, BOUND_BYTES, CallRows, ChunkSource, DecisionContext,
+    ElementBound, FileId, OpDecision, ReadPlan, ReadTarget, RowFragment, ShardChangeRecord,
+    ShardFileSystem, WriteStatus, checksum_mismatch,
 };
 use crate::wire::consensus::SessionId;
 use crate::wire::records::{CallRow, ListRows, MAX_ROW_FRAGMENT, RowChange};
 use crate::wire::shards::{ShardId, StateKey};
 use crate::wire::state::{
-    ByteExtent, CHUNK, ListValues, ListedValue, MAX_FRAGMENT, OpRejection, OwnerRequest,
-    OwnerResponse, PulledBytes, ValueVersion, WriteId, chunk_hash,
+    ByteExtent, CHUNK, ListValues, ListedValue, MAX_EXTENTS, MAX_FRAGMENT, OpRejection,
+    OwnerRequest, OwnerResponse, PulledBytes, ValueVersion, WriteId, chunk_hash,
 };
 
 /// The most element bounds read at once.
@@ -144,6 +144,9 @@ impl ShardStore {
                 })
             }
             ReadTarget::Elements { .. } => self.read_elements(shard, plan),
+            ReadTarget::Bounds { elements, first } => {
+                self.list_bounds(shard, plan, elements, *first)
+            }
         };
         match read {
             Ok((pulled, bytes)) => Ok((OwnerResponse::Pulled(pulled), bytes)),
@@ -313,6 +316,32 @@ impl ShardStore {
         let extents = vec![ByteExtent { off: *off, len: bytes.len() as u64 }];
         let done = off + bytes.len() as u64;
         Ok((PulledBytes { version: plan.version, len, extents, next_offset: done }, bytes.freeze()))
+    }
+
+    fn list_bounds(
+        &self,
+        shard: ShardId,
+        plan: &ReadPlan,
+        elements: &AppendedElements,
+        first: u64,
+    ) -> Result<(PulledBytes, Bytes), StoreReadError> {
+        let bound_at = |at: u64| -> Result<ElementBound, StoreReadError> {
+            let found = self.read_bounds(shard, plan, elements.file, at, 1)?;
+            found.into_iter().next().ok_or(StoreReadError::Expired)
+        };
+        let count =
+            partition_point(0, elements.count, |at| Ok(bound_at(at)?.seq > plan.version.seq))?;
+        let listed = count.saturating_sub(first).min(MAX_EXTENTS as u64);
+        let mut extents = Vec::new();
+        if listed > 0 {
+            let mut total = if first == 0 { 0 } else { bound_at(first - 1)?.end };
+            for bound in self.read_bounds(shard, plan, elements.file, first, listed)? {
+                extents.push(ByteExtent { off: bound.off, len: bound.end.saturating_sub(total) });
+                total = bound.end;
+            }
+        }
+        let (version, next_offset) = (plan.version, first + listed);
+        Ok((PulledBytes { version, len: count, extents, next_offset }, Bytes::new()))
     }
 
     /// Reads `count` element bounds, starting at index `at`.

@@ -62,6 +62,15 @@ impl StoredChunks {
         self.truncations.iter().rev().find(|(from, _)| *from <= at).map_or(0, |(_, seq)| *seq)
     }
 
+    /// The first written chunk from `start` on.
+    pub fn next_written(&self, start: u64) -> Option<u64> {
+        self.blocks.range(start / BLOCK_CHUNKS..).find_map(|(index, block)| {
+            let first = index * BLOCK_CHUNKS;
+            let end = first + block.len() as u64;
+            (start.max(first)..end).find(|at| block[(at - first) as usize].seq > 0)
+        })
+    }
+
     /// The first chunk in `start..end` that changed after record `seq`.
     pub fn next_changed(&self, start: u64, end: u64, seq: u64) -> Option<u64> {
         // A truncation after `seq` changed every chunk from its position on.

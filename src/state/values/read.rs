@@ -38,6 +38,8 @@ pub enum ReadTarget {
         /// The starting offset in the concatenated elements.
         off: u64,
     },
+    /// The positions of appended elements, from index `first` on.
+    Bounds { elements: AppendedElements, first: u64 },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +66,12 @@ impl ShardValues {
                 .ok_or(OpRejection::Missing),
             ValueOp::Pull(pull) => self.plan_pull(&request.key, pull, now).map(OpDecision::Read),
             ValueOp::Appended { limit, off, at } => {
-                self.plan_elements(&request.key, *limit, *off, *at, now).map(OpDecision::Read)
+                let target = |elements| ReadTarget::Elements { elements, max: *limit, off: *off };
+                self.plan_elements(&request.key, target, *at, now).map(OpDecision::Read)
+            }
+            ValueOp::ElementBounds { first, at } => {
+                let target = |elements| ReadTarget::Bounds { elements, first: *first };
+                self.plan_elements(&request.key, target, *at, now).map(OpDecision::Read)
             }
             ValueOp::Write { .. } | ValueOp::Row(_) => {
                 Err(OpRejection::Invalid("the operation is not a read".into()))
@@ -124,6 +131,7 @@ impl ShardValues {
         let (version, len) = self.resolve_version(key, pull.at, now)?;
         let value = self.value_at(key, version).ok_or(OpRejection::Retry)?;
         let since = pull.since.filter(|since| since.generation == version.generation);
+        let is_sparse = pull.since == Some(ValueVersion::ZEROS);
         let mut also = pull.extra_chunks.clone();
         also.sort_unstable();
         let stop = end.min(len).div_ceil(CHUNK);
@@ -131,9 +139,11 @@ impl ShardValues {
         let (mut chunks, mut extents, mut scanned) = (Vec::new(), 0, 0);
         let mut last = None;
         while at < stop {
-            let Some(next) =
-                next_chunk_to_send(value, &also, at, stop, since.map(|since| since.seq))
-            else {
+            let next = match is_sparse {
+                true => next_written_chunk(value, at, stop, version.seq),
+                false => next_chunk_to_send(value, &also, at, stop, since.map(|since| since.seq)),
+            };
+            let Some(next) = next else {
                 at = stop;
                 break;
             };
@@ -153,15 +163,17 @@ impl ShardValues {
         let done = if at >= stop { end } else { at * CHUNK };
         let is_complete = pull.range.off == 0 && done >= len;
         let pin_ms = if is_complete { SINGLE_READ_PIN_MS } else { SNAPSHOT_PIN_MS };
-        self.pin_if_current(key, (version, len), now + pin_ms);
+        match is_sparse {
+            true => self.snapshots.pin(key, (version, len), now + pin_ms),
+            false => self.pin_if_current(key, (version, len), now + pin_ms),
+        }
         Ok(ReadPlan { key: key.clone(), version, len, target: ReadTarget::Chunks { chunks, done } })
     }
 
     fn plan_elements(
         &mut self,
         key: &StateKey,
-        max: u64,
-        off: u64,
+        target: impl FnOnce(AppendedElements) -> ReadTarget,
         at: Option<ValueVersion>,
         now: u64,
     ) -> Result<ReadPlan, OpRejection> {
@@ -173,8 +185,7 @@ impl ShardValues {
             return Err(OpRejection::Retry);
         }
         self.pin_if_current(key, (version, len), now + SNAPSHOT_PIN_MS);
-        let target = ReadTarget::Elements { elements, max, off };
-        Ok(ReadPlan { key: key.clone(), version, len, target })
+        Ok(ReadPlan { key: key.clone(), version, len, target: target(elements) })
     }
 
     /// The current or replaced value from which `version` can be read, if it is still available.
@@ -235,6 +246,13 @@ fn next_chunk_to_send(
         .map(|(first, _)| at.max(*first))
         .min();
     changed.into_iter().chain(listed).min()
+}
+
+/// The first chunk in `at..stop` that may have held data as of record `seq`: it holds some now, or
+/// was truncated since.
+fn next_written_chunk(value: &StoredValue, at: u64, stop: u64, seq: u64) -> Option<u64> {
+    let written = value.chunks.next_written(at).filter(|chunk| *chunk < stop);
+    value.chunks.next_changed(at, written.unwrap_or(stop), seq).or(written)
 }
 
 impl ReadPlan {

@@ -55,8 +55,8 @@ pub struct ValueSnapshots {
 }
 
 impl ValueSnapshots {
-    /// Pins a version until at least `until`. At the limits, this evicts the value's oldest pin or
-    /// does nothing.
+    /// Pins a version until at least `until`. At the limits, this evicts the value's pin that
+    /// expires first, or does nothing.
     pub fn pin(&mut self, key: &StateKey, (version, len): (ValueVersion, u64), until: u64) {
         if !self.keys.contains_key(key) {
             if self.keys.len() >= MAX_KEYS {
@@ -69,8 +69,10 @@ impl ValueSnapshots {
             pin.until = pin.until.max(until);
             return;
         }
-        if snapshots.pins.len() >= MAX_VERSIONS {
-            snapshots.pins.remove(0);
+        if snapshots.pins.len() >= MAX_VERSIONS
+            && let Some(first) = (0..MAX_VERSIONS).min_by_key(|at| snapshots.pins[*at].until)
+        {
+            snapshots.pins.remove(first);
         }
         snapshots.pins.push(PinnedVersion { version, len, until });
     }

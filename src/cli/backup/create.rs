@@ -1,0 +1,165 @@
+//! `faasm backup`.
+
+use std::io::{self, IsTerminal, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+use clap::Args;
+
+use super::key_file;
+use super::location::BackupLocation;
+use super::output_file::OutputFile;
+use super::s3::S3Upload;
+use super::verify::{BackupProgress, BackupVerifier, VerifiedBackup};
+use crate::api::backup::{BackupFormatError, BackupKey};
+use crate::cli::client::ClusterClient;
+use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::cli::{GlobalArgs, out};
+
+/// A node that sends nothing for this long is presumed to hang. It exceeds the node's own timeouts.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(360);
+const CHUNK_BYTES: usize = 256 << 10;
+/// Chunks that are received while the destination is busy.
+const QUEUED_CHUNKS: usize = 64;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A backup has the users, secrets, functions with their versions, values, files, schedules and durable
+calls. The cluster keeps running, and no file or value is torn. FILE is replaced only by a complete,
+verified backup. Requires the admin role.
+
+Secrets are encrypted with the backup key, which the first backup creates. Keep a copy of it.
+
+S3 uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.
+
+Examples:
+  faasm backup nightly.backup
+  faasm backup s3://backups/faasm/nightly.backup --key-file /etc/faasm/backup.key
+  faasm backup - | zstd -o nightly.backup.zst")]
+pub struct BackupArgs {
+    /// Where to write the backup: a file, s3://BUCKET/KEY, or - for stdout.
+    file: PathBuf,
+    /// File with the key that encrypts secrets; created if it does not exist [default:
+    /// ~/.config/faasm/backup.key].
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+}
+
+enum BackupOutput {
+    File(OutputFile, PathBuf),
+    Stdout,
+    S3(Box<S3Upload>),
+}
+
+impl BackupOutput {
+    fn create(location: &BackupLocation) -> CliResult<Self> {
+        Ok(match location {
+            BackupLocation::File(path) => {
+                Self::File(OutputFile::create(path).map_err(file_error(path))?, path.clone())
+            }
+            BackupLocation::Pipe if io::stdout().is_terminal() => {
+                return Err(CliError::usage("a backup is binary; redirect stdout, or name a file"));
+            }
+            BackupLocation::Pipe => Self::Stdout,
+            BackupLocation::S3 { bucket, key } => Self::S3(Box::new(S3Upload::begin(bucket, key)?)),
+        })
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> CliResult<()> {
+        match self {
+            Self::File(output, path) => output.file.write_all(bytes).map_err(file_error(path)),
+            // Unlike for other commands, a closed pipe is an error.
+            Self::Stdout => io::stdout().write_all(bytes).map_err(file_error(Path::new("stdout"))),
+            Self::S3(upload) => upload.write(bytes),
+        }
+    }
+
+    fn commit(self) -> CliResult<()> {
+        match self {
+            Self::File(output, path) => output.commit().map_err(file_error(&path)),
+            Self::Stdout => io::stdout().flush().map_err(file_error(Path::new("stdout"))),
+            Self::S3(upload) => upload.commit(),
+        }
+    }
+}
+
+pub fn run(globals: &GlobalArgs, args: &BackupArgs) -> CliResult<()> {
+    let is_stdout = args.file == Path::new("/dev/stdout");
+    let location =
+        if is_stdout { BackupLocation::Pipe } else { BackupLocation::parse(&args.file)? };
+    let client = ClusterClient::find(globals)?;
+    let mut output = BackupOutput::create(&location)?;
+    let key_path = key_file::path(args.key_file.as_deref());
+    let key = key_file::read_or_create(&key_path)?;
+    if args
+        .file
+        .canonicalize()
+        .is_ok_and(|file| key_path.canonicalize().is_ok_and(|key| key == file))
+    {
+        return Err(CliError::usage("the backup would replace its own key; name another file"));
+    }
+    let backup = download(&client, key, &mut output)?;
+    output.commit()?;
+    if let Err(error) = client.report_backup_stored() {
+        out::note(format_args!(
+            "faasm: warning: the backup is complete, but its metric was not updated: {error}"
+        ));
+    }
+    let (description, id) = (backup.describe(), &backup.header.key_id);
+    let text = format!("{description}\n  key {id} in {}", key_path.display());
+    match location {
+        BackupLocation::Pipe if globals.json => out::note(serde_json::json!(backup)),
+        BackupLocation::Pipe => out::note(format_args!("Backed up to stdout\n{text}")),
+        _ => out::report(globals, &backup, format!("Backed up to {location}\n{text}"))?,
+    }
+    Ok(())
+}
+
+fn download(
+    client: &ClusterClient,
+    key: BackupKey,
+    output: &mut BackupOutput,
+) -> CliResult<VerifiedBackup> {
+    let chunks = read_in_background(client.backup(&key)?.into_body().into_reader());
+    let mut verifier = BackupVerifier::new(Some(key), BackupProgress::new("backing up", 0));
+    let interrupted = |reason: &dyn std::fmt::Display| {
+        CliError::new(
+            ExitCodes::Unreachable,
+            format!("the backup was interrupted: {reason}; try again"),
+        )
+    };
+    let invalid = |error| match error {
+        BackupFormatError::Failed(_) => CliError::new(ExitCodes::Rejected, error),
+        _ => interrupted(&error),
+    };
+    loop {
+        let chunk = match chunks.recv_timeout(IDLE_TIMEOUT) {
+            Ok(chunk) => chunk.map_err(|error| interrupted(&error))?,
+            Err(RecvTimeoutError::Disconnected) => return verifier.finish().map_err(invalid),
+            Err(RecvTimeoutError::Timeout) => return Err(interrupted(&"the node stopped sending")),
+        };
+        verifier.push(&chunk).map_err(invalid)?;
+        output.write(&chunk)?;
+    }
+}
+
+/// A read of the response has no timeout of its own.
+fn read_in_background(mut body: impl Read + Send + 'static) -> Receiver<io::Result<Vec<u8>>> {
+    let (sender, chunks) = mpsc::sync_channel(QUEUED_CHUNKS);
+    std::thread::spawn(move || {
+        let mut buffer = vec![0; CHUNK_BYTES];
+        loop {
+            let chunk = match body.read(&mut buffer) {
+                Ok(0) => return,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map(|count| buffer[..count].to_vec()),
+            };
+            let is_error = chunk.is_err();
+            if sender.send(chunk).is_err() || is_error {
+                return;
+            }
+        }
+    });
+    chunks
+}

@@ -1,0 +1,187 @@
+//! `faasm restore`.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, IsTerminal, Read, Write};
+use std::ops::Range;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::Serialize;
+
+use super::key_file;
+use super::location::BackupLocation;
+use super::s3::S3Download;
+use super::verify::{BackupProgress, BackupVerifier, VerifiedBackup};
+use crate::api::backup::{BackupKey, RestoredView};
+use crate::cli::client::ClusterClient;
+use crate::cli::exit::{CliError, CliResult, ExitCodes, file_error};
+use crate::cli::{GlobalArgs, out};
+
+const READ_BYTES: usize = 256 << 10;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The cluster must be empty, and may have any size and any addresses. The whole backup is verified
+before anything changes. If a restore is interrupted, run it again. Requires the admin role.
+
+The tokens of the backed-up cluster work again, and the new cluster's admin token stays valid.
+Schedules and queued calls start as soon as they are restored, so stop the old cluster first.
+
+A backup from S3 or stdin is first copied to a temporary file in TMPDIR.
+
+Examples:
+  faasm restore nightly.backup --verify
+  faasm restore nightly.backup --data-dir /srv/new-cluster
+  faasm restore s3://backups/faasm/nightly.backup --key-file /etc/faasm/backup.key")]
+pub struct RestoreArgs {
+    /// The backup: a file, s3://BUCKET/KEY, or - for stdin.
+    file: PathBuf,
+    /// Only check the backup and the key, and show the contents; needs no cluster.
+    #[arg(long)]
+    verify: bool,
+    /// File with the key that the backup was made with [default: ~/.config/faasm/backup.key].
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Omit secrets and function snapshots, if the key is lost.
+    #[arg(long, conflicts_with = "key_file")]
+    without_secrets: bool,
+}
+
+#[derive(Serialize)]
+struct RestoreReport<'a> {
+    #[serde(flatten)]
+    backup: &'a VerifiedBackup,
+    #[serde(flatten)]
+    restored: &'a RestoredView,
+}
+
+pub fn run(globals: &GlobalArgs, args: &RestoreArgs) -> CliResult<()> {
+    let location = BackupLocation::parse(&args.file)?;
+    let key_path = key_file::path(args.key_file.as_deref());
+    let key = if args.without_secrets { None } else { key_file::read(&key_path)? };
+    let client = (!args.verify).then(|| ClusterClient::find(globals)).transpose()?;
+    // An unreachable cluster or a bad token is reported before a long verification.
+    client.as_ref().map(ClusterClient::restore_status).transpose()?;
+    let (backup, file) = verify(&location, key.clone(), !args.verify)?;
+    if backup.lacks_key && !args.without_secrets {
+        return Err(missing_key(&backup, &key_path, key.as_ref()));
+    }
+    let Some((client, file)) = client.zip(file) else {
+        return out::report(
+            globals,
+            &backup,
+            format!("{location} is intact\n{}", backup.describe()),
+        );
+    };
+    let key = key.filter(|key| key.id() == backup.header.key_id);
+    if let Some(obstacle) = client.restore_status()?.obstacle(&backup.header.id, key.is_some()) {
+        return Err(CliError::new(ExitCodes::Rejected, obstacle));
+    }
+    let progress = BackupProgress::new("restoring", backup.bytes);
+    let mut body = FileRanges { file, ranges: backup.restore_ranges().into(), progress };
+    let restored = client.restore(&mut body, key.as_ref());
+    drop(body);
+    let restored = restored.map_err(|error| explain_failure(&client, &backup, error))?;
+    for warning in &restored.warnings {
+        out::note(format_args!("faasm: warning: {warning}"));
+    }
+    let verb = if restored.resumed { "Completed the interrupted restore of" } else { "Restored" };
+    let text = format!("{verb} {location}\n{}", backup.describe());
+    out::report(globals, &RestoreReport { backup: &backup, restored: &restored }, text)
+}
+
+/// Reads the whole backup. With `keep`, also returns a file from which it can be read again.
+fn verify(
+    location: &BackupLocation,
+    key: Option<BackupKey>,
+    keep: bool,
+) -> CliResult<(VerifiedBackup, Option<File>)> {
+    let failed = |error: &dyn std::fmt::Display| CliError::local(format!("{location}: {error}"));
+    let (mut input, size, original): (Box<dyn Read>, _, _) = match location {
+        BackupLocation::File(path) => {
+            let file = File::open(path).map_err(file_error(path))?;
+            let metadata = file.metadata().map_err(file_error(path))?;
+            let original = metadata.is_file().then(|| file.try_clone()).transpose();
+            (Box::new(file), metadata.len(), original.map_err(file_error(path))?)
+        }
+        BackupLocation::Pipe if io::stdin().is_terminal() => {
+            return Err(CliError::usage("a backup is binary; redirect stdin, or name a file"));
+        }
+        BackupLocation::Pipe => (Box::new(io::stdin()), 0, None),
+        BackupLocation::S3 { bucket, key } => {
+            let download = S3Download::begin(bucket, key)?;
+            let size = download.size;
+            (Box::new(download), size, None)
+        }
+    };
+    let no_copy = |error: io::Error| {
+        let directory = std::env::temp_dir();
+        CliError::local(format!(
+            "failed to copy the backup to {}: {error}; set TMPDIR to a directory with enough space",
+            directory.display()
+        ))
+    };
+    let mut copy =
+        (keep && original.is_none()).then(tempfile::tempfile).transpose().map_err(no_copy)?;
+    let mut verifier = BackupVerifier::new(key, BackupProgress::new("verifying", size));
+    let mut buffer = vec![0; READ_BYTES];
+    loop {
+        let bytes = match input.read(&mut buffer) {
+            Ok(0) => {
+                return Ok((verifier.finish().map_err(|error| failed(&error))?, original.or(copy)));
+            }
+            Ok(count) => &buffer[..count],
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => return Err(failed(&error)),
+        };
+        verifier.push(bytes).map_err(|error| failed(&error))?;
+        if let Some(copy) = &mut copy {
+            copy.write_all(bytes).map_err(no_copy)?;
+        }
+    }
+}
+
+fn missing_key(backup: &VerifiedBackup, path: &Path, found: Option<&BackupKey>) -> CliError {
+    let problem = found.map_or("does not exist".to_owned(), |key| format!("has key {}", key.id()));
+    CliError::local(format!(
+        "the backup is intact, but its secrets are encrypted with key {}, and {} {problem}; name the \
+         right key with --key-file FILE, or omit the secrets with --without-secrets",
+        backup.header.key_id,
+        path.display()
+    ))
+}
+
+/// A node that fails while the backup is still being sent closes the connection, so its error has
+/// to be fetched.
+fn explain_failure(client: &ClusterClient, backup: &VerifiedBackup, error: CliError) -> CliError {
+    let status = client.restore_status().ok();
+    let status = status.filter(|status| status.backup.as_ref() == Some(&backup.header.id));
+    let recorded = status.and_then(|status| status.error).filter(|_| error.response.is_none());
+    let message = format!(
+        "the restore did not complete: {}\nfaasm: the cluster may have a part of the backup; fix the \
+         cause, and run the same command again to continue",
+        recorded.unwrap_or(error.message)
+    );
+    CliError { message, ..error }
+}
+
+/// Reads ranges of a file, one after the other.
+struct FileRanges {
+    file: File,
+    ranges: VecDeque<Range<u64>>,
+    progress: BackupProgress,
+}
+
+impl Read for FileRanges {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        while self.ranges.pop_front_if(|range| range.is_empty()).is_some() {}
+        let Some(range) = self.ranges.front_mut() else { return Ok(0) };
+        let count = (range.end - range.start).min(into.len() as u64) as usize;
+        self.file.read_exact_at(&mut into[..count], range.start)?;
+        range.start += count as u64;
+        self.progress.advance(count);
+        Ok(count)
+    }
+}

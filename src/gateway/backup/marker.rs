@@ -1,0 +1,131 @@
+//! Records in the cluster which backup is being restored and how far that has come, so that an
+//! interrupted restore can be told from a cluster that is in use.
+
+use serde::{Deserialize, Serialize};
+
+use super::shared::{catch_up, list_values, state_error, tree_owners};
+use super::{calls, shared};
+use crate::api::backup::RestoreStatusView;
+use crate::consensus::membership::users::FIRST_ADMIN;
+use crate::errno::Errno;
+use crate::files::FileTrees;
+use crate::gateway::error::ApiError;
+use crate::handles::NodeHandles;
+use crate::state::global::StateError;
+use crate::state::stream::{GlobalValue, ValueCommit, ValueWriter};
+use crate::wire::records::RowPhase;
+use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
+use crate::wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition};
+
+const WHAT: &str = "the status of the restore";
+
+#[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
+pub struct RestoreMarker {
+    pub backup: String,
+    pub with_secrets: bool,
+    /// The number of sections that are complete. They are never restored again, because functions
+    /// may have changed the data since.
+    pub sections: usize,
+    pub complete: bool,
+    pub error: Option<String>,
+    /// Those of the complete sections.
+    pub warnings: Vec<String>,
+}
+
+/// The marker is a value with a key that users can neither list nor write.
+pub struct StoredMarker {
+    value: GlobalValue,
+    /// Makes a write fail if another restore has begun since the last.
+    condition: WriteCondition,
+    pub marker: Option<RestoreMarker>,
+}
+
+impl StoredMarker {
+    pub async fn load(handles: &NodeHandles) -> Result<Self, ApiError> {
+        let key = StateKey { user: FIRST_ADMIN.into(), key: format!("{FILE_KEY_PREFIX}restore") };
+        let value = GlobalValue::new(handles.state.global(), key);
+        match value.read_first(ByteExtent { off: 0, len: MAX_FRAGMENT as u64 }).await {
+            Ok(found) => {
+                let marker = serde_json::from_slice(&found.bytes).map_err(ApiError::internal)?;
+                Ok(Self { value, condition: WriteCondition::Version(found.version), marker })
+            }
+            Err(StateError::Rejected(OpRejection::Missing)) => {
+                Ok(Self { value, condition: WriteCondition::Missing, marker: None })
+            }
+            Err(error) => Err(state_error(WHAT, &error)),
+        }
+    }
+
+    pub async fn store(&mut self, marker: &RestoreMarker) -> Result<(), ApiError> {
+        let json = serde_json::to_vec(marker).expect("a marker is representable as JSON");
+        let mut writer = ValueWriter::new(self.value.clone(), 0);
+        writer.write_fragment(json.into(), ()).await.map_err(|error| state_error(WHAT, &error))?;
+        match writer.commit(ValueCommit { replace: true, condition: self.condition }).await {
+            Ok(written) => self.condition = WriteCondition::Version(written.version),
+            Err(StateError::Rejected(OpRejection::Mismatch(_))) => {
+                return Err(ApiError::new(
+                    Errno::Exist,
+                    "another restore has begun in this cluster",
+                ));
+            }
+            Err(error) => return Err(state_error(WHAT, &error)),
+        }
+        Ok(())
+    }
+
+    /// A backup of a partly restored cluster would look complete, and could replace a good one.
+    pub fn check_not_restoring(&self) -> Result<(), ApiError> {
+        let Some(marker) = self.marker.as_ref().filter(|marker| !marker.complete) else {
+            return Ok(());
+        };
+        let detail = format!(
+            "the restore of backup {} into this cluster has not completed; run `faasm restore` again",
+            marker.backup
+        );
+        Err(ApiError::new(Errno::Exist, detail))
+    }
+
+    pub async fn status(&self, handles: &NodeHandles) -> Result<RestoreStatusView, ApiError> {
+        let status =
+            RestoreStatusView { content: find_content(handles).await?, ..Default::default() };
+        let Some(marker) = self.marker.clone() else { return Ok(status) };
+        let RestoreMarker { backup, with_secrets, complete, error, .. } = marker;
+        Ok(RestoreStatusView { backup: Some(backup), with_secrets, complete, error, ..status })
+    }
+}
+
+/// Describes something that a new cluster does not have. Records of completed calls do not count.
+async fn find_content(handles: &NodeHandles) -> Result<Option<String>, ApiError> {
+    catch_up(handles).await?;
+    if let Some(user) = handles.consensus.users().all().keys().find(|it| it.as_str() != FIRST_ADMIN)
+    {
+        return Ok(Some(format!("the user {user}")));
+    }
+    if let Some((function, _)) = handles.consensus.functions(None).first() {
+        return Ok(Some(format!("the function {function}")));
+    }
+    if let Some(secret) = handles.consensus.export_secrets().await?.first() {
+        return Ok(Some(format!("the secret {}/{}", secret.user, secret.name)));
+    }
+    if let Some(value) = list_values(handles, "", None).await?.first() {
+        return Ok(Some(format!("the value {:?}", value.key.to_string())));
+    }
+    for user in tree_owners(handles).await? {
+        let mount = handles.files.user_tree(&user);
+        mount.refresh().await.map_err(|error| shared::file_error(&user, error))?;
+        let root = crate::files::change::ROOT;
+        if mount.with_tree(|tree| tree.directory(root).is_ok_and(|names| !names.is_empty())) {
+            return Ok(Some(format!("files of {user}")));
+        }
+    }
+    for schedules in [true, false] {
+        let phases = vec![RowPhase::Waiting, RowPhase::Running];
+        if let Some(row) = calls::list(handles, (schedules, phases), None).await?.first() {
+            return Ok(Some(match schedules {
+                true => format!("the schedule {}/{}", row.user, row.schedule),
+                false => format!("the unfinished call {}", row.call),
+            }));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,97 @@
+//! Backup and restore: `/v1/backup` and `/v1/restore`. Each is one streamed request, in the format
+//! of [`crate::api::backup`]. `docs/internals/backup.md` explains what a backup guarantees.
+//!
+//! | File | Purpose |
+//! |---|---|
+//! | `export`, `sink` | Writing a backup |
+//! | `restore`, `source`, `marker` | Restoring one, and resuming after an interruption |
+//! | `users`, `functions`, `calls` | Both directions, for each kind of object |
+//! | `call_format` | Converts calls to and from their records. Pure |
+//! | `export_values`, `export_files`, `restore_values`, `restore_files` | The data |
+//! | `shared` | Listings, Raft commands, concurrent writes and errors |
+
+mod call_format;
+mod calls;
+mod export;
+mod export_files;
+mod export_values;
+mod functions;
+mod marker;
+mod restore;
+mod restore_files;
+mod restore_values;
+mod shared;
+mod sink;
+mod source;
+mod users;
+
+use axum::extract::Request;
+use http::HeaderMap;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+
+use super::access::AdminCaller;
+use super::error::ApiError;
+use super::extract::EmptyQuery;
+use super::metrics::LAST_BACKUP;
+use super::state::{self, Gateway, HandlerResult};
+use super::values::outgoing::paced_body;
+use crate::api::backup::{BackupKey, BackupStoredView, KEY_HEADER};
+use crate::clock::now_ms;
+
+/// What a backup or a restore reserves of the memory for bodies, for the data that it has in flight.
+const RESERVED_BYTES: usize = 16 << 20;
+
+/// `GET /v1/backup`: streams a backup of the cluster.
+pub async fn download(
+    gateway: Gateway,
+    _: AdminCaller,
+    _: EmptyQuery,
+    headers: HeaderMap,
+) -> HandlerResult {
+    let key = parse_key(&headers)?.ok_or_else(|| {
+        let detail = format!(
+            "a backup needs a key for its secrets in the {KEY_HEADER} header; use `faasm backup`"
+        );
+        ApiError::invalid(detail)
+    })?;
+    let reservation = gateway.budget.reserve(RESERVED_BYTES)?;
+    shared::catch_up(&gateway.handles).await?;
+    let body = paced_body(export::stream(gateway.handles.clone(), &key)?, reservation);
+    let mut response = axum::response::Response::new(body);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}
+
+/// `PUT /v1/backup/stored`: only the client knows that a backup has reached its destination.
+pub async fn stored(_: AdminCaller, _: EmptyQuery) -> HandlerResult {
+    let stored_ms = now_ms();
+    metrics::gauge!(LAST_BACKUP).set((stored_ms / 1000) as f64);
+    state::json_ok(&BackupStoredView { stored_ms })
+}
+
+/// `GET /v1/restore`: whether the cluster is empty, and how its last restore ended.
+pub async fn restore_status(gateway: Gateway, _: AdminCaller, _: EmptyQuery) -> HandlerResult {
+    let marker = marker::StoredMarker::load(&gateway.handles).await?;
+    state::json_ok(&marker.status(&gateway.handles).await?)
+}
+
+/// `PUT /v1/restore`: restores the backup in the body, whose sections are in restore order. Without
+/// a key, secrets and snapshots are omitted.
+pub async fn restore(
+    gateway: Gateway,
+    _: AdminCaller,
+    _: EmptyQuery,
+    request: Request,
+) -> HandlerResult {
+    let key = parse_key(request.headers())?;
+    let _reservation = gateway.budget.reserve(RESERVED_BYTES)?;
+    state::json_ok(&restore::run(&gateway, request.into_body(), key).await?)
+}
+
+fn parse_key(headers: &HeaderMap) -> Result<Option<BackupKey>, ApiError> {
+    let key = headers.get(KEY_HEADER).map(|text| String::from_utf8_lossy(text.as_bytes()).parse());
+    key.transpose()
+        .map_err(|error| ApiError::invalid(format!("the {KEY_HEADER} header is {error}")))
+}

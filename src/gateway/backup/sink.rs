@@ -1,0 +1,28 @@
+//! Encodes records and hands them to the response, with backpressure from the client.
+
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use crate::api::backup::BackupEncoder;
+use crate::api::backup::record::BackupRecord;
+use crate::gateway::error::ApiError;
+
+/// Small records are sent together, in chunks of about this size.
+const CHUNK_BYTES: usize = 256 << 10;
+
+pub struct RecordSink {
+    pub encoder: BackupEncoder,
+    pub chunks: mpsc::Sender<Bytes>,
+}
+
+impl RecordSink {
+    pub async fn push(&mut self, record: BackupRecord, payload: &[u8]) -> Result<(), ApiError> {
+        self.encoder.push(&record, payload).map_err(ApiError::internal)?;
+        if self.encoder.buffered() >= CHUNK_BYTES { self.flush().await } else { Ok(()) }
+    }
+
+    pub async fn flush(&mut self) -> Result<(), ApiError> {
+        let sent = self.chunks.send(self.encoder.take()).await;
+        sent.map_err(|_| ApiError::internal("the client has disconnected"))
+    }
+}

@@ -1,0 +1,43 @@
+//! Decodes the records of a request body.
+
+use axum::body::Body;
+
+use super::shared::misplaced_record;
+use crate::api::backup::record::{BackupRecord, BackupSection};
+use crate::api::backup::{BackupDecoder, BackupEntry, BackupKey, MAX_PAYLOAD};
+use crate::gateway::body::{BodyBudget, BodyChunks};
+use crate::gateway::error::ApiError;
+
+pub struct RecordSource {
+    body: BodyChunks,
+    decoder: BackupDecoder,
+}
+
+impl RecordSource {
+    pub fn new(body: Body, budget: &BodyBudget, key: Option<BackupKey>) -> Self {
+        let decoder = BackupDecoder::new(BackupSection::RESTORE_ORDER, key);
+        Self { body: BodyChunks::new(body, budget), decoder }
+    }
+
+    /// The next record, which must exist.
+    pub async fn next(&mut self) -> Result<BackupEntry, ApiError> {
+        let invalid =
+            |error: crate::api::backup::BackupFormatError| ApiError::invalid(error.to_string());
+        loop {
+            if let Some(entry) = self.decoder.next_entry().map_err(invalid)? {
+                return Ok(entry);
+            }
+            match self.body.next(MAX_PAYLOAD).await? {
+                Some(chunk) => self.decoder.push(&chunk.bytes),
+                None => {
+                    return Err(self.decoder.finish().err().map_or_else(misplaced_record, invalid));
+                }
+            }
+        }
+    }
+
+    /// The next record of the current section, or `None` at its end.
+    pub async fn next_in_section(&mut self) -> Result<Option<BackupEntry>, ApiError> {
+        Ok(Some(self.next().await?).filter(|entry| entry.record != BackupRecord::SectionEnd))
+    }
+}

@@ -1,0 +1,102 @@
+//! Reads one version of a value for a backup: its written chunks, and the bounds of its elements.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+
+use super::global::{Destination, GlobalTier, StateError};
+use super::stream::FRAGMENT_TIMEOUT;
+use crate::wire::shards::StateKey;
+use crate::wire::state::{ByteExtent, OwnerResponse, PullOp, PulledBytes, ValueOp, ValueVersion};
+
+/// Each read renews the primary's pin of its version. If the version is lost nevertheless, as in a
+/// failover, a read fails with [`Retry`](crate::wire::state::OpRejection::Retry).
+#[derive(Clone)]
+pub struct ValueExport {
+    global: Arc<dyn GlobalTier>,
+    key: Arc<StateKey>,
+}
+
+/// The data at the start of a range. Bytes before `next_offset` that no part covers are zero.
+#[derive(Debug)]
+pub struct WrittenParts {
+    pub version: ValueVersion,
+    /// The length of the value.
+    pub len: u64,
+    /// Data with its offsets, in order.
+    pub parts: Vec<(u64, Bytes)>,
+    pub next_offset: u64,
+}
+
+/// Consecutive appended elements.
+#[derive(Debug)]
+pub struct ElementPage {
+    pub version: ValueVersion,
+    /// The number of elements of the value.
+    pub count: u64,
+    /// Their positions in the value.
+    pub elements: Vec<ByteExtent>,
+}
+
+impl ValueExport {
+    pub fn new(global: Arc<dyn GlobalTier>, key: StateKey) -> Self {
+        Self { global, key: Arc::new(key) }
+    }
+
+    pub fn key(&self) -> &StateKey {
+        &self.key
+    }
+
+    /// Reads as much of `start..end` as fits into one response, by default at the current version.
+    pub async fn read(
+        &self,
+        (start, end): (u64, u64),
+        at: Option<ValueVersion>,
+    ) -> Result<WrittenParts, StateError> {
+        let range = ByteExtent { off: start, len: end - start };
+        let pull = PullOp { range, since: Some(ValueVersion::ZEROS), extra_chunks: Vec::new(), at };
+        let (pulled, mut body) = self.request(ValueOp::Pull(pull)).await?;
+        let mut parts = Vec::new();
+        for extent in pulled.extents {
+            let len = usize::try_from(extent.len).ok().filter(|len| *len <= body.len());
+            let bytes = body.split_to(len.ok_or_else(invalid_reply)?);
+            // The primary sends whole chunks.
+            let (from, to) =
+                (extent.off.max(start), extent.off.saturating_add(extent.len).min(end));
+            if from < to {
+                let index = |offset: u64| (offset - extent.off) as usize;
+                parts.push((from, bytes.slice(index(from)..index(to))));
+            }
+        }
+        if pulled.next_offset <= start && start < end {
+            return Err(invalid_reply());
+        }
+        let PulledBytes { version, len, next_offset, .. } = pulled;
+        Ok(WrittenParts { version, len, parts, next_offset })
+    }
+
+    /// Lists elements from index `first` on, by default at the current version. After the elements
+    /// have been cleared, an older version appears to have none.
+    pub async fn elements(
+        &self,
+        first: u64,
+        at: Option<ValueVersion>,
+    ) -> Result<ElementPage, StateError> {
+        let (pulled, _) = self.request(ValueOp::ElementBounds { first, at }).await?;
+        Ok(ElementPage { version: pulled.version, count: pulled.len, elements: pulled.extents })
+    }
+
+    async fn request(&self, op: ValueOp) -> Result<(PulledBytes, Bytes), StateError> {
+        let deadline = Instant::now() + FRAGMENT_TIMEOUT;
+        let to = Destination { key: self.key.clone(), proof: None, deadline };
+        match self.global.read(to, op).await? {
+            (OwnerResponse::Pulled(pulled), body) => Ok((pulled, body)),
+            _ => Err(invalid_reply()),
+        }
+    }
+}
+
+fn invalid_reply() -> StateError {
+    StateError::Unavailable("the primary sent an invalid reply".into())
+}
