@@ -1,0 +1,116 @@
+//! `faasm recover`: two of three disks are lost.
+
+use std::process::Output;
+
+use serde_json::Value;
+
+use crate::common::members::Growing;
+use crate::common::processes::{PATIENCE, binary, wait_for};
+
+const ECHO: &str = r#"(module
+  (import "faasm" "input_read" (func $read (param i32 i32) (result i32)))
+  (import "faasm" "output_write" (func $write (param i32 i32) (result i32)))
+  (memory (export "memory") 1)
+  (func (export "_start")
+    (drop (call $write (i32.const 0) (call $read (i32.const 0) (i32.const 1024))))))"#;
+
+fn offline(cluster: &Growing, node: &str, args: &[&str]) -> Output {
+    let mut command = std::process::Command::new(binary());
+    command.args(args).arg("--data-dir").arg(cluster.folder(node));
+    for name in ["FAASM_CLUSTER", "FAASM_TOKEN", "FAASM_CA"] {
+        command.env_remove(name);
+    }
+    command.output().expect("faasm starts")
+}
+
+#[track_caller]
+fn assert_fails(output: &Output, expected: &str) {
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains(expected), "{error}");
+}
+
+fn recover(cluster: &Growing, node: &str, option: &str) -> Value {
+    let output = offline(cluster, node, &["recover", "--json", option]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    serde_json::from_slice(&output.stdout).expect("the report is JSON")
+}
+
+/// Stores one of everything, and returns the id of a durable call that is queued.
+fn populate(cluster: &Growing) -> String {
+    cluster.ask("n1", "PUT /v1/functions/alice/echo", &wat::parse_str(ECHO).expect("valid WAT"));
+    cluster.ask("n1", "PUT /v1/state/alice/key", b"value");
+    cluster.ask("n1", "PUT /v1/files/alice/file", b"content");
+    cluster.ask("n1", "PUT /v1/schedules/alice/yearly?function=echo&cron=@yearly", b"");
+    let line = "POST /v1/functions/alice/echo/invoke?in=10s";
+    let queued = cluster.try_ask(&cluster.base("n1"), line, b"queued").expect("n1 responds");
+    queued.json::<Value>()["call"].as_str().expect("a call id").to_owned()
+}
+
+fn assert_serves(cluster: &Growing, node: &str, call: &str) {
+    let get = |line: &str, body: &[u8]| {
+        let answer = wait_for(line, PATIENCE, || {
+            cluster.try_ask(&cluster.base(node), line, body).ok().filter(|reply| reply.status != 503)
+        });
+        assert_eq!(answer.status, 200, "{line}: {}", answer.text());
+        answer.text()
+    };
+    assert_eq!(get("POST /v1/functions/alice/echo/invoke", b"hello"), "hello");
+    assert_eq!(get("GET /v1/state/alice/key", b""), "value");
+    assert_eq!(get("GET /v1/files/alice/file", b""), "content");
+    get(&format!("GET /v1/calls/{call}?wait=20s"), b"");
+    assert_eq!(get(&format!("GET /v1/calls/{call}/output"), b""), "queued");
+    wait_for("the schedule", PATIENCE, || get("GET /v1/schedules", b"").find("yearly"));
+    get(&format!("PUT /v1/state/alice/through-{node}"), b"new");
+}
+
+#[test]
+fn a_follower_without_the_admin_token_rebuilds_the_cluster() {
+    let cluster = Growing::begin();
+    let token = cluster.done("n1", &["nodes", "token", "--uses", "4"]);
+    cluster.join("n2", "n1", &token, &[]);
+    cluster.join("n3", "n1", &token, &[]);
+    cluster.voters("n1", 3);
+    wait_for("three in-sync replicas of every shard", 4 * PATIENCE, || {
+        let view: Value = cluster.ask("n2", "GET /v1/shards", b"").json();
+        let is_complete = |shard: &Value| shard["in_sync"].as_array().is_some_and(|s| s.len() == 3);
+        view["shards"].as_array()?.iter().all(is_complete).then_some(())
+    });
+    let call = populate(&cluster);
+    assert_fails(&offline(&cluster, "n2", &["recover", "--yes"]), "in use by a running node");
+    wait_for("n2 to have the module", PATIENCE, || {
+        let mut blobs = std::fs::read_dir(cluster.folder("n2").join("blobs")).ok()?.flatten();
+        blobs.find(|dir| std::fs::read_dir(dir.path()).is_ok_and(|mut all| all.next().is_some()))
+    });
+    cluster.kill("n1");
+    cluster.kill("n3");
+
+    let base = cluster.base("n2");
+    let replace = ["--join", &base, "--token", &token, "--replace", "3"];
+    let free = ["--http", "127.0.0.1:0", "--quic", "127.0.0.1:0"];
+    let (status, log) = cluster.ends("replacement", &[&replace[..], &free].concat());
+    assert!(!status.success() && log.contains("faasm recover") && !log.contains("is up"), "{log}");
+    cluster.kill("n2");
+
+    assert_fails(&offline(&cluster, "n2", &["recover"]), "was not confirmed");
+    let plan = recover(&cluster, "n2", "--dry-run");
+    assert_eq!((&plan["needed"], &plan["recovered"]), (&true.into(), &false.into()));
+    assert_eq!(plan["shards"]["in_sync"].as_array().map(Vec::len), Some(128), "{plan}");
+    assert_eq!(plan["incomplete_functions"], Value::Array(Vec::new()));
+    assert_eq!(recover(&cluster, "n2", "--yes")["recovered"], true);
+    assert_eq!(recover(&cluster, "n2", "--yes")["needed"], false);
+
+    cluster.start("n2", &[]);
+    assert_serves(&cluster, "n2", &call);
+    // This authenticates with the admin token that the recovery created.
+    let users = offline(&cluster, "n2", &["user", "ls"]);
+    assert!(users.status.success(), "{}", String::from_utf8_lossy(&users.stderr));
+    assert_eq!(cluster.join("n4", "n2", &token, &[]), "n4");
+    assert_serves(&cluster, "n4", &call);
+
+    cluster.kill("n2");
+    cluster.start("n2", &[]);
+    for old in ["n1", "n3"] {
+        let (_, log) = cluster.ends(old, &[]);
+        assert!(log.contains("was removed from the cluster"), "{log}");
+    }
+}
