@@ -13,6 +13,9 @@ use crate::wire::calls::CallRequest;
 
 /// How long peers may take to confirm that they send no more calls.
 const PEER_CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+/// Queued durable calls may start only in this fraction of the grace period. With a backlog, some
+/// would otherwise start just before its end, and fail.
+const START_WINDOW_DIVISOR: u32 = 10;
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long aborted calls may take to terminate and to record their outcomes.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,6 +32,8 @@ impl CallService {
         if join_all(node.connected().into_keys().map(confirm)).await.contains(&false) {
             tracing::info!("a peer did not confirm the shutdown and may still send calls");
         }
+        self.wait_until_idle(clock::remaining(start + grace / START_WINDOW_DIVISOR)).await;
+        self.calls.return_queued_durable_calls();
         self.wait_until_idle(clock::remaining(start + grace)).await;
         self.calls.handle(TreeEvent::Cancel(CancelScope::All, TerminationReason::Stopping));
         self.wait_until_idle(ABORT_TIMEOUT).await;

@@ -177,6 +177,19 @@ impl Calls {
         }
     }
 
+    /// Removes the durable calls from this node's queue. They have not started, so they run on
+    /// another node or after a restart, without using a retry.
+    pub fn return_queued_durable_calls(self: &Arc<Self>) {
+        let is_durable = |live: &&Arc<LiveCall>| {
+            let tree = &live.spec.tree;
+            tree.depth == 0 && tree.fencing_token > 0 && !live.spec.role.is_rank()
+        };
+        let durable: Vec<_> = self.read(|tree| tree.hosted().filter(is_durable).cloned().collect());
+        for live in durable {
+            self.dequeue(&live, TerminationReason::Stopping.error());
+        }
+    }
+
     /// Fails a call with `error` if it is still queued.
     pub(super) fn dequeue(self: &Arc<Self>, live: &Arc<LiveCall>, error: CallError) {
         if live.is_queued() && self.node.scheduler.take_queued(live.spec.call).is_some() {
