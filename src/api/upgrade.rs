@@ -16,6 +16,8 @@ pub struct UpgradeView {
     pub newest_version: u16,
     /// The reasons why the upgrade cannot be finalized yet.
     pub obstacles: Vec<String>,
+    /// The reasons why no node should be stopped now; empty if one can be restarted.
+    pub unsettled: Vec<String>,
     /// The members.
     pub nodes: Vec<NodeBuildView>,
 }

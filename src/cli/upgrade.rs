@@ -1,18 +1,26 @@
 //! `faasm upgrade`: shows the state of a rolling upgrade, and finalizes it.
 
+use std::time::{Duration, Instant};
+
 use clap::{Args, Subcommand};
 
 use super::client::ClusterClient;
-use super::exit::CliResult;
+use super::exit::{CliError, CliResult, ExitCodes};
 use super::table::{TextTable, or_dash};
 use super::{GlobalArgs, hint, out};
+use crate::api::calls::ErrorView;
 use crate::api::upgrade::UpgradeView;
+use crate::config::units::parse_duration;
+use crate::errno::Errno;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Arguments of `faasm upgrade`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   faasm upgrade status
+  faasm upgrade wait
   faasm upgrade finalize
 
 To upgrade a cluster, restart its nodes one at a time with the new build, and then finalize.")]
@@ -28,6 +36,15 @@ enum UpgradeCommand {
 Example:
   faasm upgrade status --json")]
     Status,
+    /// Wait until all nodes are up and all replicas are in sync, so that a node can be restarted.
+    #[command(after_help = "\
+Example:
+  faasm upgrade wait --timeout 10m")]
+    Wait {
+        /// Maximum time to wait.
+        #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+        timeout: Duration,
+    },
     /// Raise the cluster version once every node runs the new build. This cannot be undone.
     #[command(after_help = "\
 Example:
@@ -39,14 +56,43 @@ Afterwards the nodes use new messages and formats, and the previous build no lon
 
 pub fn run(globals: &GlobalArgs, args: &UpgradeArgs) -> CliResult<()> {
     let client = ClusterClient::find(globals)?;
+    match args.command {
+        None | Some(UpgradeCommand::Status) => {
+            let view = client.upgrade_status()?;
+            out::report(globals, &view, format!("{}\n\n{}", table(&view), summary(&view)))
+        }
+        Some(UpgradeCommand::Wait { timeout }) => wait(globals, &client, timeout),
+        Some(UpgradeCommand::Finalize) => finalize(globals, &client),
+    }
+}
+
+fn wait(globals: &GlobalArgs, client: &ClusterClient, timeout: Duration) -> CliResult<()> {
+    let started = Instant::now();
+    loop {
+        let reason = match client.upgrade_status() {
+            Ok(view) if view.unsettled.is_empty() => {
+                return out::report(globals, &view, "All nodes are up and all replicas are in sync");
+            }
+            Ok(view) => view.unsettled.join(", "),
+            // The node that this command talks to may be the one that is restarting.
+            Err(error) if is_transient(&error) => error.message,
+            Err(error) => return Err(error),
+        };
+        if started.elapsed() >= timeout {
+            let message = format!("timed out waiting for the cluster to settle: {reason}");
+            return Err(CliError::new(ExitCodes::TimedOut, message));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn is_transient(error: &CliError) -> bool {
+    let is_unavailable = |response: &ErrorView| response.code == Errno::Unavailable.name();
+    error.exit == ExitCodes::Unreachable || error.response.as_deref().is_some_and(is_unavailable)
+}
+
+fn finalize(globals: &GlobalArgs, client: &ClusterClient) -> CliResult<()> {
     let before = client.upgrade_status()?;
-    let Some(UpgradeCommand::Finalize) = args.command else {
-        return out::report(
-            globals,
-            &before,
-            format!("{}\n\n{}", table(&before), summary(&before)),
-        );
-    };
     let after = client.finalize_upgrade()?;
     let text = match (before.cluster_version, after.cluster_version) {
         (old, new) if old < new => format!("Raised the cluster version from {old} to {new}"),

@@ -10,14 +10,18 @@ use super::state::{self, Gateway, GatewayState, HandlerResult};
 use crate::api::upgrade::{NodeBuildView, UpgradeView};
 use crate::consensus::MemberView;
 use crate::errno::Errno;
+use crate::plural::counted;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand};
 use crate::wire::protocol::{BASELINE, ProtocolCommand, ProtocolRange};
+use crate::wire::shards::SHARD_REPLICAS;
 
 /// Much longer than a leader election.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a node that has just started to announce its build.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(3);
 const ANNOUNCEMENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// With fewer voters, stopping one of them loses the quorum.
+const MIN_REDUNDANT_VOTERS: usize = 3;
 
 /// `GET /v1/upgrade`
 pub async fn status(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
@@ -65,6 +69,44 @@ async fn await_announcements(gateway: &GatewayState) {
     }
 }
 
+/// What the cluster has yet to recover from before it can spare another node.
+fn unsettled(gateway: &GatewayState, members: &[MemberView]) -> Vec<String> {
+    let (handles, shards) = (&gateway.handles, gateway.handles.consensus.shards());
+    if !handles.consensus.session_is_live() || shards.is_empty() {
+        return vec![format!("{} is starting or has no quorum", handles.node)];
+    }
+    let peers = handles.net.peers().borrow().clone();
+    let reason = |member: &MemberView| {
+        let node = member.node;
+        // A node that has crashed keeps its session for a few seconds.
+        let running = match node == handles.node {
+            true => Some(handles.incarnation),
+            false => peers.get(&node).and_then(|status| Some(status.up?.incarnation)),
+        };
+        if running.is_none() || running != member.session {
+            return Some(format!("{node} is down"));
+        }
+        if member.draining {
+            return None;
+        }
+        let targeted = shards.iter().filter(|(_, shard)| shard.targets.contains(&node));
+        let in_sync: Vec<bool> = targeted.map(|(_, shard)| shard.in_sync.contains(&node)).collect();
+        match in_sync.iter().filter(|is_in_sync| !**is_in_sync).count() {
+            0 if in_sync.is_empty() && members.len() <= SHARD_REPLICAS => {
+                Some(format!("{node} has no shards yet"))
+            }
+            0 => None,
+            behind => Some(format!("{node} is catching up on {}", counted(behind, "shard"))),
+        }
+    };
+    let mut reasons: Vec<String> = members.iter().filter_map(reason).collect();
+    let active = members.iter().filter(|member| !member.draining).count();
+    if active >= MIN_REDUNDANT_VOTERS && handles.consensus.status().voters.len() < MIN_REDUNDANT_VOTERS {
+        reasons.push("the voters are changing".to_owned());
+    }
+    reasons
+}
+
 fn view(gateway: &GatewayState) -> UpgradeView {
     let handles = &gateway.handles;
     let (table, members) = (handles.consensus.protocol_table(), handles.consensus.members());
@@ -87,6 +129,7 @@ fn view(gateway: &GatewayState) -> UpgradeView {
         cluster_version,
         newest_version,
         obstacles: members.iter().filter_map(obstacle).collect(),
+        unsettled: unsettled(gateway, &members),
         nodes: members.iter().map(node_view).collect(),
     }
 }

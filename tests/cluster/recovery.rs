@@ -69,12 +69,7 @@ fn a_follower_without_the_admin_token_rebuilds_the_cluster() {
     let token = cluster.done("n1", &["nodes", "token", "--uses", "4"]);
     cluster.join("n2", "n1", &token, &[]);
     cluster.join("n3", "n1", &token, &[]);
-    cluster.voters("n1", 3);
-    wait_for("three in-sync replicas of every shard", 4 * PATIENCE, || {
-        let view: Value = cluster.ask("n2", "GET /v1/shards", b"").json();
-        let is_complete = |shard: &Value| shard["in_sync"].as_array().is_some_and(|s| s.len() == 3);
-        view["shards"].as_array()?.iter().all(is_complete).then_some(())
-    });
+    cluster.done("n2", &["upgrade", "wait"]);
     let call = populate(&cluster);
     assert_fails(&offline(&cluster, "n2", &["recover", "--yes"]), "in use by a running node");
     wait_for("n2 to have the module", PATIENCE, || {
