@@ -258,8 +258,15 @@ fn describe(report: &RecoveryReport) -> String {
     if !incomplete.is_empty() {
         line("  Upload these again, unless the cluster stores its blobs in a bucket.".to_owned());
     }
+    if !report.incomplete_versions.is_empty() {
+        let versions = counted(report.incomplete_versions.len(), "earlier version");
+        line(format!("  Blobs are also missing for {versions}, which --json lists."));
+    }
     for function in &report.pinned_functions {
         line(format!("  {function} is pinned to removed nodes; upload it again."));
+    }
+    for key in &report.missing_keys {
+        line(format!("Secrets: key {key} is missing, so the secrets that it encrypts are lost"));
     }
     text
 }
@@ -280,7 +287,7 @@ mod tests {
 
     #[test]
     fn the_report_names_what_is_lost() {
-        let function = IncompleteFunction { function: "alice/f".into(), blobs: vec!["ab".into()] };
+        let function = IncompleteFunction { function: "alice/f".into(), version: 1, blobs: vec!["ab".into()] };
         let text = describe(&RecoveryReport {
             node: "n4".into(),
             shards: ShardReport { in_sync: vec![0], out_of_date: vec![9], lost: vec![1, 2, 3, 7] },

@@ -23,8 +23,10 @@ use super::raft::engine_disk::EngineDisk;
 use super::raft::fatal_error::FatalError;
 use super::raft::group_config::GroupConfig;
 use super::raft::log::{DiskWrite, LoadedLog, LogPosition};
+use super::secrets::keyring::Keyring;
 use super::shards::table::ShardTable;
 use crate::id::{FunctionKey, Incarnation, NodeId};
+use crate::wire::cipher::KeyId;
 use crate::wire::consensus::{CommandResponse, ConsensusCommand, LogProposal, RequestId};
 use crate::wire::function::FunctionEntry;
 use crate::wire::members::MemberCommand;
@@ -106,6 +108,19 @@ impl OfflineLog {
 
     pub fn functions(&self) -> &BTreeMap<FunctionKey, Arc<FunctionEntry>> {
         self.machine.functions()
+    }
+
+    /// All retained versions of all functions, including the current ones.
+    pub fn versions(&self) -> impl Iterator<Item = (&FunctionKey, &Arc<FunctionEntry>)> {
+        self.machine.retained_versions()
+    }
+
+    /// The keys that encrypt secrets and are not in the key directory `dir`.
+    pub fn missing_keys(&self, dir: &Path) -> std::io::Result<Vec<KeyId>> {
+        let keyring = Keyring::default();
+        keyring.open(dir)?;
+        let registered = self.machine.secrets.keys().iter().copied();
+        Ok(registered.filter(|id| keyring.get(*id).is_none()).collect())
     }
 
     /// Whether this node already is the only member, and needs no other node for a quorum.

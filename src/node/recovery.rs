@@ -11,7 +11,7 @@ use std::time::UNIX_EPOCH;
 use rustix::fs::{FlockOperation, flock};
 use serde::Serialize;
 
-use super::{BLOBS_DIR, RAFT_DIR, STATE_DIR};
+use super::{BLOBS_DIR, KEYS_DIR, RAFT_DIR, STATE_DIR};
 use crate::blobs::offline::has_intact_blob;
 use crate::clock::now_ms;
 use crate::consensus::membership::identity::{DataIdentityError, read_identity};
@@ -61,6 +61,10 @@ pub struct RecoveryReport {
     pub functions: usize,
     /// The functions whose module, layers or snapshot the survivor lacks.
     pub incomplete_functions: Vec<IncompleteFunction>,
+    /// Earlier versions that lack blobs, to which a function cannot be rolled back.
+    pub incomplete_versions: Vec<IncompleteFunction>,
+    /// The ids of the keys that the survivor lacks. Secrets that they encrypt are unreadable.
+    pub missing_keys: Vec<String>,
     /// The functions that are pinned only to removed nodes.
     pub pinned_functions: Vec<String>,
 }
@@ -85,6 +89,7 @@ pub struct ShardReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct IncompleteFunction {
     pub function: String,
+    pub version: u64,
     /// The hashes of the missing or corrupt blobs.
     pub blobs: Vec<String>,
 }
@@ -122,7 +127,11 @@ impl Recovery {
             node: member.node.to_string(),
             http: member.http.clone(),
         });
+        let keys_dir = dir.join(KEYS_DIR);
+        let missing_keys =
+            log.missing_keys(&keys_dir).map_err(|error| RecoveryError::Io(keys_dir, error))?;
         let report = RecoveryReport {
+            missing_keys: missing_keys.iter().map(ToString::to_string).collect(),
             node: me.to_string(),
             removed: removed.collect(),
             last_index: log.last_index(),
@@ -158,7 +167,8 @@ impl Recovery {
         let dir = self.dir.join(BLOBS_DIR);
         // Functions share blobs, such as the Python interpreter, so each is verified only once.
         let mut verified = BTreeMap::new();
-        for (key, entry) in self.log.functions() {
+        for (key, entry) in self.log.versions() {
+            let is_current = self.log.functions().get(key) == Some(entry);
             let mut blobs = Vec::new();
             for blob in entry.blobs() {
                 let is_intact = match verified.entry(blob.hash) {
@@ -173,10 +183,14 @@ impl Recovery {
                 }
             }
             if !blobs.is_empty() {
-                let function = key.to_string();
-                self.report.incomplete_functions.push(IncompleteFunction { function, blobs });
+                let list = match is_current {
+                    true => &mut self.report.incomplete_functions,
+                    false => &mut self.report.incomplete_versions,
+                };
+                let (function, version) = (key.to_string(), entry.meta.number);
+                list.push(IncompleteFunction { function, version, blobs });
             }
-            if !entry.options.pin.is_empty() && !entry.options.pin.contains(&me) {
+            if is_current && !entry.options.pin.is_empty() && !entry.options.pin.contains(&me) {
                 self.report.pinned_functions.push(key.to_string());
             }
         }

@@ -48,6 +48,9 @@ impl Shape {
     fn parse(all: &Definitions, owner: &TypeDefinition, tokens: &Tokens) -> Self {
         let parse = |tokens: &Tokens| Self::parse(all, owner, tokens);
         let list = |tokens: &Tokens| split(group(tokens).0, ",").into_iter().map(parse).collect();
+        if join(tokens) == "Box<str>" {
+            return Self::List(Box::new(Self::Number(1)));
+        }
         if tokens[0] == "(" {
             return Self::Record(String::new(), list(tokens));
         }
