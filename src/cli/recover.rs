@@ -287,7 +287,8 @@ mod tests {
 
     #[test]
     fn the_report_names_what_is_lost() {
-        let function = IncompleteFunction { function: "alice/f".into(), version: 1, blobs: vec!["ab".into()] };
+        let function =
+            IncompleteFunction { function: "alice/f".into(), version: 1, blobs: vec!["ab".into()] };
         let text = describe(&RecoveryReport {
             node: "n4".into(),
             shards: ShardReport { in_sync: vec![0], out_of_date: vec![9], lost: vec![1, 2, 3, 7] },

@@ -71,7 +71,11 @@ fn wait(globals: &GlobalArgs, client: &ClusterClient, timeout: Duration) -> CliR
     loop {
         let reason = match client.upgrade_status() {
             Ok(view) if view.unsettled.is_empty() => {
-                return out::report(globals, &view, "All nodes are up and all replicas are in sync");
+                return out::report(
+                    globals,
+                    &view,
+                    "All nodes are up and all replicas are in sync",
+                );
             }
             Ok(view) => view.unsettled.join(", "),
             // The node that this command talks to may be the one that is restarting.

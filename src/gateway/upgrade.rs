@@ -101,7 +101,9 @@ fn unsettled(gateway: &GatewayState, members: &[MemberView]) -> Vec<String> {
     };
     let mut reasons: Vec<String> = members.iter().filter_map(reason).collect();
     let active = members.iter().filter(|member| !member.draining).count();
-    if active >= MIN_REDUNDANT_VOTERS && handles.consensus.status().voters.len() < MIN_REDUNDANT_VOTERS {
+    if active >= MIN_REDUNDANT_VOTERS
+        && handles.consensus.status().voters.len() < MIN_REDUNDANT_VOTERS
+    {
         reasons.push("the voters are changing".to_owned());
     }
     reasons

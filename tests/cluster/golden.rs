@@ -209,6 +209,9 @@ fn an_addition_is_noticed_and_needs_a_new_version() {
         ("fn header", "#[derive(Archive)] struct Pong(u8); fn header", "rkyv wire::Pong"),
     ] {
         assert_eq!(edit(from, to, 13), Ok(vec![format!("{new} is new")]));
-        assert_eq!(edit(from, to, 12), Err(vec![format!("{new} is new; raise PROTOCOL_MAX first")]));
+        assert_eq!(
+            edit(from, to, 12),
+            Err(vec![format!("{new} is new; raise PROTOCOL_MAX first")])
+        );
     }
 }

@@ -49,7 +49,10 @@ fn populate(cluster: &Growing) -> String {
 fn assert_serves(cluster: &Growing, node: &str, call: &str) {
     let get = |line: &str, body: &[u8]| {
         let answer = wait_for(line, PATIENCE, || {
-            cluster.try_ask(&cluster.base(node), line, body).ok().filter(|reply| reply.status != 503)
+            cluster
+                .try_ask(&cluster.base(node), line, body)
+                .ok()
+                .filter(|reply| reply.status != 503)
         });
         assert_eq!(answer.status, 200, "{line}: {}", answer.text());
         answer.text()

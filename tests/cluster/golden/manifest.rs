@@ -43,7 +43,8 @@ fn describe_type(all: &Definitions, name: &str, definition: &TypeDefinition, int
     let shape = definition.is_archived.then(|| Shape::of(all, name));
     let typed = |field: &Field| format!("{}: {}", field.name, join(&field.kind));
     for variant in &definition.variants {
-        let path = if definition.is_enum { format!("{name}::{}", variant.name) } else { name.into() };
+        let path =
+            if definition.is_enum { format!("{name}::{}", variant.name) } else { name.into() };
         if let Some(shape) = &shape {
             let fields = variant.fields.iter().filter(|field| !field.is_skipped);
             let fields = fields.map(typed).collect::<Vec<_>>().join(", ");
@@ -118,7 +119,10 @@ impl Manifest {
                 (Some((_, old)), Some(new)) if old == new => continue,
                 (Some((version, old)), new) => {
                     let new = new.map_or("removed", String::as_str);
-                    (is_frozen(*version), format!("{key} of version {version}\n  was {old}\n  now {new}"))
+                    (
+                        is_frozen(*version),
+                        format!("{key} of version {version}\n  was {old}\n  now {new}"),
+                    )
                 }
                 (None, _) => {
                     let needs_version = is_frozen(newest) && !key.starts_with(CODE);
@@ -126,7 +130,11 @@ impl Manifest {
                     (needs_version, format!("{key} is new{remedy}"))
                 }
             };
-            if is_breaking { forbidden.push(difference) } else { allowed.push(difference) }
+            if is_breaking {
+                forbidden.push(difference)
+            } else {
+                allowed.push(difference)
+            }
             match current.get(key) {
                 Some(new) => updated.lines.insert(key.clone(), (newest, new.clone())),
                 None => updated.lines.remove(key),

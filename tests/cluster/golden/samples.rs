@@ -169,7 +169,10 @@ impl SampleWriter<'_> {
                 number => {
                     let (text, target) = (format!("string {number:02}"), self.archive.len());
                     self.archive.extend(text.as_bytes());
-                    Unplaced { bytes: vec![0x80 | text.len() as u8], pointers: vec![(4, 0, target)] }
+                    Unplaced {
+                        bytes: vec![0x80 | text.len() as u8],
+                        pointers: vec![(4, 0, target)],
+                    }
                 }
             },
             Shape::List(item) => {

@@ -144,13 +144,15 @@ impl Definitions {
         let variants = if is_enum {
             let mut variants: Vec<Variant> = Vec::new();
             for tokens in split(group(&rest[2..]).0, ",") {
-                variants.push(parse_variant(tokens, variants.last().map_or(0, |last| last.tag + 1)));
+                variants
+                    .push(parse_variant(tokens, variants.last().map_or(0, |last| last.tag + 1)));
             }
             variants
         } else {
             vec![Variant { name: String::new(), ..parse_variant(&rest[1..], 0) }]
         };
-        let (component, json) = (component.into(), is_json.then(|| attribute(&attributes, "serde")));
+        let (component, json) =
+            (component.into(), is_json.then(|| attribute(&attributes, "serde")));
         let definition = TypeDefinition { component, is_enum, is_archived, json, variants };
         let previous = self.types.insert(name.clone(), definition);
         assert!(previous.is_none(), "two encoded types are called {name}; rename the new one");
@@ -163,7 +165,9 @@ fn is_format_constant(name: &str) -> bool {
 
 fn is_product(module: &str) -> bool {
     let is_test = |part: &str| {
-        ["tests", "sim", "testnet", "fuzzing", "fake", "stress"].iter().any(|end| part.ends_with(end))
+        ["tests", "sim", "testnet", "fuzzing", "fake", "stress"]
+            .iter()
+            .any(|end| part.ends_with(end))
     };
     !module.split('/').any(is_test)
 }
