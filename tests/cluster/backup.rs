@@ -136,13 +136,13 @@ fn a_backup_under_load_is_restored_into_a_cluster_of_another_size() {
     let completed = submit(&alice, "", &pattern(MIB + 1));
     assert_eq!(json(&alice, &format!("GET /v1/calls/{completed}?wait=20s"))["result"], 0);
     let (delayed, running) =
-        (submit(&alice, "delay=10h", &pattern(MIB)), submit(&alice, "arg=sleep", b""));
+        (submit(&alice, "in=10h", &pattern(MIB)), submit(&alice, "arg=sleep", b""));
     let phase = |person: &Person<'_>, call: &str| {
         json(person, &format!("GET /v1/calls/{call}"))["phase"].clone()
     };
     wait_for("the call runs", PATIENCE, || (phase(&alice, &running) == "running").then_some(()));
-    for name in ["alice/active", "alice/paused"] {
-        old.done(&["schedule", "add", name, "alice/f", "--cron", "0 3 29 2 *"]);
+    for name in ["active", "paused"] {
+        old.done(&["schedule", "add", name, "0 3 29 2 *", "alice/f"]);
     }
     old.done(&["schedule", "pause", "alice/paused"]);
 
@@ -182,7 +182,7 @@ fn a_backup_under_load_is_restored_into_a_cluster_of_another_size() {
     let same = [
         "whoami",
         "schedules",
-        "secrets/alice",
+        "secrets",
         &format!("calls/{completed}"),
         &format!("calls/{completed}/logs"),
     ];
