@@ -6,6 +6,7 @@ use crate::blobs::Blobs;
 use crate::call_service::CallService;
 use crate::calls::Calls;
 use crate::consensus::Consensus;
+use crate::gc::Collector;
 use crate::id::{Incarnation, NodeId};
 use crate::instance::Functions;
 use crate::jobs::Jobs;
@@ -26,6 +27,7 @@ pub struct NodeHandles {
     pub net: Net,
     pub consensus: Consensus,
     pub blobs: Blobs,
+    pub collector: Collector,
     pub functions: Functions,
     pub scheduler: Scheduler,
     pub state: State,

@@ -26,6 +26,7 @@ pub mod coop;
 pub mod errno;
 pub mod files;
 pub mod gateway;
+pub mod gc;
 pub mod handles;
 pub mod id;
 pub mod instance;

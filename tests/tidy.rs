@@ -85,11 +85,14 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     // What the gateway writes and the command line reads: data, and how it is made of what is shown.
     ("api", &["wire", "net", "consensus", "scheduler", "instance", "state", "calls"]),
+    // Deletes the blobs and the compiled code that no function or call needs.
+    ("gc", &["wire", "net", "consensus", "blobs", "instance", "calls"]),
     // Keys and certificates of nodes, and how they are replaced.
     ("certs", &["wire", "net", "consensus"]),
     (
         "handles",
         &[
+            "gc",
             "net",
             "consensus",
             "blobs",
@@ -138,6 +141,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "call_service",
             "state",
             "certs",
+            "gc",
             "handles",
             "gateway",
         ],

@@ -7,6 +7,7 @@ pub mod calls;
 pub mod certs;
 pub mod errors;
 pub mod files;
+pub mod gc;
 pub mod jobs;
 pub mod monitor;
 pub mod nodes;

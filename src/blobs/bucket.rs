@@ -1,10 +1,15 @@
 //! The client of an S3 bucket that all nodes share. An object has the same
 //! [format](mod@format) as a blob file, and is verified in the same way.
+//!
+//! A cluster stores its blobs at `PREFIX/CLUSTER_ID/a/abcd…`, and lists and deletes nothing else.
+//! Earlier releases stored them at `PREFIX/a/abcd…`. Those objects are still read, but never
+//! deleted, because other clusters may use them.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
 use object_store::{
@@ -18,7 +23,8 @@ use super::format;
 use super::transfer::{self, TransferBudget};
 use super::{BlobError, MAX_BLOB};
 use crate::config::S3Options;
-use crate::id::BlobHash;
+use crate::id::{BlobHash, ClusterId};
+use crate::wire::function::StoredBlob;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the service may be silent during a response. It does not apply to uploads, where the
@@ -47,7 +53,10 @@ pub struct BlobBucket {
     name: String,
     /// Where the credentials come from, for error messages.
     credential_source: Arc<str>,
+    /// The directory to which blobs are written.
     prefix: Path,
+    /// The directory in which a missing blob is looked up.
+    shared_prefix: Option<Path>,
     download_budget: Arc<TransferBudget>,
 }
 
@@ -86,7 +95,22 @@ impl BlobBucket {
     pub fn from_store(store: Arc<dyn ObjectStore>, name: String, prefix: &str) -> Self {
         let (download_budget, upload_store) = (Arc::new(TransferBudget::new()), store.clone());
         let prefix = Path::from(prefix);
-        Self { store, upload_store, name, credential_source: "".into(), prefix, download_budget }
+        let (credential_source, shared_prefix) = ("".into(), None);
+        Self {
+            store,
+            upload_store,
+            name,
+            credential_source,
+            prefix,
+            shared_prefix,
+            download_budget,
+        }
+    }
+
+    /// Uses the cluster's own directory below the prefix.
+    pub fn for_cluster(self, cluster: ClusterId) -> Self {
+        let prefix = self.prefix.clone().join(cluster.to_string());
+        Self { prefix, shared_prefix: Some(self.prefix), ..self }
     }
 
     /// Checks that the bucket is usable. An unreachable service is not an error, because it may be
@@ -132,7 +156,65 @@ impl BlobBucket {
 
     /// Downloads a blob and verifies it.
     pub async fn get(&self, hash: &BlobHash, runtime: &Handle) -> Result<Bytes, BlobError> {
-        let object = self.object_path(hash);
+        let own = self.download(hash, self.object_path(hash), runtime).await;
+        let (Err(BlobError::NotFound(..)), Some(shared)) = (&own, &self.shared_prefix) else {
+            return own;
+        };
+        match self.download(hash, object_path(shared, hash), runtime).await {
+            Err(BlobError::NotFound(..)) => own,
+            found => found,
+        }
+    }
+
+    /// Lists the blobs in the cluster's directory. Objects with other names are skipped.
+    pub async fn list(&self) -> Result<Vec<StoredBlob>, BlobError> {
+        let (mut objects, mut blobs) = (self.store.list(Some(&self.prefix)), Vec::new());
+        loop {
+            let next = self.with_timeout(REQUEST_TIMEOUT, objects.try_next()).await;
+            let Some(object) = next.map_err(|it| self.collection_error("s3:ListBucket", it))?
+            else {
+                return Ok(blobs);
+            };
+            let hash = object.location.filename().and_then(|name| name.parse().ok());
+            let hash = hash.filter(|hash| self.object_path(hash) == object.location);
+            blobs.extend(hash.map(|hash| StoredBlob { hash, size: object.size }));
+        }
+    }
+
+    /// Deletes blobs from the cluster's directory. No request starts after the deadline.
+    pub async fn delete(&self, hashes: &[BlobHash], deadline: Instant) -> Result<(), BlobError> {
+        let Some(timeout) = deadline.checked_duration_since(Instant::now()) else {
+            return Err(BlobError::TimedOut("the deletion lease has expired".to_owned()));
+        };
+        let objects: Vec<_> = hashes.iter().map(|hash| Ok(self.object_path(hash))).collect();
+        let deletions = self.store.delete_stream(stream::iter(objects).boxed());
+        let deleted = self.with_timeout(timeout, deletions.try_collect::<Vec<_>>()).await;
+        deleted.map(drop).map_err(|failure| self.collection_error("s3:DeleteObject", failure))
+    }
+
+    fn collection_error(&self, permission: &str, failure: BucketFailure) -> BlobError {
+        let (keys, prefix) = (&self.credential_source, &self.prefix);
+        let reason = match failure {
+            BucketFailure::NoObject => "not found".to_owned(),
+            BucketFailure::Denied(reason) => reason,
+            // The client does not classify the errors of listings and batch deletions.
+            BucketFailure::Other(BlobError::Unavailable(text)) if text.contains("AccessDenied") => {
+                text
+            }
+            BucketFailure::Other(error) => return error,
+        };
+        self.error(&format!(
+            "to collect garbage, the credentials from {keys} need {permission} for `{prefix}/*`: \
+             {reason}"
+        ))
+    }
+
+    async fn download(
+        &self,
+        hash: &BlobHash,
+        object: Path,
+        runtime: &Handle,
+    ) -> Result<Bytes, BlobError> {
         let found = match self.with_timeout(REQUEST_TIMEOUT, self.store.get(&object)).await {
             Ok(found) => found,
             Err(BucketFailure::NoObject) => {
@@ -171,8 +253,7 @@ impl BlobBucket {
     }
 
     fn object_path(&self, hash: &BlobHash) -> Path {
-        let name = hash.to_string();
-        self.prefix.clone().join(&name[..1]).join(name)
+        object_path(&self.prefix, hash)
     }
 
     async fn with_timeout<T>(
@@ -223,6 +304,11 @@ impl BlobBucket {
     fn error(&self, reason: &str) -> BlobError {
         BlobError::Bucket(format!("{}: {reason}", self.name))
     }
+}
+
+fn object_path(prefix: &Path, hash: &BlobHash) -> Path {
+    let name = hash.to_string();
+    prefix.clone().join(&name[..1]).join(name)
 }
 
 enum BucketFailure {

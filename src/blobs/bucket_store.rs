@@ -21,7 +21,7 @@ use crate::id::BlobHash;
 
 pub struct BucketStore {
     local: LocalBlobs,
-    bucket: BlobBucket,
+    pub(super) bucket: BlobBucket,
     /// Coalesces concurrent fetches of a blob: the waiters then find it in the cache.
     fetch_locks: BlobLocks,
     fetches: Semaphore,

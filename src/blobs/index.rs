@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use crate::id::BlobHash;
+use crate::wire::function::StoredBlob;
 
 /// Why a blob is on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +36,8 @@ struct BlobEntry {
     len: u64,
     role: BlobRole,
     last_used: u64,
+    /// When the file was last written, by the index's clock.
+    written: u64,
     /// The file is on stable storage.
     synced: bool,
     /// Another node has sent or queried this replica and relies on it. That node may have a newer
@@ -57,7 +60,8 @@ impl BlobIndex {
         let claimed = self.remove(&hash).is_some_and(|old| old.claimed);
         self.clock += 1;
         let synced = role != BlobRole::Cached;
-        let entry = BlobEntry { len, role, last_used: self.clock, synced, claimed, settled: false };
+        let (last_used, written) = (self.clock, self.clock);
+        let entry = BlobEntry { len, role, last_used, written, synced, claimed, settled: false };
         self.add_entry(hash, entry);
         self.evict(self.cached_bytes.saturating_sub(self.cache_limit))
     }
@@ -134,6 +138,18 @@ impl BlobIndex {
     /// Removes a lost blob, and returns whether it had to be retained.
     pub fn remove_lost(&mut self, hash: &BlobHash) -> bool {
         self.remove(hash).is_some_and(|entry| entry.role != BlobRole::Cached)
+    }
+
+    /// Returns all blobs and the current time, for [`remove_written_by`](Self::remove_written_by).
+    pub fn list_all(&self) -> (Vec<StoredBlob>, u64) {
+        let blobs = self.entries.iter().map(|(hash, it)| StoredBlob { hash: *hash, size: it.len });
+        (blobs.collect(), self.clock)
+    }
+
+    /// Removes a blob unless it was written after `time`, and returns its size.
+    pub fn remove_written_by(&mut self, hash: &BlobHash, time: u64) -> Option<u64> {
+        self.entries.get(hash).filter(|entry| entry.written <= time)?;
+        self.remove(hash).map(|entry| entry.len)
     }
 
     pub fn len_of(&self, hash: &BlobHash) -> Option<u64> {

@@ -18,6 +18,7 @@ use super::metrics;
 use super::space::{SpaceReservation, SpaceResult};
 use crate::config::BlobOptions;
 use crate::id::BlobHash;
+use crate::wire::function::StoredBlob;
 
 /// Lost blobs beyond this number are left to the repair rounds of the nodes that have them.
 const MAX_LOST_BLOBS: usize = 10_000;
@@ -128,6 +129,29 @@ impl LocalBlobs {
         let work = async move {
             let reservation = inner.reserve_space(bytes.len() as u64).await?;
             inner.store(hash, bytes, BlobRole::Cached, reservation).await
+        };
+        run_detached(self.runtime(), work).await
+    }
+
+    /// See [`BlobIndex::list_all`].
+    pub fn list_all(&self) -> (Vec<StoredBlob>, u64) {
+        self.inner.index.lock().list_all()
+    }
+
+    /// Deletes a blob unless it was written after `time`, and returns its size.
+    pub async fn delete_unless_written_after(
+        &self,
+        hash: BlobHash,
+        time: u64,
+    ) -> Result<Option<u64>, BlobError> {
+        let inner = self.inner.clone();
+        let work = async move {
+            let _guard = inner.locks.lock(hash).await;
+            let Some(len) = inner.index.lock().remove_written_by(&hash, time) else {
+                return Ok(None);
+            };
+            inner.update_gauges();
+            inner.disk.remove(&hash).await.map(|()| Some(len))
         };
         run_detached(self.runtime(), work).await
     }
@@ -254,6 +278,8 @@ impl LocalBlobsInner {
         let _guard = self.locks.lock(*hash).await;
         let reason = match self.disk.read(hash).await? {
             BlobReadResult::Valid(bytes) => return Ok(Some(bytes)),
+            // It was evicted or collected during the read.
+            BlobReadResult::Missing if self.index.lock().len_of(hash).is_none() => return Ok(None),
             BlobReadResult::Missing => "the file is missing".to_owned(),
             BlobReadResult::Invalid(reason) => {
                 if matches!(reason, BlobFormatError::Corrupt(_)) {

@@ -25,6 +25,7 @@
 //! | `members`, `rendezvous` | Replica placement |
 //! | `actor`, `repair`, `round` | Anti-entropy repair |
 //! | `scrub` | Detection of corruption |
+//! | `pins`, `sweep` | Support for [garbage collection](crate::gc) |
 
 mod actor;
 mod blocking;
@@ -41,6 +42,7 @@ mod locks;
 mod members;
 pub mod metrics;
 pub mod offline;
+mod pins;
 mod plan;
 mod remote;
 mod rendezvous;
@@ -50,6 +52,7 @@ mod scrub;
 mod serve;
 mod space;
 mod store;
+mod sweep;
 mod transfer;
 mod transfer_error;
 
@@ -61,18 +64,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 pub use members::BlobNodes;
+pub use pins::BlobPins;
 pub use round::MissingReplicas;
+pub use sweep::LocalListing;
 
 use crate::config::BlobOptions;
-use crate::id::{BlobHash, NodeId};
+use crate::id::{BlobHash, ClusterId, NodeId};
 use crate::net::{Net, ServiceId};
 use crate::plural::counted;
 use bucket::BlobBucket;
 use bucket_store::BucketStore;
 use credentials::S3Credentials;
 use members::BlobMembers;
+use pins::PinTable;
 use scrub::ScrubHandle;
 use serve::BlobServer;
 use store::BlobStore;
@@ -116,6 +123,8 @@ pub const MAX_BLOB: u64 = 256 << 20;
 /// The arguments of [`Blobs::start`].
 pub struct BlobSetup {
     pub me: NodeId,
+    /// Names the cluster's directory in a bucket.
+    pub cluster: ClusterId,
     /// Created if it does not exist.
     pub dir: PathBuf,
     pub options: BlobOptions,
@@ -133,6 +142,7 @@ const LEAVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Blobs {
     backend: BlobBackend,
     scrub: ScrubHandle,
+    pins: Arc<Mutex<PinTable>>,
 }
 
 #[derive(Clone)]
@@ -148,14 +158,15 @@ impl Blobs {
     /// Fails with [`BlobError::Io`] if the directory is unusable, and with [`BlobError::Bucket`] if
     /// the bucket is.
     pub async fn start(setup: BlobSetup) -> Result<Self, BlobError> {
-        let BlobSetup { me, dir, options, net, nodes } = setup;
+        let BlobSetup { me, cluster, dir, options, net, nodes } = setup;
         let runtime = net.runtime().clone();
         if let Some(s3) = &options.s3 {
             let bucket = BlobBucket::open(s3, &S3Credentials::load(s3, &runtime)?)?;
+            let bucket = bucket.for_cluster(cluster);
             bucket.probe().await?;
             let shared = Arc::new(BucketStore::start(bucket, dir, &options, runtime).await?);
             let scrub = ScrubHandle::start(shared.clone(), &options).await?;
-            return Ok(Self { backend: BlobBackend::Bucket(shared), scrub });
+            return Ok(Self { backend: BlobBackend::Bucket(shared), scrub, pins: Arc::default() });
         }
         let members = BlobMembers::new(me, options.copies, nodes);
         let store =
@@ -171,11 +182,13 @@ impl Blobs {
         options: &BlobOptions,
     ) -> Result<Self, BlobError> {
         let scrub = ScrubHandle::start(store.clone(), options).await?;
-        Ok(Self { backend: BlobBackend::Nodes(store, server), scrub })
+        Ok(Self { backend: BlobBackend::Nodes(store, server), scrub, pins: Arc::default() })
     }
 
     /// Stores a blob of at most [`MAX_BLOB`] bytes, and returns when a majority of its replicas are
     /// durable. Replication continues in the background, even if the future is dropped.
+    ///
+    /// Garbage collection may delete the blob at once; [`put_pinned`](Self::put_pinned) prevents that.
     pub async fn put(&self, bytes: Bytes, deadline: Instant) -> Result<BlobHash, BlobError> {
         match &self.backend {
             BlobBackend::Nodes(store, _) => store.put(bytes, deadline).await,

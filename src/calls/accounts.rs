@@ -189,6 +189,18 @@ impl CallAccounts {
         }
     }
 
+    /// Drops the cached versions that are no longer current, and the accounts of deleted functions
+    /// that have no calls.
+    pub fn release_outdated_versions(&self) {
+        self.functions.retain(|key, cached| match self.node.consensus.function(key) {
+            Some(current) => {
+                cached.entry = current;
+                true
+            }
+            None => Arc::strong_count(&cached.usage) > 1,
+        });
+    }
+
     /// Removes idle accounts. Peers can send any user name, so the map would otherwise grow without
     /// bound.
     pub(super) fn trim(&self) {

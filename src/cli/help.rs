@@ -13,7 +13,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Functions", &["upload", "invoke", "mpirun", "schedule", "functions", "delete"]),
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),
     ("State and files", &["state", "files", "secret", "locks", "shards"]),
-    ("Administration", &["node", "recover", "upgrade", "settings", "user", "cert"]),
+    ("Administration", &["node", "recover", "upgrade", "settings", "gc", "user", "cert"]),
     ("Backups", &["backup", "restore"]),
     ("Compilers", &["cc", "c++", "fc", "mpicc", "mpic++", "mpifort", "sdk"]),
     ("Help", &["completion", "man", "help"]),

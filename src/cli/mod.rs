@@ -19,6 +19,7 @@ mod exit;
 mod files;
 mod follow;
 mod functions;
+mod gc;
 mod help;
 mod hint;
 mod hosts;
@@ -139,6 +140,8 @@ enum Command {
     Schedule(schedule::ScheduleArgs),
     /// List and manage the nodes of the cluster.
     Nodes(nodes::NodesArgs),
+    /// Delete unused modules and compiled code now, and show what was freed.
+    Gc(gc::GcArgs),
     /// List functions.
     Functions(functions::FunctionsArgs),
     /// Delete a function.
@@ -264,6 +267,7 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Schedule(args) => schedule::run(globals, args),
         Command::Nodes(args) => nodes::run(globals, &args),
         Command::Secret(args) => secrets::run(globals, &args),
+        Command::Gc(_) => gc::run(globals),
         Command::State(args) => state::run(globals, args),
         Command::Files(args) => files::run(globals, args),
         Command::Locks(args) => state::tables::locks(globals, &args),

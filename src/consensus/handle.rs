@@ -15,6 +15,7 @@ use super::entry::MAX_ENTRY_BYTES;
 use super::inbox::{DriverInbox, DriverInput};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
+use super::published::PublishedVersions;
 use super::raft::proposals::ProposalsFull;
 use super::raft::transport::RaftTransport;
 use super::shared::LocalReplica;
@@ -24,7 +25,8 @@ use super::{
 use crate::id::{BlobHash, FunctionKey, Incarnation, NodeId};
 use crate::net::Net;
 use crate::wire::consensus::{
-    CommandResponse, ConsensusCommand, ConsensusRequest, ConsensusResponse, SessionId,
+    ArtifactRecord, CommandResponse, ConsensusCommand, ConsensusRequest, ConsensusResponse,
+    SessionId,
 };
 use crate::wire::function::FunctionEntry;
 use crate::wire::members::{ClusterMember, KeyHash};
@@ -236,6 +238,16 @@ impl Consensus {
     /// The artifact hash recorded for a module and an engine.
     pub fn artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
         self.inner.shared.artifact(wasm, engine)
+    }
+
+    /// All recorded artifacts, in no particular order.
+    pub fn artifacts(&self) -> Vec<ArtifactRecord> {
+        self.inner.shared.artifacts()
+    }
+
+    /// The function versions that this node has handed out.
+    pub fn published_versions(&self) -> &PublishedVersions {
+        &self.inner.shared.published
     }
 
     /// The members and their sessions. Until the cluster is bootstrapped, these are the members in

@@ -265,6 +265,7 @@ impl StateMachine {
                 self.evict_artifact(changes);
                 CommandResponse::Done
             }
+            ConsensusCommand::ForgetArtifacts(records) => self.forget_artifacts(&records, changes),
             ConsensusCommand::OpenSession { node, incarnation, http, key, log_id } => {
                 if node != id.node || incarnation != id.incarnation {
                     return CommandResponse::Rejected(

@@ -26,6 +26,7 @@
 //! that `machine` calls, and a field in `snapshot`.
 
 mod actor;
+mod artifacts;
 mod core;
 mod domains;
 mod driver;
@@ -42,6 +43,7 @@ mod machine;
 pub mod membership;
 pub mod metrics;
 pub mod protocol;
+pub mod published;
 pub mod raft;
 pub mod recovery;
 pub mod secrets;

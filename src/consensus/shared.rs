@@ -18,9 +18,11 @@ use super::machine::{LiveSession, MachineChange, StateMachine};
 use super::membership::members::MemberTable;
 use super::membership::users::UserTable;
 use super::protocol::table::ProtocolTable;
+use super::published::PublishedVersions;
 use super::secrets::local::LocalSecrets;
 use super::shards::table::ShardTable;
 use crate::id::{BlobHash, FunctionKey, NodeId};
+use crate::wire::consensus::ArtifactRecord;
 use crate::wire::domain;
 use crate::wire::function::FunctionEntry;
 use crate::wire::members::KeyHash;
@@ -51,6 +53,7 @@ pub struct LocalReplica {
     key: Mutex<Option<KeyHash>>,
     pub locks: LocalLockTable,
     pub secrets: LocalSecrets,
+    pub published: PublishedVersions,
 }
 
 impl LocalReplica {
@@ -76,6 +79,7 @@ impl LocalReplica {
             key: Mutex::new(None),
             locks: LocalLockTable::default(),
             secrets: LocalSecrets::default(),
+            published: PublishedVersions::default(),
         }
     }
 
@@ -110,6 +114,7 @@ impl LocalReplica {
 
     /// Replaces or removes the version of `key` that has `number`.
     fn set_version(&self, key: &FunctionKey, number: u64, new: Option<Arc<FunctionEntry>>) {
+        new.iter().for_each(|entry| self.published.track(entry));
         let mut versions = self.versions.lock();
         let list = versions.entry(key.clone()).or_default();
         list.retain(|entry| entry.meta.number != number);
@@ -131,6 +136,11 @@ impl LocalReplica {
 
     pub fn artifact(&self, wasm: &BlobHash, engine: u64) -> Option<BlobHash> {
         self.artifacts.get(&(*wasm, engine)).map(|artifact| *artifact)
+    }
+
+    pub fn artifacts(&self) -> Vec<ArtifactRecord> {
+        let all = self.artifacts.iter().map(|record| (*record.key(), *record.value()));
+        all.map(|((wasm, engine), artifact)| ArtifactRecord { wasm, engine, artifact }).collect()
     }
 
     pub fn sessions(&self) -> Arc<BTreeMap<NodeId, LiveSession>> {
@@ -266,6 +276,7 @@ impl LocalReplica {
     pub fn replace(&self, machine: &StateMachine) {
         let mut versions = BTreeMap::<_, Vec<_>>::new();
         for (key, entry) in machine.retained_versions() {
+            self.published.track(entry);
             versions.entry(key.clone()).or_default().push(entry.clone());
         }
         *self.versions.lock() = versions;

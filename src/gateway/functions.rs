@@ -152,7 +152,7 @@ pub async fn put(
     entry.uploaded_ms = now_ms();
     entry.meta.defaults = package.defaults.clone();
     let command = put_command(&key, &entry, PutCondition::Always);
-    entry.version = commit_change(&gateway, &key, command).await?;
+    entry.version = package.pins.register(&entry, commit_change(&gateway, &key, command)).await?;
     tracing::info!(function = %key, hash = %hash, version = entry.version, "function uploaded");
     state::json_ok(&FunctionView {
         warnings: snapshot.warning.into_iter().collect(),
@@ -176,7 +176,7 @@ async fn store(
     package.store(&gateway.handles).await?;
     let requested = entry.settings.snapshot;
     match requested.unwrap_or(package.defaults.snapshot) {
-        true => snapshots::take(gateway, key, entry, requested.is_some()).await,
+        true => snapshots::take(gateway, key, entry, requested.is_some(), &package.pins).await,
         false => Ok(TakenSnapshot::default()),
     }
 }

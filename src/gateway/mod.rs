@@ -28,6 +28,7 @@ pub mod files;
 mod functions;
 #[doc(hidden)]
 pub mod fuzzing;
+mod gc;
 mod http2;
 mod invoke;
 mod io;

@@ -100,6 +100,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("DELETE", "/v1/nodes/{id}/drain", Admin, join::undrain),
         row("GET", "/v1/upgrade", Admin, super::upgrade::status),
         row("POST", "/v1/upgrade/finalize", Admin, super::upgrade::finalize),
+        row("POST", "/v1/gc", Admin, super::gc::collect),
         row("GET", "/v1/certs", Admin, certs::list),
         row("GET", "/v1/certs/ca", Open, certs::ca_certificates),
         row("POST", "/v1/certs/rotate", Admin, certs::rotate),

@@ -1,20 +1,18 @@
 //! Takes the snapshot of a function that is being uploaded.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
 use super::error::ApiError;
 use super::state::GatewayState;
+use super::upload::pins::UploadPins;
 use crate::errno::Errno;
 use crate::id::FunctionKey;
 use crate::instance::unrestorable_reason;
 use crate::wire::cipher::{CipherKey, IMAGE_CONTEXT};
 use crate::wire::function::{FunctionEntry, StoredBlob};
 
-/// Timeout for storing a snapshot durably on a majority of its replicas.
-const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The initialization may run this long even if calls may not, because it does the work that they
 /// are spared.
 const MIN_RUN_MS: u64 = 30_000;
@@ -39,6 +37,7 @@ pub async fn take(
     key: &FunctionKey,
     entry: &FunctionEntry,
     is_required: bool,
+    pins: &UploadPins,
 ) -> Result<TakenSnapshot, ApiError> {
     let mut entry = entry.clone();
     entry.limits.run_ms = entry.limits.run_ms.max(MIN_RUN_MS);
@@ -58,8 +57,7 @@ pub async fn take(
             false => (finished.output, String::new()),
         };
         let size = bytes.len() as u64;
-        let deadline = Instant::now() + STORE_TIMEOUT;
-        let hash = gateway.handles.blobs.put(bytes, deadline).await?;
+        let hash = pins.put(bytes).await?;
         return Ok(TakenSnapshot {
             image: Some(StoredBlob { hash, size }),
             image_key,

@@ -22,6 +22,24 @@ pub struct ArtifactDirectory {
     next_part: AtomicU64,
 }
 
+/// A file in the [`ArtifactDirectory`].
+pub struct ArtifactFile {
+    path: PathBuf,
+    /// The module, or `None` if another engine compiled the file.
+    pub wasm: Option<BlobHash>,
+}
+
+impl ArtifactFile {
+    /// Deletes the file and returns its size, or `None` if it no longer exists.
+    pub fn delete(&self) -> io::Result<Option<u64>> {
+        let delete = |file: fs::Metadata| fs::remove_file(&self.path).map(|()| file.len());
+        match fs::metadata(&self.path).and_then(delete) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            deleted => deleted.map(Some),
+        }
+    }
+}
+
 impl ArtifactDirectory {
     /// Creates the directory and removes partial files left by an earlier process.
     pub fn open(dir: PathBuf, engine: u64) -> io::Result<Self> {
@@ -53,6 +71,20 @@ impl ArtifactDirectory {
             let _ = fs::remove_file(&part);
         }
         trim(&self.dir, MAX_DISK_BYTES);
+    }
+
+    /// Lists the artifacts of all engines.
+    pub fn list(&self) -> io::Result<Vec<ArtifactFile>> {
+        let mut files = Vec::new();
+        for entry in fs::read_dir(&self.dir)? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == EXTENSION) {
+                let name = path.file_name().and_then(|name| name.to_str()?.split_once('-'));
+                let wasm = name.and_then(|(wasm, _)| wasm.parse().ok());
+                files.push(ArtifactFile { wasm: wasm.filter(|it| self.path(it) == path), path });
+            }
+        }
+        Ok(files)
     }
 
     fn path(&self, wasm: &BlobHash) -> PathBuf {

@@ -67,6 +67,17 @@ impl<T: CacheValue> SizedCache<T> {
         total
     }
 
+    /// Evicts the entries whose key does not satisfy `keep`. Returns the total size.
+    pub fn retain(&self, keep: impl Fn(&BlobHash) -> bool) -> usize {
+        let mut entries = self.entries.write();
+        let evicted: Vec<_> = entries.extract_if(|key, _| !keep(key)).collect();
+        let total = entries.values().map(|entry| entry.size()).sum();
+        // Unmapping takes long, and every call needs the lock.
+        drop(entries);
+        drop(evicted);
+        total
+    }
+
     /// The keys, most recently used first.
     pub fn keys(&self) -> Vec<BlobHash> {
         let entries = self.entries.read();

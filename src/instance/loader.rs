@@ -1,7 +1,7 @@
 //! Loads modules from memory, disk, the cluster or the compiler, in that order. Concurrent requests
 //! for a module share one task.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 use wasmtime::{Engine, Extern, Linker, Module, StoreContextMut};
 
-use super::artifact::ArtifactDirectory;
+use super::artifact::{ArtifactDirectory, ArtifactFile};
 use super::cache::SizedCache;
 use super::deserialize::TrustedArtifact;
 use super::libraries::{self, LibraryRequirements};
@@ -28,6 +28,7 @@ use super::threads::rewrite;
 use super::validation::validate;
 use super::{ModuleError, ModuleSource, bridges, engine, pool_selection, preemption, pruning};
 use crate::id::BlobHash;
+use crate::wire::gc::FreedSpace;
 use crate::wire::module::{InvalidModule, MAX_MODULE};
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +38,17 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_TRUSTED_ARTIFACTS: usize = 100_000;
 /// Each module takes at least this fraction of the compile budget, however small it is.
 const MAX_CONCURRENT_COMPILES: usize = 32;
+/// The number of unneeded modules that stay in memory, so that a function that is deleted and
+/// uploaded again, or a program that is spawned repeatedly, is not compiled each time.
+const SPARE_MODULES: usize = 4;
+
+/// An artifact that this process compiled.
+#[derive(Clone, Copy)]
+struct OwnArtifact {
+    hash: BlobHash,
+    /// Whether the module is a shared library, which no registry entry refers to.
+    is_library: bool,
+}
 
 type LoadedModule = Result<Arc<ReadyModule>, ModuleError>;
 type CompilerPoolFactory = Box<dyn Fn() -> Result<ThreadPool, ThreadPoolBuildError> + Send + Sync>;
@@ -58,8 +70,8 @@ pub struct ModuleLoader {
     threaded: Option<Linker<InstanceState>>,
     cache: SizedCache<ReadyModule>,
     artifacts: ArtifactDirectory,
-    /// The hashes of the artifacts that this process compiled, by module. They are trusted.
-    compiled_here: Mutex<HashMap<BlobHash, BlobHash>>,
+    /// The artifacts that this process compiled, by module. They are trusted.
+    compiled_here: Mutex<HashMap<BlobHash, OwnArtifact>>,
     in_flight: Mutex<HashMap<BlobHash, Shared<BoxFuture<'static, LoadedModule>>>>,
     source: Arc<dyn ModuleSource>,
     compilers: CompilerPoolFactory,
@@ -164,6 +176,36 @@ impl ModuleLoader {
         self.cache.keys()
     }
 
+    pub fn list_artifacts(&self) -> std::io::Result<Vec<ArtifactFile>> {
+        self.artifacts.list()
+    }
+
+    /// Evicts the modules that are neither `needed` nor libraries from memory, and deletes their
+    /// `files`.
+    pub fn evict_unneeded(
+        &self,
+        files: Vec<ArtifactFile>,
+        needed: &HashSet<BlobHash>,
+    ) -> std::io::Result<FreedSpace> {
+        let is_needed = |wasm: &BlobHash| {
+            needed.contains(wasm)
+                || self.compiled_here.lock().get(wasm).is_some_and(|own| own.is_library)
+        };
+        let unneeded = self.cache.keys().into_iter().filter(|wasm| !is_needed(wasm));
+        let evicted: HashSet<BlobHash> = unneeded.skip(SPARE_MODULES).collect();
+        self.metrics.set_cache_bytes(self.cache.retain(|wasm| !evicted.contains(wasm)));
+        let mut freed = FreedSpace::default();
+        for file in files.iter().filter(|file| !file.wasm.as_ref().is_some_and(is_needed)) {
+            if let Some(wasm) = &file.wasm {
+                self.compiled_here.lock().remove(wasm);
+            }
+            if let Some(size) = file.delete()? {
+                freed.add_file(size);
+            }
+        }
+        Ok(freed)
+    }
+
     /// Loads a module. A caller that has the module's `bytes` can pass them to avoid a download.
     /// Dropping the future does not cancel the load.
     pub fn load(
@@ -227,7 +269,7 @@ impl ModuleLoader {
 
     /// Loads the artifact that this process compiled or that the cluster recorded, if there is one.
     async fn load_trusted(self: &Arc<Self>, wasm: BlobHash) -> Option<Arc<ReadyModule>> {
-        let compiled_here = self.compiled_here.lock().get(&wasm).copied();
+        let compiled_here = self.compiled_here.lock().get(&wasm).map(|own| own.hash);
         let expected =
             compiled_here.or_else(|| self.source.recorded_artifact(&wasm, self.fingerprint))?;
         let this = self.clone();
@@ -329,7 +371,7 @@ impl ModuleLoader {
         let ready = self.link(&module, &trusted)?;
         let artifact = trusted.bytes().clone();
         self.metrics.record_compilation(start.elapsed());
-        self.trust(wasm, BlobHash::of(&artifact));
+        self.trust(wasm, OwnArtifact { hash: BlobHash::of(&artifact), is_library });
         self.artifacts.write(&wasm, &artifact);
         // Only uploaded modules are recorded in the cluster, because functions can create any
         // number of libraries.
@@ -339,7 +381,7 @@ impl ModuleLoader {
         Ok(ready)
     }
 
-    fn trust(&self, wasm: BlobHash, artifact: BlobHash) {
+    fn trust(&self, wasm: BlobHash, artifact: OwnArtifact) {
         let mut compiled_here = self.compiled_here.lock();
         if compiled_here.len() >= MAX_TRUSTED_ARTIFACTS {
             compiled_here.clear();

@@ -14,7 +14,7 @@
 //! | `pruning`, `exports` | dead code elimination before compilation |
 //! | `patch`, `appending`, `renumbering`, `validation` | what the transformations of modules share |
 //! | `pool_selection` | which programs may use the warm pool, whose free slots keep pages resident |
-//! | `loader`, `cache`, `artifact` | loading and caching compiled modules |
+//! | `loader`, `cache`, `artifact`, `eviction` | loading and caching compiled modules |
 //! | `module_file` | modules that MPI ranks spawn from their job's files |
 //! | `snapshots` | starting calls from an initialized image |
 //! | `preemption`, `time_slicing`, `count` | preemption and fairness between CPU-bound guests |
@@ -38,6 +38,7 @@ mod count;
 mod delivery;
 mod deserialize;
 mod engine;
+mod eviction;
 mod exports;
 pub mod files;
 pub mod guest_clock;

@@ -2,6 +2,9 @@
 
 pub const CPU: &str = "faasm_machine_cpu_ratio";
 pub const MEMORY: &str = "faasm_machine_memory_ratio";
+pub const DISK_USED: &str = "faasm_disk_used_bytes";
+pub const DISK_FREE: &str = "faasm_disk_free_bytes";
+pub const DISK_SIZE: &str = "faasm_disk_size_bytes";
 pub const EXPORTED: &str = "faasm_spans_exported_total";
 pub const DROPPED: &str = "faasm_spans_dropped_total";
 
@@ -9,6 +12,9 @@ pub const DROPPED: &str = "faasm_spans_dropped_total";
 pub fn describe() {
     metrics::describe_gauge!(CPU, "CPU utilization of the machine, 0 to 1");
     metrics::describe_gauge!(MEMORY, "Memory utilization of the machine, 0 to 1");
+    metrics::describe_gauge!(DISK_USED, "Space that the data directory takes, by kind of data");
+    metrics::describe_gauge!(DISK_FREE, "Space available on the disk of the data directory");
+    metrics::describe_gauge!(DISK_SIZE, "Used plus available space on that disk");
     metrics::describe_counter!(EXPORTED, "Spans that the OTLP collector accepted");
     metrics::describe_counter!(DROPPED, "Spans that the OTLP collector rejected or never received");
 }

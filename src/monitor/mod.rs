@@ -32,6 +32,7 @@ use tokio::task::AbortHandle;
 use self::local::LocalMonitor;
 pub use self::log::SpanLog;
 pub use self::span::{ActiveSpanSource, CallSpan, SpanRole, span_id};
+pub use self::usage::DiskMeter;
 use self::usage::UsageSampler;
 use crate::id::NodeId;
 use crate::net::{Net, ServiceId};
@@ -46,6 +47,7 @@ pub struct MonitorSetup {
     pub me: NodeId,
     /// The data directory, whose disk usage is sampled.
     pub dir: PathBuf,
+    pub disk: DiskMeter,
     pub net: Net,
     /// Provides the number of running and queued calls.
     pub scheduler: Scheduler,
@@ -76,8 +78,8 @@ pub struct Monitor {
 impl Monitor {
     /// Starts sampling on the control runtime, and registers the service for peers.
     pub fn start(setup: MonitorSetup) -> anyhow::Result<Self> {
-        let MonitorSetup { me, dir, net, scheduler, finished, active } = setup;
-        let sampler = UsageSampler::new(dir, scheduler, finished.clone())?;
+        let MonitorSetup { me, dir, disk, net, scheduler, finished, active } = setup;
+        let sampler = UsageSampler::new(dir, disk, scheduler, finished.clone())?;
         let runtime = net.runtime();
         let local =
             LocalMonitor::new(me, finished.clone(), active, sampler.watch(), runtime.clone());

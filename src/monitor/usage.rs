@@ -11,14 +11,25 @@ use tokio::sync::watch;
 use super::log::{FinishedCallCounts, SpanLog};
 use super::metrics as names;
 use crate::scheduler::Scheduler;
-use crate::wire::monitor::NodeUsage;
+use crate::wire::monitor::{DiskUsage, NodeUsage};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of samples that are kept, so that the web UI can draw a graph as soon as it opens.
 const HISTORY_SAMPLES: usize = 60;
 
+/// The pause after measuring the data directory is this many times the duration of the measurement,
+/// so that a large directory is measured less often.
+const DISK_PAUSE_FACTOR: u32 = 200;
+/// The longest such pause, in case a stalled disk made one measurement slow.
+const MAX_DISK_PAUSE: Duration = Duration::from_secs(30);
+
+/// Measures the data directory, except for the free space. May block.
+pub type DiskMeter = Box<dyn Fn() -> DiskUsage + Send>;
+
 pub struct UsageSampler {
     dir: PathBuf,
+    disk: DiskMeter,
+    disk_due: Instant,
     scheduler: Scheduler,
     finished: Arc<SpanLog>,
     system: System,
@@ -28,7 +39,12 @@ pub struct UsageSampler {
 }
 
 impl UsageSampler {
-    pub fn new(dir: PathBuf, scheduler: Scheduler, finished: Arc<SpanLog>) -> anyhow::Result<Self> {
+    pub fn new(
+        dir: PathBuf,
+        disk: DiskMeter,
+        scheduler: Scheduler,
+        finished: Arc<SpanLog>,
+    ) -> anyhow::Result<Self> {
         let usage = watch::Sender::new(NodeUsage {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             cores: std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32),
@@ -36,7 +52,8 @@ impl UsageSampler {
         });
         let started = Instant::now();
         let last = (started, finished.counts());
-        Ok(Self { dir, scheduler, finished, system: System::new()?, started, last, usage })
+        let (system, disk_due) = (System::new()?, started);
+        Ok(Self { dir, disk, disk_due, scheduler, finished, system, started, last, usage })
     }
 
     /// Subscribes to the latest sample.
@@ -56,6 +73,7 @@ impl UsageSampler {
         let mut usage = self.usage.borrow().clone();
         usage.uptime_s = self.started.elapsed().as_secs();
         self.read_machine(&mut usage);
+        self.read_data_directory(&mut usage);
         self.read_calls(&mut usage);
         self.usage.send_replace(usage);
         self
@@ -77,6 +95,23 @@ impl UsageSampler {
         metrics::gauge!(names::CPU).set(cpu / 100.0);
         let memory = usage.memory_used as f64 / usage.memory_total.max(1) as f64;
         metrics::gauge!(names::MEMORY).set(memory);
+    }
+
+    fn read_data_directory(&mut self, usage: &mut NodeUsage) {
+        let started = Instant::now();
+        if started >= self.disk_due {
+            usage.disk = Some((self.disk)());
+            self.disk_due = started + (started.elapsed() * DISK_PAUSE_FACTOR).min(MAX_DISK_PAUSE);
+        }
+        let Some(disk) = &mut usage.disk else { return };
+        disk.free = usage.disk_total.saturating_sub(usage.disk_used);
+        let DiskUsage { modules, compiled, state, raft, other, free } = *disk;
+        let kinds = ["modules", "compiled", "state", "raft", "other"];
+        for (kind, bytes) in kinds.into_iter().zip([modules, compiled, state, raft, other]) {
+            metrics::gauge!(names::DISK_USED, "kind" => kind).set(bytes as f64);
+        }
+        metrics::gauge!(names::DISK_FREE).set(free as f64);
+        metrics::gauge!(names::DISK_SIZE).set(usage.disk_total as f64);
     }
 
     fn read_calls(&mut self, usage: &mut NodeUsage) {

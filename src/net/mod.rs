@@ -100,10 +100,12 @@ pub enum ServiceId {
     Mpi = 7,
     /// Monitoring queries: spans and usage.
     Monitor = 8,
+    /// Garbage collection.
+    Gc = 9,
 }
 
 impl ServiceId {
-    pub const ALL: [ServiceId; 8] = [
+    pub const ALL: [ServiceId; 9] = [
         ServiceId::Consensus,
         ServiceId::Calls,
         ServiceId::Blobs,
@@ -112,6 +114,7 @@ impl ServiceId {
         ServiceId::Shards,
         ServiceId::Mpi,
         ServiceId::Monitor,
+        ServiceId::Gc,
     ];
 
     /// The value of the `service` metric label.
@@ -125,6 +128,7 @@ impl ServiceId {
             Self::Shards => "shards",
             Self::Mpi => "mpi",
             Self::Monitor => "monitor",
+            Self::Gc => "gc",
         }
     }
 
@@ -148,7 +152,7 @@ impl ServiceId {
         match self {
             Self::Consensus => 3,
             Self::Calls | Self::Load | Self::Mpi => 2,
-            Self::Blobs | Self::State | Self::Shards | Self::Monitor => 1,
+            Self::Blobs | Self::State | Self::Shards | Self::Monitor | Self::Gc => 1,
         }
     }
 }

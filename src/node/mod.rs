@@ -15,12 +15,14 @@
 //! | [`State`] | a damaged replica is rebuilt; the thread restarts a few times, then [the node stops](Node::wait_for_exit) | 7th: stops its thread |
 //! | [`Worlds`] | has only a task that watches peers | 7th: stops that task |
 //! | [`CallService`] | restarts; its tables survive | 1st: rejects new calls, waits for running ones; 4th: stops its timer |
+//! | [`Collector`] | a failed collection is repeated | 1st: stops collecting |
 //! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
 //! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
 
 mod artifact_cache;
 mod bootstrap;
 mod data_dir;
+mod disk_usage;
 mod draining;
 mod modules;
 mod peers;
@@ -47,6 +49,7 @@ use crate::consensus::protocol::marker;
 use crate::consensus::{Consensus, ConsensusSetup, FirstStart};
 use crate::errno::Errno;
 use crate::gateway::{self, ClientTls, GatewayServer, GatewaySetup};
+use crate::gc::{Collector, CollectorSetup};
 use crate::handles::NodeHandles;
 use crate::id::Incarnation;
 use crate::instance::{FunctionSetup, Functions};
@@ -171,6 +174,7 @@ impl Node {
             control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
             control.spawn(precompiler).abort_handle(),
+            control.spawn(handles.collector.clone().run()).abort_handle(),
         ];
         tracing::info!(node = %me, %incarnation, %quic, %http, "node started");
         Ok(Self { handles, worlds, calls, gateway, background_tasks })
@@ -272,6 +276,7 @@ fn describe_metrics() {
     let _ = crate::telemetry::init_metrics();
     crate::net::metrics::describe();
     crate::blobs::metrics::describe();
+    crate::gc::metrics::describe();
     crate::scheduler::metrics::describe();
     crate::calls::metrics::describe();
     crate::mpi::metrics::describe();
@@ -302,6 +307,20 @@ fn consensus_setup(
     }
 }
 
+async fn start_blobs(config: &NodeConfig, net: &Net, members: Consensus) -> anyhow::Result<Blobs> {
+    let setup = BlobSetup {
+        me: config.node,
+        cluster: config.cluster.cluster_id().context("the cluster has no valid `id`")?,
+        dir: config.data_dir.join(BLOBS_DIR),
+        options: config.options.blobs.clone(),
+        net: net.clone(),
+        nodes: Arc::new(move || {
+            members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
+        }),
+    };
+    Ok(Blobs::start(setup).await?)
+}
+
 async fn start_components(
     config: &NodeConfig,
     net: Net,
@@ -313,17 +332,8 @@ async fn start_components(
     let consensus = Consensus::start(consensus_setup(config, incarnation, http, key), &net).await?;
     let keys = dir.join(KEYS_DIR);
     consensus.open_keyring(&keys).with_context(|| format!("failed to read {}", keys.display()))?;
-    let (members, control) = (consensus.clone(), net.runtime().clone());
-    let blobs = Blobs::start(BlobSetup {
-        me,
-        dir: dir.join(BLOBS_DIR),
-        options: options.blobs.clone(),
-        net: net.clone(),
-        nodes: Arc::new(move || {
-            members.members().into_iter().filter(|m| !m.draining).map(|m| m.node).collect()
-        }),
-    })
-    .await?;
+    let control = net.runtime().clone();
+    let blobs = start_blobs(config, &net, consensus.clone()).await?;
     let source = modules::RegistryModules::new(consensus.clone(), blobs.clone(), control.clone())
         .with_cache(options.artifact_cache.clone());
     let functions = Functions::start(FunctionSetup {
@@ -382,11 +392,20 @@ async fn start_components(
     let monitor = Monitor::start(MonitorSetup {
         me,
         dir: dir.clone(),
+        disk: disk_usage::meter(dir.clone(), blobs.clone(), consensus.clone()),
         net: net.clone(),
         scheduler: scheduler.clone(),
         finished: spans,
         active: calls.clone(),
     })?;
+    let collector = Collector::start(CollectorSetup {
+        me,
+        net: net.clone(),
+        consensus: consensus.clone(),
+        blobs: blobs.clone(),
+        functions: functions.clone(),
+        calls: calls.clone(),
+    });
     let cluster = Arc::from(config.cluster.name.as_str());
     let handles = NodeHandles {
         cluster,
@@ -395,6 +414,7 @@ async fn start_components(
         net,
         consensus,
         blobs,
+        collector,
         functions,
         scheduler,
         state,

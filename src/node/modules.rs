@@ -59,7 +59,8 @@ impl RegistryModules {
 
     /// A failure only means that the other nodes compile the module themselves.
     async fn record(&self, wasm: BlobHash, engine: u64, artifact: Bytes) {
-        let stored = match self.blobs.put(artifact, Instant::now() + STORE_TIMEOUT).await {
+        let (pins, deadline) = (self.blobs.pin([]), Instant::now() + STORE_TIMEOUT);
+        let stored = match self.blobs.put_pinned(artifact, deadline, &pins).await {
             Ok(hash) => hash,
             Err(error) => {
                 return tracing::warn!(%wasm, %error, "failed to store a compiled artifact");

@@ -61,6 +61,17 @@ pub enum ConsensusCommand {
     Protocol(Box<ProtocolCommand>),
     /// A [`SecretCommand`](super::secrets::SecretCommand), as JSON.
     Secrets(Box<str>),
+    /// Deletes artifact records, except those that have been replaced.
+    ForgetArtifacts(Vec<ArtifactRecord>),
+}
+
+/// The native code that an engine compiled from a module.
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ArtifactRecord {
+    pub wasm: BlobHash,
+    /// The fingerprint of the engine.
+    pub engine: u64,
+    pub artifact: BlobHash,
 }
 
 /// The state machine's response to a [`ConsensusCommand`].

@@ -16,6 +16,7 @@ pub mod consensus;
 pub mod domain;
 pub mod endpoint;
 pub mod function;
+pub mod gc;
 pub mod hello;
 pub mod jobs;
 pub mod lazy_upload;

@@ -131,6 +131,9 @@ pub struct NodeUsage {
     pub disk_used: u64,
     /// The space in use plus the space still available to the node on that disk, in bytes.
     pub disk_total: u64,
+    /// What takes the space in the data directory. Absent until it is first measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<DiskUsage>,
     /// Calls that have started and not completed.
     pub live: u32,
     /// Live calls that are not blocked.
@@ -144,4 +147,34 @@ pub struct NodeUsage {
     /// Calls that failed or returned a non-zero result in each second of the last minute, oldest
     /// first.
     pub failed_per_s: Vec<u32>,
+}
+
+/// What takes the space in a node's data directory, in bytes.
+#[derive(
+    Archive,
+    Serialize,
+    Deserialize,
+    serde::Serialize,
+    serde::Deserialize,
+    schemars::JsonSchema,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Debug,
+    Default,
+)]
+pub struct DiskUsage {
+    /// The modules, layers and snapshots of functions.
+    pub modules: u64,
+    /// Compiled code.
+    pub compiled: u64,
+    /// Values, files and durable calls, with their write-ahead log.
+    pub state: u64,
+    /// The Raft log and its snapshot.
+    pub raft: u64,
+    /// Everything else, such as log files and spilled outputs.
+    pub other: u64,
+    /// The space that is available on the disk.
+    pub free: u64,
 }

@@ -25,6 +25,7 @@ mod file_sweep;
 mod files;
 mod following;
 mod fortran;
+mod gc;
 mod golden;
 mod hostile;
 mod http;

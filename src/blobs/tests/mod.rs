@@ -10,3 +10,4 @@ mod membership;
 mod put_get;
 mod repairs;
 mod scrubs;
+mod sweeps;

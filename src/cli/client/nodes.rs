@@ -1,5 +1,7 @@
 //! Routes for nodes: health, membership, join tokens and certificates.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -7,6 +9,7 @@ use super::ClusterClient;
 use super::request::request;
 use crate::api::calls::NodesView;
 use crate::api::certs::{CertsView, RotatedView};
+use crate::api::gc::CollectionView;
 use crate::api::nodes::{
     ChangedView, JoinAnswer, JoinRequest, NewTokenView, RevokedView, SelfView, TokenRequest,
     TokensView,
@@ -14,6 +17,9 @@ use crate::api::nodes::{
 use crate::api::query::encode;
 use crate::cli::exit::{CliError, CliResult};
 use crate::id::NodeId;
+
+/// A node allows a minute each for its own disk, the other nodes and the bucket.
+const COLLECTION_TIMEOUT: Duration = Duration::from_secs(200);
 
 impl ClusterClient {
     /// Succeeds if any node is running.
@@ -33,6 +39,10 @@ impl ClusterClient {
     /// `T` is `ClusterUsageView`, or `serde_json::Value` to keep unknown fields.
     pub fn node_usage<T: DeserializeOwned>(&self) -> CliResult<T> {
         self.json(request("GET", "/v1/nodes/usage"))
+    }
+
+    pub fn collect_garbage(&self) -> CliResult<CollectionView> {
+        self.json(request("POST", "/v1/gc").timeout(COLLECTION_TIMEOUT))
     }
 
     /// Asks the node at the address `http` what still depends on it.

@@ -1,6 +1,7 @@
 //! `faasm nodes`.
 
 mod change;
+mod disk;
 mod token;
 
 use std::time::Duration;
@@ -109,13 +110,16 @@ pub fn run(globals: &GlobalArgs, args: &NodesArgs) -> CliResult<()> {
 
 /// Lists the nodes as seen by the first node that responds.
 fn list(globals: &GlobalArgs) -> CliResult<()> {
-    let nodes = ClusterClient::find(globals)?.nodes()?;
+    let client = ClusterClient::find(globals)?;
+    let nodes = client.nodes()?;
+    let disks = disk::NodeDisks::fetch(&client, &nodes);
     let leader = or_dash(nodes.leader.as_ref());
     let seen = format!(
         "Reported by {}: leader {leader}, term {}, applied index {}",
         nodes.answered_by, nodes.term, nodes.applied
     );
-    out::report(globals, &nodes, format!("{}\n\n{seen}", table(&nodes)))
+    let text = format!("{}\n\n{}\n\n{seen}", table(&nodes), disks.table());
+    out::report(globals, &disks.add_to_json(&nodes)?, text)
 }
 
 fn table(view: &NodesView) -> TextTable {

@@ -5,6 +5,7 @@ use super::operation::{OperationBuilder, OperationSet, TEXT};
 use crate::api::backup::{BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
 use crate::api::calls::{DeletedView, NodesView, ReadyView};
 use crate::api::certs::{CertsView, RotatedView};
+use crate::api::gc::CollectionView;
 use crate::api::monitor::ClusterUsageView;
 use crate::api::nodes::{self, ChangedView};
 use crate::api::upgrade::UpgradeView;
@@ -112,6 +113,8 @@ fn backups(api: &mut OperationSet) {
 fn monitoring(api: &mut OperationSet) {
     api.add("GET /v1/nodes/usage", "getUsage", "List nodes with load, memory and disk")
         .returns::<ClusterUsageView>();
+    api.add("POST /v1/gc", "collectGarbage", "Collect garbage on all nodes now")
+        .returns::<CollectionView>();
     api.add("GET /healthz", "getHealth", "Check that the node is running").returns::<ReadyView>();
     api.add("GET /readyz", "getReadiness", "Check whether the node accepts calls")
         .returns::<ReadyView>()

@@ -2,6 +2,7 @@
 //! handles its body.
 
 pub(super) mod package;
+pub(super) mod pins;
 
 use std::ops::RangeInclusive;
 

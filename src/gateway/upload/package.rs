@@ -2,12 +2,13 @@
 //! function already has are neither checked, compiled nor stored again.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 
 use super::invalid_module_error;
+use super::pins::UploadPins;
 use crate::errno::Errno;
 use crate::gateway::error::ApiError;
 use crate::handles::NodeHandles;
@@ -19,14 +20,14 @@ use crate::wire::package::{InvalidPackage, Package, PackageDefaults, PackageLaye
 
 /// Sized for 128 MiB of code on one busy core.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(1800);
-/// Timeout for storing a blob durably on a majority of its replicas.
-const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A valid package, with the content of the parts that the cluster lacks.
 pub struct CheckedPackage {
     pub module: StoredBlob,
     layers: Vec<StoredLayer>,
     pub defaults: PackageDefaults,
+    /// Protects all parts from garbage collection.
+    pub pins: UploadPins,
     new_module: Option<Bytes>,
     new_layers: Vec<Bytes>,
 }
@@ -77,20 +78,22 @@ impl CheckedPackage {
     /// Splits, hashes and validates a body on the blocking pool, so that no request is stalled.
     pub async fn check(handles: &NodeHandles, user: &Name, body: Bytes) -> Result<Self, ApiError> {
         let (consensus, user) = (handles.consensus.clone(), user.clone());
+        let pins = UploadPins::new(handles);
         let work = move || {
             let package = Package::parse(&body).map_err(invalid_package_error)?;
             // An ordinary module is always stored, which also restores its blob if that was lost.
             let is_ordinary =
                 package.layers.is_empty() && matches!(package.module, PackagePart::Inline(_));
             let functions = if is_ordinary { Vec::new() } else { consensus.functions(None) };
-            Self::new(package, &Registry { user, functions })
+            Self::new(package, &Registry { user, functions }, pins)
         };
         let failed = |error| ApiError::internal(format!("failed to validate the module: {error}"));
         handles.net.runtime().spawn_blocking(work).await.map_err(failed)?
     }
 
-    fn new(package: Package, registry: &Registry) -> Result<Self, ApiError> {
+    fn new(package: Package, registry: &Registry, pins: UploadPins) -> Result<Self, ApiError> {
         let (module, new_module) = registry.resolve(package.module, find_module)?;
+        pins.add(module.hash);
         if let Some(wasm) = &new_module {
             if wasm.len() > MAX_MODULE {
                 return Err(invalid_module_error(InvalidModule::TooLarge));
@@ -100,6 +103,7 @@ impl CheckedPackage {
         let (mut layers, mut new_layers) = (Vec::new(), Vec::new());
         for PackageLayer { name, archive } in package.layers {
             let (archive, content) = registry.resolve(archive, find_layer)?;
+            pins.add(archive.hash);
             if let Some(content) = content {
                 LayerTree::parse(content.clone()).map_err(|reason| {
                     ApiError::invalid(format!("invalid archive for the layer {name}: {reason}"))
@@ -108,7 +112,7 @@ impl CheckedPackage {
             }
             layers.push(StoredLayer { name, archive });
         }
-        Ok(Self { module, layers, defaults: package.defaults, new_module, new_layers })
+        Ok(Self { module, layers, defaults: package.defaults, pins, new_module, new_layers })
     }
 
     /// Records the layers and the defaults in a function's settings.
@@ -126,9 +130,8 @@ impl CheckedPackage {
             let compiled = tokio::time::timeout(COMPILE_TIMEOUT, compiling).await;
             compiled.map_err(|_| compile_timeout_error())??;
         }
-        let deadline = Instant::now() + STORE_TIMEOUT;
         let parts = self.new_module.iter().chain(&self.new_layers);
-        let puts: Vec<_> = parts.map(|part| handles.blobs.put(part.clone(), deadline)).collect();
+        let puts: Vec<_> = parts.map(|part| self.pins.put(part.clone())).collect();
         try_join_all(puts).await?;
         // The artifact then precedes the function in the log, so no first call has to compile.
         handles.functions.wait_for_artifact(&hash).await;

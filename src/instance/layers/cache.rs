@@ -1,7 +1,7 @@
 //! Loads layers from the blob store and keeps the recently used ones in memory. Concurrent requests
 //! for a layer share one task, and a layer that running calls still use is never loaded again.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -73,6 +73,11 @@ impl LayerCache {
     /// Creates a cache of `limit` bytes.
     pub fn new(source: Arc<dyn ModuleSource>, limit: usize, control: Handle) -> Arc<Self> {
         Arc::new(Self { recent: SizedCache::new(limit), loads: Mutex::default(), source, control })
+    }
+
+    /// Evicts all other layers.
+    pub fn retain(&self, needed: &HashSet<BlobHash>) {
+        self.recent.retain(|hash| needed.contains(hash));
     }
 
     /// Loads the layers of a function. Dropping the future does not cancel the loads.

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use super::Snapshot;
 use crate::errno::{CallError, Errno};
 use crate::id::Name;
-use crate::instance::task::{CallHost, ChainTarget};
+use crate::instance::task::{CallDescription, CallHost, ChainTarget};
 use crate::instance::wasm_instance::WasmInstance;
 
 /// The most idle instances per worker, each of which keeps at most 8 MiB resident. It is several
@@ -47,6 +47,16 @@ impl IdleInstances {
         let matches = |it: &IdleInstance| Arc::ptr_eq(&it.snapshot, snapshot) && it.user == *user;
         let position = instances.iter().rposition(matches)?;
         instances.remove(position).map(|idle| idle.instance)
+    }
+
+    /// Drops the instances whose last call does not satisfy `keep`, outside the lock.
+    pub fn retain(&self, keep: impl Fn(&CallDescription) -> bool) {
+        let mut instances = self.instances.lock();
+        let (kept, dropped): (VecDeque<_>, VecDeque<_>) =
+            instances.drain(..).partition(|idle| keep(&idle.instance.store.data().call));
+        *instances = kept;
+        drop(instances);
+        drop(dropped);
     }
 
     /// Resets a detached instance and keeps it, in place of the least recently used one if

@@ -25,7 +25,7 @@ mod lifecycle;
 mod obstacles;
 mod restore;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -94,6 +94,11 @@ impl SnapshotLoader {
 
     pub fn cached(&self, hash: &BlobHash) -> Option<Arc<Snapshot>> {
         self.cache.get(hash)
+    }
+
+    /// Evicts all other snapshots.
+    pub fn retain(&self, needed: &HashSet<BlobHash>) {
+        self.cache.retain(|hash| needed.contains(hash));
     }
 
     /// Loads a snapshot of `module`, whose hash is `wasm`.

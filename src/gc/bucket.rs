@@ -1,0 +1,121 @@
+//! Deletes this cluster's garbage from the bucket.
+
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
+
+use super::query::LEASE_TIME;
+use super::{CollectError, Collector, metrics};
+use crate::blobs::BlobError;
+use crate::id::BlobHash;
+use crate::wire::gc::{FreedSpace, MAX_QUERY_HASHES};
+
+/// Listings cost money, so an unchanged registry causes one only this often. It finds the blobs of
+/// failed uploads.
+const IDLE_INTERVAL: Duration = Duration::from_secs(600);
+/// The pause after a failure of the bucket, which is often a missing permission.
+const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// A deletion is abandoned this long after its lease was requested. The rest of the lease is the
+/// margin for a request that the service executes late.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(LEASE_TIME.as_secs() / 3);
+/// The timeout of the download and of the upload of one blob.
+const COPY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Bounds the time for which copying delays the next collection.
+const MAX_COPIES_PER_SWEEP: usize = 32;
+
+/// When the bucket is listed next.
+#[derive(Default)]
+pub(super) struct BucketSchedule {
+    /// `None` if it is due now.
+    idle_until: Option<Instant>,
+    /// The error of the last sweep, and when to try again.
+    failure: Option<(BlobError, Instant)>,
+}
+
+impl BucketSchedule {
+    pub fn expect_garbage(&mut self) {
+        self.idle_until = None;
+    }
+}
+
+impl Collector {
+    pub(super) async fn sweep_bucket_if_due(
+        &self,
+        schedule: &mut BucketSchedule,
+    ) -> Result<(), CollectError> {
+        let now = Instant::now();
+        match &schedule.failure {
+            Some((error, retry_at)) if now < *retry_at => Err(error.clone().into()),
+            None if schedule.idle_until.is_some_and(|until| now < until) => Ok(()),
+            _ => self.sweep_bucket(schedule).await.map(drop),
+        }
+    }
+
+    pub(super) async fn sweep_bucket(
+        &self,
+        schedule: &mut BucketSchedule,
+    ) -> Result<FreedSpace, CollectError> {
+        let mut freed = FreedSpace::default();
+        let result = self.sweep_objects(&mut freed).await;
+        metrics::record_freed(metrics::FROM_BUCKET, freed);
+        let now = Instant::now();
+        schedule.idle_until = matches!(result, Ok(true)).then_some(now + IDLE_INTERVAL);
+        schedule.failure = match &result {
+            Err(CollectError::Blobs(error)) => Some((error.clone(), now + RETRY_DELAY)),
+            _ => None,
+        };
+        result.map(|_| freed)
+    }
+
+    /// Returns whether nothing is left to do until the registry changes.
+    async fn sweep_objects(&self, freed: &mut FreedSpace) -> Result<bool, CollectError> {
+        let mut missing = self.blocking(|node| node.retained_blobs()).await?;
+        let objects = self.node.blobs.list_bucket().await?;
+        let sizes: HashMap<BlobHash, u64> = objects.iter().map(|it| (it.hash, it.size)).collect();
+        let referenced = self.blocking(|node| node.referenced_blobs()).await?;
+        let candidates: Vec<_> =
+            sizes.keys().copied().filter(|hash| !referenced.contains(hash)).collect();
+        let mut is_complete = true;
+        for batch in candidates.chunks(MAX_QUERY_HASHES) {
+            let deleted = self.delete_objects(batch).await?;
+            is_complete &= deleted.len() == batch.len();
+            deleted.iter().for_each(|hash| freed.add_file(sizes[hash]));
+        }
+        missing.retain(|hash| !sizes.contains_key(hash));
+        Ok(self.copy_missing(missing).await? && is_complete)
+    }
+
+    /// Deletes the candidates that are garbage, and returns them.
+    async fn delete_objects(&self, candidates: &[BlobHash]) -> Result<Vec<BlobHash>, CollectError> {
+        let (lease, deadline) = (rand::random(), Instant::now() + DELETE_TIMEOUT);
+        let garbage = self.confirm_garbage(candidates, Some(lease)).await;
+        if let Ok(garbage) = &garbage {
+            // A deletion that fails may still be executed, so its lease is left to expire.
+            self.node.blobs.delete_from_bucket(garbage, deadline).await?;
+        }
+        self.end_lease(lease).await;
+        garbage
+    }
+
+    /// Stores the retained blobs that the cluster's own directory lacks. Earlier releases wrote
+    /// them to a directory that clusters may share. Returns whether it has tried all of them.
+    async fn copy_missing(&self, missing: HashSet<BlobHash>) -> Result<bool, CollectError> {
+        let (blobs, mut copied) = (&self.node.blobs, 0);
+        for hash in missing {
+            if copied == MAX_COPIES_PER_SWEEP {
+                return Ok(false);
+            }
+            match blobs.get(hash, Instant::now() + COPY_TIMEOUT).await {
+                Ok(bytes) => {
+                    blobs.put_pinned(bytes, Instant::now() + COPY_TIMEOUT, &blobs.pin([])).await?;
+                    tracing::info!(blob = %hash, "copied a blob to the cluster's bucket directory");
+                    copied += 1;
+                }
+                Err(error @ BlobError::NotFound(..)) => {
+                    tracing::error!(%error, "a function's blob is lost; upload the function again");
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(true)
+    }
+}

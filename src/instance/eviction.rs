@@ -1,0 +1,35 @@
+//! Removes the compiled code, snapshots and layers of functions that are no longer needed from
+//! this node's caches. Running instances keep what they use.
+
+use std::collections::HashSet;
+use std::io;
+
+use super::{CallDescription, Functions};
+use crate::id::BlobHash;
+use crate::wire::gc::FreedSpace;
+
+impl Functions {
+    /// Identifies the compiled code that this node can load.
+    pub fn engine_fingerprint(&self) -> u64 {
+        self.inner.fingerprint
+    }
+
+    /// Drops the idle instances whose last call does not satisfy `keep`. May block.
+    pub fn retain_idle_instances(&self, keep: impl Fn(&CallDescription) -> bool) {
+        self.inner.runner.idle.retain(keep);
+    }
+
+    /// Evicts everything but the blobs that `needed` returns and shared libraries. What is cached
+    /// after `needed` was called stays on the disk. Blocks on the disk.
+    pub fn evict_unneeded(
+        &self,
+        needed: impl FnOnce() -> HashSet<BlobHash>,
+    ) -> io::Result<FreedSpace> {
+        let runner = &self.inner.runner;
+        let files = runner.modules.list_artifacts()?;
+        let needed = needed();
+        runner.snapshots.retain(&needed);
+        runner.layers.retain(&needed);
+        runner.modules.evict_unneeded(files, &needed)
+    }
+}

@@ -1,0 +1,209 @@
+//! Garbage collection on real nodes: what it frees, and what it must keep.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+use faasm::api::gc::CollectionView;
+use faasm::id::BlobHash;
+use serde_json::Value;
+
+use crate::blobs::Server;
+use crate::common::guests::guest;
+use crate::common::processes::{PATIENCE, Processes, agent, wait_for};
+
+/// A small module that returns `number` modulo 100, and differs for each number.
+fn module(number: u32) -> Vec<u8> {
+    let exit = r#"(import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))"#;
+    let memory = format!(r#"(memory (export "memory") 1) (data (i32.const 0) "{number}")"#);
+    let start = format!(r#"(func (export "_start") (call $exit (i32.const {})))"#, number % 100);
+    wat::parse_str(format!("(module {exit} {memory} {start})")).unwrap()
+}
+
+fn name_of(module: &[u8]) -> String {
+    BlobHash::of(module).to_string()
+}
+
+#[track_caller]
+fn request(cluster: &Processes, node: usize, line: &str, body: &[u8]) {
+    let answer = cluster.ask(node, line, body);
+    assert!(answer.status < 300, "{line}: {}", answer.text());
+}
+
+#[track_caller]
+fn upload(cluster: &Processes, node: usize, name: &str, module: &[u8]) {
+    request(cluster, node, &format!("PUT /v1/functions/alice/{name}"), module);
+}
+
+#[track_caller]
+fn delete(cluster: &Processes, name: &str) {
+    request(cluster, 1, &format!("DELETE /v1/functions/alice/{name}"), b"");
+}
+
+/// Collects now, and returns the errors.
+fn collect(cluster: &Processes, node: usize) -> Vec<String> {
+    let collection: CollectionView = cluster.ask(node, "POST /v1/gc", b"").json();
+    collection.locations.into_iter().filter_map(|result| result.error).collect()
+}
+
+fn must_collect(cluster: &Processes) {
+    wait_for("a collection without errors", PATIENCE, || {
+        collect(cluster, 1).is_empty().then_some(())
+    });
+}
+
+fn entries(directory: PathBuf) -> impl Iterator<Item = fs::DirEntry> {
+    fs::read_dir(directory).unwrap().flatten()
+}
+
+/// The names of the files in a node's blob store.
+fn blobs(cluster: &Processes, node: usize) -> BTreeSet<String> {
+    let directories = entries(cluster.dir().join(format!("n{node}/blobs")));
+    let files = directories.flat_map(|directory| entries(directory.path()));
+    files.map(|file| file.file_name().into_string().unwrap()).collect()
+}
+
+fn compiled_files(cluster: &Processes, node: usize) -> usize {
+    entries(cluster.dir().join(format!("n{node}/compiled"))).count()
+}
+
+fn is_empty(cluster: &Processes, node: usize) -> bool {
+    blobs(cluster, node).is_empty() && compiled_files(cluster, node) == 0
+}
+
+#[test]
+fn only_retained_versions_and_those_of_running_calls_stay_on_disk() {
+    let cluster = Processes::up(3);
+    let sleeper = fs::read(guest("sleep")).unwrap();
+    upload(&cluster, 1, "f", &sleeper);
+    let call = cluster.submit(1, "f", "node=n3", b"200000");
+    cluster.running(1, &call);
+    for number in 1..=14 {
+        upload(&cluster, number as usize % 3 + 1, "f", &module(number));
+    }
+
+    // Ten modules and the running one, and compiled code for the last two and the running one.
+    let mut modules: BTreeSet<String> = (5..=14).map(|number| name_of(&module(number))).collect();
+    modules.insert(name_of(&sleeper));
+    for node in 1..=3 {
+        wait_for("the periodic collection", PATIENCE, || {
+            let stored = blobs(&cluster, node);
+            (stored.len() == 11 + 3 && stored.is_superset(&modules)).then_some(())
+        });
+    }
+    must_collect(&cluster);
+    assert!((1..=3).all(|node| compiled_files(&cluster, node) <= 3));
+    wait_for("`faasm nodes` to show the disk usage", PATIENCE, || {
+        let listed: Value = serde_json::from_str(&cluster.done(&["nodes", "--json"])).unwrap();
+        let expected = sleeper.len() + (5..=14).map(|number| module(number).len()).sum::<usize>();
+        let disk = &listed["nodes"][1]["disk"];
+        (disk["modules"] == expected && disk["compiled"].as_u64() > Some(0)).then_some(())
+    });
+
+    delete(&cluster, "f");
+    must_collect(&cluster);
+    for node in 1..=3 {
+        let stored = blobs(&cluster, node);
+        assert!(stored.len() == 2 && stored.contains(&name_of(&sleeper)), "n{node}: {stored:?}");
+    }
+    request(&cluster, 1, &format!("DELETE /v1/calls/{call}"), b"");
+    wait_for("all disks to be empty", PATIENCE, || {
+        (1..=3).all(|node| is_empty(&cluster, node)).then_some(())
+    });
+}
+
+/// Repeatedly makes a module garbage and uploads it again, during continuous collection. `check`
+/// runs after each upload.
+fn upload_garbage_again(cluster: &Processes, rounds: usize, check: impl Fn(&str) -> bool + Sync) {
+    std::thread::scope(|scope| {
+        let uploads = scope.spawn(|| {
+            for round in 0..rounds {
+                upload(cluster, 1, "again", &module(7));
+                assert!(check(&name_of(&module(7))), "the module is missing in round {round}");
+                delete(cluster, "again");
+            }
+        });
+        while !uploads.is_finished() {
+            collect(cluster, 1);
+        }
+    });
+}
+
+#[test]
+fn a_module_that_was_garbage_a_moment_ago_survives_its_upload() {
+    let cluster = Processes::up(1);
+    upload_garbage_again(&cluster, 40, |name| blobs(&cluster, 1).contains(name));
+    must_collect(&cluster);
+    assert!(is_empty(&cluster, 1), "{:?}", blobs(&cluster, 1));
+}
+
+#[test]
+fn a_node_that_is_down_delays_collection_and_its_garbage_does_not_return() {
+    let cluster = Processes::up(3);
+    upload(&cluster, 1, "old", &module(1));
+    upload(&cluster, 1, "kept", &module(2));
+    wait_for("n3 to have all blobs", PATIENCE, || (blobs(&cluster, 3).len() == 4).then_some(()));
+    cluster.kill(3);
+    wait_for("the deletion", PATIENCE, || {
+        let status = cluster.ask(1, "DELETE /v1/functions/alice/old", b"").status;
+        matches!(status, 200 | 404).then_some(())
+    });
+    let errors = collect(&cluster, 1);
+    assert!(errors[0].contains("node n3 may still use the data"), "{errors:?}");
+    assert!(blobs(&cluster, 1).contains(&name_of(&module(1))));
+
+    let have_only_kept = |last: usize| {
+        let is_clean =
+            |stored: BTreeSet<_>| stored.len() == 2 && stored.contains(&name_of(&module(2)));
+        (1..=last).all(|node| is_clean(blobs(&cluster, node))).then_some(())
+    };
+    wait_for("collection without n3", 3 * PATIENCE, || have_only_kept(2));
+    cluster.restart();
+    wait_for("collection with n3", PATIENCE, || have_only_kept(3));
+    assert_eq!(cluster.invoke(3, "kept", "node=n3", b"").status, 200);
+}
+
+/// The keys in the bucket `shared`.
+fn keys(server: &Server) -> BTreeSet<String> {
+    let mut response = agent().get(format!("{}/shared", server.endpoint)).call().unwrap();
+    let listing = response.body_mut().read_to_string().unwrap();
+    let keys = listing.split("<Key>").skip(1);
+    keys.map(|rest| rest.split_once("</Key>").unwrap().0.to_owned()).collect()
+}
+
+#[test]
+fn a_cluster_collects_only_its_own_objects_in_a_shared_bucket() {
+    let Some(server) = Server::start() else {
+        eprintln!("skipped: there is no moto_server; scripts/setup installs it");
+        return;
+    };
+    server.make_bucket("shared");
+    let legacy = name_of(&module(9));
+    for key in ["faasm/backups/monday".to_owned(), format!("faasm/{}/{legacy}", &legacy[..1])] {
+        let put = agent().put(format!("{}/shared/{key}", server.endpoint));
+        assert_eq!(put.content_type("application/octet-stream").send("x").unwrap().status(), 200);
+    }
+    let endpoint = &server.endpoint;
+    let options =
+        format!("[blobs.s3]\nbucket = 'shared'\nendpoint = '{endpoint}'\nallow_http = true");
+    let start = || {
+        let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| (name, "test".into()));
+        Processes::with_environment(1, &options, keys.into())
+    };
+    let (first, second) = (start(), start());
+    upload(&second, 1, "f", &module(1));
+    let foreign = keys(&server);
+    assert_eq!(foreign.len(), 4, "{foreign:?}");
+
+    for number in 1..=12 {
+        upload(&first, 1, "f", &module(number));
+    }
+    wait_for("the periodic collection", PATIENCE, || {
+        (keys(&server).len() == foreign.len() + 10 + 2).then_some(())
+    });
+    upload_garbage_again(&first, 15, |name| keys(&server).iter().any(|key| key.ends_with(name)));
+    delete(&first, "f");
+    must_collect(&first);
+    assert_eq!(keys(&server), foreign);
+    assert!(is_empty(&first, 1));
+}
