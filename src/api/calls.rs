@@ -13,7 +13,7 @@ use crate::id::{Attempt, FunctionKey, Incarnation, NodeId};
 use crate::net::PeerTable;
 use crate::wire::calls::{CallPhase, CallRecord, CallSummary};
 use crate::wire::endpoint::HttpSummary;
-use crate::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings};
+use crate::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings, VersionOrigin};
 use crate::wire::records::{CallRow, RowPhase};
 
 /// The body of every error response.
@@ -278,9 +278,18 @@ pub struct FunctionView {
     pub hash: String,
     /// The size of the module in bytes.
     pub size: u64,
-    /// Increases with every upload.
+    /// Increases with every upload. It is a position in the cluster's log, and not consecutive.
     pub version: u64,
-    /// When it was uploaded, in milliseconds since 1970.
+    /// The number of this version. The versions of a function are numbered 1, 2, 3.
+    #[serde(default)]
+    pub version_number: u64,
+    /// What created this version: `upload`, `config` or `rollback`.
+    #[serde(default)]
+    pub origin: String,
+    /// The number of the version that a rollback copied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<u64>,
+    /// When this version was created, in milliseconds since 1970.
     pub uploaded_ms: u64,
     /// Its limits.
     pub limits: FunctionLimits,
@@ -309,6 +318,16 @@ pub struct FunctionView {
     /// What the function printed while its snapshot was taken. Only in the response to an upload.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub initialization_log: String,
+    /// The settings that the previous version had and this one lacks, such as `retries 2` or
+    /// `secret TOKEN`. Only in the response to a change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped: Vec<String>,
+    /// The settings that an upload with `keep_settings` carried over. Only in its response.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<String>,
+    /// Whether a rollback or a change of settings had no effect, and so created no version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchanged: bool,
 }
 
 /// A read-only directory tree that a function's calls see at `/opt/NAME`.
@@ -336,8 +355,19 @@ impl FunctionView {
             hash: layer.archive.hash.to_string(),
             size: layer.archive.size,
         });
+        let (origin, restored_from) = match entry.meta.origin {
+            VersionOrigin::Upload => ("upload", None),
+            VersionOrigin::Config => ("config", None),
+            VersionOrigin::Rollback(number) => ("rollback", Some(number)),
+        };
         Self {
             settings,
+            version_number: entry.meta.number,
+            origin: origin.to_owned(),
+            restored_from,
+            dropped: Vec::new(),
+            kept: Vec::new(),
+            unchanged: false,
             url: None,
             layers: layers.collect(),
             snapshot_size: entry.settings.image.map(|image| image.size),

@@ -8,6 +8,7 @@ pub mod certs;
 pub mod errors;
 pub mod files;
 pub mod gc;
+pub mod function_config;
 pub mod jobs;
 pub mod monitor;
 pub mod nodes;
@@ -18,6 +19,7 @@ pub mod times;
 pub mod upgrade;
 pub mod users;
 pub mod values;
+pub mod versions;
 
 /// The maximum length of a path and its query, in bytes.
 pub const MAX_URI: usize = 32 << 10;

@@ -10,6 +10,7 @@ use super::client::{CallQuery, ClusterClient, TIMEOUT_MARGIN};
 use super::exit::{CliError, CliResult, ExitCodes, file_error};
 use super::follow::{self, MAX_POLL_WAIT, PrintOutcome};
 use super::table::{TextTable, micros, or_dash, size};
+use super::upload::request::FunctionName;
 use super::{GlobalArgs, job_output, jobs, out};
 use crate::api::call_details::ChildrenView;
 use crate::api::calls::{CallView, CallsView, HttpView, LIVE_CURSOR};
@@ -17,21 +18,23 @@ use crate::calls::MAX_DEADLINE;
 use crate::clock::now_us;
 use crate::config::units::parse_duration;
 use crate::errno::Errno;
-use crate::id::{CallId, FunctionKey, IdError};
+use crate::id::{CallId, IdError};
 
 /// Identifies a call by its id, or as the most recent call of a function.
 #[derive(Debug, Clone)]
 enum CallSelector {
     Id(CallId),
-    Newest(FunctionKey),
+    Newest(FunctionName),
 }
 
 impl std::str::FromStr for CallSelector {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text.contains('/') {
-            true => text.parse().map(Self::Newest).map_err(|error: IdError| error.to_string()),
+        // A truncated id should be reported as such, but `add` and `face` are names.
+        let digits = text.trim().chars().take_while(char::is_ascii_hexdigit).count();
+        match text.contains('/') || (digits < 8 && text.parse::<CallId>().is_err()) {
+            true => text.parse().map(Self::Newest),
             false => text.parse().map(Self::Id).map_err(|error: IdError| error.to_string()),
         }
     }
@@ -39,14 +42,21 @@ impl std::str::FromStr for CallSelector {
 
 impl CallSelector {
     fn id(&self, client: &ClusterClient) -> CliResult<String> {
-        let function = match self {
+        let name = match self {
             Self::Id(call) => return Ok(call.to_string()),
-            Self::Newest(function) => function,
+            Self::Newest(name) => name,
         };
+        let function = &name.key(client)?;
         let query = CallQuery { phases: &["all"], limit: Some(1), ..CallQuery::default() };
         let found = client.calls(CallQuery { function: Some(function), ..query })?;
         let newest = found.calls.into_iter().next().map(|call| call.call);
-        newest.ok_or_else(|| CliError::local(format!("no call of {function} is on record")))
+        newest.ok_or_else(|| match name.has_user() {
+            true => CliError::local(format!("no call of {function} is on record")),
+            false => CliError::usage(format!(
+                "`{}` is not a call id, and no call of {function} is on record",
+                name.name
+            )),
+        })
     }
 }
 
@@ -57,7 +67,7 @@ Examples:
   faasm status 0123456789abcdef0123456789abcdef
   faasm status 0123456789abcdef0123456789abcdef --wait 10s --json")]
 pub struct StatusArgs {
-    /// Call id from `invoke --async` or `ps`, or USER/NAME for the function's most recent call.
+    /// Call id from `invoke --async` or `ps`, or [USER/]NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
     call: CallSelector,
     /// Wait up to this long for the call to complete.
@@ -72,7 +82,7 @@ Examples:
   faasm output 0123456789abcdef0123456789abcdef -o result.bin
   faasm output 0123456789abcdef0123456789abcdef --save results")]
 pub struct OutputArgs {
-    /// Call id, or USER/NAME for the function's most recent call.
+    /// Call id, or [USER/]NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
     call: CallSelector,
     /// Write the output to a file instead of stdout.
@@ -93,7 +103,7 @@ pub struct LogsArgs {
     /// Stream the log until the call completes.
     #[arg(short, long)]
     follow: bool,
-    /// Call id, or USER/NAME for the function's most recent call.
+    /// Call id, or [USER/]NAME for the function's most recent call.
     #[arg(value_name = "CALL")]
     call: CallSelector,
 }
@@ -133,7 +143,7 @@ pub struct PsArgs {
     failed: bool,
     /// List only calls of this function.
     #[arg(long, value_name = "USER/NAME")]
-    function: Option<FunctionKey>,
+    function: Option<FunctionName>,
     /// Continue from the cursor that an earlier listing printed.
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
@@ -218,8 +228,9 @@ pub fn ps(globals: &GlobalArgs, args: &PsArgs) -> CliResult<()> {
     let recorded = args.all || args.failed || args.function.is_some() || continues_recorded;
     let phase = if args.failed { "failed" } else { "all" };
     let phases: &[&str] = if recorded { std::slice::from_ref(&phase) } else { &[] };
-    let query = CallQuery { phases, function: args.function.as_ref(), ..CallQuery::default() };
     let client = ClusterClient::find(globals)?;
+    let function = args.function.as_ref().map(|name| name.key(&client)).transpose()?;
+    let query = CallQuery { phases, function: function.as_ref(), ..CallQuery::default() };
     let calls = fetch_pages(&client, query, args.after.clone(), args.limit as usize)?;
     if globals.json {
         return out::json(&calls);

@@ -5,10 +5,11 @@ use clap::Args;
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult};
 use super::table::{TextTable, or_dash, size};
+use super::upload::request::FunctionName;
 use super::{GlobalArgs, jobs, out};
 use crate::api::calls::{FunctionView, FunctionsView};
 use crate::config::units::{format_millis, format_size};
-use crate::id::{FunctionKey, Name};
+use crate::id::Name;
 
 /// Arguments of `faasm functions`.
 #[derive(Debug, Args)]
@@ -26,9 +27,9 @@ pub struct FunctionsArgs {
 Example:
   faasm delete alice/hello")]
 pub struct DeleteArgs {
-    /// Function to delete.
+    /// Function to delete, with all its versions; NAME alone uses your own user.
     #[arg(value_name = "USER/NAME")]
-    function: FunctionKey,
+    function: FunctionName,
 }
 
 pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
@@ -41,7 +42,8 @@ pub fn list(globals: &GlobalArgs, args: &FunctionsArgs) -> CliResult<()> {
 }
 
 pub fn delete(globals: &GlobalArgs, args: &DeleteArgs) -> CliResult<()> {
-    let deleted = ClusterClient::find(globals)?.delete_function(&args.function)?;
+    let client = ClusterClient::find(globals)?;
+    let deleted = client.delete_function(&args.function.key(&client)?)?;
     for warning in &deleted.warnings {
         out::note(format_args!("faasm: warning: {warning}"));
     }
@@ -70,7 +72,7 @@ fn table(list: &FunctionsView) -> TextTable {
         let pin = if pin.is_empty() { "-" } else { pin.as_str() };
         let (memory, time) = (format_size(view.limits.memory), format_millis(view.limits.run_ms));
         let (size, hash) = (size(view.size), format!("{:.12}", view.hash));
-        let FunctionView { function, version, policy, retries, .. } = view;
+        let FunctionView { function, version_number: version, policy, retries, .. } = view;
         table.row(&[function, version, &size, &memory, &time, policy, retries, &pin, &hash]);
     }
     table
@@ -124,7 +126,13 @@ mod tests {
             function: "alice/count".into(),
             hash: "ab".repeat(32),
             size: 2048,
-            version: 7,
+            version: 70,
+            version_number: 7,
+            origin: "upload".into(),
+            restored_from: None,
+            dropped: Vec::new(),
+            kept: Vec::new(),
+            unchanged: false,
             uploaded_ms: 0,
             limits: FunctionLimits::default(),
             policy: "spread".into(),

@@ -11,6 +11,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Projects", &["setup", "new", "build", "run", "dev"]),
     ("Clusters", &["cluster", "use", "nodes", "top"]),
     ("Functions", &["upload", "invoke", "mpirun", "schedule", "functions", "delete"]),
+    ("Versions", &["config", "versions", "rollback", "download"]),
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),
     ("State and files", &["state", "files", "secret", "locks", "shards"]),
     ("Administration", &["node", "recover", "upgrade", "settings", "gc", "user", "cert"]),

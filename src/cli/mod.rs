@@ -57,6 +57,7 @@ mod transfer;
 mod upgrade;
 mod upload;
 mod user;
+mod versions;
 mod workdir;
 
 use std::ffi::OsString;
@@ -144,6 +145,14 @@ enum Command {
     Gc(gc::GcArgs),
     /// List functions.
     Functions(functions::FunctionsArgs),
+    /// Show or change a function's settings without uploading it.
+    Config(upload::config::ConfigArgs),
+    /// List the versions of a function.
+    Versions(versions::VersionsArgs),
+    /// Restore an earlier version of a function.
+    Rollback(versions::RollbackArgs),
+    /// Download the module of a function.
+    Download(versions::DownloadArgs),
     /// Delete a function.
     Delete(functions::DeleteArgs),
     /// Store secrets that functions receive as environment variables.
@@ -256,6 +265,10 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Settings(args) => settings::run(globals, &args),
         Command::Upload(args) => upload::run(globals, &args),
         Command::Functions(args) => functions::list(globals, &args),
+        Command::Config(args) => upload::config::run(globals, &args),
+        Command::Versions(args) => versions::list(globals, &args),
+        Command::Rollback(args) => versions::rollback(globals, &args),
+        Command::Download(args) => versions::download(globals, &args),
         Command::Delete(args) => functions::delete(globals, &args),
         Command::Status(args) => calls::status(globals, &args),
         Command::Output(args) => calls::output(globals, &args),

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::str::FromStr;
 
+use super::GlobalArgs;
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult, file_error};
 use super::project::manifest::Project;
 use super::project::python::{self, PythonRecipe};
 use super::project::{build, sources};
-use super::upload::request::{UploadRequest, parse_package, read_module};
+use super::upload::request::{FunctionName, UploadRequest, has_code, parse_package, read_module};
 use crate::api::calls::FunctionView;
 use crate::id::{FunctionKey, Name};
 
@@ -56,30 +57,38 @@ pub fn without_interpreter<'a>(
     }
 }
 
-/// Rejects a program that is neither a file nor a valid function name, without contacting a
-/// cluster.
-pub fn check(program: &str) -> CliResult<()> {
-    match Path::new(program).is_file() || FunctionKey::from_str(program).is_ok() {
-        true => Ok(()),
-        false => Err(not_found_error(program)),
+/// Rejects a program that is neither a file nor a valid function name. It contacts a cluster only
+/// for a name without a user, which is more likely a mistyped file unless the function exists.
+pub fn check(globals: &GlobalArgs, program: &str) -> CliResult<()> {
+    if Path::new(program).is_file() {
+        return Ok(());
     }
+    let name = FunctionName::from_str(program).map_err(|_| not_found_error(program))?;
+    if name.has_user() {
+        return Ok(());
+    }
+    let found = ClusterClient::find(globals).and_then(|client| client.function(&name.key(&client)?));
+    found.map(drop).map_err(|error| match has_code(&error, "FAASM_ENOENT") {
+        true => not_found_error(program),
+        false => CliError::usage(lookup_failure(program, &error)),
+    })
+}
+
+fn lookup_failure(program: &str, error: &CliError) -> String {
+    format!("{}; looking it up as a function also failed: {error}", not_found_error(program))
 }
 
 /// Returns the function that `program` names. An existing file is a module, a source file or a
-/// Python script; anything else must be `USER/NAME`.
+/// Python script; anything else must be `USER/NAME` or `NAME`.
 pub fn function(client: &ClusterClient, program: &str) -> CliResult<FunctionKey> {
     let path = Path::new(program);
     if path.is_file() {
         return register(client, path);
     }
-    let key = FunctionKey::from_str(program).map_err(|_| not_found_error(program))?;
+    let key = FunctionName::from_str(program).map_err(|_| not_found_error(program))?.key(client)?;
     // `build/solver` could be a path or a function, so report both failures.
     if program.ends_with(".wasm") || path.parent().is_some_and(Path::is_dir) {
-        client.function(&key).map_err(|error| {
-            let not_found = not_found_error(program);
-            let message = format!("{not_found}; looking it up as a function also failed: {error}");
-            CliError { message, ..error }
-        })?;
+        client.function(&key).map_err(|error| CliError { message: lookup_failure(program, &error), ..error })?;
     }
     Ok(key)
 }
@@ -94,7 +103,7 @@ fn not_found_error(program: &str) -> CliError {
             format!("file {program} not found; did you mean {module}?")
         }
         Err(_) if program.contains(['/', '.']) => format!("file {program} not found"),
-        Err(_) => format!("file {program} not found; to run a function, specify it as USER/NAME"),
+        Err(_) => format!("file {program} not found, and you have no function of that name"),
     };
     CliError::usage(message)
 }
@@ -125,7 +134,8 @@ fn register(client: &ClusterClient, path: &Path) -> CliResult<FunctionKey> {
             && stored.eq(layers.map(|layer| (&layer.name, layer.archive.hash().to_string())))
     };
     if !known.functions.iter().any(is_current) {
-        UploadRequest::for_mpi_program().send(client, &key, &module)?;
+        let request = UploadRequest { keep_settings: true, ..UploadRequest::for_mpi_program() };
+        request.send(client, &key, &module)?;
     }
     Ok(key)
 }

@@ -61,6 +61,7 @@ pub mod user_query;
 mod user_removal;
 mod users;
 pub mod values;
+mod versions;
 mod web;
 
 use std::net::SocketAddr;

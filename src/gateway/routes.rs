@@ -14,7 +14,7 @@ use super::error::ApiError;
 use super::state::{self, GatewayState, HandlerResult};
 use super::{
     calls, certs, files, functions, invoke, join, monitor, nodes, openapi, page, schedules,
-    secrets, users, values,
+    secrets, users, values, versions,
 };
 use crate::errno::Errno;
 
@@ -34,6 +34,10 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/functions/{user}/{name}", User, functions::show),
         row("PUT", "/v1/functions/{user}/{name}", User, functions::put),
         row("DELETE", "/v1/functions/{user}/{name}", User, functions::delete),
+        row("PATCH", "/v1/functions/{user}/{name}", User, functions::patch),
+        row("GET", "/v1/functions/{user}/{name}/versions", User, versions::list),
+        row("POST", "/v1/functions/{user}/{name}/rollback", User, versions::rollback),
+        row("GET", "/v1/functions/{user}/{name}/module", User, versions::download),
         row("GET", "/v1/functions", User, functions::list),
         row("GET", "/v1/schedules", User, schedules::list),
         row("PUT", "/v1/schedules/{user}/{name}", User, schedules::put),

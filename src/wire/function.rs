@@ -290,6 +290,12 @@ impl FunctionSettings {
         !self.http && (self.public || !self.domains.is_empty())
     }
 
+    /// Adds the defaults of the function's package.
+    pub fn apply_defaults(&mut self, defaults: &PackageDefaults) {
+        self.working_directory_layer.clone_from(&defaults.working_directory_layer);
+        self.stdout_is_output |= defaults.stdout_is_output && !self.http;
+    }
+
     /// Brings the domains into normal form and removes duplicates.
     pub fn normalize_domains(&mut self) -> Result<(), domain::InvalidDomain> {
         for text in std::mem::take(&mut self.domains) {
@@ -448,6 +454,19 @@ pub struct FunctionEntry {
 impl FunctionEntry {
     pub fn module(&self) -> StoredBlob {
         StoredBlob { hash: self.wasm, size: self.size }
+    }
+
+    /// The defaults of the uploaded package. Earlier releases did not record them, so for their
+    /// uploads they are inferred from the settings.
+    pub fn package_defaults(&self) -> PackageDefaults {
+        let (recorded, settings) = (&self.meta.defaults, &self.settings);
+        let snapshot = settings.snapshot.is_none() && settings.image.is_some();
+        let working_directory_layer = settings.working_directory_layer.clone();
+        if !is_zero(recorded) || (!snapshot && working_directory_layer.is_none()) {
+            return recorded.clone();
+        }
+        let stdout_is_output = settings.stdout_is_output;
+        PackageDefaults { snapshot, stdout_is_output, working_directory_layer }
     }
 
     /// The module, the layers and the snapshot.

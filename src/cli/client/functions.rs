@@ -1,18 +1,21 @@
 //! Routes for the function registry.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::ClusterClient;
-use super::request::request;
+use super::request::{ClientRequest, request};
 use crate::api::calls::{FunctionView, FunctionsView, SETTINGS_HEADER};
+use crate::api::query::encode;
 use crate::api::schedules::DeletedFunctionView;
+use crate::api::versions::VersionsView;
 use crate::cli::exit::CliResult;
 use crate::id::{FunctionKey, Name};
 use crate::wire::function::FunctionSettings;
 
 /// Timeout for a module to be compiled, stored and registered: the sum of the node's own limits.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1950);
+/// Longer than a node may take to fetch the parts of a package.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(150);
 
 impl ClusterClient {
     pub fn functions(&self, user: Option<&Name>) -> CliResult<FunctionsView> {
@@ -27,13 +30,35 @@ impl ClusterClient {
         &self,
         function: &FunctionKey,
         module: &[u8],
-        parameters: &BTreeMap<&str, String>,
+        parameters: &[(&str, String)],
         settings: &FunctionSettings,
     ) -> CliResult<FunctionView> {
-        let settings = (*settings != FunctionSettings::default()).then(|| settings.to_json());
-        let req = request("PUT", format!("/v1/functions/{function}"));
-        let req = req.query(&upload_query(parameters)).header(SETTINGS_HEADER, settings);
-        self.json(req.body(module).timeout(UPLOAD_TIMEOUT))
+        self.json(change_request("PUT", function, parameters, settings).body(module))
+    }
+
+    /// Changes the settings of a function, which may include taking its snapshot again.
+    pub fn configure_function(
+        &self,
+        function: &FunctionKey,
+        parameters: &[(&str, String)],
+        settings: &FunctionSettings,
+    ) -> CliResult<FunctionView> {
+        self.json(change_request("PATCH", function, parameters, settings))
+    }
+
+    pub fn versions(&self, function: &FunctionKey) -> CliResult<VersionsView> {
+        self.json(request("GET", format!("/v1/functions/{function}/versions")))
+    }
+
+    pub fn roll_back(&self, function: &FunctionKey, to: Option<u64>) -> CliResult<FunctionView> {
+        let req = request("POST", format!("/v1/functions/{function}/rollback"));
+        self.json(req.param("version_number", to))
+    }
+
+    pub fn download_module(&self, function: &FunctionKey, number: u64) -> CliResult<Vec<u8>> {
+        let req = request("GET", format!("/v1/functions/{function}/module"));
+        let req = req.param("version_number", Some(number)).timeout(DOWNLOAD_TIMEOUT);
+        Ok(self.execute(req)?.into_body())
     }
 
     pub fn delete_function(&self, function: &FunctionKey) -> CliResult<DeletedFunctionView> {
@@ -41,8 +66,19 @@ impl ClusterClient {
     }
 }
 
-/// Formats the limits and the placement of a function, whose values need no encoding.
-pub fn upload_query(parameters: &BTreeMap<&str, String>) -> String {
-    let pairs = parameters.iter().map(|(name, value)| format!("{name}={value}"));
+fn change_request<'a>(
+    method: &'static str,
+    function: &FunctionKey,
+    parameters: &[(&str, String)],
+    settings: &FunctionSettings,
+) -> ClientRequest<'a> {
+    let settings = (*settings != FunctionSettings::default()).then(|| settings.to_json());
+    let req = request(method, format!("/v1/functions/{function}"));
+    req.query(&upload_query(parameters)).header(SETTINGS_HEADER, settings).timeout(UPLOAD_TIMEOUT)
+}
+
+/// Formats the query of an upload.
+pub fn upload_query(parameters: &[(&str, String)]) -> String {
+    let pairs = parameters.iter().map(|(name, value)| format!("{name}={}", encode(value)));
     pairs.collect::<Vec<_>>().join("&")
 }

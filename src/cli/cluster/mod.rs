@@ -14,6 +14,7 @@ pub mod create;
 mod down;
 pub mod interrupt;
 pub mod layout;
+mod next_steps;
 mod port_conflict;
 mod process;
 pub mod standalone;

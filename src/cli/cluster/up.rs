@@ -18,7 +18,7 @@ use super::{port_conflict, status, web};
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::progress::Progress;
 use crate::cli::sdk::cache::artifact_cache_dir;
-use crate::cli::{GlobalArgs, hint, out};
+use crate::cli::{GlobalArgs, out};
 use crate::config::{ClusterConfig, MAX_NODES, NodeOptions, OtlpEndpoint};
 use crate::id::NodeId;
 use crate::telemetry::LogFormat;
@@ -105,7 +105,7 @@ pub fn run(globals: &GlobalArgs, layout: &ClusterDirectory, args: &UpArgs) -> Cl
     let nodes = wait_ready(layout, &config, args.log, &mut started, &interrupt);
     let nodes = nodes.inspect_err(|_| stop_started(layout, started))?;
     status::print(globals, layout, &config, &nodes)?;
-    if globals.json { Ok(()) } else { out::line(next_steps(&nodes)) }
+    if globals.json { Ok(()) } else { out::line(super::next_steps::text(globals, root, &nodes)) }
 }
 
 /// Loads the cluster, or creates it if there is none.
@@ -328,29 +328,6 @@ fn tail(path: &Path, from: u64) -> String {
     };
     let lines: Vec<String> = text.lines().map(|line| format!("  {line}")).collect();
     lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
-}
-
-fn next_steps(nodes: &[status::LocalNodeStatus]) -> String {
-    let (upload, invoke) = ("upload alice/hello hello.wasm", "invoke alice/hello --input world");
-    let steps = [upload, invoke, "top", "cluster down"];
-    let lines: Vec<String> =
-        path_export_line().into_iter().chain(steps.map(hint::command)).collect();
-    let url = nodes.iter().find_map(|node| node.web.as_ref());
-    let web = url.map_or_else(String::new, |url| {
-        format!("Functions uploaded with --http are served at {url}/USER/NAME/.\n")
-    });
-    format!(
-        "\nOpen one of the HTTP addresses in a browser to watch the cluster.\n{web}\nNext:\n  {}",
-        lines.join("\n  ")
-    )
-}
-
-/// A shell command that adds this binary to `PATH`, if `faasm` is not found there.
-fn path_export_line() -> Option<String> {
-    let path = std::env::var_os("PATH")?;
-    let is_found = std::env::split_paths(&path).any(|directory| directory.join("faasm").is_file());
-    let binary = std::env::current_exe().ok().filter(|_| !is_found)?;
-    Some(format!("export PATH={}:\"$PATH\"", hint::quote(binary.parent()?)))
 }
 
 #[cfg(test)]

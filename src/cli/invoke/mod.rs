@@ -13,6 +13,7 @@ use super::client::{CallReply, ClusterClient, InvokeOptions};
 use super::exit::{CliError, CliResult, ExitCodes};
 use super::functions::parse_variable;
 use super::schedule::parse_start_time;
+use super::upload::request::FunctionName;
 use super::{GlobalArgs, input, out, progress};
 use crate::api::calls::FinishedView;
 use crate::calls::{DEFAULT_DEADLINE, MAX_DEADLINE, default_deadline};
@@ -33,9 +34,9 @@ Examples:
   faasm invoke alice/count --input-file - --async
   faasm invoke alice/count --in 10m")]
 pub struct InvokeArgs {
-    /// Function to call.
+    /// Function to call; NAME alone uses your own user.
     #[arg(value_name = "USER/NAME")]
-    function: FunctionKey,
+    function: FunctionName,
     /// Print the call id instead of waiting for the call to complete.
     #[arg(long = "async")]
     detached: bool,
@@ -85,11 +86,12 @@ pub fn run(globals: &GlobalArgs, args: &InvokeArgs) -> CliResult<u8> {
     let client = ClusterClient::find(globals)?;
     let (detached, delay) = (args.detached, args.later);
     let at = args.at.as_deref().map(parse_start_time).transpose()?;
+    let function = args.function.key(&client)?;
     if !detached && at.is_none() && delay.is_none() {
-        return call(&client, &args.function, &args.call, globals.json);
+        return call(&client, &function, &args.call, globals.json);
     }
     let options = InvokeOptions { detached, at, delay, ..options(&args.call)? };
-    let submitted = client.submit(&args.function, &options, &read_input(&args.call)?)?;
+    let submitted = client.submit(&function, &options, &read_input(&args.call)?)?;
     out::report(globals, &submitted, &submitted.call)?;
     if !args.call.quiet && std::io::stdout().is_terminal() && !globals.json {
         let call = submitted.call;

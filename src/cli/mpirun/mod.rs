@@ -108,7 +108,7 @@ pub struct MpirunArgs {
     /// name, default to one rank, and pass everything after the program to it.
     #[arg(long, hide = true)]
     mpiexec: bool,
-    /// The function as USER/NAME, or a module, source file or Python script, uploaded if necessary,
+    /// The function as [USER/]NAME, or a module, source file or Python script, uploaded if necessary,
     /// followed by the arguments for `main`. If the arguments contain --, those before it are
     /// options of mpirun.
     #[arg(
@@ -266,7 +266,7 @@ fn run_job(globals: &GlobalArgs, args: &MpirunArgs) -> CliResult<u8> {
     let entries = hosts::entries(&args.placement.hosts, local_node)?;
     let listed = hosts::resolve(&entries, args.placement.hostfile.as_deref())?;
     let ranks = args.ranks(&policy, &listed)?;
-    program::check(program)?;
+    program::check(globals, program)?;
     let client = Arc::new(ClusterClient::find(globals)?);
     let stdin = MpirunStdin::open(args.stdin.as_deref())?;
     let function = program::function(&client, program)?;

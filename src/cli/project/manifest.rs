@@ -65,7 +65,8 @@ pub struct Project {
     pub module: PathBuf,
     /// The number of ranks, if this is an MPI program.
     pub ranks: Option<u32>,
-    upload: UploadFlags,
+    /// `None` for a single file, which has no manifest.
+    upload: Option<UploadFlags>,
 }
 
 impl Project {
@@ -110,7 +111,7 @@ impl Project {
             recipe,
             flags: Vec::new(),
             module,
-            upload: UploadFlags::default(),
+            upload: None,
         })
     }
 
@@ -157,6 +158,7 @@ impl Project {
             recipe,
             flags,
             upload: UploadFlags::from_table(&upload, root)
+                .map(Some)
                 .map_err(|reason| invalid(format!("[upload]: {reason}")))?,
         })
     }
@@ -171,7 +173,10 @@ impl Project {
             Some(_) => UploadRequest::for_mpi_program(),
             None => UploadRequest::default(),
         };
-        self.upload.apply(&mut request)?;
+        if let Some(flags) = &self.upload {
+            flags.apply(&mut request)?;
+            request.mark_declared();
+        }
         Ok(request)
     }
 }

@@ -27,6 +27,7 @@ const ANY_LOCAL_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOS
 #[command(after_help = "\
 The function runs on the selected cluster, or else on the local cluster if it is up, and remains
 deployed there. Otherwise it runs on a temporary node inside this process, which leaves nothing behind.
+It keeps the settings of the deployed function, except those that were removed from faasm.toml.
 Its output is written to stdout and whatever it prints to stderr; its result is the exit code.
 A web endpoint (--http) is not called: the command prints its URL and shows requests until Ctrl-C.
 
@@ -133,6 +134,7 @@ impl RunArgs {
     /// The options of the upload. Flags take precedence over the manifest.
     pub(super) fn upload_request(&self, project: &Project) -> CliResult<UploadRequest> {
         let mut request = project.upload_request()?;
+        request.keep_settings = true;
         self.function.apply(&mut request)?;
         if request.settings.http {
             self.apply_to_endpoint(project, &mut request)?;

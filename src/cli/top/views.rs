@@ -118,7 +118,7 @@ fn functions(frame: &mut TopFrame, view: &FunctionsView) {
     let rows = view.functions.iter().map(|function| {
         let cells = [
             function.function.clone(),
-            function.version.to_string(),
+            function.version_number.to_string(),
             size(function.size),
             size(function.limits.memory),
             function.policy.clone(),

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use crate::api::function_config::SettingName;
 use crate::wire::domain;
 use crate::wire::function::FunctionSettings;
 
@@ -27,7 +28,10 @@ pub struct EndpointFlags {
 
 impl EndpointFlags {
     /// Overrides the settings with the options that are set. Domains are added to the existing ones.
-    pub fn apply(&self, settings: &mut FunctionSettings) {
+    pub fn apply(&self, settings: &mut FunctionSettings, unset: &mut Vec<SettingName>) {
+        for (option, value) in [("http", self.http), ("public", self.public)] {
+            unset.extend((value == Some(false)).then(|| SettingName::whole(option)));
+        }
         if self.http == Some(false) {
             settings.public = false;
             settings.domains.clear();

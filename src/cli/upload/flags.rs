@@ -8,6 +8,7 @@ use clap::{Args, Command, FromArgMatches};
 
 use super::endpoint_flags::EndpointFlags;
 use super::request::UploadRequest;
+use crate::api::function_config::SettingName;
 use crate::cli::env_file;
 use crate::cli::exit::{CliError, CliResult};
 use crate::cli::functions::parse_variable;
@@ -171,7 +172,7 @@ impl FunctionFlags {
     /// Overrides the request with the options that are set. Variables and network rules are added
     /// to the existing ones.
     pub fn apply(&self, request: &mut UploadRequest) -> CliResult<()> {
-        let UploadRequest { parameters, settings } = request;
+        let UploadRequest { parameters, settings, unset, .. } = request;
         let mut limits = self.output.iter().filter_map(|option| match option {
             OutputOption::Limit(bytes) => Some(*bytes),
             OutputOption::Stdout => None,
@@ -220,7 +221,14 @@ impl FunctionFlags {
                 CliError::usage(format!("--net-ca {}: {error}", file.display()))
             })?;
         }
-        self.endpoint.apply(settings);
+        self.endpoint.apply(settings, unset);
+        let may_be_default = [
+            ("dir", self.dir.is_some()),
+            ("clock-resolution", self.clock_resolution.is_some()),
+            ("backoff", self.backoff.is_some()),
+        ];
+        let given = may_be_default.into_iter().filter(|(_, is_given)| *is_given);
+        unset.extend(given.map(|(option, _)| SettingName::whole(option)));
         settings.snapshot = self.snapshot.or(settings.snapshot);
         if !self.retry_on.is_empty() {
             settings.retry_on.clone_from(&self.retry_on);
@@ -263,7 +271,7 @@ mod tests {
             "memory = '64MiB'\nrun-time = '10s'\noutput = 'stdout,2MiB'\nlog = 0\ninstances = 5\n\
              policy = 'spread'\nthreads = 3\nretries = 2\npin = ['n1', 3]",
         );
-        let (limits, options) = upload::parse(Some(&upload_query(&request.parameters))).unwrap();
+        let (limits, options) = upload::parse(Some(&upload_query(&request.query()))).unwrap();
         let expected = FunctionLimits {
             memory: 64 << 20,
             run_ms: 10_000,
@@ -297,6 +305,6 @@ mod tests {
 
     #[test]
     fn without_options_the_query_is_empty() {
-        assert_eq!(upload_query(&request("").parameters), "");
+        assert_eq!(upload_query(&request("").query()), "");
     }
 }

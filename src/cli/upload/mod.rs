@@ -1,6 +1,7 @@
 //! `faasm upload`. [`flags`] defines its options, which project manifests share; [`request`] builds
-//! and sends the request.
+//! and sends the request. [`config`] changes settings with the same options.
 
+pub mod config;
 mod endpoint_flags;
 pub mod flags;
 pub mod request;
@@ -10,20 +11,25 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use self::flags::UploadFlags;
-use self::request::{FunctionName, NO_WEB_LISTENER};
+use self::request::FunctionName;
 use super::client::ClusterClient;
 use super::exit::{CliError, CliResult};
 use super::project::build;
 use super::project::manifest::{MANIFEST, Project};
 use super::table::size;
 use super::{GlobalArgs, functions, out};
+use crate::api::calls::FunctionView;
 
 /// Arguments of `faasm upload`. Omitted options take their defaults, which `faasm functions` shows.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+An upload replaces all of the function's settings, and lists those that it drops, unless it has
+--keep-settings. `faasm rollback` restores an earlier version.
+
 Examples:
   faasm upload
   faasm upload alice/hello hello.wasm
+  faasm upload alice/hello hello.wasm --keep-settings
   faasm upload alice/model model.wasm --snapshot
   faasm upload hello.py
   faasm upload alice/sort sort.wasm --output stdout
@@ -38,6 +44,9 @@ pub struct UploadArgs {
     /// contains the working directory].
     #[arg(value_name = "FILE.wasm")]
     file: Option<PathBuf>,
+    /// Keep the current version's settings, except those that are specified.
+    #[arg(long)]
+    keep_settings: bool,
     #[command(flatten)]
     flags: UploadFlags,
 }
@@ -62,13 +71,19 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> CliResult<()> {
     }
     let mut request = project.upload_request()?;
     args.flags.apply(&mut request)?;
+    request.keep_settings = args.keep_settings;
     let module = build::build_module(&project)?;
 
     let client = ClusterClient::find(globals)?;
     let key = name.unwrap_or(project.name).key(&client)?;
     request.warn_about_ca(globals, &client);
     let function = request.send(&client, &key, &module)?;
-    let (version, bytes) = (function.version, size(function.size));
+    if !function.dropped.is_empty() && !args.keep_settings {
+        out::note(format_args!(
+            "faasm: to restore them, run `faasm rollback {key}`, then upload with --keep-settings"
+        ));
+    }
+    let (version, bytes) = (function.version_number, size(function.size));
     let mut text =
         format!("Uploaded {}: version {version}, {bytes}, {}", function.function, function.hash);
     if !function.layers.is_empty() {
@@ -77,12 +92,13 @@ pub fn run(globals: &GlobalArgs, args: &UploadArgs) -> CliResult<()> {
     if let Some(bytes) = function.snapshot_size {
         text += &format!("\nSnapshot: {}", size(bytes));
     }
-    match &function.url {
-        Some(url) => text += &format!("\nServing it at {url}"),
-        None if function.settings.http => {
-            out::note(format_args!("faasm: warning: {NO_WEB_LISTENER}"));
-        }
-        None => {}
+    out::report(globals, &function, text + &endpoint_line(&function))
+}
+
+/// A further line of output with the URL of an endpoint. Warns if the node cannot serve it.
+fn endpoint_line(function: &FunctionView) -> String {
+    if function.settings.http && function.url.is_none() {
+        out::note(format_args!("faasm: warning: {}", request::NO_WEB_LISTENER));
     }
-    out::report(globals, &function, text)
+    function.url.as_ref().map_or_else(String::new, |url| format!("\nServing it at {url}"))
 }

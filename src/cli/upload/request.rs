@@ -9,6 +9,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 
 use crate::api::calls::{ErrorView, FunctionView};
+use crate::api::function_config::{FunctionConfig, SettingName};
 use crate::cli::client::ClusterClient;
 use crate::cli::exit::{CliError, CliResult};
 use crate::cli::progress::Progress;
@@ -82,8 +83,32 @@ fn thin_package(client: &ClusterClient, user: &Name, module: &Bytes) -> CliResul
     Ok((!stored.is_empty()).then(|| package.thin(|hash| stored.contains(hash)).encode()))
 }
 
-fn is_missing_part(error: &CliError) -> bool {
-    error.response.as_ref().is_some_and(|response| response.code == MISSING_PART_CODE)
+pub fn has_code(error: &CliError, code: &str) -> bool {
+    error.response.as_ref().is_some_and(|response| response.code == code)
+}
+
+/// Prints what a node reported about a new version: the log of its initialisation, warnings, and the
+/// settings that it dropped or kept.
+pub fn print_notes(view: &FunctionView) {
+    if !view.initialization_log.is_empty() {
+        out::stderr(format!("{}\n", view.initialization_log.trim_end_matches('\n')).as_bytes());
+    }
+    for warning in &view.warnings {
+        out::note(format_args!("faasm: warning: {warning}"));
+    }
+    let previous = view.version_number.saturating_sub(1);
+    if !view.kept.is_empty() {
+        out::note(format_args!("faasm: kept from version {previous}: {}", as_options(&view.kept)));
+    }
+    if !view.dropped.is_empty() {
+        let level = if view.origin == "upload" { "warning: " } else { "" };
+        let options = as_options(&view.dropped);
+        out::note(format_args!("faasm: {level}dropped from version {previous}: {options}"));
+    }
+}
+
+fn as_options(labels: &[String]) -> String {
+    labels.iter().map(|label| format!("--{label}")).collect::<Vec<_>>().join(", ")
 }
 
 /// `USER/NAME`, or `NAME` for a function of the authenticated user.
@@ -99,13 +124,22 @@ impl FromStr for FunctionName {
     fn from_str(text: &str) -> Result<Self, String> {
         let parsed = match text.contains('/') {
             true => text.parse().map(|FunctionKey { user, name }| Self { user: Some(user), name }),
-            false => Name::new(text).map(|name| Self { user: None, name }),
+            false => Name::new(text.trim()).map(|name| Self { user: None, name }),
         };
         parsed.map_err(|error| error.to_string())
     }
 }
 
 impl FunctionName {
+    /// Whether this is `name` without a user.
+    pub fn is(&self, name: &str) -> bool {
+        self.user.is_none() && self.name.as_str() == name
+    }
+
+    pub fn has_user(&self) -> bool {
+        self.user.is_some()
+    }
+
     /// The full name. If no user was given, the cluster is queried for the authenticated user.
     pub fn key(&self, client: &ClusterClient) -> CliResult<FunctionKey> {
         let user = match &self.user {
@@ -117,11 +151,18 @@ impl FunctionName {
 }
 
 /// The options that are sent with a module.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct UploadRequest {
     /// Limits and placement, keyed by the name of their query parameter.
     pub parameters: BTreeMap<&'static str, String>,
     pub settings: FunctionSettings,
+    /// Whether the function keeps the settings that the request does not name.
+    pub keep_settings: bool,
+    /// The settings that are not kept. This includes those that are set to their default, which
+    /// `settings` cannot express.
+    pub unset: Vec<SettingName>,
+    /// The settings that come from a manifest, if the module is built from a project.
+    pub declared: Option<Vec<SettingName>>,
 }
 
 /// Explains why an endpoint has no URL, and what to do about it.
@@ -132,10 +173,34 @@ pub const NO_WEB_LISTENER: &str = "the node has no web listener, so it does not 
 impl UploadRequest {
     /// A request with limits comparable to those of a native process.
     pub fn for_mpi_program() -> Self {
-        let limits =
-            [("memory", "4GiB"), ("output", "1GiB"), ("log", "64MiB"), ("run_time", "24h")];
-        let parameters = limits.map(|(name, value)| (name, value.to_owned())).into();
-        Self { parameters, settings: FunctionSettings::default() }
+        Self { parameters: [("preset", "mpi".to_owned())].into(), ..Self::default() }
+    }
+
+    /// Records that everything in the request so far comes from a manifest.
+    pub fn mark_declared(&mut self) {
+        let config = FunctionConfig { settings: self.settings.clone(), ..Default::default() };
+        let settings = config.customized().into_iter().map(|setting| setting.name);
+        let parameters = self.parameters.keys().filter_map(|name| match *name {
+            "preset" => None,
+            "output" => Some(SettingName::item("output", "size")),
+            "run_time" => Some(SettingName::whole("run-time")),
+            name => Some(SettingName::whole(name)),
+        });
+        self.declared = Some(SettingName::abbreviate(settings.chain(parameters).collect()));
+    }
+
+    /// The query parameters.
+    pub fn query(&self) -> Vec<(&'static str, String)> {
+        let mut query = Vec::from_iter(self.parameters.clone());
+        query.extend(self.declared.iter().flatten().map(|name| ("declared", name.to_string())));
+        if self.keep_settings {
+            query.push(("keep_settings", "true".to_owned()));
+            query.extend(self.unset.iter().map(|name| ("unset", name.to_string())));
+            if self.declared.as_ref().is_some_and(Vec::is_empty) {
+                query.push(("declared", String::new()));
+            }
+        }
+        query
     }
 
     /// Uploads, and prints the log and the warnings of the function's initialisation. Returns once
@@ -146,23 +211,18 @@ impl UploadRequest {
         function: &FunctionKey,
         module: &Bytes,
     ) -> CliResult<FunctionView> {
-        self.check()?;
+        self.check(client, function)?;
         let upload = |body: &[u8]| {
             let size = size(body.len() as u64);
             let _progress = Progress::step(format!("uploading and compiling {function} ({size})"));
-            client.upload_function(function, body, &self.parameters, &self.settings)
+            client.upload_function(function, body, &self.query(), &self.settings)
         };
         let view = match thin_package(client, &function.user, module)?.map(|thin| upload(&thin)) {
-            Some(Err(error)) if is_missing_part(&error) => upload(&module[..])?,
+            Some(Err(error)) if has_code(&error, MISSING_PART_CODE) => upload(&module[..])?,
             Some(result) => result?,
             None => upload(&module[..])?,
         };
-        if !view.initialization_log.is_empty() {
-            out::stderr(format!("{}\n", view.initialization_log.trim_end_matches('\n')).as_bytes());
-        }
-        for warning in &view.warnings {
-            out::note(format_args!("faasm: warning: {warning}"));
-        }
+        print_notes(&view);
         Ok(view)
     }
 
@@ -178,13 +238,27 @@ impl UploadRequest {
         }
     }
 
-    fn check(&self) -> CliResult<()> {
-        let has_retries = self.parameters.get("retries").is_some_and(|count| count != "0");
-        if !self.settings.retry_on.is_empty() && !has_retries {
+    /// Rejects options that lack another option, unless the function keeps that one.
+    pub fn check(&self, client: &ClusterClient, function: &FunctionKey) -> CliResult<()> {
+        let keeps = |option: &'static str| -> CliResult<bool> {
+            if !self.keep_settings || self.unset.contains(&SettingName::whole(option)) {
+                return Ok(false);
+            }
+            let current = match client.function(function) {
+                Err(error) if has_code(&error, "FAASM_ENOENT") => return Ok(false),
+                current => current?.config().map_err(CliError::local)?,
+            };
+            Ok(current.customized().iter().any(|setting| setting.name.option == option))
+        };
+        let has_retries = || match self.parameters.get("retries") {
+            Some(count) => Ok(count != "0"),
+            None => keeps("retries"),
+        };
+        if !self.settings.retry_on.is_empty() && !has_retries()? {
             let message = "--retry-on requires --retries, which sets the number of retries";
             return Err(CliError::usage(message));
         }
-        if self.settings.lacks_http() {
+        if self.settings.lacks_http() && !keeps("http")? {
             return Err(CliError::usage("--public and --domain require --http"));
         }
         let max = FunctionSettings::MAX_JSON_BYTES;

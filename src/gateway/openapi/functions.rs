@@ -9,6 +9,7 @@ use crate::api::calls::{
     SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView,
 };
 use crate::api::schedules::DeletedFunctionView;
+use crate::api::versions::VersionsView;
 use crate::wire::function::FunctionSettings;
 
 const POLICY: ParameterKind = OneOf(&["bin-pack", "spread", "locality"]);
@@ -28,6 +29,31 @@ fn registry(api: &mut OperationSet) {
     api.add("GET /v1/functions/{user}/{name}", "getFunction", "Show a function")
         .returns::<FunctionView>();
     api.add("PUT /v1/functions/{user}/{name}", "uploadFunction", "Upload a function")
+        .with(settings_parameters)
+        .query("keep_settings", Switch, "Start from the current settings instead of the defaults.")
+        .query("declared", RepeatedText, "The settings that come from a project's manifest.")
+        .query("preset", OneOf(&["mpi"]), "Raise the default limits to those of an MPI program.")
+        .body("The WebAssembly module, or a package of a module and its layers.")
+        .returns::<FunctionView>();
+    api.add("PATCH /v1/functions/{user}/{name}", "configureFunction", "Change a function's settings")
+        .with(settings_parameters)
+        .returns::<FunctionView>();
+    api.add("DELETE /v1/functions/{user}/{name}", "deleteFunction", "Remove a function")
+        .returns::<DeletedFunctionView>();
+    api.add("GET /v1/functions/{user}/{name}/versions", "listVersions", "List a function's versions")
+        .returns::<VersionsView>();
+    api.add("POST /v1/functions/{user}/{name}/rollback", "rollBack", "Restore an earlier version")
+        .query("version_number", Number, "The version to restore. Defaults to the previous one.")
+        .returns::<FunctionView>();
+    api.add("GET /v1/functions/{user}/{name}/module", "downloadModule", "Download a module")
+        .query("version_number", Number, "The version. Defaults to the current one.")
+        .response(200, "The module, or the package if it has layers.")
+        .raw(BYTES);
+}
+
+fn settings_parameters(operation: &mut OperationBuilder<'_>) {
+    operation
+        .query("unset", RepeatedText, "A setting to remove first, such as `public` or `env=NAME`.")
         .query("memory", Size, "The memory limit of an instance. Defaults to 1 GiB.")
         .query("run_time", Time, "The run time limit of a call. Defaults to 5 minutes.")
         .query(
@@ -48,11 +74,7 @@ fn registry(api: &mut OperationSet) {
         .json_header::<FunctionSettings>(
             SETTINGS_HEADER,
             "The environment, secrets and other settings.",
-        )
-        .body("The WebAssembly module, or a package of a module and its layers.")
-        .returns::<FunctionView>();
-    api.add("DELETE /v1/functions/{user}/{name}", "deleteFunction", "Remove a function")
-        .returns::<DeletedFunctionView>();
+        );
 }
 
 fn invoke(api: &mut OperationSet) {

@@ -1,6 +1,10 @@
 //! Parses and validates the limits, placement and settings of a function upload. [`package`]
-//! handles its body.
+//! handles its body, [`change`] merges it with the current settings, and [`deploy`] creates the
+//! version.
 
+pub(super) mod change;
+pub(super) mod commit;
+pub(super) mod deploy;
 pub(super) mod package;
 pub(super) mod pins;
 
@@ -39,11 +43,20 @@ const RETRIES_RANGE: RangeInclusive<u64> = 0..=100;
 const MAX_PINNED_NODES: usize = 64;
 
 const ALLOWED_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
-                                  retries, pin, http, public, domain, snapshot";
+                                  retries, pin, http, public, domain, snapshot, keep_settings, \
+                                  unset, declared, preset";
 
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), ApiError> {
-    let (mut limits, mut options) = (FunctionLimits::default(), UploadOptions::default());
+    parse_over(query, FunctionLimits::default(), UploadOptions::default())
+}
+
+/// Overrides limits and options with the parameters of a query.
+pub fn parse_over(
+    query: Option<&str>,
+    mut limits: FunctionLimits,
+    mut options: UploadOptions,
+) -> Result<(FunctionLimits, UploadOptions), ApiError> {
     for (name, value) in query::parse(query)? {
         match name.as_str() {
             "memory" => limits.memory = size_in_range(&name, &value, &MEMORY_RANGE)?,
@@ -57,6 +70,7 @@ pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), Api
             "instances" => limits.instances = count_in_range(&name, &value, &INSTANCES_RANGE)?,
             // Part of the function's settings, and parsed separately.
             "threads" | "http" | "public" | "domain" | "snapshot" => {}
+            "keep_settings" | "unset" | "declared" | "preset" => {}
             "retries" => options.retries = count_in_range(&name, &value, &RETRIES_RANGE)?,
             "policy" => options.policy = parse_policy(&value)?,
             "pin" => options.pin = parse_pins(&name, &value)?,

@@ -118,8 +118,7 @@ impl CheckedPackage {
     /// Records the layers and the defaults in a function's settings.
     pub fn apply_to(&self, settings: &mut FunctionSettings) {
         settings.layers = self.layers.clone();
-        settings.working_directory_layer = self.defaults.working_directory_layer.clone();
-        settings.stdout_is_output |= self.defaults.stdout_is_output && !settings.http;
+        settings.apply_defaults(&self.defaults);
     }
 
     /// Compiles a new module, and returns when all new parts are durable.

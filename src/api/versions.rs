@@ -1,0 +1,30 @@
+//! The JSON type for the versions of a function.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::calls::FunctionView;
+use super::function_config::FunctionConfig;
+use crate::wire::function::UploadOptions;
+
+/// The retained versions of a function.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VersionsView {
+    /// The function's name, as `user/name`.
+    pub function: String,
+    /// The versions, newest first. The first is the current one.
+    pub versions: Vec<FunctionView>,
+    /// The number of the version that a rollback restores by default. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<u64>,
+}
+
+impl FunctionView {
+    /// The configuration that the view describes, without the values of secrets.
+    pub fn config(&self) -> Result<FunctionConfig, String> {
+        let pin = self.pin.iter().map(|node| node.parse()).collect::<Result<_, _>>();
+        let pin = pin.map_err(|error: crate::id::IdError| error.to_string())?;
+        let options = UploadOptions { policy: self.policy.parse()?, retries: self.retries, pin };
+        Ok(FunctionConfig { limits: self.limits.clone(), options, settings: self.settings.clone() })
+    }
+}

@@ -1,0 +1,231 @@
+//! Creates the next version of a function from an upload, a change of its settings, or both.
+//!
+//! A version that is derived from the current one is committed with a compare-and-set. If another
+//! change came first, it is derived again, so that neither change is lost.
+
+use std::sync::Arc;
+
+use super::change::ConfigChange;
+use super::commit::{self, Committed, MAX_ATTEMPTS};
+use super::package::CheckedPackage;
+use super::pins::UploadPins;
+use crate::api::function_config::FunctionConfig;
+use crate::clock::now_ms;
+use crate::consensus::check_function_quota;
+use crate::gateway::error::ApiError;
+use crate::gateway::snapshots::{self, TakenSnapshot};
+use crate::gateway::state::GatewayState;
+use crate::id::FunctionKey;
+use crate::wire::function::{FunctionEntry, FunctionSettings, VersionMeta, VersionOrigin};
+use crate::wire::versions::PutCondition;
+
+pub struct Deployed {
+    pub committed: Committed,
+    /// What the initialization printed, if a snapshot was taken.
+    pub log: String,
+    /// The settings that were carried over from the previous version.
+    pub kept: Vec<String>,
+}
+
+impl Deployed {
+    fn new(mut committed: Committed, snapshot: TakenSnapshot) -> Self {
+        committed.warnings.extend(snapshot.warning);
+        Self { committed, log: snapshot.log, kept: Vec::new() }
+    }
+}
+
+/// Derives and checks the configuration that `change` gives on top of `base`, or of the defaults.
+pub async fn configure(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    change: &ConfigChange,
+    base: Option<&FunctionEntry>,
+) -> Result<FunctionConfig, ApiError> {
+    let mut config = match base {
+        Some(base) => change.apply(open_config(gateway, key, base).await?, &base.meta.declared)?,
+        None => change.alone.clone(),
+    };
+    super::check_settings(&mut config.settings)?;
+    commit::check_permitted(gateway, key, &config)?;
+    Ok(config)
+}
+
+/// The configuration of a version with the values of its secrets.
+async fn open_config(
+    _gateway: &GatewayState,
+    _key: &FunctionKey,
+    entry: &FunctionEntry,
+) -> Result<FunctionConfig, ApiError> {
+    Ok(FunctionConfig::of(entry))
+}
+
+/// The version whose settings an upload keeps, if any.
+pub async fn upload_base(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    change: &ConfigChange,
+) -> Result<Option<Arc<FunctionEntry>>, ApiError> {
+    match change.keeps_settings {
+        true => Ok(commit::latest_versions(gateway, key).await?.pop()),
+        false => Ok(None),
+    }
+}
+
+/// Stores a package and makes it the current version.
+pub async fn upload(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    change: &ConfigChange,
+    package: &CheckedPackage,
+) -> Result<Deployed, ApiError> {
+    for attempt in 0..MAX_ATTEMPTS {
+        let base = upload_base(gateway, key, change).await?;
+        let config = configure(gateway, key, change, base.as_deref()).await?;
+        let kept = config.absent_from(&change.alone);
+        let FunctionConfig { limits, options, mut settings } = config;
+        package.apply_to(&mut settings);
+        let declared = declared(change, base.as_deref());
+        let defaults = package.defaults.clone();
+        let mut entry = FunctionEntry {
+            wasm: package.module.hash,
+            size: package.module.size,
+            version: 0,
+            uploaded_ms: 0,
+            limits,
+            options,
+            settings: Arc::new(settings),
+            meta: VersionMeta { defaults, declared, ..VersionMeta::default() },
+        };
+        let store = async {
+            if attempt == 0 {
+                check_quota(gateway, key, &entry)?;
+                package.store(&gateway.handles).await?;
+            }
+            take_snapshot(gateway, key, &mut entry, &package.pins).await
+        };
+        let snapshot = commit::unless_removed(&gateway.handles, store).await?;
+        let condition = match change.keeps_settings {
+            true => PutCondition::IfCurrent(base.map(|base| base.version)),
+            false => PutCondition::Always,
+        };
+        if let Some(committed) = register(gateway, key, entry, condition, &package.pins).await? {
+            return Ok(Deployed { kept, ..Deployed::new(committed, snapshot) });
+        }
+    }
+    Err(commit::contention_error(key))
+}
+
+/// Changes the settings of the current version. Creates no version if that has no effect.
+pub async fn reconfigure(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    change: &ConfigChange,
+) -> Result<Deployed, ApiError> {
+    let pins = UploadPins::new(&gateway.handles);
+    for _ in 0..MAX_ATTEMPTS {
+        let base = commit::latest_versions(gateway, key).await?.pop();
+        let base = base.ok_or_else(|| commit::function_not_found(key))?;
+        let old = open_config(gateway, key, &base).await?;
+        let new = configure(gateway, key, change, Some(&base)).await?;
+        let listed = old.list();
+        let missing = change.unset.iter().filter(|name| {
+            name.item.is_some() && listed.iter().all(|setting| setting.name != **name)
+        });
+        let warnings: Vec<_> = missing.map(|name| format!("{name} was not set")).collect();
+        let is_snapshot_requested = change.alone.settings.snapshot == Some(true);
+        if new == old && !is_snapshot_requested {
+            let committed = Committed { warnings, ..Committed::unchanged(&base) };
+            return Ok(Deployed::new(committed, TakenSnapshot::default()));
+        }
+        let keeps_snapshot =
+            !is_snapshot_requested && seen_by_initialization(&old) == seen_by_initialization(&new);
+        let mut entry = with_config(&base, new);
+        entry.meta.declared = declared(change, Some(&base));
+        let snapshot = if keeps_snapshot {
+            Arc::make_mut(&mut entry.settings).image = base.settings.image;
+            TakenSnapshot::default()
+        } else {
+            let take = take_snapshot(gateway, key, &mut entry, &pins);
+            commit::unless_removed(&gateway.handles, take).await?
+        };
+        let condition = PutCondition::IfCurrent(Some(base.version));
+        if let Some(mut committed) = register(gateway, key, entry, condition, &pins).await? {
+            committed.warnings.extend(warnings);
+            return Ok(Deployed::new(committed, snapshot));
+        }
+    }
+    Err(commit::contention_error(key))
+}
+
+/// A version with the package of `base` and another configuration, but without a snapshot.
+fn with_config(base: &FunctionEntry, config: FunctionConfig) -> FunctionEntry {
+    let FunctionConfig { limits, options, mut settings } = config;
+    let defaults = base.package_defaults();
+    settings.layers.clone_from(&base.settings.layers);
+    settings.apply_defaults(&defaults);
+    let meta = VersionMeta { origin: VersionOrigin::Config, defaults, ..base.meta.clone() };
+    FunctionEntry { limits, options, settings: Arc::new(settings), meta, ..base.clone() }
+}
+
+/// The part of a configuration on which a snapshot can depend.
+fn seen_by_initialization(config: &FunctionConfig) -> (u64, FunctionSettings) {
+    let settings = FunctionSettings {
+        keep_s: 0,
+        retry_on: Vec::new(),
+        backoff_ms: 0,
+        stdout_is_output: false,
+        public: false,
+        domains: Vec::new(),
+        ..config.settings.clone()
+    };
+    (config.limits.memory, settings)
+}
+
+fn declared(change: &ConfigChange, base: Option<&FunctionEntry>) -> Vec<String> {
+    match &change.declared {
+        Some(names) => names.iter().map(ToString::to_string).collect(),
+        None => base.map_or_else(Vec::new, |base| base.meta.declared.clone()),
+    }
+}
+
+/// The registration checks the quota again, but by then the blobs have been stored.
+fn check_quota(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    entry: &FunctionEntry,
+) -> Result<(), ApiError> {
+    let consensus = &gateway.handles.consensus;
+    let own = consensus.functions(Some(key.user.as_str()));
+    let own = own.iter().map(|(key, entry)| (key, &**entry));
+    check_function_quota(&consensus.users(), own, key, entry).map_err(commit::quota_error)
+}
+
+/// Gives a version its snapshot, if it is to have one.
+async fn take_snapshot(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    entry: &mut FunctionEntry,
+    pins: &UploadPins,
+) -> Result<TakenSnapshot, ApiError> {
+    let requested = entry.settings.snapshot;
+    if !requested.unwrap_or(entry.meta.defaults.snapshot) {
+        return Ok(TakenSnapshot::default());
+    }
+    // Nodes identify a version by its log index, which this one does not have yet.
+    entry.version = 0;
+    let snapshot = snapshots::take(gateway, key, entry, requested.is_some(), pins).await?;
+    Arc::make_mut(&mut entry.settings).image = snapshot.image;
+    Ok(snapshot)
+}
+
+/// Commits a version. Returns `None` if the condition no longer holds.
+async fn register(
+    gateway: &GatewayState,
+    key: &FunctionKey,
+    mut entry: FunctionEntry,
+    condition: PutCondition,
+    pins: &UploadPins,
+) -> Result<Option<Committed>, ApiError> {
+    entry.uploaded_ms = now_ms();
+    pins.register(&entry, commit::add_version(gateway, key, entry.clone(), condition)).await
+}
