@@ -3,6 +3,7 @@
 mod endpoints;
 mod terminal;
 mod typed;
+mod versions;
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -218,7 +219,8 @@ fn errors_say_what_to_do() {
     fails(&["--data-dir", dir, "cluster", "status"], 125, "faasm cluster up --data-dir");
     fails(&["--cluster", "http://127.0.0.1:9", "ps"], 121, "no response from");
     fails(&["--cluster", "127.0.0.1:9", "ps"], 120, "http://HOST:PORT");
-    fails(&["invoke", "nobody"], 120, "nobody");
+    fails(&["invoke", "no body"], 120, "no body");
+    fails(&["invoke", "nobody"], 122, "admin/nobody");
     fails(&["upload", "alice/x", "/no/such.wasm"], 125, "/no/such.wasm");
     let text = tempfile::NamedTempFile::new().expect("a file");
     let path = text.path().to_str().expect("a path");
