@@ -6,7 +6,9 @@ use std::str::FromStr;
 
 use crate::config::units::{format_millis, format_size};
 use crate::wire::domain;
-use crate::wire::function::{FunctionEntry, FunctionLimits, FunctionSettings, RetryCause, UploadOptions};
+use crate::wire::function::{
+    FunctionEntry, FunctionLimits, FunctionSettings, RetryCause, UploadOptions,
+};
 
 /// The options that have one value.
 const SINGLE: [&str; 17] = [
@@ -42,7 +44,10 @@ pub struct SettingName {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSettingName {
-    #[error("unknown setting `{0}`; expected one of {}, {}", SINGLE.join(", "), MULTIPLE.join(", "))]
+    #[error(
+        "unknown setting `{0}`; expected one of {all}",
+        all = [&SINGLE[..], &MULTIPLE[..]].concat().join(", ")
+    )]
     Unknown(String),
     #[error("`{0}` has only one value, so specify it without `=`")]
     NoItems(&'static str),
@@ -198,6 +203,7 @@ impl FunctionConfig {
         }
         settings.environment.iter().for_each(|(name, value)| add("env", name, value));
         settings.secrets.keys().for_each(|name| add("secret", name, ""));
+        settings.secret_refs.iter().for_each(|(name, secret)| add("use-secret", name, secret));
         settings.network.iter().for_each(|rule| add("net", rule, ""));
         settings.domains.iter().for_each(|name| add("domain", name, ""));
         list
@@ -247,7 +253,7 @@ impl FunctionConfig {
             }
             "env" => settings.environment.retain(|variable, _| stays(variable)),
             "secret" => settings.secrets.retain(|variable, _| stays(variable)),
-            "use-secret" => {}
+            "use-secret" => settings.secret_refs.retain(|variable, _| stays(variable)),
             "net" => settings.network.retain(|rule| stays(rule)),
             "domain" => settings.domains.retain(|domain| stays(domain)),
             other => unreachable!("`{other}` is not in the lists of options"),
@@ -267,7 +273,7 @@ mod tests {
             "directory":"run","network":["a.org:443"],"clock_resolution_ns":1000,"keep_s":60,
             "retry_on":["failure"],"backoff_ms":5,"stdout_is_output":true,"threads":2,"http":true,
             "public":true,"domains":["a.org"],"ca_certificates":"BEGIN CERTIFICATE",
-            "snapshot":false}"#;
+            "snapshot":false,"secret_refs":{"TOKEN":"stored"}}"#;
         let policy = PlacementPolicy::Spread;
         FunctionConfig {
             limits: FunctionLimits { memory: 1 << 20, run_ms: 1, output: 1, log: 1, instances: 1 },

@@ -67,7 +67,8 @@ pub fn check(globals: &GlobalArgs, program: &str) -> CliResult<()> {
     if name.has_user() {
         return Ok(());
     }
-    let found = ClusterClient::find(globals).and_then(|client| client.function(&name.key(&client)?));
+    let found =
+        ClusterClient::find(globals).and_then(|client| client.function(&name.key(&client)?));
     found.map(drop).map_err(|error| match has_code(&error, "FAASM_ENOENT") {
         true => not_found_error(program),
         false => CliError::usage(lookup_failure(program, &error)),
@@ -88,7 +89,9 @@ pub fn function(client: &ClusterClient, program: &str) -> CliResult<FunctionKey>
     let key = FunctionName::from_str(program).map_err(|_| not_found_error(program))?.key(client)?;
     // `build/solver` could be a path or a function, so report both failures.
     if program.ends_with(".wasm") || path.parent().is_some_and(Path::is_dir) {
-        client.function(&key).map_err(|error| CliError { message: lookup_failure(program, &error), ..error })?;
+        client
+            .function(&key)
+            .map_err(|error| CliError { message: lookup_failure(program, &error), ..error })?;
     }
     Ok(key)
 }

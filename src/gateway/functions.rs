@@ -106,7 +106,8 @@ pub async fn put(
     let buffered = body::read(body, gateway.options.body_bytes.min(MAX_PACKAGE), &budget).await?;
     upload::check_module(&buffered.bytes)?;
     let package = CheckedPackage::check(handles, &key.user, buffered.bytes.clone()).await?;
-    let Deployed { committed, log, kept } = deploy::upload(&gateway, &key, &change, &package).await?;
+    let Deployed { committed, log, kept } =
+        deploy::upload(&gateway, &key, &change, &package).await?;
     let view = changed_view(&gateway, &head.headers, &key, committed);
     state::json_ok(&FunctionView { initialization_log: log, kept, ..view })
 }

@@ -90,7 +90,8 @@ pub async fn download(
     uri: Uri,
 ) -> HandlerResult {
     let handles = &gateway.handles;
-    let entry = find(&key, &handles.consensus.function_versions(&key), parse_number(&uri)?)?.clone();
+    let entry =
+        find(&key, &handles.consensus.function_versions(&key), parse_number(&uri)?)?.clone();
     let layers = &entry.settings.layers;
     let size = entry.size + layers.iter().map(|layer| layer.archive.size).sum::<u64>();
     let reservation = gateway.budget.for_user(&principal.name).reserve(size as usize)?;

@@ -35,13 +35,21 @@ fn registry(api: &mut OperationSet) {
         .query("preset", OneOf(&["mpi"]), "Raise the default limits to those of an MPI program.")
         .body("The WebAssembly module, or a package of a module and its layers.")
         .returns::<FunctionView>();
-    api.add("PATCH /v1/functions/{user}/{name}", "configureFunction", "Change a function's settings")
-        .with(settings_parameters)
-        .returns::<FunctionView>();
+    api.add(
+        "PATCH /v1/functions/{user}/{name}",
+        "configureFunction",
+        "Change a function's settings",
+    )
+    .with(settings_parameters)
+    .returns::<FunctionView>();
     api.add("DELETE /v1/functions/{user}/{name}", "deleteFunction", "Remove a function")
         .returns::<DeletedFunctionView>();
-    api.add("GET /v1/functions/{user}/{name}/versions", "listVersions", "List a function's versions")
-        .returns::<VersionsView>();
+    api.add(
+        "GET /v1/functions/{user}/{name}/versions",
+        "listVersions",
+        "List a function's versions",
+    )
+    .returns::<VersionsView>();
     api.add("POST /v1/functions/{user}/{name}/rollback", "rollBack", "Restore an earlier version")
         .query("version_number", Number, "The version to restore. Defaults to the previous one.")
         .returns::<FunctionView>();

@@ -44,9 +44,8 @@ impl ConfigChange {
             alone: FunctionConfig::default(),
         };
         for (name, value) in query::parse(head.uri.query())? {
-            let setting = || {
-                value.parse::<SettingName>().map_err(|why| query::invalid_parameter(&name, why))
-            };
+            let setting =
+                || value.parse::<SettingName>().map_err(|why| query::invalid_parameter(&name, why));
             match name.as_str() {
                 "keep_settings" => change.keeps_settings = query::parse_bool(&name, &value)?,
                 "unset" => change.unset.push(setting()?),

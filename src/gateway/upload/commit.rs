@@ -40,7 +40,8 @@ impl Committed {
     }
 }
 
-/// Checks a configuration against the user's current permissions and the cluster's members.
+/// Checks a configuration against the user's current permissions and secrets, and the cluster's
+/// members.
 pub fn check_permitted(
     gateway: &GatewayState,
     key: &FunctionKey,
@@ -51,7 +52,8 @@ pub fn check_permitted(
     let allowed =
         || handles.functions.network_rules(&handles.calls.node.consensus.network_policy(&key.user));
     super::check_network(&key.user, &config.settings.network, allowed)?;
-    super::check_pins(&config.options.pin, || handles.consensus.members())
+    super::check_pins(&config.options.pin, || handles.consensus.members())?;
+    Ok(handles.consensus.secrets().check_references(&key.user, &config.settings)?)
 }
 
 /// The retained versions, oldest first, including every change that was committed before this call.
@@ -73,6 +75,7 @@ pub async fn add_version(
     condition: PutCondition,
 ) -> Result<Option<Committed>, ApiError> {
     let consensus = &gateway.handles.consensus;
+    consensus.encrypt_settings(&key.user, Arc::make_mut(&mut entry.settings)).await?;
     let before = consensus.function_versions(key);
     let (index, response) = propose(gateway, key, put_command(key, &entry, condition)).await?;
     let CommandResponse::Version(number) = response else { return Ok(None) };

@@ -42,7 +42,10 @@ pub async fn configure(
     base: Option<&FunctionEntry>,
 ) -> Result<FunctionConfig, ApiError> {
     let mut config = match base {
-        Some(base) => change.apply(open_config(gateway, key, base).await?, &base.meta.declared)?,
+        Some(base) => {
+            let current = FunctionConfig::of(&decrypted(gateway, key, base).await?);
+            change.apply(current, &base.meta.declared)?
+        }
         None => change.alone.clone(),
     };
     super::check_settings(&mut config.settings)?;
@@ -50,13 +53,16 @@ pub async fn configure(
     Ok(config)
 }
 
-/// The configuration of a version with the values of its secrets.
-async fn open_config(
-    _gateway: &GatewayState,
-    _key: &FunctionKey,
+/// A version with the values of its secrets.
+async fn decrypted(
+    gateway: &GatewayState,
+    key: &FunctionKey,
     entry: &FunctionEntry,
-) -> Result<FunctionConfig, ApiError> {
-    Ok(FunctionConfig::of(entry))
+) -> Result<FunctionEntry, ApiError> {
+    let mut entry = entry.clone();
+    let settings = Arc::make_mut(&mut entry.settings);
+    gateway.handles.consensus.decrypt_settings(&key.user, settings).await?;
+    Ok(entry)
 }
 
 /// The version whose settings an upload keeps, if any.
@@ -125,7 +131,8 @@ pub async fn reconfigure(
     for _ in 0..MAX_ATTEMPTS {
         let base = commit::latest_versions(gateway, key).await?.pop();
         let base = base.ok_or_else(|| commit::function_not_found(key))?;
-        let old = open_config(gateway, key, &base).await?;
+        let plain = decrypted(gateway, key, &base).await?;
+        let old = FunctionConfig::of(&plain);
         let new = configure(gateway, key, change, Some(&base)).await?;
         let listed = old.list();
         let missing = change.unset.iter().filter(|name| {
@@ -142,7 +149,9 @@ pub async fn reconfigure(
         let mut entry = with_config(&base, new);
         entry.meta.declared = declared(change, Some(&base));
         let snapshot = if keeps_snapshot {
-            Arc::make_mut(&mut entry.settings).image = base.settings.image;
+            let settings = Arc::make_mut(&mut entry.settings);
+            settings.image = plain.settings.image;
+            settings.image_key.clone_from(&plain.settings.image_key);
             TakenSnapshot::default()
         } else {
             let take = take_snapshot(gateway, key, &mut entry, &pins);
@@ -214,7 +223,9 @@ async fn take_snapshot(
     // Nodes identify a version by its log index, which this one does not have yet.
     entry.version = 0;
     let snapshot = snapshots::take(gateway, key, entry, requested.is_some(), pins).await?;
-    Arc::make_mut(&mut entry.settings).image = snapshot.image;
+    let settings = Arc::make_mut(&mut entry.settings);
+    settings.image = snapshot.image;
+    settings.image_key.clone_from(&snapshot.image_key);
     Ok(snapshot)
 }
 

@@ -58,7 +58,10 @@ fn a_bad_upload_is_rolled_back_with_its_settings() {
 
     let said = notes(&["upload", "undo", &bad]);
     assert!(said.contains("version 1: --retries 2, --output stdout, --secret KEY\n"), "{said}");
-    assert_eq!(ok(&["rollback", "undo"]), "Rolled back admin/undo to version 1, which is now version 3\n");
+    assert_eq!(
+        ok(&["rollback", "undo"]),
+        "Rolled back admin/undo to version 1, which is now version 3\n"
+    );
     let output = ok(&["invoke", "undo"]);
     assert!(output.starts_with('A') && output.contains("KEY=hidden"), "{output}");
     assert!(ok(&["rollback", "undo", "1"]).starts_with("Nothing changed"));
