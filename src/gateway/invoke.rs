@@ -12,7 +12,7 @@ use super::extract::FunctionPath;
 use super::request::InvocationRequest;
 use super::state::{self, Gateway, GatewayState, HandlerResult};
 use super::upload::check_pins;
-use super::{body, call_frames, jobs};
+use super::{body, call_frames, jobs, query};
 use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use crate::errno::Errno;
 use crate::records::{FinishedCall, InvokeRequest, LoggedCall};
@@ -70,6 +70,26 @@ pub async fn invoke(
         *response.status_mut() = StatusCode::BAD_GATEWAY;
     }
     Ok(response)
+}
+
+/// The parameters of [`invoke`] that do not change what a status means.
+const CALL_PARAMETERS: &str =
+    "async, at, in, timeout, arg, env, policy, node, mpi, map_by, hosts, tag_output, stdin";
+
+/// `POST /v1/functions/{user}/{name}/call`: like [`invoke`], but 200 is always the output, and
+/// every error status has an error body.
+pub async fn call(
+    gateway: Gateway,
+    principal: RequestPrincipal,
+    function: FunctionPath,
+    request: Request,
+) -> HandlerResult {
+    for (name, _) in query::parse(request.uri().query())? {
+        if !CALL_PARAMETERS.split(", ").any(|allowed| allowed == name) {
+            return Err(query::unknown_parameter(&name, CALL_PARAMETERS));
+        }
+    }
+    invoke(gateway, principal, function, request).await
 }
 
 /// Responds with frames as soon as the call writes to its log. A silent call gets the ordinary

@@ -31,6 +31,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
     use RouteAccess::{Admin, Open, User};
     vec![
         row("POST", "/v1/functions/{user}/{name}/invoke", User, invoke::invoke),
+        row("POST", "/v1/functions/{user}/{name}/call", User, invoke::call),
         row("GET", "/v1/functions/{user}/{name}", User, functions::show),
         row("PUT", "/v1/functions/{user}/{name}", User, functions::put),
         row("DELETE", "/v1/functions/{user}/{name}", User, functions::delete),
@@ -67,6 +68,8 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/state/{user}/{*key}", User, values::get),
         row("PUT", "/v1/state/{user}/{*key}", User, values::put),
         row("DELETE", "/v1/state/{user}/{*key}", User, values::delete),
+        row("GET", "/v1/value-content/{user}/{*key}", User, values::content),
+        row("GET", "/v1/value-info/{user}/{*key}", User, values::info),
         row("GET", "/v1/files/{user}", User, files::get),
         row("PUT", "/v1/files/{user}", User, files::put),
         row("GET", "/v1/files/{user}/", User, files::get),
@@ -78,6 +81,12 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/secrets", User, secrets::list),
         row("PUT", "/v1/secrets/{user}/{name}", User, secrets::put),
         row("DELETE", "/v1/secrets/{user}/{name}", User, secrets::delete),
+        row("GET", "/v1/file-content/{user}/{*path}", User, files::views::content),
+        row("GET", "/v1/file-info/{user}/{*path}", User, files::views::info),
+        row("GET", "/v1/file-usage/{user}/{*path}", User, files::views::usage),
+        row("GET", "/v1/file-archive/{user}/{*path}", User, files::views::archive),
+        row("GET", "/v1/file-list/{user}", User, files::views::list),
+        row("GET", "/v1/file-list/{user}/{*path}", User, files::views::list),
         row("GET", "/v1/locks", User, values::locks),
         row("GET", "/v1/shards", User, values::shards),
         row("GET", "/v1/whoami", User, users::whoami),
@@ -272,6 +281,19 @@ mod tests {
         let users = of(RouteAccess::User);
         for path in ["/v1/users", "/metrics"] {
             assert!(!users.iter().any(|route| route.contains(path)), "{path} is for admins");
+        }
+    }
+
+    #[test]
+    fn no_response_in_the_openapi_document_is_both_json_and_bytes() {
+        let document = openapi::document(table().iter().map(|r| (r.method, r.path, r.access)));
+        for RouteRow { method, path, .. } in table() {
+            let operation = &document["paths"][path.replace("{*", "{")][method.to_lowercase()];
+            for (status, response) in operation["responses"].as_object().unwrap() {
+                let Some(types) = response["content"].as_object() else { continue };
+                let is_mixed = types.contains_key("application/json") && types.len() > 1;
+                assert!(!is_mixed, "{method} {path}: give each form of {status} its own route");
+            }
         }
     }
 

@@ -35,6 +35,7 @@ mod long {
         deployment,
         examples,
         functions,
+        generated_client,
         mpi4py,
         numpy,
         runtime,

@@ -9,6 +9,7 @@
 //! | `params` | parses paths and query parameters |
 //! | `responses` | builds JSON responses and maps errors to HTTP |
 //! | `read`, `pack` | downloads a file, or a directory as an archive |
+//! | `views` | one route for each representation of an entry, for generated clients |
 //! | `write`, `unpack`, `gzip` | uploads a file, or an archive of many files |
 //! | `jobs` | the files of running and recently finished jobs |
 //! | `lazy_upload` | lazy upload of a job's files when ranks read them |
@@ -31,6 +32,7 @@ mod responses;
 mod target;
 mod time_slice;
 mod unpack;
+pub mod views;
 mod walk;
 mod write;
 
@@ -44,6 +46,7 @@ use self::responses::{api_error, view};
 use self::walk::WalkedEntry;
 use super::access::RequestPrincipal;
 use super::body::BodyBudget;
+use super::extract::EmptyQuery;
 use super::request;
 use super::state::{self, GatewayState, HandlerResult};
 use super::values::conditions::HttpConditions;
@@ -102,30 +105,24 @@ pub async fn get(
     headers: HeaderMap,
 ) -> HandlerResult {
     let read_request = params::parse_get(uri.query())?;
+    let (after, limit) = match read_request {
+        FileReadKind::Info => return views::info(State(files), path, EmptyQuery).await,
+        FileReadKind::Usage => return views::usage(State(files), path, EmptyQuery).await,
+        FileReadKind::Archive => {
+            return views::archive(State(files), principal, path, EmptyQuery).await;
+        }
+        FileReadKind::Content { after, limit } => (after, limit),
+    };
     let to_api = |error| api_error(error, &path);
     let mount = files.tree(&path).await.map_err(to_api)?;
-    let budget = files.budget.for_user(&principal.name);
-    match read_request {
-        FileReadKind::Info => state::json_ok(&describe(&mount, &path).map_err(to_api)?),
-        FileReadKind::Usage => {
-            let entry = resolve_entry(&mount, &path.path, false).map_err(to_api)?;
-            state::json_ok(&responses::usage(mount, entry.metadata).await.map_err(to_api)?)
-        }
-        FileReadKind::Archive => {
-            let entry = resolve_entry(&mount, &path.path, true).map_err(to_api)?;
-            pack::send_archive(mount, (&path, entry), &budget).await
-        }
-        FileReadKind::Content { after, limit } => {
-            let metadata = resolve_entry(&mount, &path.path, true).map_err(to_api)?.metadata;
-            if metadata.kind == FileKind::Directory {
-                let page = (after.as_str(), limit);
-                let listed =
-                    mount.with_tree(|tree| responses::list_directory(tree, metadata.inode, page));
-                return state::json_ok(&listed.map_err(to_api)?);
-            }
-            read::send_file(mount, (&path, metadata.inode), (method, &headers), &budget).await
-        }
+    let metadata = resolve_entry(&mount, &path.path, true).map_err(to_api)?.metadata;
+    if metadata.kind == FileKind::Directory {
+        let page = (after.as_str(), limit);
+        let listed = mount.with_tree(|tree| responses::list_directory(tree, metadata.inode, page));
+        return state::json_ok(&listed.map_err(to_api)?);
     }
+    let budget = files.budget.for_user(&principal.name);
+    read::send_file(mount, (&path, metadata.inode), (method, &headers), &budget).await
 }
 
 /// `PUT /v1/files/{user}/{*path}`: replaces the file with the body. `?folder` creates a directory,

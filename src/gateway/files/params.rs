@@ -84,12 +84,12 @@ pub enum FileReadKind {
 pub fn parse_get(query: Option<&str>) -> Result<FileReadKind, ApiError> {
     let (mut after, mut limit, mut other) = (String::new(), DEFAULT_PAGE_SIZE, None);
     for (name, value) in query::parse(query)? {
-        let is_on =
-            |reading| Ok::<_, ApiError>(query::parse_bool(&name, &value)?.then_some(reading));
+        let is_on = || query::parse_bool(&name, &value);
         match name.as_str() {
-            "info" => other = is_on(FileReadKind::Info)?,
-            "usage" => other = is_on(FileReadKind::Usage)?,
-            "pack" => other = is_on(FileReadKind::Archive)?,
+            "info" if is_on()? => other = Some(FileReadKind::Info),
+            "usage" if is_on()? => other = Some(FileReadKind::Usage),
+            "pack" if is_on()? => other = Some(FileReadKind::Archive),
+            "info" | "usage" | "pack" => {}
             "after" => after = value,
             "most" => limit = value.parse().unwrap_or(0),
             _ => return Err(query::unknown_parameter(&name, "after, most, info, usage, pack")),
@@ -99,6 +99,19 @@ pub fn parse_get(query: Option<&str>) -> Result<FileReadKind, ApiError> {
         true => Ok(other.unwrap_or(FileReadKind::Content { after, limit })),
         false => Err(query::invalid_parameter("most", format!("expected 1 to {MAX_PAGE_SIZE}"))),
     }
+}
+
+/// Parses the cursor and the page size of a directory listing.
+pub fn parse_list(query: Option<&str>) -> Result<(String, usize), ApiError> {
+    let (mut after, mut limit) = (String::new(), DEFAULT_PAGE_SIZE);
+    for (name, value) in query::parse(query)? {
+        match name.as_str() {
+            "after" => after = value,
+            "limit" => limit = value.parse().unwrap_or(0),
+            _ => return Err(query::unknown_parameter(&name, "after, limit")),
+        }
+    }
+    Ok((after, query::check_limit(limit, MAX_PAGE_SIZE)?))
 }
 
 /// What a PUT creates.
@@ -210,7 +223,7 @@ mod tests {
     fn queries_are_parsed_and_validated() {
         let names = FileReadKind::Content { after: "a b".into(), limit: 5 };
         assert_eq!(parse_get(Some("after=a%20b&most=5")), Ok(names));
-        assert_eq!(parse_get(Some("info")), Ok(FileReadKind::Info));
+        assert_eq!(parse_get(Some("info&usage=false")), Ok(FileReadKind::Info));
         let about = FilePutMetadata { mode: Some(0o755), modified: Some(1_500_000_000) };
         let query = "mode=755&modified=1970-01-01T00:00:01.5Z&parents";
         assert_eq!(

@@ -1,7 +1,7 @@
 //! Operations on values and files.
 
 use super::operation::ParameterKind::{Number, Switch, Text};
-use super::operation::{BYTES, OperationBuilder, OperationSet};
+use super::operation::{ANY, BYTES, OperationBuilder, OperationSet};
 use crate::api::calls::DeletedView;
 use crate::api::files::{FileView, FilesView, UsageView};
 use crate::api::values::{InfoView, LocksView, ShardsView, ValueView, ValuesView};
@@ -11,6 +11,28 @@ pub fn describe(api: &mut OperationSet) {
     state(api);
     api.tag = "files";
     files(api);
+    file_views(api);
+}
+
+fn file_views(api: &mut OperationSet) {
+    api.add("GET /v1/file-content/{user}/{path}", "getFileContent", "Read the bytes of a file")
+        .with(ranged_read);
+    api.add("GET /v1/file-info/{user}/{path}", "getFileInfo", "Show the metadata of an entry")
+        .returns::<FileView>();
+    api.add("GET /v1/file-usage/{user}/{path}", "getFileUsage", "Show the size of a directory")
+        .returns::<UsageView>();
+    api.add("GET /v1/file-archive/{user}/{path}", "getFileArchive", "Download a directory")
+        .response(200, "A tar archive.")
+        .raw("application/x-tar");
+    for (request, id, summary) in [
+        ("GET /v1/file-list/{user}", "listRootDirectory", "List a user's root directory"),
+        ("GET /v1/file-list/{user}/{path}", "listDirectory", "List a directory"),
+    ] {
+        api.add(request, id, summary)
+            .query("after", Text, "The `next` value of the previous page.")
+            .query("limit", Number, "The page size, 1 to 10,000. Defaults to 1,000.")
+            .returns::<FilesView>();
+    }
 }
 
 fn state(api: &mut OperationSet) {
@@ -19,10 +41,14 @@ fn state(api: &mut OperationSet) {
         .query("after", Text, "The `next` value of the previous page.")
         .query("limit", Number, "The page size, 1 to 1,000.")
         .returns::<ValuesView>();
-    api.add("GET /v1/state/{user}/{key}", "getValue", "Read a value")
-        .query("info", Switch, "Return the value's metadata instead.")
+    api.add("GET /v1/state/{user}/{key}", "getValue", "Read a value or its metadata")
+        .query("info", Switch, "Return the JSON of `getValueInfo` instead.")
         .with(ranged_read)
-        .json::<InfoView>();
+        .raw(ANY);
+    api.add("GET /v1/value-content/{user}/{key}", "getValueContent", "Read the bytes of a value")
+        .with(ranged_read);
+    api.add("GET /v1/value-info/{user}/{key}", "getValueInfo", "Show the metadata of a value")
+        .returns::<InfoView>();
     api.add("PUT /v1/state/{user}/{key}", "putValue", "Write a value")
         .query("offset", Number, "Write at this offset instead of replacing the value.")
         .query("append", Switch, "Append the body, of at most 1 MiB, as one element.")
@@ -52,14 +78,12 @@ fn files(api: &mut OperationSet) {
         api.add(&format!("GET {path}"), &format!("get{id}"), &format!("Read {what}"))
             .query("after", Text, "For a directory: the `next` value of the previous page.")
             .query("most", Number, "For a directory: the page size, 1 to 10,000.")
-            .query("info", Switch, "Return the entry's metadata instead.")
-            .query("usage", Switch, "Return the number of entries and their total size instead.")
-            .query("pack", Switch, "Return a tar archive instead.")
+            .query("info", Switch, "Return the JSON of `getFileInfo` instead.")
+            .query("usage", Switch, "Return the JSON of `getFileUsage` instead.")
+            .query("pack", Switch, "Return the tar archive of `getFileArchive` instead.")
             .with(ranged_read)
-            .raw("application/x-tar")
-            .json::<FilesView>()
-            .json::<FileView>()
-            .json::<UsageView>();
+            .response(200, "A file's bytes, the JSON of `listDirectory`, or what a parameter selects.")
+            .raw(ANY);
         api.add(&format!("PUT {path}"), &format!("put{id}"), &format!("Write {what}"))
             .query("folder", Switch, "Create a directory.")
             .query("link", Text, "Create a symbolic link to this path.")

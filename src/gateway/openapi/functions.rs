@@ -5,7 +5,7 @@ use super::operation::ParameterKind::{
 };
 use super::operation::{BYTES, OperationBuilder, OperationSet, TEXT};
 use crate::api::calls::{
-    CALL_HEADER, DeletedView, ErrorBody, FunctionView, FunctionsView, NODE_HEADER, RESULT_HEADER,
+    CALL_HEADER, DeletedView, FunctionView, FunctionsView, NODE_HEADER, RESULT_HEADER,
     SETTINGS_HEADER, ScheduleView, SchedulesView, SubmittedView,
 };
 use crate::api::schedules::DeletedFunctionView;
@@ -86,18 +86,35 @@ fn settings_parameters(operation: &mut OperationBuilder<'_>) {
 }
 
 fn invoke(api: &mut OperationSet) {
-    api.add("POST /v1/functions/{user}/{name}/invoke", "invoke", "Call a function")
-        .with(call_parameters)
-        .query("async", Switch, "Respond with 202 as soon as the call is accepted.")
-        .query("in", Time, "Like `async`, but start after this delay.")
-        .query("at", Text, "Like `async`, but start at this time, such as `2030-01-31T18:00:00Z`.")
+    api.add("POST /v1/functions/{user}/{name}/call", "callFunction", "Call a function")
+        .with(invocation)
+        .response(200, "The output, regardless of the return value.")
+        .with(call_result);
+    api.add("POST /v1/functions/{user}/{name}/invoke", "invoke", "Call a function, with its log")
+        .with(invocation)
         .query("stream", Switch, "Stream the log as the response body.")
         .query(
             "logs",
             Switch,
             "If the call prints anything, respond with frames of log and outcome.",
         )
-        .query("fail", OneOf(&["status"]), "Respond with 502 if the return value is not 0.")
+        .query(
+            "fail",
+            OneOf(&["status"]),
+            "For curl: if the return value is not 0, send the output with status 502, not 200.",
+        )
+        .response(200, "The output, regardless of the return value; with `stream`, the log.")
+        .with(call_result)
+        .raw(TEXT)
+        .raw("application/vnd.faasm.frames");
+}
+
+fn invocation(operation: &mut OperationBuilder<'_>) {
+    operation
+        .with(call_parameters)
+        .query("async", Switch, "Respond with 202 as soon as the call is accepted.")
+        .query("in", Time, "Like `async`, but start after this delay.")
+        .query("at", Text, "Like `async`, but start at this time, such as `2030-01-31T18:00:00Z`.")
         .query("mpi", Number, "Run an MPI job with this number of ranks.")
         .query("map_by", OneOf(&["slot", "node"]), "With `mpi`: how ranks are mapped to nodes.")
         .query("hosts", Text, "With `mpi`: the nodes, with their slots, as in `n1:4,n2`.")
@@ -105,15 +122,8 @@ fn invoke(api: &mut OperationSet) {
         .query("stdin", Switch, "With `mpi`: stdin is sent while the job runs.")
         .header("Idempotency-Key", "A retry with the same key returns the original result.")
         .header("traceparent", "W3C trace context: the call's spans join this trace.")
-        .response(200, "The output, regardless of the return value; with `stream`, the log.")
-        .with(call_result)
-        .raw(TEXT)
-        .raw("application/vnd.faasm.frames")
         .response(202, "The call was accepted.")
-        .json::<SubmittedView>()
-        .response(502, "With `fail`, the output of a non-zero return. As JSON, a node failure.")
-        .with(call_result)
-        .json::<ErrorBody>();
+        .json::<SubmittedView>();
 }
 
 fn schedules(api: &mut OperationSet) {

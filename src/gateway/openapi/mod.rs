@@ -75,7 +75,7 @@ fn path_parameter(segment: &str) -> Option<Value> {
         "user" => "A user name. Only admins may name a user other than themselves.",
         "id" => "A call id (32 hexadecimal digits) or a node id (such as `n3`).",
         "key" => "The value's key. Percent-encoding of slashes is optional.",
-        "path" => "The file's path. Percent-encoding of slashes is optional.",
+        "path" => "The file's path. Percent-encoding of slashes is optional. The root is `%2F`.",
         "part" => "The file index and the part index, such as `3.0`.",
         "token" => "The token's id.",
         _ => "The name.",

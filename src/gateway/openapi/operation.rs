@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 pub const BYTES: &str = "application/octet-stream";
 pub const TEXT: &str = "text/plain";
+/// For a response whose media type depends on the request.
+pub const ANY: &str = "*/*";
 const JSON: &str = "application/json";
 
 /// The type of a query parameter.
@@ -147,6 +149,10 @@ impl OperationBuilder<'_> {
     /// Adds a media type to the current response.
     pub fn raw(&mut self, media: &str) -> &mut Self {
         self.last_response()["content"][media]["schema"] = raw_schema(media);
+        // Generators drop a response if they know none of its media types, and all know this one.
+        if !media.starts_with("text/") {
+            self.last_response()["content"][BYTES]["schema"] = raw_schema(BYTES);
+        }
         self
     }
 

@@ -108,8 +108,19 @@ pub async fn get(
     headers: HeaderMap,
 ) -> HandlerResult {
     if request::parse_flag(uri.query(), "info")? {
-        return info(&values, key).await;
+        return info(State(values), ValuePath(key), EmptyQuery).await;
     }
+    content(State(values), (principal, EmptyQuery), ValuePath(key), method, headers).await
+}
+
+/// `GET` and `HEAD /v1/value-content/{user}/{*key}`: returns a value or a range of it.
+pub async fn content(
+    State(values): State<ValueRoutes>,
+    (principal, _): (RequestPrincipal, EmptyQuery),
+    ValuePath(key): ValuePath,
+    method: Method,
+    headers: HeaderMap,
+) -> HandlerResult {
     let conditions = HttpConditions::parse(&headers)?;
     let value = GlobalValue::new(values.global.clone(), key);
     let map_error = |error| to_api_error(error, value.key());
@@ -299,7 +310,8 @@ pub async fn shards(State(values): State<ValueRoutes>, _: EmptyQuery) -> Handler
     state::json_ok(&ShardsView { shards })
 }
 
-async fn info(values: &ValueRoutes, key: StateKey) -> HandlerResult {
+/// `GET /v1/value-info/{user}/{*key}`
+pub async fn info(State(values): State<ValueRoutes>, ValuePath(key): ValuePath, _: EmptyQuery) -> HandlerResult {
     let value = GlobalValue::new(values.global.clone(), key);
     let deadline = Instant::now() + CACHE_QUERY_TIMEOUT;
     let copies = values.overview.cached_on(value.key().clone(), deadline);
