@@ -19,12 +19,14 @@ mod quantity;
 pub mod reference;
 mod state;
 pub mod text;
+mod tls;
 pub mod units;
 mod web;
 
 pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
 pub use monitor::{MonitorOptions, OtlpEndpoint};
 pub use state::StateOptions;
+pub use tls::CertificateFiles;
 pub use web::WebOptions;
 
 use self::quantity::{SizeSetting, TimeSetting};
@@ -441,6 +443,13 @@ pub struct GatewayOptions {
     pub connections_per_address: usize,
     /// Whether to use TLS on loopback addresses too. Other addresses always use TLS.
     pub tls: bool,
+    /// The absolute path of your own certificate chain for clients, in PEM. It is reloaded when it
+    /// changes, and implies `tls`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_cert: Option<PathBuf>,
+    /// The absolute path of the unencrypted private key of `tls_cert`, in PEM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_key: Option<PathBuf>,
     /// Host names, besides `localhost` and loopback addresses, under which requests without a token
     /// are accepted while the cluster has no users, as in `["faasm.test"]`.
     pub allowed_hosts: Vec<String>,
@@ -479,6 +488,8 @@ impl Default for GatewayOptions {
             connections_per_user: 0,
             connections_per_address: 0,
             tls: false,
+            tls_cert: None,
+            tls_key: None,
             allowed_hosts: Vec::new(),
         }
     }

@@ -505,6 +505,9 @@ pub struct ReadyView {
     pub incarnation: String,
     /// Whether the node accepts calls.
     pub ready: bool,
+    /// Whether the node is draining, and so rejects new invocations.
+    #[serde(default)]
+    pub draining: bool,
     /// The Raft leader, if one is known.
     pub leader: Option<String>,
     /// The base URL of the node's web listener, if it has one.

@@ -23,3 +23,7 @@ pub mod versions;
 
 /// The maximum length of a path and its query, in bytes.
 pub const MAX_URI: usize = 32 << 10;
+
+/// Not a protocol, but a marker among a client's ALPN identifiers: the client trusts the cluster's
+/// CA, so a node that also has the operator's certificate presents the one that the cluster issued.
+pub const ALPN_CLUSTER_CERTIFICATE: &[u8] = b"faasm-cluster-certificate";

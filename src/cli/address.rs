@@ -22,6 +22,18 @@ pub fn base_url(address: &str) -> CliResult<String> {
     check_url(&format!("{}://{address}", if local { "http" } else { "https" }))
 }
 
+/// Applies `parse` to each address in a comma-separated list, and drops repeated ones.
+pub fn parse_list(list: &str, parse: fn(&str) -> CliResult<String>) -> CliResult<Vec<String>> {
+    let mut urls = Vec::new();
+    for address in list.trim().trim_end_matches(',').split(',') {
+        let url = parse(address)?;
+        if !urls.contains(&url) {
+            urls.push(url);
+        }
+    }
+    Ok(urls)
+}
+
 /// Validates a URL, removes trailing slashes, and converts the scheme and host to lower case.
 pub fn check_url(url: &str) -> CliResult<String> {
     let url = url.trim();

@@ -5,15 +5,16 @@
 //! |---|---|---|---|
 //! | token | `--token` | `FAASM_TOKEN` | `D/admin.token` |
 //! | CA certificate | `--ca` | `FAASM_CA` | `D/ca/ca.pem`, `D/certs/ca.pem` |
+//!
+//! Without a CA certificate, the system's root certificates are trusted.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-
-use ureq::tls::TlsConfig;
+use std::sync::Arc;
 
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, CliResult, file_error};
-use super::tls::{self, TlsTrust};
+use super::tls::{self, NodeVerifier, TlsTrust};
 use super::{GlobalArgs, address, token};
 use crate::config::{certs_dir, pem};
 use crate::id::ClusterId;
@@ -77,9 +78,9 @@ impl ClientCredentials {
     }
 
     /// Returns the TLS configuration that verifies nodes.
-    pub fn tls(&self) -> CliResult<TlsConfig> {
+    pub fn tls(&self) -> CliResult<Arc<NodeVerifier>> {
         let Some(path) = &self.ca else {
-            return tls::config(TlsTrust::RejectAll).map_err(CliError::local);
+            return tls::config(TlsTrust::System).map_err(CliError::local);
         };
         let text = read(path)?;
         tls::config(TlsTrust::Authority(&text))

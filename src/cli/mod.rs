@@ -87,15 +87,16 @@ pub struct GlobalArgs {
     /// default: ~/.local/share/faasm].
     #[arg(long, global = true, value_name = "D", help_heading = "Cluster")]
     pub data_dir: Option<PathBuf>,
-    /// Cluster to connect to instead of the local one: the HTTP address of a node, or a name from
-    /// `faasm use` [env: FAASM_CLUSTER].
+    /// Cluster to connect to instead of the local one: the URLs of one or more of its nodes,
+    /// separated by commas, or a name from `faasm use` [env: FAASM_CLUSTER].
     #[arg(long, global = true, value_name = "URL", help_heading = "Cluster")]
     pub cluster: Option<String>,
     /// Access token, or a file that contains it [env: FAASM_TOKEN; default: the local cluster's
     /// admin token].
     #[arg(long, global = true, value_name = "TOKEN", help_heading = "Cluster")]
     pub token: Option<String>,
-    /// CA certificate of the cluster, for HTTPS [env: FAASM_CA; default: the local cluster's].
+    /// CA certificate of the cluster, for HTTPS [env: FAASM_CA; default: the local cluster's, or
+    /// else the system's root certificates].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Cluster")]
     pub ca: Option<PathBuf>,
     /// Print JSON instead of tables.

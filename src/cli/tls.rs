@@ -1,40 +1,136 @@
-//! The client's TLS configuration, which trusts only the CA of one cluster.
+//! How the client verifies the certificates of nodes.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::ring;
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use ureq::tls::{PemItem, parse_pem};
+
+use crate::api::ALPN_CLUSTER_CERTIFICATE;
+use crate::net::ca_cluster_id;
 
 /// How a node's certificate is verified.
 #[derive(Debug, Clone, Copy)]
 pub enum TlsTrust<'a> {
     /// Trust these CA certificates, in PEM format.
     Authority(&'a str),
-    /// Reject every certificate, because no public CA signs for a cluster.
-    RejectAll,
+    /// Trust the system's root certificates, for nodes that have the operator's own certificate.
+    System,
     /// Accept every certificate. Only for fetching the CA certificate, which the caller then
     /// verifies.
     AcceptAll,
 }
 
-/// Builds the TLS configuration. Fails if the CA certificates are invalid.
-pub fn config(trust: TlsTrust<'_>) -> Result<TlsConfig, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = TlsConfig::builder().unversioned_rustls_crypto_provider(provider);
-    let roots = match trust {
-        TlsTrust::AcceptAll => return Ok(config.disable_verification(true).build()),
-        TlsTrust::RejectAll => Vec::new(),
-        TlsTrust::Authority(pem) => certificates(pem)?,
-    };
-    Ok(config.root_certs(RootCerts::new_with_certs(&roots)).build())
+#[derive(Debug)]
+enum TrustedRoots {
+    Given(Arc<RootCertStore>),
+    System,
+    Any,
 }
 
-fn certificates(pem: &str) -> Result<Vec<Certificate<'static>>, String> {
-    let mut certificates: Vec<Certificate<'static>> = Vec::new();
-    for item in parse_pem(pem.as_bytes()) {
-        match item.map_err(|error| error.to_string())? {
-            PemItem::Certificate(certificate) => certificates.push(certificate),
-            _ => return Err("expected a CA certificate, but found a key".to_owned()),
+/// The client's TLS configuration. It is built at the first use, because most commands use plain
+/// HTTP, and reading the system's certificates takes longer than such a command.
+#[derive(Debug)]
+pub struct NodeVerifier {
+    roots: TrustedRoots,
+    trusts_cluster_ca: bool,
+    config: OnceLock<Arc<ClientConfig>>,
+}
+
+/// Prepares the TLS configuration. Fails if the CA certificates are invalid.
+pub fn config(trust: TlsTrust<'_>) -> Result<Arc<NodeVerifier>, String> {
+    let (roots, trusts_cluster_ca) = match trust {
+        TlsTrust::AcceptAll => (TrustedRoots::Any, true),
+        TlsTrust::System => (TrustedRoots::System, false),
+        TlsTrust::Authority(pem) => {
+            (TrustedRoots::Given(Arc::new(parse_roots(pem)?)), ca_cluster_id(pem).is_ok())
         }
+    };
+    Ok(Arc::new(NodeVerifier { roots, trusts_cluster_ca, config: OnceLock::new() }))
+}
+
+impl NodeVerifier {
+    /// Whether it accepts the certificates that the cluster issues to its nodes.
+    pub fn trusts_cluster_ca(&self) -> bool {
+        self.trusts_cluster_ca
     }
-    if certificates.is_empty() { Err("no certificate found".to_owned()) } else { Ok(certificates) }
+
+    pub fn client_config(&self) -> Arc<ClientConfig> {
+        self.config.get_or_init(|| Arc::new(self.build())).clone()
+    }
+
+    fn build(&self) -> ClientConfig {
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default protocol versions");
+        let builder = match &self.roots {
+            TrustedRoots::Given(roots) => builder.with_root_certificates(roots.clone()),
+            TrustedRoots::System => {
+                // If the store cannot be read, every certificate is reported as untrusted.
+                let mut roots = RootCertStore::empty();
+                roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+                builder.with_root_certificates(roots)
+            }
+            TrustedRoots::Any => {
+                builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate))
+            }
+        };
+        let mut config = builder.with_no_client_auth();
+        if self.trusts_cluster_ca {
+            config.alpn_protocols = vec![b"http/1.1".to_vec(), ALPN_CLUSTER_CERTIFICATE.to_vec()];
+        }
+        config
+    }
+}
+
+fn parse_roots(pem: &str) -> Result<RootCertStore, String> {
+    let mut roots = RootCertStore::empty();
+    for item in parse_pem(pem.as_bytes()) {
+        let PemItem::Certificate(certificate) = item.map_err(|error| error.to_string())? else {
+            return Err("expected a CA certificate, but found a key".to_owned());
+        };
+        roots.add_parsable_certificates([CertificateDer::from(certificate.der())]);
+    }
+    if roots.is_empty() { Err("no certificate found".to_owned()) } else { Ok(roots) }
+}
+
+/// Implements [`TlsTrust::AcceptAll`].
+#[derive(Debug)]
+struct AnyCertificate;
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        ring::default_provider().signature_verification_algorithms.supported_schemes()
+    }
 }

@@ -45,7 +45,7 @@ pub struct ConfigProblem {
 }
 
 impl ConfigProblem {
-    fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
+    pub(super) fn new(field: impl Into<String>, reason: impl Into<String>) -> Self {
         Self { field: field.into(), reason: reason.into() }
     }
 }
@@ -171,6 +171,7 @@ impl NodeOptions {
                 format!("`{wrong}` is not a host name or address; omit the scheme and port");
             return Err(ConfigProblem::new("gateway.allowed_hosts", reason));
         }
+        super::tls::validate(&self.gateway, &self.web)?;
         self.blobs.s3.as_ref().map_or(Ok(()), S3Options::validate)?;
         for (field, value) in self.nonzero_settings() {
             if value == 0 {

@@ -1,6 +1,7 @@
 //! Settings of the listener for HTTP endpoints.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -24,10 +25,22 @@ pub struct WebOptions {
     /// while it sends a body, reads a response or leaves its connection idle.
     #[serde(with = "TimeSetting")]
     pub client_timeout: Duration,
+    /// Like `gateway.tls_cert`, which is its default, but for endpoints only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_cert: Option<PathBuf>,
+    /// The absolute path of the unencrypted private key of `tls_cert`, in PEM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_key: Option<PathBuf>,
 }
 
 impl Default for WebOptions {
     fn default() -> Self {
-        Self { address: None, body_bytes: 1 << 30, client_timeout: Duration::from_secs(30) }
+        Self {
+            address: None,
+            body_bytes: 1 << 30,
+            client_timeout: Duration::from_secs(30),
+            tls_cert: None,
+            tls_key: None,
+        }
     }
 }

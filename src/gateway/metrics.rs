@@ -12,6 +12,8 @@ pub const CONNECTIONS: &str = "faasm_http_connections";
 pub const CONNECTIONS_REJECTED: &str = "faasm_http_connections_refused_total";
 pub const REQUESTS_ABANDONED: &str = "faasm_http_requests_abandoned_total";
 pub const RESPONSES_ABORTED: &str = "faasm_http_responses_aborted_total";
+pub const CERTIFICATE_EXPIRY: &str = "faasm_tls_certificate_expiry_timestamp_seconds";
+pub const CERTIFICATE_RELOAD_FAILED: &str = "faasm_tls_certificate_reload_failed";
 pub const JOB_FILE_BYTES: &str = "faasm_job_files_received_bytes_total";
 
 /// Registers the metrics' descriptions.
@@ -34,6 +36,14 @@ pub fn describe() {
     metrics::describe_counter!(
         RESPONSES_ABORTED,
         "Responses of endpoints that failed after their head"
+    );
+    metrics::describe_gauge!(
+        CERTIFICATE_EXPIRY,
+        "When the operator's certificate for a listener expires, in seconds since 1970"
+    );
+    metrics::describe_gauge!(
+        CERTIFICATE_RELOAD_FAILED,
+        "1 while the files of the operator's certificate are unusable, otherwise 0"
     );
     metrics::describe_counter!(JOB_FILE_BYTES, "Bytes of files uploaded on demand to running jobs");
     metrics::describe_counter!(
@@ -72,18 +82,23 @@ impl RouteKind {
 
     pub fn from_path(path: &str) -> Self {
         match path.strip_prefix("/v1/") {
-            Some(rest) if rest.starts_with("functions") => match rest.ends_with("/invoke") {
+            Some(rest) if rest.starts_with("functions") => match is_invocation(rest) {
                 true => Self::Invoke,
                 false => Self::Functions,
             },
             Some(rest) if rest.starts_with("calls") => Self::Calls,
-            Some(rest) if rest.starts_with("state/") => Self::State,
+            Some(rest) if rest.starts_with("state/") || rest.starts_with("value-") => Self::State,
             Some("locks" | "shards") => Self::State,
             Some("nodes" | "nodes/usage") => Self::Nodes,
             None if matches!(path, "/healthz" | "/readyz" | "/metrics") => Self::Monitoring,
             _ => Self::Other,
         }
     }
+}
+
+/// Whether `functions/…` starts a call, as opposed to naming a function called `call`.
+fn is_invocation(path: &str) -> bool {
+    path.ends_with("/invoke") || path.split('/').nth(3) == Some("call")
 }
 
 pub struct HttpMetrics {

@@ -40,6 +40,7 @@ pub mod middleware;
 mod monitor;
 mod nodes;
 mod openapi;
+pub mod operator_certificate;
 mod page;
 mod query;
 mod rate;
@@ -72,6 +73,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use self::access::UserDirectory;
+use self::operator_certificate::{OperatorCertificate, UnusableCertificate};
 use self::server::{ConnectionLimits, ConnectionTimeouts, HttpServer};
 use self::state::{GatewayState, WebListener};
 pub use self::tls::ClientTls;
@@ -97,6 +99,8 @@ pub enum ServeError {
     NoAdmin(SocketAddr),
     #[error(transparent)]
     Certificate(#[from] UnusableIdentity),
+    #[error(transparent)]
+    OperatorCertificate(#[from] UnusableCertificate),
     #[error("failed to listen on HTTP address {0}: {1}; check whether another node is using it")]
     Listen(SocketAddr, std::io::Error),
 }
@@ -118,7 +122,7 @@ pub struct GatewayServer {
     api: HttpServer,
     web: Option<HttpServer>,
     tls: Option<ClientTls>,
-    tasks: [JoinHandle<()>; 2],
+    tasks: Vec<JoinHandle<()>>,
 }
 
 impl GatewayServer {
@@ -155,11 +159,17 @@ impl GatewayServer {
 /// Binds the addresses and starts the gateway.
 pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
     let GatewaySetup { address, handles, options, web, identity } = setup;
+    let load = |files: Option<_>, listener| {
+        files.map(|files| OperatorCertificate::load(files, listener)).transpose()
+    };
+    let api_certificate = load(options.certificate_files(), "gateway")?;
+    let web_certificate = load(web.address.and(web.certificate_files()), "web")?;
     let tls = tls_for_address(address, &options, &identity)?;
+    let tls = tls.map(|tls| tls.with_operator_certificate(api_certificate.clone()));
     let listen_error = |error| ServeError::Listen(address, error);
     let listener = TcpListener::bind(address).await.map_err(listen_error)?;
     let web_socket = match web.address {
-        Some(address) => Some(bind_web(address, &options).await?),
+        Some(address) => Some(bind_web(address, &options, web_certificate.is_some()).await?),
         None => None,
     };
     let recorder = telemetry::init_metrics();
@@ -174,7 +184,9 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
         GatewayState::new(handles, options.clone(), recorder, directory.clone(), web_listener);
     let routes = AdmittedRoutes::new(routes::router(state.clone()), directory, &options);
     let user_changes = user_removal::apply_user_changes(users, routes.clone(), calls, local_tier);
-    let tasks = [upkeep, control.spawn(user_changes)];
+    let mut tasks = vec![upkeep, control.spawn(user_changes)];
+    let certificates = api_certificate.iter().chain(&web_certificate).cloned();
+    tasks.extend(certificates.map(|certificate| control.spawn(certificate.watch(control.clone()))));
     let connections = ConnectionLimits {
         total: options.connections,
         per_address: options.max_connections_per_address(),
@@ -187,6 +199,7 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
             gateway.tls = Some(ClientTls::new(&identity)?);
         }
         let tls = gateway.tls.as_ref().filter(|_| listener.is_tls).map(ClientTls::with_http2);
+        let tls = tls.map(|tls| tls.with_operator_certificate(web_certificate));
         // Open mode must not let in anyone whom the API would not.
         let loopback = address.ip().is_loopback() && listener.address.ip().is_loopback();
         let directory = user_directory(&state.handles, &options, loopback);
@@ -203,11 +216,12 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
 async fn bind_web(
     address: SocketAddr,
     options: &GatewayOptions,
+    has_certificate: bool,
 ) -> Result<(TcpListener, WebListener), ServeError> {
     let listen_error = |error| ServeError::Listen(address, error);
     let socket = TcpListener::bind(address).await.map_err(listen_error)?;
     let address = socket.local_addr().map_err(listen_error)?;
-    Ok((socket, WebListener { address, is_tls: requires_tls(address, options) }))
+    Ok((socket, WebListener { address, is_tls: has_certificate || requires_tls(address, options) }))
 }
 
 fn user_directory(
@@ -232,8 +246,8 @@ pub fn check_address(address: SocketAddr, has_admin: bool) -> Result<(), ServeEr
 }
 
 /// TLS is optional only on loopback.
-fn requires_tls(address: SocketAddr, options: &GatewayOptions) -> bool {
-    options.tls || !address.ip().is_loopback()
+pub fn requires_tls(address: SocketAddr, options: &GatewayOptions) -> bool {
+    options.forces_tls() || !address.ip().is_loopback()
 }
 
 /// Returns the TLS configuration for `address`, if it needs one.

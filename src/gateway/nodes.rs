@@ -48,6 +48,7 @@ fn ready_view(gateway: &GatewayState) -> ReadyView {
         node: handles.node.to_string(),
         incarnation: handles.incarnation.to_string(),
         ready: handles.scheduler.is_accepting() && handles.catch_up.is_done(&handles.consensus),
+        draining: super::invoke::check_not_draining(gateway).is_err(),
         leader: handles.consensus.status().leader.map(|node| node.to_string()),
         web: gateway.web.map(|listener| listener.url()),
     }

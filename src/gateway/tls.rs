@@ -1,4 +1,5 @@
-//! TLS for client connections. It uses the node's certificate, which can be replaced at run time.
+//! TLS for client connections, with the node's certificate and optionally the operator's. Both can
+//! be replaced at run time.
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -9,16 +10,19 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
-use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::client::verify_server_name;
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::operator_certificate::OperatorCertificate;
+use crate::api::ALPN_CLUSTER_CERTIFICATE;
 use crate::net::NodeIdentity;
 
 /// Each handshake takes about a millisecond of CPU time. Further ones are queued.
@@ -41,8 +45,12 @@ pub struct ClientTls {
     handshakes: Arc<Semaphore>,
 }
 
-/// The certificate currently presented to clients.
-struct CertificateResolver(ArcSwap<CertifiedKey>);
+/// Chooses the certificate for a client.
+struct CertificateResolver {
+    /// The one that the cluster issued, which all listeners share.
+    cluster: Arc<ArcSwap<CertifiedKey>>,
+    operator: Option<Arc<OperatorCertificate>>,
+}
 
 impl fmt::Debug for CertificateResolver {
     /// Omits the private key.
@@ -52,9 +60,25 @@ impl fmt::Debug for CertificateResolver {
 }
 
 impl ResolvesServerCert for CertificateResolver {
-    fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.0.load_full())
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let cluster = self.cluster.load_full();
+        let Some(operator) = &self.operator else { return Some(cluster) };
+        let operator = operator.current();
+        let asks_for_cluster =
+            hello.alpn().is_some_and(|mut ids| ids.any(|id| id == ALPN_CLUSTER_CERTIFICATE));
+        let only_cluster_fits = match hello.server_name() {
+            Some(name) => !is_valid_for(&operator.key, name) && is_valid_for(&cluster, name),
+            // A client sends no name if it connects to an IP address.
+            None => !operator.has_ip_address,
+        };
+        Some(if asks_for_cluster || only_cluster_fits { cluster } else { operator.key.clone() })
     }
+}
+
+fn is_valid_for(key: &CertifiedKey, name: &str) -> bool {
+    let certificate = key.cert.first().and_then(|der| ParsedCertificate::try_from(der).ok());
+    let both = certificate.zip(ServerName::try_from(name).ok());
+    both.is_some_and(|(certificate, name)| verify_server_name(&certificate, &name).is_ok())
 }
 
 /// The outcome of accepting a connection on a TLS address.
@@ -69,8 +93,8 @@ pub enum TlsAcceptOutcome {
 impl ClientTls {
     /// Configures TLS 1.2 and 1.3.
     pub fn new(identity: &NodeIdentity) -> Result<Self, UnusableIdentity> {
-        let certificate =
-            Arc::new(CertificateResolver(ArcSwap::from_pointee(load_certified_key(identity)?)));
+        let cluster = Arc::new(ArcSwap::from_pointee(load_certified_key(identity)?));
+        let certificate = Arc::new(CertificateResolver { cluster, operator: None });
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -92,9 +116,21 @@ impl ClientTls {
         Self { acceptor, certificate: self.certificate.clone(), handshakes }
     }
 
-    /// Replaces the certificate for future handshakes. Open connections are unaffected.
+    /// Returns an acceptor that prefers the operator's certificate, if there is one, and shares this
+    /// one's node certificate.
+    #[must_use]
+    pub fn with_operator_certificate(self, operator: Option<Arc<OperatorCertificate>>) -> Self {
+        let Some(operator) = operator else { return self };
+        let cluster = self.certificate.cluster.clone();
+        let certificate = Arc::new(CertificateResolver { cluster, operator: Some(operator) });
+        let mut config = ServerConfig::clone(self.acceptor.config());
+        config.cert_resolver = certificate.clone();
+        Self { acceptor: TlsAcceptor::from(Arc::new(config)), certificate, ..self }
+    }
+
+    /// Replaces the node's certificate for future handshakes. Open connections are unaffected.
     pub fn set_identity(&self, identity: &NodeIdentity) -> Result<(), UnusableIdentity> {
-        self.certificate.0.store(Arc::new(load_certified_key(identity)?));
+        self.certificate.cluster.store(Arc::new(load_certified_key(identity)?));
         Ok(())
     }
 

@@ -28,6 +28,7 @@ mod modules;
 mod peers;
 mod precompile;
 pub mod recovery;
+pub mod scheme;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -146,6 +147,7 @@ impl Node {
             data_dir::make_private_or_warn(&dir.join(part));
         }
         let calls = handles.call_service().start(&handles.net, &handles.consensus).await?;
+        scheme::record(&config.data_dir, gateway::requires_tls(http, &config.options.gateway));
         let gateway = gateway::serve(GatewaySetup {
             address: http,
             handles: handles.clone(),

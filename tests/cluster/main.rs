@@ -37,6 +37,7 @@ mod layers;
 mod listings;
 mod monitor;
 mod network;
+mod own_certificate;
 mod peers;
 mod python;
 mod recovery;

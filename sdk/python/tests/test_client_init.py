@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 import unittest
@@ -69,6 +70,17 @@ class Selection(InitTest):
                 self.assertEqual(json.loads(subprocess.check_output(command, timeout=PATIENCE))["user"], user)
                 with faasm.init(**arguments) as session:
                     self.assertEqual(session.user, user)
+
+    def test_silent_and_closed_addresses_in_a_list_are_skipped(self) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as silent, socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            urls = [*(f"http://127.0.0.1:{bound.getsockname()[1]}" for bound in (silent, closed)), cluster.url]
+            os.environ["FAASM_TOKEN"] = tokens["alice"]
+            for command in (["use", "prod", "--cluster", ", ".join(urls)], ["user", "whoami"]):
+                subprocess.run([BINARY, *command], check=True, capture_output=True, timeout=PATIENCE)
+            for address in (None, ",".join(urls)):
+                with faasm.init(address) as session:
+                    self.assertEqual(session.user, "alice")
 
     def test_the_admin_token_is_not_sent_to_a_cluster_that_is_given_by_address(self) -> None:
         os.environ["FAASM_DATA_DIR"] = str(cluster.data_dir)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ClusterClient;
-use super::request::{ClientRequest, TIMEOUT_MARGIN, request};
+use super::request::{ClientRequest, Repetition, TIMEOUT_MARGIN, request};
 use super::transport::header;
 use crate::api::calls::{CALL_HEADER, NODE_HEADER, RESULT_HEADER, SubmittedView};
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
@@ -86,7 +86,10 @@ impl ClusterClient {
         options: &InvokeOptions<'_>,
         input: &[u8],
     ) -> CliResult<SubmittedView> {
-        self.json(options.request(function).body(input))
+        // A node that fails may have recorded the call. The key lets another node find it.
+        let key = format!("cli-{:032x}", rand::random::<u128>());
+        let req = options.request(function).header("idempotency-key", Some(key));
+        self.json(req.repetition(Repetition::Idempotent).body(input))
     }
 
     pub fn start_job(
@@ -143,6 +146,7 @@ impl MpiOptions<'_> {
 
 fn invocation<'a>(function: &FunctionKey) -> ClientRequest<'a> {
     request("POST", format!("/v1/functions/{function}/invoke"))
+        .repetition(Repetition::SynchronousCall)
 }
 
 fn missing_header(name: &str) -> CliError {

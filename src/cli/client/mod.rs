@@ -1,11 +1,14 @@
 //! The typed HTTP client of the command line. No other module contains a path or a query string.
 //!
 //! This file locates the cluster. `request` builds requests, `transport` and `streaming` send them
-//! and fail over between nodes, and `identity` checks that a node belongs to the expected cluster.
-//! Each other file adds the routes of one resource to [`ClusterClient`].
+//! over the connections of `connector` to the nodes that `failover` chooses, and `identity` checks
+//! that a node belongs to the expected cluster. Each other file adds the routes of one resource to
+//! [`ClusterClient`].
 
 mod backup;
 mod calls;
+mod connector;
+mod failover;
 mod file_name;
 mod files;
 mod functions;
@@ -25,7 +28,7 @@ mod upgrade;
 mod users;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use ureq::Agent;
@@ -42,13 +45,13 @@ pub use self::streaming::BodySource;
 pub use self::transport::IncomingReply;
 use self::transport::agent;
 pub use self::users::{TokenOptions, UserOptions};
-use super::address::check_url;
+use super::address::{check_url, parse_list};
 use super::cluster::layout::{self, ClusterDirectory};
 use super::cluster::standalone::StandaloneNode;
 use super::credentials::ClientCredentials;
 use super::exit::{CliError, CliResult, ExitCodes};
 use super::hint::quote;
-use super::tls::{self, TlsTrust};
+use super::tls::{self, NodeVerifier, TlsTrust};
 use super::{GlobalArgs, named, token};
 use crate::config::ClusterConfig;
 use crate::id::ClusterId;
@@ -57,6 +60,7 @@ use crate::id::ClusterId;
 #[derive(Clone)]
 pub struct ClusterClient {
     agent: Agent,
+    verifier: Arc<NodeVerifier>,
     /// The base URL of each node.
     bases: Vec<String>,
     /// The remedy that is appended to the error when no node responds.
@@ -67,8 +71,8 @@ pub struct ClusterClient {
     cluster: Option<ClusterId>,
     /// The base URLs that were verified to belong to that cluster.
     verified: Arc<Mutex<Vec<String>>>,
-    /// The index of the first node that responded.
-    first_responsive: OnceLock<usize>,
+    /// The index of the node that requests go to until one of them fails.
+    chosen: Arc<Mutex<Option<usize>>>,
 }
 
 impl ClusterClient {
@@ -84,35 +88,35 @@ impl ClusterClient {
         }
     }
 
-    /// Creates a client for a single node.
-    pub fn from_url(url: &str, credentials: ClientCredentials) -> CliResult<Self> {
-        let base = check_url(url)?;
-        let hint = match base.starts_with("https://") && credentials.ca.is_none() {
-            true => "specify the cluster's CA certificate with --ca FILE",
-            false => "check that this is the HTTP address of a running node",
+    /// Creates a client for the nodes in a comma-separated list of URLs.
+    pub fn from_url(urls: &str, credentials: ClientCredentials) -> CliResult<Self> {
+        let bases = parse_list(urls, check_url)?;
+        let hint = match bases.len() {
+            1 => "check that this is the HTTP address of a running node".to_owned(),
+            count => format!("none of the cluster's {count} addresses responds"),
         };
-        Self::new(vec![base], hint.to_owned(), credentials)
+        Self::new(bases, hint, credentials)
     }
 
     /// Creates a client for a single node that uses TLS and sends no token.
     pub fn over_tls(base: &str, trust: TlsTrust<'_>) -> CliResult<Self> {
         let hint = "check that this is the HTTP address of a running node".to_owned();
-        let agent = agent(tls::config(trust).map_err(CliError::local)?);
-        Ok(Self::with_agent(agent, vec![base.to_owned()], hint))
+        let verifier = tls::config(trust).map_err(CliError::local)?;
+        Ok(Self::with_verifier(verifier, vec![base.to_owned()], hint))
     }
 
     fn new(bases: Vec<String>, hint: String, credentials: ClientCredentials) -> CliResult<Self> {
         bases.iter().try_for_each(|base| credentials.check(base))?;
-        let client = Self::with_agent(agent(credentials.tls()?), bases, hint);
+        let client = Self::with_verifier(credentials.tls()?, bases, hint);
         let cluster = credentials.cluster();
         let ClientCredentials { token, ca } = credentials;
         Ok(Self { token, ca, cluster, ..client })
     }
 
-    fn with_agent(agent: Agent, bases: Vec<String>, hint: String) -> Self {
-        let (verified, first_responsive) = (Arc::default(), OnceLock::new());
+    fn with_verifier(verifier: Arc<NodeVerifier>, bases: Vec<String>, hint: String) -> Self {
+        let (agent, verified, chosen) = (agent(verifier.clone()), Arc::default(), Arc::default());
         let (token, ca, cluster) = (None, None, None);
-        Self { agent, bases, hint, token, ca, cluster, verified, first_responsive }
+        Self { agent, verifier, bases, hint, token, ca, cluster, verified, chosen }
     }
 
     /// Restricts the client to the nodes of `cluster`, if given.

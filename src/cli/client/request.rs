@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use crate::api::calls::ErrorView;
 use crate::api::query::encode;
 
 /// Default timeout for a response to begin.
@@ -20,12 +21,36 @@ pub struct ClientRequest<'a> {
     pub timeout: Duration,
     /// Headers other than the token.
     pub headers: Vec<(&'static str, String)>,
+    pub repetition: Repetition,
 }
 
-/// Creates a request with an empty body and the default timeout.
+/// When a request may be sent again, to another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Repetition {
+    /// Always, because sending it twice has the same effect as sending it once.
+    Idempotent,
+    /// If it was not sent, or if the node rejected it without naming a call.
+    SynchronousCall,
+    /// If it was not sent, or if the node was at capacity. When a node reports that the cluster is
+    /// unavailable, it may have made the change already.
+    AtMostOnce,
+}
+
+impl Repetition {
+    /// Whether the request may be repeated after this error response.
+    pub fn allows_after(self, status: u16, error: &ErrorView) -> bool {
+        status == 503
+            && error.call.is_none()
+            && (self != Self::AtMostOnce || error.code == "FAASM_EFULL")
+    }
+}
+
+/// Creates a request with an empty body and the default timeout. Every method except POST is
+/// taken to be idempotent.
 pub fn request<'a>(method: &'static str, path: impl Into<String>) -> ClientRequest<'a> {
     let (path, headers) = (path.into(), Vec::new());
-    ClientRequest { method, path, body: &[], timeout: RESPONSE_TIMEOUT, headers }
+    let repetition = if method == "POST" { Repetition::AtMostOnce } else { Repetition::Idempotent };
+    ClientRequest { method, path, body: &[], timeout: RESPONSE_TIMEOUT, headers, repetition }
 }
 
 impl<'a> ClientRequest<'a> {
@@ -37,7 +62,15 @@ impl<'a> ClientRequest<'a> {
         Self { timeout, ..self }
     }
 
+    pub fn repetition(self, repetition: Repetition) -> Self {
+        Self { repetition, ..self }
+    }
+
     pub fn header(mut self, name: &'static str, value: Option<String>) -> Self {
+        // The repetition of a conditional write would fail because of the first one's success.
+        if value.is_some() && name.starts_with("if-") && self.method != "GET" {
+            self.repetition = Repetition::AtMostOnce;
+        }
         self.headers.extend(value.map(|value| (name, value)));
         self
     }

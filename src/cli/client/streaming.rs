@@ -143,12 +143,16 @@ impl ClusterClient {
                 Ok(Ok(http::Response::new(ureq::Body::builder().data(Vec::new()))))
             }
             Ok(response) => {
-                let is_retryable = response.status().as_u16() == 503 && repeatable;
+                let status = response.status().as_u16();
                 let error = response_error(response);
+                let view = error.response.as_deref().filter(|_| repeatable);
+                let is_retryable =
+                    view.is_some_and(|view| req.repetition.allows_after(status, view));
                 if is_retryable { Ok(Err(error)) } else { Err(error) }
             }
             Err(error) => {
-                let failure = transport_error(base, &error);
+                let untrusted = self.untrusted_error(base, &error);
+                let failure = untrusted.unwrap_or_else(|| transport_error(base, &error));
                 let is_retryable = is_unsent(&error) || req.method == "GET";
                 if is_retryable { Ok(Err(failure)) } else { Err(failure) }
             }

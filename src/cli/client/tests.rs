@@ -13,6 +13,10 @@ use crate::wire::users::UserRole;
 
 /// Starts a mock node that answers health checks and one other request, which its thread returns.
 fn mock_node(reply: String) -> (String, JoinHandle<String>) {
+    mock_member(reply, false)
+}
+
+fn mock_member(reply: String, draining: bool) -> (String, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let base = format!("http://{}", listener.local_addr().unwrap());
     let serving = std::thread::spawn(move || {
@@ -28,7 +32,9 @@ fn mock_node(reply: String) -> (String, JoinHandle<String>) {
                 stream.write_all(reply.as_bytes()).unwrap();
                 return String::from_utf8(request).unwrap();
             }
-            let healthy = "HTTP/1.1 200 X\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+            let body =
+                format!(r#"{{"node":"n1","incarnation":"1","ready":true,"draining":{draining}}}"#);
+            let healthy = response(200, &body).replace("faasm-result: 7", "connection: close");
             stream.write_all(healthy.as_bytes()).unwrap();
         }
     });
@@ -61,7 +67,7 @@ fn post() -> ClientRequest<'static> {
 #[test]
 fn requests_fail_over_when_a_node_is_down_or_overloaded() {
     let (full, first) = mock_node(response(503, FULL));
-    let (good, second) = mock_node(response(200, "yes"));
+    let (good, second) = mock_member(response(200, "yes"), true);
     let reply = client(vec![closed_address(), full, good]).execute(post()).unwrap();
     assert_eq!((reply.body().as_slice(), header(&reply, "faasm-result")), (&b"yes"[..], "7"));
     assert!(first.join().unwrap().starts_with("POST /x "));
@@ -81,6 +87,50 @@ fn a_stopped_node_is_tried_last() {
         "the client should not wait for the stopped node"
     );
     serving.join().unwrap();
+}
+
+#[test]
+fn a_draining_node_is_used_only_if_no_other_responds() {
+    let (draining, _) = mock_member(response(200, "draining"), true);
+    let (good, _) = mock_node(response(200, "ready"));
+    let body = |bases| client(bases).execute(post()).unwrap().into_body();
+    assert_eq!(body(vec![draining.clone(), good]), b"ready");
+    assert_eq!(body(vec![closed_address(), draining, closed_address()]), b"draining");
+}
+
+#[test]
+fn a_change_that_may_have_been_committed_is_repeated_only_if_it_is_idempotent() {
+    let unavailable = FULL.replace("EFULL", "EUNAVAILABLE");
+    let conditional = request("PUT", "/x").header("if-match", Some("*".to_owned()));
+    for (req, is_repeated) in [(post(), false), (conditional, false), (request("PUT", "/x"), true)]
+    {
+        let (first, _) = mock_node(response(503, &unavailable));
+        let (second, _) = mock_member(response(200, "yes"), true);
+        assert_eq!(client(vec![first, second]).execute(req).is_ok(), is_repeated);
+    }
+}
+
+#[test]
+fn a_durable_call_is_repeated_with_the_same_idempotency_key() {
+    let (broken, first) = mock_node(String::new());
+    let (good, second) = mock_member(response(202, r#"{"call":"1"}"#), true);
+    let function = FunctionKey::new("a", "b").unwrap();
+    client(vec![broken, good]).submit(&function, &InvokeOptions::default(), b"").unwrap();
+    let key = |node: JoinHandle<String>| {
+        let request = node.join().unwrap();
+        request.lines().find(|line| line.starts_with("idempotency-key")).unwrap().to_owned()
+    };
+    assert_eq!(key(first), key(second));
+}
+
+#[test]
+fn a_list_of_addresses_is_normalized() {
+    let bases = |list| ClusterClient::from_url(list, Default::default()).map(|client| client.bases);
+    assert_eq!(
+        bases("https://A:1/, https://b:1,https://a:1,\n").unwrap(),
+        ["https://a:1", "https://b:1"]
+    );
+    assert!(bases("https://a:1,b").is_err() && bases(",").is_err());
 }
 
 #[test]

@@ -1,21 +1,24 @@
 //! Sends requests whose bodies fit in memory, and fails over between the nodes of the cluster.
 
 use std::io::{self, Read};
+use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::CertificateError;
 use serde::de::DeserializeOwned;
-use ureq::tls::TlsConfig;
 use ureq::{Agent, SendBody};
 
 use super::ClusterClient;
-use super::request::{ClientRequest, RESPONSE_TIMEOUT, request};
+use super::connector::{NodeConnector, NodeResolver, connect_error};
+use super::request::{ClientRequest, RESPONSE_TIMEOUT, Repetition, request};
 use crate::api::MAX_URI;
 use crate::api::calls::{ErrorBody, ErrorView, ReadyView};
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
 use crate::cli::progress::{self, Progress};
+use crate::cli::tls::{self, NodeVerifier, TlsTrust};
 
 /// Short, because a running node accepts connections immediately.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for sending or receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum size of a response body: the largest output limit plus a margin.
@@ -87,22 +90,6 @@ impl ClusterClient {
         self.bases.iter().any(|base| base.starts_with("https://"))
     }
 
-    /// Returns the nodes in failover order, starting with the first that passes a quick health
-    /// check. A stopped process still accepts connections, so a request to it would wait for its
-    /// full timeout.
-    pub(super) fn failover_order(&self) -> impl Iterator<Item = &String> {
-        let is_healthy = |base: &String| {
-            let req = request("GET", "/healthz").timeout(CONNECT_TIMEOUT);
-            self.send(base, &req).is_ok() && self.verify_cluster(base, CONNECT_TIMEOUT).is_ok()
-        };
-        let find = || match self.bases.len() {
-            0 | 1 => 0,
-            _ => self.bases.iter().position(is_healthy).unwrap_or(0),
-        };
-        let first = *self.first_responsive.get_or_init(find);
-        self.bases.iter().cycle().skip(first).take(self.bases.len())
-    }
-
     /// Executes a request and parses the response as JSON.
     pub(super) fn json<T: DeserializeOwned>(&self, req: ClientRequest<'_>) -> CliResult<T> {
         serde_json::from_slice(self.execute(req)?.body()).map_err(parse_error)
@@ -116,7 +103,14 @@ impl ClusterClient {
     ) -> CliResult<T> {
         let scheme = self.bases.first().and_then(|base| base.split_once("://"));
         let base = format!("{}://{http}", scheme.map_or("http", |(scheme, _)| scheme));
-        match self.try_node(&base, &req, |base| self.send_buffered(base, &req))? {
+        let mut client = self.clone();
+        // The operator's certificate need not cover the address. The nodes that it does cover vouch
+        // for the cluster's CA.
+        if self.uses_tls() && !self.verifier.trusts_cluster_ca() {
+            let pem = String::from_utf8_lossy(&self.ca_certs()?).into_owned();
+            client.agent = agent(tls::config(TlsTrust::Authority(&pem)).map_err(parse_error)?);
+        }
+        match client.try_node(&base, &req, |base| client.send_buffered(base, &req))? {
             NodeAttempt::Done(reply) => serde_json::from_slice(reply.body()).map_err(parse_error),
             NodeAttempt::Retryable(error) | NodeAttempt::Untrusted(error) => Err(error),
         }
@@ -174,13 +168,23 @@ impl ClusterClient {
     }
 
     /// Returns an explanation if `error` means that the node's certificate failed verification.
-    fn untrusted_error(&self, base: &str, error: &ureq::Error) -> Option<CliError> {
-        let ca = self.ca.as_ref().filter(|_| is_untrusted(error))?.display();
-        let message = format!(
-            "the certificate of {base} is not signed by the CA in {ca} ({error}): the node \
-             belongs to another cluster, or the CA was replaced; the current CA certificate is \
-             `certs/ca.pem` in a node's data directory, and `faasm cert ca` prints it"
-        );
+    pub(super) fn untrusted_error(&self, base: &str, error: &ureq::Error) -> Option<CliError> {
+        let reason = certificate_error(error)?;
+        let is_about_issuer =
+            matches!(reason, CertificateError::UnknownIssuer | CertificateError::BadSignature);
+        let message = match &self.ca {
+            _ if !is_about_issuer => format!("the certificate of {base} is invalid: {reason}"),
+            Some(ca) => format!(
+                "the certificate of {base} is not signed by the CA in {} ({reason}): the node \
+                 belongs to another cluster, or the CA was replaced; the current CA certificate is \
+                 `certs/ca.pem` in a node's data directory, and `faasm cert ca` prints it",
+                ca.display()
+            ),
+            None => format!(
+                "the certificate of {base} is not signed by a CA that this system trusts; specify \
+                 the cluster's CA certificate with --ca FILE"
+            ),
+        };
         Some(CliError::new(ExitCodes::Unreachable, message))
     }
 
@@ -198,7 +202,7 @@ impl ClusterClient {
             Ok(Err((status, body))) => {
                 let error = parse_error_body(status, &body);
                 let rejection = CliError::from_response(&error);
-                match status == 503 && error.call.is_none() {
+                match req.repetition.allows_after(status, &error) {
                     true => Ok(NodeAttempt::Retryable(rejection)),
                     false => Err(rejection),
                 }
@@ -208,12 +212,14 @@ impl ClusterClient {
                     return Ok(NodeAttempt::Untrusted(error));
                 }
                 let failure = transport_error(base, &error);
-                // Every method except POST is idempotent.
-                if is_unsent(&error) || req.method != "POST" {
-                    return Ok(NodeAttempt::Retryable(failure));
-                }
-                // If the node is still running, it cancels the call of a disconnected client.
-                let message = format!("{failure}; the call may have started, see `faasm ps`");
+                let consequence = match req.repetition {
+                    _ if is_unsent(&error) => return Ok(NodeAttempt::Retryable(failure)),
+                    Repetition::Idempotent => return Ok(NodeAttempt::Retryable(failure)),
+                    // If the node is still running, it cancels the call of a disconnected client.
+                    Repetition::SynchronousCall => "the call may have started, see `faasm ps`",
+                    Repetition::AtMostOnce => "the request may have taken effect",
+                };
+                let message = format!("{failure}; {consequence}");
                 Err(CliError::new(failure.exit, message))
             }
         }
@@ -316,28 +322,30 @@ fn check_length(req: &ClientRequest<'_>) -> CliResult<()> {
 
 /// Creates the HTTP agent. It ignores proxy settings, since a cluster on loopback is never behind a
 /// proxy.
-pub fn agent(tls: TlsConfig) -> Agent {
-    Agent::config_builder()
+pub fn agent(verifier: Arc<NodeVerifier>) -> Agent {
+    let config = Agent::config_builder()
         .http_status_as_error(false)
-        .tls_config(tls)
         .proxy(None)
         .max_redirects(0)
         .timeout_connect(Some(CONNECT_TIMEOUT))
         .timeout_send_body(Some(BODY_TIMEOUT))
         .timeout_recv_body(Some(BODY_TIMEOUT))
         .user_agent(concat!("faasm/", env!("CARGO_PKG_VERSION")))
-        .build()
-        .new_agent()
+        .build();
+    Agent::with_parts(config, NodeConnector(verifier), NodeResolver)
 }
 
-/// Whether the node's certificate was rejected, in which case nothing was sent.
-fn is_untrusted(error: &ureq::Error) -> bool {
-    let ureq::Error::Io(error) = error else { return false };
-    let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    matches!(inner, Some(rustls::Error::InvalidCertificate(_)))
+/// Why the node's certificate was rejected, if it was.
+fn certificate_error(error: &ureq::Error) -> Option<&CertificateError> {
+    let ureq::Error::Io(error) = connect_error(error)? else { return None };
+    match error.get_ref()?.downcast_ref()? {
+        rustls::Error::InvalidCertificate(reason) => Some(reason),
+        _ => None,
+    }
 }
 
 pub fn transport_error(base: &str, error: &ureq::Error) -> CliError {
+    let error = connect_error(error).unwrap_or(error);
     let exit = match error {
         ureq::Error::Timeout(ureq::Timeout::RecvResponse) => ExitCodes::TimedOut,
         _ => ExitCodes::Unreachable,
@@ -347,12 +355,8 @@ pub fn transport_error(base: &str, error: &ureq::Error) -> CliError {
 
 /// Whether the request certainly did not reach the node.
 pub fn is_unsent(error: &ureq::Error) -> bool {
-    match error {
-        ureq::Error::Io(error) => error.kind() == io::ErrorKind::ConnectionRefused,
-        ureq::Error::Timeout(ureq::Timeout::Resolve | ureq::Timeout::Connect) => true,
-        ureq::Error::HostNotFound | ureq::Error::ConnectionFailed => true,
-        _ => false,
-    }
+    connect_error(error).is_some()
+        || matches!(error, ureq::Error::Timeout(ureq::Timeout::Resolve | ureq::Timeout::Connect))
 }
 
 /// Parses an error response. If it is not from a faasm node, uses the status and the start of the

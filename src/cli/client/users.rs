@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ClusterClient;
-use super::request::{ClientRequest, request};
+use super::request::{ClientRequest, Repetition, request};
 use crate::api::calls::DeletedView;
 use crate::api::query::encode;
 use crate::api::users::{NewTokenView, UserView, UsersView, WhoamiView};
@@ -42,7 +42,7 @@ impl ClusterClient {
 
     /// Creates a user and returns its first token.
     pub fn add_user(&self, user: &Name, limits: &UserOptions<'_>) -> CliResult<NewTokenView> {
-        self.json(limits.request("PUT", user))
+        self.json(limits.request("PUT", user).repetition(Repetition::AtMostOnce))
     }
 
     pub fn update_user(&self, user: &Name, limits: &UserOptions<'_>) -> CliResult<UserView> {

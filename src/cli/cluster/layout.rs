@@ -77,7 +77,10 @@ impl ClusterDirectory {
 
     /// The URL of a node's HTTP API.
     pub fn base_url(&self, node: &NodeAddress) -> String {
-        let forced = || NodeOptions::load(&self.options()).is_ok_and(|options| options.gateway.tls);
+        let forced = || {
+            crate::node::scheme::serves_https(&self.root)
+                || NodeOptions::load(&self.options()).is_ok_and(|it| it.gateway.forces_tls())
+        };
         let tls = !node.http.ip().is_loopback() || forced();
         format!("{}://{}", if tls { "https" } else { "http" }, node.http)
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::cli::address::{base_url, parse_list};
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::{hint, secret};
 use crate::config::text;
@@ -18,14 +19,45 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NamedCluster {
-    #[serde(alias = "cluster")]
-    pub url: Option<String>,
+    #[serde(alias = "cluster", alias = "urls")]
+    pub url: Option<NodeUrls>,
     #[serde(alias = "data-dir")]
     pub data_dir: Option<PathBuf>,
     pub ca: Option<PathBuf>,
     pub token: Option<String>,
     #[serde(alias = "token-file")]
     pub token_file: Option<PathBuf>,
+}
+
+/// The addresses of a cluster's nodes.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected a URL or a list of URLs")]
+pub enum NodeUrls {
+    /// One address, or several that are separated by commas.
+    Text(String),
+    List(Vec<String>),
+}
+
+impl NodeUrls {
+    /// A single address is saved as a string, which earlier releases can read.
+    pub fn new(urls: &[String]) -> Self {
+        match urls {
+            [only] => Self::Text(only.clone()),
+            _ => Self::List(urls.to_vec()),
+        }
+    }
+
+    /// The addresses as `--cluster` takes them.
+    pub fn joined(&self) -> String {
+        match self {
+            Self::Text(text) => text.clone(),
+            Self::List(urls) => urls.join(","),
+        }
+    }
+
+    pub fn base_urls(&self) -> CliResult<Vec<String>> {
+        parse_list(&self.joined(), base_url)
+    }
 }
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]

@@ -10,8 +10,8 @@ use clap::Args;
 use serde::Serialize;
 
 pub use self::file::config_directory;
-use self::file::{ClustersFile, NamedCluster};
-use super::address::{base_url, env_var};
+use self::file::{ClustersFile, NamedCluster, NodeUrls};
+use super::address::{base_url, env_var, parse_list};
 use super::credentials::ClientCredentials;
 use super::exit::{CliError, CliResult, file_error};
 use super::table::TextTable;
@@ -23,6 +23,7 @@ use crate::id::Name;
 #[command(after_help = "\
 Examples:
   faasm use prod --cluster https://10.0.0.1:7001 --ca ca.pem --token alice.token
+  faasm use prod --cluster https://10.0.0.1:7001,https://10.0.0.2:7001,https://10.0.0.3:7001
   faasm use test --data-dir /tmp/test
   faasm use prod
   faasm use local
@@ -54,7 +55,7 @@ pub fn is_named(globals: &GlobalArgs) -> CliResult<bool> {
 }
 
 /// Completes the flags from the environment and the configuration file. In the result, `cluster` is
-/// an address, or `None` if a data directory is used.
+/// a comma-separated list of addresses, or `None` if a data directory is used.
 pub fn resolve(globals: &GlobalArgs) -> CliResult<GlobalArgs> {
     let ClientCredentials { token, ca } = ClientCredentials::from_options(globals);
     let inherited = env_var("FAASM_CLUSTER");
@@ -79,7 +80,7 @@ pub fn resolve(globals: &GlobalArgs) -> CliResult<GlobalArgs> {
         (token, _) => token,
     };
     Ok(GlobalArgs {
-        cluster: named.url.as_deref().map(base_url).transpose()?,
+        cluster: named.url.map(|urls| urls.base_urls()).transpose()?.map(|urls| urls.join(",")),
         data_dir: named.data_dir.map(|path| file.resolve_path(&path)),
         ca: given.ca.or(named.ca.map(|path| file.resolve_path(&path))),
         token,
@@ -111,10 +112,15 @@ pub fn run(globals: &GlobalArgs, args: &UseArgs) -> CliResult<()> {
 }
 
 /// Applies the flags to a saved cluster. A cluster whose location changes does not inherit the
-/// token.
+/// token, unless it keeps one of its addresses.
 fn apply_flags(globals: &GlobalArgs, saved: CliResult<NamedCluster>) -> CliResult<NamedCluster> {
     let absolute = |path: &Path| path::absolute(path).map_err(file_error(path));
-    let url = globals.cluster.as_deref().map(base_url).transpose()?;
+    let urls = globals.cluster.as_deref().map(|list| parse_list(list, base_url)).transpose()?;
+    let url = urls.as_deref().map(NodeUrls::new);
+    let keeps_an_address = |saved: &NamedCluster| {
+        let old = saved.url.as_ref().and_then(|old| old.base_urls().ok());
+        old.iter().flatten().any(|old| urls.iter().flatten().any(|new| new == old))
+    };
     let data_dir = globals.data_dir.as_deref().map(absolute).transpose()?;
     let mut cluster = match (saved, &url, &data_dir) {
         (_, Some(_), Some(_)) => {
@@ -122,13 +128,16 @@ fn apply_flags(globals: &GlobalArgs, saved: CliResult<NamedCluster>) -> CliResul
         }
         (saved, None, None) => saved?,
         (Ok(saved), ..) if saved.url == url && saved.data_dir == data_dir => saved,
+        (Ok(saved), ..) if keeps_an_address(&saved) => NamedCluster { url, ..saved },
         _ => NamedCluster { url, data_dir, ..NamedCluster::default() },
     };
     let token = globals.token.as_deref().map(token::resolve).transpose()?;
     let credentials =
         ClientCredentials { token, ca: globals.ca.as_deref().map(absolute).transpose()? };
     credentials.tls()?;
-    cluster.url.iter().try_for_each(|url| credentials.check(url))?;
+    if let Some(urls) = &cluster.url {
+        urls.base_urls()?.iter().try_for_each(|url| credentials.check(url))?;
+    }
     if credentials.token.is_some() {
         cluster.token = credentials.token;
         cluster.token_file = None;
@@ -142,7 +151,8 @@ fn list(globals: &GlobalArgs, file: &ClustersFile) -> CliResult<()> {
     let mut views = Vec::new();
     for name in file.names() {
         let NamedCluster { url, data_dir, .. } = file.get(name)?;
-        let place = url.or(data_dir.map(|path| path.display().to_string()));
+        let place =
+            url.map(|urls| urls.joined()).or(data_dir.map(|path| path.display().to_string()));
         let place = place.unwrap_or_else(|| "~/.local/share/faasm".to_owned());
         views.push(NamedView { name, current: name == current, place });
     }

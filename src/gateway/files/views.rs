@@ -38,7 +38,11 @@ pub async fn info(State(files): State<FileRoutes>, path: FilePath, _: EmptyQuery
 }
 
 /// `GET /v1/file-usage/{user}/{*path}`
-pub async fn usage(State(files): State<FileRoutes>, path: FilePath, _: EmptyQuery) -> HandlerResult {
+pub async fn usage(
+    State(files): State<FileRoutes>,
+    path: FilePath,
+    _: EmptyQuery,
+) -> HandlerResult {
     let to_api = |error| api_error(error, &path);
     let mount = files.tree(&path).await.map_err(to_api)?;
     let entry = resolve_entry(&mount, &path.path, false).map_err(to_api)?;

@@ -82,7 +82,10 @@ fn files(api: &mut OperationSet) {
             .query("usage", Switch, "Return the JSON of `getFileUsage` instead.")
             .query("pack", Switch, "Return the tar archive of `getFileArchive` instead.")
             .with(ranged_read)
-            .response(200, "A file's bytes, the JSON of `listDirectory`, or what a parameter selects.")
+            .response(
+                200,
+                "A file's bytes, the JSON of `listDirectory`, or what a parameter selects.",
+            )
             .raw(ANY);
         api.add(&format!("PUT {path}"), &format!("put{id}"), &format!("Write {what}"))
             .query("folder", Switch, "Create a directory.")

@@ -311,7 +311,11 @@ pub async fn shards(State(values): State<ValueRoutes>, _: EmptyQuery) -> Handler
 }
 
 /// `GET /v1/value-info/{user}/{*key}`
-pub async fn info(State(values): State<ValueRoutes>, ValuePath(key): ValuePath, _: EmptyQuery) -> HandlerResult {
+pub async fn info(
+    State(values): State<ValueRoutes>,
+    ValuePath(key): ValuePath,
+    _: EmptyQuery,
+) -> HandlerResult {
     let value = GlobalValue::new(values.global.clone(), key);
     let deadline = Instant::now() + CACHE_QUERY_TIMEOUT;
     let copies = values.overview.cached_on(value.key().clone(), deadline);

@@ -7,6 +7,7 @@ import contextlib
 import errno
 import http.client
 import json
+import queue
 import re
 import ssl
 import threading
@@ -21,6 +22,8 @@ from .node import Node
 from .user_files import read_text
 
 PROBE_TIMEOUT = 5.0
+# How long the first probe of a node may take before the next node is probed as well.
+PROBE_STAGGER = 0.3
 # How often the monitor looks for work, and the initial delay between probes of a node that is down.
 MONITOR_INTERVAL = 0.25
 MAX_PROBE_DELAY = 10.0
@@ -39,6 +42,8 @@ CAPACITY_PATIENCE = 120.0
 MAX_IDLE = 20.0
 # Bounds what a program that is not a node can make this client read.
 MAX_PROBE_BYTES = 1 << 20
+# Asks a node that also has the operator's certificate for the one that the cluster issued.
+ALPN_CLUSTER_CERTIFICATE = "faasm-cluster-certificate"
 
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 _TURNED_AWAY = (ConnectionResetError, ssl.SSLEOFError, UnavailableError)
@@ -50,7 +55,7 @@ class Cluster:
     def __init__(self, target: Target) -> None:
         self.target = target
         self.nodes = [Node(url, target.token) for url in target.urls]
-        self.tls, ca_cluster_id = _load_ca(target.ca)
+        self.tls, ca_cluster_id = _load_ca(target.ca, any(node.tls for node in self.nodes))
         self._id = target.cluster_id or ca_cluster_id
         self._probing: set[Node] = set()
         self._refresh_at = 0.0
@@ -58,8 +63,26 @@ class Cluster:
         self._has_work = threading.Event()
 
     def connect(self) -> None:
-        """Finds one node that responds."""
-        if not any(self._probe(node) for node in self.nodes):
+        """Finds one node that responds. A silent node delays the next one only briefly."""
+        results: queue.SimpleQueue[bool] = queue.SimpleQueue()
+
+        def probe(node: Node) -> None:
+            is_up = False
+            try:
+                is_up = self._probe(node)
+            finally:
+                results.put(is_up)
+
+        pending = 0
+        for node in self.nodes:
+            threading.Thread(target=probe, args=(node,), name="faasm-probe", daemon=True).start()
+            try:
+                if results.get(timeout=PROBE_STAGGER):
+                    return
+            except queue.Empty:
+                pending += 1
+        # Every probe has a timeout.
+        if not any(results.get() for _ in range(pending)):
             raise self.unreachable()
 
     def unreachable(self) -> UnavailableError:
@@ -211,17 +234,22 @@ class Cluster:
                 return response.status, response.read(MAX_PROBE_BYTES)
 
 
-def _load_ca(path: Path | None) -> tuple[ssl.SSLContext, str | None]:
-    """Returns a context that trusts only this CA, since no public CA signs for a cluster, and its cluster's id."""
+def _load_ca(path: Path | None, uses_tls: bool = True) -> tuple[ssl.SSLContext, str | None]:
+    """Returns a context that trusts only this CA, or else the system's, and the id of the CA's cluster."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if path is None:
+        if uses_tls:
+            context.load_default_certs()
         return context, None
     text = read_text(path)
     try:
         context.load_verify_locations(cadata=_certificates(text))
     except (ValueError, ssl.SSLError):
         raise InvalidArgumentError(f"{path}: no valid CA certificate found") from None
-    return context, _cluster_id(text)
+    cluster_id = _cluster_id(text)
+    if cluster_id:
+        context.set_alpn_protocols(["http/1.1", ALPN_CLUSTER_CERTIFICATE])
+    return context, cluster_id
 
 
 def _certificates(pem: str) -> bytes:

@@ -16,7 +16,7 @@ from .user_files import read_token, read_toml, resolve_token
 
 NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,63}")
 
-_KEY_ALIASES = {"cluster": "url", "data-dir": "data_dir", "token-file": "token_file"}
+_KEY_ALIASES = {"cluster": "url", "urls": "url", "data-dir": "data_dir", "token-file": "token_file"}
 _KEYS = {"url", "data_dir", "ca", "token", "token_file"}
 
 
@@ -52,7 +52,7 @@ def resolve(given: Selection) -> Selection:
         given = replace(given, token=given.token or token, ca=given.ca or ca)
     if is_named:
         return _resolve_name(cluster, given)
-    return replace(given, cluster=cluster and base_url(cluster), data_dir=data_dir)
+    return replace(given, cluster=cluster and _url_list(cluster), data_dir=data_dir)
 
 
 def default_data_dir() -> Path:
@@ -65,7 +65,7 @@ def target(selection: Selection) -> Target:
     token = selection.token and resolve_token(selection.token)
     ca = selection.ca and selection.ca.absolute()
     if selection.cluster:
-        return Target((selection.cluster,), token, ca)
+        return Target(tuple(selection.cluster.split(",")), token, ca)
     directory = (selection.data_dir or default_data_dir()).absolute()
     if not (directory / "cluster.toml").exists():
         raise UnavailableError(
@@ -75,7 +75,10 @@ def target(selection: Selection) -> Target:
     config = read_toml(directory / "cluster.toml")
     options = read_toml(directory / "options.toml") if (directory / "options.toml").exists() else {}
     try:
-        scheme = "https://" if options.get("gateway", {}).get("tls") else ""
+        gateway = options.get("gateway", {})
+        # A standalone node leaves the file `https`, because its settings are elsewhere.
+        is_tls = gateway.get("tls") or gateway.get("tls_cert") or (directory / "https").exists()
+        scheme = "https://" if is_tls else ""
         urls = tuple(base_url(scheme + node["http"]) for node in config["nodes"])
     except (AttributeError, KeyError, TypeError):
         raise InvalidArgumentError(f"{directory / 'cluster.toml'} must list nodes with `http` addresses") from None
@@ -92,6 +95,11 @@ def base_url(address: str) -> str:
         host = address.rpartition(":")[0] or address
         address = f"{'http' if is_loopback(host.strip('[]')) else 'https'}://{address}"
     return address.rstrip("/")
+
+
+def _url_list(addresses: str) -> str:
+    """Converts each address in a comma-separated list to a URL, and drops repeated ones."""
+    return ",".join(dict.fromkeys(map(base_url, addresses.strip().rstrip(",").split(","))))
 
 
 def is_loopback(host: str) -> bool:
@@ -114,7 +122,7 @@ def _resolve_name(name: str | None, given: Selection) -> Selection:
     token = given.token or saved.get("token")
     if not token and "token_file" in paths:
         token = read_token(paths["token_file"])
-    url = base_url(saved["url"]) if "url" in saved else None
+    url = _url_list(saved["url"]) if "url" in saved else None
     return Selection(url, paths.get("data_dir"), token, given.ca or paths.get("ca"))
 
 
@@ -134,6 +142,8 @@ def _saved_cluster(path: Path, name: str | None) -> dict[str, str]:
         raise InvalidArgumentError(f"no cluster named {name} in {path} (available: {available}); see `faasm use`")
     table = clusters[name] if isinstance(clusters[name], dict) else {}
     saved = {_KEY_ALIASES.get(key, key): value for key, value in table.items()}
+    if isinstance(saved.get("url"), list) and all(isinstance(url, str) for url in saved["url"]):
+        saved["url"] = ",".join(saved["url"])
     for key, value in saved.items():
         if key not in _KEYS or not isinstance(value, str):
             raise InvalidArgumentError(f"{path}: [clusters.{name}] has an unknown or invalid key `{key}`")

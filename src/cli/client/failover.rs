@@ -1,0 +1,92 @@
+//! Chooses the node for a request.
+//!
+//! A stopped process still accepts connections, and a lost machine answers nothing, so a request to
+//! either would wait for its full timeout. Nodes are therefore probed first, with staggered
+//! concurrent attempts as in Happy Eyeballs (RFC 8305).
+
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use super::ClusterClient;
+use super::request::request;
+use super::transport::CONNECT_TIMEOUT;
+use crate::api::calls::ReadyView;
+
+/// How long a probe may take before the next node is probed as well. This is all that a silent node
+/// costs a command.
+const PROBE_STAGGER: Duration = Duration::from_millis(300);
+/// Covers a probe's name lookup, connection and two requests, each of which has its own timeout.
+const PROBE_DEADLINE: Duration = Duration::from_secs(8);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NodeHealth {
+    Ready,
+    /// It responds, but is draining, starting or cut off from the majority.
+    Degraded,
+    Unreachable,
+}
+
+impl ClusterClient {
+    /// Returns every node once, in the order in which a request should try them. The first is the
+    /// one that was chosen last. Taking another one means that the previous one has failed, and
+    /// probes those that remain.
+    pub(super) fn failover_order(&self) -> impl Iterator<Item = &String> {
+        let mut remaining: Vec<usize> = (0..self.bases.len()).collect();
+        let mut known = *self.chosen.lock();
+        let mut should_probe = true;
+        std::iter::from_fn(move || {
+            let mut next = known.take();
+            if next.is_none() && should_probe && remaining.len() > 1 {
+                next = self.find_best(&remaining);
+                should_probe = next.is_some();
+            }
+            let next = next.or(remaining.first().copied());
+            *self.chosen.lock() = next;
+            remaining.retain(|index| Some(*index) != next);
+            Some(&self.bases[next?])
+        })
+    }
+
+    /// The first of `candidates` to report that it is ready, or else the first to respond.
+    fn find_best(&self, candidates: &[usize]) -> Option<usize> {
+        let (sender, results) = mpsc::channel();
+        let (mut unprobed, mut pending) = (candidates.iter().copied(), 0);
+        let mut degraded = None;
+        let mut last_start = Instant::now();
+        loop {
+            if let Some(index) = unprobed.next() {
+                let (client, sender) = (self.clone(), sender.clone());
+                // The receiver is gone if another node has been chosen meanwhile.
+                let probe = move || sender.send((index, client.probe(&client.bases[index])));
+                pending += usize::from(std::thread::Builder::new().spawn(probe).is_ok());
+                last_start = Instant::now();
+            }
+            let is_last = unprobed.len() == 0;
+            if is_last && pending == 0 {
+                return degraded;
+            }
+            let limit = if is_last && degraded.is_none() { PROBE_DEADLINE } else { PROBE_STAGGER };
+            match results.recv_timeout(limit.saturating_sub(last_start.elapsed())) {
+                Ok((index, NodeHealth::Ready)) => return Some(index),
+                Ok((index, health)) => {
+                    pending -= 1;
+                    degraded = degraded.or((health == NodeHealth::Degraded).then_some(index));
+                }
+                Err(_) if is_last => return degraded,
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn probe(&self, base: &str) -> NodeHealth {
+        let reply = self.send(base, &request("GET", "/healthz").timeout(CONNECT_TIMEOUT));
+        let Ok(reply) = reply else { return NodeHealth::Unreachable };
+        if self.verify_cluster(base, CONNECT_TIMEOUT).is_err() {
+            return NodeHealth::Unreachable;
+        }
+        match serde_json::from_slice::<ReadyView>(reply.body()) {
+            Ok(view) if view.ready && !view.draining => NodeHealth::Ready,
+            _ => NodeHealth::Degraded,
+        }
+    }
+}
