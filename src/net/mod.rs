@@ -421,6 +421,11 @@ impl Net {
         self.shared.table.subscribe()
     }
 
+    /// Sets how to recognise removed nodes, which are told so when they connect.
+    pub fn set_former_members(&self, is_former: impl Fn(NodeId) -> bool + Send + 'static) {
+        *self.shared.is_former_member.lock() = Box::new(is_former);
+    }
+
     /// The protocol version of the connection to a node, if there is one.
     pub fn protocol_version(&self, node: NodeId) -> Option<u16> {
         self.shared.link(node).ok().map(|link| link.protocol)

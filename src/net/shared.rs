@@ -50,6 +50,8 @@ pub(super) struct NetShared {
     /// Former peers. The lock is held while the peer set changes and while a link is installed, so
     /// that a removed peer cannot connect in between.
     removed: Mutex<BTreeSet<NodeId>>,
+    /// Recognises the nodes that were removed before this process knew them as peers.
+    pub is_former_member: Mutex<Box<dyn Fn(NodeId) -> bool + Send>>,
     /// The peers that closed their last connection because this node was removed.
     removal_reporters: Mutex<BTreeSet<NodeId>>,
     /// The peer status that is published to other components.
@@ -78,6 +80,7 @@ impl NetShared {
             runtime,
             slots: ArcSwap::default(),
             removed: Mutex::default(),
+            is_former_member: Mutex::new(Box::new(|_| false)),
             removal_reporters: Mutex::default(),
             table: watch::Sender::default(),
             inbounds: Mutex::default(),
@@ -182,6 +185,7 @@ impl NetShared {
         match self.slot(node) {
             Some(slot) => PeerMembership::Known(slot.known()),
             None if self.removed.lock().contains(&node) => PeerMembership::Removed,
+            None if (self.is_former_member.lock())(node) => PeerMembership::Removed,
             None => PeerMembership::Unknown,
         }
     }

@@ -175,6 +175,7 @@ impl Node {
             control.spawn(members).abort_handle(),
             control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
+            control.spawn(recovery::finish(dir.clone(), handles.state.clone())).abort_handle(),
             control.spawn(precompiler).abort_handle(),
             control.spawn(handles.collector.clone().run()).abort_handle(),
         ];

@@ -73,6 +73,8 @@ pub(super) async fn track_membership(
         }
         peers = merge(me, membership, &peers, *current);
         net.set_peers(peers.clone());
+        let members = membership.clone();
+        net.set_former_members(move |node| members.was_removed(node));
         drain_mode.set(membership.get(me).is_some_and(|member| member.draining));
         if *current {
             let members: Vec<CachedMember> = membership.all().values().map(to_cached).collect();

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{FlockOperation, flock};
 use serde::Serialize;
@@ -18,12 +18,18 @@ use crate::consensus::membership::identity::{DataIdentityError, read_identity};
 use crate::consensus::protocol::marker::{self, VersionMarkerError};
 use crate::consensus::recovery::{OfflineLog, RaftRecoveryError, RecoveryInput};
 use crate::id::{ClusterId, NodeId};
+use crate::state::State;
 use crate::state::store::{OpenedShard, ShardStore, StoreError, StoreOptions};
+use crate::state::tree_repair::repair_trees;
 use crate::wire::members::TokenHash;
 use crate::wire::protocol::ProtocolRange;
 use crate::wire::replicas::ReplicaEpoch;
 use crate::wire::shards::{ShardEntry, ShardId};
 use crate::wire::users::{UserRole, UserToken};
+
+/// Exists from a recovery until the node has repaired the file trees, which needs a running cluster.
+const REPAIR_MARKER: &str = "repair-files";
+const REPAIR_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
@@ -31,7 +37,7 @@ pub enum RecoveryError {
     NotANode(PathBuf),
     #[error("{} is in use by a running node or by another recovery; stop it first", .0.display())]
     InUse(PathBuf),
-    #[error("failed to read {}: {}", .0.display(), .1)]
+    #[error("failed to access {}: {}", .0.display(), .1)]
     Io(PathBuf, std::io::Error),
     #[error(transparent)]
     Identity(#[from] DataIdentityError),
@@ -232,9 +238,29 @@ impl Recovery {
         let input = RecoveryInput { shard_epochs: self.shard_epochs, admin_token };
         let state = self.log.prepare(input)?;
         let store = self.store.map_or_else(|| open_store(&self.dir), Ok)?;
+        let marker = self.dir.join(REPAIR_MARKER);
+        std::fs::write(&marker, "")
+            .and_then(|()| std::fs::File::open(&self.dir)?.sync_all())
+            .map_err(|error| RecoveryError::Io(marker, error))?;
         // A blank replica would wait forever for another one to be rebuilt from.
         store.wipe_all(&self.unusable, false)?;
         Ok(self.log.commit(&state)?)
+    }
+}
+
+/// Completes a recovery on the running node. Does nothing if there was none.
+pub(super) async fn finish(dir: PathBuf, state: State) {
+    let marker = dir.join(REPAIR_MARKER);
+    if !marker.exists() {
+        return;
+    }
+    while let Err(error) = repair_trees(&state).await {
+        tracing::debug!(%error, "failed to repair the file trees; retrying");
+        tokio::time::sleep(REPAIR_RETRY_DELAY).await;
+    }
+    tracing::info!("checked the file trees after the recovery");
+    if let Err(error) = std::fs::remove_file(&marker) {
+        tracing::warn!(%error, "failed to remove {}", marker.display());
     }
 }
 

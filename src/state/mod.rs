@@ -26,7 +26,7 @@
 //! | `driver`, `effects`, `apply`, `rebuild` | The driver thread |
 //! | `outbound`, `own_writes` | Replication messages |
 //! | `rows`, `row_ops` | Storage of durable calls |
-//! | `trees`, `tree_log`, `tree_sweep`, `content_cache` | Storage of file trees |
+//! | `trees`, `tree_log`, `tree_sweep`, `tree_repair`, `content_cache` | Storage of file trees |
 
 pub mod access;
 mod actor;
@@ -65,6 +65,7 @@ mod sim;
 pub mod store;
 pub mod stream;
 mod tree_log;
+pub mod tree_repair;
 #[cfg(test)]
 mod tree_sim;
 pub mod tree_sweep;
