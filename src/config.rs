@@ -4,13 +4,13 @@
 //! The doc comments of the options are user documentation: `scripts/fix` copies them into
 //! `docs/settings.md`.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+mod address;
 pub mod ca_bundle;
 mod load;
 mod monitor;
@@ -23,6 +23,7 @@ mod tls;
 pub mod units;
 mod web;
 
+pub use address::{AddressError, Host, HostPort, LocalAddresses};
 pub use load::{ConfigError, ConfigProblem, MAX_NODES, read_toml};
 pub use monitor::{MonitorOptions, OtlpEndpoint};
 pub use state::StateOptions;
@@ -75,16 +76,16 @@ pub struct ClusterConfig {
     pub nodes: Vec<NodeAddress>,
 }
 
-/// The addresses on which a node listens.
+/// The addresses that a node advertises.
 #[derive(Debug, Clone, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub struct NodeAddress {
     /// Node ids start at 1.
     pub id: u64,
     /// The address for other nodes. Port 0 picks a free port (one-node clusters and tests only).
-    pub quic: SocketAddr,
+    pub quic: HostPort,
     /// The address for clients.
-    pub http: SocketAddr,
+    pub http: HostPort,
 }
 
 impl ClusterConfig {
@@ -142,6 +143,9 @@ pub struct NodeOptions {
     /// the command line sets it for the nodes that it starts.
     #[serde(skip)]
     pub artifact_cache: Option<PathBuf>,
+    /// Not a setting: the command line sets it from the options of `faasm node`.
+    #[serde(skip)]
+    pub addresses: LocalAddresses,
 }
 
 /// Settings of the connections between nodes.

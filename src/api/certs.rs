@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::net::PresentedCert;
-use crate::wire::members::{ClusterMember, KeyHash};
+use crate::wire::members::{ClusterMember, KeyHash, TokenHash};
+use crate::wire::token;
 
 /// The number of leading bytes of a key's hash that are displayed.
 const FINGERPRINT_BYTES: usize = 8;
@@ -49,6 +50,29 @@ impl CertView {
             key: presented.map(|presented| fingerprint(&presented.key)),
             registered: member.keys.iter().map(fingerprint).collect(),
         }
+    }
+}
+
+/// The CA certificates, authenticated for the holder of an admin token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CaProofView {
+    /// The CA certificates that clients should trust, in PEM.
+    pub ca_pem: String,
+    /// A MAC of `ca_pem` whose key is derived from the token, in hexadecimal.
+    pub proof: String,
+}
+
+impl CaProofView {
+    const PURPOSE: &str = "faasm 2026 CA certificate proof";
+
+    pub fn new(ca_pem: String, token: &TokenHash) -> Self {
+        Self { proof: token::mac(token, Self::PURPOSE, ca_pem.as_bytes()).to_string(), ca_pem }
+    }
+
+    pub fn is_valid(&self, token: &TokenHash) -> bool {
+        let expected = token::mac(token, Self::PURPOSE, self.ca_pem.as_bytes());
+        // Hashes are compared in constant time.
+        blake3::Hash::from_hex(&self.proof).is_ok_and(|proof| proof == expected)
     }
 }
 

@@ -13,9 +13,9 @@ pub struct JoinRequest {
     pub token: String,
     /// A certificate signing request for the joining node's key, in PEM.
     pub request_pem: String,
-    /// The address on which the joining node listens for peers, as `ip:port`.
+    /// The address on which the joining node listens for peers, as `host:port`.
     pub quic: String,
-    /// The address on which the joining node listens for clients, as `ip:port`.
+    /// The address on which the joining node listens for clients, as `host:port`.
     pub http: String,
     /// The id of the node that it replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]

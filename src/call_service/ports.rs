@@ -1,7 +1,6 @@
 //! The ports of calls on a real node: QUIC, Raft, WebAssembly and the state's shards.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -146,14 +145,11 @@ impl ConsensusView for Consensus {
     fn network_policy(&self, user: &Name) -> NetworkPolicy {
         let users = self.users();
         let entry = users.get(user.as_str());
-        let members = self.members();
-        let texts = members.iter().flat_map(|member| [&member.quic, &member.http]);
-        let addresses = texts.filter_map(|text| text.parse::<SocketAddr>().ok());
         NetworkPolicy {
             rules: entry.and_then(|user| user.settings.network.clone()),
             // Only admins can upload functions under a name that belongs to no user.
             is_admin: entry.is_none_or(|user| user.role == UserRole::Admin),
-            nodes: addresses.map(|address| address.ip()).collect(),
+            nodes: self.member_addresses().into_iter().collect(),
         }
     }
 

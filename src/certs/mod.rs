@@ -2,11 +2,13 @@
 //! the certificate authority (CA), and each node then renews its own certificate. [`rotation`]
 //! decides the steps.
 
+mod hosts;
 mod rotation;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use crate::config::Host;
 use crate::consensus::membership::members::MemberTable;
 use crate::consensus::{AppliedCommand, Consensus, ProposeError};
 use crate::id::NodeId;
@@ -154,9 +156,16 @@ async fn propose_change(
     }
 }
 
-/// Renews this node's certificate whenever the CA's generation changes, until consensus stops.
-pub async fn run_renewal(me: NodeId, dir: PathBuf, net: Net, consensus: Consensus) {
-    let mut renewer = CertificateRenewer { me, dir, net, consensus, next: None };
+/// Renews this node's certificate whenever the CA's generation changes or it lacks one of `hosts`,
+/// until consensus stops.
+pub async fn run_renewal(
+    me: NodeId,
+    dir: PathBuf,
+    net: Net,
+    consensus: Consensus,
+    hosts: Vec<Host>,
+) {
+    let mut renewer = CertificateRenewer { me, dir, net, consensus, hosts, next: None };
     let mut changes = renewer.consensus.watch_membership();
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     let mut last_error = String::new();
@@ -191,6 +200,8 @@ struct CertificateRenewer {
     dir: PathBuf,
     net: Net,
     consensus: Consensus,
+    /// The hosts that the certificate has yet to be checked for.
+    hosts: Vec<Host>,
     /// A certificate that has been issued but is not yet in use.
     next: Option<NodeIdentity>,
 }
@@ -198,6 +209,7 @@ struct CertificateRenewer {
 impl CertificateRenewer {
     /// Performs the next step and returns it.
     async fn step(&mut self) -> Result<RotationStep, RotateError> {
+        self.add_missing_hosts()?;
         if !self.consensus.session_is_live() {
             return Ok(RotationStep::Idle);
         }
@@ -257,6 +269,31 @@ impl CertificateRenewer {
         Ok(step)
     }
 
+    /// Reissues the certificate if it lacks a host, as it does after a move. The key stays the
+    /// same, so this needs no quorum.
+    fn add_missing_hosts(&mut self) -> Result<(), RotateError> {
+        let membership = self.consensus.membership();
+        // A pending certificate would replace the reissued one.
+        if self.hosts.is_empty() || !membership.is_bootstrapped() || self.next.is_some() {
+            return Ok(());
+        }
+        let current = self.net.identity().borrow().clone();
+        match (hosts::extend(current.hosts()?, &self.hosts), membership.ca()) {
+            (None, _) => {}
+            (Some(hosts), Some(authority)) => {
+                // The log is still being replayed, or a rotation must complete first.
+                if authority.generation != summarize(&current)?.generation {
+                    return Ok(());
+                }
+                self.use_identity(hosts::reissue(authority, &current, &hosts)?)?;
+                tracing::info!("reissued this node's certificate for its addresses");
+            }
+            (Some(_), None) => hosts::warn_of_missing(&current.hosts()?, &self.hosts),
+        }
+        self.hosts.clear();
+        Ok(())
+    }
+
     fn should_complete(&self, membership: &MemberTable) -> Result<bool, IdentityError> {
         let in_progress = membership.ca().is_some_and(|ca| ca.previous.is_some());
         let is_leader = self.consensus.status().leader == Some(self.me);
@@ -287,7 +324,7 @@ fn issue(
     previous: &NodeIdentity,
 ) -> Result<NodeIdentity, IdentityError> {
     let ca = CertificateAuthority::from_pem(authority.cert_pem.clone(), &authority.key_pem)?;
-    let fresh = ca.with_generation(authority.generation).issue(node, &previous.addrs()?)?;
+    let fresh = ca.with_generation(authority.generation).issue(node, &previous.hosts()?)?;
     let cert_pem = format!("{}{}", fresh.cert_pem, handover.cross_signed);
     Ok(NodeIdentity { ca_pem: handover.trusted.clone(), cert_pem, ..fresh })
 }

@@ -1,7 +1,6 @@
 //! `faasm cert`. The subcommands `rotate`, `ls` and `ca` use a running cluster; `init` and `issue`
 //! create certificates offline, for a manually configured cluster.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -17,6 +16,7 @@ use super::table::{TextTable, or_dash, yes_no};
 use super::{GlobalArgs, out, secret};
 use crate::api::certs::{CertView, CertsView};
 use crate::api::times::format_timestamp;
+use crate::config::Host;
 use crate::config::units::{UnitError, parse_duration};
 use crate::id::{ClusterId, NodeId};
 use crate::net::CertificateAuthority;
@@ -66,9 +66,18 @@ Example:
         /// Id of the node.
         #[arg(long, value_name = "N")]
         node: NodeId,
-        /// IP addresses of the node, separated by commas.
-        #[arg(long, value_name = "IP", value_delimiter = ',', required = true, value_parser = ip)]
-        ip: Vec<IpAddr>,
+        /// IP addresses or DNS names of the node, separated by commas.
+        #[arg(
+            long,
+            visible_alias = "host",
+            value_name = "HOST",
+            value_delimiter = ',',
+            required = true
+        )]
+        ip: Vec<Host>,
+        /// Keep the key in the output directory, for a member whose address has changed.
+        #[arg(long)]
+        keep_key: bool,
         /// Directory for the node's certificate and key and a copy of the CA certificate.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
@@ -124,15 +133,15 @@ fn seconds_or_duration(text: &str) -> Result<Duration, UnitError> {
     seconds.or_else(|_| parse_duration(text))
 }
 
-fn ip(text: &str) -> Result<IpAddr, std::net::AddrParseError> {
-    text.trim().trim_matches(['[', ']']).parse()
-}
-
 pub fn run(globals: &GlobalArgs, args: &CertArgs) -> CliResult<()> {
     match &args.command {
         CertCommand::Init { dir } => init(globals, dir),
-        CertCommand::Issue { dir, node, ip, out } => {
-            issue(dir, *node, ip, out)?;
+        CertCommand::Issue { dir, node, ip, keep_key, out } => {
+            if *keep_key {
+                reissue(dir, *node, ip, out)?
+            } else {
+                issue(dir, *node, ip, out)?
+            }
             let view = IssueView { node: node.to_string(), dir: out.clone() };
             let text = format!("Created the certificate of {node} in {}", out.display());
             out::report(globals, &view, text)
@@ -256,9 +265,25 @@ pub fn create_authority(cluster: ClusterId, dir: &Path) -> CliResult<()> {
 }
 
 /// Issues a node certificate into `out`, signed by the CA in `dir`.
-pub fn issue(dir: &Path, node: NodeId, ips: &[IpAddr], out: &Path) -> CliResult<()> {
+pub fn issue(dir: &Path, node: NodeId, hosts: &[Host], out: &Path) -> CliResult<()> {
     let authority = CertificateAuthority::load(dir).map_err(CliError::local)?;
-    authority.issue(node, ips).and_then(|identity| identity.save(out)).map_err(CliError::local)
+    authority.issue(node, hosts).and_then(|identity| identity.save(out)).map_err(CliError::local)
+}
+
+/// Replaces the certificate in `out`. The key stays, because the cluster accepts no other.
+fn reissue(dir: &Path, node: NodeId, hosts: &[Host], out: &Path) -> CliResult<()> {
+    let authority = CertificateAuthority::load(dir).map_err(CliError::local)?;
+    let mut identity = crate::net::NodeIdentity::load(out).map_err(CliError::local)?;
+    let current = identity.presented_cert().map_err(CliError::local)?;
+    if (current.name.node, current.name.cluster) != (node, authority.cluster()) {
+        let (out, name) = (out.display(), current.name);
+        return Err(CliError::usage(format!(
+            "{out} holds the key of {name}, not that of {node} in the cluster of this CA"
+        )));
+    }
+    let authority = authority.with_generation(current.stamp.generation);
+    identity.cert_pem = authority.reissue(&identity, hosts).map_err(CliError::local)?;
+    identity.save(out).map_err(CliError::local)
 }
 
 #[cfg(test)]

@@ -92,12 +92,12 @@ impl ClusterConfig {
             if !ids.insert(node.id) {
                 return Err(ConfigProblem::new(field("id"), format!("duplicate id {}", node.id)));
             }
-            if node.http.ip().is_unspecified() {
+            if node.http.host().is_wildcard() {
                 let reason = "clients and other nodes cannot connect to a wildcard address; use an \
                      address of this machine, or 127.0.0.1 for local access only";
                 return Err(ConfigProblem::new(field("http"), format!("{}: {reason}", node.http)));
             }
-            let ports = [("quic", node.quic, &mut quic), ("http", node.http, &mut http)];
+            let ports = [("quic", &node.quic, &mut quic), ("http", &node.http, &mut http)];
             for (name, address, seen) in ports {
                 if address.port() == 0 {
                     if self.nodes.len() > 1 && name == "quic" {
@@ -286,10 +286,10 @@ mod tests {
         config.nodes[1].id = 0;
         assert_eq!(invalid_field(&config), "nodes[1].id");
         let mut config = three_node_cluster();
-        config.nodes[2].quic = config.nodes[0].quic;
+        config.nodes[2].quic = config.nodes[0].quic.clone();
         assert_eq!(invalid_field(&config), "nodes[2].quic");
         let mut config = three_node_cluster();
-        config.nodes[2].http = config.nodes[0].http;
+        config.nodes[2].http = config.nodes[0].http.clone();
         assert_eq!(invalid_field(&config), "nodes[2].http");
     }
 

@@ -1,5 +1,6 @@
 //! [`Consensus`], the handle through which the rest of the node uses this component.
 
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -47,6 +48,8 @@ pub(super) struct ConsensusInner {
     pub me: NodeId,
     /// The members in the configuration file, used until the cluster is bootstrapped.
     pub configured: Vec<ClusterMember>,
+    /// The IP addresses behind the DNS names of members.
+    pub resolved: Mutex<Vec<IpAddr>>,
     pub shared: Arc<LocalReplica>,
     pub inbox: DriverInbox,
     pub transport: Arc<dyn RaftTransport>,
@@ -248,6 +251,18 @@ impl Consensus {
     /// The function versions that this node has handed out.
     pub fn published_versions(&self) -> &PublishedVersions {
         &self.inner.shared.published
+    }
+
+    /// The IP addresses of the members, including those that their names resolve to.
+    pub fn member_addresses(&self) -> Vec<IpAddr> {
+        let texts = self.members().into_iter().flat_map(|member| [member.quic, member.http]);
+        let literal = texts.filter_map(|text| Some(text.parse::<SocketAddr>().ok()?.ip()));
+        literal.chain(self.inner.resolved.lock().iter().copied()).collect()
+    }
+
+    /// Sets the IP addresses that the members' names resolve to on this node.
+    pub fn set_resolved_addresses(&self, addresses: Vec<IpAddr>) {
+        *self.inner.resolved.lock() = addresses;
     }
 
     /// The members and their sessions. Until the cluster is bootstrapped, these are the members in

@@ -144,6 +144,7 @@ impl ConsensusSetup {
         let inner = ConsensusInner {
             me,
             configured,
+            resolved: parking_lot::Mutex::default(),
             shared,
             inbox,
             transport,

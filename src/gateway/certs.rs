@@ -2,19 +2,21 @@
 
 use std::time::{Duration, Instant};
 
+use axum::extract::Path;
 use axum::response::IntoResponse;
 use http::header::CONTENT_TYPE;
 use http::{StatusCode, Uri};
 
 use super::error::ApiError;
 use super::extract::EmptyQuery;
-use super::state::{self, Gateway, HandlerResult};
-use crate::api::certs::{CertView, CertsView, RotatedView};
+use super::state::{self, Gateway, GatewayState, HandlerResult};
+use crate::api::certs::{CaProofView, CertView, CertsView, RotatedView};
 use crate::certs::{self, RotateError, RotationKind};
 use crate::errno::Errno;
 use crate::gateway::query;
 use crate::net::CaBundle;
 use crate::wire::members::ClusterMember;
+use crate::wire::users::UserRole;
 
 /// Timeout for committing a rotation. Nodes renew their certificates asynchronously.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -43,15 +45,30 @@ pub async fn list(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
 
 /// `GET /v1/certs/ca`: returns the currently trusted CA certificates in PEM.
 pub async fn ca_certificates(gateway: Gateway, _: EmptyQuery) -> HandlerResult {
+    Ok(([(CONTENT_TYPE, "application/x-pem-file")], trusted_cas(&gateway)?).into_response())
+}
+
+/// `GET /v1/certs/ca/proof/{token}`: returns the CA certificates with a MAC that is keyed with the
+/// admin token of this id. Its holder can then verify the cluster before it sends the token.
+pub async fn ca_proof(gateway: Gateway, Path(id): Path<String>, _: EmptyQuery) -> HandlerResult {
+    let users = gateway.handles.consensus.users();
+    let admins = users.all().values().filter(|user| user.role == UserRole::Admin);
+    let token = admins.flat_map(|user| &user.tokens).find(|token| token.hash.short_id() == id);
+    let token = token.ok_or_else(|| {
+        ApiError::new(Errno::NoEnt, "the token is not an admin token of this cluster")
+    })?;
+    state::json_ok(&CaProofView::new(trusted_cas(&gateway)?, &token.hash))
+}
+
+fn trusted_cas(gateway: &GatewayState) -> Result<String, ApiError> {
     let handles = &gateway.handles;
-    let pem = match handles.consensus.membership().ca() {
+    Ok(match handles.consensus.membership().ca() {
         Some(ca) => {
             let bundle = CaBundle::new(&ca.cert_pem, ca.previous.as_deref());
             bundle.map_err(ApiError::internal)?.trusted
         }
         None => handles.net.identity().borrow().ca_pem.clone(),
-    };
-    Ok(([(CONTENT_TYPE, "application/x-pem-file")], pem).into_response())
+    })
 }
 
 /// `POST /v1/certs/rotate`: rotates the keys and certificates of all nodes. `?authority` also

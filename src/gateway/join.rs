@@ -1,6 +1,5 @@
 //! Joining, draining and removing nodes: `/v1/nodes/join`, `/v1/nodes/tokens`, `/v1/nodes/{id}`.
 
-use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use axum::extract::{Path, Request};
@@ -16,6 +15,7 @@ use crate::api::nodes::{
     TokenRequest, TokenView, TokensView,
 };
 use crate::clock::now_ms;
+use crate::config::{AddressError, HostPort};
 use crate::consensus::membership::members::MemberTable;
 use crate::consensus::{MemberView, ProposeError};
 use crate::errno::Errno;
@@ -75,9 +75,8 @@ pub async fn join(gateway: Gateway, request: Request) -> HandlerResult {
     let ca = CertificateAuthority::from_pem(authority.cert_pem.clone(), &authority.key_pem)
         .map_err(ApiError::internal)?
         .with_generation(authority.generation);
-    let mut addrs: Vec<IpAddr> = vec![quic.ip(), http.ip()];
-    addrs.dedup();
-    let cert_pem = admission.sign(&ca, node, &addrs).map_err(ApiError::internal)?;
+    let hosts = [quic.host(), http.host()];
+    let cert_pem = admission.sign(&ca, node, &hosts).map_err(ApiError::internal)?;
     tracing::info!(%node, %quic, %http, "node joined");
     let membership = gateway.handles.consensus.membership();
     let member_view = |member: &ClusterMember| MemberPlaceView {
@@ -264,11 +263,11 @@ fn token_hash(token: &str) -> TokenHash {
     TokenHash::of(token.trim())
 }
 
-fn parse_address(field: &str, text: &str) -> Result<SocketAddr, ApiError> {
+fn parse_address(field: &str, text: &str) -> Result<HostPort, ApiError> {
     let invalid = |reason: &str| ApiError::invalid(format!("{field}: `{text}` {reason}"));
-    let address: SocketAddr =
-        text.parse().map_err(|_| invalid("is not a valid IP:PORT address"))?;
-    if address.port() == 0 || address.ip().is_unspecified() {
+    let address: HostPort =
+        text.parse().map_err(|_: AddressError| invalid("is not a valid HOST:PORT address"))?;
+    if !address.is_dialable() {
         return Err(invalid(
             "is not a reachable address; specify the address at which other nodes can reach \
              this node",

@@ -116,6 +116,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("POST", "/v1/gc", Admin, super::gc::collect),
         row("GET", "/v1/certs", Admin, certs::list),
         row("GET", "/v1/certs/ca", Open, certs::ca_certificates),
+        row("GET", "/v1/certs/ca/proof/{token}", Open, certs::ca_proof),
         row("POST", "/v1/certs/rotate", Admin, certs::rotate),
         row("GET", "/metrics", Admin, nodes::metrics),
         row("GET", "/healthz", Open, nodes::health),
@@ -271,6 +272,7 @@ mod tests {
         let open = [
             "POST /v1/nodes/join",
             "GET /v1/certs/ca",
+            "GET /v1/certs/ca/proof/{token}",
             "GET /healthz",
             "GET /readyz",
             "GET /v1/openapi.json",

@@ -118,11 +118,11 @@ impl PeerState {
 
     fn dial(&mut self, myself: ActorRef<PeerMsg>, attempt: u64) {
         self.cancel_dial();
-        let (node, addr) = (self.node, *self.slot.addr.lock());
+        let (node, addr) = (self.node, self.shared.address_of(&self.slot));
         let shared = Arc::clone(&self.shared);
         let span = tracing::info_span!("dial", peer = %node, %addr, attempt);
         let task = async move {
-            let message = match handshake::dial(&shared, node, addr).await {
+            let message = match handshake::dial(&shared, node, &addr, attempt).await {
                 Ok(established) => PeerMsg::Connected(established),
                 Err(reason) => PeerMsg::Event(PeerEvent::DialFailed { attempt, reason }),
             };

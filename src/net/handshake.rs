@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use quinn::{Connecting, Connection, Incoming, RecvStream, SendStream};
 
+use crate::config::HostPort;
 use crate::id::NodeId;
 use crate::net::certificate_metadata::{CertName, PresentedCert};
 use crate::net::error::describe;
@@ -18,7 +19,7 @@ use crate::net::hello_exchange::{
 use crate::net::peer_message::EstablishedConnection;
 use crate::net::plane::Plane;
 use crate::net::shared::NetShared;
-use crate::net::{pairing, renew};
+use crate::net::{discovery, pairing, renew};
 
 /// The byte with which the dialer confirms the handshake.
 const READY: u8 = 1;
@@ -31,12 +32,16 @@ pub(super) struct RejectedConnection {
     pub reason: String,
 }
 
-/// Connects to a peer and performs the handshake.
+/// Connects to a peer and performs the handshake. If its name has several addresses, successive
+/// attempts try them in turn.
 pub(super) async fn dial(
     shared: &NetShared,
     node: NodeId,
-    addr: SocketAddr,
+    address: &HostPort,
+    attempt: u64,
 ) -> Result<EstablishedConnection, String> {
+    let found = shared.resolver.dialable(address).await.map_err(|error| error.to_string())?;
+    let addr = found[attempt.saturating_sub(1) as usize % found.len()];
     let dialed = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
         let connecting = connect(shared, Plane::Control, node, addr)?;
         let conn = connecting.await.map_err(|error| describe(node, &error))?;
@@ -92,7 +97,7 @@ async fn handshake_as_dialer(
 }
 
 /// Performs the handshake on an incoming connection. Returns `None` if the connection only proved a
-/// new key, or is the data connection of another handshake.
+/// new key or exchanged addresses, or is the data connection of another handshake.
 pub(super) async fn accept(
     shared: &NetShared,
     plane: Plane,
@@ -109,6 +114,10 @@ pub(super) async fn accept(
         let cert = peer_certificate(&conn).map_err(|reason| by_addr(reject(&conn, reason)))?;
         let node = cert.name.node;
         let rejected = |reason| RejectedConnection { node: Some(node), reason };
+        if discovery::is_exchange(&conn) {
+            discovery::accept_exchange(shared, &conn, node).await;
+            return Ok(None);
+        }
         if renew::is_renewal(&conn) {
             renew::accept_renewal(shared, &conn, node).await.map_err(rejected)?;
             return Ok(None);

@@ -34,6 +34,8 @@ pub(super) enum ConnectionSide {
     Acceptor,
     /// This node accepted a connection that only proves a new key.
     RenewalAcceptor,
+    /// This node accepted a connection that only exchanges addresses.
+    ExchangeAcceptor,
 }
 
 /// What a remote node's hello is validated against.

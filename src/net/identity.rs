@@ -15,6 +15,7 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 
+use crate::config::Host;
 use crate::id::{ClusterId, NodeId};
 use crate::net::certificate_metadata::{
     CertName, CertificateStamp, PresentedCert, key_hash, parse_der, pem_to_der,
@@ -71,14 +72,14 @@ impl NodeIdentity {
         PresentedCert::from_der(&self.der()?)
     }
 
-    /// The IP addresses among the certificate's subject alternative names.
-    pub fn addrs(&self) -> Result<Vec<IpAddr>, IdentityError> {
+    /// The certificate's subject alternative names, except for the name of the node.
+    pub fn hosts(&self) -> Result<Vec<Host>, IdentityError> {
         let der = self.der()?;
         let cert = parse_der("node certificate", &der)?;
         let names = cert.subject_alternative_name();
         let names = names.map_err(|error| IdentityError::invalid("node certificate", error))?;
         let names = names.iter().flat_map(|names| &names.value.general_names);
-        Ok(names.filter_map(ip_of).collect())
+        Ok(names.filter_map(host_of).collect())
     }
 
     fn der(&self) -> Result<CertificateDer<'static>, IdentityError> {
@@ -166,12 +167,21 @@ impl CertificateAuthority {
         self.key.serialize_pem()
     }
 
-    /// Generates a key and issues a certificate for a node. The certificate also lists `addrs`, for
-    /// clients that connect by IP address.
-    pub fn issue(&self, node: NodeId, addrs: &[IpAddr]) -> Result<NodeIdentity, IdentityError> {
+    /// Generates a key and issues a certificate for a node. The certificate also lists `hosts`, at
+    /// which clients reach the node.
+    pub fn issue(&self, node: NodeId, hosts: &[Host]) -> Result<NodeIdentity, IdentityError> {
         let key = KeyPair::generate()?;
-        let cert_pem = self.certify(&key, node, addrs)?;
+        let cert_pem = self.certify(&key, node, hosts)?;
         Ok(NodeIdentity { ca_pem: self.cert_pem.clone(), cert_pem, key_pem: key.serialize_pem() })
+    }
+
+    /// Issues a certificate, in PEM, for the node and key of `identity`, with other hosts.
+    pub fn reissue(
+        &self,
+        identity: &NodeIdentity,
+        hosts: &[Host],
+    ) -> Result<String, IdentityError> {
+        self.certify(&KeyPair::from_pem(&identity.key_pem)?, identity.name()?.node, hosts)
     }
 
     /// Issues a certificate, in PEM, for a node's public key.
@@ -179,11 +189,21 @@ impl CertificateAuthority {
         &self,
         key: &impl PublicKeyData,
         node: NodeId,
-        addrs: &[IpAddr],
+        hosts: &[Host],
     ) -> Result<String, IdentityError> {
         let name = CertName { node, cluster: self.cluster }.to_string();
         let mut params = CertificateParams::new(vec![name.clone()])?;
-        params.subject_alt_names.extend(addrs.iter().copied().map(SanType::IpAddress));
+        for host in hosts {
+            let alt_name = match host {
+                Host::Ip(ip) => SanType::IpAddress(*ip),
+                // A certificate must not identify a second node.
+                Host::Name(name) if CertName::parse(name).is_some() => continue,
+                Host::Name(name) => SanType::DnsName(name.to_string().try_into()?),
+            };
+            if !params.subject_alt_names.contains(&alt_name) {
+                params.subject_alt_names.push(alt_name);
+            }
+        }
         params.distinguished_name = common_name(name);
         let stamp = CertificateStamp::now(self.generation).text();
         params.distinguished_name.push(DnType::OrganizationalUnitName, stamp);
@@ -206,6 +226,13 @@ fn ca_params(cluster: ClusterId) -> CertificateParams {
     // issuer by name alone, such as OpenSSL, would confuse the old CA with the new one.
     params.use_authority_key_identifier_extension = true;
     params
+}
+
+fn host_of(name: &GeneralName<'_>) -> Option<Host> {
+    match name {
+        GeneralName::DNSName(dns) if CertName::parse(dns).is_none() => dns.parse().ok(),
+        _ => ip_of(name).map(Host::Ip),
+    }
 }
 
 fn ip_of(name: &GeneralName<'_>) -> Option<IpAddr> {
@@ -254,9 +281,9 @@ mod tests {
         assert_eq!(ca.cluster(), cluster);
 
         let home = dir.path().join("n3");
-        let addrs = ["127.0.0.1".parse().unwrap(), "::1".parse().unwrap()];
+        let addrs = ["127.0.0.1", "::1", "faasm-0.faasm"].map(|host| host.parse::<Host>().unwrap());
         ca.issue(NodeId(3), &addrs).unwrap().save(&home).unwrap();
-        assert_eq!(NodeIdentity::load(&home).unwrap().addrs().unwrap(), addrs);
+        assert_eq!(NodeIdentity::load(&home).unwrap().hosts().unwrap(), addrs);
         ca.issue(NodeId(3), &["127.0.0.1".parse().unwrap()]).unwrap().save(&home).unwrap();
         let identity = NodeIdentity::load(&home).unwrap();
         assert_eq!(identity.name().unwrap(), CertName { node: NodeId(3), cluster });

@@ -11,8 +11,11 @@
 //! connections. The supervision tree is in `supervisor.rs`.
 
 mod actor;
+mod address_book;
+mod any_member;
 mod ca_rotation;
 mod certificate_metadata;
+mod discovery;
 mod error;
 mod executor;
 mod frame;
@@ -37,6 +40,7 @@ mod plane;
 mod port;
 mod renew;
 mod reply_body;
+mod resolver;
 mod serving;
 mod setup;
 mod shared;
@@ -57,6 +61,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use crate::config::HostPort;
 use crate::id::NodeId;
 use crate::wire::{MalformedMessage, WireEncode};
 
@@ -68,6 +73,7 @@ pub use identity::{CertificateAuthority, NodeIdentity, ca_cluster_id};
 pub use identity_error::IdentityError;
 pub use peers::{Peer, PeerStatus, PeerTable};
 pub use reply_body::ReplyBody;
+pub use resolver::ResolveError;
 pub use setup::NetSetup;
 pub use signing_request::{NewKey, SigningRequest, ca_hash};
 pub use slots::PeerSpec;
@@ -291,10 +297,25 @@ impl Net {
     /// address is dialed immediately unless the peer is connected.
     pub fn set_peer_addr(&self, node: NodeId, addr: SocketAddr) {
         if let Some(slot) = self.shared.slot(node)
-            && slot.set_addr(addr)
+            && slot.set_addr(addr.into())
         {
             slot.notify(peer_message::PeerMsg::Event(peer::PeerEvent::AddressChanged));
         }
+    }
+
+    /// Tells the other nodes that this one is at `advertised`, and looks for peers that have moved,
+    /// also at `seeds`. The future never completes, and must run on the control runtime.
+    pub fn discover(
+        &self,
+        advertised: HostPort,
+        seeds: Vec<HostPort>,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        discovery::run(Arc::clone(&self.shared), advertised, seeds)
+    }
+
+    /// Resolves an address without blocking. Must be polled on the control runtime.
+    pub async fn resolve(&self, address: &HostPort) -> Result<Vec<SocketAddr>, ResolveError> {
+        self.shared.resolver.resolve(address).await
     }
 
     /// Replaces the set of peers; this node's own entry is ignored. New peers can connect

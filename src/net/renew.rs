@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use quinn::crypto::rustls::HandshakeData;
 use quinn::{Connection, VarInt};
 
+use crate::config::HostPort;
 use crate::id::NodeId;
 use crate::net::certificate_metadata::CertName;
 use crate::net::error::{describe, sanitize};
@@ -111,7 +112,10 @@ async fn renew_once(shared: &NetShared, link: &PeerLink) -> Result<(), String> {
     let addr = link.conn(Plane::Control).remote_address();
     let proven = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
         let name = CertName { node, cluster: shared.cluster() }.to_string();
-        let addr = shared.slot(node).map_or(addr, |slot| *slot.addr.lock());
+        let addr = match shared.slot(node).map(|slot| shared.address_of(&slot)) {
+            Some(HostPort::Ip(listed)) => listed,
+            _ => addr,
+        };
         let connecting = shared
             .endpoint(Plane::Control)
             .connect_with(shared.tls_identity.renewal_config(), addr, &name)

@@ -12,8 +12,9 @@ use quinn::{ConnectionError, Endpoint};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use crate::config::NetOptions;
+use crate::config::{HostPort, NetOptions};
 use crate::id::{ClusterId, NodeId};
+use crate::net::address_book::AddressBook;
 use crate::net::error::{CloseCode, indicates_removal, removal_reason};
 use crate::net::executor::DataPlaneExecutor;
 use crate::net::hello::PeerMembership;
@@ -23,6 +24,7 @@ use crate::net::pairing::PendingPairs;
 use crate::net::peer::PeerEvent;
 use crate::net::peer_message::PeerMsg;
 use crate::net::plane::Plane;
+use crate::net::resolver::{Resolver, canonical};
 use crate::net::slots::{PeerSlot, PeerSpec};
 use crate::net::streams::ServiceReceivers;
 use crate::net::tls_identity::TlsIdentity;
@@ -43,6 +45,9 @@ pub(super) struct NetShared {
     pub executor: Arc<DataPlaneExecutor>,
     pub pairs: PendingPairs,
     pub tls_identity: TlsIdentity,
+    pub resolver: Resolver,
+    /// The addresses that nodes have announced, including this node's own.
+    pub addresses: Mutex<AddressBook>,
     /// The control runtime.
     pub runtime: Handle,
     /// The peers. The map is replaced as a whole, so that lookups are lock-free.
@@ -77,6 +82,8 @@ impl NetShared {
             executor,
             pairs: PendingPairs::default(),
             tls_identity,
+            resolver: Resolver::new(runtime.clone(), addr),
+            addresses: Mutex::default(),
             runtime,
             slots: ArcSwap::default(),
             removed: Mutex::default(),
@@ -167,11 +174,12 @@ impl NetShared {
             });
         }
         for (node, slot) in departed {
+            self.addresses.lock().forget(*node);
             slot.disconnect(CloseCode::Removed, &removal_reason(*node));
         }
         for (node, spec) in &new_specs {
             let Some(slot) = old_slots.get(node) else { continue };
-            if slot.set_addr(spec.addr) {
+            if slot.set_addr(spec.addr.clone()) {
                 slot.notify(PeerMsg::Event(PeerEvent::AddressChanged));
             }
             if let Some(reason) = slot.set_keys(&spec.keys, self.tls_identity.generation()) {
@@ -190,10 +198,16 @@ impl NetShared {
         }
     }
 
+    /// The address to dial: the one that the peer announced last, or else that in the membership.
+    pub(super) fn address_of(&self, slot: &PeerSlot) -> HostPort {
+        let announced = self.addresses.lock().get(slot.node).cloned();
+        announced.unwrap_or_else(|| slot.addr.lock().clone())
+    }
+
     /// The peer that listens on this address.
     pub(super) fn peer_at(&self, addr: SocketAddr) -> Option<NodeId> {
-        let slots = self.slots.load();
-        slots.values().find(|slot| *slot.addr.lock() == addr).map(|slot| slot.node)
+        let (slots, addr) = (self.slots.load(), HostPort::from(canonical(addr)));
+        slots.values().find(|slot| self.address_of(slot) == addr).map(|slot| slot.node)
     }
 
     /// Sends a message to a peer's actor, if it has one.

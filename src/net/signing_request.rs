@@ -1,10 +1,9 @@
 //! Certificate signing requests (CSRs) from joining nodes. The private key never leaves the new
 //! node; the signature on the request proves possession of it.
 
-use std::net::IpAddr;
-
 use rcgen::{CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData};
 
+use crate::config::Host;
 use crate::id::NodeId;
 use crate::net::certificate_metadata::pem_to_der;
 use crate::net::identity::CertificateAuthority;
@@ -60,9 +59,9 @@ impl SigningRequest {
         &self,
         ca: &CertificateAuthority,
         node: NodeId,
-        addrs: &[IpAddr],
+        hosts: &[Host],
     ) -> Result<String, IdentityError> {
-        ca.certify(&self.0.public_key, node, addrs)
+        ca.certify(&self.0.public_key, node, hosts)
     }
 }
 

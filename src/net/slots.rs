@@ -9,6 +9,7 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use ractor::ActorRef;
 
+use crate::config::HostPort;
 use crate::id::{Incarnation, NodeId};
 use crate::net::certificate_metadata::PresentedCert;
 use crate::net::error::{CloseCode, ProtocolFault};
@@ -22,7 +23,7 @@ use crate::wire::members::KeyHash;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSpec {
     pub node: NodeId,
-    pub addr: SocketAddr,
+    pub addr: HostPort,
     /// The registered public keys. If there are none, any certificate that the cluster's CA issued
     /// to this node is accepted.
     pub keys: Vec<KeyHash>,
@@ -31,13 +32,14 @@ pub struct PeerSpec {
 impl PeerSpec {
     /// Creates a peer without registered keys.
     pub fn new(node: NodeId, addr: SocketAddr) -> Self {
-        Self { node, addr, keys: Vec::new() }
+        Self { node, addr: addr.into(), keys: Vec::new() }
     }
 }
 
 pub(super) struct PeerSlot {
     pub node: NodeId,
-    pub addr: Mutex<SocketAddr>,
+    /// The address in the membership; see `NetShared::address_of`.
+    pub addr: Mutex<HostPort>,
     /// The registered public keys.
     keys: Mutex<Vec<KeyHash>>,
     pub link: ArcSwapOption<PeerLink>,
@@ -51,7 +53,7 @@ impl PeerSlot {
     pub(super) fn new(spec: &PeerSpec) -> Arc<Self> {
         Arc::new(Self {
             node: spec.node,
-            addr: Mutex::new(spec.addr),
+            addr: Mutex::new(spec.addr.clone()),
             keys: Mutex::new(spec.keys.clone()),
             link: ArcSwapOption::empty(),
             seen: AtomicU64::new(0),
@@ -91,8 +93,8 @@ impl PeerSlot {
     }
 
     /// Sets the peer's address. Returns whether it changed.
-    pub(super) fn set_addr(&self, addr: SocketAddr) -> bool {
-        std::mem::replace(&mut *self.addr.lock(), addr) != addr
+    pub(super) fn set_addr(&self, addr: HostPort) -> bool {
+        std::mem::replace(&mut *self.addr.lock(), addr.clone()) != addr
     }
 
     /// Replaces the registered keys. If the link's key is no longer allowed, closes the link

@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::RootCertStore;
-use rustls::client::Resumption;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
+use crate::net::any_member::AnyMemberVerifier;
 use crate::net::identity::NodeIdentity;
 use crate::net::identity_error::IdentityError;
 
@@ -19,33 +21,43 @@ use crate::net::identity_error::IdentityError;
 const ALPN: &[u8] = b"faasm-net";
 /// The protocol name of connections that only prove a new key (see `renew.rs`).
 pub(super) const ALPN_RENEW: &[u8] = b"faasm-renew";
+/// The protocol name of connections that only exchange addresses (see `discovery/`).
+pub(super) const ALPN_ADDRESSES: &[u8] = b"faasm-addresses";
 
 /// The TLS configurations of an endpoint.
 pub(super) struct TlsConfigs {
     pub dial: Arc<QuicClientConfig>,
     /// For connections that prove a new key.
     pub renew: Arc<QuicClientConfig>,
+    /// For connections that exchange addresses.
+    pub exchange: Arc<QuicClientConfig>,
     pub server: Arc<QuicServerConfig>,
 }
 
 pub(super) fn configs(identity: &NodeIdentity) -> Result<TlsConfigs, IdentityError> {
     let roots = Arc::new(roots(identity)?);
+    let named = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), provider())
+        .build()
+        .map_err(|error| invalid("CA certificate", error))?;
+    let any_member = Arc::new(AnyMemberVerifier(Arc::clone(&named)));
     Ok(TlsConfigs {
-        dial: Arc::new(client(identity, Arc::clone(&roots), ALPN)?),
-        renew: Arc::new(client(identity, Arc::clone(&roots), ALPN_RENEW)?),
+        dial: Arc::new(client(identity, named.clone(), ALPN)?),
+        renew: Arc::new(client(identity, named, ALPN_RENEW)?),
+        exchange: Arc::new(client(identity, any_member, ALPN_ADDRESSES)?),
         server: Arc::new(server(identity, roots)?),
     })
 }
 
 fn client(
     identity: &NodeIdentity,
-    roots: Arc<RootCertStore>,
+    verifier: Arc<dyn ServerCertVerifier>,
     alpn: &[u8],
 ) -> Result<QuicClientConfig, IdentityError> {
     let mut tls = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|error| invalid("TLS 1.3 configuration", error))?
-        .with_root_certificates(roots)
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
         .with_client_auth_cert(chain(identity)?, key(identity)?)
         .map_err(|error| invalid("node certificate", error))?;
     tls.alpn_protocols = vec![alpn.to_vec()];
@@ -67,7 +79,7 @@ fn server(
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain(identity)?, key(identity)?)
         .map_err(|error| invalid("node certificate", error))?;
-    tls.alpn_protocols = vec![ALPN.to_vec(), ALPN_RENEW.to_vec()];
+    tls.alpn_protocols = vec![ALPN.to_vec(), ALPN_RENEW.to_vec(), ALPN_ADDRESSES.to_vec()];
     tls.send_tls13_tickets = 0;
     QuicServerConfig::try_from(tls).map_err(|error| invalid("TLS 1.3 configuration", error))
 }

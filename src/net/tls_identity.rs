@@ -23,6 +23,8 @@ struct CurrentIdentity {
     dial: [ClientConfig; 2],
     /// For proving a new key to a connected peer.
     renew: ClientConfig,
+    /// For exchanging addresses with any member.
+    exchange: ClientConfig,
     /// The generation of the certificate.
     generation: u64,
 }
@@ -94,6 +96,10 @@ impl TlsIdentity {
         self.current.load().renew.clone()
     }
 
+    pub(super) fn exchange_config(&self) -> ClientConfig {
+        self.current.load().exchange.clone()
+    }
+
     /// The generation of this node's certificate.
     pub(super) fn generation(&self) -> u64 {
         self.current.load().generation
@@ -117,7 +123,12 @@ fn build_configs(
     };
     let generation = identity.presented_cert()?.stamp.generation;
     let dial = Plane::BOTH.map(|plane| client(tls.dial.clone(), plane));
-    let current = CurrentIdentity { dial, renew: client(tls.renew, Plane::Control), generation };
+    let current = CurrentIdentity {
+        dial,
+        renew: client(tls.renew, Plane::Control),
+        exchange: client(tls.exchange, Plane::Control),
+        generation,
+    };
     let servers = transport.each_ref().map(|it| server_config(Arc::clone(&tls.server), it));
     Ok((current, servers))
 }

@@ -19,6 +19,7 @@
 //! | [`Monitor`] | spans that the collector does not accept are dropped | 3rd: exports queued spans |
 //! | gateway | a failed request gets status 500 | 1st: disables keep-alive; 2nd: stops accepting, closes connections |
 
+mod addresses;
 mod artifact_cache;
 mod bootstrap;
 mod data_dir;
@@ -45,7 +46,7 @@ use crate::call_service::CallService;
 use crate::calls::ports::CallPorts;
 use crate::calls::spill::SpillDirectory;
 use crate::certs;
-use crate::config::NodeConfig;
+use crate::config::{HostPort, NodeConfig};
 use crate::consensus::protocol::marker;
 use crate::consensus::{Consensus, ConsensusSetup, FirstStart};
 use crate::errno::Errno;
@@ -118,7 +119,9 @@ impl Node {
         let cluster = config.cluster.cluster_id().context(
             "the cluster configuration has no valid `id`; `faasm cluster up` generates one",
         )?;
-        let (quic, http) = (address.quic, address.http);
+        let local = &config.options.addresses;
+        let quic = addresses::bind_address(local.quic, &address.quic).await?;
+        let http = addresses::bind_address(local.http, &address.http).await?;
         let dir = &config.data_dir;
         // Check this before bootstrapping, to avoid creating a cluster that nobody can log in to.
         let is_bootstrap = config.cluster.founders().contains(&me) && !dir.join(RAFT_DIR).exists();
@@ -141,17 +144,21 @@ impl Node {
             identity,
             options: config.options.net.clone(),
         })?;
-        let (handles, worlds) = start_components(&config, net, incarnation, http, key).await?;
+        let (handles, worlds) =
+            start_components(&config, net, incarnation, &address.http, key).await?;
         // These protect the data where the directory itself is shared, or is opened up later.
         for part in [RAFT_DIR, TLS_DIR, BLOBS_DIR, COMPILED_DIR, STATE_DIR, SPILL_DIR] {
             data_dir::make_private_or_warn(&dir.join(part));
         }
         let calls = handles.call_service().start(&handles.net, &handles.consensus).await?;
-        scheme::record(&config.data_dir, gateway::requires_tls(http, &config.options.gateway));
+        let mut options = config.options.gateway.clone();
+        // Clients choose the scheme by the advertised address, wherever that leads.
+        options.tls |= http.ip().is_loopback() && !address.http.is_loopback();
+        scheme::record(&config.data_dir, gateway::requires_tls(http, &options));
         let gateway = gateway::serve(GatewaySetup {
             address: http,
             handles: handles.clone(),
-            options: config.options.gateway.clone(),
+            options,
             web: config.options.web.clone(),
             identity: gateway_identity,
         })
@@ -161,7 +168,10 @@ impl Node {
         let control = handles.net.runtime();
         let version =
             consensus.follow_cluster_version(dir.clone(), version, is_bootstrap, control.clone());
-        let certs = certs::run_renewal(me, config.certs_dir(), net.clone(), consensus.clone());
+        let hosts = addresses::certificate_hosts(&config, address);
+        let certs =
+            certs::run_renewal(me, config.certs_dir(), net.clone(), consensus.clone(), hosts);
+        let addresses = addresses::maintain(&config, address, &net, &consensus);
         let drain =
             DrainMode::new(handles.scheduler.clone(), handles.blobs.clone(), control.clone());
         let members =
@@ -173,6 +183,7 @@ impl Node {
             control.spawn(certs).abort_handle(),
             control.spawn(handles.consensus.clone().replicate_keys()).abort_handle(),
             control.spawn(members).abort_handle(),
+            control.spawn(addresses).abort_handle(),
             control.spawn(gateway_identity).abort_handle(),
             control.spawn(sweep_trees(&handles)).abort_handle(),
             control.spawn(recovery::finish(dir.clone(), handles.state.clone())).abort_handle(),
@@ -289,7 +300,7 @@ fn describe_metrics() {
 fn consensus_setup(
     config: &NodeConfig,
     incarnation: Incarnation,
-    http: SocketAddr,
+    http: &HostPort,
     key: KeyHash,
 ) -> ConsensusSetup {
     let me = config.node;
@@ -328,7 +339,7 @@ async fn start_components(
     config: &NodeConfig,
     net: Net,
     incarnation: Incarnation,
-    http: SocketAddr,
+    http: &HostPort,
     key: KeyHash,
 ) -> anyhow::Result<(NodeHandles, Worlds)> {
     let (me, dir, options) = (config.node, &config.data_dir, &config.options);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::draining::DrainMode;
-use crate::config::ClusterConfig;
+use crate::config::{ClusterConfig, HostPort};
 use crate::consensus::Consensus;
 use crate::consensus::membership::members::{MemberTable, configured_members};
 use crate::id::NodeId;
@@ -44,6 +44,18 @@ pub(super) fn initial_peers(me: NodeId, dir: &Path, cluster: &ClusterConfig) -> 
     let all = configured.iter().filter_map(spec).chain(known.iter().filter_map(cached_spec));
     let all: BTreeMap<NodeId, PeerSpec> = all.map(|peer| (peer.node, peer)).collect();
     all.into_values().filter(|peer| peer.node != me).collect()
+}
+
+/// Further addresses at which peers may be found: those in the configuration that the cache
+/// overrides, and this node's previous one, which a peer may have taken.
+pub(super) fn seeds(me: NodeId, dir: &Path, cluster: &ClusterConfig) -> Vec<HostPort> {
+    let known = read(&dir.join(MEMBERS_FILE)).unwrap_or_default();
+    let seed = |cached: PeerSpec| {
+        let configured = &cluster.node(cached.node)?.quic;
+        let has_moved = *configured != cached.addr;
+        has_moved.then(|| if cached.node == me { cached.addr } else { configured.clone() })
+    };
+    known.iter().filter_map(cached_spec).filter_map(seed).collect()
 }
 
 /// Applies membership changes to the peer set and the drain state, until consensus stops.
@@ -155,8 +167,10 @@ mod tests {
         write(&dir.path().join(MEMBERS_FILE), vec![moved, new]).unwrap();
         let peers = initial_peers(NodeId(1), dir.path(), &cluster());
         assert_eq!(ids(&peers), [2, 3, 4]);
-        assert_eq!(peers[1].addr, "10.0.0.9:1".parse::<std::net::SocketAddr>().unwrap());
+        assert_eq!(peers[1].addr, "10.0.0.9:1".parse::<HostPort>().unwrap());
         assert_eq!(peers[1].keys, [KeyHash([7; 32])]);
+        assert_eq!(seeds(NodeId(1), dir.path(), &cluster()), [cluster().nodes[2].quic.clone()]);
+        assert_eq!(seeds(NodeId(3), dir.path(), &cluster()), [peers[1].addr.clone()]);
         std::fs::write(dir.path().join(MEMBERS_FILE), "{").unwrap();
         assert_eq!(ids(&initial_peers(NodeId(1), dir.path(), &cluster())), [2, 3]);
     }

@@ -60,7 +60,8 @@ impl TestNodes {
             let others = nets.iter().filter(|(id, _)| id != me);
             net.set_peers(others.map(|(id, at)| PeerSpec::new(*id, at.local_addr())).collect());
         }
-        let address = |id: u64| NodeAddress { id, quic: loopback(), http: loopback() };
+        let address =
+            |id: u64| NodeAddress { id, quic: loopback().into(), http: loopback().into() };
         let config = ClusterConfig {
             name: "test".into(),
             id: None,

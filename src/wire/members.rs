@@ -57,9 +57,9 @@ impl std::fmt::Display for TokenHash {
 #[derive(Archive, Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 pub struct ClusterMember {
     pub node: NodeId,
-    /// Its QUIC address, `ip:port`.
+    /// Its QUIC address, `host:port`.
     pub quic: String,
-    /// Its HTTP address, `ip:port`.
+    /// Its HTTP address, `host:port`.
     pub http: String,
     /// The public keys that it may present, with the newest last. Until its first session this may
     /// be empty, and any certificate that the cluster issued for the node is accepted.
@@ -152,4 +152,10 @@ pub enum MemberCommand {
     /// Replaces the certificate authority with the next generation, or with the same one to drop
     /// `previous`.
     SetCa(ClusterCa),
+    /// Records the addresses of a node that has moved.
+    SetAddress {
+        node: NodeId,
+        quic: String,
+        http: String,
+    },
 }

@@ -8,6 +8,7 @@
 //! The layout of an archive depends on the order of its type's fields and variants, and some types
 //! are also stored on disk. Names are not encoded.
 
+pub mod addresses;
 pub mod blobs;
 pub mod bundle;
 pub mod calls;

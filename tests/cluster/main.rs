@@ -13,6 +13,7 @@ mod mutate;
 mod raft;
 
 mod accepted;
+mod addresses;
 mod backup;
 mod blobs;
 mod busy_poll;

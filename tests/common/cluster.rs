@@ -156,7 +156,7 @@ impl Builder {
         let id = ClusterId::random();
         let nodes = (1..=self.nodes as u64).map(|id| NodeAddress {
             id,
-            quic: free_udp(),
+            quic: free_udp().into(),
             http: "127.0.0.1:0".parse().expect("an address"),
         });
         let config = ClusterConfig {

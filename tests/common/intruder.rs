@@ -43,7 +43,8 @@ impl Intruder {
         let file = std::fs::read_to_string(cluster.dir().join("cluster.toml")).expect("a cluster");
         let config: ClusterConfig = toml::from_str(&file).expect("a cluster file");
         let id = config.cluster_id().expect("an id");
-        let victim = config.node(NodeId(2)).expect("node 2").quic;
+        let victim =
+            config.node(NodeId(2)).expect("node 2").quic.resolve().expect("its address")[0];
         let of_one =
             NodeIdentity::load(&cluster.dir().join("n1").join(TLS_DIR)).expect("its identity");
         let identity = match shows {

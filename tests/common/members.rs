@@ -196,7 +196,7 @@ impl Growing {
         let text = std::fs::read_to_string(self.folder(folder).join("node.toml")).ok()?;
         let id: u64 = text.trim().strip_prefix("id = ")?.parse().ok()?;
         let cluster = ClusterConfig::load(&self.folder(folder).join("cluster.toml")).ok()?;
-        let http = cluster.node(NodeId(id))?.http;
+        let http = &cluster.node(NodeId(id))?.http;
         Some((NodeId(id).to_string(), format!("http://{http}")))
     }
 

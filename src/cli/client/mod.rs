@@ -141,7 +141,7 @@ impl ClusterClient {
         }
         let config = ClusterConfig::load(&file).map_err(CliError::local)?;
         let bases = config.nodes.iter().map(|node| layout.base_url(node)).collect();
-        let hint = match config.nodes.iter().all(|node| node.http.ip().is_loopback()) {
+        let hint = match config.nodes.iter().all(|node| node.http.is_loopback()) {
             _ if crate::node::has_started(dir) => {
                 format!("see `faasm cluster status --data-dir {}`", quote(dir))
             }

@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::ClusterClient;
 use super::request::request;
 use crate::api::calls::NodesView;
-use crate::api::certs::{CertsView, RotatedView};
+use crate::api::certs::{CaProofView, CertsView, RotatedView};
 use crate::api::gc::CollectionView;
 use crate::api::nodes::{
     ChangedView, JoinAnswer, JoinRequest, NewTokenView, RevokedView, SelfView, TokenRequest,
@@ -82,6 +82,11 @@ impl ClusterClient {
     /// Returns the trusted CA certificates in PEM format, without validating them.
     pub fn ca_certs(&self) -> CliResult<Vec<u8>> {
         Ok(self.execute(request("GET", "/v1/certs/ca"))?.into_body())
+    }
+
+    /// Returns the CA certificates with a MAC for the admin token with this id.
+    pub fn ca_proof(&self, token_id: &str) -> CliResult<CaProofView> {
+        self.json(request("GET", format!("/v1/certs/ca/proof/{}", encode(token_id))))
     }
 
     /// With `authority`, also replaces the CA. `finish` completes that without the nodes that are

@@ -66,8 +66,8 @@ pub fn issue_certificates(layout: &ClusterDirectory, config: &ClusterConfig) -> 
     for node in &config.nodes {
         let certs = layout.certs(NodeId(node.id));
         if !certs.join("node.pem").exists() {
-            let ips = [node.quic.ip(), node.http.ip()];
-            cert::issue(&layout.ca(), NodeId(node.id), &ips, &certs)?;
+            let hosts = [node.quic.host(), node.http.host()];
+            cert::issue(&layout.ca(), NodeId(node.id), &hosts, &certs)?;
         }
     }
     // Whichever voter becomes the first leader publishes the CA to the cluster.
@@ -146,7 +146,7 @@ fn config_with_free_ports(name: &str, nodes: usize) -> CliResult<ClusterConfig> 
         let (quic, udp) = bind_free_port(UdpSocket::bind)?;
         let (http, tcp) = bind_free_port(TcpListener::bind)?;
         held.push((udp, tcp));
-        addresses.push(NodeAddress { id, quic, http });
+        addresses.push(NodeAddress { id, quic: quic.into(), http: http.into() });
     }
     let (name, founders) = (name.to_owned(), Vec::new());
     Ok(ClusterConfig { name, id: None, admin_token_hash: None, founders, nodes: addresses })

@@ -81,7 +81,7 @@ impl ClusterDirectory {
             crate::node::scheme::serves_https(&self.root)
                 || NodeOptions::load(&self.options()).is_ok_and(|it| it.gateway.forces_tls())
         };
-        let tls = !node.http.ip().is_loopback() || forced();
+        let tls = !node.http.is_loopback() || forced();
         format!("{}://{}", if tls { "https" } else { "http" }, node.http)
     }
 

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 
 use crate::cli::exit::{CliError, CliResult};
-use crate::cli::node::listen::wait_until_free;
+use crate::cli::node::listen::{socket_address, wait_until_free};
 use crate::config::NodeAddress;
 use crate::id::NodeId;
 
@@ -15,10 +15,11 @@ const TCP_LISTEN: &str = "0A";
 
 /// Fails if one of the node's addresses is in use, naming the process that uses it.
 pub fn check_free(node: &NodeAddress) -> CliResult<()> {
-    wait_until_free(node.http, node.quic);
+    let (http, quic) = (socket_address(&node.http)?, socket_address(&node.quic)?);
+    wait_until_free(http, quic);
     let bound = [
-        (node.http, "tcp", TcpListener::bind(node.http).map(drop)),
-        (node.quic, "udp", UdpSocket::bind(node.quic).map(drop)),
+        (http, "tcp", TcpListener::bind(http).map(drop)),
+        (quic, "udp", UdpSocket::bind(quic).map(drop)),
     ];
     for (address, table, bound) in bound {
         if bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse) {
@@ -106,7 +107,7 @@ mod tests {
         for (address, table) in [(http, "tcp"), (quic, "udp")] {
             assert!(describe_holder(address, table).unwrap().starts_with(&me), "{table}");
         }
-        let node = NodeAddress { id: 2, quic, http };
+        let node = NodeAddress { id: 2, quic: quic.into(), http: http.into() };
         let error = check_free(&node).unwrap_err().message;
         assert!(error.contains(&format!("start n2: {http} is in use by {me}")), "{error}");
         drop(tcp);

@@ -7,7 +7,8 @@ use std::net::{SocketAddr, TcpListener};
 use super::create::{bind_free_port, write_atomically};
 use super::layout::ClusterDirectory;
 use crate::cli::exit::{CliError, CliResult};
-use crate::config::{ClusterConfig, NodeAddress, read_toml};
+use crate::cli::node::listen::socket_address;
+use crate::config::{ClusterConfig, read_toml};
 use crate::id::NodeId;
 
 /// The address of each node that has a web listener, by the node's name.
@@ -31,9 +32,11 @@ pub fn enable(
         if addresses.contains_key(&name) {
             continue;
         }
+        let ip = socket_address(&node.http)?.ip();
+        let on_host = |port| SocketAddr::new(ip, port);
         let is_taken = |port: u16| {
-            config.nodes.iter().any(|other| other.http == on_host(node, port))
-                || addresses.values().any(|other| *other == on_host(node, port))
+            config.nodes.iter().any(|other| other.http == node.http.host().with_port(port))
+                || addresses.values().any(|other| *other == on_host(port))
         };
         let port = match first_port {
             Some(first) => {
@@ -52,17 +55,13 @@ pub fn enable(
                 }
             },
         };
-        addresses.insert(name, on_host(node, port));
+        addresses.insert(name, on_host(port));
     }
     save(layout, &addresses)
 }
 
 pub fn disable(layout: &ClusterDirectory) -> CliResult<()> {
     save(layout, &WebAddresses::new())
-}
-
-fn on_host(node: &NodeAddress, port: u16) -> SocketAddr {
-    SocketAddr::new(node.http.ip(), port)
 }
 
 fn load(layout: &ClusterDirectory) -> CliResult<WebAddresses> {

@@ -1,10 +1,10 @@
 //! `faasm node --bootstrap`: the first node of a new cluster.
 
 use super::directory::NodeDirectory;
-use super::listen::ListenAddresses;
+use super::listen::NodeBindings;
 use crate::cli::exit::{CliError, CliResult};
 use crate::cli::secret;
-use crate::config::{ClusterConfig, NodeAddress};
+use crate::config::ClusterConfig;
 use crate::id::{ClusterId, NodeId};
 use crate::net::CertificateAuthority;
 use crate::wire::members::TokenHash;
@@ -16,27 +16,36 @@ const FIRST_NODE: NodeId = NodeId(1);
 pub fn create_cluster(
     node_dir: &NodeDirectory,
     name: &str,
-    listen: &ListenAddresses,
+    bindings: &NodeBindings,
 ) -> CliResult<(ClusterConfig, NodeId)> {
-    let (http, quic) = listen.resolve()?;
+    create_cluster_with(node_dir, name, bindings, &token::generate())
+}
+
+/// Like [`create_cluster`], with the given admin token.
+pub fn create_cluster_with(
+    node_dir: &NodeDirectory,
+    name: &str,
+    bindings: &NodeBindings,
+    token: &str,
+) -> CliResult<(ClusterConfig, NodeId)> {
+    let address = bindings.advertised(FIRST_NODE);
     let cluster = ClusterId::random();
     let certs = node_dir.certs();
     // Certificates left by an interrupted bootstrap were never used.
     let _gone = std::fs::remove_dir_all(&certs);
     let ca = CertificateAuthority::create(cluster).map_err(CliError::local)?;
-    let mut addrs = vec![http.ip(), quic.ip()];
-    addrs.dedup();
+    let hosts = [address.http.host(), address.quic.host()];
     ca.save(&certs).map_err(CliError::local)?;
-    ca.issue(FIRST_NODE, &addrs).and_then(|id| id.save(&certs)).map_err(CliError::local)?;
-    let token = token::generate();
-    secret::write(&node_dir.admin_token(), &token)?;
+    ca.issue(FIRST_NODE, &hosts).and_then(|id| id.save(&certs)).map_err(CliError::local)?;
+    secret::write(&node_dir.admin_token(), token)?;
     let config = ClusterConfig {
         name: name.to_owned(),
         id: Some(cluster.to_string()),
-        admin_token_hash: Some(TokenHash::of(&token).to_string()),
+        admin_token_hash: Some(TokenHash::of(token).to_string()),
         founders: vec![FIRST_NODE.0],
-        nodes: vec![NodeAddress { id: FIRST_NODE.0, quic, http }],
+        nodes: vec![address],
     };
+    node_dir.save_listen(bindings)?;
     node_dir.save(&config, FIRST_NODE)?;
     Ok((config, FIRST_NODE))
 }

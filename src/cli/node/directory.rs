@@ -2,19 +2,25 @@
 //! suffices to restart it.
 //!
 //! ```text
-//! D/cluster.toml    the cluster definition at the time when this node joined
+//! D/cluster.toml    the cluster definition when this node joined, with the current addresses
+//! D/listen.toml     the addresses that it binds, if they differ from those that it advertises
 //! D/node.toml       this node's id; written last
 //! D/certs/          its certificate and key, and the CA certificate
-//! D/admin.token     the initial admin token, on the node that bootstrapped
+//! D/admin.token     the initial admin token, unless the node was started with --join
 //! ```
 
+use std::fs::File;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
+use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
+use super::listen::{NodeBindings, POLL_INTERVAL, RELEASE_TIMEOUT};
 use crate::cli::cluster::create::write_atomically;
-use crate::cli::exit::{CliError, CliResult};
-use crate::config::{ClusterConfig, read_toml};
+use crate::cli::exit::{CliError, CliResult, file_error};
+use crate::config::{ClusterConfig, HostPort, read_toml};
 use crate::id::NodeId;
 
 /// The layout of a node's data directory.
@@ -26,6 +32,13 @@ pub struct NodeDirectory {
 #[serde(deny_unknown_fields)]
 struct DirectoryState {
     id: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ListenFile {
+    http: HostPort,
+    quic: HostPort,
 }
 
 impl NodeDirectory {
@@ -51,6 +64,49 @@ impl NodeDirectory {
 
     fn node_file(&self) -> PathBuf {
         self.root.join("node.toml")
+    }
+
+    fn listen_file(&self) -> PathBuf {
+        self.root.join("listen.toml")
+    }
+
+    /// Keeps a second process out of the directory until the returned file is dropped. Returns
+    /// `None` if the directory does not exist, or if its file system cannot lock it.
+    pub fn lock(&self) -> CliResult<Option<File>> {
+        let dir = match File::open(&self.root) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            opened => opened.map_err(file_error(&self.root))?,
+        };
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        while Instant::now() < deadline {
+            match flock(&dir, FlockOperation::NonBlockingLockExclusive) {
+                Err(rustix::io::Errno::WOULDBLOCK) => std::thread::sleep(POLL_INTERVAL),
+                locked => return Ok(locked.ok().map(|()| dir)),
+            }
+        }
+        let root = self.root.display();
+        Err(CliError::local(format!("{root} is in use by a running node; stop that node first")))
+    }
+
+    /// Replaces the listen addresses in `bindings` with the saved ones, if there are any.
+    pub fn load_listen(&self, bindings: &mut NodeBindings) -> CliResult<()> {
+        if self.listen_file().exists() {
+            let saved: ListenFile = read_toml(&self.listen_file()).map_err(CliError::local)?;
+            (bindings.http.listen, bindings.quic.listen) = (saved.http, saved.quic);
+        }
+        Ok(())
+    }
+
+    pub fn save_listen(&self, NodeBindings { http, quic }: &NodeBindings) -> CliResult<()> {
+        let path = self.listen_file();
+        if http.listen == http.advertised && quic.listen == quic.advertised {
+            return match std::fs::remove_file(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                removed => removed.map_err(file_error(&path)),
+            };
+        }
+        let file = ListenFile { http: http.listen.clone(), quic: quic.listen.clone() };
+        write_atomically(&path, toml::to_string(&file).map_err(CliError::local)?.as_bytes())
     }
 
     /// Loads the cluster definition and the node's id; `None` if the node has not bootstrapped or

@@ -36,8 +36,9 @@ impl EmbeddedNode {
     pub fn start(web: Option<SocketAddr>) -> CliResult<Self> {
         let _progress = Progress::step("starting a node");
         let directory = ScratchDirectory::new()?;
-        let free = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)));
-        let listen = ListenAddresses { listen: None, http: free, quic: free };
+        let free = Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into());
+        let listen =
+            ListenAddresses { http: free.clone(), quic: free, ..Default::default() }.resolve()?;
         let data_dir = directory.path().to_owned();
         let (cluster, node) =
             bootstrap::create_cluster(&NodeDirectory::new(&data_dir), "faasm", &listen)?;

@@ -4,7 +4,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::directory::NodeDirectory;
-use super::listen::ListenAddresses;
+use super::listen::NodeBindings;
 use crate::api::nodes::{JoinAnswer, JoinRequest, MemberPlaceView};
 use crate::cli::client::ClusterClient;
 use crate::cli::credentials::ClientCredentials;
@@ -21,7 +21,7 @@ pub struct JoinArguments<'a> {
     /// The join token, or a file that contains it.
     pub token: &'a str,
     pub replaces: Option<NodeId>,
-    pub listen: &'a ListenAddresses,
+    pub bindings: &'a NodeBindings,
 }
 
 /// Sends a join request to a member, and saves the certificate and membership from its response.
@@ -29,7 +29,6 @@ pub fn join(
     node_dir: &NodeDirectory,
     args: &JoinArguments<'_>,
 ) -> CliResult<(ClusterConfig, NodeId)> {
-    let (http, quic) = args.listen.resolve()?;
     let token = read_token(args.token)?;
     let key = load_or_create_key(node_dir)?;
     let base = address::base_url(args.member)?;
@@ -43,11 +42,12 @@ pub fn join(
     let request = JoinRequest {
         token,
         request_pem: key.request_pem.clone(),
-        quic: quic.to_string(),
-        http: http.to_string(),
+        quic: args.bindings.quic.advertised.to_string(),
+        http: args.bindings.http.advertised.to_string(),
         replaces: args.replaces.map(|node| node.to_string()),
         protocol: Some(crate::wire::protocol::ProtocolRange::supported()),
     };
+    node_dir.save_listen(args.bindings)?;
     save_membership(node_dir, key, client.join(&request)?)
 }
 

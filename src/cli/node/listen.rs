@@ -1,18 +1,21 @@
-//! The listen addresses of a node that does not use a cluster file.
+//! The addresses that a node binds and advertises, from its options and its previous start.
 
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 
 use crate::cli::exit::{CliError, CliResult};
+use crate::config::{AddressError, Host, HostPort, NodeAddress};
+use crate::id::NodeId;
 
 const DEFAULT_HTTP_PORT: u16 = 7001;
 const DEFAULT_QUIC_PORT: u16 = 7101;
 /// How long a killed node may still hold its addresses, because the kernel frees its memory first.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Waits briefly until both addresses are free. If they remain in use, the subsequent bind reports
 /// the error.
@@ -28,80 +31,193 @@ pub fn wait_until_free(http: SocketAddr, quic: SocketAddr) {
     }
 }
 
-/// Listen addresses.
+/// The socket address that a node binds for `address`.
+pub fn socket_address(address: &HostPort) -> CliResult<SocketAddr> {
+    let found = address.resolve_for_binding();
+    found.map_err(|error| CliError::local(format!("failed to resolve {address}: {error}")))
+}
+
+/// The options for a node's addresses. At a restart, an omitted option keeps its previous value.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListenAddresses {
-    /// IP address at which other nodes and clients reach this node [default: 127.0.0.1].
-    #[arg(long, value_name = "IP")]
-    pub listen: Option<IpAddr>,
+    /// IP address or DNS name to listen on [default: 127.0.0.1, or all interfaces with
+    /// --advertise].
+    #[arg(long, value_name = "HOST")]
+    pub listen: Option<Host>,
     /// Address for clients; port 0 picks a free port [default: the --listen address, port 7001].
-    #[arg(long, value_name = "IP:PORT")]
-    pub http: Option<SocketAddr>,
+    #[arg(long, value_name = "HOST:PORT")]
+    pub http: Option<HostPort>,
     /// Address for other nodes; port 0 picks a free port [default: the --listen address, port
     /// 7101].
-    #[arg(long, value_name = "IP:PORT")]
-    pub quic: Option<SocketAddr>,
+    #[arg(long, value_name = "HOST:PORT")]
+    pub quic: Option<HostPort>,
+    /// IP address or DNS name at which other nodes and clients reach this node [default: the
+    /// address that it listens on].
+    #[arg(long, value_name = "HOST")]
+    pub advertise: Option<Host>,
+    /// Address at which clients reach this node, if its port is mapped.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub advertise_http: Option<HostPort>,
+    /// Address at which other nodes reach this node, if its port is mapped.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub advertise_quic: Option<HostPort>,
+}
+
+/// Another node's address, whose port defaults to that of this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OtherNode {
+    pub host: Host,
+    port: Option<u16>,
+}
+
+impl OtherNode {
+    pub fn or_port(&self, default: u16) -> HostPort {
+        self.host.with_port(self.port.unwrap_or(default))
+    }
+}
+
+impl FromStr for OtherNode {
+    type Err = AddressError;
+
+    fn from_str(text: &str) -> Result<Self, AddressError> {
+        match text.parse::<Host>() {
+            Ok(host) => Ok(Self { host, port: None }),
+            Err(error) if !text.contains(':') => Err(error),
+            Err(_) => text
+                .parse()
+                .map(|address: HostPort| Self { host: address.host(), port: Some(address.port()) }),
+        }
+    }
+}
+
+/// One port of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Binding {
+    pub listen: HostPort,
+    pub advertised: HostPort,
+}
+
+/// Both ports of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NodeBindings {
+    pub http: Binding,
+    pub quic: Binding,
+}
+
+impl NodeBindings {
+    /// The bindings of a node that listens on the addresses that it advertises.
+    pub fn direct(address: &NodeAddress) -> Self {
+        let same = |at: &HostPort| Binding { listen: at.clone(), advertised: at.clone() };
+        Self { http: same(&address.http), quic: same(&address.quic) }
+    }
+
+    pub fn advertised(&self, node: NodeId) -> NodeAddress {
+        let (quic, http) = (self.quic.advertised.clone(), self.http.advertised.clone());
+        NodeAddress { id: node.0, quic, http }
+    }
+
+    /// The HTTP and QUIC addresses to bind.
+    pub fn sockets(&self) -> CliResult<(SocketAddr, SocketAddr)> {
+        Ok((socket_address(&self.http.listen)?, socket_address(&self.quic.listen)?))
+    }
+
+    /// Checks that both addresses can be bound, and replaces port 0 with a free port.
+    pub fn try_bind(mut self) -> CliResult<Self> {
+        let (http, quic) = self.sockets()?;
+        wait_until_free(http, quic);
+        let tcp = TcpListener::bind(http).and_then(|socket| socket.local_addr());
+        let udp = UdpSocket::bind(quic).and_then(|socket| socket.local_addr());
+        for (binding, bound) in [(&mut self.http, tcp), (&mut self.quic, udp)] {
+            let port = bound.map_err(|error| bind_error(&binding.listen, &error))?.port();
+            binding.listen.set_port(port);
+            if binding.advertised.port() == 0 {
+                binding.advertised.set_port(port);
+            }
+        }
+        Ok(self)
+    }
+}
+
+pub fn bind_error(address: &HostPort, error: &std::io::Error) -> CliError {
+    let remedy = match error.kind() {
+        ErrorKind::AddrNotAvailable => "; give an address of this machine with --listen",
+        _ => "",
+    };
+    CliError::local(format!("failed to listen on {address}: {error}{remedy}"))
 }
 
 impl ListenAddresses {
-    /// Returns the HTTP and QUIC addresses, with port 0 replaced by a free port.
-    pub fn resolve(&self) -> CliResult<(SocketAddr, SocketAddr)> {
-        let ip = self.listen.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-        let http = self.http.unwrap_or(SocketAddr::new(ip, DEFAULT_HTTP_PORT));
-        let quic = self.quic.unwrap_or(SocketAddr::new(ip, DEFAULT_QUIC_PORT));
-        for (option, address) in [("--http", http), ("--quic", quic)] {
-            if address.ip().is_unspecified() {
+    /// The addresses of a new node, checked and with port 0 replaced by a free port.
+    pub fn resolve(&self) -> CliResult<NodeBindings> {
+        self.apply(None)?.try_bind()
+    }
+
+    /// Applies the options to the addresses of the previous start, if there was one.
+    pub fn apply(&self, previous: Option<&NodeBindings>) -> CliResult<NodeBindings> {
+        let http = (self.http.as_ref(), self.advertise_http.as_ref());
+        let http = self.binding(http, previous.map(|old| &old.http), DEFAULT_HTTP_PORT);
+        let quic = (self.quic.as_ref(), self.advertise_quic.as_ref());
+        let quic = self.binding(quic, previous.map(|old| &old.quic), DEFAULT_QUIC_PORT);
+        let bindings = NodeBindings { http, quic };
+        if previous == Some(&bindings) {
+            return Ok(bindings);
+        }
+        for Binding { advertised, .. } in [&bindings.http, &bindings.quic] {
+            if advertised.host().is_wildcard() {
                 return Err(CliError::usage(format!(
-                    "{option} {address}: a wildcard address cannot be advertised to other \
-                     nodes; use the address at which they reach this node"
+                    "{advertised} is a wildcard address, which cannot be advertised to other \
+                     nodes; give the address at which they reach this node with --advertise"
                 )));
             }
         }
-        wait_until_free(http, quic);
-        let failed = |address: SocketAddr, error: std::io::Error| {
-            CliError::local(format!("failed to listen on {address}: {error}"))
+        Ok(bindings)
+    }
+
+    /// Chooses the addresses of one port, given the two options that are specific to it.
+    fn binding(
+        &self,
+        (listen, advertised): (Option<&HostPort>, Option<&HostPort>),
+        previous: Option<&Binding>,
+        default_port: u16,
+    ) -> Binding {
+        let new_host = advertised.map(HostPort::host).or_else(|| self.advertise.clone());
+        let port = previous.map_or(default_port, |old| old.listen.port());
+        let mut listen = match (listen, &self.listen, previous) {
+            (Some(listen), ..) => listen.clone(),
+            (None, Some(host), _) => host.with_port(port),
+            (None, None, Some(old)) => old.listen.clone(),
+            (None, None, None) => default_listen_host(new_host.as_ref()).with_port(port),
         };
-        let tcp = TcpListener::bind(http).and_then(|socket| socket.local_addr());
-        let udp = UdpSocket::bind(quic).and_then(|socket| socket.local_addr());
-        Ok((tcp.map_err(|error| failed(http, error))?, udp.map_err(|error| failed(quic, error))?))
+        // A restart with the first start's command line keeps the port that was picked then.
+        if listen.port() == 0 && previous.is_some() {
+            listen.set_port(port);
+        }
+        // An advertised host or port follows the listen address only if it was the same before.
+        let kept_host = previous
+            .filter(|old| old.advertised.host() != old.listen.host() || listen.host().is_wildcard())
+            .map(|old| old.advertised.host());
+        let kept_port = previous
+            .filter(|old| old.advertised.port() != old.listen.port())
+            .map(|old| old.advertised.port());
+        let port = advertised.map(HostPort::port).filter(|port| *port != 0).or(kept_port);
+        let mut advertised = match new_host.or(kept_host) {
+            Some(host) => host.with_port(0),
+            None => listen.clone(),
+        };
+        advertised.set_port(port.unwrap_or(listen.port()));
+        Binding { listen, advertised }
+    }
+}
+
+fn default_listen_host(advertised: Option<&Host>) -> Host {
+    match advertised {
+        None => Host::Ip(Ipv4Addr::LOCALHOST.into()),
+        Some(host) if host.is_loopback() => host.clone(),
+        Some(Host::Ip(IpAddr::V6(_))) => Host::Ip(Ipv6Addr::UNSPECIFIED.into()),
+        Some(_) => Host::Ip(Ipv4Addr::UNSPECIFIED.into()),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn free_ports_are_picked_and_wildcard_addresses_rejected() {
-        let listen = ListenAddresses {
-            listen: None,
-            http: Some("127.0.0.1:0".parse().unwrap()),
-            quic: Some("127.0.0.1:0".parse().unwrap()),
-        };
-        let (http, quic) = listen.resolve().unwrap();
-        assert!(http.port() > 0 && quic.port() > 0);
-        let wildcard = ListenAddresses {
-            listen: Some("0.0.0.0".parse().unwrap()),
-            ..ListenAddresses::default()
-        };
-        let error = wildcard.resolve().unwrap_err();
-        assert!(error.message.contains("--http 0.0.0.0"), "{error}");
-        let held = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let taken = ListenAddresses { quic: held.local_addr().ok(), ..listen };
-        assert!(taken.resolve().unwrap_err().message.contains("failed to listen on"));
-    }
-
-    #[test]
-    fn addresses_that_are_about_to_be_free_are_waited_for() {
-        let (tcp, udp) = (TcpListener::bind("127.0.0.1:0"), UdpSocket::bind("127.0.0.1:0"));
-        let (tcp, udp) = (tcp.unwrap(), udp.unwrap());
-        let (http, quic) = (tcp.local_addr().unwrap(), udp.local_addr().unwrap());
-        let killed = std::thread::spawn(move || {
-            std::thread::sleep(10 * POLL_INTERVAL);
-            drop((tcp, udp));
-        });
-        let listen = ListenAddresses { listen: None, http: Some(http), quic: Some(quic) };
-        assert_eq!(listen.resolve().unwrap(), (http, quic));
-        killed.join().unwrap();
-    }
-}
+#[path = "listen_tests.rs"]
+mod tests;

@@ -3,22 +3,29 @@
 mod bootstrap;
 pub mod directory;
 pub mod embedded;
+mod formation;
 mod join;
 pub mod listen;
+mod moves;
 mod temporary;
+mod waiting;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use self::listen::OtherNode;
+use self::moves::Membership;
 use super::cluster::layout::ClusterDirectory;
 use super::exit::{CliError, CliResult};
 use super::{GlobalArgs, address, hint};
-use crate::config::{ClusterConfig, NodeConfig, NodeOptions, OtlpEndpoint};
+use crate::config::{
+    ClusterConfig, HostPort, LocalAddresses, NodeConfig, NodeOptions, OtlpEndpoint,
+};
 use crate::id::NodeId;
 use crate::node::{Node, NodeExitReason};
 use crate::telemetry::{self, LogFormat, allocator};
@@ -35,16 +42,21 @@ const RUNTIME_GRACE: Duration = Duration::from_secs(1);
 
 /// Arguments of `faasm node`.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("creates").args(["bootstrap", "initial_nodes"]))]
 #[command(after_help = "\
 Examples:
   faasm node --bootstrap --listen 10.0.0.1 --data-dir /var/lib/faasm
   faasm node --join 10.0.0.1:7001 --token faasm_join_1_2 --listen 10.0.0.2 --data-dir /var/lib/faasm
   faasm node --data-dir /var/lib/faasm
   faasm node --config cluster/local.toml --id 1 --data-dir /var/lib/faasm
+  faasm node --listen 10.1.0.1 --peer 10.1.0.2 --data-dir /var/lib/faasm
+  faasm node --initial-nodes a,b,c --advertise a --token admin.token --data-dir /var/lib/faasm
 
 The first example creates a cluster and writes the admin token to admin.token in the data directory.
 The second joins that cluster with a token from `faasm nodes token`. The third restarts either node.
-The fourth is for clusters whose nodes are all listed in a file.
+The fourth is for clusters whose nodes are all listed in a file. The fifth moves a node to a new
+address; address options that a restart omits keep their values. With the sixth, the nodes a, b and
+c form a cluster unattended.
 
 The log is written to stderr and filtered by FAASM_LOG, for example FAASM_LOG=info,faasm::calls=debug.
 SIGTERM or SIGINT stops the node, giving running calls 10 s to complete. A second signal stops it
@@ -60,13 +72,22 @@ pub struct NodeArgs {
     #[arg(long, conflicts_with = "join")]
     bootstrap: bool,
     /// Name of the new cluster.
-    #[arg(long, value_name = "NAME", requires = "bootstrap", default_value = "faasm")]
+    #[arg(long, value_name = "NAME", requires = "creates", default_value = "faasm")]
     name: String,
     /// Join a cluster through the HTTP address of a member, unless the data directory already
     /// belongs to a node. Pass the join token, or a file that contains it, with --token [env:
     /// FAASM_JOIN_TOKEN].
     #[arg(long, value_name = "ADDR")]
     join: Option<String>,
+    /// Form a cluster with these nodes, or join it if it exists, unless the data directory already
+    /// belongs to a node. Give all nodes the same list of HTTP addresses, and the same admin token
+    /// with --token [default port: that of this node].
+    #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',', conflicts_with_all = ["config", "join"])]
+    initial_nodes: Vec<OtherNode>,
+    /// QUIC addresses at which to look for other members, if all known ones have changed [default
+    /// port: that of this node].
+    #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',')]
+    peer: Vec<OtherNode>,
     /// Replace this node, whose disk was lost. It is removed, and the joining node gets a new id.
     #[arg(long, value_name = "N", requires = "join")]
     replace: Option<NodeId>,
@@ -86,7 +107,7 @@ pub struct NodeArgs {
     otlp: Option<OtlpEndpoint>,
     /// Run a new one-node cluster on loopback, print its address and token as a line of JSON, and
     /// delete it when stdin closes. Of the other options, only --web applies.
-    #[arg(long, conflicts_with_all = ["config", "bootstrap", "join", "options", "otlp", "listen", "http", "quic"])]
+    #[arg(long, conflicts_with_all = ["config", "bootstrap", "join", "options", "otlp", "listen", "http", "quic", "advertise", "advertise_http", "advertise_quic", "initial_nodes", "peer"])]
     temporary: bool,
     /// Share large compiled modules through this directory (used by `faasm cluster up`).
     #[arg(long, hide = true, value_name = "DIR")]
@@ -106,17 +127,21 @@ pub fn run(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<()> {
             CliError::local(format!("failed to create a process session: {error}"))
         })?;
     }
+    let lock = || globals.data_dir.as_ref().map(|dir| directory::NodeDirectory::new(dir).lock());
+    let existing = lock().transpose()?.flatten();
     let config = config(globals, args)?;
+    // The directory of a new node exists only now.
+    let _lock = if existing.is_some() { existing } else { lock().transpose()?.flatten() };
     telemetry::init_log(config.node, args.log).map_err(CliError::usage)?;
     raise_file_limit();
     reserve_descriptors();
-    if let Some(address) = config.cluster.node(config.node) {
-        listen::wait_until_free(address.http, address.quic);
+    if let LocalAddresses { http: Some(http), quic: Some(quic), .. } = config.options.addresses {
+        listen::wait_until_free(http, quic);
     }
     let runtime = control_runtime()?;
     allocator::suspend_huge_pages_when_idle(runtime.handle());
     allocator::release_periodically(runtime.handle(), runtime.handle());
-    let result = runtime.block_on(run_until_stopped(config));
+    let result = runtime.block_on(run_until_stopped(config, args.config.is_none()));
     runtime.shutdown_timeout(RUNTIME_GRACE);
     result
 }
@@ -141,10 +166,6 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
     let data_dir = globals.data_dir.clone().ok_or_else(|| {
         CliError::usage("missing --data-dir, the directory in which the node stores its data")
     })?;
-    let (cluster, node) = match (&args.config, args.id) {
-        (Some(file), Some(id)) => (load_cluster_file(file, id)?, id),
-        _ => load_or_create_membership(globals, args, &directory::NodeDirectory::new(&data_dir))?,
-    };
     let mut options = match &args.options {
         None => NodeOptions::default(),
         Some(file) => NodeOptions::load(file).map_err(CliError::usage)?,
@@ -152,7 +173,27 @@ fn config(globals: &GlobalArgs, args: &NodeArgs) -> CliResult<NodeConfig> {
     options.monitor.otlp = args.otlp.clone().or(options.monitor.otlp);
     options.web.address = args.web.or(options.web.address);
     options.artifact_cache.clone_from(&args.artifact_cache);
+    let Membership { cluster, node, bindings } = match (&args.config, args.id) {
+        (Some(file), Some(id)) => {
+            let mut membership = Membership::direct(load_cluster_file(file, id)?, id)?;
+            membership.apply(&args.listen)?;
+            membership
+        }
+        _ => load_or_create_membership(globals, args, &directory::NodeDirectory::new(&data_dir))?,
+    };
+    let (http, quic) = bindings.sockets()?;
+    let seeds = seeds(args, bindings.quic.advertised.port());
+    options.addresses = LocalAddresses { http: Some(http), quic: Some(quic), seeds };
     Ok(NodeConfig { cluster, node, data_dir, options })
+}
+
+/// The QUIC addresses at which the options suggest that other members are. The options that name
+/// HTTP addresses help if all nodes use the same QUIC port.
+fn seeds(args: &NodeArgs, port: u16) -> Vec<HostPort> {
+    let member = args.join.as_deref().and_then(|url| url.rsplit("://").next()?.split('/').next());
+    let member = member.and_then(|address| address.parse::<OtherNode>().ok());
+    let guessed = args.initial_nodes.iter().chain(&member).map(|node| node.host.with_port(port));
+    args.peer.iter().map(|peer| peer.or_port(port)).chain(guessed).collect()
 }
 
 /// Loads a cluster file and checks that it lists this node.
@@ -168,15 +209,30 @@ fn load_cluster_file(file: &Path, id: NodeId) -> CliResult<ClusterConfig> {
     Ok(cluster)
 }
 
-/// Loads the node's membership from its data directory, or else bootstraps or joins a cluster.
+/// Loads the node's membership from its data directory and applies new addresses, or else
+/// bootstraps or joins a cluster.
 fn load_or_create_membership(
     globals: &GlobalArgs,
     args: &NodeArgs,
     node_dir: &directory::NodeDirectory,
-) -> CliResult<(ClusterConfig, NodeId)> {
-    if let Some(saved) = node_dir.load()? {
-        return Ok(saved);
+) -> CliResult<Membership> {
+    let (cluster, node) = match node_dir.load()? {
+        Some(saved) => saved,
+        None => create_membership(globals, args, node_dir)?,
+    };
+    let mut membership = Membership::direct(cluster, node)?;
+    node_dir.load_listen(&mut membership.bindings)?;
+    if membership.apply(&args.listen)? {
+        moves::save(node_dir, &membership)?;
     }
+    Ok(membership)
+}
+
+fn create_membership(
+    globals: &GlobalArgs,
+    args: &NodeArgs,
+    node_dir: &directory::NodeDirectory,
+) -> CliResult<(ClusterConfig, NodeId)> {
     if ClusterDirectory::new(node_dir.root()).is_local_cluster() {
         return Err(CliError::usage(format!(
             "{} contains a local cluster; start it with `faasm cluster up --data-dir {}`, or \
@@ -186,7 +242,8 @@ fn load_or_create_membership(
         )));
     }
     // Check this before joining, so that the cluster does not gain a member that cannot start.
-    if (args.bootstrap || args.join.is_some()) && crate::node::has_started(node_dir.root()) {
+    let is_new = args.bootstrap || args.join.is_some() || !args.initial_nodes.is_empty();
+    if is_new && crate::node::has_started(node_dir.root()) {
         return Err(CliError::local(format!(
             "{} contains the data of a node that was started with --config; restart it with \
              --config, or use an empty directory for a new node",
@@ -194,7 +251,16 @@ fn load_or_create_membership(
         )));
     }
     if args.bootstrap {
-        return bootstrap::create_cluster(node_dir, &args.name, &args.listen);
+        return bootstrap::create_cluster(node_dir, &args.name, &args.listen.resolve()?);
+    }
+    if !args.initial_nodes.is_empty() {
+        return formation::form(&formation::Formation {
+            node_dir,
+            name: &args.name,
+            initial_nodes: &args.initial_nodes,
+            token: globals.token.clone().or_else(|| address::env_var("FAASM_TOKEN")),
+            bindings: &args.listen.resolve()?,
+        });
     }
     if let Some(member) = &args.join {
         let from = address::env_var("FAASM_JOIN_TOKEN");
@@ -204,8 +270,8 @@ fn load_or_create_membership(
             CliError::usage(message)
         })?;
         let token = token.as_str();
-        let (replaces, listen) = (args.replace, &args.listen);
-        return join::join(node_dir, &join::JoinArguments { member, token, replaces, listen });
+        let (replaces, bindings) = (args.replace, &args.listen.resolve()?);
+        return join::join(node_dir, &join::JoinArguments { member, token, replaces, bindings });
     }
     Err(CliError::usage(format!(
         "{} does not belong to a node yet; create a cluster with --bootstrap, join one with \
@@ -218,11 +284,13 @@ fn load_or_create_membership(
 pub const REMOVED_MARKER: &str = "removed";
 
 /// Starts the node, runs it until it is signaled, removed or fails, and stops it.
-async fn run_until_stopped(config: NodeConfig) -> CliResult<()> {
+/// `owns_cluster_file` is false if the operator maintains that file.
+async fn run_until_stopped(config: NodeConfig, owns_cluster_file: bool) -> CliResult<()> {
     // Install the handlers first, so that a signal during startup is not lost.
     let mut stop = StopSignals::new()?;
     let id = config.node;
     let removed = config.data_dir.join(REMOVED_MARKER);
+    let (dir, cluster) = (config.data_dir.clone(), config.cluster.clone());
     let node = tokio::select! {
         started = Node::start(config) => {
             started.map_err(|error| CliError::local(format!("failed to start node {id}: {error:#}")))?
@@ -236,6 +304,7 @@ async fn run_until_stopped(config: NodeConfig) -> CliResult<()> {
     let mut result = Ok(());
     tokio::select! {
         name = stop.next() => tracing::info!("received {name}; stopping"),
+        () = moves::track_peers(&dir, cluster, &node), if owns_cluster_file => {}
         ending = node.wait_for_exit() => match ending {
             NodeExitReason::Removed => {
                 tracing::info!("node {id} was removed from the cluster; stopping");
@@ -317,6 +386,8 @@ mod tests {
             bootstrap: false,
             name: "faasm".to_owned(),
             join: None,
+            initial_nodes: Vec::new(),
+            peer: Vec::new(),
             replace: None,
             listen: listen::ListenAddresses::default(),
             log: LogFormat::Human,

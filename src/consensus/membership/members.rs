@@ -129,7 +129,20 @@ impl MemberTable {
                 None => CommandResponse::NotFound,
             },
             MemberCommand::SetCa(ca) => self.set_ca(ca),
+            MemberCommand::SetAddress { node, quic, http } => self.set_address(node, quic, http),
         }
+    }
+
+    /// Unlike a joining node, a node that has moved may take an address that is still recorded for
+    /// another one. Otherwise two nodes could not swap their addresses.
+    fn set_address(&mut self, node: NodeId, quic: String, http: String) -> CommandResponse {
+        if quic.len() > MAX_ADDRESS_BYTES || http.len() > MAX_ADDRESS_BYTES {
+            let reason = format!("a node address must be at most {MAX_ADDRESS_BYTES} bytes long");
+            return CommandResponse::Rejected(reason);
+        }
+        let Some(member) = self.members.get_mut(&node) else { return CommandResponse::NotFound };
+        (member.quic, member.http) = (quic, http);
+        CommandResponse::Done
     }
 
     fn bootstrap(&mut self, members: Vec<ClusterMember>, ca: Option<ClusterCa>) -> CommandResponse {

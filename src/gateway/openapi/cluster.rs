@@ -4,7 +4,7 @@ use super::operation::ParameterKind::{Number, OneOf, RepeatedText, Size, Switch,
 use super::operation::{OperationBuilder, OperationSet, TEXT};
 use crate::api::backup::{BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView};
 use crate::api::calls::{DeletedView, NodesView, ReadyView};
-use crate::api::certs::{CertsView, RotatedView};
+use crate::api::certs::{CaProofView, CertsView, RotatedView};
 use crate::api::gc::CollectionView;
 use crate::api::monitor::ClusterUsageView;
 use crate::api::nodes::{self, ChangedView};
@@ -89,6 +89,12 @@ fn certificates(api: &mut OperationSet) {
     api.add("GET /v1/certs/ca", "getAuthority", "Download the CA certificate")
         .response(200, "The certificates that clients should trust.")
         .raw("application/x-pem-file");
+    api.add(
+        "GET /v1/certs/ca/proof/{token}",
+        "getAuthorityProof",
+        "Authenticate the CA certificate",
+    )
+    .returns::<CaProofView>();
     api.add("POST /v1/certs/rotate", "rotateCertificates", "Rotate the keys of all nodes")
         .query("authority", Switch, "Also replace the certificate authority (CA).")
         .query("finish", Switch, "Stop trusting the previous CA.")

@@ -23,7 +23,7 @@ fn set_peers(node: &TestNode, peers: &[&TestNode]) {
 /// Makes `peer` the only peer of `node`, with these keys.
 fn set_peer_with_keys(node: &TestNode, peer: &TestNode, keys: &[KeyHash]) {
     let (id, addr) = (peer.id, peer.net.local_addr());
-    node.net.set_peers(vec![PeerSpec { node: id, addr, keys: keys.to_vec() }]);
+    node.net.set_peers(vec![PeerSpec { node: id, addr: addr.into(), keys: keys.to_vec() }]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -215,10 +215,10 @@ async fn keys_and_the_authority_are_rotated_under_traffic() {
         let fresh =
             crate::net::NodeIdentity { ca_pem: both.clone(), ..new.issue(id, &[]).unwrap() };
         let (before, after) = (current.key().unwrap(), fresh.key().unwrap());
-        others.set_peers(vec![PeerSpec { node: id, addr, keys: vec![before, after] }]);
+        others.set_peers(vec![PeerSpec { node: id, addr: addr.into(), keys: vec![before, after] }]);
         mine.set_identity(fresh).unwrap();
         assert_eq!(mine.renew(test_deadline()).await, []);
-        others.set_peers(vec![PeerSpec { node: id, addr, keys: vec![after] }]);
+        others.set_peers(vec![PeerSpec { node: id, addr: addr.into(), keys: vec![after] }]);
     }
     for net in &nets {
         let now = net.identity().borrow().clone();

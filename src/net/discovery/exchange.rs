@@ -1,0 +1,118 @@
+//! One exchange of addresses, on a connection of its own. Each side sends its hello and its
+//! records, the dialer first, on the connection's only stream.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use quinn::crypto::rustls::HandshakeData;
+use quinn::{Connection, RecvStream, SendStream, VarInt};
+
+use crate::id::NodeId;
+use crate::net::error::describe;
+use crate::net::hello::ConnectionSide;
+use crate::net::hello_exchange::{
+    HANDSHAKE_TIMEOUT, check_hello, describe_failure, peer_certificate, read_hello, reject,
+};
+use crate::net::peer::PeerEvent;
+use crate::net::peer_message::PeerMsg;
+use crate::net::plane::Plane;
+use crate::net::shared::NetShared;
+use crate::net::tls::ALPN_ADDRESSES;
+use crate::wire::addresses::{AddressRecord, MAX_RECORDS_BYTES};
+
+/// TLS needs a server name, but the dialer does not know which node will answer.
+const ANY_MEMBER: &str = "member.faasm";
+
+/// Whether this connection was dialed only to exchange addresses.
+pub(in crate::net) fn is_exchange(conn: &Connection) -> bool {
+    let data = conn.handshake_data().and_then(|any| any.downcast::<HandshakeData>().ok());
+    data.is_some_and(|data| data.protocol.as_deref() == Some(ALPN_ADDRESSES))
+}
+
+/// Exchanges addresses with the member that listens at `addr`, if there is one.
+pub(super) async fn dial(shared: Arc<NetShared>, addr: SocketAddr) -> Result<(), String> {
+    let exchanged = tokio::time::timeout(HANDSHAKE_TIMEOUT, async {
+        let connecting = shared
+            .endpoint(Plane::Control)
+            .connect_with(shared.tls_identity.exchange_config(), addr, ANY_MEMBER)
+            .map_err(|error| format!("failed to connect to {addr}: {error}"))?;
+        let conn = connecting.await.map_err(|error| describe(addr, &error))?;
+        let node = peer_certificate(&conn)?.name.node;
+        // A name that all nodes share also leads to this one.
+        if node != shared.me() {
+            let result = exchange_as_dialer(&shared, &conn, node).await;
+            result
+                .inspect_err(|_| shared.record_close_cause(node, conn.close_reason().as_ref()))?;
+        }
+        conn.close(VarInt::from_u32(0), b"");
+        Ok(())
+    });
+    exchanged.await.unwrap_or_else(|_| Err(format!("timed out connecting to {addr}")))
+}
+
+async fn exchange_as_dialer(
+    shared: &NetShared,
+    conn: &Connection,
+    node: NodeId,
+) -> Result<(), String> {
+    let (mut send, mut recv) = conn.open_bi().await.map_err(|error| describe(node, &error))?;
+    send_records(shared, conn, &mut send, node).await?;
+    receive_records(shared, conn, &mut recv, node, ConnectionSide::Dialer(node)).await
+}
+
+/// Answers an exchange. Only the dialer reports a failure, which says nothing about the link.
+pub(in crate::net) async fn accept_exchange(shared: &NetShared, conn: &Connection, node: NodeId) {
+    let answered = async {
+        let (mut send, mut recv) =
+            conn.accept_bi().await.map_err(|error| describe(node, &error))?;
+        receive_records(shared, conn, &mut recv, node, ConnectionSide::ExchangeAcceptor).await?;
+        send_records(shared, conn, &mut send, node).await
+    };
+    match answered.await {
+        // The dialer closes the connection after it has read the answer.
+        Ok(()) => drop(conn.closed().await),
+        Err(reason) => tracing::debug!(peer = %node, reason, "failed to exchange addresses"),
+    }
+}
+
+async fn send_records(
+    shared: &NetShared,
+    conn: &Connection,
+    send: &mut SendStream,
+    node: NodeId,
+) -> Result<(), String> {
+    let lost = |error: &dyn Display| describe_failure(conn, node, error);
+    let mut message = shared.hello.encode();
+    let records = shared.addresses.lock().records();
+    serde_json::to_writer(&mut message, &records).map_err(|error| lost(&error))?;
+    send.write_all(&message).await.map_err(|error| lost(&error))?;
+    send.finish().map_err(|error| lost(&error))
+}
+
+async fn receive_records(
+    shared: &NetShared,
+    conn: &Connection,
+    recv: &mut RecvStream,
+    node: NodeId,
+    side: ConnectionSide,
+) -> Result<(), String> {
+    let hello = read_hello(conn, recv, &node).await?;
+    check_hello(shared, conn, &hello, side)?;
+    let bytes = recv.read_to_end(MAX_RECORDS_BYTES).await;
+    let bytes = bytes.map_err(|error| describe_failure(conn, node, &error))?;
+    let records: Vec<AddressRecord> = serde_json::from_slice(&bytes)
+        .map_err(|error| reject(conn, format!("{node} sent malformed addresses: {error}")))?;
+    for record in records {
+        // Keeping only the records of peers bounds their number.
+        let Some(slot) = shared.slot(NodeId(record.node)) else { continue };
+        let before = shared.address_of(&slot);
+        shared.addresses.lock().learn(&record);
+        let address = shared.address_of(&slot);
+        if address != before {
+            tracing::info!(peer = %slot.node, %address, "learned the peer's new address");
+            slot.notify(PeerMsg::Event(PeerEvent::AddressChanged));
+        }
+    }
+    Ok(())
+}
