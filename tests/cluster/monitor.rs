@@ -5,6 +5,7 @@ pub mod browser;
 mod openapi;
 mod otlp;
 mod page;
+mod page_operations;
 mod records;
 mod schedules;
 

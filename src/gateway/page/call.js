@@ -1,11 +1,14 @@
 // One call or job: how it is doing, its tree, its traffic, its log and its output.
 
-import { functionPath, json, path, unlessMissing } from './api.js';
+import { json, path, unlessMissing } from './api.js';
+import { childrenCard } from './children.js';
 import { h } from './dom.js';
 import { flameGraph } from './flame.js';
 import { count, duration, moment, number } from './format.js';
+import { invokeAgain } from './invoke.js';
 import { followLog } from './log.js';
 import { trafficMatrix } from './matrix.js';
+import { inputCard } from './repeat.js';
 import { spanName, timeline, treeBelow } from './timeline.js';
 import { button, callHref, callLink, card, empty, facts, nodeChip } from './widgets.js';
 import { notice, preview, requestLine, silentNodes, statusBadge, table } from './widgets.js';
@@ -19,7 +22,7 @@ export function callView(page, given) {
   const target = path`calls/${id}`;
   const charts = { timeline: timeline(page), flame: flameGraph(page), matrix: trafficMatrix(page) };
   let limit = SPANS;
-  let log, output;
+  let log, input, output;
   /** What was loaded, once nothing can change it any more. */
   let final;
 
@@ -40,6 +43,7 @@ export function callView(page, given) {
       const shown = () => preview(page, `${target}/output?failed`, call.output_bytes, `${id}.out`);
       output ??= await shown().catch((error) => empty(error.message));
     }
+    if (record) input ??= await inputCard(page, call);
     const traffic = recordedTraffic(call) ?? tree?.traffic;
     const loaded = { call, tree, traffic, roots: span && treeBelow(id, tree) };
     const hasEnded = [call, ...(tree?.spans ?? [])].every((one) => one.phase === 'done');
@@ -62,9 +66,8 @@ export function callView(page, given) {
     const cancel = () =>
       confirm(`Cancel ${spanName(call)} and all its descendants?`) &&
       page.act('Cancelling…', () => json(target, { method: 'DELETE' }));
-    const href = `#/${functionPath(call.function.split('@')[0])}`;
     if (call.phase !== 'done') return button('Cancel', cancel, { class: 'danger' });
-    return !call.parent && h('a.button', { href }, 'Invoke again');
+    return !call.parent && button('Invoke again', () => invokeAgain(page, call), { name: 'again' });
   }
 
   return {
@@ -75,7 +78,8 @@ export function callView(page, given) {
       call.error && notice(`${call.error.code}: ${call.error.detail}`),
       tree && silentNodes(tree),
       h('section.card', about(call, tree)),
-      h('div.columns', output && card('Output', null, output), log()),
+      call.children && childrenCard(call.children),
+      h('div.columns', input, output && card('Output', null, output), log()),
       card('Timeline', tree && extent(tree), roots ? charts.timeline(roots) : noSpans(call)),
       traffic && charts.matrix(traffic),
       roots?.some((root) => root.children.length) && charts.flame(roots),
@@ -98,6 +102,7 @@ function about(call, tree) {
   return facts({
     Request: call.http && requestLine(call.http),
     'HTTP status': call.http?.status,
+    Version: call.version_number,
     Node: call.node && nodeChip(call.node),
     Requested: moment(call.requested_us || accepted),
     Queued: started > 0 && duration(started - accepted),

@@ -3,6 +3,7 @@
 import { UPLOAD_MS, functionPath, json, query } from './api.js';
 import { h } from './dom.js';
 import { count, moment, size } from './format.js';
+import { changeReport } from './versions.js';
 import { card, empty, endpointLink, field, form, input, select, table } from './widgets.js';
 
 /** Rows that are drawn; the search finds the others. */
@@ -10,8 +11,12 @@ const ROWS = 200;
 /** The size limit of a module with its layers. */
 const MAX_MODULE = 256 << 20;
 const NAME = '[\\w\\-][\\w.\\-]{0,63}';
-const POLICIES = { '': 'bin-pack', spread: 'spread', locality: 'locality' };
-const ACCESS = { '': 'no', token: 'with a token', public: 'public' };
+const KEEP = { '': 'keep or default' };
+const POLICIES = { ...KEEP, 'bin-pack': 'bin-pack', spread: 'spread', locality: 'locality' };
+const OUTPUTS = { ...KEEP, function: 'set by function', stdout: 'stdout' };
+const ACCESS = { ...KEEP, no: 'no', token: 'with a token', public: 'public' };
+/** The settings that each choice of access removes from an existing function. */
+const UNSET_BY_ACCESS = { no: ['http', 'public', 'domain'], token: ['public'] };
 
 export function functionsView(page) {
   let search = '';
@@ -56,27 +61,38 @@ function list(functions) {
     ],
     ['Endpoint', (one) => one.url && endpointLink(one.url, 'Open')],
     ['Placement', (one) => one.policy, 'wide'],
-    ['Version', (one) => one.version, 'right wide'],
+    ['Version', (one) => one.version_number, 'right wide'],
     ['Size', (one) => size(one.size), 'right'],
     ['Uploaded', (one) => moment(one.uploaded_ms * 1000), 'right wide'],
   ]);
 }
 
 function uploadForm(page) {
-  const submit = ({ module, name, endpoint, domain, ...options }) =>
+  const submit = ({ module, name, endpoint, domain, output, ...options }) =>
     page.act(`Uploading and compiling ${size(module.size)}…`, async () => {
       if (module.size > MAX_MODULE) throw new Error(`The module size limit is ${size(MAX_MODULE)}.`);
       const target = functionPath(
         name.includes('/') ? name.trim() : `${page.me.user}/${name.trim()}`,
       );
       const web = {
-        http: endpoint !== '',
+        http: endpoint === 'token' || endpoint === 'public',
         public: endpoint === 'public',
         domain: domain.split(/[\s,]+/).filter(Boolean),
       };
       const signal = AbortSignal.timeout(UPLOAD_MS);
-      await json(target + query({ ...options, ...web }), { method: 'PUT', body: module, signal });
-      location.hash = `#/${target}`;
+      const parameters = query({
+        ...options,
+        ...web,
+        keep_settings: true,
+        output: output === 'stdout' && output,
+        unset: [
+          ...(UNSET_BY_ACCESS[endpoint] ?? []),
+          ...(web.domain.length ? ['domain'] : []),
+          ...(output === 'function' ? ['output=stdout'] : []),
+        ],
+      });
+      const now = await json(target + parameters, { method: 'PUT', body: module, signal });
+      page.report(changeReport(`Uploaded version ${now.version_number}.`, now), `#/${target}`);
     });
   // As the field's default, which leaves alone what was typed.
   const suggestName = ({ target }) => {
@@ -99,13 +115,14 @@ function uploadForm(page) {
     field('Name', input('name', name)),
     h(
       'div.row',
-      field('Memory', input('memory', { placeholder: '1GiB' })),
-      field('Time limit', input('run_time', { placeholder: '5m' })),
+      field('Memory', input('memory', { placeholder: 'keep or 1GiB' })),
+      field('Time limit', input('run_time', { placeholder: 'keep or 5m' })),
       field('Placement', select('policy', POLICIES)),
-      field('Output', select('output', { '': 'set by function', stdout: 'stdout' })),
+      field('Output', select('output', OUTPUTS)),
       field('Web endpoint', select('endpoint', ACCESS)),
-      field('Domains', input('domain', { placeholder: 'none' })),
+      field('Domains', input('domain', { placeholder: 'keep or none' })),
     ),
+    h('p.muted', 'An existing function keeps its secrets and all settings that you do not change.'),
     h('button.primary', 'Upload'),
   );
 }

@@ -1,12 +1,17 @@
-// One function: its limits, its latest calls, and a form that invokes it.
+// One function: its limits, versions and latest calls, and a form that invokes it.
 
 import { functionPath, json, query } from './api.js';
 import { callsTable, latestCalls } from './calls.js';
 import { h } from './dom.js';
 import { duration, moment, size } from './format.js';
+import { repeatedFields } from './repeat.js';
+import { schedulesCalling } from './schedules.js';
+import { changeReport, versionsCard } from './versions.js';
 import { button, callHref, card, empty, endpointLink, facts, field, form, input } from './widgets.js';
 
 const LATEST_CALLS = 15;
+/** The number of schedules that are named before a function is removed. */
+const NAMED_SCHEDULES = 10;
 
 /** What was typed for each function, for its next call. */
 const typed = new Map();
@@ -15,30 +20,59 @@ export function functionView(page, user, name) {
   const key = `${user}/${name}`;
   const target = functionPath(key);
   const remove = () =>
-    confirm(`Remove ${key}?`) &&
     page.act('Removing…', async () => {
-      await json(target, { method: 'DELETE' });
-      location.hash = '#/functions';
+      if (!confirm(await removalQuestion(key))) return;
+      const { warnings = [] } = await json(target, { method: 'DELETE' });
+      page.report(changeReport(`Removed ${key}.`, { warnings }), '#/functions');
     });
   return {
     title: key,
-    load: () => Promise.all([json(target), latestCalls({ function: key, limit: LATEST_CALLS })]),
-    render: ([found, calls]) => [
+    load: () =>
+      Promise.all([json(`${target}/versions`), latestCalls({ function: key, limit: LATEST_CALLS })]),
+    render: ([history, calls]) => [
       h('div.title', h('h1', key), h('div.tools', button('Remove', remove, { class: 'danger' }))),
-      h('section.card', about(found)),
+      h('section.card', about(history.versions[0])),
       card('Invoke', null, invokeForm(page, target)),
       card('Recent calls', null, calls.length ? callsTable(calls) : empty('No recent calls.')),
+      versionsCard(page, history),
     ],
   };
 }
 
+async function removalQuestion(key) {
+  const question = `Remove ${key} and all its versions?`;
+  const names = await schedulesCalling(key).catch(() => null);
+  if (!names) return `${question}\n\nThe node could not check whether any schedules call it.`;
+  if (names.length === 0) return question;
+  const more = names.length > NAMED_SCHEDULES ? ` and ${names.length - NAMED_SCHEDULES} more` : '';
+  const listed = names.slice(0, NAMED_SCHEDULES).join(', ') + more;
+  return `${question}\n\nThe calls of these schedules will fail: ${listed}`;
+}
+
+/** Opens the function of a call, with the call's input and arguments in the form. */
+export function invokeAgain(page, call) {
+  const target = functionPath(call.function.split('@')[0]);
+  page.act('Loading the input…', async () => {
+    let outcome = `The form has the input and arguments of call ${call.call.slice(0, 8)}.`;
+    try {
+      typed.set(target, await repeatedFields(call.call));
+    } catch (error) {
+      if (error.status !== 404) throw error;
+      typed.set(target, { ...typed.get(target), mpi: call.job?.ranks });
+      outcome = `Enter the input and arguments again (${error.message}).`;
+    }
+    page.report([outcome], `#/${target}`);
+  });
+}
+
 function about({ limits, settings = {}, ...found }) {
+  const variables = { ...settings.environment, ...settings.secrets, ...settings.secret_refs };
   return facts({
     Endpoint:
       settings.http && (found.url ? endpointLink(found.url) : 'This node has no web listener'),
     Access: settings.http && (settings.public ? 'public' : 'with a token'),
     Domains: settings.domains?.join(', '),
-    Version: found.version,
+    Version: found.version_number,
     Uploaded: moment(found.uploaded_ms * 1000),
     Size: size(found.size),
     Memory: size(limits.memory),
@@ -46,7 +80,7 @@ function about({ limits, settings = {}, ...found }) {
     Placement: found.policy,
     Retries: found.retries,
     'Pinned to': found.pin.join(', '),
-    Environment: Object.keys({ ...settings.environment, ...settings.secrets }).join(', '),
+    Environment: Object.keys(variables).join(', '),
     Network: settings.network?.join(', '),
   });
 }
@@ -62,20 +96,33 @@ function words(line) {
 
 function invokeForm(page, target) {
   const last = typed.get(target) ?? {};
+  // What a repeated call had, where the fields cannot represent it exactly.
+  const { original } = last;
+  const discard = () => {
+    original.input = null;
+    page.redraw();
+  };
   // Asynchronous, so that the call goes on when the page is left.
   const submit = ({ file, ...fields }) =>
     page.act('Invoking…', async () => {
-      typed.set(target, fields);
+      typed.set(target, { ...fields, original });
       const { text, args, mpi, timeout } = fields;
-      const parameters = query({ async: true, arg: words(args), mpi, timeout });
-      const body = file.name ? file : text;
+      const arg = args === original?.line ? original.args : words(args);
+      const parameters = query({ async: true, arg, mpi, timeout });
+      const body = file.name ? file : (original?.input ?? text);
       const { call } = await json(`${target}/invoke${parameters}`, { method: 'POST', body });
       location.hash = callHref(call);
     });
   return form(
     'fields',
     submit,
-    field('Input', h('textarea', { name: 'text', rows: 3, spellcheck: 'false' }, last.text)),
+    original?.input
+      ? h(
+          'div.result',
+          `The original input (${size(original.input.size)}) is sent unchanged.`,
+          button('Enter another', discard),
+        )
+      : field('Input', h('textarea', { name: 'text', rows: 3, spellcheck: 'false' }, last.text)),
     h(
       'div.row',
       field('Or an input file', input('file', { type: 'file' })),

@@ -7,10 +7,12 @@ import { json, token } from './api.js';
 import { callView } from './call.js';
 import { callsView, jobsView } from './calls.js';
 import { draw, h } from './dom.js';
+import { filesView } from './files.js';
 import { functionsView } from './functions.js';
 import { functionView } from './invoke.js';
 import { locksView } from './locks.js';
 import { nodesView } from './nodes.js';
+import { schedulesView } from './schedules.js';
 import { stateView, valueView } from './state.js';
 import { button, card, empty, field, form, input, notice } from './widgets.js';
 
@@ -23,12 +25,16 @@ const TABS = [
   { name: 'functions', label: 'Functions', all: functionsView, one: functionView },
   { name: 'state', label: 'State', all: stateView, one: valueView },
   { name: 'locks', label: 'Locks', all: locksView },
+  { name: 'schedules', label: 'Schedules', all: schedulesView },
+  { name: 'files', label: 'Files', all: filesView, one: filesView },
 ];
 
 const main = document.querySelector('main');
 let me = null;
 let paused = false;
 let current = null;
+/** The outcome of the last action, and the address of the view that shows it. */
+let report = null;
 
 /** The view that is open, and what views may ask of the page. */
 class Page {
@@ -61,6 +67,12 @@ class Page {
     if (this === current) redraw();
   }
 
+  /** Shows lines of text above this view, or opens another view and shows them there. */
+  report(lines, key) {
+    report = { key: key ?? this.key, lines };
+    if (key) location.hash = key;
+  }
+
   /** Loads now, and again after each pause. Of loads that overlap the newest counts. */
   async refresh() {
     clearTimeout(this.#timer);
@@ -87,6 +99,7 @@ class Page {
   async act(doing, action) {
     if (this.doing) return;
     Object.assign(this, { doing, failure: null });
+    report = null;
     this.redraw();
     try {
       await action();
@@ -102,6 +115,7 @@ class Page {
 function open() {
   const [name, ...segments] = location.hash.split('/').slice(1).filter(Boolean).map(decoded);
   current?.close();
+  if (report?.key !== location.hash) report = null;
   current = new Page(TABS.find((tab) => tab.name === name) ?? TABS[0], segments);
   document.title = `${current.view.title} · faasm`;
   redraw();
@@ -126,7 +140,8 @@ function redraw() {
   }
   const content = loaded ? view.render(loaded) : !error && empty('Loading…');
   const shown = h('div.view', { key, class: error && 'stale' }, content);
-  draw(main, error && notice(error.message), shown, toast());
+  const outcome = report?.key === key && h('p.report', { role: 'status' }, report.lines.join('\n'));
+  draw(main, error && notice(error.message), outcome, shown, toast());
 }
 
 function toast() {

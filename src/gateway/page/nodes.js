@@ -11,6 +11,14 @@ const SAMPLES = 60;
 const LATEST_CALLS = 10;
 /** From this share on a meter warns. */
 const NEARLY_FULL = 0.9;
+/** The parts of a data directory, by their names in the API. */
+const DISK_PARTS = {
+  modules: 'Modules',
+  compiled: 'Compiled code',
+  state: 'State and files',
+  raft: 'Raft log',
+  other: 'Other',
+};
 
 export function nodesView(page) {
   let calls = empty('Loading…');
@@ -79,6 +87,7 @@ function gauges(usage) {
     h('div.gauge', h('span', 'CPU'), h('span.muted', cpu), curve(usage.cpu_percent, 100)),
     meter('Memory', usage.memory_used, usage.memory_total),
     meter('Disk', usage.disk_used, usage.disk_total),
+    usage.disk && diskParts(usage.disk),
     facts({
       Running: number(usage.running),
       Waiting: number(Math.max(usage.live - usage.running, 0)),
@@ -86,6 +95,11 @@ function gauges(usage) {
       'Calls/s': number(usage.calls_per_s.at(-1) ?? 0),
     }),
   ];
+}
+
+function diskParts(disk) {
+  const part = ([name, label]) => h('div', h('dt', label), h('dd', size(disk[name])));
+  return h('dl.parts', [...Object.entries(DISK_PARTS), ['free', 'Free']].map(part));
 }
 
 function meter(label, used, total) {

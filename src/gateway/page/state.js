@@ -20,7 +20,7 @@ const lacksCopies = (shard) => shard.targets.some((node) => !shard.in_sync.inclu
 const listValues = (user, fields) => json(path`state/${user}` + query(fields));
 
 /** The users that the caller may choose from. Names can have functions without being users. */
-async function knownUsers(me) {
+export async function knownUsers(me) {
   if (me.role !== 'admin') return [me.user];
   const [{ functions }, { users }] = await Promise.all([json('functions'), json('users')]);
   const owners = functions.map((one) => one.function.split('/')[0]);

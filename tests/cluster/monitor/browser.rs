@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use serde_json::{Value, json};
 
-use crate::common::processes::{PATIENCE, agent};
+use crate::common::processes::{PATIENCE, agent, wait_for};
 
 /// WebDriver's characters for keys.
 pub const ENTER: &str = "\u{e007}";
@@ -87,9 +87,28 @@ impl Browser {
         );
     }
 
-    /// Answers a dialog with yes.
-    pub fn confirm(&self) {
+    /// Waits for a dialog, accepts it, and returns its text.
+    pub fn confirm(&self) -> String {
+        let text = wait_for("a dialog to open", PATIENCE, || {
+            let response = agent().get(format!("{}/alert/text", self.session)).call();
+            let mut response = response.expect("chromedriver should respond");
+            let body = response.body_mut().read_json::<Value>().expect("JSON");
+            body["value"].as_str().map(str::to_owned)
+        });
         self.post("/alert/accept", json!({}));
+        text
+    }
+
+    /// Clicks an element that saves a file of this name, and returns the file's content.
+    pub fn download(&self, selector: &str, name: &str) -> Vec<u8> {
+        let directory = self.profile.path().join("downloads");
+        let params = json!({ "behavior": "allow", "downloadPath": directory });
+        self.post("/goog/cdp/execute", json!({ "cmd": "Page.setDownloadBehavior", "params": params }));
+        self.click(selector);
+        // The file gets its final name, or its content, only when the download is complete.
+        wait_for("the download to complete", PATIENCE, || {
+            std::fs::read(directory.join(name)).ok().filter(|bytes| !bytes.is_empty())
+        })
     }
 
     pub fn evaluate(&self, expression: &str) -> Value {

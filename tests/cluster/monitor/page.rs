@@ -9,7 +9,7 @@ use crate::common::guests::guest;
 use crate::common::processes::{Processes, agent};
 
 /// What would become an element, or another path, if it did not stay text.
-const MARKUP: &str = "<b id=\"made\">ü&amp; #?%</b>";
+pub const MARKUP: &str = "<b id=\"made\">ü&amp; #?%</b>";
 
 #[test]
 fn the_page_shows_and_does_what_a_first_day_needs() {
@@ -31,13 +31,13 @@ fn the_page_shows_and_does_what_a_first_day_needs() {
     assert_eq!(browser.evaluate(markup), "TypeError", "the policy lets text become markup");
 }
 
-fn fits_a_phone(browser: &Browser) {
+pub fn fits_a_phone(browser: &Browser) {
     browser.resize(360);
     assert_eq!(browser.evaluate("document.documentElement.scrollWidth <= innerWidth"), true);
     browser.resize(1200);
 }
 
-fn upload(browser: &Browser, source: &str) {
+pub fn upload(browser: &Browser, source: &str) {
     browser.press("4");
     browser.type_into("[name=module]", guest(source).to_str().expect("a path"));
     browser.click("form .primary");
