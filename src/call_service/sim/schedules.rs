@@ -1,4 +1,4 @@
-//! Schedules that are replaced while they fire, and while nodes are killed.
+//! Schedules that are replaced or paused while they fire, and while nodes are killed.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::durable_calls::{on_node, on_three_nodes, request};
 use super::guests::GuestProgram;
 use super::world::SimCallNode;
 use crate::errno::CallError;
-use crate::id::Name;
+use crate::id::{FunctionKey, Name};
 use crate::records::InvokeRequest;
 use crate::records::schedules::{self, ScheduleRule, ScheduleSummary};
 use crate::wire::records::{ListRows, MAX_ROW_FRAGMENT};
@@ -92,4 +92,33 @@ fn a_schedule_is_removed_after_its_last_time() {
         assert_eq!(fired(&nodes[0]).await, [3, 6]);
         assert_eq!(listed(&nodes[0]).await, [""; 0]);
     });
+}
+
+async fn set_paused(node: &SimCallNode, paused: bool) -> ScheduleSummary {
+    let changed = on_node(node, |service| async move {
+        schedules::set_paused(&service.records, &FunctionKey::new("alice", "s").unwrap(), paused)
+            .await
+    });
+    changed.await.unwrap().expect("the change should succeed").expect("the schedule should exist")
+}
+
+#[test]
+fn a_pause_skips_its_times_and_the_last_result_follows_the_calls() {
+    for padding in [0, LARGE] {
+        on_three_nodes(|_, nodes| async move {
+            put(&nodes[0], "*/3 * * * * *", padding).await.unwrap().expect("it is added");
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            assert_eq!(set_paused(&nodes[1], true).await.next_ms, None);
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            let before = fired(&nodes[0]).await;
+            let replaced = put(&nodes[2], "*/3 * * * * *", padding).await.unwrap().unwrap();
+            let last = replaced.last_run.expect("a replacement should keep the last result");
+            assert_eq!((replaced.next_ms, Some(&(last.due_ms / 1000))), (None, before.last()));
+
+            let resumed = set_paused(&nodes[2], false).await.next_ms.unwrap() / 1000;
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert!(resumed > before.last().unwrap() + 9, "{resumed} after {before:?}");
+            assert_eq!(fired(&nodes[0]).await.get(before.len()), Some(&resumed));
+        });
+    }
 }

@@ -103,7 +103,10 @@ impl Browser {
     pub fn download(&self, selector: &str, name: &str) -> Vec<u8> {
         let directory = self.profile.path().join("downloads");
         let params = json!({ "behavior": "allow", "downloadPath": directory });
-        self.post("/goog/cdp/execute", json!({ "cmd": "Page.setDownloadBehavior", "params": params }));
+        self.post(
+            "/goog/cdp/execute",
+            json!({ "cmd": "Page.setDownloadBehavior", "params": params }),
+        );
         self.click(selector);
         // The file gets its final name, or its content, only when the download is complete.
         wait_for("the download to complete", PATIENCE, || {

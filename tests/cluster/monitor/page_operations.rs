@@ -123,5 +123,8 @@ fn manage_files(browser: &Browser, cluster: &Processes) {
     browser.click("tbody [name=delete]");
     assert!(browser.confirm().contains("and everything in it"));
     browser.expect(1, ".empty", "No files");
-    assert_eq!(cluster.ask(1, "GET /v1/files/admin", b"").json::<Value>()["files"], Value::Array(vec![]));
+    assert_eq!(
+        cluster.ask(1, "GET /v1/files/admin", b"").json::<Value>()["files"],
+        Value::Array(vec![])
+    );
 }
