@@ -104,8 +104,13 @@ hosts_up() {
     done
     for job in "${jobs[@]}"; do wait "$job" || fail "failed to send the files to some hosts; see the errors above"; done
     say "Starting the nodes"
+    # Only a healthy cluster can wait for each node; a new or stopped one needs them all at once.
+    local reached='' is_rolling=no
+    if ask_cluster upgrade wait --timeout 1s >/dev/null 2>&1; then is_rolling=yes; fi
     for node in $(nodes); do
         remote "$node" start </dev/null || fail "n$node failed to start on ${destinations[node]}; see the errors above"
+        [ $is_rolling = no ] || ask_cluster upgrade wait >/dev/null ||
+            fail "the cluster did not settle after n$node started, so the remaining nodes were not restarted"
     done
     wait_until_ready
     if [ -f "$data_dir/web-port" ]; then
@@ -148,18 +153,18 @@ install_files() {
         fail "n$node: failed to send the binary to ${destinations[node]}"
 }
 
-# The nodes as the first one sees them. From here, as any client, or where the hosts' addresses
+# Runs a command of faasm against the first node. From here, as any client, or where the hosts' addresses
 # cannot be reached from here, from its host; the token goes there by stdin, where nobody sees it.
-nodes_shown() {
+ask_cluster() {
     local first
     first=https://$(http_of "${addresses[1]}")
-    if [ "$reached" != no ] && FAASM_TOKEN=$(cat "$data_dir/admin.token") "$binary" nodes "$@" \
+    if [ "$reached" != no ] && FAASM_TOKEN=$(cat "$data_dir/admin.token") "$binary" "$@" \
         --cluster "$first" --ca "$data_dir/ca/ca.pem"; then
         reached=yes
         return
     fi
     [ "$reached" != yes ] || return 1
-    remote 1 nodes "'$first'" "$@" <"$data_dir/admin.token" || return 1
+    remote 1 ask "'$first'" "$@" <"$data_dir/admin.token" || return 1
     reached=no
 }
 
@@ -169,7 +174,7 @@ wait_until_ready() {
     wanted=$(nodes | wc -l)
     say "Waiting for a leader election and for all nodes to be ready"
     while [ "$ready" != "$wanted" ]; do
-        nodes_shown --json >"$shown" 2>"$shown.errors" || true
+        ask_cluster nodes --json >"$shown" 2>"$shown.errors" || true
         before=$ready
         ready=$(grep -c '"session": "' "$shown" || true)
         [ "$ready" = "$before" ] || echo "$ready of $wanted nodes are ready" >&2
@@ -183,7 +188,7 @@ wait_until_ready() {
     rm -f "$shown" "$shown.errors"
     # Again from here, for one that was just not up yet.
     reached=''
-    nodes_shown
+    ask_cluster nodes
     if [ "$reached" = yes ]; then
         say_how "from this machine" "${addresses[1]}"
     else
