@@ -33,6 +33,8 @@ pub fn describe() {
     counter!(SENT_BYTES, Unit::Bytes, "Blob bytes sent to other nodes");
     counter!(RECEIVED_BYTES, Unit::Bytes, "Blob bytes received from other nodes and verified");
     counter!(CORRUPT, "Corrupt blob files that were detected and removed");
+    // An alert on its increase needs a sample from before the first corruption.
+    metrics::counter!(CORRUPT).increment(0);
     counter!(EVICTED, "Blobs evicted from the cache");
     counter!(REPAIRED, "Missing replicas that this node created on other nodes");
     counter!(HEALED, "Corrupt or lost blobs restored from another replica");

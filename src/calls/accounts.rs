@@ -189,6 +189,11 @@ impl CallAccounts {
         }
     }
 
+    /// Visits the functions that have been called on this node.
+    pub(super) fn for_each_function(&self, mut visit: impl FnMut(&FunctionKey, &FunctionUsage)) {
+        self.functions.iter().for_each(|function| visit(&function.key, &function.usage));
+    }
+
     /// Drops the cached versions that are no longer current, and the accounts of deleted functions
     /// that have no calls.
     pub fn release_outdated_versions(&self) {

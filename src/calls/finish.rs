@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::child_outputs::output_dropped_error;
 use super::completion::{CallOutcome, CallPayload};
 use super::live::LiveCall;
+use super::role::CallRole;
 use super::spec::CallSpec;
 use super::tree::{CallOrigin, CancelScope, TreeEvent};
 use super::{Calls, metrics as names, spans};
@@ -42,7 +43,13 @@ impl Calls {
                 metrics::counter!(names::COMPLETED, "result" => error.code.name()).increment(1);
             }
         }
-        self.latency.record(times.ended_us.saturating_sub(times.accepted_us) as f64 / 1e6);
+        let latency_us = times.ended_us.saturating_sub(times.accepted_us);
+        self.latency.record(latency_us as f64 / 1e6);
+        // A job counts as one call of its function.
+        if !matches!(live.spec.role, CallRole::Rank(..)) {
+            let code = task.result.as_ref().map_or_else(|error| error.code.code(), |it| (*it).into());
+            live.spec.usage.completed.record(code, latency_us);
+        }
         let rank = live.rank.get().map(|rank| rank.clone().finish());
         let outcome = CallOutcome {
             result: task.result,

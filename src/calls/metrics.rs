@@ -5,6 +5,9 @@ pub const LATENCY: &str = "faasm_call_seconds";
 pub const LIVE: &str = "faasm_calls_live";
 pub const OUTGOING: &str = "faasm_calls_outgoing";
 pub const RECORDS: &str = "faasm_call_records";
+/// These two are described and rendered by [`function_metrics`](super::function_metrics).
+pub const FUNCTION_CALLS: &str = "faasm_function_calls_total";
+pub const FUNCTION_LATENCY: &str = "faasm_function_call_seconds";
 
 /// Registers the descriptions of these metrics.
 pub fn describe() {

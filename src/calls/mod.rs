@@ -16,6 +16,7 @@
 //! | [`accounts`], [`budget`] | Per-user and per-function limits on calls and bytes |
 //! | [`payloads`], `output_store`, [`recent_outcomes`], `spans` | Data retained for later readers |
 //! | `child_outputs`, [`pinned_outputs`], [`spill`] | Outputs retained for running parents |
+//! | [`function_metrics`] | Metrics by function |
 //! | [`session_watch`] | Events from timers, connections and sessions |
 //! | [`ports`] | Interfaces to the rest of the node |
 
@@ -28,6 +29,7 @@ pub mod completion;
 mod dispatch;
 pub mod endpoint;
 mod finish;
+pub mod function_metrics;
 mod guest_host;
 pub mod live;
 mod locks;

@@ -12,6 +12,9 @@ pub const APPLY_SECONDS: &str = "faasm_consensus_apply_seconds";
 pub const SNAPSHOTS: &str = "faasm_consensus_snapshots_total";
 pub const DROPPED: &str = "faasm_consensus_dropped_messages_total";
 pub const DISK_SECONDS: &str = "faasm_consensus_disk_seconds";
+/// These two are described and rendered at each scrape, so that removed members disappear.
+pub const HAS_SESSION: &str = "faasm_consensus_has_session";
+pub const MEMBER_UP: &str = "faasm_consensus_member_up";
 
 /// Registers the metric descriptions with the recorder.
 pub fn describe() {

@@ -39,7 +39,7 @@ pub async fn ready(gateway: Gateway) -> HandlerResult {
 /// `GET /metrics`, in the Prometheus text format.
 pub async fn metrics(gateway: Gateway) -> HandlerResult {
     let content_type = "text/plain; version=0.0.4; charset=utf-8";
-    Ok(([(CONTENT_TYPE, content_type)], gateway.recorder.render()).into_response())
+    Ok(([(CONTENT_TYPE, content_type)], super::scrape::render(&gateway).await).into_response())
 }
 
 fn ready_view(gateway: &GatewayState) -> ReadyView {

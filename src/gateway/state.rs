@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::access::UserDirectory;
 use super::body::BodyBudget;
 use super::error::ApiError;
+use crate::calls::function_metrics::FunctionSeries;
 use crate::config::GatewayOptions;
 use crate::errno::Errno;
 use crate::handles::NodeHandles;
@@ -31,6 +32,7 @@ pub struct GatewayState {
     pub options: GatewayOptions,
     /// Renders `/metrics`.
     pub recorder: PrometheusHandle,
+    pub function_series: parking_lot::Mutex<FunctionSeries>,
     /// Memory for request bodies.
     pub budget: BodyBudget,
     pub directory: Arc<UserDirectory>,
@@ -61,7 +63,7 @@ impl GatewayState {
         web: Option<WebListener>,
     ) -> Arc<Self> {
         let budget = BodyBudget::new(options.bodies_bytes);
-        Arc::new(Self { handles, options, recorder, budget, directory, web })
+        Arc::new(Self { handles, options, recorder, function_series: Default::default(), budget, directory, web })
     }
 
     /// Waits until every live node has applied the log up to `index`. `change` describes that entry

@@ -335,6 +335,25 @@ async fn start_blobs(config: &NodeConfig, net: &Net, members: Consensus) -> anyh
     Ok(Blobs::start(setup).await?)
 }
 
+async fn start_scheduler(
+    config: &NodeConfig,
+    net: &Net,
+    consensus: &Consensus,
+    functions: &Functions,
+) -> anyhow::Result<Scheduler> {
+    let (loaded, session) = (functions.clone(), consensus.clone());
+    let setup = SchedulerSetup {
+        me: config.node,
+        options: config.options.scheduler.clone(),
+        workers: functions.workers(),
+        capacity: functions.capacity(),
+        net: net.clone(),
+        modules: Arc::new(move || loaded.cached_modules(MAX_MODULES)),
+        accepting: Arc::new(move || session.session_is_live()),
+    };
+    Ok(Scheduler::start(setup).await?)
+}
+
 async fn start_components(
     config: &NodeConfig,
     net: Net,
@@ -359,17 +378,7 @@ async fn start_components(
     })?;
     let packets = net.packet_receiver();
     functions.set_network_poller(Box::new(move |until, done| packets.receive_until(until, done)));
-    let (loaded, session) = (functions.clone(), consensus.clone());
-    let scheduler = Scheduler::start(SchedulerSetup {
-        me,
-        options: options.scheduler.clone(),
-        workers: functions.workers(),
-        capacity: functions.capacity(),
-        net: net.clone(),
-        modules: Arc::new(move || loaded.cached_modules(MAX_MODULES)),
-        accepting: Arc::new(move || session.session_is_live()),
-    })
-    .await?;
+    let scheduler = start_scheduler(config, &net, &consensus, &functions).await?;
     let state = State::start(StateSetup {
         me,
         incarnation,

@@ -31,6 +31,7 @@
 //! | `logged` | Synchronous calls whose client also receives the log |
 //! | `root`, `durable`, `retries`, `attempt_log` | A root call on its coordinator, and a durable call's writes |
 //! | `adoption`, [`schedules`], `schedule_runs`, `cron` | Calls that have lost their coordinator, or are due |
+//! | [`metrics`] | Metrics by schedule |
 //! | `removed_users` | Deletion of a removed user's calls |
 //! | `lookup`, `inspection`, `listing`, [`follow`] | [`Records`] answers queries about any call, on any node |
 //! | [`transfer`] | Export and import, for backups |
@@ -53,6 +54,7 @@ mod invoker;
 mod listing;
 mod logged;
 mod lookup;
+pub mod metrics;
 mod removed_users;
 mod request;
 mod retries;
@@ -98,6 +100,7 @@ pub struct Records {
     calls: Arc<Calls>,
     jobs: Arc<Jobs>,
     rows: RowClient,
+    schedule_metrics: metrics::ScheduleMetrics,
     /// The calls that this node coordinates.
     roots: DashMap<CallId, Arc<RootCall>>,
     /// The timestamp of the last request. It is strictly increasing, because together with this
@@ -109,7 +112,8 @@ impl Records {
     pub fn new(calls: Arc<Calls>, jobs: Arc<Jobs>, store: Arc<dyn CallStore>) -> Arc<Self> {
         let in_memory = InMemoryRecords::new(calls.node.clone());
         let (rows, roots, requested_us) = (RowClient(store), DashMap::new(), AtomicU64::new(0));
-        Arc::new(Self { in_memory, calls, jobs, rows, roots, requested_us })
+        let schedule_metrics = metrics::ScheduleMetrics::default();
+        Arc::new(Self { in_memory, calls, jobs, rows, schedule_metrics, roots, requested_us })
     }
 
     /// Cancels a call and its descendants. If the call had already completed, returns its record,

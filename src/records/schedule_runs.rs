@@ -29,6 +29,7 @@ pub(super) async fn record_result(
     origin: &ScheduleOrigin,
     result: BriefResult,
 ) {
+    records.schedule_metrics.count_run(&row.user, &origin.name, result.code);
     let run = LastRun {
         call: row.call,
         due_ms: row.requested_us / 1000,

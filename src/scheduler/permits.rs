@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 
 use super::SchedulerInner;
 use crate::id::NodeId;
+use crate::telemetry::call_counts::CallCounts;
 
 /// How long a node is avoided after it reports that it has reached a function's instance limit.
 const FULL_NODE_BACKOFF: Duration = Duration::from_millis(100);
@@ -15,6 +16,8 @@ const FULL_NODE_BACKOFF: Duration = Duration::from_millis(100);
 /// A function's instances on this node, and the other nodes that have reached its instance limit.
 #[derive(Debug, Default)]
 pub struct FunctionUsage {
+    /// The calls that have completed here since the last scrape of the metrics.
+    pub completed: CallCounts,
     live: AtomicUsize,
     /// The length of `full`, which can be read without the lock.
     full_count: AtomicUsize,

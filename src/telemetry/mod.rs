@@ -4,9 +4,11 @@
 //! recorder and histogram buckets are here.
 
 pub mod allocator;
+pub mod call_counts;
 mod log;
 pub mod memory;
 mod metrics;
+pub mod series;
 mod trace;
 
 pub use log::{LogFormat, init_log, wants_colour};

@@ -2,6 +2,7 @@
 //! of the API, the dashboard.
 
 pub mod browser;
+mod metrics;
 mod openapi;
 mod otlp;
 mod page;

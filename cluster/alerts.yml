@@ -1,0 +1,179 @@
+# Prometheus alert rules for faasm. docs/runbooks.md has a section for each alert, which the
+# annotation `runbook` names. Scrape each cluster as its own job, because the rules group by `job`.
+groups:
+  - name: faasm-cluster
+    rules:
+      - alert: FaasmNoQuorum
+        expr: max by (job) (faasm_consensus_has_session) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} can reach a majority, so no call starts."
+          runbook: docs/runbooks.md#faasmnoquorum
+
+      # Only nodes with a session know which members are up.
+      - alert: FaasmNodeDown
+        expr: >-
+          max by (job, node) (
+            faasm_consensus_member_up and on (job, instance) faasm_consensus_has_session == 1
+          ) == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.node }} of {{ $labels.job }} is down or cut off."
+          runbook: docs/runbooks.md#faasmnodedown
+
+      # The job's name is not known here, so a target counts if its job had faasm's metrics in the last day.
+      - alert: FaasmScrapeFailing
+        expr: up == 0 and on (job) last_over_time(faasm_consensus_has_session[1d])
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          runbook: docs/runbooks.md#faasmscrapefailing
+
+      - alert: FaasmClusterUnreachable
+        expr: max by (job) (up) == 0 and on (job) last_over_time(faasm_consensus_has_session[1d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus cannot scrape any node of {{ $labels.job }}."
+          runbook: docs/runbooks.md#faasmclusterunreachable
+
+      - alert: FaasmFrequentElections
+        expr: max by (job) (delta(faasm_consensus_term[15m])) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} had more than five Raft elections in 15 minutes."
+          runbook: docs/runbooks.md#faasmfrequentelections
+
+  - name: faasm-storage
+    rules:
+      - alert: FaasmDiskLow
+        expr: faasm_disk_free_bytes / faasm_disk_size_bytes < 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Less than 15% of the disk of {{ $labels.instance }} is free."
+          runbook: docs/runbooks.md#faasmdisklow
+
+      # Twice the default of blobs.reserve_bytes.
+      - alert: FaasmDiskFull
+        expr: faasm_disk_free_bytes < 1024 ^ 3
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Less than 1 GiB is free on {{ $labels.instance }}, which will soon reject writes."
+          runbook: docs/runbooks.md#faasmdiskfull
+
+      - alert: FaasmUnderReplicated
+        expr: sum by (job) (faasm_state_shards_lacking_copies) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Shards of {{ $labels.job }} lack an in-sync replica."
+          runbook: docs/runbooks.md#faasmunderreplicated
+
+      - alert: FaasmReplicaFailed
+        expr: faasm_state_copies_failed > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Shard replicas on {{ $labels.instance }} have failed."
+          runbook: docs/runbooks.md#faasmreplicafailed
+
+      - alert: FaasmBlobCorrupt
+        expr: increase(faasm_blob_corrupt_files_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found a corrupt blob on its disk."
+          runbook: docs/runbooks.md#faasmblobcorrupt
+
+      - alert: FaasmGarbageCollectionFailing
+        expr: faasm_gc_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot collect garbage."
+          runbook: docs/runbooks.md#faasmgarbagecollectionfailing
+
+      # Only the node that served a backup reports it, and only until it restarts.
+      - alert: FaasmBackupOverdue
+        expr: >-
+          max by (job) (faasm_consensus_has_session)
+          unless time() - max by (job) (max_over_time(faasm_backup_last_success_timestamp_seconds[26h])) < 26 * 3600
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had no complete backup for 26 hours."
+          runbook: docs/runbooks.md#faasmbackupoverdue
+
+  - name: faasm-calls
+    rules:
+      - alert: FaasmFunctionFailing
+        expr: >-
+          sum by (job, user, function) (rate(faasm_function_calls_total{result=~"nonzero|error"}[10m]))
+          / sum by (job, user, function) (rate(faasm_function_calls_total[10m])) > 0.1
+          and sum by (job, user, function) (increase(faasm_function_calls_total{result=~"nonzero|error"}[10m])) >= 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 10% of the calls of {{ $labels.user }}/{{ $labels.function }} fail."
+          runbook: docs/runbooks.md#faasmfunctionfailing
+
+      - alert: FaasmScheduleFailing
+        expr: max by (job, user, schedule) (faasm_schedule_last_run_failed) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last call of the schedule {{ $labels.user }}/{{ $labels.schedule }} failed."
+          runbook: docs/runbooks.md#faasmschedulefailing
+
+      - alert: FaasmScheduleOverdue
+        expr: time() - max by (job, user, schedule) (faasm_schedule_next_run_timestamp_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The schedule {{ $labels.user }}/{{ $labels.schedule }} did not fire when it was due."
+          runbook: docs/runbooks.md#faasmscheduleoverdue
+
+      - alert: FaasmCallsQueued
+        expr: sum by (job) (faasm_scheduler_queued) > 100
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "More than 100 calls are waiting for capacity in {{ $labels.job }}."
+          runbook: docs/runbooks.md#faasmcallsqueued
+
+  - name: faasm-security
+    rules:
+      - alert: FaasmTokensRejected
+        expr: sum by (job) (increase(faasm_auth_rejected_total[10m])) > 20
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} rejected more than 20 tokens in 10 minutes."
+          runbook: docs/runbooks.md#faasmtokensrejected
+
+      - alert: FaasmAuditEventsLost
+        expr: increase(faasm_audit_dropped_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} failed to record audit events."
+          runbook: docs/runbooks.md#faasmauditeventslost
+
+      - alert: FaasmCertificateExpiring
+        expr: faasm_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.listener }} certificate of {{ $labels.instance }} expires within 14 days."
+          runbook: docs/runbooks.md#faasmcertificateexpiring
+
+      - alert: FaasmCertificateReloadFailed
+        expr: faasm_tls_certificate_reload_failed == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load its new {{ $labels.listener }} certificate."
+          runbook: docs/runbooks.md#faasmcertificatereloadfailed
