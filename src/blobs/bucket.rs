@@ -23,7 +23,7 @@ use super::format;
 use super::transfer::{self, TransferBudget};
 use super::{BlobError, MAX_BLOB};
 use crate::config::S3Options;
-use crate::id::{BlobHash, ClusterId};
+use crate::id::{BlobHash, ClusterId, NodeId};
 use crate::wire::function::StoredBlob;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -42,6 +42,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Error messages from the service are truncated to this many characters.
 const MAX_ERROR_CHARS: usize = 600;
+
+/// The subdirectory with an empty object for each node that was removed from the cluster.
+const REMOVED_DIR: &str = "removed";
+
+/// The contents of a cluster's directory.
+#[derive(Debug, Default)]
+pub struct BucketListing {
+    pub blobs: Vec<StoredBlob>,
+    /// The nodes that are marked as removed.
+    pub removed: Vec<NodeId>,
+}
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -166,19 +177,32 @@ impl BlobBucket {
         }
     }
 
-    /// Lists the blobs in the cluster's directory. Objects with other names are skipped.
-    pub async fn list(&self) -> Result<Vec<StoredBlob>, BlobError> {
-        let (mut objects, mut blobs) = (self.store.list(Some(&self.prefix)), Vec::new());
+    /// Lists the cluster's directory. Objects with other names are skipped.
+    pub async fn list(&self) -> Result<BucketListing, BlobError> {
+        let mut objects = self.store.list(Some(&self.prefix));
+        let mut listing = BucketListing::default();
         loop {
             let next = self.with_timeout(REQUEST_TIMEOUT, objects.try_next()).await;
             let Some(object) = next.map_err(|it| self.collection_error("s3:ListBucket", it))?
             else {
-                return Ok(blobs);
+                return Ok(listing);
             };
             let hash = object.location.filename().and_then(|name| name.parse().ok());
             let hash = hash.filter(|hash| self.object_path(hash) == object.location);
-            blobs.extend(hash.map(|hash| StoredBlob { hash, size: object.size }));
+            listing.blobs.extend(hash.map(|hash| StoredBlob { hash, size: object.size }));
+            let node = object.location.filename().and_then(|name| name.parse().ok());
+            listing.removed.extend(node.filter(|node| self.marker_path(*node) == object.location));
         }
+    }
+
+    pub async fn mark_removed(&self, node: NodeId) -> Result<(), BlobError> {
+        let marker = self.marker_path(node);
+        let put = self.with_timeout(REQUEST_TIMEOUT, self.store.put(&marker, PutPayload::new()));
+        put.await.map(drop).map_err(|failure| self.collection_error("s3:PutObject", failure))
+    }
+
+    fn marker_path(&self, node: NodeId) -> Path {
+        self.prefix.clone().join(REMOVED_DIR).join(node.to_string())
     }
 
     /// Deletes blobs from the cluster's directory. No request starts after the deadline.

@@ -66,6 +66,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+pub use bucket::BucketListing;
 pub use members::BlobNodes;
 pub use pins::BlobPins;
 pub use round::MissingReplicas;

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::blocking::blocking;
+use super::bucket::BucketListing;
 use super::local::LocalBlobs;
 use super::pins::BlobPins;
 use super::store::BlobSource;
 use super::{BlobBackend, BlobError, Blobs};
-use crate::id::BlobHash;
+use crate::id::{BlobHash, NodeId};
 use crate::wire::function::StoredBlob;
 
 /// How often a put checks whether the deletion of its object has completed.
@@ -94,10 +95,16 @@ impl Blobs {
         matches!(self.backend, BlobBackend::Bucket(_))
     }
 
-    /// Lists this cluster's blobs in the bucket; none if there is no bucket.
-    pub async fn list_bucket(&self) -> Result<Vec<StoredBlob>, BlobError> {
-        let BlobBackend::Bucket(store) = &self.backend else { return Ok(Vec::new()) };
+    /// Lists this cluster's directory in the bucket; empty if there is no bucket.
+    pub async fn list_bucket(&self) -> Result<BucketListing, BlobError> {
+        let BlobBackend::Bucket(store) = &self.backend else { return Ok(BucketListing::default()) };
         store.bucket.list().await
+    }
+
+    /// Records in the bucket that a node is no longer a member.
+    pub async fn mark_removed_in_bucket(&self, node: NodeId) -> Result<(), BlobError> {
+        let BlobBackend::Bucket(store) = &self.backend else { return Ok(()) };
+        store.bucket.mark_removed(node).await
     }
 
     /// Deletes blobs from the bucket. Every node must have granted a lease on them that lasts

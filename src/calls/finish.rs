@@ -47,7 +47,8 @@ impl Calls {
         self.latency.record(latency_us as f64 / 1e6);
         // A job counts as one call of its function.
         if !matches!(live.spec.role, CallRole::Rank(..)) {
-            let code = task.result.as_ref().map_or_else(|error| error.code.code(), |it| (*it).into());
+            let code =
+                task.result.as_ref().map_or_else(|error| error.code.code(), |it| (*it).into());
             live.spec.usage.completed.record(code, latency_us);
         }
         let rank = live.rank.get().map(|rank| rank.clone().finish());

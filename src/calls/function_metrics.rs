@@ -18,7 +18,9 @@ impl Calls {
         table.prune(now, |(user, name)| FunctionKey::new(user, name).is_ok_and(|key| exists(&key)));
         self.accounts.for_each_function(|key, usage| {
             if !usage.completed.is_empty() && exists(key) {
-                usage.completed.move_to(table.total((key.user.to_string(), key.name.to_string()), now));
+                usage
+                    .completed
+                    .move_to(table.total((key.user.to_string(), key.name.to_string()), now));
             }
         });
         let series = table.labelled("function");

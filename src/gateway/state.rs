@@ -63,7 +63,15 @@ impl GatewayState {
         web: Option<WebListener>,
     ) -> Arc<Self> {
         let budget = BodyBudget::new(options.bodies_bytes);
-        Arc::new(Self { handles, options, recorder, function_series: Default::default(), budget, directory, web })
+        Arc::new(Self {
+            handles,
+            options,
+            recorder,
+            function_series: Default::default(),
+            budget,
+            directory,
+            web,
+        })
     }
 
     /// Waits until every live node has applied the log up to `index`. `change` describes that entry

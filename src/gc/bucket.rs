@@ -1,4 +1,9 @@
 //! Deletes this cluster's garbage from the bucket.
+//!
+//! A cluster that is recovered from one node keeps its id, and so its directory. If the lost
+//! majority returns, it forms a quorum whose registry lacks the recovered cluster's uploads. To
+//! fence it off, a sweep marks the removed nodes in the bucket, and a cluster that has a marked
+//! member deletes nothing.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -6,7 +11,7 @@ use std::time::{Duration, Instant};
 use super::query::LEASE_TIME;
 use super::{CollectError, Collector, metrics};
 use crate::blobs::BlobError;
-use crate::id::BlobHash;
+use crate::id::{BlobHash, NodeId};
 use crate::wire::gc::{FreedSpace, MAX_QUERY_HASHES};
 
 /// Listings cost money, so an unchanged registry causes one only this often. It finds the blobs of
@@ -21,6 +26,9 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(LEASE_TIME.as_secs() / 3);
 const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bounds the time for which copying delays the next collection.
 const MAX_COPIES_PER_SWEEP: usize = 32;
+/// Removed nodes with a higher id are not marked. Ids are normally assigned in sequence, but a
+/// configuration file can skip any number of them, and those count as removed.
+const MAX_MARKED_ID: u64 = 1024;
 
 /// When the bucket is listed next.
 #[derive(Default)]
@@ -69,7 +77,9 @@ impl Collector {
     /// Returns whether nothing is left to do until the registry changes.
     async fn sweep_objects(&self, freed: &mut FreedSpace) -> Result<bool, CollectError> {
         let mut missing = self.blocking(|node| node.retained_blobs()).await?;
-        let objects = self.node.blobs.list_bucket().await?;
+        let listing = self.node.blobs.list_bucket().await?;
+        self.fence_removed_nodes(&listing.removed).await?;
+        let objects = listing.blobs;
         let sizes: HashMap<BlobHash, u64> = objects.iter().map(|it| (it.hash, it.size)).collect();
         let referenced = self.blocking(|node| node.referenced_blobs()).await?;
         let candidates: Vec<_> =
@@ -82,6 +92,24 @@ impl Collector {
         }
         missing.retain(|hash| !sizes.contains_key(hash));
         Ok(self.copy_missing(missing).await? && is_complete)
+    }
+
+    /// Fails if a member is `marked` as removed, and otherwise adds the missing marks.
+    async fn fence_removed_nodes(&self, marked: &[NodeId]) -> Result<(), CollectError> {
+        self.read_barrier().await?;
+        let members = self.node.consensus.membership();
+        if let Some(node) = marked.iter().find(|node| members.get(**node).is_some()) {
+            return Err(BlobError::Bucket(format!(
+                "another cluster with the same id uses the bucket, and has removed node {node}; if \
+                 that cluster no longer exists, delete `removed/{node}` in the cluster's directory"
+            ))
+            .into());
+        }
+        let removed = (1..=MAX_MARKED_ID).map(NodeId).filter(|node| members.was_removed(*node));
+        for node in removed.filter(|node| !marked.contains(node)) {
+            self.node.blobs.mark_removed_in_bucket(node).await?;
+        }
+        Ok(())
     }
 
     /// Deletes the candidates that are garbage, and returns them.

@@ -60,9 +60,11 @@ impl ScheduleMetrics {
                 out.sample(name, labels(&schedule.user, "schedule", &schedule.name), value);
             }
         };
-        gauge(LAST_RUN_FAILED, "1 if the schedule's last call did not succeed (leader only)", |it| {
-            it.last_run.as_ref().map(|run| u64::from(run.result.code != 0))
-        });
+        gauge(
+            LAST_RUN_FAILED,
+            "1 if the schedule's last call did not succeed (leader only)",
+            |it| it.last_run.as_ref().map(|run| u64::from(run.result.code != 0)),
+        );
         gauge(LAST_RUN_TIME, "When the schedule's last call completed (leader only)", |it| {
             it.last_run.as_ref().map(|run| run.ended_ms / 1000)
         });
@@ -74,7 +76,11 @@ impl ScheduleMetrics {
 
 impl Records {
     /// Renders the metrics by schedule. Only the Raft leader `reports_state`.
-    pub async fn render_schedule_metrics(self: &Arc<Self>, reports_state: bool, out: &mut Exposition) {
+    pub async fn render_schedule_metrics(
+        self: &Arc<Self>,
+        reports_state: bool,
+        out: &mut Exposition,
+    ) {
         let metrics = &self.schedule_metrics;
         let needs_listing = reports_state || !metrics.runs.lock().is_empty();
         if needs_listing && let Ok(permit) = metrics.listing.clone().try_acquire_owned() {
@@ -99,7 +105,10 @@ impl Records {
         let names: HashSet<_> = page.schedules.iter().map(|it| (&it.user, &it.name)).collect();
         let metrics = &self.schedule_metrics;
         let is_partial = page.next.is_some();
-        metrics.runs.lock().prune(clock::now(), |(user, name)| is_partial || names.contains(&(user, name)));
+        metrics
+            .runs
+            .lock()
+            .prune(clock::now(), |(user, name)| is_partial || names.contains(&(user, name)));
         *metrics.schedules.lock() = page.schedules;
     }
 }

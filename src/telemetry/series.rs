@@ -48,7 +48,8 @@ impl<T: Default> SeriesTable<T> {
 
     /// Each total with its rendered labels: `user`, and `label` for the name.
     pub fn labelled(&self, label: &str) -> Vec<(String, &T)> {
-        let named = self.named.iter().map(|((user, name), (it, _))| (labels(user, label, name), it));
+        let named =
+            self.named.iter().map(|((user, name), (it, _))| (labels(user, label, name), it));
         named.chain(self.others.iter().map(|it| (labels(OTHERS, label, OTHERS), it))).collect()
     }
 }

@@ -202,7 +202,18 @@ fn a_cluster_collects_only_its_own_objects_in_a_shared_bucket() {
         (keys(&server).len() == foreign.len() + 10 + 2).then_some(())
     });
     upload_garbage_again(&first, 15, |name| keys(&server).iter().any(|key| key.ends_with(name)));
+
+    // As if another cluster had been recovered from this one, without its node.
+    let own = keys(&server).into_iter().find(|key| !foreign.contains(key)).unwrap();
+    let marker = format!("{endpoint}/shared/faasm/{}/removed/n1", own.split('/').nth(1).unwrap());
+    assert_eq!(agent().put(&marker).send_empty().unwrap().status(), 200);
+    // A sweep that began before the mark is over once this returns.
+    let errors = collect(&first, 1);
+    assert!(errors[0].contains("another cluster with the same id"), "{errors:?}");
     delete(&first, "f");
+    collect(&first, 1);
+    assert!(keys(&server).len() > foreign.len() + 10);
+    assert_eq!(agent().delete(&marker).call().unwrap().status(), 204);
     must_collect(&first);
     assert_eq!(keys(&server), foreign);
     assert!(is_empty(&first, 1));

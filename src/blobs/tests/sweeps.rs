@@ -52,8 +52,11 @@ async fn a_cluster_reads_the_objects_of_earlier_releases_but_lists_and_deletes_o
     let backup = format!("faasm/{}/backups/{}", ClusterId(1), hashes[0]);
     store.put(&backup.into(), "x".into()).await.unwrap();
 
-    let listed: Vec<_> = own.list().await.unwrap().iter().map(|object| object.hash).collect();
-    assert_eq!(listed, [hashes[1]]);
+    own.mark_removed(N1).await.unwrap();
+    other.mark_removed(NodeId(2)).await.unwrap();
+    let listing = own.list().await.unwrap();
+    let listed: Vec<_> = listing.blobs.iter().map(|object| object.hash).collect();
+    assert_eq!((listed, listing.removed), (vec![hashes[1]], vec![N1]));
     own.delete(&hashes, soon()).await.unwrap();
     let runtime = Handle::current();
     assert_eq!(own.get(&hashes[0], &runtime).await, Ok(blob(1, 10)));

@@ -53,7 +53,8 @@ fn functions_and_schedules_have_series_until_they_are_deleted() {
         request(&format!("POST /v1/functions/bob/counted/invoke?node={node}"), b"");
     }
     let function = r#"user="bob",function="counted""#;
-    let calls = |result| total("faasm_function_calls_total", &format!("{function},result=\"{result}\""));
+    let calls =
+        |result| total("faasm_function_calls_total", &format!("{function},result=\"{result}\""));
     assert_eq!([calls("ok"), calls("nonzero"), calls("error")], [Some(3.0), Some(0.0), Some(1.0)]);
     assert_eq!(total("faasm_function_call_seconds_count", function), Some(4.0));
     let failed_runs = r#"user="bob",schedule="counted",result="error""#;
@@ -83,7 +84,8 @@ fn the_alerts_use_metrics_that_exist() {
 #[test]
 fn every_alert_has_a_runbook_and_a_unit_test() {
     let runbooks = include_str!("../../../docs/runbooks.md");
-    let sections: BTreeSet<&str> = runbooks.lines().filter_map(|it| it.strip_prefix("## ")).collect();
+    let sections: BTreeSet<&str> =
+        runbooks.lines().filter_map(|it| it.strip_prefix("## ")).collect();
     let rules = ALERTS.split("- alert: ").skip(1).map(|rule| rule.split_once('\n').unwrap());
     let mut alerts = BTreeSet::new();
     for (name, rule) in rules {
