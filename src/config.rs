@@ -454,6 +454,10 @@ pub struct GatewayOptions {
     /// The absolute path of the unencrypted private key of `tls_cert`, in PEM.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls_key: Option<PathBuf>,
+    /// Further DNS names and IP addresses for the certificate that the cluster issues to this node,
+    /// as in `["faasm.example.org"]`.
+    #[schemars(with = "Vec<String>")]
+    pub tls_names: Vec<Host>,
     /// Host names, besides `localhost` and loopback addresses, under which requests without a token
     /// are accepted while the cluster has no users, as in `["faasm.test"]`.
     pub allowed_hosts: Vec<String>,
@@ -494,6 +498,7 @@ impl Default for GatewayOptions {
             tls: false,
             tls_cert: None,
             tls_key: None,
+            tls_names: Vec::new(),
             allowed_hosts: Vec::new(),
         }
     }

@@ -49,6 +49,7 @@ pub(super) fn certificate_hosts(config: &NodeConfig, advertised: &NodeAddress) -
         Some(ip) => hosts.push(Host::Ip(ip)),
         None => {}
     }
+    hosts.extend(config.options.gateway.tls_names.iter().cloned());
     hosts
 }
 

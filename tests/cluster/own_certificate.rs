@@ -66,8 +66,10 @@ fn the_operators_certificate_is_served_and_reloaded_beside_the_clusters() {
     let (root, live) = (files.path(), files.path().join("live"));
     let first = OperatorFiles::new(&["localhost", "127.0.0.1"]);
     first.install(root, "1");
-    let options =
-        format!("[gateway]\ntls_cert = '{0}/tls.crt'\ntls_key = '{0}/tls.key'", live.display());
+    let options = format!(
+        "[gateway]\ntls_cert = '{0}/tls.crt'\ntls_key = '{0}/tls.key'\ntls_names = ['inner.test']",
+        live.display()
+    );
     // This and every later command with the data directory trust only the cluster's CA.
     let cluster = Processes::with_options(1, &options);
     let status: serde_json::Value =
@@ -76,6 +78,9 @@ fn the_operators_certificate_is_served_and_reloaded_beside_the_clusters() {
     let cluster_ca = cluster.done(&["cert", "ca"]);
     for url in [api, web] {
         assert!(accepts(url, "localhost", &first.ca) && accepts(url, "127.0.0.1", &first.ca));
+        wait_for("the further name is certified", PATIENCE, || {
+            accepts(url, "inner.test", &cluster_ca).then_some(())
+        });
     }
 
     let with_system_roots = |roots: &Path| -> Output {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::common::people::Person;
 use crate::common::processes::Processes;
 
-const EMPTY: &[u8] = br#"(module (memory (export "memory") 1) (func (export "_start")))"#;
+const EMPTY: &str = r#"(module (memory (export "memory") 1) (func (export "_start")))"#;
 
 fn token<'a>(cluster: &'a Processes, user: &str, scope: &[&str]) -> Person<'a> {
     let token = cluster.done(&[&["user", "token", user], scope].concat());
@@ -24,10 +24,11 @@ fn assert_statuses(person: &Person<'_>, expected: u16, requests: &[&str]) {
 fn scoped_tokens_do_only_what_they_name() {
     let cluster = Processes::up(1);
     let alice = cluster.add_user("alice", &[]);
+    let module = wat::parse_str(EMPTY).unwrap();
     for name in ["hook", "other"] {
         let request = format!("PUT /v1/functions/alice/{name}?http");
         let settings = [("faasm-settings", r#"{"environment":{"MODE":"private"}}"#)];
-        assert_eq!(alice.ask_with(1, &request, EMPTY, &settings).status, 200);
+        assert_eq!(alice.ask_with(1, &request, &module, &settings).status, 200);
     }
     let hook = token(&cluster, "alice", &["--invoke", "hook"]);
     let admins_hook = token(&cluster, "admin", &["--invoke", "alice/hook"]);
@@ -66,6 +67,8 @@ fn check_invoker(invoker: &Person<'_>, other_call: &str) {
         &format!("{invoke}?env=MODE%3Dx"),
         &format!("{}/retry", own.replace("GET", "POST")),
         &format!("{own}/tree"),
+        &format!("{own}/input"),
+        "POST /v1/functions/alice/hook/call?env=MODE%3Dx",
         "POST /v1/functions/alice/other/invoke",
         "GET /v1/functions/alice/other",
         "GET /v1/functions",
@@ -95,6 +98,7 @@ fn check_reader(reader: &Person<'_>, call: &str) {
         "DELETE /v1/functions/alice/hook",
         "POST /v1/users/admin/tokens",
         "POST /v1/nodes/tokens",
+        "GET /v1/backup",
     ];
     assert_statuses(reader, 403, &denied);
 }

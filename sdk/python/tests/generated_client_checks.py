@@ -8,6 +8,7 @@ import pkgutil
 import tarfile
 import unittest
 from io import BytesIO
+from pathlib import Path
 from typing import Any
 
 import faasm_client
@@ -16,16 +17,7 @@ from faasm_client.types import File
 
 USER = "admin"
 BINARY = bytes(range(256))
-# Copies up to 1,024 bytes from stdin to stdout.
-ECHO = b"""(module
-  (import "wasi_snapshot_preview1" "fd_read" (func $read (param i32 i32 i32 i32) (result i32)))
-  (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
-  (memory (export "memory") 1)
-  (data (i32.const 0) "\\10\\00\\00\\00\\00\\04\\00\\00")
-  (func (export "_start")
-    (drop (call $read (i32.const 0) (i32.const 0) (i32.const 1) (i32.const 4)))
-    (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))"""
-TRAP = b'(module (memory (export "memory") 1) (func (export "_start") unreachable))'
+ECHO, TRAP = (Path(f"{name}.wasm").read_bytes() for name in ("echo", "trap"))
 
 CLIENT = AuthenticatedClient(os.environ["URL"], token=os.environ["TOKEN"], raise_on_unexpected_status=True)
 OPERATIONS = {
@@ -54,7 +46,7 @@ class Checks(unittest.TestCase):
         self.assertEqual((response.status_code, response.parsed.error.code), (status, code))
 
     def test_functions_and_calls(self) -> None:
-        self.assertEqual(ask("upload_function", USER, "echo", body=ECHO, output=["stdout"]).function, "admin/echo")
+        self.assertEqual(ask("upload_function", USER, "echo", body=ECHO, output=["1MiB"]).function, "admin/echo")
         self.assertIn("admin/echo", [view.function for view in ask("list_functions").functions])
         for operation in ("call_function", "invoke"):
             self.assertEqual(ask(operation, USER, "echo", body=BINARY, arg=["a b"], async_=False), BINARY)

@@ -7,7 +7,7 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from support import COMMAND_TIMEOUT, RUNTIME, SDK, Cluster
+from support import COMMAND_TIMEOUT, REPOSITORY, RUNTIME, SDK, Cluster
 
 TOOLS = Path(os.environ.get("FAASM_CACHE") or RUNTIME.parent) / "openapi-generator/bin"
 
@@ -31,6 +31,8 @@ class GeneratedClient(unittest.TestCase):
 
     def test_it_is_generated_without_warnings_and_uses_the_api(self) -> None:
         with Cluster() as cluster:
+            for name in ("echo", "trap"):
+                cluster.run("cc", REPOSITORY / f"tests/guests/{name}.c", "-o", f"{name}.wasm")
             source = ["--url", f"{cluster.url}/v1/openapi.json"]
             output = ["--meta", "none", "--output-path", "faasm_client"]
             self.run_tool(cluster, "openapi-python-client", "generate", "--fail-on-warning", *source, *output)
