@@ -9,7 +9,7 @@ use clap::Command;
 /// `help` last.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Projects", &["setup", "new", "build", "run", "dev"]),
-    ("Clusters", &["cluster", "use", "nodes", "top"]),
+    ("Clusters", &["cluster", "use", "nodes", "top", "audit"]),
     ("Functions", &["upload", "invoke", "mpirun", "schedule", "functions", "delete"]),
     ("Versions", &["config", "versions", "rollback", "download"]),
     ("Calls", &["ps", "status", "output", "logs", "cancel", "retry"]),

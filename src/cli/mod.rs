@@ -4,6 +4,7 @@
 //! client, [`exit`] defines errors and exit codes, and [`out`] and [`table`] format the output.
 
 mod address;
+mod audit;
 mod backup;
 mod bundle;
 mod calls;
@@ -172,6 +173,8 @@ enum Command {
     Restore(backup::RestoreArgs),
     /// Manage users, their limits and their tokens.
     User(user::UserArgs),
+    /// Show who changed what, and which tokens were rejected.
+    Audit(audit::AuditArgs),
     /// List and rotate certificates, or create them for a manually configured cluster.
     Cert(cert::CertArgs),
     /// Run a node in the foreground until SIGTERM or SIGINT.
@@ -289,6 +292,7 @@ fn run(cli: Cli) -> CliResult<u8> {
         Command::Backup(args) => backup::create(globals, &args),
         Command::Restore(args) => backup::restore(globals, &args),
         Command::User(args) => user::run(globals, args),
+        Command::Audit(args) => audit::run(globals, args),
         Command::Cert(args) => cert::run(globals, &args),
         Command::New(args) => project::new::run(globals, &args),
         Command::Build(args) => project::build::run(globals, &args),

@@ -27,6 +27,7 @@ impl RaftDisk for RecordingRaftDisk {
                 format!("save snapshot {}, compact to {}", snapshot.index, base.index)
             }
             DiskWrite::Witness(log_ids) => format!("witness {}", log_ids.len()),
+            DiskWrite::Erase { through } => format!("erase through {through}"),
         };
         self.written.borrow_mut().push(text);
         Ok(())

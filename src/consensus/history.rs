@@ -47,6 +47,16 @@ impl VersionHistory {
         Some(id)
     }
 
+    /// Replaces the retained version that has the same number as `new`.
+    pub fn replace(&mut self, key: &FunctionKey, new: Arc<FunctionEntry>) {
+        let versions = self.functions.get_mut(key).expect("the function has earlier versions");
+        let old = versions.entries.iter_mut().find(|entry| entry.meta.number == new.meta.number);
+        let old = old.expect("the version is retained");
+        versions.bytes = versions.bytes + size(&new) - size(old);
+        self.bytes = self.bytes + size(&new) - size(old);
+        *old = new;
+    }
+
     pub fn remove_function(&mut self, key: &FunctionKey) {
         if let Some(versions) = self.functions.remove(key) {
             self.bytes -= versions.bytes;

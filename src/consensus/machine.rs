@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::audit::table::AuditTable;
 use super::domains::DomainTable;
 use super::entry;
 use super::history::VersionHistory;
@@ -67,6 +68,8 @@ pub enum MachineChange {
     Function(FunctionKey, Option<Arc<FunctionEntry>>),
     /// The earlier version with this number is no longer retained.
     VersionDropped(FunctionKey, u64),
+    /// The secrets of an earlier version were encrypted.
+    EarlierVersionReplaced(FunctionKey, Arc<FunctionEntry>),
     Artifact(BlobHash, u64, BlobHash),
     ArtifactEvicted(BlobHash, u64),
     SessionOpened(LiveSession),
@@ -75,6 +78,7 @@ pub enum MachineChange {
     Protocol(Arc<ProtocolTable>),
     Users(Arc<UserTable>),
     Secrets(Arc<SecretTable>),
+    Audit(Arc<AuditTable>),
     Shards(Arc<ShardTable>),
     /// A global lock was granted, released or rejected.
     Lock(LockChange),
@@ -103,6 +107,7 @@ pub struct StateMachine {
     pub(super) members: Arc<MemberTable>,
     pub(super) users: Arc<UserTable>,
     pub(super) secrets: Arc<SecretTable>,
+    pub(super) audit: Arc<AuditTable>,
     pub(super) conf: GroupConfig,
     pub(super) protocol: Arc<ProtocolTable>,
     pub(super) shards: Arc<ShardTable>,
@@ -283,6 +288,11 @@ impl StateMachine {
             }
             ConsensusCommand::User(command) => self.apply_user_command(command, changes),
             ConsensusCommand::Secrets(json) => self.apply_secret_command(&json, changes),
+            ConsensusCommand::Audit(json) => {
+                let response = Arc::make_mut(&mut self.audit).apply(id, &json);
+                changes.push(MachineChange::Audit(self.audit.clone()));
+                response
+            }
             ConsensusCommand::Shards(command) => self
                 .update_shards(id.node, changes, |shards, context| shards.apply(&command, context))
                 .map_or_else(CommandResponse::Rejected, |()| CommandResponse::Done),

@@ -15,6 +15,7 @@ pub const DISK_SECONDS: &str = "faasm_consensus_disk_seconds";
 /// These two are described and rendered at each scrape, so that removed members disappear.
 pub const HAS_SESSION: &str = "faasm_consensus_has_session";
 pub const MEMBER_UP: &str = "faasm_consensus_member_up";
+pub const AUDIT_DROPPED: &str = "faasm_audit_dropped_total";
 
 /// Registers the metric descriptions with the recorder.
 pub fn describe() {
@@ -30,6 +31,9 @@ pub fn describe() {
         "Time from submitting a proposal on this node until this node applies it"
     );
     describe_histogram!(DISK_SECONDS, Unit::Seconds, "Time to write a batch to the Raft log");
+    describe_counter!(AUDIT_DROPPED, "Events that could not be added to the audit log");
+    // An alert on an increase needs the series to start at zero.
+    metrics::counter!(AUDIT_DROPPED).increment(0);
     describe_counter!(SNAPSHOTS, "Snapshots written, including those received from the leader");
     describe_counter!(DROPPED, "Peer messages dropped because the consensus inbox was full");
 }

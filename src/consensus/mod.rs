@@ -18,6 +18,7 @@
 //! | [`membership`] | members, voters and users |
 //! | [`protocol`] | the cluster version, for rolling upgrades |
 //! | [`secrets`] | users' secrets, and the key that encrypts them |
+//! | [`audit`] | the audit log |
 //! | [`sessions`] | node liveness |
 //! | [`shards`] | the primary and the replicas of each state shard |
 //! | [`locks`] | global locks and deadlock detection |
@@ -27,6 +28,7 @@
 
 mod actor;
 mod artifacts;
+pub mod audit;
 mod core;
 mod domains;
 mod driver;

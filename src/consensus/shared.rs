@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::RaftStatus;
+use super::audit::writer::LocalAudit;
 use super::domains::DomainTable;
 use super::locks::shared::LocalLockTable;
 use super::machine::{LiveSession, MachineChange, StateMachine};
@@ -54,6 +55,7 @@ pub struct LocalReplica {
     pub locks: LocalLockTable,
     pub secrets: LocalSecrets,
     pub published: PublishedVersions,
+    pub audit: LocalAudit,
 }
 
 impl LocalReplica {
@@ -80,6 +82,7 @@ impl LocalReplica {
             locks: LocalLockTable::default(),
             secrets: LocalSecrets::default(),
             published: PublishedVersions::default(),
+            audit: LocalAudit::default(),
         }
     }
 
@@ -220,6 +223,9 @@ impl LocalReplica {
                     self.set_version(&key, number, None);
                     self.functions_changed.send_replace(());
                 }
+                MachineChange::EarlierVersionReplaced(key, new) => {
+                    self.set_version(&key, new.meta.number, Some(new));
+                }
                 MachineChange::Artifact(wasm, engine, artifact) => {
                     self.artifacts.insert((wasm, engine), artifact);
                 }
@@ -238,6 +244,7 @@ impl LocalReplica {
                 MachineChange::Protocol(table) => drop(self.protocol.send_replace(table)),
                 MachineChange::Users(users) => drop(self.users.send_replace(users)),
                 MachineChange::Secrets(secrets) => self.secrets.set_table(secrets),
+                MachineChange::Audit(table) => self.audit.table.store(table),
                 MachineChange::Shards(shards) => drop(self.shards.send_replace(shards)),
                 MachineChange::Lock(change) => self.locks.apply_change(change),
             }
@@ -296,6 +303,7 @@ impl LocalReplica {
         self.protocol.send_replace(machine.protocol.clone());
         self.users.send_replace(machine.users().clone());
         self.secrets.set_table(machine.secrets.clone());
+        self.audit.table.store(machine.audit.clone());
         self.shards.send_replace(machine.shards().clone());
         self.locks.replace(machine.locks());
         self.rebuild_domains();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::audit::table::AuditTable;
 use super::entry::{prepend_version, strip_version};
 use super::locks::table::{LockTable, LockTableSnapshot};
 use super::machine::{LiveSession, NodeRecord, StateMachine, registry_bytes};
@@ -111,6 +112,7 @@ impl StateMachine {
             ("token-scopes", self.users.scopes_section()),
             ("protocol", self.protocol.to_section()),
             ("secrets", self.secrets.section()),
+            ("audit", self.audit.section()),
         ];
         sections.into_iter().filter_map(|(name, bytes)| Some((name.to_owned(), bytes?))).collect()
     }
@@ -121,6 +123,7 @@ impl StateMachine {
             "versions" => self.restore_versions(bytes),
             "protocol" => ProtocolTable::from_section(bytes).map(|it| self.protocol = Arc::new(it)),
             "secrets" => SecretTable::from_section(bytes).map(|it| self.secrets = Arc::new(it)),
+            "audit" => AuditTable::from_section(bytes).map(|it| self.audit = Arc::new(it)),
             "token-scopes" => Arc::make_mut(&mut self.users).restore_scopes(bytes),
             // Ignoring a section would make this node's state diverge.
             _ => Err(format!("unknown section `{name}`; a newer build wrote this snapshot")),

@@ -7,6 +7,7 @@ use http::uri::Authority;
 use http::{HeaderMap, Uri};
 
 use super::access::RequestPrincipal;
+use super::audit::AuditNote;
 use super::error::ApiError;
 use super::extract::{EmptyQuery, FunctionPath};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
@@ -109,7 +110,7 @@ pub async fn put(
     let Deployed { committed, log, kept } =
         deploy::upload(&gateway, &key, &change, &package).await?;
     let view = changed_view(&gateway, &head.headers, &key, committed);
-    state::json_ok(&FunctionView { initialization_log: log, kept, ..view })
+    change_response(&FunctionView { initialization_log: log, kept, ..view })
 }
 
 /// `PATCH /v1/functions/{user}/{name}`: changes the settings that the request names.
@@ -128,7 +129,13 @@ pub async fn patch(
     }
     let Deployed { committed, log, .. } = deploy::reconfigure(&gateway, &key, &change).await?;
     let view = changed_view(&gateway, &head.headers, &key, committed);
-    state::json_ok(&FunctionView { initialization_log: log, ..view })
+    change_response(&FunctionView { initialization_log: log, ..view })
+}
+
+/// Responds to a change, and names the resulting version in the audit log.
+pub fn change_response(view: &FunctionView) -> HandlerResult {
+    let note = AuditNote(format!("version={} module={:.12}", view.version_number, view.hash));
+    Ok(note.attach(state::json_ok(view)?))
 }
 
 /// `DELETE /v1/functions/{user}/{name}`

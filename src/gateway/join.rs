@@ -6,6 +6,7 @@ use axum::extract::{Path, Request};
 use http::{StatusCode, Uri};
 use serde::de::DeserializeOwned;
 
+use super::audit::AuditNote;
 use super::error::ApiError;
 use super::extract::{EmptyQuery, NodePath};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
@@ -85,6 +86,7 @@ pub async fn join(gateway: Gateway, request: Request) -> HandlerResult {
         http: member.http.clone(),
     };
     let previous_ca = authority.previous.as_deref().unwrap_or_default();
+    let note = AuditNote(format!("node={node} token={}", token_hash(&params.token).short_id()));
     state::json_ok(&JoinAnswer {
         node: node.to_string(),
         cluster: ca.cluster().to_string(),
@@ -94,6 +96,7 @@ pub async fn join(gateway: Gateway, request: Request) -> HandlerResult {
         founders: membership.initial_members().iter().map(|founder| founder.0).collect(),
         members: membership.all().values().map(member_view).collect(),
     })
+    .map(|response| note.attach(response))
 }
 
 /// `POST /v1/nodes/tokens`: creates a join token.
@@ -114,7 +117,7 @@ pub async fn create_token(gateway: Gateway, request: Request) -> HandlerResult {
     let put = MemberCommand::PutJoinToken(JoinToken { hash, expires_ms, uses: params.uses });
     commit_change(&gateway, put).await?;
     let view = NewTokenView { token, name: hash.short_id(), expires_ms, uses: params.uses };
-    state::json_ok(&view)
+    Ok(AuditNote(format!("token={}", view.name)).attach(state::json_ok(&view)?))
 }
 
 /// `GET /v1/nodes/tokens`

@@ -14,6 +14,7 @@ pub const REQUESTS_ABANDONED: &str = "faasm_http_requests_abandoned_total";
 pub const RESPONSES_ABORTED: &str = "faasm_http_responses_aborted_total";
 pub const CERTIFICATE_EXPIRY: &str = "faasm_tls_certificate_expiry_timestamp_seconds";
 pub const CERTIFICATE_RELOAD_FAILED: &str = "faasm_tls_certificate_reload_failed";
+pub const AUTH_REJECTED: &str = "faasm_auth_rejected_total";
 pub const JOB_FILE_BYTES: &str = "faasm_job_files_received_bytes_total";
 
 /// Registers the metrics' descriptions.
@@ -45,6 +46,9 @@ pub fn describe() {
         CERTIFICATE_RELOAD_FAILED,
         "1 while the files of the operator's certificate are unusable, otherwise 0"
     );
+    metrics::describe_counter!(AUTH_REJECTED, "Requests with an invalid, expired or revoked token");
+    // An alert on an increase needs the series to start at zero.
+    metrics::counter!(AUTH_REJECTED).increment(0);
     metrics::describe_counter!(JOB_FILE_BYTES, "Bytes of files uploaded on demand to running jobs");
     metrics::describe_counter!(
         REQUESTS_ABANDONED,

@@ -16,6 +16,7 @@
 //! with it the call's future, which the handler awaits and never spawns.
 
 pub mod access;
+mod audit;
 mod backup;
 pub mod body;
 mod body_drain;
@@ -74,6 +75,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 use self::access::UserDirectory;
+use self::audit::service::AuditedService;
 use self::operator_certificate::{OperatorCertificate, UnusableCertificate};
 use self::server::{ConnectionLimits, ConnectionTimeouts, HttpServer};
 use self::state::{GatewayState, WebListener};
@@ -193,6 +195,7 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
         per_address: options.max_connections_per_address(),
     };
     let limits = (connections, ConnectionTimeouts::default());
+    let routes = AuditedService::new(routes, routes::paths(), &state);
     let api = HttpServer::start(listener, routes, limits, tls.clone(), control.clone());
     let mut gateway = GatewayServer { api: api.map_err(listen_error)?, web: None, tls, tasks };
     if let Some((socket, listener)) = web_socket {
@@ -206,7 +209,8 @@ pub async fn serve(setup: GatewaySetup) -> Result<GatewayServer, ServeError> {
         let directory = user_directory(&state.handles, &options, loopback);
         let (head, write) = (web.client_timeout, web.client_timeout);
         let limits = (connections, ConnectionTimeouts { head, write, ..Default::default() });
-        let service = EndpointService::new(state, listener, web, directory);
+        let service = EndpointService::new(state.clone(), listener, web, directory);
+        let service = AuditedService::new(service, Vec::new(), &state);
         let server = HttpServer::start(socket, service, limits, tls, control);
         gateway.web = Some(server.map_err(|error| ServeError::Listen(listener.address, error))?);
         tracing::info!(web = %listener.url(), "serving endpoints");

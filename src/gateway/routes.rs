@@ -114,6 +114,7 @@ fn table() -> Vec<RouteRow<Arc<GatewayState>>> {
         row("GET", "/v1/upgrade", Admin, super::upgrade::status),
         row("POST", "/v1/upgrade/finalize", Admin, super::upgrade::finalize),
         row("POST", "/v1/gc", Admin, super::gc::collect),
+        row("GET", "/v1/audit", Admin, super::audit::query::list),
         row("GET", "/v1/certs", Admin, certs::list),
         row("GET", "/v1/certs/ca", Open, certs::ca_certificates),
         row("GET", "/v1/certs/ca/proof/{token}", Open, certs::ca_proof),
@@ -152,6 +153,11 @@ where
         _ => MethodFilter::GET,
     };
     RouteRow { path, method, access, handler: on(filter, handler) }
+}
+
+/// The method and the path of every route.
+pub fn paths() -> Vec<(&'static str, &'static str)> {
+    table().iter().map(|row| (row.method, row.path)).collect()
 }
 
 pub fn router(gateway: Arc<GatewayState>) -> Router {

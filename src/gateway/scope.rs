@@ -19,7 +19,7 @@ const ADMIN_READS: &[&str] =
     &["/metrics", "/v1/audit", "/v1/certs", "/v1/nodes/self", "/v1/nodes/tokens", "/v1/users"];
 
 /// The routes that start a call.
-const INVOCATIONS: &[&str] =
+pub(super) const INVOCATIONS: &[&str] =
     &["/v1/functions/{user}/{name}/invoke", "/v1/functions/{user}/{name}/call"];
 
 /// What a token for invoking may read. Each handler restricts its response to the token's functions.

@@ -7,6 +7,7 @@ use axum::extract::FromRef;
 use http::Uri;
 
 use super::access::{AdminCaller, RequestPrincipal};
+use super::audit::AuditNote;
 use super::error::ApiError;
 use super::extract::{EmptyQuery, TokenPath, UserPath};
 use super::state::{self, Gateway, GatewayState, HandlerResult};
@@ -184,7 +185,9 @@ async fn issue_token(
     commit_change(gateway, name, UserCommand::put_token(name.to_string(), token, scope.as_ref()))
         .await?;
     tracing::info!(user = %name, token = %hash.short_id(), "token created");
-    state::json_ok(&NewTokenView { user: name.to_string(), token: text, about: view })
+    let response =
+        state::json_ok(&NewTokenView { user: name.to_string(), token: text, about: view })?;
+    Ok(AuditNote(format!("token={}", hash.short_id())).attach(response))
 }
 
 /// Commits a change of the user table and waits until every live node has applied it.

@@ -50,8 +50,9 @@ pub async fn rollback(
     headers: HeaderMap,
 ) -> HandlerResult {
     let mut requested = parse_number(&uri)?;
-    let respond =
-        |committed| state::json_ok(&functions::changed_view(&gateway, &headers, &key, committed));
+    let respond = |committed| {
+        functions::change_response(&functions::changed_view(&gateway, &headers, &key, committed))
+    };
     for _ in 0..MAX_ATTEMPTS {
         let versions = commit::latest_versions(&gateway, &key).await?;
         let current = find(&key, &versions, None)?;

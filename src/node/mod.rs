@@ -96,6 +96,8 @@ pub struct Node {
     gateway: GatewayServer,
     /// Tasks that track membership and certificates, compile modules and collect garbage.
     background_tasks: Vec<AbortHandle>,
+    /// Outlives the gateway, whose last requests it records.
+    audit_writer: AbortHandle,
 }
 
 /// Why a node stops without being asked to.
@@ -182,6 +184,7 @@ impl Node {
             control.spawn(version).abort_handle(),
             control.spawn(certs).abort_handle(),
             control.spawn(handles.consensus.clone().replicate_keys()).abort_handle(),
+            control.spawn(handles.consensus.clone().encrypt_plaintext_secrets()).abort_handle(),
             control.spawn(members).abort_handle(),
             control.spawn(addresses).abort_handle(),
             control.spawn(gateway_identity).abort_handle(),
@@ -191,7 +194,9 @@ impl Node {
             control.spawn(handles.collector.clone().run()).abort_handle(),
         ];
         tracing::info!(node = %me, %incarnation, %quic, %http, "node started");
-        Ok(Self { handles, worlds, calls, gateway, background_tasks })
+        let audit_writer =
+            control.spawn(handles.consensus.clone().write_audit_log()).abort_handle();
+        Ok(Self { handles, worlds, calls, gateway, background_tasks, audit_writer })
     }
 
     pub fn handles(&self) -> &NodeHandles {
@@ -238,6 +243,8 @@ impl Node {
         self.gateway.begin_shutdown();
         self.handles.call_service().drain(grace).await;
         self.gateway.stop(close).await;
+        self.handles.consensus.flush_audit_log(close).await;
+        self.audit_writer.abort();
         self.handles.monitor.stop(close).await;
         self.calls.stop();
         self.handles.scheduler.stop();

@@ -63,6 +63,8 @@ pub enum ConsensusCommand {
     Secrets(Box<str>),
     /// Deletes artifact records, except those that have been replaced.
     ForgetArtifacts(Vec<ArtifactRecord>),
+    /// An [`AuditBatch`](super::audit::AuditBatch), as JSON.
+    Audit(Box<str>),
 }
 
 /// The native code that an engine compiled from a module.

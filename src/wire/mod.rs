@@ -9,6 +9,7 @@
 //! are also stored on disk. Names are not encoded.
 
 pub mod addresses;
+pub mod audit;
 pub mod blobs;
 pub mod bundle;
 pub mod calls;

@@ -19,6 +19,10 @@ pub enum SecretCommand {
     Put { user: String, name: String, ciphertext: String, updated_ms: u64 },
     /// Removes a secret. Unless forced, this is rejected while a function references it.
     Remove { user: String, name: String, force: bool },
+    /// Replaces the plaintext secrets of the version of `USER/NAME` that has this log index.
+    EncryptInline { function: String, version: u64, ciphertext: String },
+    /// Makes every node erase its log up to this entry, once all secrets are encrypted.
+    ErasePlaintext,
 }
 
 impl From<SecretCommand> for ConsensusCommand {

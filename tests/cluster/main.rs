@@ -14,6 +14,7 @@ mod raft;
 
 mod accepted;
 mod addresses;
+mod audit;
 mod backup;
 mod blobs;
 mod busy_poll;
@@ -43,6 +44,7 @@ mod peers;
 mod python;
 mod recovery;
 mod rolling_upgrade;
+mod secrets;
 mod security;
 mod snapshots;
 mod state_large;

@@ -5,6 +5,7 @@
 //! that a node belongs to the expected cluster. Each other file adds the routes of one resource to
 //! [`ClusterClient`].
 
+mod audit;
 mod backup;
 mod calls;
 mod connector;

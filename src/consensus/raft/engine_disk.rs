@@ -30,6 +30,11 @@ const KEY_LOG_ID: &[u8] = b"birth";
 const KEY_WITNESSED: &[u8] = b"witnessed";
 const KEY_SNAPSHOT: &[u8] = b"snapshot";
 const KEY_WRITES: &[u8] = b"writes";
+const KEY_ERASED: &[u8] = b"erased";
+
+/// While the log is rewritten, the directories of its copy and of its original.
+const NEW_LOG: &str = "log.new";
+const OLD_LOG: &str = "log.old";
 
 struct LogEntries;
 
@@ -56,17 +61,8 @@ impl EngineDisk {
     pub fn open(dir: &Path) -> Result<(Self, LoadedLog), DiskError> {
         std::fs::create_dir_all(dir)
             .map_err(|e| DiskError::from_io("creating the log directory", &e))?;
-        let path = dir.join("log");
-        let not_utf8 = || DiskError::io("opening the log", "the path is not valid UTF-8");
-        let config = Config {
-            dir: path.to_str().ok_or_else(not_utf8)?.to_owned(),
-            target_file_size: FILE_SIZE,
-            purge_threshold: PURGE_SIZE,
-            recovery_threads: 1,
-            enable_log_recycle: false,
-            ..Config::default()
-        };
-        let engine = Engine::open(config).map_err(|error| open_error(&path, error))?;
+        finish_rewrite(dir).map_err(|e| DiskError::from_io("replacing the log", &e))?;
+        let engine = open_engine(&dir.join("log"))?;
         let (marker_file, stored_marker) = DurabilityMarkerFile::open(&dir.join("confirmed"))
             .map_err(|error| DiskError::from_io("opening the durability marker", &error))?;
         let (log_id, witnessed, marker) =
@@ -233,6 +229,48 @@ impl EngineDisk {
         self.purge_old_files(snapshot)
     }
 
+    /// Copies the live contents into new files. The engine's own garbage collection would leave
+    /// discarded entries on disk until its files exceed [`PURGE_SIZE`].
+    fn erase(&mut self, through: u64) -> Result<(), DiskError> {
+        if self.read_u64(KEY_ERASED)? >= Some(through) {
+            return Ok(());
+        }
+        let failed = |error| engine_error("rewriting the log", error);
+        let (mut batch, mut entries, mut values) = (LogBatch::default(), Vec::new(), Vec::new());
+        if let Some((first, last)) =
+            self.engine.first_index(GROUP).zip(self.engine.last_index(GROUP))
+        {
+            let fetched = self.engine.fetch_entries_to::<LogEntries>(
+                GROUP,
+                first,
+                last + 1,
+                None,
+                &mut entries,
+            );
+            fetched.map_err(failed)?;
+        }
+        batch.add_entries::<LogEntries>(GROUP, &entries).map_err(failed)?;
+        let copy_value = |key: &[u8], value: &[u8]| {
+            values.push((key.to_vec(), value.to_vec()));
+            true
+        };
+        self.engine.scan_raw_messages(GROUP, None, None, false, copy_value).map_err(failed)?;
+        values.into_iter().try_for_each(|(key, value)| put(&mut batch, &key, value))?;
+        put(&mut batch, KEY_ERASED, through.to_be_bytes().to_vec())?;
+        let (path, copy) = (self.dir.join("log"), self.dir.join(NEW_LOG));
+        let io_failed = |error| DiskError::from_io("replacing the log", &error);
+        if copy.exists() {
+            // A crash has interrupted an earlier attempt.
+            std::fs::remove_dir_all(&copy).map_err(io_failed)?;
+        }
+        open_engine(&copy)?.write(&mut batch, true).map_err(failed)?;
+        std::fs::File::open(&self.dir).and_then(|dir| dir.sync_all()).map_err(io_failed)?;
+        std::fs::rename(&path, self.dir.join(OLD_LOG)).map_err(io_failed)?;
+        std::fs::rename(&copy, &path).map_err(io_failed)?;
+        self.engine = open_engine(&path)?;
+        finish_rewrite(&self.dir).map_err(io_failed)
+    }
+
     fn purge_old_files(&self, snapshot: LogPosition) -> Result<(), DiskError> {
         snapshot_file::remove_others(&self.dir, Some(snapshot));
         let purged = self.engine.purge_expired_files();
@@ -262,6 +300,7 @@ impl BlockingStore for EngineDisk {
                 snapshot_file::write(&self.dir, *snapshot, data)?;
                 self.compact(*snapshot, *base)
             }
+            DiskWrite::Erase { through } => self.erase(*through),
             DiskWrite::Witness(log_ids) => {
                 self.witnessed.clone_from(log_ids);
                 let mut batch = LogBatch::default();
@@ -270,6 +309,31 @@ impl BlockingStore for EngineDisk {
             }
         }
     }
+}
+
+fn open_engine(path: &Path) -> Result<Engine, DiskError> {
+    let not_utf8 = || DiskError::io("opening the log", "the path is not valid UTF-8");
+    let config = Config {
+        dir: path.to_str().ok_or_else(not_utf8)?.to_owned(),
+        target_file_size: FILE_SIZE,
+        purge_threshold: PURGE_SIZE,
+        recovery_threads: 1,
+        enable_log_recycle: false,
+        ..Config::default()
+    };
+    Engine::open(config).map_err(|error| open_error(path, error))
+}
+
+/// Completes a rewrite whose original has been renamed, which happens only once the copy is durable.
+fn finish_rewrite(dir: &Path) -> std::io::Result<()> {
+    if !dir.join(OLD_LOG).exists() {
+        return Ok(());
+    }
+    if !dir.join("log").exists() {
+        std::fs::rename(dir.join(NEW_LOG), dir.join("log"))?;
+    }
+    std::fs::File::open(dir)?.sync_all()?;
+    std::fs::remove_dir_all(dir.join(OLD_LOG))
 }
 
 fn put(batch: &mut LogBatch, key: &[u8], value: Vec<u8>) -> Result<(), DiskError> {

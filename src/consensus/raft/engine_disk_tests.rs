@@ -59,6 +59,33 @@ fn a_new_log_is_empty_and_stays_so() {
 }
 
 #[test]
+fn erasing_removes_discarded_entries_and_survives_a_crash_at_either_rename() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut disk, created) = open(dir.path());
+    append(&mut disk, &hard(1, 8), &entries(1..=9, 1));
+    compact(&mut disk, at(8, 1), at(8, 1));
+    let has_discarded = || {
+        let bytes = fs::read(log_file(dir.path())).unwrap();
+        String::from_utf8_lossy(&bytes).contains("data of 3")
+    };
+    assert!(has_discarded());
+    // A crash before the first rename leaves an incomplete copy.
+    fs::create_dir(dir.path().join(NEW_LOG)).unwrap();
+    fs::write(dir.path().join(NEW_LOG).join("0000000000000001.raftlog"), "torn").unwrap();
+    disk.perform_write(&DiskWrite::Erase { through: 8 }, true).unwrap();
+    assert!(!has_discarded() && !dir.path().join(OLD_LOG).exists());
+    append(&mut disk, &hard(1, 9), &entries(10..=10, 1));
+    drop(disk);
+    // A crash between the renames leaves no `log`.
+    fs::rename(dir.path().join("log"), dir.path().join(NEW_LOG)).unwrap();
+    fs::create_dir(dir.path().join(OLD_LOG)).unwrap();
+    let (_, loaded) = open(dir.path());
+    assert_eq!((loaded.hard_state, loaded.base), (hard(1, 9), at(8, 1)));
+    assert_eq!((loaded.entries, loaded.log_id), (entries(9..=10, 1), created.log_id));
+    assert!(!dir.path().join(OLD_LOG).exists());
+}
+
+#[test]
 fn compacted_entries_that_reappear_are_compacted_again() {
     for last in [8, 12] {
         let dir = tempfile::tempdir().unwrap();

@@ -38,6 +38,9 @@ pub enum DiskWrite {
     Compact { snapshot: LogPosition, data: Bytes, base: LogPosition },
     /// Replaces the recorded log ids of other nodes.
     Witness(BTreeMap<NodeId, u64>),
+    /// Rewrites the files, so that no byte of a discarded entry remains in them. Does nothing if
+    /// that was already done for the index `through`.
+    Erase { through: u64 },
 }
 
 impl DiskWrite {
@@ -50,7 +53,7 @@ impl DiskWrite {
         match self {
             Self::Append { entries, .. } => entries.iter().map(entry_size).sum(),
             Self::Reset { data, .. } | Self::Compact { data, .. } => data.len(),
-            Self::Witness(_) => 0,
+            Self::Witness(_) | Self::Erase { .. } => 0,
         }
     }
 }

@@ -73,6 +73,8 @@ pub struct RaftNode<D: RaftDisk> {
     machine: StateMachine,
     snapshot_index: u64,
     snapshot_count: u64,
+    /// The index of the last [`DiskWrite::Erase`] since startup.
+    erased_through: u64,
     timeouts: RaftTimeouts,
     pub(in crate::consensus) term_claims: TermClaims,
     /// Outgoing leadership transfer notices, which are sent in addition to the messages of raft-rs.
@@ -97,6 +99,7 @@ impl<D: RaftDisk> RaftNode<D> {
             snapshot_index: machine.applied(),
             machine,
             snapshot_count: 0,
+            erased_through: 0,
             timeouts: RaftTimeouts::new(settings.seed ^ settings.me.0, range),
             term_claims: TermClaims::default(),
             transfer_notices: Vec::new(),
@@ -385,12 +388,18 @@ impl<D: RaftDisk> RaftNode<D> {
         let snapshot_after = self.settings.snapshot_after.max(1);
         let is_due = since >= snapshot_after;
         let is_oversized = self.log().bytes() > MAX_LOG_BYTES && since > 0;
-        if !is_due && !is_oversized || !self.writer.is_snapshot_durable() {
+        let through = self.machine.secrets.erase_through;
+        let has_plaintext = through > self.log().base().index;
+        if !has_plaintext && through > self.erased_through {
+            self.erased_through = through;
+            self.writer.write(DiskWrite::Erase { through })?;
+        }
+        if !is_due && !is_oversized && !has_plaintext || !self.writer.is_snapshot_durable() {
             return Ok(());
         }
         let Some(position) = self.position(index) else { return Ok(()) };
         // Keep some entries, so that a slightly lagging follower does not need a snapshot.
-        let keep = if is_oversized { 0 } else { snapshot_after / 4 };
+        let keep = if is_oversized || has_plaintext { 0 } else { snapshot_after / 4 };
         let base = index.saturating_sub(keep).max(self.log().base().index);
         let Some(base) = self.position(base) else { return Ok(()) };
         let data = self.machine.snapshot().into();

@@ -31,6 +31,10 @@ impl StateMachine {
             Ok(SecretCommand::Remove { user, name, force }) => {
                 self.remove_secret(&user, &name, force)
             }
+            Ok(SecretCommand::EncryptInline { function, version, ciphertext }) => {
+                self.encrypt_inline_secrets(&function, (version, ciphertext), changes)
+            }
+            Ok(SecretCommand::ErasePlaintext) => self.erase_plaintext(),
         };
         if response == CommandResponse::Done {
             changes.push(MachineChange::Secrets(self.secrets.clone()));

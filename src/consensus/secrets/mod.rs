@@ -15,6 +15,8 @@
 //! | `keyring` | the keys that this node has, and their files |
 //! | `keys` | creating a key, and fetching it from peers |
 //! | `settings` | the plain, stored and resolved forms of a function's settings |
+//! | `local` | this node's replica of the table, and its decrypted functions |
+//! | `migration` | encrypting the plaintext secrets of earlier releases |
 //! | `handle` | the methods for the gateway and for calls |
 
 mod apply;
@@ -23,6 +25,7 @@ mod handle;
 pub(super) mod keyring;
 mod keys;
 pub(super) mod local;
+mod migration;
 mod settings;
 pub mod table;
 #[cfg(test)]

@@ -37,6 +37,10 @@ pub struct SecretTable {
     /// The last one is current. There are several only if a key was lost.
     keys: Vec<KeyId>,
     users: BTreeMap<String, Arc<UserSecrets>>,
+    /// Whether secrets were encrypted whose plaintext is still in the log.
+    pub(super) awaits_erasure: bool,
+    /// The log index up to which no entry may remain on disk, or 0.
+    pub(in crate::consensus) erase_through: u64,
 }
 
 /// The table's section of a snapshot.
@@ -45,6 +49,8 @@ pub struct SecretTable {
 struct SecretsSection {
     keys: Vec<KeyId>,
     secrets: Vec<(String, String, StoredSecret)>,
+    awaits_erasure: bool,
+    erase_through: u64,
 }
 
 fn size_of(name: &str, secret: &StoredSecret) -> usize {
@@ -151,15 +157,20 @@ impl SecretTable {
     pub(in crate::consensus) fn section(&self) -> Option<Vec<u8>> {
         let secrets =
             self.iter().map(|(user, name, secret)| (user.into(), name.into(), secret.clone()));
-        let section = SecretsSection { keys: self.keys.clone(), secrets: secrets.collect() };
+        let section = SecretsSection {
+            keys: self.keys.clone(),
+            secrets: secrets.collect(),
+            awaits_erasure: self.awaits_erasure,
+            erase_through: self.erase_through,
+        };
         (*self != Self::default())
             .then(|| serde_json::to_vec(&section).expect("the table has only strings and numbers"))
     }
 
     pub(in crate::consensus) fn from_section(bytes: &[u8]) -> Result<Self, String> {
-        let SecretsSection { keys, secrets } =
+        let SecretsSection { keys, secrets, awaits_erasure, erase_through } =
             serde_json::from_slice(bytes).map_err(|error| format!("invalid secrets: {error}"))?;
-        let mut table = Self { keys, ..Self::default() };
+        let mut table = Self { keys, awaits_erasure, erase_through, users: BTreeMap::new() };
         for (user, name, secret) in secrets {
             table.insert(&user, &name, secret);
         }

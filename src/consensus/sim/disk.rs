@@ -150,7 +150,7 @@ impl SimRaftDiskState {
                 self.history.extend(entries.iter().map(history_entry));
             }
             DiskWrite::Reset { .. } => self.history.clear(),
-            DiskWrite::Compact { .. } | DiskWrite::Witness(_) => {}
+            DiskWrite::Compact { .. } | DiskWrite::Witness(_) | DiskWrite::Erase { .. } => {}
         }
         let syncs = write.needs_sync();
         self.unsynced.push((mark, write));
@@ -189,6 +189,7 @@ impl SimDurableLog {
                 (self.snapshot, self.snapshot_data) = (Some(snapshot), data.to_vec());
             }
             DiskWrite::Witness(log_ids) => self.witnessed = log_ids,
+            DiskWrite::Erase { .. } => {}
         }
     }
 }

@@ -4,6 +4,7 @@
 //! [`api`](crate::api). The submodules add each route's parameters and responses. Tests compare
 //! them with what the handlers accept and with docs/http.md.
 
+mod audit;
 mod calls;
 mod cluster;
 mod data;
@@ -31,6 +32,7 @@ pub fn document(routes: impl Iterator<Item = (&'static str, &'static str, RouteA
     calls::describe(&mut api);
     data::describe(&mut api);
     cluster::describe(&mut api);
+    audit::describe(&mut api);
 
     let mut paths = json!({});
     for (method, route, access) in routes {

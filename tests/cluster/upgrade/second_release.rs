@@ -11,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{NODES, get, person, upgraded};
 use crate::common::netns;
 use crate::common::people::Person;
-use crate::common::processes::Processes;
+use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 const CAROL: &str = "faasm_a8b00e69304d0297a2f51cb7c312d96ec7983ba39702339b545208bc2a84ead5";
 const SUCCEEDED: &str = "cc393e8f3442cabac0183db54675b0a5";
@@ -31,6 +31,13 @@ fn sampler_runs(carol: &Person<'_>, node: usize) {
     // Threads, a file behind a link, a value, a variable and a secret.
     let sampled = carol.invoke(node, "sampler", &format!("node={node}"), b"");
     assert_eq!(sampled.text(), "144|a note|hello|fast|opensesame");
+}
+
+/// The secret was stored in plain text.
+fn secret_is_erased(cluster: &Processes) {
+    wait_for("no file has the secret", PATIENCE, || {
+        crate::secrets::files_containing(cluster.dir(), "opensesame").is_empty().then_some(())
+    });
 }
 
 fn files_are_there(carol: &Person<'_>, node: usize) {
@@ -104,6 +111,7 @@ fn stored_data_is_there_and_survives_a_restart() {
         }
     };
     NODES.for_each(all_is_there);
+    secret_is_erased(&cluster);
 
     assert!(carol.ask(1, "PUT /v1/files/carol/data/new.txt", b"of this build").status < 300);
     cluster.done(&["cluster", "down"]);

@@ -1,0 +1,107 @@
+//! Secrets reach calls on every node, change without an upload, and are never on disk in plain text.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use faasm::api::secrets::SecretsView;
+
+use crate::common::processes::{PATIENCE, Processes, wait_for};
+
+/// Prints its environment. Its initialization copies the environment into its memory too.
+const ENVIRONMENT: &str = r#"(module
+  (import "wasi_snapshot_preview1" "environ_sizes_get" (func $sizes (param i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "environ_get" (func $get (param i32 i32) (result i32)))
+  (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
+  (memory (export "memory") 1)
+  (func (export "_faasm_zygote") (drop (call $get (i32.const 64) (i32.const 32768))))
+  (func (export "_start")
+    (drop (call $sizes (i32.const 8) (i32.const 4)))
+    (drop (call $get (i32.const 64) (i32.const 1024)))
+    (i32.store (i32.const 0) (i32.const 1024))
+    (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))))"#;
+
+/// The files under `dir` that contain `text`.
+pub fn files_containing(dir: &Path, text: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    // A running node may delete a file at any time.
+    for path in std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        if path.is_dir() {
+            found.extend(files_containing(&path, text));
+        } else if path.is_file()
+            && std::fs::read(&path)
+                .is_ok_and(|all| memchr::memmem::find(&all, text.as_bytes()).is_some())
+        {
+            found.push(path);
+        }
+    }
+    found
+}
+
+fn set_secret(cluster: &Processes, name: &str, value: &str) {
+    let mut command = cluster.command(&["secret", "set", name]);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    writeln!(child.stdin.take().unwrap(), "{value}").unwrap();
+    assert!(child.wait().unwrap().success(), "secret set {name}");
+}
+
+/// Calls alice's function on a node. Returns its variables, or its error.
+fn environment(cluster: &Processes, node: usize) -> String {
+    let line = format!("POST /v1/functions/alice/env/invoke?node={node}");
+    cluster.admin().ask(1, &line, b"").text().replace('\0', "|")
+}
+
+fn key_files(cluster: &Processes, node: usize) -> Vec<PathBuf> {
+    let dir = std::fs::read_dir(cluster.dir().join(format!("n{node}/keys")));
+    let paths = dir.into_iter().flatten().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == "key")).collect()
+}
+
+#[test]
+fn a_secret_is_encrypted_reaches_every_node_and_goes_with_its_user() {
+    let cluster = Processes::with_options(2, "[consensus]\nsnapshot_after = 8");
+    let module = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&module, wat::parse_str(ENVIRONMENT).unwrap()).unwrap();
+    let upload = ["upload", "alice/env", module.path().to_str().unwrap(), "--output=stdout"];
+    let options =
+        ["--snapshot", "--use-secret=DB=db", "--secret=KEY=inline-value", "--env=A=plain-value"];
+    let upload = [&upload[..], &options].concat();
+    let (alice, bob) = (cluster.add_user("alice", &[]), cluster.add_user("bob", &[]));
+    assert!(!cluster.faasm(&upload).status.success(), "the secret does not exist yet");
+    set_secret(&cluster, "alice/db", "first-value");
+    cluster.done(&upload);
+    for node in 1..=2 {
+        let found = environment(&cluster, node);
+        assert!(found.contains("|DB=first-value|KEY=inline-value|"), "{found}");
+    }
+    assert_eq!(bob.ask(2, "PUT /v1/secrets/alice/db", b"other").status, 403);
+    assert_eq!(bob.ask(2, "GET /v1/secrets", b"").json::<SecretsView>().secrets, []);
+    assert_eq!(alice.ask(1, "PUT /v1/secrets/alice/db", b"second-value").status, 200);
+    assert!(environment(&cluster, 2).contains("|DB=second-value|"));
+
+    // A node that has lost its key gets it back before any call needs it.
+    cluster.kill(2);
+    key_files(&cluster, 2).iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    wait_for("n2 is down", PATIENCE, || cluster.try_ask(2, "GET /healthz", b"").err());
+    cluster.restart();
+    wait_for("n2 has the key", PATIENCE, || key_files(&cluster, 2).pop());
+    wait_for("a call on n2 gets the secret", PATIENCE, || {
+        environment(&cluster, 2).contains("|DB=second-value|KEY=inline-value|").then_some(())
+    });
+
+    assert!(!files_containing(cluster.dir(), "plain-value").is_empty(), "the search should work");
+    let shown = cluster.done(&["secret", "ls"]) + &cluster.done(&["functions", "--json"]);
+    for value in ["first-value", "second-value", "inline-value"] {
+        assert_eq!(files_containing(cluster.dir(), value), [""; 0].map(PathBuf::from), "{value}");
+        assert!(!shown.contains(value), "{shown}");
+    }
+
+    let in_use = alice.ask(1, "DELETE /v1/secrets/alice/db", b"");
+    assert!(in_use.status == 409 && in_use.text().contains("alice/env"), "{}", in_use.text());
+    cluster.done(&["secret", "rm", "alice/db", "--force"]);
+    assert!(environment(&cluster, 2).contains("secret alice/db does not exist"));
+    set_secret(&cluster, "alice/db", "third-value");
+    assert!(environment(&cluster, 2).contains("|DB=third-value|"));
+    cluster.done(&["user", "rm", "alice"]);
+    assert_eq!(cluster.admin().ask(2, "GET /v1/secrets", b"").json::<SecretsView>().secrets, []);
+}
