@@ -37,7 +37,8 @@ Examples:
   faasm restore s3://backups/faasm/nightly.backup --key-file /etc/faasm/backup.key")]
 pub struct RestoreArgs {
     /// The backup: a file, s3://BUCKET/KEY, or - for stdin.
-    file: PathBuf,
+    #[arg(required_unless_present = "abandon")]
+    file: Option<PathBuf>,
     /// Only check the backup and the key, and show the contents; needs no cluster.
     #[arg(long)]
     verify: bool,
@@ -47,6 +48,9 @@ pub struct RestoreArgs {
     /// Omit secrets and function snapshots, if the key is lost.
     #[arg(long, conflicts_with = "key_file")]
     without_secrets: bool,
+    /// Give up an interrupted restore and keep what it has restored, so that backups work again.
+    #[arg(long, conflicts_with_all = ["file", "verify", "key_file", "without_secrets"])]
+    abandon: bool,
 }
 
 #[derive(Serialize)]
@@ -58,7 +62,12 @@ struct RestoreReport<'a> {
 }
 
 pub fn run(globals: &GlobalArgs, args: &RestoreArgs) -> CliResult<()> {
-    let location = BackupLocation::parse(&args.file)?;
+    let Some(file) = args.file.as_ref().filter(|_| !args.abandon) else {
+        let abandoned = ClusterClient::find(globals)?.abandon_restore()?;
+        let text = format!("Abandoned the restore of backup {}", abandoned.deleted);
+        return out::report(globals, &abandoned, text);
+    };
+    let location = BackupLocation::parse(file)?;
     let key_path = key_file::path(args.key_file.as_deref());
     let key = if args.without_secrets { None } else { key_file::read(&key_path)? };
     let client = (!args.verify).then(|| ClusterClient::find(globals)).transpose()?;
@@ -88,7 +97,12 @@ pub fn run(globals: &GlobalArgs, args: &RestoreArgs) -> CliResult<()> {
         out::note(format_args!("faasm: warning: {warning}"));
     }
     let verb = if restored.resumed { "Completed the interrupted restore of" } else { "Restored" };
-    let text = format!("{verb} {location}\n{}", backup.describe());
+    let mut text = format!("{verb} {location}\n{}", backup.describe());
+    if backup.contents.users > 1 {
+        text.push_str(
+            "\nRequests need a token: one of the old cluster, or this cluster's admin token.",
+        );
+    }
     out::report(globals, &RestoreReport { backup: &backup, restored: &restored }, text)
 }
 

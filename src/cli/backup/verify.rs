@@ -59,8 +59,10 @@ impl VerifiedBackup {
     /// The cluster, the time, the size and the contents.
     pub fn describe(&self) -> String {
         let BackupHeader { id, cluster, created_ms, .. } = &self.header;
-        let (time, size) =
-            (format_timestamp(created_ms / 1000 * 1_000_000_000), table::size(self.bytes));
+        let (time, size) = (
+            format_timestamp(created_ms / 1000 * 1_000_000_000).replace(".000000000", ""),
+            table::size(self.bytes),
+        );
         let cluster = cluster.escape_debug();
         format!("  backup {id} of cluster {cluster}, {time}, {size}\n  {}", self.contents)
     }

@@ -12,6 +12,7 @@ use super::transport::{IncomingReply, parse_error, parse_error_body, transport_e
 use crate::api::backup::{
     BackupKey, BackupStoredView, KEY_HEADER, RestoreStatusView, RestoredView,
 };
+use crate::api::calls::DeletedView;
 use crate::cli::exit::{CliError, CliResult, ExitCodes};
 
 /// The check for an empty cluster waits for the failover of shards.
@@ -34,6 +35,10 @@ impl ClusterClient {
 
     pub fn restore_status(&self) -> CliResult<RestoreStatusView> {
         self.json(request("GET", "/v1/restore").timeout(STATUS_TIMEOUT))
+    }
+
+    pub fn abandon_restore(&self) -> CliResult<DeletedView> {
+        self.json(request("DELETE", "/v1/restore"))
     }
 
     /// Sends a backup to one node. There is no failover, because the body can be read only once.

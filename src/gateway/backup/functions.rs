@@ -23,6 +23,10 @@ const BLOB_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), ApiError> {
     let functions = handles.consensus.all_function_versions();
+    let entries = functions.iter().flat_map(|(_, versions)| versions);
+    let hashes: Vec<BlobHash> =
+        entries.flat_map(|entry| entry.blobs()).map(|blob| blob.hash).collect();
+    let _pins = handles.blobs.pin(hashes);
     let mut written = HashSet::new();
     for (key, versions) in &functions {
         for (index, entry) in versions.iter().enumerate() {
@@ -83,7 +87,7 @@ pub async fn restore(
     handles: &NodeHandles,
     source: &mut RecordSource,
 ) -> Result<Vec<String>, ApiError> {
-    let mut stored = HashSet::new();
+    let (pins, mut stored) = (handles.blobs.pin([]), HashSet::new());
     let (mut parts, mut warnings) = (BytesMut::new(), Vec::new());
     while let Some(BackupEntry { record, payload, lacks_key }) = source.next_in_section().await? {
         match record {
@@ -93,7 +97,7 @@ pub async fn restore(
                 if parts.len() as u64 >= size {
                     let (bytes, deadline) =
                         (std::mem::take(&mut parts), Instant::now() + BLOB_TIMEOUT);
-                    let put = handles.blobs.put(bytes.freeze(), deadline).await;
+                    let put = handles.blobs.put_pinned(bytes.freeze(), deadline, &pins).await;
                     stored.insert(put.map_err(|error| about(format!("blob {hash}"), error))?);
                 }
             }

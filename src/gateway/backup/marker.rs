@@ -73,13 +73,23 @@ impl StoredMarker {
         Ok(())
     }
 
+    /// Forgets an incomplete restore. One that is still running fails at its next section.
+    pub async fn abandon(self) -> Result<String, ApiError> {
+        let Some(marker) = self.marker.filter(|marker| !marker.complete) else {
+            return Err(ApiError::new(Errno::NoEnt, "the cluster has no incomplete restore"));
+        };
+        self.value.delete(self.condition).await.map_err(|error| state_error(WHAT, &error))?;
+        Ok(marker.backup)
+    }
+
     /// A backup of a partly restored cluster would look complete, and could replace a good one.
     pub fn check_not_restoring(&self) -> Result<(), ApiError> {
         let Some(marker) = self.marker.as_ref().filter(|marker| !marker.complete) else {
             return Ok(());
         };
         let detail = format!(
-            "the restore of backup {} into this cluster has not completed; run `faasm restore` again",
+            "the restore of backup {} into this cluster has not completed; run \
+             `faasm restore` again, or keep what is there with `faasm restore --abandon`",
             marker.backup
         );
         Err(ApiError::new(Errno::Exist, detail))

@@ -36,6 +36,7 @@ use super::metrics::LAST_BACKUP;
 use super::state::{self, Gateway, HandlerResult};
 use super::values::outgoing::paced_body;
 use crate::api::backup::{BackupKey, BackupStoredView, KEY_HEADER};
+use crate::api::calls::DeletedView;
 use crate::clock::now_ms;
 
 /// What a backup or a restore reserves of the memory for bodies, for the data that it has in flight.
@@ -88,6 +89,12 @@ pub async fn restore(
     let key = parse_key(request.headers())?;
     let _reservation = gateway.budget.reserve(RESERVED_BYTES)?;
     state::json_ok(&restore::run(&gateway, request.into_body(), key).await?)
+}
+
+/// `DELETE /v1/restore`: gives up an incomplete restore, and keeps what it has restored.
+pub async fn abandon_restore(gateway: Gateway, _: AdminCaller, _: EmptyQuery) -> HandlerResult {
+    let deleted = marker::StoredMarker::load(&gateway.handles).await?.abandon().await?;
+    state::json_ok(&DeletedView { deleted })
 }
 
 fn parse_key(headers: &HeaderMap) -> Result<Option<BackupKey>, ApiError> {

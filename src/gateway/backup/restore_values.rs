@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 
 use super::shared::{WritePool, misplaced_record, state_error};
 use super::source::RecordSource;
-use crate::api::backup::BackupEntry;
 use crate::api::backup::record::BackupRecord;
+use crate::api::backup::{BackupEntry, MAX_PAYLOAD};
 use crate::gateway::error::ApiError;
 use crate::handles::NodeHandles;
 use crate::id::Name;
@@ -16,6 +17,10 @@ use crate::state::global::{Destination, GlobalTier};
 use crate::state::stream::FRAGMENT_TIMEOUT;
 use crate::wire::shards::StateKey;
 use crate::wire::state::{ByteExtent, PushOp, WriteCondition, WriteOp};
+
+/// A value with more records than this is not buffered.
+const MAX_BUFFERED_PARTS: usize = 8;
+const CONCURRENT_APPENDS: usize = 64;
 
 #[derive(Clone)]
 pub struct RestoredValue {
@@ -37,49 +42,92 @@ impl RestoredValue {
         self.write(WriteOp::Push(push), bytes).await
     }
 
-    /// Restores the records that follow [`BackupRecord::OpenValue`].
+    /// Restores the records that follow [`BackupRecord::OpenValue`]. A small value is restored in
+    /// the background, so that the writes of many overlap.
     pub async fn restore_parts(
         self,
         source: &mut RecordSource,
         pool: &mut WritePool,
     ) -> Result<(), ApiError> {
-        self.clone().replace(Bytes::new(), 0).await?;
-        // The length of the value once the writes that were started have completed.
-        let mut len = 0;
-        loop {
-            let BackupEntry { record, payload, .. } = source.next().await?;
-            match record {
-                BackupRecord::Data { offset } => {
-                    len = offset.saturating_add(payload.len() as u64);
-                    let push = WriteOp::Push(push_op(offset, &payload));
-                    pool.start(payload.len(), self.clone().write(push, payload)).await?;
-                }
-                BackupRecord::Elements { offset, lengths } => {
-                    pool.drain().await?;
-                    self.grow(len, offset).await?;
-                    len = offset.saturating_add(payload.len() as u64);
-                    self.append(&lengths, payload).await?;
-                }
-                BackupRecord::CloseValue { size } => return self.grow(len, size).await,
-                BackupRecord::Discard => {
-                    pool.drain().await?;
-                    let delete = WriteOp::Delete { condition: WriteCondition::Any };
-                    return self.write(delete, Bytes::new()).await;
-                }
-                _ => return Err(misplaced_record()),
+        let (mut parts, mut bytes, mut is_complete) = (Vec::new(), 0, false);
+        while !is_complete && bytes < MAX_PAYLOAD && parts.len() < MAX_BUFFERED_PARTS {
+            let part = source.next().await?;
+            is_complete =
+                matches!(part.record, BackupRecord::CloseValue { .. } | BackupRecord::Discard);
+            bytes += part.payload.len();
+            parts.push(part);
+        }
+        // The next attempt at a discarded value follows, and must not overtake this one.
+        if parts.last().is_some_and(|part| matches!(part.record, BackupRecord::CloseValue { .. })) {
+            return pool.start(bytes, async move { self.begin(parts).await.map(drop) }).await;
+        }
+        let mut len = self.begin(parts).await?;
+        while !is_complete {
+            let part = source.next().await?;
+            is_complete =
+                matches!(part.record, BackupRecord::CloseValue { .. } | BackupRecord::Discard);
+            if let BackupRecord::Data { offset } = part.record {
+                len = offset.saturating_add(part.payload.len() as u64);
+                pool.start(part.payload.len(), self.clone().write_at(offset, part.payload)).await?;
+            } else {
+                pool.drain().await?;
+                len = self.apply(part, len).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Empties the value, and applies its first records. Returns its length.
+    async fn begin(&self, parts: Vec<BackupEntry>) -> Result<u64, ApiError> {
+        self.clone().replace(Bytes::new(), 0).await?;
+        let mut len = 0;
+        for part in parts {
+            len = self.apply(part, len).await?;
+        }
+        Ok(len)
+    }
+
+    /// Applies a record to the value, whose length is `len`. Returns the new length.
+    async fn apply(&self, part: BackupEntry, len: u64) -> Result<u64, ApiError> {
+        let BackupEntry { record, payload, .. } = part;
+        let size = payload.len() as u64;
+        match record {
+            BackupRecord::Data { offset } => {
+                self.clone().write_at(offset, payload).await?;
+                Ok(offset.saturating_add(size))
+            }
+            BackupRecord::Elements { offset, lengths } => {
+                self.grow(len, offset).await?;
+                self.append(offset, &lengths, payload).await?;
+                Ok(offset.saturating_add(size))
+            }
+            BackupRecord::CloseValue { size } => self.grow(len, size).await.map(|()| size),
+            BackupRecord::Discard => {
+                let delete = WriteOp::Delete { condition: WriteCondition::Any };
+                self.clone().write(delete, Bytes::new()).await.map(|()| 0)
+            }
+            _ => Err(misplaced_record()),
         }
     }
 
-    /// Appends one element at a time, because concurrent writes have no order.
-    async fn append(&self, lengths: &[u32], mut bytes: Bytes) -> Result<(), ApiError> {
+    /// Each element takes a write, and concurrent writes have no order. Neighbours of equal length
+    /// have the same bounds in any order, so they are appended concurrently and then overwritten.
+    async fn append(&self, offset: u64, lengths: &[u32], bytes: Bytes) -> Result<(), ApiError> {
         if lengths.iter().map(|len| u64::from(*len)).sum::<u64>() != bytes.len() as u64 {
             return Err(misplaced_record());
         }
-        for len in lengths {
-            self.clone().write(WriteOp::Append, bytes.split_to(*len as usize)).await?;
+        let (mut rest, mut appends) = (bytes.clone(), Vec::new());
+        for (index, len) in lengths.iter().enumerate() {
+            appends.push(self.clone().write(WriteOp::Append, rest.split_to(*len as usize)));
+            if appends.len() == CONCURRENT_APPENDS || lengths.get(index + 1) != Some(len) {
+                try_join_all(std::mem::take(&mut appends)).await?;
+            }
         }
-        Ok(())
+        self.clone().write_at(offset, bytes).await
+    }
+
+    async fn write_at(self, offset: u64, bytes: Bytes) -> Result<(), ApiError> {
+        self.write(WriteOp::Push(push_op(offset, &bytes)), bytes).await
     }
 
     async fn grow(&self, from: u64, to: u64) -> Result<(), ApiError> {

@@ -114,6 +114,8 @@ fn backups(api: &mut OperationSet) {
         .header(KEY_HEADER, "The key of the backup. Without it, secrets are omitted.")
         .body("The backup, with its sections in restore order.")
         .returns::<RestoredView>();
+    api.add("DELETE /v1/restore", "abandonRestore", "Give up an incomplete restore")
+        .returns::<DeletedView>();
 }
 
 fn monitoring(api: &mut OperationSet) {
