@@ -135,6 +135,8 @@ impl RunArgs {
     pub(super) fn upload_request(&self, project: &Project) -> CliResult<UploadRequest> {
         let mut request = project.upload_request()?;
         request.keep_settings = true;
+        // Running the same code repeatedly must not displace the function's earlier versions.
+        request.parameters.insert("if_changed", "true".to_owned());
         self.function.apply(&mut request)?;
         if request.settings.http {
             self.apply_to_endpoint(project, &mut request)?;

@@ -96,7 +96,7 @@ pub fn print_notes(view: &FunctionView) {
     for warning in &view.warnings {
         out::note(format_args!("faasm: warning: {warning}"));
     }
-    let previous = view.version_number.saturating_sub(1);
+    let previous = view.version_number.saturating_sub(u64::from(!view.unchanged));
     if !view.kept.is_empty() {
         out::note(format_args!("faasm: kept from version {previous}: {}", as_options(&view.kept)));
     }

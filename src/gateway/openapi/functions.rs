@@ -31,6 +31,7 @@ fn registry(api: &mut OperationSet) {
     api.add("PUT /v1/functions/{user}/{name}", "uploadFunction", "Upload a function")
         .with(settings_parameters)
         .query("keep_settings", Switch, "Start from the current settings instead of the defaults.")
+        .query("if_changed", Switch, "With `keep_settings`: do not add an identical version.")
         .query("declared", RepeatedText, "The settings that come from a project's manifest.")
         .query("preset", OneOf(&["mpi"]), "Raise the default limits to those of an MPI program.")
         .body("The WebAssembly module, or a package of a module and its layers.")

@@ -25,6 +25,8 @@ pub struct ConfigChange {
     fields: serde_json::Map<String, Value>,
     has_mpi_preset: bool,
     pub keeps_settings: bool,
+    /// Whether an upload that keeps settings adds no version if it equals the current one.
+    pub is_only_if_changed: bool,
     pub unset: Vec<SettingName>,
     /// The settings that come from a project's manifest, if the request is from a project.
     pub declared: Option<Vec<SettingName>>,
@@ -39,6 +41,7 @@ impl ConfigChange {
             fields: serde_json::Map::new(),
             has_mpi_preset: false,
             keeps_settings: false,
+            is_only_if_changed: false,
             unset: Vec::new(),
             declared: None,
             alone: FunctionConfig::default(),
@@ -48,6 +51,7 @@ impl ConfigChange {
                 || value.parse::<SettingName>().map_err(|why| query::invalid_parameter(&name, why));
             match name.as_str() {
                 "keep_settings" => change.keeps_settings = query::parse_bool(&name, &value)?,
+                "if_changed" => change.is_only_if_changed = query::parse_bool(&name, &value)?,
                 "unset" => change.unset.push(setting()?),
                 "declared" if value.is_empty() => drop(change.declared.get_or_insert_default()),
                 "declared" => change.declared.get_or_insert_default().push(setting()?),

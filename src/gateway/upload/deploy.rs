@@ -110,6 +110,11 @@ pub async fn upload(
             take_snapshot(gateway, key, &mut entry, &package.pins).await
         };
         let snapshot = commit::unless_removed(&gateway.handles, store).await?;
+        if let Some(base) = base.as_deref().filter(|_| change.is_only_if_changed)
+            && is_same_version(&decrypted(gateway, key, base).await?, &entry)
+        {
+            return Ok(Deployed { kept, ..Deployed::new(Committed::unchanged(base), snapshot) });
+        }
         let condition = match change.keeps_settings {
             true => PutCondition::IfCurrent(base.map(|base| base.version)),
             false => PutCondition::Always,
@@ -164,6 +169,12 @@ pub async fn reconfigure(
         }
     }
     Err(commit::contention_error(key))
+}
+
+/// Whether two versions with decrypted settings differ only in their number, origin and time.
+fn is_same_version(a: &FunctionEntry, b: &FunctionEntry) -> bool {
+    (a.wasm, &a.limits, &a.options, &a.settings) == (b.wasm, &b.limits, &b.options, &b.settings)
+        && (&a.meta.defaults, &a.meta.declared) == (&b.meta.defaults, &b.meta.declared)
 }
 
 /// A version with the package of `base` and another configuration, but without a snapshot.

@@ -44,7 +44,7 @@ const MAX_PINNED_NODES: usize = 64;
 
 const ALLOWED_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
                                   retries, pin, http, public, domain, snapshot, keep_settings, \
-                                  unset, declared, preset";
+                                  if_changed, unset, declared, preset";
 
 /// Parses the limits and placement of an upload. Omitted parameters take their defaults.
 pub fn parse(query: Option<&str>) -> Result<(FunctionLimits, UploadOptions), ApiError> {
@@ -70,7 +70,7 @@ pub fn parse_over(
             "instances" => limits.instances = count_in_range(&name, &value, &INSTANCES_RANGE)?,
             // Part of the function's settings, and parsed separately.
             "threads" | "http" | "public" | "domain" | "snapshot" => {}
-            "keep_settings" | "unset" | "declared" | "preset" => {}
+            "keep_settings" | "if_changed" | "unset" | "declared" | "preset" => {}
             "retries" => options.retries = count_in_range(&name, &value, &RETRIES_RANGE)?,
             "policy" => options.policy = parse_policy(&value)?,
             "pin" => options.pin = parse_pins(&name, &value)?,

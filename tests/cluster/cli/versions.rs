@@ -132,6 +132,8 @@ fn run_keeps_settings_except_those_removed_from_the_manifest() {
     assert!(said.contains("dropped from version 2: --http, --public, --env OLD\n"), "{said}");
     let settings: Value = value!({ "secrets": { "KEY": "" }, "stdout_is_output": true });
     assert_eq!(json(&["config", "declared"])["settings"], settings);
+    ok(&["run", &manifest("output = 'stdout'")]);
+    assert_eq!(numbers("declared"), [3, 2, 1], "running the same code adds no version");
 }
 
 #[test]
