@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::Records;
 use super::encoding::StoredSpec;
+use super::lookup::HEDGE_DELAY;
 use crate::errno::{CallError, Errno};
 use crate::id::{CallId, Name};
 use crate::wire::calls::{CallPhase, CallRecord, CallReply, CallRequest};
@@ -28,15 +29,17 @@ enum InputSource {
 
 impl Records {
     /// Adds the children so far to the record of a running call. They are omitted if its node does
-    /// not respond, so that the rest of the record is still available.
+    /// not respond promptly, so that the rest of the record is still available.
     pub async fn with_live_children(&self, mut record: CallRecord) -> CallRecord {
         let node = &self.calls.node;
         let (CallPhase::Running, Some(host)) = (record.phase, record.node) else { return record };
         if host == node.me {
             record.details.children = self.calls.live(record.call).and_then(|live| live.children());
-        } else if let Some((CallReply::Children(children), _)) =
-            node.request(host, CallRequest::Children(record.call)).await
-        {
+            return record;
+        }
+        let request = node.request(host, CallRequest::Children(record.call));
+        let response = tokio::time::timeout(HEDGE_DELAY, request).await;
+        if let Ok(Some((CallReply::Children(children), _))) = response {
             record.details.children = children;
         }
         record

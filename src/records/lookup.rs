@@ -19,7 +19,7 @@ use crate::wire::calls::{CallRecord, CallReply, CallRequest, INLINE_MAX, Payload
 use crate::wire::records::CallRow;
 
 /// How long to wait for one node before also asking the others.
-const HEDGE_DELAY: Duration = Duration::from_millis(500);
+pub(super) const HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// The initial and maximum polling interval while waiting for a call on another node.
 const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
 

@@ -43,7 +43,8 @@ export function callView(page, given) {
       const shown = () => preview(page, `${target}/output?failed`, call.output_bytes, `${id}.out`);
       output ??= await shown().catch((error) => empty(error.message));
     }
-    if (record) input ??= await inputCard(page, call);
+    const unavailable = (error) => card('Input', null, empty(error.message));
+    if (record) input ??= await inputCard(page, call).catch(unavailable);
     const traffic = recordedTraffic(call) ?? tree?.traffic;
     const loaded = { call, tree, traffic, roots: span && treeBelow(id, tree) };
     const hasEnded = [call, ...(tree?.spans ?? [])].every((one) => one.phase === 'done');

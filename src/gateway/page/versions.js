@@ -53,8 +53,8 @@ export function versionsCard(page, { function: key, versions }) {
     null,
     table(versions, (version) => version.version_number, [
       ['Version', label],
-      ['Change', origin],
-      ['Created', (version) => moment(version.uploaded_ms * 1000)],
+      ['Change', origin, 'name'],
+      ['Created', (version) => moment(version.uploaded_ms * 1000), 'wide'],
       ['Module', ({ hash }) => h('span.id', { title: hash }, hash.slice(0, 12)), 'wide'],
       ['Size', (version) => size(version.size), 'right wide'],
       ['', actions],
