@@ -20,6 +20,7 @@ mod blobs;
 mod busy_poll;
 mod calls;
 mod cli;
+mod containers;
 mod endpoints;
 mod faasm_functions;
 mod fencing;

@@ -88,7 +88,7 @@ fn installing_raises_kernel_settings_and_lowers_none() {
 fn the_debian_package_has_a_binary_that_its_unit_starts() {
     let home = Home::new();
     let mut script = Command::new(Path::new(ROOT).join("scripts/package"));
-    script.arg("--binary").arg(binary()).arg("--out").arg(home.path("out"));
+    script.args(["--only", "deb", "--binary"]).arg(binary()).arg("--out").arg(home.path("out"));
     let said = succeeds(script.env("DPKG_DEB_COMPRESSOR_TYPE", "none"));
     succeeds(
         Command::new("dpkg-deb").args(["-R", said.lines().last().unwrap()]).arg(home.path("root")),

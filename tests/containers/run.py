@@ -1,0 +1,181 @@
+"""Runs the container image with the command lines, environments and probes of the manifests in cluster/.
+
+usage: unshare --net --mount-proc --pid --kill-child python3 run.py ARCHIVE WORK_DIR {default,compose,kubernetes}"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import re
+import secrets
+import shutil
+import signal
+import ssl
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import yaml
+from engine import Engine, Spec
+
+ROOT = Path(__file__).resolve().parents[2]
+TOKEN = f"faasm_{secrets.token_hex(32)}"
+TIMEOUT_SECONDS = 120
+
+
+def wait_until(what: str, condition: Callable[[], bool]) -> None:
+    began = time.monotonic()
+    while not condition():
+        assert time.monotonic() < began + TIMEOUT_SECONDS, f"timed out waiting until {what}"
+        time.sleep(0.5)
+    print(f"{time.monotonic() - began:5.1f} s until {what}", flush=True)
+
+
+def faasm(engine: Engine, name: str, line: str, stdin: str = "") -> str | None:
+    """Runs a command in a container, and returns its output if it succeeds."""
+    done = engine.exec(name, ["faasm", *line.split()], stdin)
+    (engine.work / "last-command.log").write_text(f"{name}: faasm {line}\n{done.stdout}{done.stderr}")
+    return done.stdout if done.returncode == 0 else None
+
+
+def wait_for_cluster(engine: Engine, is_healthy: Callable[[str], bool], ids: set[str]) -> None:
+    def is_complete(name: str) -> bool:
+        nodes = json.loads(faasm(engine, name, "nodes --json") or '{"nodes": []}')["nodes"]
+        voters = {node["node"] for node in nodes if node["voter"] and node["connected"] and node["session"]}
+        return voters == ids and len(nodes) == len(ids)
+
+    wait_until("the probes succeed", lambda: all(map(is_healthy, engine.running)))
+    wait_until(f"{sorted(ids)} are connected voters", lambda: all(map(is_complete, engine.running)))
+
+
+def exercise(engine: Engine, specs: list[Spec], is_healthy: Callable[[str], bool]) -> None:
+    """Forms a cluster, changes the addresses of one node and of all, and loses the first node's volume."""
+    first, second, third = specs
+    ids = {"n1", "n2", "n3"}
+
+    def check_value(spec: Spec) -> None:
+        wait_until("the value is read", lambda: faasm(engine, spec.name, "state get admin/value") == "kept")
+
+    engine.start(first)
+    wait_until("the first node waits", lambda: "waiting for the cluster" in engine.log(first.name))
+    assert not is_healthy(first.name)
+    # As process 1, the node would ignore a signal for which it has no handler.
+    engine.stop(first.name)
+    for spec in (third, first, second):
+        engine.start(spec)
+    wait_for_cluster(engine, is_healthy, ids)
+    assert Path(f"/proc/{engine.running[first.name].pid()}").stat().st_uid != 0
+    wait_until("a value is stored", lambda: faasm(engine, third.name, "state put admin/value -", "kept") is not None)
+
+    assert engine.stop(third.name) == 0
+    engine.start(third)
+    wait_for_cluster(engine, is_healthy, ids)
+
+    for spec in specs:
+        engine.stop(spec.name, signal.SIGKILL)
+    for spec in specs:
+        engine.start(spec)
+    wait_for_cluster(engine, is_healthy, ids)
+    check_value(second)
+
+    engine.stop(first.name, signal.SIGKILL)
+    shutil.rmtree(engine.volume(first.name))
+    engine.start(first)
+    wait_for_cluster(engine, is_healthy, {"n2", "n3", "n4"})
+    check_value(first)
+    # Clients use this name through a published or forwarded port.
+    local = "functions --cluster https://localhost:7001 --ca /data/node/certs/ca.pem"
+    wait_until("localhost is verified", lambda: faasm(engine, first.name, local) is not None)
+
+
+def default(engine: Engine) -> None:
+    """The image's own command runs a one-node cluster."""
+    for _ in range(2):
+        engine.start(Spec("single", "single", [], {}))
+        wait_until("the node has started", lambda: "node started" in engine.log("single"))
+        wait_until("the node serves commands", lambda: faasm(engine, "single", "functions") is not None)
+        assert engine.stop("single") == 0
+
+
+def compose(engine: Engine) -> None:
+    def interpolate(text: str) -> str:
+        return re.sub(r"\$\{(\w+):[-?](.*?)\}", lambda it: TOKEN if it[1] == "FAASM_TOKEN" else it[2], text)
+
+    services = yaml.safe_load(interpolate((ROOT / "cluster/compose.yaml").read_text()))["services"]
+    assert {service["image"] for service in services.values()} == {engine.image}
+
+    def is_healthy(name: str) -> bool:
+        return engine.exec(name, services[name]["healthcheck"]["test"][1:]).returncode == 0
+
+    exercise(engine, [Spec(name, name, it["command"], it["environment"]) for name, it in services.items()], is_healthy)
+
+
+def kubernetes(engine: Engine) -> None:
+    objects = {it["kind"]: it for it in yaml.safe_load_all((ROOT / "cluster/kubernetes.yaml").read_text())}
+    stateful_set = objects["StatefulSet"]
+    pod = stateful_set["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    assert container["image"] == engine.image
+    assert engine.config["User"] == "{runAsUser}:{runAsGroup}".format(**pod["securityContext"])
+    mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
+    assert [mounts["data"]] == list(engine.config["Volumes"])
+    files = {f"{mounts['options']}/{name}": text for name, text in objects["ConfigMap"]["data"].items()}
+
+    def spec(index: int) -> Spec:
+        name = f"{stateful_set['metadata']['name']}-{index}"
+        fields = {"metadata.name": name, "metadata.namespace": "team"}
+        env: dict[str, str] = {}
+
+        def expand(text: str) -> str:
+            return re.sub(r"\$\((\w+)\)", lambda it: env[it[1]], text)
+
+        for variable in container["env"]:
+            if "value" in variable:
+                env[variable["name"]] = expand(variable["value"])
+            elif field := variable["valueFrom"].get("fieldRef"):
+                env[variable["name"]] = fields[field["fieldPath"]]
+            else:
+                env[variable["name"]] = TOKEN
+        host = f"{name}.{stateful_set['spec']['serviceName']}.team.svc"
+        return Spec(name, host, [expand(arg) for arg in container["args"]], env, files)
+
+    def probe(name: str, kind: str) -> bool:
+        request = container[kind]["httpGet"]
+        assert request["scheme"] == "HTTPS"
+        (port,) = (it["containerPort"] for it in container["ports"] if it["name"] == request["port"])
+        # The kubelet does not verify certificates.
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        connection = http.client.HTTPSConnection(engine.running[name].address, port, timeout=5, context=context)
+        try:
+            connection.request("GET", request["path"])
+            return connection.getresponse().status == http.client.OK
+        except OSError:
+            return False
+        finally:
+            connection.close()
+
+    def is_healthy(name: str) -> bool:
+        return all(probe(name, kind) for kind in ("startupProbe", "livenessProbe", "readinessProbe"))
+
+    exercise(engine, [spec(index) for index in range(stateful_set["spec"]["replicas"])], is_healthy)
+
+
+def main() -> None:
+    if os.getpid() != 1:
+        sys.exit(__doc__)
+    archive, work, scenario = sys.argv[1:]
+    os.umask(0o022)
+    engine = Engine(Path(archive), Path(work))
+    try:
+        {"default": default, "compose": compose, "kubernetes": kubernetes}[scenario](engine)
+    except BaseException:
+        for log in sorted(engine.work.glob("*.log")):
+            print(f"--- {log.name}", *log.read_text().splitlines()[-20:], sep="\n", file=sys.stderr)
+        raise
+
+
+if __name__ == "__main__":
+    main()
