@@ -12,12 +12,11 @@
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-use super::listen::{NodeBindings, POLL_INTERVAL, RELEASE_TIMEOUT};
+use super::listen::{NodeBindings, wait_for_release};
 use crate::cli::cluster::create::write_atomically;
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::config::{ClusterConfig, HostPort, read_toml};
@@ -71,18 +70,15 @@ impl NodeDirectory {
     }
 
     /// Keeps a second process out of the directory until the returned file is dropped. Returns
-    /// `None` if the directory does not exist, or if its file system cannot lock it.
+    /// `None` if the directory does not exist. Has no effect on a file system without locks.
     pub fn lock(&self) -> CliResult<Option<File>> {
         let dir = match File::open(&self.root) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(file_error(&self.root))?,
         };
-        let deadline = Instant::now() + RELEASE_TIMEOUT;
-        while Instant::now() < deadline {
-            match flock(&dir, FlockOperation::NonBlockingLockExclusive) {
-                Err(rustix::io::Errno::WOULDBLOCK) => std::thread::sleep(POLL_INTERVAL),
-                locked => return Ok(locked.ok().map(|()| dir)),
-            }
+        let lock = || flock(&dir, FlockOperation::NonBlockingLockExclusive);
+        if wait_for_release(|| lock() == Err(rustix::io::Errno::WOULDBLOCK)) {
+            return Ok(Some(dir));
         }
         let root = self.root.display();
         Err(CliError::local(format!("{root} is in use by a running node; stop that node first")))

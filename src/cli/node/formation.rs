@@ -198,7 +198,7 @@ mod tests {
     fn only_the_first_node_bootstraps_and_only_if_all_are_waiting() {
         assert!(should_bootstrap(1, &[Waiting(1), Waiting(2), Waiting(3)]));
         assert!(!should_bootstrap(2, &[Waiting(1), Waiting(2), Waiting(3)]));
-        for third in [Serving, Mismatched, Unreachable("refused".to_owned()), Waiting(2)] {
+        for third in [Serving, Mismatched, Unreachable("timed out".to_owned()), Waiting(2)] {
             assert!(!should_bootstrap(1, &[Waiting(1), Waiting(2), third.clone()]), "{third:?}");
         }
     }

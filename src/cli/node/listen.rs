@@ -14,21 +14,29 @@ use crate::id::NodeId;
 const DEFAULT_HTTP_PORT: u16 = 7001;
 const DEFAULT_QUIC_PORT: u16 = 7101;
 /// How long a killed node may still hold its addresses, because the kernel frees its memory first.
-pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Waits briefly until both addresses are free. If they remain in use, the subsequent bind reports
 /// the error.
 pub fn wait_until_free(http: SocketAddr, quic: SocketAddr) {
     let taken =
         |bound: std::io::Result<()>| bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+    wait_for_release(|| {
+        taken(TcpListener::bind(http).map(drop)) || taken(UdpSocket::bind(quic).map(drop))
+    });
+}
+
+/// Waits briefly for something that a killed node may still hold. Returns whether it was released.
+pub(super) fn wait_for_release(mut is_held: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + RELEASE_TIMEOUT;
-    while taken(TcpListener::bind(http).map(drop)) || taken(UdpSocket::bind(quic).map(drop)) {
+    while is_held() {
         if Instant::now() >= deadline {
-            return;
+            return false;
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+    true
 }
 
 /// The socket address that a node binds for `address`.

@@ -72,7 +72,7 @@ impl Responder {
                     match listener.accept() {
                         // The client notices a failure, and retries.
                         Ok((stream, _)) => drop(respond(&stream, &secret, process)),
-                        Err(_) => std::thread::sleep(ACCEPT_INTERVAL),
+                        Err(_) => std::thread::park_timeout(ACCEPT_INTERVAL),
                     }
                 }
             })?;
@@ -84,7 +84,11 @@ impl Drop for Responder {
     /// Waits for the thread, so that the port is free afterwards.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        self.thread.take().map(JoinHandle::join);
+        if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
+            // A panic has already been printed, and has closed the port too.
+            let _panicked = thread.join();
+        }
     }
 }
 
