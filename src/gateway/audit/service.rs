@@ -71,6 +71,13 @@ impl<S> AuditedService<S> {
         audited.find(|(route, _)| route.matches(method.as_str(), path))
     }
 
+    /// Whether an admin asks this node to remove itself, after which it can no longer propose.
+    fn is_own_removal(&self, event: &AuditEvent, headers: &HeaderMap) -> bool {
+        event.action == "node.delete"
+            && event.target.parse::<NodeId>().is_ok_and(|node| node == self.node)
+            && self.directory.authenticate(headers).is_ok_and(|caller| caller.is_admin())
+    }
+
     /// Records a request with a rejected token, or one to an unaudited route that was forbidden.
     fn record_denial(&self, event: AuditEvent, status: StatusCode, method: &Method, uri: &Uri) {
         let route = self.routes.iter().find(|route| route.matches(method.as_str(), uri.path()));
@@ -100,9 +107,18 @@ impl<S: HttpService> HttpService for AuditedService<S> {
             let event = self.event(connection, request.headers());
             Box::new(AuditEvent { action: action.clone(), target, detail, ..event })
         });
+        let own_removal =
+            event.as_deref().filter(|event| self.is_own_removal(event, request.headers()));
+        if let Some(event) = own_removal {
+            let detail = format!("recorded in advance {}", event.detail).trim_end().to_owned();
+            record(&self.consensus, AuditEvent { detail, ..event.clone() }, None);
+            Box::pin(self.consensus.wait_for_audit_log(COMMIT_TIMEOUT)).await;
+        }
+        let is_own_removal = own_removal.is_some();
         let mut pending = PendingEvent { consensus: &self.consensus, event };
         let response = self.inner.clone().respond(connection, request).await;
-        let (status, event) = (response.status(), pending.event.take());
+        let status = response.status();
+        let event = pending.event.take().filter(|_| !(is_own_removal && status.is_success()));
         let is_rejected = token.is_some() && is_own_challenge(&response);
         let is_forbidden = status == StatusCode::FORBIDDEN && !self.routes.is_empty();
         if is_rejected {
