@@ -1,5 +1,7 @@
 //! `faasm backup` and `faasm restore`, between clusters of real processes.
 
+mod failures;
+
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};

@@ -13,12 +13,13 @@ use crate::api::backup::record::{BackupRecord, VersionSecrets};
 use crate::api::backup::{BackupEntry, MAX_PAYLOAD};
 use crate::blobs::MAX_BLOB;
 use crate::gateway::error::ApiError;
+use crate::gateway::upload::pins::UploadPins;
 use crate::handles::NodeHandles;
 use crate::id::{BlobHash, FunctionKey};
 use crate::wire::function::{FunctionEntry, StoredBlob};
 use crate::wire::versions::{StoredVersion, import_command};
 
-/// The timeout for reading or storing one blob.
+/// The timeout for reading one blob.
 const BLOB_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub async fn export(handles: &NodeHandles, sink: &mut RecordSink) -> Result<(), ApiError> {
@@ -87,7 +88,7 @@ pub async fn restore(
     handles: &NodeHandles,
     source: &mut RecordSource,
 ) -> Result<Vec<String>, ApiError> {
-    let (pins, mut stored) = (handles.blobs.pin([]), HashSet::new());
+    let (pins, mut stored) = (UploadPins::new(handles), HashSet::new());
     let (mut parts, mut warnings) = (BytesMut::new(), Vec::new());
     while let Some(BackupEntry { record, payload, lacks_key }) = source.next_in_section().await? {
         match record {
@@ -95,9 +96,7 @@ pub async fn restore(
             BackupRecord::Blob { hash, size, .. } if size <= MAX_BLOB => {
                 parts.extend_from_slice(&payload);
                 if parts.len() as u64 >= size {
-                    let (bytes, deadline) =
-                        (std::mem::take(&mut parts), Instant::now() + BLOB_TIMEOUT);
-                    let put = handles.blobs.put_pinned(bytes.freeze(), deadline, &pins).await;
+                    let put = pins.put(std::mem::take(&mut parts).freeze()).await;
                     stored.insert(put.map_err(|error| about(format!("blob {hash}"), error))?);
                 }
             }
@@ -111,7 +110,9 @@ pub async fn restore(
                     warnings
                         .extend(changes.iter().map(|change| format!("function {key} {change}")));
                 }
-                import(handles, &key, *version).await.map_err(|error| about(&what, error))?;
+                import(handles, &pins, &key, *version)
+                    .await
+                    .map_err(|error| about(&what, error))?;
             }
             _ => return Err(misplaced_record()),
         }
@@ -155,9 +156,11 @@ fn adapt(
 
 async fn import(
     handles: &NodeHandles,
+    pins: &UploadPins,
     key: &FunctionKey,
     mut version: StoredVersion,
 ) -> Result<(), ApiError> {
     handles.consensus.encrypt_settings(&key.user, &mut version.settings).await?;
-    commit(handles, import_command(key, &version.into_entry())).await
+    let entry = version.into_entry();
+    pins.register(&entry, commit(handles, import_command(key, &entry))).await
 }
