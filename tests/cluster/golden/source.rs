@@ -141,15 +141,17 @@ impl Definitions {
             return;
         }
         let (is_enum, name) = (rest[0] == "enum", format!("{component}::{}", rest[1]));
+        let body = if rest[2] == "<" { group(&rest[2..]).1 } else { &rest[2..] };
         let variants = if is_enum {
             let mut variants: Vec<Variant> = Vec::new();
-            for tokens in split(group(&rest[2..]).0, ",") {
+            for tokens in split(group(body).0, ",") {
                 variants
                     .push(parse_variant(tokens, variants.last().map_or(0, |last| last.tag + 1)));
             }
             variants
         } else {
-            vec![Variant { name: String::new(), ..parse_variant(&rest[1..], 0) }]
+            let fields = parse_variant(&[&rest[1..2], body].concat(), 0);
+            vec![Variant { name: String::new(), ..fields }]
         };
         let (component, json) =
             (component.into(), is_json.then(|| attribute(&attributes, "serde")));
@@ -177,7 +179,6 @@ fn parse_variant(tokens: &Tokens, tag: u8) -> Variant {
     let (attributes, rest) = strip_prefixes(tokens);
     let (name, serde) = (rest[0].clone(), attribute(&attributes, "serde"));
     let shape = rest.get(1).map_or(";", String::as_str);
-    assert_ne!(shape, "<", "{name} is generic, which the golden encodings do not support");
     let tag = if shape == "=" { rest[2].parse().expect("a discriminant is a number") } else { tag };
     let fields = if matches!(shape, "(" | "{") { split(group(&rest[1..]).0, ",") } else { vec![] };
     let field = |(position, tokens): (usize, &Tokens)| {
