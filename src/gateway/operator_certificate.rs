@@ -16,7 +16,7 @@ use x509_parser::extensions::GeneralName;
 
 use super::metrics::{CERTIFICATE_EXPIRY, CERTIFICATE_RELOAD_FAILED};
 use crate::clock::now_ms;
-use crate::config::{CertificateFiles, pem};
+use crate::config::{CertificateFiles, Host, pem};
 
 /// Reading two small files this often costs nothing, and a renewal seems immediate.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -37,6 +37,7 @@ pub struct LoadedCertificate {
     pub key: Arc<CertifiedKey>,
     /// Whether it is valid for any IP address.
     pub has_ip_address: bool,
+    dns_names: Vec<Host>,
     /// The earliest expiry in the chain, in seconds since 1970.
     expires_s: i64,
 }
@@ -45,6 +46,7 @@ impl LoadedCertificate {
     fn read(files: &CertificateFiles) -> Result<Self, UnusableCertificate> {
         let chain = read_chain(&files.chain)?;
         let (mut expires_s, mut has_ip_address) = (i64::MAX, false);
+        let mut dns_names = Vec::new();
         for (index, der) in chain.iter().enumerate() {
             let (_, parsed) = x509_parser::parse_x509_certificate(der)
                 .map_err(|error| unusable(&files.chain, format!("invalid certificate: {error}")))?;
@@ -57,6 +59,10 @@ impl LoadedCertificate {
                 };
                 let is_address = |name: &GeneralName<'_>| matches!(name, GeneralName::IPAddress(_));
                 has_ip_address = names.value.general_names.iter().any(is_address);
+                dns_names.extend(names.value.general_names.iter().filter_map(|name| match name {
+                    GeneralName::DNSName(name) => name.parse::<Host>().ok(),
+                    _ => None,
+                }));
             }
         }
         let provider = rustls::crypto::ring::default_provider();
@@ -76,12 +82,17 @@ impl LoadedCertificate {
             }
             error => unusable(&files.chain, error),
         })?;
-        Ok(Self { key: Arc::new(key), has_ip_address, expires_s })
+        Ok(Self { key: Arc::new(key), has_ip_address, dns_names, expires_s })
     }
 
     fn is_expired(&self) -> bool {
         u64::try_from(self.expires_s).ok().is_none_or(|expires_s| expires_s <= now_ms() / 1000)
     }
+}
+
+/// The DNS names that the certificate is valid for, without wildcards.
+pub fn dns_names(files: &CertificateFiles) -> Result<Vec<Host>, UnusableCertificate> {
+    LoadedCertificate::read(files).map(|loaded| loaded.dns_names)
 }
 
 fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, UnusableCertificate> {

@@ -15,8 +15,15 @@ use crate::wire::bundle;
 use crate::wire::token_scope::TokenScope;
 
 /// The admin routes that an admin's read-only token may read. None returns a secret.
-const ADMIN_READS: &[&str] =
-    &["/metrics", "/v1/audit", "/v1/certs", "/v1/nodes/self", "/v1/nodes/tokens", "/v1/users"];
+const ADMIN_READS: &[&str] = &[
+    "/metrics",
+    "/v1/audit",
+    "/v1/certs",
+    "/v1/nodes/self",
+    "/v1/nodes/tokens",
+    "/v1/upgrade",
+    "/v1/users",
+];
 
 /// The routes that start a call.
 pub(super) const INVOCATIONS: &[&str] =

@@ -9,6 +9,7 @@ use anyhow::Context;
 
 use crate::config::{Host, HostPort, NodeAddress, NodeConfig};
 use crate::consensus::Consensus;
+use crate::gateway::operator_certificate::dns_names;
 use crate::id::NodeId;
 use crate::net::Net;
 use crate::wire::consensus::ConsensusCommand;
@@ -50,6 +51,12 @@ pub(super) fn certificate_hosts(config: &NodeConfig, advertised: &NodeAddress) -
         None => {}
     }
     hosts.extend(config.options.gateway.tls_names.iter().cloned());
+    // A joining node may use a name in the operator's certificate, but trusts only the cluster's CA.
+    match config.options.gateway.certificate_files().as_ref().map(dns_names) {
+        Some(Ok(names)) => hosts.extend(names),
+        Some(Err(error)) => tracing::warn!(%error, "failed to read the certificate's names"),
+        None => {}
+    }
     hosts
 }
 

@@ -83,6 +83,9 @@ fn the_operators_certificate_is_served_and_reloaded_beside_the_clusters() {
         });
     }
 
+    let (by_name, ca) = (api.replace("127.0.0.1", "localhost"), cluster.dir().join("ca/ca.pem"));
+    cluster.done(&["cert", "ca", "--cluster", &by_name, "--ca", ca.to_str().unwrap()]);
+
     let with_system_roots = |roots: &Path| -> Output {
         let mut command = cluster.command(&["nodes", "--cluster", api, "--token"]);
         command.arg(cluster.admin().token).env("SSL_CERT_FILE", roots).env_remove("SSL_CERT_DIR");

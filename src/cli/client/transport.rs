@@ -172,7 +172,12 @@ impl ClusterClient {
         let reason = certificate_error(error)?;
         let is_about_issuer =
             matches!(reason, CertificateError::UnknownIssuer | CertificateError::BadSignature);
+        let is_about_name = matches!(reason, CertificateError::NotValidForNameContext { .. });
         let message = match &self.ca {
+            _ if is_about_name && self.verifier.trusts_cluster_ca() => format!(
+                "the certificate of {base} is invalid: {reason}; use one of those, or add the name \
+                 to the node's setting gateway.tls_names"
+            ),
             _ if !is_about_issuer => format!("the certificate of {base} is invalid: {reason}"),
             Some(ca) => format!(
                 "the certificate of {base} is not signed by the CA in {} ({reason}): the node \
