@@ -1,6 +1,7 @@
 //! What a user can configure of a function, as a list of settings that are named after the options
 //! of `faasm upload`. The gateway and the command line use it to show, compare and unset them.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -119,7 +120,7 @@ impl fmt::Display for SettingName {
 }
 
 /// A setting and its value, which is never that of a secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Setting {
     pub name: SettingName,
     /// Empty for a switch that is on, and for an item that is only a name.
@@ -218,9 +219,16 @@ impl FunctionConfig {
     /// The labels of the settings that are customized here but not in `other`.
     pub fn absent_from(&self, other: &Self) -> Vec<String> {
         let others = other.customized().into_iter().map(|setting| setting.name);
-        let others: std::collections::HashSet<_> = others.collect();
+        let others: HashSet<_> = others.collect();
         let absent = self.customized().into_iter().filter(|own| !others.contains(&own.name));
         absent.map(|setting| setting.label()).collect()
+    }
+
+    /// The labels of the settings that are customized here, and absent or different in `other`.
+    pub fn differing_from(&self, other: &Self) -> Vec<String> {
+        let others: HashSet<_> = other.customized().into_iter().collect();
+        let differing = self.customized().into_iter().filter(|own| !others.contains(own));
+        differing.map(|setting| setting.label()).collect()
     }
 
     /// Restores the default of a setting.

@@ -64,7 +64,7 @@ fn functions_run(cluster: &Processes, node: usize) {
         all.iter().find(|function| function.function == name).expect(name)
     };
     let hello = find("alice/hello");
-    assert_eq!((hello.retries, &*hello.policy), (2, "spread"));
+    assert_eq!((hello.retries, &*hello.policy, hello.version_number), (2, "spread", 1));
     assert_eq!(find("bob/hello").limits.memory, 64 * MIB);
     assert_eq!((find("alice/noop").retries, find("alice/log").retries), (0, 0));
     for (name, token, function, output) in [

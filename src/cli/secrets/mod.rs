@@ -103,7 +103,8 @@ fn set(globals: &GlobalArgs, args: &SetArgs) -> CliResult<()> {
     for function in &view.snapshots {
         out::note(format_args!(
             "faasm: warning: {function} starts from a snapshot: its calls get the new value, but \
-             what its initialisation computed from the old one stays until you upload it again"
+             what its initialisation computed from the old one stays until you run `faasm config \
+             {function} --snapshot`"
         ));
     }
     let text = match view.used_by.is_empty() {

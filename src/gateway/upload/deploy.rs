@@ -87,7 +87,7 @@ pub async fn upload(
     for attempt in 0..MAX_ATTEMPTS {
         let base = upload_base(gateway, key, change).await?;
         let config = configure(gateway, key, change, base.as_deref()).await?;
-        let kept = config.absent_from(&change.alone);
+        let kept = config.differing_from(&change.alone);
         let FunctionConfig { limits, options, mut settings } = config;
         package.apply_to(&mut settings);
         let declared = declared(change, base.as_deref());

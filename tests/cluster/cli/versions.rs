@@ -2,12 +2,14 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::{Command, Stdio};
 
 use faasm::wire::package::{Package, PackageDefaults, PackageLayer, PackagePart};
 use serde_json::{Value, json as value};
 
 use super::{CLUSTER, err, fails, json, ok, out};
 use crate::common::guests::guest;
+use crate::common::processes::{binary, keeper};
 
 /// A module that prints `tag`, followed by its environment.
 fn module(tag: char) -> Vec<u8> {
@@ -171,4 +173,32 @@ fn a_rollback_must_pass_the_current_checks() {
     fails(&["rollback", "checked/f", "2"], 122, "may not serve a.example");
     fails(&["rollback", "checked/f", "3"], 122, "quota exceeded");
     assert_eq!(numbers("checked/f"), [4, 3, 2, 1]);
+}
+
+#[test]
+fn the_commands_that_cluster_up_suggests_work_when_pasted() {
+    let home = tempfile::tempdir().unwrap();
+    let (project, data) = (home.path().join("hello"), home.path().join("a user's data"));
+    fs::create_dir(&project).unwrap();
+    write(&project, "source", module('A'));
+    let manifest = "[build]\ncommand = 'cp source hello.wasm'\n[upload]\noutput = 'stdout'";
+    write(&project, "faasm.toml", manifest);
+    fs::create_dir(home.path().join("bin")).unwrap();
+    let faasm = fs::canonicalize(binary()).unwrap();
+    std::os::unix::fs::symlink(faasm, home.path().join("bin/faasm")).unwrap();
+    let mut cleanup = keeper(&data);
+    let shell = |script: &str| {
+        let mut bash = Command::new("bash");
+        let script = format!("PATH=$PWD/bin:$PATH; unset FAASM_TOKEN FAASM_CA; {script}");
+        bash.args(["-ec", &script]).arg(&data).current_dir(home.path()).stdin(Stdio::null());
+        let output = bash.output().unwrap();
+        assert!(output.status.success(), "{script}: {}", err(&output));
+        out(&output)
+    };
+    let said = shell("faasm cluster up --nodes 1 --data-dir \"$0\"");
+    let printed = shell(said.split_once("\nNext:\n").unwrap().1);
+    assert!(printed.lines().last().unwrap().starts_with('A'), "{printed}");
+    shell(said.split('`').find(|text| text.starts_with("faasm cluster down")).unwrap());
+    drop(cleanup.stdin.take());
+    cleanup.wait().unwrap();
 }
