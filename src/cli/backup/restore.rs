@@ -173,12 +173,13 @@ fn explain_failure(client: &ClusterClient, backup: &VerifiedBackup, error: CliEr
     let status = client.restore_status().ok();
     let status = status.filter(|status| status.backup.as_ref() == Some(&backup.header.id));
     let recorded = status.and_then(|status| status.error).filter(|_| error.response.is_none());
+    let exit = if recorded.is_some() { ExitCodes::Rejected } else { error.exit };
     let message = format!(
         "the restore did not complete: {}\nfaasm: the cluster may have a part of the backup; fix the \
          cause, and run the same command again to continue",
         recorded.unwrap_or(error.message)
     );
-    CliError { message, ..error }
+    CliError { exit, message, ..error }
 }
 
 /// Reads ranges of a file, one after the other.

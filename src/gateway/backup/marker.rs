@@ -1,6 +1,8 @@
 //! Records in the cluster which backup is being restored and how far that has come, so that an
 //! interrupted restore can be told from a cluster that is in use.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::shared::{catch_up, list_values, state_error, tree_owners};
@@ -17,11 +19,17 @@ use crate::wire::records::RowPhase;
 use crate::wire::shards::{FILE_KEY_PREFIX, StateKey};
 use crate::wire::state::{ByteExtent, MAX_FRAGMENT, OpRejection, WriteCondition};
 
+/// How often a restore checks that no other has taken over.
+const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a restore waits for an earlier one to notice that it has been taken over.
+pub const TAKEOVER_DELAY: Duration = Duration::from_secs(10);
 const WHAT: &str = "the status of the restore";
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct RestoreMarker {
     pub backup: String,
+    /// Identifies the request that is restoring it.
+    pub owner: u64,
     pub with_secrets: bool,
     /// The number of sections that are complete. They are never restored again, because functions
     /// may have changed the data since.
@@ -73,7 +81,7 @@ impl StoredMarker {
         Ok(())
     }
 
-    /// Forgets an incomplete restore. One that is still running fails at its next section.
+    /// Forgets an incomplete restore. One that is still running fails within a second.
     pub async fn abandon(self) -> Result<String, ApiError> {
         let Some(marker) = self.marker.filter(|marker| !marker.complete) else {
             return Err(ApiError::new(Errno::NoEnt, "the cluster has no incomplete restore"));
@@ -101,6 +109,22 @@ impl StoredMarker {
         let Some(marker) = self.marker.clone() else { return Ok(status) };
         let RestoreMarker { backup, with_secrets, complete, error, .. } = marker;
         Ok(RestoreStatusView { backup: Some(backup), with_secrets, complete, error, ..status })
+    }
+}
+
+/// Returns once `owner` can no longer confirm that it owns the marker. A node goes on with the
+/// data that it has buffered when its client is killed, and its writes must not mix with those of
+/// the next attempt.
+pub async fn wait_for_takeover(handles: &NodeHandles, owner: u64) -> ApiError {
+    loop {
+        tokio::time::sleep(OWNER_CHECK_INTERVAL).await;
+        match StoredMarker::load(handles).await.map(|stored| stored.marker) {
+            Ok(Some(marker)) if marker.owner == owner => {}
+            Ok(_) => {
+                return ApiError::new(Errno::Exist, "the restore was abandoned or started again");
+            }
+            Err(error) => return error,
+        }
     }
 }
 

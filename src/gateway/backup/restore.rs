@@ -2,7 +2,7 @@
 
 use axum::body::Body;
 
-use super::marker::{RestoreMarker, StoredMarker};
+use super::marker::{RestoreMarker, StoredMarker, TAKEOVER_DELAY, wait_for_takeover};
 use super::restore_files::TreeRestore;
 use super::restore_values::RestoredValue;
 use super::shared::{WritePool, catch_up, misplaced_record};
@@ -41,16 +41,34 @@ pub async fn run(
     if let Some(obstacle) = status.obstacle(&backup, with_secrets) {
         return Err(ApiError::new(Errno::Exist, obstacle));
     }
+    let may_be_running =
+        stored.marker.as_ref().is_some_and(|it| !it.complete && it.error.is_none());
     // Whatever the marker says, nothing has been restored into a cluster that is empty.
     let earlier = stored.marker.take().filter(|_| status.content.is_some());
     let resumed = earlier.is_some();
     let (sections, warnings) =
         earlier.map(|it| (it.sections, it.warnings)).unwrap_or((0, Vec::new()));
-    let mut marker =
-        RestoreMarker { backup, with_secrets, sections, complete: false, error: None, warnings };
+    let owner: u64 = rand::random();
+    let mut marker = RestoreMarker {
+        backup,
+        owner,
+        with_secrets,
+        sections,
+        complete: false,
+        error: None,
+        warnings,
+    };
     stored.store(&marker).await?;
     tracing::info!(backup = marker.backup, resumed, "restore started");
-    if let Err(error) = restore_sections(gateway, &mut source, &mut stored, &mut marker).await {
+    if may_be_running {
+        tokio::time::sleep(TAKEOVER_DELAY).await;
+    }
+    let result = tokio::select! {
+        biased;
+        error = wait_for_takeover(handles, owner) => Err(error),
+        result = restore_sections(gateway, &mut source, &mut stored, &mut marker) => result,
+    };
+    if let Err(error) = result {
         // A client that is still sending does not receive the response, and reads this instead.
         marker.error = Some(error.error().detail.clone());
         let is_recorded = stored.store(&marker).await.is_ok();
