@@ -20,10 +20,11 @@ use tokio::runtime::Handle;
 use super::blocking::blocking;
 use super::credentials::S3Credentials;
 use super::format;
+use super::marker::BucketMarker;
 use super::transfer::{self, TransferBudget};
 use super::{BlobError, MAX_BLOB};
 use crate::config::S3Options;
-use crate::id::{BlobHash, ClusterId, NodeId};
+use crate::id::{BlobHash, ClusterId};
 use crate::wire::function::StoredBlob;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,15 +44,14 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Error messages from the service are truncated to this many characters.
 const MAX_ERROR_CHARS: usize = 600;
 
-/// The subdirectory with an empty object for each node that was removed from the cluster.
-const REMOVED_DIR: &str = "removed";
+/// The subdirectory for [`BucketMarker`]s.
+const MARKER_DIR: &str = "nodes";
 
 /// The contents of a cluster's directory.
 #[derive(Debug, Default)]
 pub struct BucketListing {
     pub blobs: Vec<StoredBlob>,
-    /// The nodes that are marked as removed.
-    pub removed: Vec<NodeId>,
+    pub markers: Vec<BucketMarker>,
 }
 
 /// Cheap to clone.
@@ -190,19 +190,19 @@ impl BlobBucket {
             let hash = object.location.filename().and_then(|name| name.parse().ok());
             let hash = hash.filter(|hash| self.object_path(hash) == object.location);
             listing.blobs.extend(hash.map(|hash| StoredBlob { hash, size: object.size }));
-            let node = object.location.filename().and_then(|name| name.parse().ok());
-            listing.removed.extend(node.filter(|node| self.marker_path(*node) == object.location));
+            let marker = object.location.filename().and_then(BucketMarker::parse);
+            listing.markers.extend(marker.filter(|it| self.marker_path(*it) == object.location));
         }
     }
 
-    pub async fn mark_removed(&self, node: NodeId) -> Result<(), BlobError> {
-        let marker = self.marker_path(node);
-        let put = self.with_timeout(REQUEST_TIMEOUT, self.store.put(&marker, PutPayload::new()));
+    pub async fn mark(&self, marker: BucketMarker) -> Result<(), BlobError> {
+        let object = self.marker_path(marker);
+        let put = self.with_timeout(REQUEST_TIMEOUT, self.store.put(&object, PutPayload::new()));
         put.await.map(drop).map_err(|failure| self.collection_error("s3:PutObject", failure))
     }
 
-    fn marker_path(&self, node: NodeId) -> Path {
-        self.prefix.clone().join(REMOVED_DIR).join(node.to_string())
+    fn marker_path(&self, marker: BucketMarker) -> Path {
+        self.prefix.clone().join(MARKER_DIR).join(marker.to_string())
     }
 
     /// Deletes blobs from the cluster's directory. No request starts after the deadline.

@@ -25,7 +25,7 @@
 //! | `members`, `rendezvous` | Replica placement |
 //! | `actor`, `repair`, `round` | Anti-entropy repair |
 //! | `scrub` | Detection of corruption |
-//! | `pins`, `sweep` | Support for [garbage collection](crate::gc) |
+//! | `pins`, `sweep`, `marker` | Support for [garbage collection](crate::gc) |
 
 mod actor;
 mod blocking;
@@ -39,6 +39,7 @@ pub mod fuzzing;
 mod index;
 mod local;
 mod locks;
+mod marker;
 mod members;
 pub mod metrics;
 pub mod offline;
@@ -67,6 +68,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 pub use bucket::BucketListing;
+pub use marker::BucketMarker;
 pub use members::BlobNodes;
 pub use pins::BlobPins;
 pub use round::MissingReplicas;

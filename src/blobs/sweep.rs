@@ -9,10 +9,11 @@ use bytes::Bytes;
 use super::blocking::blocking;
 use super::bucket::BucketListing;
 use super::local::LocalBlobs;
+use super::marker::BucketMarker;
 use super::pins::BlobPins;
 use super::store::BlobSource;
 use super::{BlobBackend, BlobError, Blobs};
-use crate::id::{BlobHash, NodeId};
+use crate::id::BlobHash;
 use crate::wire::function::StoredBlob;
 
 /// How often a put checks whether the deletion of its object has completed.
@@ -101,10 +102,10 @@ impl Blobs {
         store.bucket.list().await
     }
 
-    /// Records in the bucket that a node is no longer a member.
-    pub async fn mark_removed_in_bucket(&self, node: NodeId) -> Result<(), BlobError> {
+    /// Writes a marker, if there is a bucket.
+    pub async fn mark_bucket(&self, marker: BucketMarker) -> Result<(), BlobError> {
         let BlobBackend::Bucket(store) = &self.backend else { return Ok(()) };
-        store.bucket.mark_removed(node).await
+        store.bucket.mark(marker).await
     }
 
     /// Deletes blobs from the bucket. Every node must have granted a lease on them that lasts

@@ -191,6 +191,7 @@ impl<D: RaftDisk> ConsensusCore<D> {
 
     pub fn status(&self) -> RaftStatus {
         RaftStatus {
+            log_id: self.admission.log_id(),
             leader: self.raft.leader(),
             term: self.raft.term(),
             commit: self.raft.commit(),

@@ -116,6 +116,8 @@ pub struct RaftStatus {
     pub term: u64,
     pub commit: u64,
     pub applied: u64,
+    /// The random id of this node's log.
+    pub log_id: u64,
     /// The first index that has not been compacted.
     pub first_index: u64,
     /// The voters as of the applied index. In a joint configuration, the incoming voters.

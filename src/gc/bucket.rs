@@ -1,16 +1,13 @@
 //! Deletes this cluster's garbage from the bucket.
 //!
-//! A cluster that is recovered from one node keeps its id, and so its directory. If the lost
-//! majority returns, it forms a quorum whose registry lacks the recovered cluster's uploads. To
-//! fence it off, a sweep marks the removed nodes in the bucket, and a cluster that has a marked
-//! member deletes nothing.
+//! Other clusters have other directories, unless they have the same id. [`BucketMarker`]s detect that.
 
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use super::query::LEASE_TIME;
 use super::{CollectError, Collector, metrics};
-use crate::blobs::BlobError;
+use crate::blobs::{BlobError, BucketMarker};
 use crate::id::{BlobHash, NodeId};
 use crate::wire::gc::{FreedSpace, MAX_QUERY_HASHES};
 
@@ -19,6 +16,7 @@ use crate::wire::gc::{FreedSpace, MAX_QUERY_HASHES};
 const IDLE_INTERVAL: Duration = Duration::from_secs(600);
 /// The pause after a failure of the bucket, which is often a missing permission.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
+const SESSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A deletion is abandoned this long after its lease was requested. The rest of the lease is the
 /// margin for a request that the service executes late.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(LEASE_TIME.as_secs() / 3);
@@ -46,6 +44,24 @@ impl BucketSchedule {
 }
 
 impl Collector {
+    /// Writes this node's marker as soon as it has a session, which is also when uploads begin.
+    /// Retries until the bucket accepts it.
+    pub(super) async fn mark_membership(&self) {
+        while self.node.blobs.has_bucket() {
+            if !self.node.consensus.session_is_live() {
+                tokio::time::sleep(SESSION_POLL_INTERVAL).await;
+                continue;
+            }
+            let Err(error) = self.node.blobs.mark_bucket(self.own_marker()).await else { return };
+            tracing::warn!(%error, "failed to mark this node in the bucket; will retry");
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    fn own_marker(&self) -> BucketMarker {
+        BucketMarker::Member(self.node.me, self.node.consensus.status().log_id)
+    }
+
     pub(super) async fn sweep_bucket_if_due(
         &self,
         schedule: &mut BucketSchedule,
@@ -78,7 +94,7 @@ impl Collector {
     async fn sweep_objects(&self, freed: &mut FreedSpace) -> Result<bool, CollectError> {
         let mut missing = self.blocking(|node| node.retained_blobs()).await?;
         let listing = self.node.blobs.list_bucket().await?;
-        self.fence_removed_nodes(&listing.removed).await?;
+        self.check_markers(&listing.markers).await?;
         let objects = listing.blobs;
         let sizes: HashMap<BlobHash, u64> = objects.iter().map(|it| (it.hash, it.size)).collect();
         let referenced = self.blocking(|node| node.referenced_blobs()).await?;
@@ -94,22 +110,23 @@ impl Collector {
         Ok(self.copy_missing(missing).await? && is_complete)
     }
 
-    /// Fails if a member is `marked` as removed, and otherwise adds the missing marks.
-    async fn fence_removed_nodes(&self, marked: &[NodeId]) -> Result<(), CollectError> {
+    /// Adds the markers that are missing, and fails if another cluster uses the directory.
+    async fn check_markers(&self, listed: &[BucketMarker]) -> Result<(), CollectError> {
         self.read_barrier().await?;
-        let members = self.node.consensus.membership();
-        if let Some(node) = marked.iter().find(|node| members.get(**node).is_some()) {
-            return Err(BlobError::Bucket(format!(
-                "another cluster with the same id uses the bucket, and has removed node {node}; if \
-                 that cluster no longer exists, delete `removed/{node}` in the cluster's directory"
-            ))
-            .into());
-        }
+        let (members, mut markers) = (self.node.consensus.membership(), listed.to_vec());
         let removed = (1..=MAX_MARKED_ID).map(NodeId).filter(|node| members.was_removed(*node));
-        for node in removed.filter(|node| !marked.contains(node)) {
-            self.node.blobs.mark_removed_in_bucket(node).await?;
+        let own = removed.map(BucketMarker::Removed).chain([self.own_marker()]);
+        for marker in own.filter(|marker| !listed.contains(marker)) {
+            self.node.blobs.mark_bucket(marker).await?;
+            markers.push(marker);
         }
-        Ok(())
+        let is_member = |node| members.get(node).is_some();
+        let Some(conflict) = BucketMarker::find_conflict(&markers, is_member) else { return Ok(()) };
+        Err(BlobError::Bucket(format!(
+            "another cluster with the same id uses the bucket (marker {conflict}); once only one \
+             of them is left, delete `nodes/` in the cluster's directory of the bucket"
+        ))
+        .into())
     }
 
     /// Deletes the candidates that are garbage, and returns them.

@@ -145,6 +145,10 @@ impl Collector {
 
     /// Collects periodically, until the future is dropped.
     pub async fn run(self) {
+        tokio::join!(self.mark_membership(), self.collect_forever());
+    }
+
+    async fn collect_forever(&self) {
         let mut last_error = None;
         loop {
             tokio::time::sleep(INTERVAL).await;

@@ -163,12 +163,13 @@ fn a_node_that_is_down_delays_collection_and_its_garbage_does_not_return() {
     assert_eq!(cluster.invoke(3, "kept", "node=n3", b"").status, 200);
 }
 
-/// The keys in the bucket `shared`.
+/// The keys in the bucket `shared`, without the markers of nodes.
 fn keys(server: &Server) -> BTreeSet<String> {
     let mut response = agent().get(format!("{}/shared", server.endpoint)).call().unwrap();
     let listing = response.body_mut().read_to_string().unwrap();
     let keys = listing.split("<Key>").skip(1);
-    keys.map(|rest| rest.split_once("</Key>").unwrap().0.to_owned()).collect()
+    let keys = keys.map(|rest| rest.split_once("</Key>").unwrap().0.to_owned());
+    keys.filter(|key| !key.contains("/nodes/")).collect()
 }
 
 #[test]
@@ -205,7 +206,7 @@ fn a_cluster_collects_only_its_own_objects_in_a_shared_bucket() {
 
     // As if another cluster had been recovered from this one, without its node.
     let own = keys(&server).into_iter().find(|key| !foreign.contains(key)).unwrap();
-    let marker = format!("{endpoint}/shared/faasm/{}/removed/n1", own.split('/').nth(1).unwrap());
+    let marker = format!("{endpoint}/shared/faasm/{}/nodes/n1-removed", own.split('/').nth(1).unwrap());
     assert_eq!(agent().put(&marker).send_empty().unwrap().status(), 200);
     // A sweep that began before the mark is over once this returns.
     let errors = collect(&first, 1);

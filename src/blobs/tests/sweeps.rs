@@ -7,7 +7,7 @@ use object_store::memory::InMemory;
 use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, soon};
-use crate::blobs::BlobError;
+use crate::blobs::{BlobError, BucketMarker};
 use crate::blobs::bucket::BlobBucket;
 use crate::id::{BlobHash, ClusterId, NodeId};
 
@@ -52,11 +52,11 @@ async fn a_cluster_reads_the_objects_of_earlier_releases_but_lists_and_deletes_o
     let backup = format!("faasm/{}/backups/{}", ClusterId(1), hashes[0]);
     store.put(&backup.into(), "x".into()).await.unwrap();
 
-    own.mark_removed(N1).await.unwrap();
-    other.mark_removed(NodeId(2)).await.unwrap();
+    own.mark(BucketMarker::Member(N1, 7)).await.unwrap();
+    other.mark(BucketMarker::Member(N1, 8)).await.unwrap();
     let listing = own.list().await.unwrap();
     let listed: Vec<_> = listing.blobs.iter().map(|object| object.hash).collect();
-    assert_eq!((listed, listing.removed), (vec![hashes[1]], vec![N1]));
+    assert_eq!((listed, listing.markers), (vec![hashes[1]], vec![BucketMarker::Member(N1, 7)]));
     own.delete(&hashes, soon()).await.unwrap();
     let runtime = Handle::current();
     assert_eq!(own.get(&hashes[0], &runtime).await, Ok(blob(1, 10)));
