@@ -194,15 +194,14 @@ impl CallAccounts {
         self.functions.iter().for_each(|function| visit(&function.key, &function.usage));
     }
 
-    /// Drops the cached versions that are no longer current, and the accounts of deleted functions
-    /// that have no calls.
+    /// Drops the cached versions that are no longer current, and the accounts of deleted functions.
     pub fn release_outdated_versions(&self) {
         self.functions.retain(|key, cached| match self.node.consensus.function(key) {
             Some(current) => {
                 cached.entry = current;
                 true
             }
-            None => Arc::strong_count(&cached.usage) > 1,
+            None => false,
         });
     }
 

@@ -76,7 +76,7 @@ fn only_retained_versions_and_those_of_running_calls_stay_on_disk() {
     let cluster = Processes::up(3);
     let sleeper = fs::read(guest("sleep")).unwrap();
     upload(&cluster, 1, "f", &sleeper);
-    let call = cluster.submit(1, "f", "node=n3", b"200000");
+    let call = cluster.submit(1, "f", "node=n3", b"290000");
     cluster.running(1, &call);
     for number in 1..=14 {
         upload(&cluster, number as usize % 3 + 1, "f", &module(number));
@@ -103,8 +103,11 @@ fn only_retained_versions_and_those_of_running_calls_stay_on_disk() {
     delete(&cluster, "f");
     must_collect(&cluster);
     for node in 1..=3 {
-        let stored = blobs(&cluster, node);
-        assert!(stored.len() == 2 && stored.contains(&name_of(&sleeper)), "n{node}: {stored:?}");
+        wait_for("only the running call's blobs to be left", PATIENCE, || {
+            let stored = blobs(&cluster, node);
+            assert!(stored.contains(&name_of(&sleeper)), "n{node}: {stored:?}");
+            (stored.len() == 2).then_some(())
+        });
     }
     request(&cluster, 1, &format!("DELETE /v1/calls/{call}"), b"");
     wait_for("all disks to be empty", PATIENCE, || {
