@@ -116,12 +116,15 @@ impl Collector {
         let (members, mut markers) = (self.node.consensus.membership(), listed.to_vec());
         let removed = (1..=MAX_MARKED_ID).map(NodeId).filter(|node| members.was_removed(*node));
         let own = removed.map(BucketMarker::Removed).chain([self.own_marker()]);
-        for marker in own.filter(|marker| !listed.contains(marker)) {
+        let missing: Vec<_> = own.filter(|marker| !listed.contains(marker)).collect();
+        for marker in missing {
             self.node.blobs.mark_bucket(marker).await?;
             markers.push(marker);
         }
         let is_member = |node| members.get(node).is_some();
-        let Some(conflict) = BucketMarker::find_conflict(&markers, is_member) else { return Ok(()) };
+        let Some(conflict) = BucketMarker::find_conflict(&markers, is_member) else {
+            return Ok(());
+        };
         Err(BlobError::Bucket(format!(
             "another cluster with the same id uses the bucket (marker {conflict}); once only one \
              of them is left, delete `nodes/` in the cluster's directory of the bucket"

@@ -19,9 +19,9 @@ const HISTORY_SAMPLES: usize = 60;
 
 /// The pause after measuring the data directory is this many times the duration of the measurement,
 /// so that a large directory is measured less often.
-const DISK_PAUSE_FACTOR: u32 = 200;
+const DISK_PAUSE_FACTOR: u32 = 50;
 /// The longest such pause, in case a stalled disk made one measurement slow.
-const MAX_DISK_PAUSE: Duration = Duration::from_secs(30);
+const MAX_DISK_PAUSE: Duration = Duration::from_secs(10);
 
 /// Measures the data directory, except for the free space. May block.
 pub type DiskMeter = Box<dyn Fn() -> DiskUsage + Send>;

@@ -50,7 +50,9 @@ fn allocated_bytes(entry: &fs::DirEntry, depth: usize) -> u64 {
     match entry.metadata() {
         Ok(metadata) if metadata.is_dir() && depth > 0 => {
             let entries = fs::read_dir(entry.path()).into_iter().flatten().flatten();
-            entries.map(|entry| allocated_bytes(&entry, depth - 1)).sum()
+            let contents: u64 = entries.map(|entry| allocated_bytes(&entry, depth - 1)).sum();
+            // The top directories are left out, so that a kind without data shows as 0.
+            contents + if depth < MAX_DEPTH { metadata.blocks() * BLOCK_BYTES } else { 0 }
         }
         Ok(metadata) => metadata.blocks() * BLOCK_BYTES,
         Err(_) => 0,

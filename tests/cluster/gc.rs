@@ -209,7 +209,8 @@ fn a_cluster_collects_only_its_own_objects_in_a_shared_bucket() {
 
     // As if another cluster had been recovered from this one, without its node.
     let own = keys(&server).into_iter().find(|key| !foreign.contains(key)).unwrap();
-    let marker = format!("{endpoint}/shared/faasm/{}/nodes/n1-removed", own.split('/').nth(1).unwrap());
+    let marker =
+        format!("{endpoint}/shared/faasm/{}/nodes/n1-removed", own.split('/').nth(1).unwrap());
     assert_eq!(agent().put(&marker).send_empty().unwrap().status(), 200);
     // A sweep that began before the mark is over once this returns.
     let errors = collect(&first, 1);

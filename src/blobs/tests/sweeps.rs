@@ -7,8 +7,8 @@ use object_store::memory::InMemory;
 use tokio::runtime::Handle;
 
 use super::fabric::{FabricCluster, blob, soon};
-use crate::blobs::{BlobError, BucketMarker};
 use crate::blobs::bucket::BlobBucket;
+use crate::blobs::{BlobError, BucketMarker};
 use crate::id::{BlobHash, ClusterId, NodeId};
 
 const N1: NodeId = NodeId(1);
