@@ -48,7 +48,8 @@ impl Collector {
     /// Retries until the bucket accepts it.
     pub(super) async fn mark_membership(&self) {
         while self.node.blobs.has_bucket() {
-            if !self.node.consensus.session_is_live() {
+            // The log id is part of the Raft status, which is empty until it is first published.
+            if !self.node.consensus.session_is_live() || self.node.consensus.status().applied == 0 {
                 tokio::time::sleep(SESSION_POLL_INTERVAL).await;
                 continue;
             }
