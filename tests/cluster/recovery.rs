@@ -37,7 +37,11 @@ fn recover(cluster: &Growing, node: &str, option: &str) -> Value {
 
 /// Stores one of everything, and returns the id of a durable call that is queued.
 fn populate(cluster: &Growing) -> String {
-    cluster.ask("n1", "PUT /v1/functions/alice/echo", &wat::parse_str(ECHO).expect("valid WAT"));
+    cluster.ask(
+        "n1",
+        "PUT /v1/functions/alice/echo?retries=1",
+        &wat::parse_str(ECHO).expect("valid WAT"),
+    );
     cluster.ask("n1", "PUT /v1/state/alice/key", b"value");
     cluster.ask("n1", "PUT /v1/files/alice/file", b"content");
     cluster.ask("n1", "PUT /v1/schedules/alice/yearly?function=echo&cron=@yearly", b"");
