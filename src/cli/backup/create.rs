@@ -70,7 +70,10 @@ impl BackupOutput {
         match self {
             Self::File(output, path) => output.file.write_all(bytes).map_err(file_error(path)),
             // Unlike for other commands, a closed pipe is an error.
-            Self::Stdout => io::stdout().write_all(bytes).map_err(file_error(Path::new("stdout"))),
+            Self::Stdout => match out::try_write(bytes)? {
+                true => Ok(()),
+                false => Err(CliError::local("stdout was closed before the backup was complete")),
+            },
             Self::S3(upload) => upload.write(bytes),
         }
     }
@@ -78,7 +81,7 @@ impl BackupOutput {
     fn commit(self) -> CliResult<()> {
         match self {
             Self::File(output, path) => output.commit().map_err(file_error(&path)),
-            Self::Stdout => io::stdout().flush().map_err(file_error(Path::new("stdout"))),
+            Self::Stdout => Ok(()),
             Self::S3(upload) => upload.commit(),
         }
     }
