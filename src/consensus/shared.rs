@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::RaftStatus;
-use super::audit::writer::LocalAudit;
+use super::audit::local::LocalAudit;
 use super::domains::DomainTable;
 use super::locks::shared::LocalLockTable;
 use super::machine::{LiveSession, MachineChange, StateMachine};

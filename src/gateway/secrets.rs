@@ -14,10 +14,10 @@ use crate::api::calls::DeletedView;
 use crate::api::secrets::{SecretView, SecretsView};
 use crate::clock::now_ms;
 use crate::consensus::Consensus;
-use crate::consensus::secrets::{PlainSecret, SecretError, check_value};
+use crate::consensus::secrets::{PlainSecret, SecretError};
 use crate::errno::{CallError, Errno};
 use crate::id::Name;
-use crate::wire::secrets::MAX_SECRET_BYTES;
+use crate::wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
 
 impl From<SecretError> for ApiError {
     fn from(error: SecretError) -> Self {
@@ -52,11 +52,11 @@ pub async fn put(
     let budget = gateway.budget.for_user(&principal.name);
     let read = body::read(request.into_body(), MAX_SECRET_BYTES, &budget).await;
     let buffered = read.map_err(|error| match error.error().code {
-        Errno::TooBig => error.with_detail(&SecretError::TooLarge.to_string()),
+        Errno::TooBig => error.with_detail(&InvalidSecret::TooLarge.to_string()),
         _ => error,
     })?;
     let (user, name) = (key.user.to_string(), key.name.to_string());
-    let value = check_value(&buffered.bytes)?.to_owned();
+    let value = check_value(&buffered.bytes).map_err(SecretError::from)?.to_owned();
     let secret = PlainSecret { user, name, value, updated_ms: now_ms() };
     let consensus = &gateway.handles.consensus;
     let index = consensus.put_secret(&secret).await?;

@@ -10,6 +10,28 @@ use super::consensus::ConsensusCommand;
 /// into one log entry when encrypted.
 pub const MAX_SECRET_BYTES: usize = 16 << 10;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSecret {
+    #[error("the value is empty")]
+    Empty,
+    #[error("the value is larger than the limit of {MAX_SECRET_BYTES} bytes")]
+    TooLarge,
+    #[error("the value must be UTF-8 text without NUL characters; encode binary data as Base64")]
+    NotText,
+}
+
+/// Checks that bytes can be the value of a secret, which becomes an environment variable.
+pub fn check_value(bytes: &[u8]) -> Result<&str, InvalidSecret> {
+    if bytes.len() > MAX_SECRET_BYTES {
+        return Err(InvalidSecret::TooLarge);
+    }
+    match std::str::from_utf8(bytes) {
+        Ok("") => Err(InvalidSecret::Empty),
+        Ok(text) if !text.contains('\0') => Ok(text),
+        _ => Err(InvalidSecret::NotText),
+    }
+}
+
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug)]
 #[serde(rename_all = "snake_case")]
 pub enum SecretCommand {

@@ -8,9 +8,8 @@ use crossterm::terminal;
 
 use crate::cli::exit::{CliError, CliResult, file_error};
 use crate::cli::{input, out};
-use crate::consensus::secrets::check_value;
 use crate::id::FunctionKey;
-use crate::wire::secrets::MAX_SECRET_BYTES;
+use crate::wire::secrets::{MAX_SECRET_BYTES, check_value};
 
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Enough to recognize an oversized value after [`trim`].

@@ -4,8 +4,9 @@
 //! appends them (`table`). A change is proposed at once. Denied and failed requests are counted in
 //! memory and proposed at intervals, so that their rate does not affect the load on Raft.
 
+pub(super) mod local;
 mod queue;
 pub mod table;
 #[cfg(test)]
 mod tests;
-pub(super) mod writer;
+mod writer;

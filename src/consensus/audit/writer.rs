@@ -3,10 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
-
-use super::queue::AuditQueue;
 use super::table::AuditTable;
 use crate::backoff::Backoff;
 use crate::consensus::handle::Consensus;
@@ -19,18 +15,6 @@ const FAILURE_INTERVAL: (Duration, Duration) =
     (Duration::from_millis(500), Duration::from_secs(10));
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// What a node has of the audit log.
-#[derive(Default)]
-pub struct LocalAudit {
-    /// The replica of the table.
-    pub table: arc_swap::ArcSwap<AuditTable>,
-    queue: Mutex<AuditQueue>,
-    has_ready: Notify,
-    has_failures: Notify,
-    /// The number of queued events that have been committed or given up.
-    settled: watch::Sender<u64>,
-}
 
 impl Consensus {
     /// The local replica of the audit log.

@@ -3,7 +3,7 @@
 use crate::consensus::error::ProposeError;
 use crate::errno::{CallError, Errno};
 use crate::wire::cipher::{CipherError, KeyId};
-use crate::wire::secrets::MAX_SECRET_BYTES;
+use crate::wire::secrets::InvalidSecret;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
@@ -11,8 +11,8 @@ pub enum SecretError {
     Missing { user: String, name: String },
     #[error("secret {user}/{name} not found; list secrets with `faasm secret ls {user}`")]
     NotFound { user: String, name: String },
-    #[error("the value is larger than the limit of {MAX_SECRET_BYTES} bytes")]
-    TooLarge,
+    #[error(transparent)]
+    Value(#[from] InvalidSecret),
     #[error("{0}")]
     Invalid(String),
     #[error("{0}")]
@@ -43,7 +43,8 @@ impl From<SecretError> for CallError {
         let code = match &error {
             SecretError::Missing { .. } | SecretError::Invalid(_) => Errno::Inval,
             SecretError::NotFound { .. } => Errno::NoEnt,
-            SecretError::TooLarge => Errno::TooBig,
+            SecretError::Value(InvalidSecret::TooLarge) => Errno::TooBig,
+            SecretError::Value(_) => Errno::Inval,
             SecretError::InUse(_) => Errno::Exist,
             SecretError::OverQuota(_) => Errno::Quota,
             SecretError::KeyLost(_) | SecretError::Cipher(_) => Errno::Io,

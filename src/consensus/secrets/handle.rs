@@ -13,7 +13,7 @@ use crate::consensus::handle::Consensus;
 use crate::id::{FunctionKey, Name};
 use crate::wire::consensus::CommandResponse;
 use crate::wire::function::{FunctionEntry, FunctionSettings};
-use crate::wire::secrets::{MAX_SECRET_BYTES, SecretCommand};
+use crate::wire::secrets::{SecretCommand, check_value};
 
 /// A user's secret with its value, which `Debug` omits.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq)]
@@ -29,19 +29,6 @@ impl std::fmt::Debug for PlainSecret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "PlainSecret({}/{})", self.user, self.name)
     }
-}
-
-/// Checks that bytes can be the value of a secret, which becomes an environment variable.
-pub fn check_value(bytes: &[u8]) -> Result<&str, SecretError> {
-    if bytes.len() > MAX_SECRET_BYTES {
-        return Err(SecretError::TooLarge);
-    }
-    let reason = match std::str::from_utf8(bytes) {
-        Ok("") => "the value is empty",
-        Ok(text) if !text.contains('\0') => return Ok(text),
-        _ => "the value must be UTF-8 text without NUL characters; encode binary data as Base64",
-    };
-    Err(SecretError::Invalid(reason.into()))
 }
 
 impl Consensus {

@@ -32,4 +32,4 @@ pub mod table;
 mod tests;
 
 pub use error::SecretError;
-pub use handle::{PlainSecret, check_value};
+pub use handle::PlainSecret;

@@ -3,12 +3,12 @@ use std::sync::Arc;
 
 use super::keyring::Keyring;
 use super::table::{MAX_SECRETS_PER_USER, SecretTable, StoredSecret};
-use super::{SecretError, check_value, settings};
+use super::{SecretError, settings};
 use crate::consensus::machine::StateMachine;
 use crate::id::Name;
 use crate::wire::cipher::{CipherKey, KeyId};
 use crate::wire::function::FunctionSettings;
-use crate::wire::secrets::MAX_SECRET_BYTES;
+use crate::wire::secrets::{InvalidSecret, MAX_SECRET_BYTES, check_value};
 
 fn keyring_with_key() -> (tempfile::TempDir, Keyring, CipherKey) {
     let (dir, keyring, key) =
@@ -116,8 +116,8 @@ fn the_first_key_wins_and_the_table_survives_a_snapshot() {
 #[test]
 fn a_value_must_fit_an_environment_variable() {
     assert_eq!(check_value("pä ss\n".as_bytes()), Ok("pä ss\n"));
-    assert_eq!(check_value(&[b'x'; MAX_SECRET_BYTES + 1]), Err(SecretError::TooLarge));
+    assert_eq!(check_value(&[b'x'; MAX_SECRET_BYTES + 1]), Err(InvalidSecret::TooLarge));
     for bad in [&b""[..], b"a\0b", b"\xff"] {
-        assert!(matches!(check_value(bad), Err(SecretError::Invalid(_))), "{bad:?}");
+        assert!(check_value(bad).is_err(), "{bad:?}");
     }
 }
