@@ -120,7 +120,7 @@ pub async fn patch(
     request: Request,
 ) -> HandlerResult {
     let (head, body) = request.into_parts();
-    let change = ConfigChange::parse(&head)?;
+    let change = ConfigChange::parse_patch(&head)?;
     if body::read(body, 0, &gateway.budget).await.is_err() {
         return Err(ApiError::invalid(
             "this request takes no body; pass settings as query parameters or in the \

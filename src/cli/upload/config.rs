@@ -48,7 +48,10 @@ pub fn run(globals: &GlobalArgs, args: &ConfigArgs) -> CliResult<()> {
     request.check(&client, &key)?;
     request.warn_about_ca(globals, &client);
     let progress = Progress::step(format!("configuring {key}"));
-    let view = client.configure_function(&key, &request.query(), &request.settings)?;
+    // The route always keeps settings, and so has no such parameter.
+    let mut query = request.query();
+    query.retain(|(name, _)| *name != "keep_settings");
+    let view = client.configure_function(&key, &query, &request.settings)?;
     drop(progress);
     print_notes(&view);
     let number = view.version_number;

@@ -18,6 +18,10 @@ const MPI_LIMITS: FunctionLimits = FunctionLimits {
     instances: 10_000,
 };
 
+/// The parameters of a `PATCH`. The others of an upload concern its module or its project.
+const PATCH_PARAMETERS: &str = "memory, run_time, output, log, instances, threads, policy, \
+                                retries, pin, http, public, domain, snapshot, unset";
+
 /// A validated change, which can be applied to any version.
 pub struct ConfigChange {
     query: Option<String>,
@@ -35,6 +39,15 @@ pub struct ConfigChange {
 }
 
 impl ConfigChange {
+    pub fn parse_patch(head: &Parts) -> Result<Self, ApiError> {
+        for (name, _) in query::parse(head.uri.query())? {
+            if !PATCH_PARAMETERS.split(", ").any(|allowed| allowed == name) {
+                return Err(query::unknown_parameter(&name, PATCH_PARAMETERS));
+            }
+        }
+        Self::parse(head)
+    }
+
     pub fn parse(head: &Parts) -> Result<Self, ApiError> {
         let mut change = Self {
             query: head.uri.query().map(str::to_owned),
