@@ -233,6 +233,7 @@ fn main() {
             limits: FunctionLimits::default(),
             options: Default::default(),
             settings: Default::default(),
+            meta: Default::default(),
         })
     };
     let (no_op, print, chain, block) = (upload(NO_OP), upload(PRINT), upload(CHAIN), upload(BLOCK));

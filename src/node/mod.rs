@@ -358,7 +358,7 @@ async fn start_scheduler(
         modules: Arc::new(move || loaded.cached_modules(MAX_MODULES)),
         accepting: Arc::new(move || session.session_is_live()),
     };
-    Ok(Scheduler::start(setup).await?)
+    Scheduler::start(setup).await
 }
 
 async fn start_components(
