@@ -104,7 +104,7 @@ impl Network {
         expected.sort();
         for disk in self.running.keys() {
             wait_for(&format!("n{disk} has the members {hosts:?}"), TIMEOUT, || {
-                std::thread::sleep(Duration::from_millis(100));
+                std::thread::sleep(Duration::from_millis(250));
                 let view = self.faasm(*disk, &["nodes", "--json"]).stdout;
                 let nodes = serde_json::from_slice::<NodesView>(&view).ok()?.nodes;
                 let mut found: Vec<String> = nodes.iter().map(|node| node.quic.clone()).collect();

@@ -323,7 +323,7 @@ fn variables_metrics_and_settings_in_the_documents_exist() {
     let text = |folder, endings: &[&str]| -> String {
         files(folder, endings).into_iter().map(|source| source.text).collect()
     };
-    let endings = ["rs", "sh", "h", "c", "cpp", "cmake", "service", "py", ""];
+    let endings = ["rs", "sh", "h", "c", "cpp", "cmake", "service", "py", "yaml", "sbatch", ""];
     let code = ["src", "tests", "scripts", "sdk", "cluster"].map(|folder| text(folder, &endings));
     let vagrant = std::fs::read_to_string(Path::new(ROOT).join("Vagrantfile")).unwrap_or_default();
     let settings = text("src", &["rs"]);

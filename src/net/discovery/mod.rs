@@ -67,7 +67,7 @@ pub(super) async fn run(shared: Arc<NetShared>, advertised: HostPort, seeds: Vec
             continue;
         }
         let errors = round.run(&shared).await.join("; ");
-        if isolation_warning.take_if(|due| Instant::now() >= *due).is_some() {
+        if !errors.is_empty() && isolation_warning.take_if(|due| Instant::now() >= *due).is_some() {
             tracing::warn!(
                 errors,
                 "no other node is reachable; if their addresses have changed, restart this node \
