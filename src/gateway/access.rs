@@ -9,6 +9,7 @@
 //! as the admin if its `Host` names this machine. An invalid, expired or revoked token is rejected
 //! in every mode.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +24,12 @@ use http::{HeaderMap, StatusCode};
 use tokio::sync::watch;
 
 use super::error::ApiError;
-use super::scope::{self, RoutedRequest};
+use super::scope::{self, RoutedRequest, out_of_scope};
 use crate::clock::now_ms;
 use crate::consensus::membership::users::{FIRST_ADMIN, UserTable};
 use crate::errno::Errno;
-use crate::id::Name;
+use crate::id::{FunctionKey, Name};
+use crate::wire::bundle;
 use crate::wire::members::TokenHash;
 use crate::wire::token_scope::TokenScope;
 use crate::wire::users::{UserQuotas, UserRole};
@@ -78,6 +80,52 @@ impl RequestPrincipal {
     /// The user to whom listings are restricted; `None` for an admin, who sees everything.
     pub fn user_filter(&self) -> Option<&Name> {
         (!self.is_admin()).then_some(&self.name)
+    }
+}
+
+/// The checks of the token's scope that depend on more than the route.
+impl RequestPrincipal {
+    /// The only functions that the caller may see, as `user/name`, if its token names any.
+    pub fn function_filter(&self) -> Option<&BTreeSet<String>> {
+        match self.scope.as_deref()? {
+            TokenScope::ReadOnly => None,
+            TokenScope::Invoke(functions) => Some(functions),
+        }
+    }
+
+    /// Whether the token's scope includes a function, given as `user/name`, and its calls.
+    pub fn scope_includes(&self, function: &str) -> bool {
+        self.function_filter().is_none_or(|functions| functions.contains(function))
+    }
+
+    /// Checks that the caller may access a function.
+    pub fn authorize_function(&self, key: &FunctionKey) -> Result<(), ApiError> {
+        self.authorize(&key.user)?;
+        match &self.scope {
+            Some(scope) if !self.scope_includes(&key.to_string()) => {
+                Err(out_of_scope(scope, &format!("access {key}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the caller may send requests to an endpoint. Even a GET runs the function, which
+    /// can write.
+    pub fn authorize_endpoint(&self, key: &FunctionKey) -> Result<(), ApiError> {
+        match self.scope.as_deref() {
+            Some(scope @ TokenScope::ReadOnly) => Err(out_of_scope(scope, "run a function")),
+            _ => self.authorize_function(key),
+        }
+    }
+
+    /// Checks the input of a call. A job takes its environment and its files from a bundle.
+    pub fn authorize_input(&self, input: &[u8]) -> Result<(), ApiError> {
+        match &self.scope {
+            Some(scope) if input.starts_with(bundle::MAGIC) => {
+                Err(out_of_scope(scope, "send a bundle, which sets a job's environment and files"))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -246,9 +294,10 @@ pub async fn guard(
     };
     if let Some(scope) = &principal.scope {
         let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
+        let is_for_admins = access == RouteAccess::Admin;
         let (method, query) = (request.method(), request.uri().query());
         if let Err(error) =
-            scope::check_request(scope, RoutedRequest { method, route, access, query })
+            scope::check_request(scope, RoutedRequest { method, route, is_for_admins, query })
         {
             return error.into_response();
         }

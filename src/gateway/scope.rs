@@ -2,16 +2,11 @@
 //! route or invocation parameter is closed to such tokens, unless it is a plain read that any user
 //! may make.
 
-use std::collections::BTreeSet;
-
 use http::Method;
 
-use super::access::{RequestPrincipal, RouteAccess};
 use super::error::ApiError;
 use super::query;
 use crate::errno::Errno;
-use crate::id::FunctionKey;
-use crate::wire::bundle;
 use crate::wire::token_scope::TokenScope;
 
 /// The admin routes that an admin's read-only token may read. None returns a secret.
@@ -63,18 +58,16 @@ pub struct RoutedRequest<'a> {
     pub method: &'a Method,
     /// The path as it is written in the route table; empty if no route matches.
     pub route: &'a str,
-    pub access: RouteAccess,
+    pub is_for_admins: bool,
     pub query: Option<&'a str>,
 }
 
 /// Checks the route and the parameters. The path extractors check the function or call.
 pub fn check_request(scope: &TokenScope, request: RoutedRequest<'_>) -> Result<(), ApiError> {
-    let RoutedRequest { method, route, access, query } = request;
+    let RoutedRequest { method, route, is_for_admins, query } = request;
     let is_read = method == Method::GET || method == Method::HEAD;
     let is_allowed = match scope {
-        TokenScope::ReadOnly => {
-            is_read && (access != RouteAccess::Admin || ADMIN_READS.contains(&route))
-        }
+        TokenScope::ReadOnly => is_read && (!is_for_admins || ADMIN_READS.contains(&route)),
         TokenScope::Invoke(_) if method == Method::POST && INVOCATIONS.contains(&route) => {
             return check_parameters(scope, query);
         }
@@ -92,52 +85,8 @@ fn check_parameters(scope: &TokenScope, parameters: Option<&str>) -> Result<(), 
     }
 }
 
-impl RequestPrincipal {
-    /// The only functions that the caller may see, as `user/name`, if its token names any.
-    pub fn function_filter(&self) -> Option<&BTreeSet<String>> {
-        match self.scope.as_deref()? {
-            TokenScope::ReadOnly => None,
-            TokenScope::Invoke(functions) => Some(functions),
-        }
-    }
-
-    /// Whether the token's scope includes a function, given as `user/name`, and its calls.
-    pub fn scope_includes(&self, function: &str) -> bool {
-        self.function_filter().is_none_or(|functions| functions.contains(function))
-    }
-
-    /// Checks that the caller may access a function.
-    pub fn authorize_function(&self, key: &FunctionKey) -> Result<(), ApiError> {
-        self.authorize(&key.user)?;
-        match &self.scope {
-            Some(scope) if !self.scope_includes(&key.to_string()) => {
-                Err(out_of_scope(scope, &format!("access {key}")))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Checks that the caller may send requests to an endpoint. Even a GET runs the function, which
-    /// can write.
-    pub fn authorize_endpoint(&self, key: &FunctionKey) -> Result<(), ApiError> {
-        match self.scope.as_deref() {
-            Some(scope @ TokenScope::ReadOnly) => Err(out_of_scope(scope, "run a function")),
-            _ => self.authorize_function(key),
-        }
-    }
-
-    /// Checks the input of a call. A job takes its environment and its files from a bundle.
-    pub fn authorize_input(&self, input: &[u8]) -> Result<(), ApiError> {
-        match &self.scope {
-            Some(scope) if input.starts_with(bundle::MAGIC) => {
-                Err(out_of_scope(scope, "send a bundle, which sets a job's environment and files"))
-            }
-            _ => Ok(()),
-        }
-    }
-}
-
-fn out_of_scope(scope: &TokenScope, action: &str) -> ApiError {
+/// The error for an `action` that the scope does not permit.
+pub fn out_of_scope(scope: &TokenScope, action: &str) -> ApiError {
     let limit = match scope {
         TokenScope::ReadOnly => "is read-only".to_owned(),
         TokenScope::Invoke(functions) => match functions.first() {
@@ -153,11 +102,14 @@ fn out_of_scope(scope: &TokenScope, action: &str) -> ApiError {
 mod tests {
     use super::*;
 
-    fn allows(scope: &TokenScope, line: &str, access: RouteAccess) -> bool {
+    const ADMIN_ROUTE: bool = true;
+    const USER_ROUTE: bool = false;
+
+    fn allows(scope: &TokenScope, line: &str, is_for_admins: bool) -> bool {
         let (method, target) = line.split_once(' ').unwrap();
         let (route, query) = target.split_once('?').map_or((target, None), |(r, q)| (r, Some(q)));
         let method = &method.parse().unwrap();
-        check_request(scope, RoutedRequest { method, route, access, query }).is_ok()
+        check_request(scope, RoutedRequest { method, route, is_for_admins, query }).is_ok()
     }
 
     fn invoker() -> TokenScope {
@@ -166,23 +118,24 @@ mod tests {
 
     #[test]
     fn a_new_route_is_closed_unless_it_is_a_read_for_any_user() {
-        use RouteAccess::{Admin, User};
-        assert!(allows(&TokenScope::ReadOnly, "GET /v1/new", User));
-        assert!(allows(&TokenScope::ReadOnly, "HEAD /metrics", Admin));
-        assert!(!allows(&TokenScope::ReadOnly, "GET /v1/new", Admin));
-        assert!(!allows(&invoker(), "GET /v1/new", User));
+        assert!(allows(&TokenScope::ReadOnly, "GET /v1/new", USER_ROUTE));
+        assert!(allows(&TokenScope::ReadOnly, "HEAD /metrics", ADMIN_ROUTE));
+        assert!(!allows(&TokenScope::ReadOnly, "GET /v1/new", ADMIN_ROUTE));
+        assert!(!allows(&invoker(), "GET /v1/new", USER_ROUTE));
         for method in ["POST", "PUT", "PATCH", "DELETE"] {
             for scope in [TokenScope::ReadOnly, invoker()] {
-                assert!(!allows(&scope, &format!("{method} /v1/calls/{{id}}"), User), "{method}");
+                assert!(
+                    !allows(&scope, &format!("{method} /v1/calls/{{id}}"), USER_ROUTE),
+                    "{method}"
+                );
             }
         }
     }
 
     #[test]
     fn an_invocation_may_have_arguments_but_no_environment_or_unlisted_parameter() {
-        let invoke = |query| {
-            allows(&invoker(), &format!("POST {}?{query}", INVOCATIONS[0]), RouteAccess::User)
-        };
+        let invoke =
+            |query| allows(&invoker(), &format!("POST {}?{query}", INVOCATIONS[0]), USER_ROUTE);
         assert!(invoke("arg=env%3DA&async&timeout=1s&mpi=2"));
         for query in ["env=A%3D1", "arg=x&%65nv=A%3D1", "ENV=A%3D1", "mpi=2&stdin", "new=1"] {
             assert!(!invoke(query), "{query}");
