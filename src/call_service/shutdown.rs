@@ -33,8 +33,11 @@ impl CallService {
             tracing::info!("a peer did not confirm the shutdown and may still send calls");
         }
         self.wait_until_idle(clock::remaining(start + grace / START_WINDOW_DIVISOR)).await;
-        self.calls.return_queued_durable_calls();
-        self.wait_until_idle(clock::remaining(start + grace)).await;
+        // Repeated, because a call that another node rejects returns to this node's queue.
+        while self.is_busy() && clock::now() < start + grace {
+            self.calls.return_queued_durable_calls();
+            tokio::time::sleep(IDLE_POLL_INTERVAL).await;
+        }
         self.calls.handle(TreeEvent::Cancel(CancelScope::All, TerminationReason::Stopping));
         self.wait_until_idle(ABORT_TIMEOUT).await;
         self.calls.handle(TreeEvent::AbandonRoots(TerminationReason::Stopping));
@@ -42,11 +45,13 @@ impl CallService {
         self.calls.payloads.hand_over().await;
     }
 
+    fn is_busy(&self) -> bool {
+        self.calls.accounts.admitting() + self.records.active_call_count() > 0
+    }
+
     async fn wait_until_idle(&self, timeout: Duration) {
         let deadline = clock::now() + timeout;
-        while self.calls.accounts.admitting() + self.records.active_call_count() > 0
-            && clock::now() < deadline
-        {
+        while self.is_busy() && clock::now() < deadline {
             tokio::time::sleep(IDLE_POLL_INTERVAL).await;
         }
     }
