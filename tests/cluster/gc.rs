@@ -218,7 +218,10 @@ fn a_cluster_collects_only_its_own_objects_in_a_shared_bucket() {
     delete(&first, "f");
     collect(&first, 1);
     assert!(keys(&server).len() > foreign.len() + 10);
-    assert_eq!(agent().delete(&marker).call().unwrap().status(), 204);
+    // The mock server requires credentials for a deletion, but does not check signatures.
+    let credentials = "AWS4-HMAC-SHA256 Credential=test/20260101/us-east-1/s3/aws4_request";
+    let deleted = agent().delete(&marker).header("authorization", credentials).call();
+    assert_eq!(deleted.unwrap().status(), 204);
     must_collect(&first);
     assert_eq!(keys(&server), foreign);
     assert!(is_empty(&first, 1));
