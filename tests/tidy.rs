@@ -195,6 +195,7 @@ const UNSAFE: &[&str] = &[
 /// gather for an fsync, what brings stdin to a job that does not read it yet,
 /// what brings files to a job when no node answers, and a node before it runs.
 const SLEEPERS: &[&str] = &[
+    "src/cli/upgrade.rs",
     "src/instance/count.rs",
     "src/state/driver.rs",
     "src/cli/stdin.rs",

@@ -88,12 +88,12 @@ impl fmt::Display for ProtocolRange {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum UnsupportedVersion {
     #[error(
-        "the cluster version is {version}, but this build of faasm supports only {build}; use a \
+        "the cluster version is {version}, but this build supports only {build}; use a \
          newer build, because a finalized upgrade cannot be undone"
     )]
     BuildTooOld { version: u16, build: ProtocolRange },
     #[error(
-        "the cluster version is {version}, but this build of faasm supports only {build}; first \
+        "the cluster version is {version}, but this build supports only {build}; first \
          upgrade all nodes to a build that also supports {version}, and run `faasm upgrade finalize`"
     )]
     BuildTooNew { version: u16, build: ProtocolRange },
