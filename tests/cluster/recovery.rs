@@ -42,9 +42,14 @@ fn populate(cluster: &Growing) -> String {
         "PUT /v1/functions/alice/echo?retries=1",
         &wat::parse_str(ECHO).expect("valid WAT"),
     );
-    cluster.ask("n1", "PUT /v1/state/alice/key", b"value");
-    cluster.ask("n1", "PUT /v1/files/alice/file", b"content");
-    cluster.ask("n1", "PUT /v1/schedules/alice/yearly?function=echo&cron=@yearly", b"");
+    for (line, body) in [
+        ("PUT /v1/state/alice/key", "value"),
+        ("PUT /v1/files/alice/file", "content"),
+        ("PUT /v1/schedules/alice/yearly?function=echo&cron=@yearly", ""),
+    ] {
+        let answer = cluster.try_ask(&cluster.base("n1"), line, body.as_bytes()).expect(line);
+        assert!(matches!(answer.status, 200 | 201), "{line}: {}", answer.text());
+    }
     let line = "POST /v1/functions/alice/echo/invoke?in=10s";
     let queued = cluster.try_ask(&cluster.base("n1"), line, b"queued").expect("n1 responds");
     queued.json::<Value>()["call"].as_str().expect("a call id").to_owned()
@@ -58,7 +63,7 @@ fn assert_serves(cluster: &Growing, node: &str, call: &str) {
                 .ok()
                 .filter(|reply| reply.status != 503)
         });
-        assert_eq!(answer.status, 200, "{line}: {}", answer.text());
+        assert!(matches!(answer.status, 200 | 201), "{line}: {}", answer.text());
         answer.text()
     };
     assert_eq!(get("POST /v1/functions/alice/echo/invoke", b"hello"), "hello");
