@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn invalid_arguments_are_rejected() {
         for line in [
-            &["a"][..],
+            &["a/b/c"][..],
             &["a/b", "--timeout", "5"],
             &["a/b", "--timeout", "0s"],
             &["a/b", "--timeout", "48h"],

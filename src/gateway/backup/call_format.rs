@@ -94,7 +94,10 @@ fn outcome_of(record: CallRecord) -> Result<BackupOutcome, ApiError> {
             BackupResult::Error { code: code.name().into(), detail }
         }
         None => {
-            return Err(ApiError::internal(format!("completed call {} has no result", record.call)));
+            return Err(ApiError::internal(format!(
+                "completed call {} has no result",
+                record.call
+            )));
         }
     };
     let work = record.work.into_iter().map(|it| (it.node.0, it.function, it.calls, it.busy_us));
