@@ -112,6 +112,9 @@ impl<'a> FortranStep<'a> {
     fn clang(&self, output: &Path) -> Invocation {
         let stage = if self.context.request.has_option(&["-S"]) { "-S" } else { "-c" };
         let clang = self.context.compiler(false).args(["-w", "-fno-lto", stage, "-x", "ir"]);
+        // At -O0, FastISel would call a procedure indirectly if the types of the arguments differ from
+        // its declaration. The linker gives a procedure with conflicting types no address.
+        let clang = clang.args(["-mllvm", "-fast-isel=false"]);
         clang.arg(self.directory.join("wasm.ll")).arg("-o").arg(output)
     }
 

@@ -26,6 +26,11 @@ impl Module {
                 let name = symbol(&tokens(line)).to_owned();
                 let body = lines.by_ref().take_while(|line| *line != "}").map(Into::into).collect();
                 module.functions.push(Function { name, header: line.into(), body });
+            } else if let Some((_, rest)) =
+                line.strip_prefix("declare !dbg ").and_then(|rest| rest.split_once(' '))
+            {
+                // The rules match declarations by their text, which must not depend on `-g`.
+                module.globals.push(format!("declare {rest}"));
             } else {
                 module.globals.push(line.into());
             }

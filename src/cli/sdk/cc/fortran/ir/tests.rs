@@ -23,6 +23,13 @@ fn string_constants_are_never_changed() {
 }
 
 #[test]
+fn a_declaration_with_debug_information_is_replaced() {
+    let module = "declare !dbg !7 void @llvm.set.rounding(i32) #0\n\
+        define void @f() {\ncall void @llvm.set.rounding(i32 1)\n}\n";
+    assert_has_lines(module, &["call void @wasm.llvm.set.rounding(i32 1)"]);
+}
+
+#[test]
 fn an_unknown_construct_is_an_error_that_names_it_and_its_procedure() {
     for (instruction, construct) in [
         ("%1 = alloca x86_fp80", "`real(10)`"),
