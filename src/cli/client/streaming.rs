@@ -62,14 +62,16 @@ impl ClusterClient {
         req: ClientRequest<'_>,
         source: BodySource,
     ) -> CliResult<IncomingReply> {
-        let mut last = None;
+        let (mut last, mut rejection) = (None, None);
         for base in self.failover_order() {
             match self.transfer_at(base, &req, &source)? {
                 Ok(response) => return Ok(response),
-                Err(error) => last = Some(error),
+                Err(error) if error.exit != ExitCodes::Rejected => last = Some(error),
+                // An error from a node is more informative than a later connection failure.
+                Err(error) => rejection = rejection.or(Some(error)),
             }
         }
-        Err(match last {
+        Err(match rejection.or(last) {
             Some(error) if error.exit == ExitCodes::Rejected => error,
             Some(error) => CliError::new(error.exit, format!("{error}; {}", self.hint)),
             None => CliError::new(ExitCodes::Unreachable, "the cluster has no nodes"),
