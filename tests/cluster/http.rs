@@ -40,7 +40,10 @@ fn functions_are_uploaded_listed_shown_and_removed() {
     assert_eq!((function.function.as_str(), function.size), ("bob/first", wasm.len() as u64));
     assert_eq!((function.limits.memory, function.limits.run_ms), (64 << 20, 10_000));
     assert_eq!((function.policy.as_str(), function.retries), ("spread", 2));
-    let newer: FunctionView = NODE.ask(1, "PUT /v1/functions/bob/first", &wasm).json();
+    let mut newer: FunctionView = NODE.ask(1, "PUT /v1/functions/bob/first", &wasm).json();
+    // Only the response to the upload has this field.
+    let dropped = std::mem::take(&mut newer.dropped);
+    assert_eq!(dropped, ["memory 64MiB", "run-time 10s", "policy spread", "retries 2"]);
     assert!(newer.version > function.version, "{newer:?}");
     assert_eq!((newer.hash.as_str(), newer.policy.as_str()), (&*function.hash, "bin-pack"));
 
