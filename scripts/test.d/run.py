@@ -28,6 +28,8 @@ OWN_PROCESS = tuple(
     f"cluster::{module}::"
     for module in ("calls", "faasm_functions", "fencing", "file_sweep", "hostile", "peers")
 )
+# Tests that wait for many compilations, whose low priority would starve them next to other tests.
+COMPILING = ("cluster::upgrade::",)
 # A failed test is tried so often again.
 RETRIES = 2
 # No binary takes longer: with its quick tests, those with all their seeds, its long ones. What does hangs.
@@ -146,7 +148,7 @@ def run_all(binaries: dict[str, Path], tests: list[Test], results: Results, kind
             continue
         print(f"\n==> {binary}: {len(chosen)} tests", flush=True)
         begun = time.monotonic()
-        own = [test for test in chosen if str(test).startswith(OWN_PROCESS)]
+        own = [test for test in chosen if str(test).startswith(OWN_PROCESS + COMPILING)]
         together = [test for test in chosen if test not in set(own)]
         bad = run(path, together, results, kind) if together else []
         for test in own:

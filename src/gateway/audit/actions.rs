@@ -28,6 +28,7 @@ const NAMES: &[(&str, &str)] = &[
     ("gc", "cluster.gc"),
     ("backup.stored.put", "cluster.backup-stored"),
     ("restore.put", "cluster.restore"),
+    ("restore.delete", "cluster.restore-abandon"),
 ];
 
 /// The query parameters that are recorded. Others, such as `env` and `arg`, may be confidential.
