@@ -265,9 +265,11 @@ impl<S: HttpService> ConnectionAcceptor<S> {
         match self.admit(peer.ip(), open.serving.len()) {
             Ok(permit) => {
                 let serve = |stream| self.connection_task(stream, peer, permit);
-                match self.threads.serve(stream, &mut open.serving, serve) {
-                    Ok(()) => self.shared.routes.metrics().connections.increment(1.0),
-                    Err(error) => tracing::warn!(%error, "failed to serve an HTTP connection"),
+                // Counted first, because another thread may respond before `serve` returns.
+                self.shared.routes.metrics().connections.increment(1.0);
+                if let Err(error) = self.threads.serve(stream, &mut open.serving, serve) {
+                    self.shared.record_disconnect();
+                    tracing::warn!(%error, "failed to serve an HTTP connection");
                 }
             }
             Err(rejection) => {
