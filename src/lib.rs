@@ -45,3 +45,7 @@ pub mod scheduler;
 pub mod state;
 pub mod telemetry;
 pub mod wire;
+
+#[cfg(test)]
+#[path = "../tests/common/harness.rs"]
+mod harness;

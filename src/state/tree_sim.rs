@@ -19,6 +19,7 @@ use crate::budget::ByteBudget;
 use crate::files::change::{NewEntry, PutCondition, ROOT, TreeChange};
 use crate::files::put::PutDestination;
 use crate::files::{FileError, TreeMount};
+use crate::harness::{announce_seed, setting};
 use crate::id::Name;
 use crate::wire::state::{OwnerResponse, ValueOp, WriteOp, WriteOutcome};
 
@@ -207,12 +208,12 @@ async fn run(seed: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn acknowledged_file_operations_are_atomic_and_applied_once() {
-    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let seeds = match number("FAASM_SEED") {
+    let seeds = match setting("FAASM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
+        None => 0..setting("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
     };
     for seed in seeds {
+        announce_seed(seed);
         run(seed).await;
     }
 }

@@ -2,34 +2,13 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::common::guests::guest;
+use crate::common::harness::{cache_directory, isolated, skip};
 use crate::common::processes::{PATIENCE, Processes, wait_for};
-use rustix::process::{Pid, Signal, kill_process};
-
-/// Set in the process of its own that a test needs: for an environment or mounts of its own, which
-/// only a whole process can have.
-const CHILD: &str = "FAASM_TEST_BLOBS";
-/// Where the S3 service is, for that process, and which process it is.
-const ENDPOINT: &str = "FAASM_TEST_S3";
-const SERVER: &str = "FAASM_TEST_S3_PID";
-
-/// Runs a test of this file in a process of its own, with `wrapper` before it.
-fn in_a_process(test: &str, mut wrapper: Command) {
-    let this = std::env::current_exe().expect("the test's path");
-    wrapper.arg(this).args(["--exact", &format!("blobs::{test}"), "--nocapture"]).env(CHILD, "1");
-    let output = wrapper.output().expect("it starts");
-    let text = String::from_utf8_lossy(&output.stdout);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && text.contains("1 passed"), "{text}\n{errors}");
-}
-
-fn is_child() -> bool {
-    std::env::var_os(CHILD).is_some()
-}
 
 /// A server of S3's API on loopback. Dropping it ends it.
 pub struct Server {
@@ -38,20 +17,17 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts one on a free port; none where it is not installed.
+    /// Starts one on a free port; reports a skip if it is not installed.
     pub fn start() -> Option<Self> {
-        let cache = std::env::var_os("FAASM_CACHE").map(PathBuf::from).or_else(|| {
-            let home = || Some(Path::new(&std::env::var_os("HOME")?).join(".cache"));
-            let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(home);
-            Some(cache?.join("faasm"))
-        });
-        let installed = cache.map(|cache| cache.join("s3-server/bin/moto_server"));
-        let places = [installed, Some(PathBuf::from("moto_server"))];
+        let places = [cache_directory().join("s3-server/bin/moto_server"), "moto_server".into()];
         let works = |path: &PathBuf| {
             let help = Command::new(path).arg("--help").output();
             help.is_ok_and(|output| output.status.success())
         };
-        let program = places.into_iter().flatten().find(works)?;
+        let Some(program) = places.into_iter().find(works) else {
+            skip("the S3 server is not installed; run `./scripts/setup --ci`");
+            return None;
+        };
         let mut process = Command::new(program)
             .args(["-H", "127.0.0.1", "-p", "0"])
             .stdout(Stdio::null())
@@ -88,30 +64,15 @@ impl Drop for Server {
 
 #[test]
 fn nodes_that_keep_blobs_in_a_bucket_work_on_without_it() {
-    let Some(server) = Server::start() else {
-        eprintln!("skipped: there is no moto_server; scripts/setup installs it");
-        return;
-    };
-    server.make_bucket("blobs");
-    let mut wrapper = Command::new("env");
-    wrapper
-        .env("AWS_ACCESS_KEY_ID", "id")
-        .env("AWS_SECRET_ACCESS_KEY", "secret")
-        .env(ENDPOINT, &server.endpoint)
-        .env(SERVER, server.process.id().to_string());
-    in_a_process("in_a_bucket", wrapper);
-}
-
-fn s3_options(bucket: &str) -> String {
-    let endpoint = std::env::var(ENDPOINT).expect("the endpoint");
-    format!("[blobs.s3]\nbucket = \"{bucket}\"\nendpoint = \"{endpoint}\"\nallow_http = true\n")
-}
-
-#[test]
-fn in_a_bucket() {
-    if !is_child() {
+    if isolated(&[], "export AWS_ACCESS_KEY_ID=id AWS_SECRET_ACCESS_KEY=secret").is_none() {
         return;
     }
+    let Some(server) = Server::start() else { return };
+    server.make_bucket("blobs");
+    let endpoint = &server.endpoint;
+    let s3_options = |bucket: &str| {
+        format!("[blobs.s3]\nbucket = \"{bucket}\"\nendpoint = \"{endpoint}\"\nallow_http = true\n")
+    };
     assert_refused(&s3_options("elsewhere"), true, "the bucket does not exist");
     assert_refused(&s3_options("blobs"), false, "AWS_ACCESS_KEY_ID is not set");
 
@@ -138,8 +99,7 @@ fn in_a_bucket() {
         assert_eq!((answer.status, &*answer.text()), (200, "again"));
     }
 
-    let pid = std::env::var(SERVER).ok().and_then(|pid| pid.parse().ok()).and_then(Pid::from_raw);
-    kill_process(pid.expect("a process"), Signal::KILL).expect("the server ran");
+    drop(server);
     for node in 1..=3 {
         let answer = cluster.invoke(node, "echo", &format!("node={node}"), b"cached");
         assert_eq!((answer.status, &*answer.text()), (200, "cached"));
@@ -169,23 +129,6 @@ fn assert_refused(options: &str, keys: bool, why: &str) {
     assert!(text.contains(why) || log.contains(why), "{text}\n{log}");
 }
 
-#[test]
-fn a_cluster_whose_disk_is_full_refuses_uploads_and_goes_on() {
-    let dir = tempfile::tempdir().expect("a folder");
-    let mount = "mount -t tmpfs -o size=160m none \"$TMPDIR\"";
-    let mut trial = Command::new("unshare");
-    trial.args(["-m", "sh", "-c", mount]).env("TMPDIR", dir.path());
-    if !trial.output().is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: this user may not mount a file system");
-        return;
-    }
-    // The mount is this process's and its children's alone, and ends with the last of them.
-    let mut wrapper = Command::new("unshare");
-    wrapper.args(["-m", "sh", "-c", &format!("{mount} && exec \"$0\" \"$@\"")]);
-    wrapper.env("TMPDIR", dir.path());
-    in_a_process("on_a_full_disk", wrapper);
-}
-
 const MIB: u64 = 1 << 20;
 
 /// A module that is `len` bytes longer than it has to be, like no other of that length.
@@ -205,8 +148,9 @@ fn padded(wasm: &[u8], seed: u8, len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn on_a_full_disk() {
-    if !is_child() {
+fn a_cluster_whose_disk_is_full_refuses_uploads_and_goes_on() {
+    let setup = r#"mount -t tmpfs -o size=160m none "$DIR" && export TMPDIR="$DIR""#;
+    if isolated(&["--mount"], setup).is_none() {
         return;
     }
     let reserve = 48 * MIB;

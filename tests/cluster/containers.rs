@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use crate::common::harness::skip;
 use crate::common::processes::binary;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -26,7 +27,7 @@ fn the_image_forms_a_cluster_with_each_manifest_and_survives_new_addresses() {
     let python = ["python3", "/usr/bin/python3"].into_iter().find(has_yaml);
     let can_run = succeeds(Command::new("unshare").args(UNSHARE).args(["umoci", "--version"]));
     let Some(python) = python.filter(|_| can_run) else {
-        println!("skipped: this test needs root, umoci and PyYAML; see scripts/setup --tests");
+        skip("the image needs root, umoci and PyYAML; run `./scripts/setup --ci`");
         return;
     };
     let out = tempfile::tempdir().unwrap();

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use crate::common::harness::require;
 use crate::common::processes::binary;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -15,6 +16,8 @@ const FUNCTIONS: &str = r#"
     run() { faasm run --temporary --quiet --output stdout "$1" -- "${@:2}"; }
 "#;
 
+pub const NO_FORTRAN: &str = "Fortran is not set up; run `./scripts/setup --all`";
+
 /// A directory with the programs, whose name has a space and is not ASCII.
 struct Workspace(tempfile::TempDir);
 
@@ -22,8 +25,10 @@ impl Workspace {
     fn new() -> Option<Self> {
         let directory = tempfile::Builder::new().prefix("fortran é").tempdir();
         let workspace = Self(directory.expect("a directory should be created"));
-        if !workspace.output("faasm fc --version && gfortran --version").status.success() {
-            eprintln!("skipped: this test needs gfortran and `faasm setup --lang fortran`");
+        let works = |script| workspace.output(script).status.success();
+        if !require(works("faasm fc --version"), NO_FORTRAN)
+            || !require(works("gfortran --version"), "gfortran is not installed")
+        {
             return None;
         }
         workspace.shell(r#"cp "$ROOT"/tests/guests/fortran/* . && mkdir native"#);

@@ -177,10 +177,7 @@ fn keys(server: &Server) -> BTreeSet<String> {
 
 #[test]
 fn a_cluster_collects_only_its_own_objects_in_a_shared_bucket() {
-    let Some(server) = Server::start() else {
-        eprintln!("skipped: there is no moto_server; scripts/setup installs it");
-        return;
-    };
+    let Some(server) = Server::start() else { return };
     server.make_bucket("shared");
     let legacy = name_of(&module(9));
     for key in ["faasm/backups/monday".to_owned(), format!("faasm/{}/{legacy}", &legacy[..1])] {

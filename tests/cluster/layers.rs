@@ -9,6 +9,7 @@ use faasm::id::BlobHash;
 use faasm::wire::package::{Package, PackageDefaults, PackageLayer, PackagePart};
 
 use crate::common::guests::guest;
+use crate::common::harness::skip;
 use crate::common::processes::{Answer, PATIENCE, Processes, wait_for};
 
 /// Creates the tree that `tests/guests/layers.c` examines.
@@ -79,7 +80,7 @@ fn a_layer_behaves_like_a_read_only_directory_on_linux() {
             let linux = shell(root, &format!("unshare -rm sh -c '{mount} && ./native write app'"));
             assert_eq!(written, String::from_utf8_lossy(&linux));
         }
-        _ => eprintln!("skipped the comparison of writes, which needs a mount namespace"),
+        _ => skip("the comparison of writes needs a mount namespace"),
     }
 
     // The first file is stored in the tree's log, and the second in a piece.

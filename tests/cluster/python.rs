@@ -1,8 +1,8 @@
 //! Runs each module of `sdk/python/tests` as one test.
 
-use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 
+use crate::common::harness::cache_directory;
 use crate::common::processes::binary;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/sdk/python/tests");
@@ -46,19 +46,21 @@ mod long {
 }
 
 fn run(module: &str) {
-    let output = Command::new("python3")
-        .args(["-B", "-m", "unittest", "-v", &format!("test_{module}")])
-        .current_dir(DIRECTORY)
+    unittest(DIRECTORY, &format!("test_{module}"));
+}
+
+/// Runs a `unittest` module, which reports its own skips.
+pub fn unittest(directory: &str, module: &str) {
+    // This environment has the optional packages, such as numpy and ipykernel.
+    let python = cache_directory().join("python-tests/bin/python3");
+    let status = Command::new(if python.exists() { python } else { "python3".into() })
+        .args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/common/run_unittest.py"), module])
+        .current_dir(directory)
         .env("FAASM", binary())
         .stdin(Stdio::null())
-        .output()
+        .status()
         .expect("python3 should be installed");
-    let report = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{}{report}", String::from_utf8_lossy(&output.stdout));
-    let skipped = report.lines().filter_map(|line| line.split_once("... skipped "));
-    for reason in skipped.map(|(_, reason)| reason).collect::<BTreeSet<_>>() {
-        println!("skipped: {reason}");
-    }
+    assert!(status.success(), "{module}: {status}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 
 pub mod cluster;
 pub mod guests;
+pub mod harness;
 pub mod intruder;
 pub mod members;
 pub mod netns;

@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::common::guests::guest;
+use crate::common::harness::{seed, setting, skip};
 use crate::common::netns::{self, Hosts, Request};
 use client::{Client, Run};
 use history::{Fault, History, Sort, What};
@@ -35,13 +36,6 @@ const PATIENCE: Duration = Duration::from_secs(40);
 const BUSY: u32 = 3;
 /// How long the load goes on after it: errors then have no reason.
 const CALM: Duration = Duration::from_secs(12);
-
-fn setting(name: &str, otherwise: u64) -> u64 {
-    match std::env::var(name) {
-        Err(_) => otherwise,
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")),
-    }
-}
 
 /// The module of a version.
 fn module_of(version: u32) -> Vec<u8> {
@@ -171,12 +165,11 @@ fn summary(history: &History, healed: Duration) -> String {
 #[test]
 fn every_accepted_call_ends_once_and_rightly_while_nodes_die_and_links_are_cut() {
     if let Some(why) = netns::missing() {
-        println!("skipped: {why}");
-        return;
+        return skip(why);
     }
-    let seed = setting("FAASM_CHAOS_SEED", rand::random::<u32>().into());
-    let time = Duration::from_secs(setting("FAASM_CHAOS_SECONDS", SECONDS));
-    let nodes = setting("FAASM_CHAOS_NODES", NODES) as usize;
+    let seed = seed("FAASM_CHAOS_SEED");
+    let time = Duration::from_secs(setting("FAASM_CHAOS_SECONDS").unwrap_or(SECONDS));
+    let nodes = setting("FAASM_CHAOS_NODES").unwrap_or(NODES) as usize;
     let shape = std::env::var("FAASM_CHAOS_SHAPE").unwrap_or_else(|_| "mixed".to_owned());
     let replay = format!(
         "FAASM_CHAOS_SEED={seed} FAASM_CHAOS_SECONDS={} FAASM_CHAOS_NODES={nodes} \
@@ -249,7 +242,7 @@ fn one_run(
         reads: std::mem::take(&mut *run.reads.lock().expect("no client failed")),
         healed,
         nodes: hosts.count,
-        slack: if setting("FAASM_CHAOS_STRICT", 0) > 0 { 1 } else { BUSY },
+        slack: if setting("FAASM_CHAOS_STRICT").unwrap_or(0) > 0 { 1 } else { BUSY },
     };
     let mut found = checker::violations(&history);
     match again {

@@ -32,6 +32,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 use self::session::Launcher;
+use crate::common::harness::{announce_seed, setting};
 use crate::common::processes::Processes;
 
 const NODES: usize = 3;
@@ -42,12 +43,8 @@ const MAX_REPORTS: usize = 8;
 
 /// The seeds to run. `FAASM_SEED` alone selects one; `count_variable` sets their number.
 fn seeds(count_variable: &str, default_count: u64) -> Range<u64> {
-    let number = |name: &str| {
-        let text = std::env::var(name).ok()?;
-        Some(text.parse::<u64>().unwrap_or_else(|_| panic!("{name} must be a number, not {text}")))
-    };
-    let first = number("FAASM_SEED");
-    let count = number(count_variable).unwrap_or(if first.is_some() { 1 } else { default_count });
+    let first = setting("FAASM_SEED");
+    let count = setting(count_variable).unwrap_or(if first.is_some() { 1 } else { default_count });
     let first = first.unwrap_or(0);
     first..first + count
 }
@@ -62,6 +59,7 @@ fn programs_get_the_same_results_as_on_linux() {
     let work = |launcher: Launcher| {
         let next = || queue.lock().next();
         while let Some(seed) = next() {
+            announce_seed(seed);
             let (program, linux) = generate::generate(&launcher, seed);
             let count = linux.phases.iter().map(|phase| phase.lines.len()).sum();
             operations.fetch_add(count, Ordering::Relaxed);
@@ -98,7 +96,7 @@ fn acknowledged_changes_survive_a_full_quota_and_killed_nodes() {
     let options = format!("[state]\nuser_bytes = {}\n", durability::QUOTA);
     let cluster = Processes::with_options(NODES, &options);
     for seed in seeds("FAASM_FILE_FAULTS", 1) {
-        println!("replay: FAASM_SEED={seed} ./scripts/test file_model::acknowledged");
+        announce_seed(seed);
         durability::run(&Launcher::new(&cluster, format!("user{seed}")), seed);
     }
 }

@@ -17,6 +17,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use crate::common::harness::{seed, setting, skip};
 use crate::common::netns::{self, Hosts};
 use client::{Client, Run, Sort};
 use faasm::api::values::LocksView;
@@ -25,7 +26,7 @@ use history::Histories;
 use place::{Ask, Linked, Loopback, Place};
 use plan::NODES;
 
-/// Faults go on for so many seconds unless told otherwise.
+/// The default duration of the faults. It is extended until each kind has occurred.
 const SECONDS: u64 = 10;
 /// What clients of a node do.
 const CLIENTS: [Sort; 5] =
@@ -41,30 +42,22 @@ const HOLDER_WAITS: Duration = Duration::from_secs(3);
 /// Fewer operations of each sort than this for a second show nothing.
 const FEWEST: usize = 2;
 
-fn setting(name: &str, otherwise: u64) -> u64 {
-    match std::env::var(name) {
-        Err(_) => otherwise,
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name} is no number: {text}")),
-    }
-}
-
 #[test]
 fn histories_under_kills_pauses_and_power_failures_are_linearizable() {
-    check(&Loopback::up(), "power_failures");
+    check(&Loopback::up(), "histories_under_kills");
 }
 
 #[test]
 fn histories_under_cut_links_are_linearizable() {
     if let Some(why) = netns::missing() {
-        println!("skipped: {why}");
-        return;
+        return skip(why);
     }
-    check(&Linked(Hosts::up(NODES)), "cut_links");
+    check(&Linked(Hosts::up(NODES)), "histories_under_cut_links");
 }
 
 fn check(place: &dyn Place, name: &str) {
-    let seed = setting("FAASM_HISTORIES_SEED", rand::random::<u32>().into());
-    let time = Duration::from_secs(setting("FAASM_HISTORIES_SECONDS", SECONDS));
+    let seed = seed("FAASM_HISTORIES_SEED");
+    let time = Duration::from_secs(setting("FAASM_HISTORIES_SECONDS").unwrap_or(SECONDS));
     let replay = format!(
         "FAASM_HISTORIES_SEED={seed} FAASM_HISTORIES_SECONDS={} \
          scripts/test faults::histories::{name}",
@@ -111,7 +104,7 @@ fn one_run(place: &dyn Place, seed: u64, time: Duration) -> Histories {
         }
         let chaos = scope.spawn(|| {
             let mut before = Duration::ZERO;
-            for (number, fault) in (2_000..).zip(&faults).take_while(|_| run.now() < time) {
+            for (number, fault) in (2_000..).zip(&faults) {
                 // Making one takes time, too: what is planned are the pauses between them.
                 std::thread::sleep(fault.from - before);
                 before = fault.until;

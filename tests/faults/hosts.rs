@@ -12,6 +12,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use crate::common::guests::guest;
+use crate::common::harness::skip;
 use crate::common::netns::{self, Hosts, Request};
 use crate::common::processes::{PATIENCE, wait_for};
 use ssh::Ssh;
@@ -28,7 +29,7 @@ fn has(program: &str) -> bool {
 /// Whether the test is to go on; if not, it says why.
 fn possible(why_not: Option<String>) -> bool {
     if let Some(why) = &why_not {
-        println!("skipped: {why}");
+        skip(why);
     }
     why_not.is_none()
 }

@@ -2,8 +2,7 @@
 //! nodes: nodes join, drain, are removed and killed. What was acknowledged is there, once, and a value
 //! can be used again soon.
 //!
-//! Only where `FAASM_MOVES` says how many times over: it takes minutes, and a machine that is not busy
-//! with other work.
+//! `FAASM_MOVES` sets the number of rounds.
 
 mod load;
 
@@ -12,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::common::guests::guest;
+use crate::common::harness::setting;
 use crate::common::members::Growing;
 use crate::common::processes::{PATIENCE, wait_for};
 use faasm::api::values::{ShardView, ShardsView};
@@ -93,11 +93,7 @@ fn upload(cluster: &Growing) {
 
 #[test]
 fn nothing_is_lost_or_doubled_and_no_value_waits_for_long_while_shards_move() {
-    let Some(rounds) = std::env::var("FAASM_MOVES").ok().and_then(|n| n.parse::<usize>().ok())
-    else {
-        println!("skipped: FAASM_MOVES is not set");
-        return;
-    };
+    let rounds = setting("FAASM_MOVES").unwrap_or(1) as usize;
     let cluster = Growing::begin();
     let token = cluster.done("n1", &["nodes", "token", "--uses", "100"]);
     let mut nodes: Vec<String> = vec!["n1".into()];

@@ -5,7 +5,9 @@ use std::process::{Command, Output};
 
 use wasmparser::{Parser, Payload};
 
+use crate::harness::skip;
 use crate::ranks::Ranks;
+use crate::toolchain::has_full_toolchain;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -61,15 +63,6 @@ impl Build {
             "{line}"
         );
     }
-}
-
-fn has_full_toolchain() -> bool {
-    let toolchain = Build::with(&[]).try_shell("cc --print-toolchain").stdout;
-    let is_full = toolchain.ends_with(b"full C++ exceptions and threads\n");
-    if !is_full {
-        eprintln!("skipped: the toolchain lacks threads; run `faasm setup --toolchain clang-22`");
-    }
-    is_full
 }
 
 #[test]
@@ -184,7 +177,7 @@ fn under_faasm_exec_the_kernel_passes_a_module_to_mpirun() {
         "chmod +x module mock; FAASM=$PWD/mock \"${DRIVER%/*}/bin/faasm-exec\" sh -c './module a'",
     );
     if output.status.code() == Some(125) {
-        eprintln!("skipped: {}", String::from_utf8_lossy(&output.stderr));
+        skip(String::from_utf8_lossy(&output.stderr));
         return;
     }
     assert_eq!(output.stdout, b"mpirun --mpiexec --genvall ./module a\n", "{output:?}");

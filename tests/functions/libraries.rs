@@ -112,7 +112,7 @@ fn a_missing_function_that_was_to_be_found_late_ends_the_call_and_is_named() {
 #[test]
 fn classes_of_a_library_are_used_by_their_base() {
     for options in [&[][..], &["-fexceptions", "-DTHROWS"]] {
-        if !options.is_empty() && !crate::mpi::env::has_exceptions() {
+        if !options.is_empty() && !crate::toolchain::has_exceptions() {
             continue;
         }
         let made = Made::new()

@@ -5,6 +5,8 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use crate::toolchain::has_full_toolchain;
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 const TIMEOUT: &str = "120s";
 
@@ -55,10 +57,7 @@ fn compare(source: &Path) -> Option<String> {
 }
 
 fn compare_all(area: &str) {
-    let mut compiler = Command::new(Path::new(ROOT).join("sdk/c/faasm-cc"));
-    let toolchain = compiler.arg("--print-toolchain").output().unwrap().stdout;
-    if !toolchain.ends_with(b"full C++ exceptions and threads\n") {
-        eprintln!("skipped: the toolchain lacks threads; run `faasm setup --toolchain clang-22`");
+    if !has_full_toolchain() {
         return;
     }
     let entries = std::fs::read_dir(Path::new(ROOT).join("tests/guests/linux").join(area)).unwrap();

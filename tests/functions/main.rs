@@ -4,6 +4,8 @@
 mod alone;
 #[path = "../common/guests.rs"]
 mod guests;
+#[path = "../common/harness.rs"]
+mod harness;
 #[path = "../common/linked.rs"]
 mod linked;
 #[path = "../common/global.rs"]
@@ -21,6 +23,7 @@ mod sdk;
 mod shared_state;
 mod sockets;
 mod threads;
+mod toolchain;
 
 // `memory` is a part of the crate's own tests, too, and names these from its root.
 use faasm::{id, state, wire};

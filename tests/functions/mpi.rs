@@ -2,7 +2,7 @@
 
 mod coll;
 mod comm;
-pub mod env;
+mod env;
 mod failure;
 mod hostile;
 mod kernels;

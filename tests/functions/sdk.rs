@@ -7,6 +7,7 @@ use std::process::{Command, Output};
 
 use crate::guests::guest;
 use crate::ranks::Ranks;
+use crate::toolchain::has_full_toolchain;
 use wasmparser::{Parser, Payload, TypeRef};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -409,8 +410,7 @@ fn programs_of_newer_cplusplus_compile_and_link() {
 /// Also without an option for exceptions, since the program catches. Debian's library cannot.
 #[test]
 fn all_that_the_cplusplus_library_throws_can_be_caught() {
-    let toolchain = faasm_cc().arg("--print-toolchain").output().unwrap();
-    if String::from_utf8_lossy(&toolchain.stdout).contains("full C++ exceptions") {
+    if has_full_toolchain() {
         Ranks::new().passes("library/throws", 1);
     }
 }

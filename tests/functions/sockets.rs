@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
-use std::process::Command;
 use std::sync::{Arc, LazyLock, mpsc};
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use tokio::runtime::Runtime;
 
 use crate::alone::{Alone, Source};
 use crate::guests::guest;
+use crate::harness::isolated;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -175,11 +175,10 @@ fn what_was_not_allowed_is_refused_and_the_log_says_what_would_allow_it() {
 /// Runs again in a network namespace of its own. Every connection is denied, so nothing is sent.
 #[test]
 fn only_own_addresses_are_local_with_ip_nonlocal_bind() {
-    const INSIDE: &str = "FAASM_TEST_IN_NAMESPACE";
     const SETUP: &str = "ip link set lo up && echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind \
         && ip address add 198.51.100.1/32 dev lo && ip route add local 203.0.113.0/24 dev lo \
         && ip route add 198.51.100.0/24 dev lo";
-    if std::env::var_os(INSIDE).is_some() {
+    if isolated(&["--map-root-user", "--net"], SETUP).is_some() {
         let cases = [
             ("198.51.100.1", true),
             ("203.0.113.9", true),
@@ -192,25 +191,7 @@ fn only_own_addresses_are_local_with_ip_nonlocal_bind() {
             let is_protected = log.contains(&format!("`faasm upload --net {address}:9`"));
             assert_eq!(is_protected, is_local, "{log}");
         }
-        return;
     }
-    let in_namespace = |script: &str| {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--net", "sh", "-c", script]);
-        command
-    };
-    if !in_namespace(SETUP).output().is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: cannot create a network namespace");
-        return;
-    }
-    let output = in_namespace(&format!("{SETUP} && exec \"$0\" \"$1\""))
-        .arg(std::env::current_exe().expect("the test binary should have a path"))
-        .arg("only_own_addresses_are_local_with_ip_nonlocal_bind")
-        .env(INSIDE, "1")
-        .output()
-        .expect("unshare should start");
-    let report = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && report.contains("1 passed"), "{report}");
 }
 
 #[test]

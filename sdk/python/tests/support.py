@@ -30,7 +30,8 @@ if TYPE_CHECKING:
 SDK = Path(__file__).resolve().parents[1]
 REPOSITORY = SDK.parents[1]
 BINARY = os.path.abspath(shutil.which(os.environ.get("FAASM", "")) or REPOSITORY / "target/debug/faasm")
-RUNTIME = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "faasm/python"
+CACHE = Path(os.environ.get("FAASM_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "faasm"))
+RUNTIME = CACHE / "python"
 CLIENT_FUNCTION = SDK / "tests/client_function.c"
 # Long enough to compile the interpreter on a loaded machine.
 COMMAND_TIMEOUT = 900

@@ -1,6 +1,5 @@
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use tokio::runtime::Handle;
 
@@ -8,6 +7,7 @@ use super::fabric::{FabricCluster, blob, soon};
 use crate::blobs::BlobError;
 use crate::blobs::disk::{BlobDisk, BlobReadResult, WriteDurability};
 use crate::blobs::format::HEADER_LEN;
+use crate::harness::isolated;
 use crate::id::{BlobHash, NodeId};
 
 /// All files below a directory.
@@ -73,29 +73,11 @@ async fn a_put_tolerates_one_failing_disk_and_reports_two() {
     assert!(reason.contains("n3: rejected: blob store I/O error"), "{reason}");
 }
 
-/// Set in the child process that runs [`a_full_disk`]. The test simulates a full disk with a file
-/// size limit, which applies to a whole process.
-const CHILD: &str = "FAASM_TEST_FULL_DISK";
-
-#[test]
-fn a_full_disk_gives_a_clear_error_and_leaves_nothing_half_written() {
-    let dir = tempfile::tempdir().unwrap();
-    let limited = Command::new("sh")
-        .args(["-c", "trap '' XFSZ; ulimit -f 64; exec \"$0\" \"$@\""])
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "blobs::tests::disk::a_full_disk", "--nocapture"])
-        .env(CHILD, dir.path())
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&limited.stdout);
-    assert!(limited.status.success() && text.contains("1 passed"), "{limited:?}");
-    assert_eq!(files(dir.path()), [BlobHash::of(b"small").to_string()]);
-}
-
+/// A file size limit simulates the full disk.
 #[tokio::test]
-async fn a_full_disk() {
-    let Some(dir) = std::env::var_os(CHILD) else { return };
-    let (disk, _) = BlobDisk::open(dir.into(), 0, Handle::current()).await.unwrap();
+async fn a_full_disk_gives_a_clear_error_and_leaves_nothing_half_written() {
+    let Some(dir) = isolated(&[], "trap '' XFSZ; ulimit -f 64") else { return };
+    let (disk, _) = BlobDisk::open(dir.clone(), 0, Handle::current()).await.unwrap();
     let large = blob(1, 1 << 20);
     for durability in [WriteDurability::Synced, WriteDurability::Relaxed] {
         let error = disk.write(&BlobHash::of(&large), large.clone(), durability).await;
@@ -104,4 +86,5 @@ async fn a_full_disk() {
     }
     assert_eq!(disk.read(&BlobHash::of(&large)).await, Ok(BlobReadResult::Missing));
     disk.write(&BlobHash::of(b"small"), "small".into(), WriteDurability::Synced).await.unwrap();
+    assert_eq!(files(&dir), [BlobHash::of(b"small").to_string()]);
 }

@@ -1,5 +1,5 @@
 use std::fs;
-use std::process::Command;
+use std::path::{Path, PathBuf};
 
 use tokio::runtime::Handle;
 
@@ -7,45 +7,25 @@ use super::fabric::{FabricCluster, blob, soon};
 use crate::blobs::BlobError;
 use crate::blobs::disk::{BlobDisk, WriteDurability};
 use crate::config::BlobOptions;
+use crate::harness::isolated;
 use crate::id::{BlobHash, NodeId};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
 const N3: NodeId = NodeId(3);
 
-/// Set in the child process of a test. It names the directory at which the small disk is mounted.
-const SMALL_DISK: &str = "FAASM_TEST_SMALL_DISK";
-
-/// Runs a test of this file in a child process with a private 8 MiB disk for the directories of its
-/// nodes. Skips the test if mounting is not permitted.
-fn on_a_small_disk(test: &str) {
-    let dir = tempfile::tempdir().unwrap();
-    let script = "mount -t tmpfs -o size=8m none \"$FAASM_TEST_SMALL_DISK\" && exec \"$0\" \"$@\"";
-    let mut trial = Command::new("unshare");
-    trial.args(["-m", "mount", "-t", "tmpfs", "none"]).arg(dir.path());
-    if !trial.output().is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: this user may not mount a file system");
-        return;
-    }
-    let output = Command::new("unshare")
-        .args(["-m", "sh", "-c", script])
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", &format!("blobs::tests::full::{test}"), "--nocapture"])
-        .env(SMALL_DISK, dir.path())
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && text.contains("1 passed"), "{output:?}");
+/// Mounts a private 8 MiB disk. See [`isolated`].
+fn small_disk() -> Option<PathBuf> {
+    isolated(&["--mount"], r#"mount -t tmpfs -o size=8m none "$DIR""#)
 }
 
 /// A cluster in which the nodes in `small` use the small disk.
-async fn cluster(nodes: u64, small: &[NodeId], reserve: u64) -> FabricCluster {
+async fn cluster(nodes: u64, small: &[NodeId], mount: &Path, reserve: u64) -> FabricCluster {
     let options = BlobOptions { reserve_bytes: reserve, ..BlobOptions::default() };
     let mut cluster = FabricCluster::with_options(nodes, options).await;
     for id in small {
         cluster.down(*id).await;
-        let (from, to) = (cluster.dir(*id), std::env::var_os(SMALL_DISK).unwrap());
-        let to = std::path::Path::new(&to).join(id.to_string());
+        let (from, to) = (cluster.dir(*id), mount.join(id.to_string()));
         fs::remove_dir_all(&from).unwrap();
         fs::create_dir(&to).unwrap();
         std::os::unix::fs::symlink(to, from).unwrap();
@@ -61,19 +41,12 @@ fn staged(cluster: &FabricCluster, id: NodeId) -> Vec<String> {
     names.filter(|name| name.contains('#')).collect()
 }
 
-#[test]
-fn a_full_disk_rejects_puts_but_still_serves_gets() {
-    on_a_small_disk("full_disk");
-}
-
 #[tokio::test]
-async fn full_disk() {
-    if std::env::var_os(SMALL_DISK).is_none() {
-        return;
-    }
+async fn a_full_disk_rejects_puts_but_still_serves_gets() {
+    let Some(mount) = small_disk() else { return };
     // With a reserve, and without one.
     for reserve in [2 << 20, 0] {
-        let cluster = cluster(1, &[N1], reserve).await;
+        let cluster = cluster(1, &[N1], &mount, reserve).await;
         let mut stored = Vec::new();
         let error = loop {
             let seed = stored.len() as u8;
@@ -104,17 +77,10 @@ async fn full_disk() {
     }
 }
 
-#[test]
-fn one_full_disk_does_not_affect_the_other_nodes() {
-    on_a_small_disk("one_full_disk");
-}
-
 #[tokio::test]
-async fn one_full_disk() {
-    if std::env::var_os(SMALL_DISK).is_none() {
-        return;
-    }
-    let mut cluster = cluster(3, &[N3], 1 << 20).await;
+async fn one_full_disk_does_not_affect_the_other_nodes() {
+    let Some(mount) = small_disk() else { return };
+    let mut cluster = cluster(3, &[N3], &mount, 1 << 20).await;
     let mut stored = Vec::new();
     for seed in 0..12 {
         stored.push(cluster.blobs[&N1].put(blob(seed, 900_000), soon()).await.unwrap());
@@ -131,17 +97,10 @@ async fn one_full_disk() {
     assert!(staged(&cluster, N3).is_empty());
 }
 
-#[test]
-fn cached_blobs_are_evicted_for_a_put() {
-    on_a_small_disk("cache_on_a_small_disk");
-}
-
 #[tokio::test]
-async fn cache_on_a_small_disk() {
-    if std::env::var_os(SMALL_DISK).is_none() {
-        return;
-    }
-    let cluster = cluster(1, &[N1], 1 << 20).await;
+async fn cached_blobs_are_evicted_for_a_put() {
+    let Some(mount) = small_disk() else { return };
+    let cluster = cluster(1, &[N1], &mount, 1 << 20).await;
     let local = &cluster.store(N1).local;
     let cached: Vec<BlobHash> = (0..20u8).map(|seed| BlobHash::of(&blob(seed, 900_000))).collect();
     for (seed, hash) in (0..).zip(&cached) {

@@ -34,6 +34,8 @@ use std::time::Instant;
 
 use world::{CallFault, CallSimSetup, CallSimWorld};
 
+use crate::harness::setting;
+
 const DEFAULT_SEEDS: u64 = 800;
 /// The default number of seeds that are run twice to check determinism.
 const REPLAYS: u64 = 12;
@@ -44,10 +46,6 @@ const MAX_FAILURES_PER_THREAD: usize = 12;
 /// The true time, from which the nodes' clocks drift.
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
-}
-
-fn env_number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok()?.parse().ok()
 }
 
 /// Of every eight seeds, one has neither faults nor impatient clients, and one has no faults.
@@ -108,9 +106,9 @@ fn failures(seeds: std::ops::Range<u64>, bug: Option<CallFault>) -> Vec<(u64, St
 
 #[test]
 fn every_call_ends_once_and_leaves_nothing() {
-    let seeds = match env_number("FAASM_SEED") {
+    let seeds = match setting("FAASM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..env_number("FAASM_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS),
+        None => 0..setting("FAASM_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS),
     };
     let failed = failures(seeds, None);
     let Some((seed, _)) = failed.first() else { return };
@@ -121,7 +119,7 @@ fn every_call_ends_once_and_leaves_nothing() {
 
 #[test]
 fn a_seed_replays_the_same_run() {
-    for seed in 0..env_number("FAASM_SIM_REPLAYS").unwrap_or(REPLAYS) {
+    for seed in 0..setting("FAASM_SIM_REPLAYS").unwrap_or(REPLAYS) {
         assert_eq!(run(seed, None), run(seed, None), "seed {seed}");
     }
     assert_ne!(run(3, None), run(4, None), "the digest tells runs apart");

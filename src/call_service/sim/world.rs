@@ -94,6 +94,7 @@ pub struct CallSimWorld {
 impl CallSimWorld {
     /// A cluster whose nodes have just started. To be called on a runtime whose time is paused.
     pub fn new(seed: u64, setup: CallSimSetup) -> Arc<Self> {
+        crate::harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes = rng.random_range(1..=5);
         let size = match setup.impatient_clients {

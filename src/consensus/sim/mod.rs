@@ -26,16 +26,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use setup::ConsensusSimSetup;
 use world::ConsensusSimWorld;
 
+use crate::harness::setting;
+
 /// Seeds tried by default: half a minute on two cores in a debug build.
 const DEFAULT_SEEDS: u64 = 1_000;
 /// The number of seeds within which an injected bug must be found.
 const INJECTED_BUG_SEEDS: u64 = 200;
 /// Each thread stops after this many failures.
 const MAX_FAILURES_PER_THREAD: usize = 12;
-
-fn env_number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok()?.parse().ok()
-}
 
 /// Runs one seed: faults, then healing. Returns a digest of the run.
 fn run(seed: u64, setup: ConsensusSimSetup) -> Result<u64, String> {
@@ -82,9 +80,9 @@ fn failures(
 
 #[test]
 fn no_schedule_of_failures_violates_an_invariant() {
-    let seeds = match env_number("FAASM_SEED") {
+    let seeds = match setting("FAASM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..env_number("FAASM_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS),
+        None => 0..setting("FAASM_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS),
     };
     let failed = failures(seeds, ConsensusSimSetup::for_seed);
     let Some((seed, _)) = failed.first() else { return };
@@ -97,7 +95,7 @@ fn no_schedule_of_failures_violates_an_invariant() {
 /// within 8 s of virtual time.
 #[test]
 fn within_8_seconds_of_a_leader_crash_the_cluster_recovers() {
-    for seed in env_number("FAASM_SEED").map_or(0..100, |seed| seed..seed + 1) {
+    for seed in setting("FAASM_SEED").map_or(0..100, |seed| seed..seed + 1) {
         let mut world = ConsensusSimWorld::new(seed, ConsensusSimSetup::default());
         let took = chaos::kill_the_leader(&mut world).unwrap_or_else(|reason| {
             panic!("{reason}\nreplay it: FAASM_SEED={seed} cargo test --lib consensus::sim::within")
@@ -109,7 +107,7 @@ fn within_8_seconds_of_a_leader_crash_the_cluster_recovers() {
 /// No session is lost when each sync takes about two seconds.
 #[test]
 fn on_very_slow_disks_sessions_are_opened_and_kept() {
-    for seed in env_number("FAASM_SEED").map_or(0..10, |seed| seed..seed + 1) {
+    for seed in setting("FAASM_SEED").map_or(0..10, |seed| seed..seed + 1) {
         let mut world = ConsensusSimWorld::new(
             seed,
             ConsensusSimSetup { sync: (1_500_000, 2_500_000), ..ConsensusSimSetup::default() },

@@ -98,6 +98,7 @@ pub struct ConsensusSimWorld {
 impl ConsensusSimWorld {
     /// Three voters and a learner, running.
     pub fn new(seed: u64, setup: ConsensusSimSetup) -> Self {
+        crate::harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let snapshot_after = [8, 40, 100_000][rng.random_range(0..3)];
         let ids: Vec<NodeId> = (1..=4).map(NodeId).collect();

@@ -26,14 +26,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use world::{InjectedStateBug, StateSimWorld};
 
+use crate::harness::setting;
+
 /// The default number of seeds.
 const SEEDS: u64 = 200;
 /// An injected bug must be detected within this many seeds.
 const INJECTED_BUG_SEEDS: u64 = 200;
-
-fn env_number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok()?.parse().ok()
-}
 
 /// Runs one seed: faults, and then healing. Returns a digest of all events.
 fn run(seed: u64, bug: Option<InjectedStateBug>) -> Result<u64, String> {
@@ -69,9 +67,9 @@ fn first_failure(
 
 #[test]
 fn no_schedule_of_failures_breaks_an_invariant() {
-    let seeds = match env_number("FAASM_SEED") {
+    let seeds = match setting("FAASM_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..env_number("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
+        None => 0..setting("FAASM_SIM_SEEDS").unwrap_or(SEEDS),
     };
     if let Some((seed, reason)) = first_failure(seeds, None) {
         panic!("{reason}\nreplay it: FAASM_SEED={seed} cargo test --lib state::sim::no_schedule");

@@ -104,6 +104,7 @@ pub struct StateSimWorld {
 impl StateSimWorld {
     /// Creates a running cluster of three to five nodes.
     pub fn new(seed: u64, bug: Option<InjectedStateBug>) -> Self {
+        crate::harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let nodes: Vec<NodeId> = (1..=rng.random_range(3..=5)).map(NodeId).collect();
         let founders = nodes.iter().copied().take(rng.random_range(1..=nodes.len()).max(2));

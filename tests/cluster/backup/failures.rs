@@ -95,10 +95,7 @@ fn format_1_is_restored_after_rejected_and_interrupted_attempts() {
 
 #[test]
 fn a_backup_without_its_secrets_goes_through_a_pipe_and_a_bucket() {
-    let Some(server) = Server::start() else {
-        eprintln!("skipped: there is no moto_server; scripts/setup installs it");
-        return;
-    };
+    let Some(server) = Server::start() else { return };
     server.make_bucket("backups");
     let dir = tempfile::tempdir().unwrap();
     let environment = vec![

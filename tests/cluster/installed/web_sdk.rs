@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::{Home, source, succeeds};
 use crate::common::guests::guest;
+use crate::common::harness::skip;
 use crate::common::processes::{PATIENCE, Processes, agent, wait_for};
 use crate::monitor::browser::Browser;
 
@@ -61,7 +62,7 @@ pub fn has_go() -> bool {
     let version = Command::new("go").args(["list", "slices"]).output();
     let found = version.is_ok_and(|output| output.status.success());
     if !found {
-        println!("skipped: Go 1.21 or later is not in PATH");
+        skip("Go 1.21 or later is not installed; run `./scripts/setup --ci`");
     }
     found
 }

@@ -5,7 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::common::harness::require;
 use crate::common::processes::{Processes, binary};
+use crate::fortran::NO_FORTRAN;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 /// The macros with which `interface.h` selects `mpif.h`, `use mpi` and `use mpi_f08`.
@@ -16,14 +18,10 @@ const OPEN_MPI_FLAGS: &str = "-w -fallow-argument-mismatch -fcray-pointer -ffree
 const OPEN_MPI_RUN: &str = "timeout 120 mpirun.openmpi --allow-run-as-root --oversubscribe \
     --mca mpi_yield_when_idle 1 --mca btl_tcp_if_include lo -n 3";
 
-/// Whether `program --version` succeeds. Otherwise says what is skipped.
-fn is_installed(program: &str, skipped: &str) -> bool {
+/// Whether `program --version` succeeds. Otherwise reports a skip.
+fn is_installed(program: &str, reason: &str) -> bool {
     let output = Command::new(program).arg("--version").env("FAASM", binary()).output();
-    let works = output.is_ok_and(|output| output.status.success());
-    if !works {
-        eprintln!("skipped {skipped}: {program} does not work");
-    }
-    works
+    require(output.is_ok_and(|output| output.status.success()), reason)
 }
 
 /// A cluster of three nodes, and a directory with the sources of `tests/guests/fortran_mpi`.
@@ -34,7 +32,7 @@ struct Workspace {
 
 impl Workspace {
     fn new() -> Option<Self> {
-        is_installed(&format!("{ROOT}/sdk/c/faasm-fc"), "the test").then(|| {
+        is_installed(&format!("{ROOT}/sdk/c/faasm-fc"), NO_FORTRAN).then(|| {
             let directory = tempfile::tempdir().expect("a directory should be created");
             let workspace = Self { cluster: Processes::up(3), directory };
             workspace.shell(r#"cp -r "$ROOT"/tests/guests/fortran_mpi/* ."#);
@@ -80,7 +78,7 @@ impl Workspace {
     #[track_caller]
     fn run_and_compare(&self, sources: &str) -> String {
         let output = self.run(sources);
-        if is_installed(OPEN_MPI_FORTRAN, "the comparison with Open MPI") {
+        if is_installed(OPEN_MPI_FORTRAN, "Open MPI for Fortran is not installed") {
             // The two compilers cannot read each other's module files.
             let expected = self.shell(&format!(
                 "rm -f *.mod; {OPEN_MPI_FORTRAN} {OPEN_MPI_FLAGS} {sources} -o native; rm -f *.mod

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use serde_json::{Value, json};
 
+use crate::common::harness::skip;
 use crate::common::processes::{PATIENCE, agent, wait_for};
 
 /// WebDriver's characters for keys.
@@ -43,7 +44,7 @@ impl Browser {
         let mut command = Command::new("chromedriver");
         command.arg("--port=0").env("TMPDIR", profile.path()).process_group(0);
         let Ok(mut driver) = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn() else {
-            println!("skipped: there is no chromedriver; scripts/setup --browser installs it");
+            skip("chromedriver is not installed; run `./scripts/setup --browser`");
             return None;
         };
         let said = BufReader::new(driver.stdout.as_mut().expect("a pipe")).lines();

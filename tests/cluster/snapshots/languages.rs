@@ -5,6 +5,7 @@ use std::process::Command;
 
 use super::{PLAIN, RESTORED, Upload, call, call_both, value};
 use crate::common::guests::guest;
+use crate::common::harness::skip;
 use crate::common::processes::Processes;
 
 /// Has the cluster compile a large module first, which can take longer than the tests' HTTP client
@@ -101,7 +102,7 @@ fn a_go_reactor_is_initialized_once() {
     // `go:wasmexport` and this package both came with Go 1.24.
     let has_go = Command::new("go").args(["list", "weak"]).output();
     if !has_go.is_ok_and(|output| output.status.success()) {
-        return println!("skipped: Go 1.24 or later is not in PATH");
+        return skip("Go 1.24 or later is not installed; run `./scripts/setup --ci`");
     }
     let (root, project) = (env!("CARGO_MANIFEST_DIR"), tempfile::tempdir().unwrap());
     let file = |name| project.path().join(name);

@@ -62,14 +62,15 @@ impl Kind {
     }
 }
 
-/// Draws the faults of a run; each kind comes about as often as any other.
+/// Draws the faults of a run, in rounds that have each kind once. The first round is complete even
+/// if it takes longer than `time`.
 pub fn faults(seed: u64, kinds: &[Kind], time: Duration) -> Vec<Fault> {
     let mut random = StdRng::seed_from_u64(seed);
     let (mut faults, mut now) = (Vec::new(), Duration::from_millis(500));
     loop {
-        let mut kinds = kinds.to_vec();
-        kinds.shuffle(&mut random);
-        for kind in kinds {
+        let mut round = kinds.to_vec();
+        round.shuffle(&mut random);
+        for kind in round {
             // Often the one that has just come back: others may be handing shards over to it.
             let last = faults.last().map(|fault: &Fault| fault.node);
             let node = last.filter(|_| random.random_bool(0.5));
@@ -77,7 +78,7 @@ pub fn faults(seed: u64, kinds: &[Kind], time: Duration) -> Vec<Fault> {
             let other = (node + random.random_range(1..NODES) - 1) % NODES + 1;
             let from = now;
             let until = from + Duration::from_millis(kind.lasts(&mut random));
-            if until > time {
+            if until > time && faults.len() >= kinds.len() {
                 return faults;
             }
             faults.push(Fault { kind, node, other, from, until });
@@ -98,4 +99,11 @@ fn a_seed_gives_one_plan_with_one_fault_at_a_time() {
     for kind in kinds {
         assert!(plan.iter().any(|fault| fault.kind == kind), "no {kind:?}");
     }
+}
+
+#[test]
+fn the_shortest_plan_has_every_kind() {
+    let kinds = [Kind::Kill, Kind::Usurp, Kind::PowerCut];
+    let plan = faults(7, &kinds, Duration::ZERO);
+    assert!(kinds.iter().all(|kind| plan.iter().any(|fault| fault.kind == *kind)), "{plan:?}");
 }

@@ -1,23 +1,19 @@
 //! Files of a node are changed by chance while it runs or is down: bits, ends, pages, whole files, of
 //! logs, values, bounds and checkpoints. No node ever gives other bytes than what was acknowledged, and
-//! the copies are made whole from the others. Only where `FAASM_DAMAGE` says how many rounds; `FAASM_SEED`
-//! says which.
+//! the copies are made whole from the others. `FAASM_DAMAGE` sets the number of rounds.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use super::*;
+use crate::common::harness::{seed, setting};
 use crate::common::processes::Answer;
 
 /// Files that are damaged in a round.
 const FILES: usize = 40;
 /// A page of a disk.
 const PAGE: u64 = 4_096;
-
-fn setting(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|text| text.parse().ok())
-}
 
 /// Changes a file in one of many ways; which.
 fn spoil(path: &Path, random: &mut StdRng) -> &'static str {
@@ -99,11 +95,8 @@ fn spoil_some(cluster: &Processes, node: usize, random: &mut StdRng) {
 
 #[test]
 fn whatever_is_damaged_on_one_node_no_node_gives_other_bytes() {
-    let Some(rounds) = setting("FAASM_DAMAGE") else {
-        println!("skipped: FAASM_DAMAGE is not set");
-        return;
-    };
-    let seed = setting("FAASM_SEED").unwrap_or_else(|| rand::random::<u32>().into());
+    let rounds = setting("FAASM_DAMAGE").unwrap_or(1);
+    let seed = seed("FAASM_DAMAGE_SEED");
     println!("replay: FAASM_DAMAGE={rounds} FAASM_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     // Checkpoints come often.

@@ -1,14 +1,12 @@
 //! A node whose disk is full: who writes is told so or another copy takes its place, what was
 //! acknowledged stays, and the node goes on when there is room again, without being started anew.
-//! Only where `FAASM_FULL_DISK` is set: it takes a minute.
 
 use std::path::Path;
 use std::process::Command;
 
 use super::*;
+use crate::common::harness::isolated;
 
-/// Set in the process of its own that the test needs: for mounts of its own.
-const CHILD: &str = "FAASM_TEST_FULL";
 const MIB: u64 = 1 << 20;
 /// The small disk, and what of it stays free.
 const SIZE: u64 = 32 * MIB;
@@ -40,29 +38,6 @@ fn disks_that_were_full_before_are_told_to_writers_at_once_and_hinder_no_reader(
         assert_eq!(answer.status, 404, "{}", answer.text());
         assert!(began.elapsed() < AT_ONCE_FULL, "n{node} took {:?}", began.elapsed());
     }
-}
-
-#[test]
-fn a_full_disk_of_one_node_is_told_to_writers_loses_nothing_and_heals() {
-    if std::env::var_os("FAASM_FULL_DISK").is_none() {
-        println!("skipped: FAASM_FULL_DISK is not set");
-        return;
-    }
-    let mut trial = Command::new("unshare");
-    trial.args(["-m", "mount", "-t", "tmpfs", "none", "/mnt"]);
-    if !trial.output().is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: this user may not mount a file system");
-        return;
-    }
-    // Mounts are this process's and its children's alone, and end with the last of them.
-    let mut wrapper = Command::new("unshare");
-    wrapper.arg("-m").arg(std::env::current_exe().expect("the test's path"));
-    wrapper.args(["--exact", "state_disks::full::on_a_full_disk", "--nocapture"]).env(CHILD, "1");
-    let output = wrapper.output().expect("it starts");
-    let text = String::from_utf8_lossy(&output.stdout);
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && text.contains("1 passed"), "{text}\n{errors}");
-    println!("{text}");
 }
 
 /// Mounts a file system, or changes it.
@@ -121,8 +96,8 @@ fn fill_and_go_on(cluster: &Processes, disk: &Path, kept: &mut Vec<usize>) {
 }
 
 #[test]
-fn on_a_full_disk() {
-    if std::env::var_os(CHILD).is_none() {
+fn a_full_disk_of_one_node_is_told_to_writers_loses_nothing_and_heals() {
+    if isolated(&["--mount"], r#"mount -t tmpfs none "$DIR""#).is_none() {
         return;
     }
     let options = format!("[state]\nreserve_bytes = {RESERVE}\nlog_bytes = {}\n", 8 * MIB);

@@ -13,6 +13,7 @@ use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
 
 use super::{ELEMENT, cluster, number, ready, run};
+use crate::common::harness::{seed, setting};
 use crate::common::processes::{PATIENCE, Processes, wait_for};
 
 const NODES: usize = 3;
@@ -20,10 +21,6 @@ const NODES: usize = 3;
 const KEYS: usize = 3;
 /// Appends of one call.
 const BURST: u64 = 100;
-
-fn setting(name: &str, usual: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
-}
 
 /// An element: by whom, and the how many-th of theirs.
 type Element = (usize, u64);
@@ -155,8 +152,9 @@ fn victims(round: u64, random: &mut StdRng) -> Vec<usize> {
 
 #[test]
 fn appends_outlast_kills_of_one_node_of_two_and_of_all() {
-    let (rounds, callers) = (setting("FAASM_KILLS", 2), setting("FAASM_CALLERS", 2) as usize);
-    let seed = setting("FAASM_SEED", 1);
+    let (rounds, callers) =
+        (setting("FAASM_KILLS").unwrap_or(2), setting("FAASM_CALLERS").unwrap_or(2) as usize);
+    let seed = seed("FAASM_KILLS_SEED");
     let lists = (0..KEYS).map(|_| Mutex::new(List::default())).collect();
     let of = Loop { cluster: cluster(), stop: AtomicBool::new(false), lists };
     let mut random = StdRng::seed_from_u64(seed);

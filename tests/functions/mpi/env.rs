@@ -1,6 +1,7 @@
 //! Environment: errors and their handlers, hints, sessions, what ends a job.
 
 use crate::ranks::Ranks;
+use crate::toolchain::has_exceptions;
 
 #[test]
 fn errors_go_to_their_handlers() {
@@ -88,13 +89,6 @@ fn programs_with_threads_find_one() {
     if has_exceptions() {
         Ranks::new().passes("mpi/port_threads", 2);
     }
-}
-
-/// Debian's clang-19 alone makes neither exceptions nor setjmp.
-pub fn has_exceptions() -> bool {
-    let cc = concat!(env!("CARGO_MANIFEST_DIR"), "/sdk/c/faasm-cc");
-    let asked = std::process::Command::new(cc).arg("--print-toolchain").output();
-    !String::from_utf8_lossy(&asked.expect("it starts").stdout).contains("clang-19")
 }
 
 #[test]

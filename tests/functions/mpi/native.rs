@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::harness::{cache_directory, skip};
+
 /// Programs of which nothing is particular to this MPI, and on how many ranks they run there. Left
 /// out is what asks for classes of errors that MPICH gives otherwise, for sends to the own rank
 /// that nobody has asked for yet, and what its builds do wrong.
@@ -39,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[test]
 fn the_same_programs_pass_with_another_mpi() {
     let Some(compiler) = compiler() else {
-        eprintln!("skipped: there is no mpicc_abi; `scripts/setup --tests` installs it");
+        skip("MPICH is not installed; run `./scripts/setup --ci`");
         return;
     };
     let into = Path::new(env!("CARGO_TARGET_TMPDIR")).join("native");
@@ -67,12 +69,7 @@ fn compiler() -> Option<PathBuf> {
     if let Some(named) = std::env::var_os("FAASM_MPICC") {
         return Some(named.into());
     }
-    let cache = std::env::var_os("FAASM_CACHE").map(PathBuf::from).or_else(|| {
-        let home = || Some(Path::new(&std::env::var_os("HOME")?).join(".cache"));
-        let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).or_else(home);
-        Some(cache?.join("faasm"))
-    });
-    let installed = cache?.join("mpich/bin/mpicc_abi");
+    let installed = cache_directory().join("mpich/bin/mpicc_abi");
     let works = Command::new(&installed).arg("--version").output();
     works.is_ok_and(|output| output.status.success()).then_some(installed)
 }

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 
 use crate::ranks::Ranks;
+use crate::toolchain::has_full_toolchain;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -19,12 +20,6 @@ fn succeeds(command: &mut Command) -> Output {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     output
-}
-
-/// Debian's toolchain has none.
-fn has_threads() -> bool {
-    let said = succeeds(compiler("faasm-cc").arg("--print-toolchain")).stdout;
-    String::from_utf8_lossy(&said).contains("and threads")
 }
 
 /// Compiles files of the repository; a signature that differs from the runtime's is a warning of the linker.
@@ -109,7 +104,7 @@ fn environment(node: &Ranks) {
 /// One test, so that the node compiles the program once.
 #[test]
 fn constructs_and_environment_do_what_the_standard_says() {
-    if has_threads() {
+    if has_full_toolchain() {
         let node = Ranks::new();
         constructs(&node);
         environment(&node);
@@ -118,7 +113,7 @@ fn constructs_and_environment_do_what_the_standard_says() {
 
 #[test]
 fn objects_and_exceptions_of_cxx_work_in_regions_and_tasks() {
-    if has_threads() {
+    if has_full_toolchain() {
         let module = build("faasm-c++", &["-fopenmp", "tests/guests/threads/omp_objects.cpp"]);
         assert!(log_of(&Ranks::new(), &module, 1, &[]).contains("objects: done"));
     }
@@ -126,7 +121,7 @@ fn objects_and_exceptions_of_cxx_work_in_regions_and_tasks() {
 
 #[test]
 fn a_critical_section_in_an_archive_excludes_that_of_the_program() {
-    if !has_threads() {
+    if !has_full_toolchain() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -151,7 +146,7 @@ fn the_examples_compute_what_one_thread_does() {
     // Without the option the pragmas are passed over, and <omp.h> is that of one thread.
     let log = log_of(&node, &build("faasm-mpicc", &[jacobi]), 2, &["40", "5"]);
     assert!(log.contains("of 1 threads") && log.contains("the same"), "{log}");
-    if !has_threads() {
+    if !has_full_toolchain() {
         return;
     }
     let module = build("faasm-mpicc", &["-fopenmp", jacobi]);

@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use wasmparser::{Parser, Payload, TypeRef};
 
 use crate::ranks::Ranks;
+use crate::toolchain::has_full_toolchain;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -30,9 +31,7 @@ struct Project {
 impl Project {
     /// None if the toolchain has no threads.
     fn with_threads() -> Option<Self> {
-        let project = Self::new();
-        let toolchain = project.try_cc("--print-toolchain", &[]).stdout;
-        String::from_utf8_lossy(&toolchain).contains("and threads").then_some(project)
+        has_full_toolchain().then(Self::new)
     }
 
     fn new() -> Self {

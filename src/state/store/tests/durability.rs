@@ -2,11 +2,11 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use super::model::copy_tree;
 use super::support::*;
 use super::*;
+use crate::harness::isolated;
 
 fn newest_log_file(dir: &Path) -> PathBuf {
     let files = fs::read_dir(dir.join("log")).unwrap().flatten().map(|file| file.path());
@@ -84,33 +84,15 @@ fn a_write_that_a_crash_tore_before_its_sync_is_dropped_without_an_error() {
     }
 }
 
-/// Set in the mount namespace of the next test: its directory.
-const FAILING_DISK: &str = "FAASM_STORE_FAILING_DISK";
-
 /// The store is on a loop device whose sparse image is on a small tmpfs. Write-back fails while that
 /// tmpfs is full.
 #[test]
 fn a_checkpoint_fails_after_a_write_back_error_that_another_process_saw_first() {
-    if let Ok(dir) = std::env::var(FAILING_DISK) {
-        return fail_write_back(Path::new(&dir));
-    }
-    let dir = temp_dir();
-    let script = "cd \"$1\" && mkdir backing disk && mount -t tmpfs -o size=16m none backing \
-                  && truncate -s 256m backing/image && mkfs.ext4 -q -O ^has_journal backing/image \
-                  && mount -o loop,errors=continue backing/image disk || exit 77; \
-                  exec \"$2\" a_checkpoint_fails_after_a_write_back_error";
-    let run = Command::new("unshare")
-        .args(["--mount", "sh", "-c", script, "sh"])
-        .args([dir.path(), &std::env::current_exe().unwrap()])
-        .env(FAILING_DISK, dir.path())
-        .output();
-    match run {
-        // 1 is from `unshare` and 77 from the script.
-        Ok(run) if !matches!(run.status.code(), Some(1 | 77)) => {
-            let text = String::from_utf8_lossy(&run.stdout);
-            assert!(run.status.success() && text.contains("1 passed"), "{text}");
-        }
-        other => eprintln!("skipped: mounting a loop device requires root: {other:?}"),
+    let setup = "cd \"$DIR\" && mkdir backing disk && mount -t tmpfs -o size=16m none backing \
+                 && truncate -s 256m backing/image && mkfs.ext4 -q -O ^has_journal backing/image \
+                 && mount -o loop,errors=continue backing/image disk";
+    if let Some(dir) = isolated(&["--mount"], setup) {
+        fail_write_back(&dir);
     }
 }
 

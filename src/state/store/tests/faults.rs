@@ -9,6 +9,7 @@ use rand::{Rng, SeedableRng};
 use super::model::{copy_tree, seeds};
 use super::support::*;
 use super::*;
+use crate::harness::isolated;
 use crate::state::values::SNAPSHOT_PIN_MS;
 
 fn files(dir: &Path) -> Vec<PathBuf> {
@@ -263,36 +264,11 @@ fn a_full_disk_rejects_writes_before_they_are_logged() {
     assert_eq!(node.store.write(&with(bytes::Bytes::new())), Ok(()));
 }
 
-/// Set in the mount namespace of the next test: its directory.
-const SMALL_DISK: &str = "FAASM_STORE_SMALL_DISK";
-
 #[test]
 fn a_really_full_disk_loses_nothing() {
-    if let Ok(dir) = std::env::var(SMALL_DISK) {
-        return fill(Path::new(&dir));
-    }
-    let dir = temp_dir();
-    let script = "mount -t tmpfs -o size=40m none \"$1\" || exit 77; \
-                  exec \"$2\" --exact state::store::tests::faults::a_really_full_disk_loses_nothing";
-    let test = std::env::current_exe().unwrap();
-    let run = std::process::Command::new("unshare")
-        .args(["--user", "--map-root-user", "--mount", "sh", "-c", script, "sh"])
-        .args([dir.path(), &test])
-        .env(SMALL_DISK, dir.path())
-        .output();
-    match run {
-        Ok(run) if run.status.success() => {
-            let text = String::from_utf8_lossy(&run.stdout);
-            assert!(text.contains("1 passed"), "{text}");
-        }
-        Ok(run) if run.status.code() == Some(101) => {
-            panic!(
-                "{}{}",
-                String::from_utf8_lossy(&run.stdout),
-                String::from_utf8_lossy(&run.stderr)
-            )
-        }
-        other => eprintln!("skipped: no file system can be mounted in a namespace: {other:?}"),
+    let setup = r#"mount -t tmpfs -o size=40m none "$DIR""#;
+    if let Some(dir) = isolated(&["--map-root-user", "--mount"], setup) {
+        fill(&dir);
     }
 }
 

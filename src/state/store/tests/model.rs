@@ -9,6 +9,7 @@ use rand::{Rng, SeedableRng};
 
 use super::support::*;
 use super::*;
+use crate::harness::{announce_seed, setting};
 use crate::wire::state::{ValueVersion, WriteId, WriteOutcome};
 
 #[derive(Clone, Default)]
@@ -391,8 +392,7 @@ fn pushed(
 
 /// The seeds to run. Prints each one.
 pub fn seeds(usual: u64) -> impl Iterator<Item = u64> {
-    let configured = std::env::var("FAASM_STORE_SEEDS").ok().and_then(|n| n.parse().ok());
-    (0..configured.unwrap_or(usual)).inspect(|seed| eprintln!("seed {seed}"))
+    (0..setting("FAASM_STORE_SEEDS").unwrap_or(usual)).inspect(|seed| announce_seed(*seed))
 }
 
 #[test]

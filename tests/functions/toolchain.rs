@@ -1,0 +1,26 @@
+//! What the C toolchain supports. Each function reports a skip if it returns false.
+
+use std::process::Command;
+
+use crate::harness::require;
+
+const REMEDY: &str = "run `faasm setup --toolchain clang-22`";
+
+fn description() -> String {
+    let compiler = concat!(env!("CARGO_MANIFEST_DIR"), "/sdk/c/faasm-cc");
+    let output = Command::new(compiler).arg("--print-toolchain").output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Whether programs can use `setjmp` and catch their own exceptions.
+pub fn has_exceptions() -> bool {
+    let is_supported = !description().contains("clang-19");
+    require(is_supported, format!("the toolchain lacks exceptions; {REMEDY}"))
+}
+
+/// Whether programs can start threads and catch the exceptions of the C++ library.
+pub fn has_full_toolchain() -> bool {
+    let is_supported = description().contains("full C++ exceptions and threads");
+    require(is_supported, format!("the toolchain lacks threads; {REMEDY}"))
+}
