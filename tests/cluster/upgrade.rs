@@ -1,11 +1,10 @@
-//! What users stored with a release opens whole with this build. `tests/data` says where it is from.
+//! This build reads all data that released versions stored. `tests/data` describes the archives.
 
+mod archive;
 mod second_release;
+mod third_release;
 
-use std::path::Path;
-use std::process::Command;
-
-use crate::common::netns;
+use self::archive::UpgradedCluster;
 use crate::common::people::Person;
 use crate::common::processes::{PATIENCE, Processes, wait_for};
 use faasm::api::calls::{FunctionView, FunctionsView};
@@ -20,17 +19,6 @@ const ALICE: &str = "faasm_7a2cf24b2d3dddff023d91b9a4975a9ac164809fbc88bbf4154e2
 const BOB: &str = "faasm_84ec1c3713bb2d005b469a8f358f1899350af075303c23a456d200c8c40167e5";
 /// The name of its join token, for two nodes.
 const JOIN_TOKEN: &str = "79ef89583ae3";
-
-/// A copy of a cluster's data that a release left, started with this build.
-fn upgraded(archive: &str) -> Processes {
-    let dir = tempfile::tempdir().expect("a folder");
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data").join(archive);
-    let mut tar = Command::new("tar");
-    tar.arg("-xJf").arg(&archive).arg("--strip-components=1").arg("-C").arg(dir.path());
-    let output = tar.output().expect("tar starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Processes::of(dir)
-}
 
 fn person<'a>(cluster: &'a Processes, name: &str, token: &str) -> Person<'a> {
     Person { cluster, name: name.to_owned(), token: token.to_owned() }
@@ -103,11 +91,7 @@ fn values_are_there(cluster: &Processes, node: usize, logged: u64) {
 
 #[test]
 fn what_the_first_release_stored_is_there_and_goes_on() {
-    // The nodes' addresses are in the replicated state, where nothing changes them.
-    if let Err(why) = netns::enter_new() {
-        println!("on this machine's own ports, which may be taken: {why}");
-    }
-    let cluster = upgraded("v1.tar.xz");
+    let cluster = UpgradedCluster::start("v1.tar.xz");
     let has_compiled = |node| {
         cluster
             .metric(node, "faasm_module_compile_seconds_count", "")

@@ -8,11 +8,12 @@ use faasm::api::files::{FileView, FilesView};
 use faasm::api::users::UsersView;
 use jiff::{SignedDuration, Timestamp};
 
-use super::{NODES, get, person, upgraded};
-use crate::common::netns;
+use super::archive::UpgradedCluster;
+use super::{NODES, get, person};
 use crate::common::people::Person;
 use crate::common::processes::{PATIENCE, Processes, wait_for};
 
+const ARCHIVE: &str = "v2.tar.xz";
 const CAROL: &str = "faasm_a8b00e69304d0297a2f51cb7c312d96ec7983ba39702339b545208bc2a84ead5";
 const SUCCEEDED: &str = "cc393e8f3442cabac0183db54675b0a5";
 const RETURNED_7: &str = "55fee557c686d66185021cd0aac7cc78";
@@ -89,17 +90,9 @@ fn schedule_is_there(carol: &Person<'_>, node: usize) {
     assert_eq!(found, [["carol/yearly", "0 3 29 2 *", "Europe/Berlin"]]);
 }
 
-fn start() -> Processes {
-    // The nodes' addresses are in the replicated state, where nothing changes them.
-    if let Err(why) = netns::enter_new() {
-        println!("on this machine's own ports, which may be taken: {why}");
-    }
-    upgraded("v2.tar.xz")
-}
-
 #[test]
 fn stored_data_is_there_and_survives_a_restart() {
-    let cluster = start();
+    let cluster = UpgradedCluster::start(ARCHIVE);
     let carol = person(&cluster, "carol", CAROL);
     let all_is_there = |node| {
         user_is_there(&carol, node);
@@ -127,7 +120,7 @@ fn stored_data_is_there_and_survives_a_restart() {
 /// A long test: `filters` contains a whole libc, and `collectives` is a benchmark.
 #[test]
 fn programs_with_libraries_and_mpi_run_without_a_rebuild() {
-    let cluster = start();
+    let cluster = UpgradedCluster::start(ARCHIVE);
     assert_eq!(cluster.done(&["invoke", "carol/filters", "--input", "abc", "--", "upper"]), "ABC");
     let printed = cluster.done(&["mpirun", "-n", "4", "carol/collectives"]);
     assert!(printed.contains("ranks 4"), "{printed}");
