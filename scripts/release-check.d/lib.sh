@@ -1,0 +1,71 @@
+#!/usr/bin/env bash
+# Shared code of the release steps. Sourcing it enters a temporary directory outside the checkout.
+# shellcheck disable=SC2034 # the steps use the variables
+source "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
+
+# Update these after each release.
+readonly previous_version=0.3 previous_commit=c1ba711d
+
+readonly step_dir=${RELEASE_STEP_DIR:?run this step through scripts/release-check}
+readonly release_binary=${step_dir%/*}/release-build/bin/faasm
+
+work=$(mktemp -d "${TMPDIR:-/tmp}/faasm-release-XXXXXX")
+readonly work
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+
+# export_tree TREE DIRECTORY copies the files of a git tree or commit into a new directory.
+export_tree() {
+    mkdir "$2"
+    git -C "$repo" archive "$1" | tar --no-same-owner -xC "$2"
+}
+
+# Makes `faasm` run the given binary, and hides the user's own cluster and Python modules.
+use_binary() {
+    export PATH=${1%/*}:$PATH FAASM_DATA_DIR=$work/cluster XDG_CONFIG_HOME=$work/config
+    unset PYTHONPATH
+}
+
+# expect_output TEXT COMMAND... fails unless the command succeeds and prints exactly this text.
+expect_output() {
+    local output
+    say "${*:2}"
+    output=$("${@:2}") || fail "\`${*:2}\` failed: $output"
+    [ "$output" = "$1" ] || fail "\`${*:2}\` printed '$output' instead of '$1'"
+    echo "$output"
+}
+
+# A client starts its own node only if no data directory is selected and the default one has no cluster.
+without_cluster() {
+    env -u FAASM_DATA_DIR HOME="$work" FAASM_CACHE="$faasm_cache" "$@"
+}
+
+run_quick_start() {
+    faasm setup
+    faasm new hello
+    cd hello
+    expect_output 'Hello, Ada!' without_cluster faasm run --input Ada
+    faasm cluster up --nodes 3
+    faasm upload
+    expect_output 'Hello, Grace!' faasm invoke admin/hello --input Grace
+    faasm cluster down
+    cd ..
+}
+
+# Installs the Python client of a git tree into `venv`, and saves the example in its README as example.py.
+install_python_client() {
+    export_tree "$1" client-source
+    python3 -m venv venv
+    venv/bin/pip install --disable-pip-version-check ./client-source/sdk/python
+    awk '/^```/ && inside { exit } inside; /^```python$/ { inside = 1 }' client-source/README.md >example.py
+    rm -r client-source
+}
+
+# Runs the example on the node that it starts itself, and then on a cluster.
+run_python_example() {
+    local sum_of_squares=332833500
+    expect_output $sum_of_squares without_cluster venv/bin/python3 example.py
+    faasm cluster up --nodes 3
+    expect_output $sum_of_squares venv/bin/python3 example.py
+    faasm cluster down
+}

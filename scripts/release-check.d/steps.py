@@ -1,0 +1,42 @@
+"""The steps of the release check, in the order in which they run."""
+
+import os
+import sys
+from pathlib import Path
+
+from engine import Step, main
+
+REPO = Path(__file__).resolve().parents[2]
+HERE = "scripts/release-check.d"
+MINUTE = 60
+HOUR = 60 * MINUTE
+BUILD = ("release-build",)
+
+# The deadlines only detect hangs. They allow for a busy machine with two cores and empty caches.
+STEPS = [
+    Step("setup", "scripts/setup --all", 3 * HOUR),
+    Step("check", "scripts/check", 90 * MINUTE),
+    Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/passed-tests"', 8 * HOUR),
+    Step("demo", "scripts/demo", HOUR),
+    Step("demo-sgd", "scripts/demo sgd", HOUR),
+    Step("demo-mpi", "scripts/demo mpi", HOUR),
+    Step("demo-files", "scripts/demo files", HOUR),
+    Step("demo-python", "scripts/demo python --with numpy", 2 * HOUR),
+    Step("release-build", f"{HERE}/release-build", 2 * HOUR),
+    Step("cargo-install", f"{HERE}/cargo-install", 20 * MINUTE, BUILD),
+    Step("debian-package", f"{HERE}/debian-package", 20 * MINUTE, BUILD),
+    Step("container-image", f"{HERE}/container-image", 30 * MINUTE, BUILD),
+    Step("python-package", f"{HERE}/python-package", HOUR, BUILD),
+    Step("previous-build", f"{HERE}/previous-build", 90 * MINUTE),
+    Step("upgrade", f"{HERE}/upgrade", 30 * MINUTE, (*BUILD, "previous-build")),
+    Step("previous-client", f"{HERE}/previous-client", HOUR, BUILD),
+    Step("pnetcdf", f"{HERE}/pnetcdf", 2 * HOUR, BUILD),
+]
+
+if __name__ == "__main__":
+    # These variables could select another binary or the user's own cluster, or shorten the tests.
+    for name in list(os.environ):
+        if name.startswith("FAASM") and name not in ("FAASM_CACHE", "FAASM_MPICC"):
+            del os.environ[name]
+    os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
+    sys.exit(main(STEPS, REPO, REPO / os.environ.get("CARGO_TARGET_DIR", "target") / "release-check"))
