@@ -1,223 +1,148 @@
-"""Builds the tests and runs them: what fails is tried again alone, and listed as flaky if it passes then.
-
-Tests of one binary share its process, and so the clusters that it starts. Those of `faults` want the machine for
-themselves and run one at a time. See scripts/test for the options, and long.txt beside this file for the long tests."""
+"""Selects the tests and runs each of them once. scripts/test describes the options."""
 
 from __future__ import annotations
 
 import argparse
-import dataclasses
-import json
+import math
 import os
-import re
+import random
 import signal
-import subprocess
 import sys
-import threading
-import time
+import zlib
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-LONG = Path(__file__).with_name("long.txt")
-# Binaries whose tests run one at a time.
-ALONE = {"faults"}
-# Tests that wait for clusters more than they compute.
-WAITING = {"cluster"}
-# Tests whose clusters live in the test's process: each has one to itself, since pools of instances reserve addresses.
-OWN_PROCESS = tuple(
-    f"cluster::{module}::"
-    for module in ("calls", "faasm_functions", "fencing", "file_sweep", "hostile", "peers")
-)
-# Tests that wait for many compilations, whose low priority would starve them next to other tests.
-COMPILING = ("cluster::upgrade::",)
-# A failed test is tried so often again.
-RETRIES = 2
-# No binary takes longer: with its quick tests, those with all their seeds, its long ones. What does hangs.
-MOST_SECONDS = {"quick": 1500, "full": 3600, "long": 7200}
-# What simulations and storms do in the quick run; without these they do all that they are worth.
-QUICK = {
-    "FAASM_SIM_SEEDS": "40",
-    "FAASM_SIM_REPLAYS": "3",
-}
+from catalog import ROOT, Test, build, build_sdk_library, list_tests, listed_in
+from execution import Plan, network_wrapper
+from report import Console, Report
+from scheduling import run_all
 
-ENDED = re.compile(r"^test (\S+)(?: - should panic)? \.\.\. (ok|FAILED|ignored)(?:.*<([\d.]+)s>)?")
-QUIET = re.compile(r"^$|running \d+ tests?$|test result: ok")
+# A test that takes longer than this has hung, even on a busy machine.
+QUICK_SECONDS = 300
+LONG_SECONDS = 900
+THOROUGH_SECONDS = 3600
+# The settings of the first two tiers. The environment overrides them.
+SHORT = {"FAASM_SIM_SEEDS": "40", "FAASM_SIM_REPLAYS": "3"}
+# The settings of --all, which also chooses new values for the seeds.
+THOROUGH = {"FAASM_DAMAGE": "3", "FAASM_MOVES": "2", "FAASM_JOB_CUTS": "1"}
+SEEDS = ("FAASM_CHAOS_SEED", "FAASM_HISTORIES_SEED", "FAASM_DAMAGE_SEED", "FAASM_KILLS_SEED")
 
 
-@dataclasses.dataclass(frozen=True)
-class Test:
-    """One test: the binary that has it, and its name there."""
-
-    binary: str
-    name: str
-
-    def __str__(self) -> str:
-        return f"{self.binary}::{self.name}"
+def positive(text: str) -> int:
+    if not text.isdecimal() or int(text) == 0:
+        raise argparse.ArgumentTypeError(f"`{text}` is not a positive integer")
+    return int(text)
 
 
-@dataclasses.dataclass
-class Results:
-    """What became of the tests so far."""
+def parse(arguments: list[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/test", add_help=False)
+    tier = parser.add_mutually_exclusive_group()
+    tier.add_argument("--ci", action="store_true")
+    tier.add_argument("--all", action="store_true")
+    tier.add_argument("--share", type=float, metavar="SECONDS")
+    parser.add_argument("--strict", action="store_true")
+    parser.add_argument("--expect-skip", action="append", default=[], metavar="TEXT")
+    parser.add_argument("--jobs", type=positive, metavar="N")
+    parser.add_argument("--timeout", type=positive, metavar="SECONDS")
+    parser.add_argument("--resume", type=Path, metavar="FILE")
+    parser.add_argument("--times", type=Path, metavar="FILE")
+    parser.add_argument("--list", action="store_true")
+    parser.add_argument("names", nargs="*", metavar="NAME")
+    options = parser.parse_intermixed_args(arguments)
+    for file in (options.resume, options.times):
+        if file and (file.is_dir() or not os.access(file.parent, os.W_OK)):
+            parser.error(f"cannot write to {file}")
+    return options
 
-    seconds: dict[Test, float] = dataclasses.field(default_factory=dict)
-    failed: list[Test] = dataclasses.field(default_factory=list)
-    flaky: list[Test] = dataclasses.field(default_factory=list)
 
-
-def build() -> dict[str, Path]:
-    """The test binaries by their names; the unit tests are `lib`."""
-    command = ["cargo", "test", "--workspace", "--locked", "--lib", "--bins", "--tests", "--no-run"]
-    done = subprocess.run(
-        [*command, "--message-format=json-render-diagnostics"], cwd=ROOT, stdout=subprocess.PIPE, check=False
+def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path) -> list[Plan]:
+    """The selected tests, in the order in which they start. `lists` is the directory of long.txt."""
+    long, release, exclusive, online = (
+        listed_in(lists / f"{name}.txt", tests) for name in ("long", "release", "exclusive", "online")
     )
-    if done.returncode != 0:
-        sys.exit(done.returncode)
-    binaries: dict[str, Path] = {}
-    for line in done.stdout.splitlines():
-        message = json.loads(line)
-        if message.get("reason") == "compiler-artifact" and message.get("executable") and message["profile"]["test"]:
-            target = message["target"]
-            name = "lib" if "lib" in target["kind"] else target["name"]
-            binaries.setdefault(name if "bin" not in target["kind"] else "main", Path(message["executable"]))
-    return binaries
+    for name in options.names:
+        if not any(name in str(test) for test in tests):
+            sys.exit(f"test: no test's name contains `{name}`; see --all --list")
+    if options.names:
+        tests = [test for test in tests if any(name in str(test) for name in options.names)]
+    elif options.share is not None:
+        tests = list(long | release)
+    elif not options.all:
+        excluded = release if options.ci else release | long
+        tests = [test for test in tests if test not in excluded]
+
+    def order(test: Test) -> tuple[bool, bool, bool, int]:
+        """Slow tests start first. The hash mixes suites that compute with suites that wait."""
+        is_unit_test = test.binary == "lib" and "sim::" not in test.name
+        is_quick = test not in long and test not in release
+        return test in exclusive, is_quick, is_unit_test, zlib.crc32(str(test).encode())
+
+    is_thorough = options.all or (options.names and not options.ci)
+    settings = {} if is_thorough else SHORT
+    if options.all:
+        seed = os.environ.get("FAASM_SEED") or str(random.getrandbits(32))
+        settings = THOROUGH | dict.fromkeys(SEEDS, seed)
+    environment, wrapper = {**settings, **os.environ}, network_wrapper()
+
+    def timeout(test: Test) -> int:
+        if is_thorough or test in release:
+            return THOROUGH_SECONDS
+        return LONG_SECONDS if test in long else QUICK_SECONDS
+
+    return [
+        Plan(
+            test=test,
+            timeout=options.timeout or timeout(test),
+            environment=environment,
+            wrapper=[] if test in online else wrapper,
+            is_exclusive=test in exclusive,
+            log=logs / f"{str(test).replace('::', '.')}.log",
+        )
+        for test in (sorted(tests, key=order) if options.share is None else random.sample(tests, len(tests)))
+    ]
 
 
-def build_sdk_library() -> None:
-    """Compiles the SDK library now, so that no test with a deadline waits for it."""
-    for options in ([], ["-pthread"]):
-        command = [str(ROOT / "sdk/c/faasm-cc"), *options, "-x", "c", "-", "-o", os.devnull]
-        subprocess.run(command, input=b"int main(void) { return 0; }", check=True)
-
-
-def tests_of(binary: str, path: Path) -> list[Test]:
-    """All tests of a binary."""
-    done = subprocess.run([path, "--list", "--format", "terse"], cwd=ROOT, capture_output=True, text=True, check=True)
-    return [Test(binary, line[: -len(": test")]) for line in done.stdout.splitlines() if line.endswith(": test")]
-
-
-def run(path: Path, tests: list[Test], results: Results, kind: str) -> list[Test]:
-    """Runs tests of one binary, long ones one at a time; gives those that did not pass."""
-    binary = tests[0].binary
-    cores = os.cpu_count() or 1
-    alone = binary in ALONE or kind == "long"
-    threads = 1 if alone else cores * (2 if binary in WAITING else 1)
-    # The times of tests are an unstable option of the test harness; only the binary sees this variable.
-    environment = {**os.environ, "RUSTC_BOOTSTRAP": "1", **(QUICK | given() if kind == "quick" else {})}
-    command = [str(path), "-Zunstable-options", "--report-time", f"--test-threads={threads}", "--exact"]
-    process = subprocess.Popen(
-        [*command, *(test.name for test in tests)],
-        cwd=ROOT,
-        env=environment,
-        stdout=subprocess.PIPE,
-        text=True,
-        errors="replace",
-    )
-    timer = threading.Timer(MOST_SECONDS[kind], process.kill)
-    timer.start()
-    left = {test.name: test for test in tests}
-    bad: list[Test] = []
-    assert process.stdout is not None
-    for line in process.stdout:
-        ended = ENDED.match(line)
-        if ended and ended[1] in left:
-            test = left.pop(ended[1])
-            results.seconds[test] = float(ended[3] or 0)
-            if ended[2] == "FAILED":
-                bad.append(test)
-        # What the harness says of a run without failures is noise.
-        if not (ended and ended[2] == "ok") and not QUIET.match(line):
-            sys.stdout.write(line)
-            sys.stdout.flush()
-    process.wait()
-    timer.cancel()
-    if left:
-        print(f"\n{binary} ended by {process.returncode} before these did:", *left, sep="\n    ")
-    return bad + list(left.values())
-
-
-def given() -> dict[str, str]:
-    """What the caller's environment says goes before what is usual."""
-    return {name: os.environ[name] for name in QUICK if name in os.environ}
-
-
-def run_all(binaries: dict[str, Path], tests: list[Test], results: Results, kind: str) -> None:
-    """Runs tests, binary by binary, and what failed again, alone."""
-    for binary, path in binaries.items():
-        chosen = [test for test in tests if test.binary == binary]
-        if not chosen:
-            continue
-        print(f"\n==> {binary}: {len(chosen)} tests", flush=True)
-        begun = time.monotonic()
-        own = [test for test in chosen if str(test).startswith(OWN_PROCESS + COMPILING)]
-        together = [test for test in chosen if test not in set(own)]
-        bad = run(path, together, results, kind) if together else []
-        for test in own:
-            bad += run(path, [test], results, kind)
-        for test in bad:
-            again = any(not run(path, [test], results, kind) for _ in range(RETRIES))
-            (results.flaky if again else results.failed).append(test)
-        print(f"    {time.monotonic() - begun:.0f} s", flush=True)
-
-
-def share(tests: list[Test], seconds: float, binaries: dict[str, Path], results: Results) -> None:
-    """Runs long tests one after the other until the time is up; which is first depends on the commit."""
-    commit = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=False).stdout
-    first = int(commit[:8] or "0", 16) % max(len(tests), 1)
-    until = time.monotonic() + seconds
-    for test in tests[first:] + tests[:first]:
-        if time.monotonic() > until:
-            break
-        run_all({test.binary: binaries[test.binary]}, [test], results, "long")
-
-
-def report(results: Results, times: str | None) -> int:
-    """Says how all went; the last line is the count."""
-    slowest = sorted(results.seconds.items(), key=lambda item: -item[1])
-    if times:
-        Path(times).write_text("".join(f"{seconds:9.3f} {test}\n" for test, seconds in slowest), encoding="utf-8")
-    print("\nThe slowest:", *(f"{seconds:6.1f} s  {test}" for test, seconds in slowest[:10]), sep="\n    ")
-    if results.flaky:
-        print("\nFlaky, failed and then passed alone:", *results.flaky, sep="\n    ")
-    if results.failed:
-        print("\nFailed:", *results.failed, sep="\n    ")
-    print(f"\n{len(results.seconds) - len(results.failed)} passed, {len(results.failed)} failed")
-    return 1 if results.failed or not results.seconds else 0
+def run(options: argparse.Namespace, plans: list[Plan], console: Console) -> int:
+    """Runs the tests, and returns the exit code."""
+    journal = options.resume
+    passed = set(journal.read_text(encoding="utf-8").splitlines()) if journal and journal.exists() else set()
+    remaining = [it for it in plans if str(it.test) not in passed]
+    expected_skips = options.expect_skip if options.strict or options.expect_skip else None
+    report = Report(console, len(plans), expected_skips, journal, passed=len(plans) - len(remaining))
+    if report.passed:
+        console.print(f"Resuming: {report.passed} of {len(plans)} tests are recorded as passed in {journal}")
+    try:
+        run_all(remaining, report, options.jobs, math.inf if options.share is None else options.share)
+    finally:
+        if options.times:
+            report.write_durations(options.times)
+    report.print_summary()
+    return 1 if report.failed or not report.passed else 0
 
 
 def main() -> int:
-    """See scripts/test."""
-    parser = argparse.ArgumentParser(prog="scripts/test")
-    parser.add_argument("--all", action="store_true")
-    parser.add_argument("--share", type=float, metavar="SECONDS")
-    parser.add_argument("--times", metavar="FILE")
-    parser.add_argument("names", nargs="*")
-    options = parser.parse_args()
-    # What is started in the background ignores signals, and so would all that tests start and interrupt.
-    for name in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP):
-        signal.signal(name, signal.SIG_DFL)
-    binaries = build()
-    build_sdk_library()
-    # What building leaves to be written would be in the way of each fsync that the tests wait for.
-    os.sync()
-    tests = [test for binary, path in binaries.items() for test in tests_of(binary, path)]
-    prefixes = tuple(line for line in LONG.read_text(encoding="utf-8").split("\n") if line and line[0] != "#")
-    unknown = [prefix for prefix in prefixes if not any(str(test).startswith(prefix) for test in tests)]
-    if unknown:
-        sys.exit(f"{LONG.name} names what no test is called: {', '.join(unknown)}")
-    long = [test for test in tests if str(test).startswith(prefixes)]
-    quick = [test for test in tests if not str(test).startswith(prefixes)]
-    results = Results()
-    if options.names:
-        chosen = [test for test in tests if any(name in str(test) for name in options.names)]
-        run_all(binaries, chosen, results, "long")
-    elif options.share is not None:
-        share(long, options.share, binaries, results)
-    elif options.all:
-        run_all(binaries, quick, results, "full")
-        run_all(binaries, long, results, "long")
-    else:
-        run_all(binaries, quick, results, "quick")
-    return report(results, options.times)
+    options, console = parse(sys.argv[1:]), Console()
+    # A background job starts with some of these ignored, which the tests would inherit.
+    for number in (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)
+    logs = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "test-logs" / str(os.getpid())
+    try:
+        plans = plan(options, list_tests(build(console.progress)), Path(__file__).parent, logs)
+        if options.list:
+            signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+            console.print("\n".join(sorted(str(it.test) for it in plans)))
+            return 0
+        console.progress("Building the SDK's library")
+        build_sdk_library()
+        # The build's dirty pages would delay every fsync that the tests wait for.
+        os.sync()
+        logs.mkdir(parents=True, exist_ok=True)
+        return run(options, plans, console)
+    except KeyboardInterrupt:
+        console.print("Interrupted before all tests had run")
+        return 130
+    finally:
+        if logs.exists() and not any(logs.iterdir()):
+            logs.rmdir()
 
 
 if __name__ == "__main__":

@@ -45,6 +45,7 @@ mod peers;
 mod python;
 mod recovery;
 mod rolling_upgrade;
+mod scripts;
 mod secrets;
 mod security;
 mod snapshots;

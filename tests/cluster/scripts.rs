@@ -1,0 +1,15 @@
+//! Runs the tests of the scripts that decide whether a test run or a release has passed.
+
+use crate::python::unittest;
+
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scripts");
+
+#[test]
+fn test_runner() {
+    unittest(DIRECTORY, "test_runner");
+}
+
+#[test]
+fn release_check() {
+    unittest(DIRECTORY, "test_release_check");
+}
