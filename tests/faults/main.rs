@@ -1,5 +1,4 @@
-//! Clusters of real processes whose nodes, links and disks fail. They want the machine for themselves:
-//! one runs at a time.
+//! Clusters of real processes whose nodes, links and disks fail.
 
 #[path = "../common/mod.rs"]
 mod common;
