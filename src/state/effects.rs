@@ -24,9 +24,6 @@ const MIN_RECORDS_TO_DELAY: u32 = 4;
 /// Each record of a round delays the next batch by this much, up to [`MAX_BATCHING_DELAY`].
 const DELAY_PER_RECORD: Duration = Duration::from_micros(15);
 const MAX_BATCHING_DELAY: Duration = Duration::from_millis(1);
-/// The initial delay before a replica is retried after the disk was full.
-const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(5);
-const MAX_RETRY_DOUBLINGS: u32 = 5;
 /// The number of rounds of effects after which the driver returns to its inbox.
 const MAX_ROUNDS: usize = 8;
 
@@ -272,9 +269,7 @@ impl ShardDriver {
 
     fn schedule_retry(&mut self, shard: ShardId, now: Instant) {
         if let Some(hosted) = self.replicas.get_mut(&shard) {
-            hosted.retry_at =
-                Some(now + DISK_FULL_RETRY_DELAY * (1 << hosted.retries.min(MAX_RETRY_DOUBLINGS)));
-            hosted.retries += 1;
+            hosted.disk_full.record_failure(now);
         }
     }
 

@@ -1,10 +1,10 @@
 //! The driver's bookkeeping for each replica on this node.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
 use parking_lot::Mutex;
 
+use super::disk_full::DiskFullBackoff;
 use super::pending_ops::PendingOps;
 use super::replica::{PreviousPrimary, ProposalOutcome, ShardReplica};
 use super::store::StoreError;
@@ -19,16 +19,19 @@ pub struct HostedReplica {
     pub ops: PendingOps,
     /// Whether the replica has handled an event since it was last flushed.
     pub dirty: bool,
-    /// When to retry after the disk was full.
-    pub retry_at: Option<Instant>,
-    /// The number of retries since the last completed rebuild.
-    pub retries: u32,
+    pub disk_full: DiskFullBackoff,
 }
 
 impl HostedReplica {
     pub fn new(replica: ShardReplica) -> Self {
         let ops = PendingOps::default();
-        Self { replica, primary_epoch: None, ops, dirty: true, retry_at: None, retries: 0 }
+        Self {
+            replica,
+            primary_epoch: None,
+            ops,
+            dirty: true,
+            disk_full: DiskFullBackoff::default(),
+        }
     }
 
     /// Whether no node can serve the shard because the replicas' disks are full.

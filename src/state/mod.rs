@@ -34,6 +34,7 @@ mod apply;
 pub mod catch_up;
 mod client;
 mod content_cache;
+mod disk_full;
 mod driver;
 mod effects;
 pub mod export;

@@ -280,9 +280,9 @@ impl ShardDriver {
                 Err(error) => self.fail_replica(shard, &error, now),
             }
         }
-        let mut due = Vec::new();
+        let (mut due, spare) = (Vec::new(), self.store.spare_bytes());
         for (shard, hosted) in &mut self.replicas {
-            due.extend(hosted.retry_at.take_if(|at| now >= *at).map(|_| *shard));
+            due.extend(hosted.disk_full.take_retry(now, spare).then_some(*shard));
         }
         for shard in due {
             self.resume(shard, now);
@@ -297,7 +297,7 @@ impl ShardDriver {
         let owned: Vec<_> = entries.filter(|entry| entry.owner == self.me).collect();
         let under_replicated =
             owned.iter().filter(|it| it.targets.iter().any(|node| !it.in_sync.contains(node)));
-        let failed = self.replicas.values().filter(|hosted| hosted.retry_at.is_some()).count();
+        let failed = self.replicas.values().filter(|hosted| hosted.disk_full.is_waiting()).count();
         self.gauges.set(&StateGaugeValues {
             free: self.store.free_bytes(),
             owned: owned.len(),

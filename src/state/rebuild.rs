@@ -129,7 +129,7 @@ impl ShardDriver {
                 Some((_, error)) => self.fail_replica(shard, error, now),
                 None => {
                     if let Some(hosted) = self.replicas.get_mut(&shard) {
-                        hosted.retries = 0;
+                        hosted.disk_full.reset();
                     }
                     self.notify(shard, ReplicaEvent::ImportDone { round }, now);
                 }

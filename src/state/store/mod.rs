@@ -147,6 +147,11 @@ impl ShardStore {
         self.free_bytes() >= bytes.saturating_add(self.options.reserve)
     }
 
+    /// The free space beyond the reserve.
+    pub fn spare_bytes(&self) -> u64 {
+        self.free_bytes().saturating_sub(self.options.reserve)
+    }
+
     /// Whether replicating this many bytes from a primary leaves half of the reserve free.
     pub fn has_space_for_replication(&self, bytes: u64) -> bool {
         self.free_bytes() >= bytes.saturating_add(self.options.reserve / 2)
