@@ -68,6 +68,7 @@ mod tests {
     fn random_operations_match_a_bitmap() {
         const LEN: u64 = 60;
         for seed in 0..200 {
+            crate::harness::announce_seed(seed);
             let mut random = StdRng::seed_from_u64(seed);
             let (mut ranges, mut bytes) = (ByteRanges::default(), [false; LEN as usize]);
             for _ in 0..60 {

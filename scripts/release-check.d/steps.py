@@ -16,7 +16,7 @@ BUILD = ("release-build",)
 STEPS = [
     Step("setup", "scripts/setup --all", 3 * HOUR),
     Step("check", "scripts/check", 90 * MINUTE),
-    Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/passed-tests"', 8 * HOUR),
+    Step("tests", 'scripts/test --all --strict --resume "$RELEASE_STEP_DIR/results"', 8 * HOUR),
     Step("demo", "scripts/demo", HOUR),
     Step("demo-sgd", "scripts/demo sgd", HOUR),
     Step("demo-mpi", "scripts/demo mpi", HOUR),
@@ -30,6 +30,7 @@ STEPS = [
     Step("previous-build", f"{HERE}/previous-build", 90 * MINUTE),
     Step("upgrade", f"{HERE}/upgrade", 30 * MINUTE, (*BUILD, "previous-build")),
     Step("previous-client", f"{HERE}/previous-client", HOUR, BUILD),
+    Step("cpython", f"{HERE}/cpython", 3 * HOUR, BUILD),
     Step("pnetcdf", f"{HERE}/pnetcdf", 2 * HOUR, BUILD),
 ]
 

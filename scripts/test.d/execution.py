@@ -8,6 +8,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -28,9 +29,11 @@ MAX_LOG_BYTES = 256 << 20
 # The exit code of a test binary in which a test has panicked.
 PANICKED = 101
 
-# The first two are written by tests/common/harness.rs.
+# These two are written by tests/common/harness.rs.
 SKIP = re.compile(r"skipped\b:?\s*(.*)", re.IGNORECASE)
 SEED = re.compile(r"seed: (\d+)")
+# Written by tests/common/report-panics, possibly after the test has exited.
+NODE_PANIC = "a node panicked"
 SUMMARY = re.compile(r"test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored")
 
 
@@ -70,7 +73,10 @@ def network_wrapper() -> list[str]:
         drop_capabilities = ["setpriv", "--inh-caps=-all", "--ambient-caps=-all"]
         wrapper = ["unshare", "--map-current-user", "--keep-caps", *start, *drop_capabilities]
     trial = subprocess.run(["env", *wrapper, "true"], capture_output=True, timeout=60, check=False)
-    return wrapper if trial.returncode == 0 else []
+    if trial.returncode == 0:
+        return wrapper
+    print("Network namespaces are unavailable. If tests fail because a port is in use, pass --jobs 1.", file=sys.stderr)
+    return []
 
 
 def execute(plan: Plan, interrupted: threading.Event) -> Outcome:
@@ -99,7 +105,7 @@ def execute(plan: Plan, interrupted: threading.Event) -> Outcome:
         status = process.wait()
         kill_leftovers(directory)
     has_reported = read_log(outcome)
-    outcome.failure = aborted or describe_exit(status, has_reported)
+    outcome.failure = aborted or outcome.failure or describe_exit(status, has_reported)
     if not outcome.failure:
         plan.log.unlink()
     if not outcome.failure or interrupted.is_set() or not os.listdir(directory):
@@ -126,7 +132,7 @@ def supervise(process: subprocess.Popen[bytes], plan: Plan, interrupted: threadi
 
 
 def read_log(outcome: Outcome) -> bool:
-    """Collects skips and seeds. Returns whether the binary reported one test, and no failure."""
+    """Collects skips, seeds and panics of nodes. Returns whether the binary reported one test, and no failure."""
     counts = None
     with outcome.log.open(encoding="utf-8", errors="replace") as log:
         for line in log:
@@ -134,6 +140,8 @@ def read_log(outcome: Outcome) -> bool:
                 outcome.skips.add(skip[1].strip("' ") or "no reason was given")
             elif seed := SEED.match(line):
                 outcome.seeds.append(seed[1])
+            elif line.startswith(NODE_PANIC):
+                outcome.failure = NODE_PANIC
             elif summary := SUMMARY.search(line):
                 counts = tuple(map(int, summary.groups()))
     if counts == (0, 0, 1):

@@ -18,6 +18,7 @@ LOG_INTERVAL_SECONDS = 60
 # How much of a failed test's output is printed. Its log file has all of it.
 MAX_LINES = 150
 MAX_COLUMNS = 2000
+PASSED = "passed"
 CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
@@ -46,11 +47,11 @@ class Report:
     total: int
     # A skip fails its test unless its reason contains one of these. None allows every skip.
     expected_skips: list[str] | None
-    # The file to which the names of passed tests are appended.
+    # A file with a line for each test that has passed or failed.
     journal: Path | None
-    # Starts with the tests that are already in the journal.
-    passed: int
-    failed: list[Outcome] = field(default_factory=list)
+    passed: int = 0
+    # A description of each failure.
+    failed: list[str] = field(default_factory=list)
     skipped: list[Outcome] = field(default_factory=list)
     durations: list[tuple[float, str]] = field(default_factory=list)
 
@@ -58,21 +59,38 @@ class Report:
         done = self.passed + len(self.failed) + len(self.skipped)
         self.console.progress(f"{done}/{self.total} tests, {len(self.failed)} failed; running {oldest}")
 
+    def resume(self, selected: set[str]) -> set[str]:
+        """Takes over the journal's results for these tests, and returns the names of those that it has.
+
+        A failure stays a failure, because running its test again would be a retry.
+        """
+        if not self.journal or not self.journal.exists():
+            return set()
+        lines = (line.partition(": ") for line in self.journal.read_text(encoding="utf-8").splitlines())
+        results = {name: result for name, _, result in lines if name in selected and result}
+        self.failed += [f"{name}: {result}" for name, result in results.items() if result != PASSED]
+        self.passed += list(results.values()).count(PASSED)
+        self.console.print(f"Resuming: {self.journal} has the results of {len(results)} of {self.total} tests")
+        return set(results)
+
     def add(self, outcome: Outcome) -> None:
         self.durations.append((outcome.seconds, str(outcome.test)))
         if outcome.failure:
             self._print_log(outcome)
+            self.failed.append(describe(outcome))
+            self._record(describe(outcome))
         elif unexpected := sorted(filter(self._is_unexpected, outcome.skips)):
-            outcome.failure = f"unexpected skip: {'; '.join(unexpected)}"
-        if outcome.failure:
-            self.failed.append(outcome)
+            self.failed.append(f"{outcome.test}: unexpected skip: {'; '.join(unexpected)}")
         elif outcome.skips:
             self.skipped.append(outcome)
         else:
             self.passed += 1
-            if self.journal:
-                with self.journal.open("a", encoding="utf-8") as journal:
-                    print(outcome.test, file=journal)
+            self._record(f"{outcome.test}: {PASSED}")
+
+    def _record(self, line: str) -> None:
+        if self.journal:
+            with self.journal.open("a", encoding="utf-8") as journal:
+                print(line, file=journal)
 
     def _is_unexpected(self, reason: str) -> bool:
         return self.expected_skips is not None and not any(text in reason for text in self.expected_skips)
@@ -93,7 +111,7 @@ class Report:
             tests = sorted(str(outcome.test) for outcome in self.skipped if reason in outcome.skips)
             self.console.print("\n    ".join([f"Skipped: {reason}", *tests]))
         if self.failed:
-            self.console.print("\n    ".join(["Failed:", *sorted(map(describe, self.failed))]))
+            self.console.print("\n    ".join(["Failed:", *sorted(self.failed)]))
         self.console.print(f"{self.passed} passed, {len(self.failed)} failed, {len(self.skipped)} skipped")
 
 

@@ -23,7 +23,7 @@ THOROUGH_SECONDS = 3600
 # The settings of the first two tiers. The environment overrides them.
 SHORT = {"FAASM_SIM_SEEDS": "40", "FAASM_SIM_REPLAYS": "3"}
 # The settings of --all, which also chooses new values for the seeds.
-THOROUGH = {"FAASM_DAMAGE": "3", "FAASM_MOVES": "2", "FAASM_JOB_CUTS": "1"}
+THOROUGH = {"FAASM_DAMAGE": "3", "FAASM_MOVES": "2"}
 SEEDS = ("FAASM_CHAOS_SEED", "FAASM_HISTORIES_SEED", "FAASM_DAMAGE_SEED", "FAASM_KILLS_SEED")
 
 
@@ -103,13 +103,10 @@ def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path
 
 def run(options: argparse.Namespace, plans: list[Plan], console: Console) -> int:
     """Runs the tests, and returns the exit code."""
-    journal = options.resume
-    passed = set(journal.read_text(encoding="utf-8").splitlines()) if journal and journal.exists() else set()
-    remaining = [it for it in plans if str(it.test) not in passed]
     expected_skips = options.expect_skip if options.strict or options.expect_skip else None
-    report = Report(console, len(plans), expected_skips, journal, passed=len(plans) - len(remaining))
-    if report.passed:
-        console.print(f"Resuming: {report.passed} of {len(plans)} tests are recorded as passed in {journal}")
+    report = Report(console, len(plans), expected_skips, options.resume)
+    completed = report.resume({str(it.test) for it in plans})
+    remaining = [it for it in plans if str(it.test) not in completed]
     try:
         run_all(remaining, report, options.jobs, math.inf if options.share is None else options.share)
     finally:

@@ -282,6 +282,7 @@ mod tests {
     #[test]
     fn a_partial_copy_converges_to_the_current_version() {
         for seed in 0..200 {
+            crate::harness::announce_seed(seed);
             let mut random = StdRng::seed_from_u64(seed);
             let (mut file, mut copied) = (FileExtents::default(), FileExtents::default());
             for round in 0..20 {

@@ -103,6 +103,7 @@ async fn exactly_one_concurrent_create_succeeds() {
 #[tokio::test]
 async fn three_nodes_agree_on_the_tree_across_compactions() {
     for seed in 0..4 {
+        crate::harness::announce_seed(seed);
         let mut random = StdRng::seed_from_u64(seed);
         let owner = MemoryPrimary::new();
         let mut nodes = [mount(&owner), mount(&owner), mount(&owner)];

@@ -16,8 +16,9 @@ pub fn guest(name: &str) -> PathBuf {
     let module = into.join(format!("{name}.wasm"));
     let folder = module.parent().unwrap_or(&into);
     std::fs::create_dir_all(folder).expect("the guests' folder could not be made");
-    let newest = newest_in(&root.join("sdk/c")).max(newest_in(source.parent().unwrap_or(root)));
-    if changed(&module) < newest {
+    let inputs: [&Path; 3] =
+        [&root.join("sdk/c"), &root.join("src/cli/sdk/cc"), source.parent().unwrap_or(root)];
+    if inputs.into_iter().any(|input| changed(&module) < newest_in(input)) {
         compile(root, &source, &module);
     }
     module

@@ -3,9 +3,9 @@
 #![allow(dead_code)]
 
 use std::fmt::Display;
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 /// Set in the child process of [`isolated`], to its directory.
 const ISOLATED: &str = "FAASM_TEST_ISOLATED";
@@ -66,22 +66,31 @@ pub fn isolated(namespaces: &[&str], setup: &str) -> Option<PathBuf> {
     let directory = tempfile::tempdir().expect("a directory should be created");
     let thread = std::thread::current();
     let test = thread.name().expect("the thread should have the name of its test");
-    let output = Command::new("unshare")
+    let script = format!("{{ {setup}; }} || exit {SETUP_FAILED}; exec \"$0\" \"$@\" 2>&1");
+    let mut child = Command::new("unshare")
         .args(namespaces)
-        .args(["sh", "-c", &format!("{{ {setup}; }} || exit {SETUP_FAILED}; exec \"$0\" \"$@\"")])
+        .args(["sh", "-c", &script])
         .arg(std::env::current_exe().expect("the test binary should have a path"))
         .args(["--exact", test, "--nocapture"])
         .envs([ISOLATED, "DIR"].map(|variable| (variable, directory.path())))
-        .output()
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
         .expect("unshare should be installed");
-    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
+    // Forwarded line by line, so that the output is not lost if the child hangs.
+    let lines: Vec<String> = BufReader::new(child.stdout.take().expect("stdout should be a pipe"))
+        .split(b'\n')
+        .map(|line| String::from_utf8_lossy(&line.expect("the pipe should be readable")).into())
+        .inspect(|line| println!("{line}"))
+        .collect();
+    let output = child.wait_with_output().expect("the child should be waited for");
     // `unshare` itself fails with 1. A test binary that has started has also printed something.
-    if stdout.is_empty() && matches!(output.status.code(), Some(1 | SETUP_FAILED)) {
-        skip(format!("this user cannot set up the test's namespaces: {stderr}"));
+    if lines.is_empty() && matches!(output.status.code(), Some(1 | SETUP_FAILED)) {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        skip(format!("this user cannot set up the test's namespaces: {reason}"));
         return None;
     }
-    println!("{stdout}\n{stderr}");
-    let has_passed = output.status.success() && stdout.contains("ok. 1 passed");
+    let has_passed = output.status.success() && lines.iter().any(|it| it.contains("ok. 1 passed"));
     assert!(has_passed, "the test failed in its child process ({})", output.status);
     None
 }

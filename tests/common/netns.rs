@@ -10,7 +10,7 @@ use std::time::Duration;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use ureq::tls::{RootCerts, TlsConfig, parse_pem};
 
-use super::processes::{Answer, binary};
+use super::processes::{Answer, REPORT_PANICS, binary};
 
 /// Hosts with a node in each. Dropping it ends all, and so does the end of the test process.
 pub struct Hosts {
@@ -247,6 +247,7 @@ fn agent(patience: Duration, tls: TlsConfig) -> ureq::Agent {
 
 impl Drop for Hosts {
     fn drop(&mut self) {
+        let logs = Command::new(REPORT_PANICS).arg(&self.dir).status().expect("sh should start");
         if self.keep_files {
             self.run(&["down", "--keep"]);
             eprintln!("logs and data are in {}", self.dir.display());
@@ -255,6 +256,7 @@ impl Drop for Hosts {
         drop(self.keeper.stdin.take());
         let ended = self.keeper.wait().expect("the keeper ends");
         assert!(ended.success() || std::thread::panicking(), "the keeper: {ended}");
+        assert!(logs.success() || std::thread::panicking(), "no node should panic");
     }
 }
 

@@ -17,6 +17,8 @@ use super::guests::guest;
 pub const PATIENCE: Duration = Duration::from_secs(25);
 /// Between two looks at something outside of this process.
 const LOOK: Duration = Duration::from_millis(10);
+/// A script that fails if a node's log in a directory records a panic.
+pub const REPORT_PANICS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/common/report-panics");
 
 /// A cluster on this machine. Dropping it ends its nodes, and so does the end of the test process.
 pub struct Processes {
@@ -340,6 +342,7 @@ pub fn binary() -> PathBuf {
 }
 
 /// Looks until there is something; fails, saying what it waited for.
+#[track_caller]
 pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let until = Instant::now() + limit;
     loop {
@@ -352,7 +355,7 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Option
 }
 
 /// A process of its own that outlives this one, whatever ends it, and then ends the nodes: those
-/// whose pid files are in the folder, if their command line names it.
+/// whose pid files are in the folder, if their command line names it. It fails if a node panicked.
 pub fn keeper(dir: &Path) -> Child {
     const SCRIPT: &str = r#"
         cat > /dev/null
@@ -360,9 +363,11 @@ pub fn keeper(dir: &Path) -> Child {
             read -r pid _ < "$file" || continue
             while grep -qs -F "$0/" "/proc/$pid/cmdline"; do kill -9 "$pid"; sleep 0.01; done
         done
-        rm -rf "$0""#;
+        "$1" "$0"
+        status=$?
+        rm -rf "$0" && exit $status"#;
     let mut command = Command::new("sh");
-    command.args(["-c", SCRIPT]).arg(dir).stdin(Stdio::piped());
+    command.args(["-c", SCRIPT]).arg(dir).arg(REPORT_PANICS).stdin(Stdio::piped());
     // Out of the reach of a Ctrl-C for the tests.
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
     command.spawn().expect("sh starts")

@@ -8,7 +8,7 @@ if __name__ == "__main__":
     sys.path[0] = os.getcwd()
     result = unittest.main(module=None, verbosity=2, exit=False).result
     for _, reason in result.skipped:
-        print(f"skipped: {reason}")
+        print(f"\nskipped: {reason}")
     if not result.testsRun and not result.skipped:
         sys.exit("no test was run")
     sys.exit(not result.wasSuccessful())

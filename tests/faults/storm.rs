@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::common::harness::announce_seed;
 use crate::common::processes::{PATIENCE, Processes, wait_for};
 use rustix::process::Signal;
 
@@ -88,10 +89,12 @@ fn storm(
 ) {
     let pid = cluster.pid(2);
     let users = Users::begin(cluster);
+    announce_seed(1);
     run(warm, 1);
     settle(cluster);
     let before = cluster.resident(2);
     let begun = Instant::now();
+    announce_seed(2);
     run(count, 2);
     let took = begun.elapsed();
     let served = users.end();

@@ -68,6 +68,9 @@ class RunnerTest(unittest.TestCase):
     def test_a_hang_names_the_test_and_its_seed(self):
         self.assert_fails("hangs", "timed out after 5 s (seed 23)", "--timeout=5")
 
+    def test_a_panic_in_the_log_of_a_node_is_a_failure(self):
+        self.assertIn("panic: overflow", self.assert_fails("node_panics", "a node panicked"))
+
     def test_a_process_that_outlives_its_test_is_killed(self):
         with mock.patch("execution.CLEANUP_SECONDS", 0.5):
             self.run_tests("leaks", code=0)
@@ -93,10 +96,11 @@ class RunnerTest(unittest.TestCase):
     def test_a_run_in_which_nothing_passes_is_a_failure(self):
         self.run_tests("skips", code=1)
 
-    def test_a_resumed_run_repeats_only_what_has_not_passed(self):
+    def test_a_resumed_run_keeps_passes_and_failures(self):
         arguments = ("passes_once", "fails_once", "skips", f"--resume={self.directory}/journal")
         self.assertIn("1 passed, 1 failed, 1 skipped", self.run_tests(*arguments, code=1))
-        self.assertIn("2 passed, 0 failed, 1 skipped", self.run_tests(*arguments, code=0))
+        output = self.run_tests(*arguments, "noisy", code=1)
+        self.assertIn("samples::fails_once: failed\n2 passed, 1 failed, 1 skipped", output)
 
     def test_an_exclusive_test_runs_alone(self):
         self.write_lists(exclusive="samples::locks_first")
@@ -125,7 +129,7 @@ class PythonModuleTest(unittest.TestCase):
         return done.returncode, done.stdout
 
     def test_skips_are_reported(self):
-        self.assertEqual(self.run_module("def test(self): self.skipTest('no tool')"), (0, "skipped: no tool\n"))
+        self.assertEqual(self.run_module("def test(self): self.skipTest('no tool')"), (0, "\nskipped: no tool\n"))
 
     def test_a_failure_or_an_empty_module_fails(self):
         self.assertEqual(self.run_module("def test(self): self.fail()"), (1, ""))

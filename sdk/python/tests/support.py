@@ -109,7 +109,10 @@ class Cluster:
         del os.environ["FAASM_DATA_DIR"]
         if self._previous:
             os.environ["FAASM_DATA_DIR"] = self._previous
-        shutil.rmtree(self.directory, ignore_errors=True)
+        try:
+            _run([REPOSITORY / "tests/common/report-panics", self.data_dir], True, {})
+        finally:
+            shutil.rmtree(self.directory, ignore_errors=True)
 
     def __enter__(self) -> Self:
         self.start()

@@ -323,6 +323,7 @@ fn a_call_without_waiters_is_in_no_cycle() {
 fn random_operations_never_leave_a_deadlock() {
     let mut rejections = 0;
     for seed in 0..60 {
+        crate::harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let mut world = LockTableFixture::default();
         for _ in 0..150 {

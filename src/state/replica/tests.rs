@@ -433,6 +433,7 @@ fn any_kind(rng: &mut StdRng) -> ReplicaMessageKind {
 fn arbitrary_peer_messages_never_cause_a_panic() {
     let start = Instant::now();
     for seed in 0..300 {
+        crate::harness::announce_seed(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let mut replica = new_replica(rng.random_range(1..=2));
         let mut now = start;

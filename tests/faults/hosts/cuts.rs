@@ -82,9 +82,7 @@ fn a_job_outlives_a_short_cut_and_ends_in_a_long_one() {
         (&["cut", "2", "3", "--one-way"], 4_000),
         (&["cut", "2", "3"], 10_000),
     ];
-    // All of them take a minute.
-    let count = if std::env::var_os("FAASM_JOB_CUTS").is_some() { cuts.len() } else { 2 };
-    for (cut, heals_after) in cuts.into_iter().take(count) {
+    for (cut, heals_after) in cuts {
         all_ready();
         // It runs for about 3 s.
         let call = begins("arg=3000");

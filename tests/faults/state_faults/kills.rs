@@ -153,7 +153,7 @@ fn victims(round: u64, random: &mut StdRng) -> Vec<usize> {
 #[test]
 fn appends_outlast_kills_of_one_node_of_two_and_of_all() {
     let (rounds, callers) =
-        (setting("FAASM_KILLS").unwrap_or(2), setting("FAASM_CALLERS").unwrap_or(2) as usize);
+        (setting("FAASM_KILLS").unwrap_or(3), setting("FAASM_CALLERS").unwrap_or(2) as usize);
     let seed = seed("FAASM_KILLS_SEED");
     let lists = (0..KEYS).map(|_| Mutex::new(List::default())).collect();
     let of = Loop { cluster: cluster(), stop: AtomicBool::new(false), lists };

@@ -164,6 +164,7 @@ fn any_arguments_of_any_call_are_answered() {
     let (node, module) = (Ranks::new(), hostile());
     let mut whole = 0;
     for seed in 1..=8_u32 {
+        crate::harness::announce_seed(seed.into());
         let args = [&seed.to_string(), "3000", "0"];
         let ended = node.run_for(&module, 1, &args, Duration::from_secs(20));
         for outcome in ended {

@@ -70,6 +70,7 @@ impl TierModel {
 }
 
 async fn run(seed: u64) {
+    crate::harness::announce_seed(seed);
     let mut random = StdRng::seed_from_u64(seed);
     let world = TierFixture::new();
     let mut global: Vec<u8> = (0..LEN).map(|_| random.random()).collect();

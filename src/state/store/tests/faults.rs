@@ -200,6 +200,7 @@ fn no_single_damage_makes_a_store_serve_what_was_never_written() {
     node.store.checkpoint(0).unwrap();
     drop(node.store);
     for seed in seeds(60) {
+        crate::harness::announce_seed(seed);
         let (mut rng, broken) = (StdRng::seed_from_u64(seed), temp_dir());
         copy_tree(dir.path(), broken.path(), &mut |_, bytes| Some(bytes));
         let all: Vec<_> = files(broken.path());

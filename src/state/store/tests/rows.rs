@@ -124,6 +124,7 @@ fn change(node: &mut StoreFixture, model: &mut Model, rng: &mut StdRng) {
 #[test]
 fn payloads_survive_restarts_checkpoints_and_rebuilds() {
     for seed in seeds(6) {
+        crate::harness::announce_seed(seed);
         let (dir, mut rng) = (temp_dir(), StdRng::seed_from_u64(seed));
         let (mut node, mut model) = (StoreFixture::open(dir.path()), Model::new());
         for _ in 0..8 {
