@@ -56,8 +56,8 @@ class Outcome:
     log: Path
     seconds: float = 0
     failure: str | None = None
-    # The reasons why the test, or parts of it, did not run.
-    skips: set[str] = field(default_factory=set)
+    # The reasons why the test did not run, each with a note if it affected only some parts.
+    skips: dict[str, str] = field(default_factory=dict)
     # The seeds that were started last. A simulation runs one on each core.
     seeds: deque[str] = field(default_factory=lambda: deque(maxlen=len(os.sched_getaffinity(0))))
 
@@ -137,7 +137,8 @@ def read_log(outcome: Outcome) -> bool:
     with outcome.log.open(encoding="utf-8", errors="replace") as log:
         for line in log:
             if skip := SKIP.match(line):
-                outcome.skips.add(skip[1].strip("' ") or "no reason was given")
+                reason, _, note = skip[1].partition("\t")
+                outcome.skips[reason or "no reason was given"] = note
             elif seed := SEED.match(line):
                 outcome.seeds.append(seed[1])
             elif line.startswith(NODE_PANIC):
@@ -145,7 +146,7 @@ def read_log(outcome: Outcome) -> bool:
             elif summary := SUMMARY.search(line):
                 counts = tuple(map(int, summary.groups()))
     if counts == (0, 0, 1):
-        outcome.skips.add("the test is marked as ignored")
+        outcome.skips["the test is marked as ignored"] = ""
     return counts in ((1, 0, 0), (0, 0, 1))
 
 

@@ -108,7 +108,7 @@ class Report:
 
     def print_summary(self) -> None:
         for reason in sorted({reason for outcome in self.skipped for reason in outcome.skips}):
-            tests = sorted(str(outcome.test) for outcome in self.skipped if reason in outcome.skips)
+            tests = sorted(f"{it.test} {it.skips[reason]}".rstrip() for it in self.skipped if reason in it.skips)
             self.console.print("\n    ".join([f"Skipped: {reason}", *tests]))
         if self.failed:
             self.console.print("\n    ".join(["Failed:", *sorted(self.failed)]))

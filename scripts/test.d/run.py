@@ -56,25 +56,21 @@ def parse(arguments: list[str]) -> argparse.Namespace:
 
 def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path) -> list[Plan]:
     """The selected tests, in the order in which they start. `lists` is the directory of long.txt."""
-    long, release, exclusive, online = (
-        listed_in(lists / f"{name}.txt", tests) for name in ("long", "release", "exclusive", "online")
-    )
+    long, exclusive, online = (listed_in(lists / f"{name}.txt", tests) for name in ("long", "exclusive", "online"))
     for name in options.names:
         if not any(name in str(test) for test in tests):
             sys.exit(f"test: no test's name contains `{name}`; see --all --list")
     if options.names:
         tests = [test for test in tests if any(name in str(test) for name in options.names)]
     elif options.share is not None:
-        tests = list(long | release)
-    elif not options.all:
-        excluded = release if options.ci else release | long
-        tests = [test for test in tests if test not in excluded]
+        tests = list(long)
+    elif not options.ci and not options.all:
+        tests = [test for test in tests if test not in long]
 
     def order(test: Test) -> tuple[bool, bool, bool, int]:
         """Slow tests start first. The hash mixes suites that compute with suites that wait."""
         is_unit_test = test.binary == "lib" and "sim::" not in test.name
-        is_quick = test not in long and test not in release
-        return test in exclusive, is_quick, is_unit_test, zlib.crc32(str(test).encode())
+        return test in exclusive, test not in long, is_unit_test, zlib.crc32(str(test).encode())
 
     is_thorough = options.all or (options.names and not options.ci)
     settings = {} if is_thorough else SHORT
@@ -84,7 +80,7 @@ def plan(options: argparse.Namespace, tests: list[Test], lists: Path, logs: Path
     environment, wrapper = {**settings, **os.environ}, network_wrapper()
 
     def timeout(test: Test) -> int:
-        if is_thorough or test in release:
+        if is_thorough:
             return THOROUGH_SECONDS
         return LONG_SECONDS if test in long else QUICK_SECONDS
 

@@ -69,7 +69,7 @@ fn node_panics() {
 
 #[test]
 fn skips() {
-    eprintln!("skipped: the tool is missing");
+    eprintln!("skipped: the tool is missing\t(one part)");
 }
 
 #[test]

@@ -29,7 +29,7 @@ class RunnerTest(unittest.TestCase):
     def setUp(self):
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
         os.environ["SAMPLES"] = str(self.directory)
-        self.write_lists(long="", release="", exclusive="", online="")
+        self.write_lists(long="", exclusive="", online="")
 
     def write_lists(self, **lists):
         for name, text in lists.items():
@@ -84,7 +84,7 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(
             self.run_tests("noisy", "skips", "ignored", code=0),
             "Skipped: the test is marked as ignored\n    samples::ignored\n"
-            "Skipped: the tool is missing\n    samples::skips\n"
+            "Skipped: the tool is missing\n    samples::skips (one part)\n"
             "1 passed, 0 failed, 2 skipped\n",
         )
 
@@ -107,8 +107,8 @@ class RunnerTest(unittest.TestCase):
         self.run_tests("locks_", "--jobs=2", code=0)
 
     def test_each_tier_includes_the_previous_one(self):
-        self.write_lists(long="samples::hangs", release="samples::leaks")
-        for arguments, omitted in (([], {"hangs", "leaks"}), (["--ci"], {"leaks"}), (["--all"], set())):
+        self.write_lists(long="samples::hangs")
+        for arguments, omitted in (([], {"hangs"}), (["--ci"], set()), (["--all"], set())):
             selected = {plan.test for plan in self.plan(*arguments)}
             self.assertEqual({test.name for test in self.tests if test not in selected}, omitted)
 
@@ -129,7 +129,8 @@ class PythonModuleTest(unittest.TestCase):
         return done.returncode, done.stdout
 
     def test_skips_are_reported(self):
-        self.assertEqual(self.run_module("def test(self): self.skipTest('no tool')"), (0, "\nskipped: no tool\n"))
+        outcome = self.run_module("def test(self): self.skipTest('no tool')")
+        self.assertEqual(outcome, (0, "\nskipped: no tool\t(1 of its cases or classes; 0 cases passed)\n"))
 
     def test_a_failure_or_an_empty_module_fails(self):
         self.assertEqual(self.run_module("def test(self): self.fail()"), (1, ""))
