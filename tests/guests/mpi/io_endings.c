@@ -1,4 +1,6 @@
 /* What becomes of written data when a job does not close its file normally. The argument selects the case. */
+#include <unistd.h>
+
 #include "io.h"
 
 enum { CHUNK = 1 << 20, MAX_CHUNKS = 200 };
@@ -13,6 +15,13 @@ static void exhaust_quota(MPI_File file, int truncates) {
         code = MPI_File_write_all(file, data, CHUNK, MPI_BYTE, IGNORE);
         if (code == MPI_SUCCESS)
             code = MPI_File_sync(file);
+        if (code != MPI_SUCCESS && !truncates) {
+            /* Nodes exchange their usage once a second, and the files of earlier jobs are freed in the background.
+             * The quota is exhausted for good only if the error persists. */
+            FAILS(MPI_ERR_QUOTA, code);
+            sleep(3);
+            code = MPI_File_sync(file);
+        }
     }
     FAILS(MPI_ERR_QUOTA, code);
     if (truncates)
