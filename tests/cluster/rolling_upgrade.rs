@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 
 use faasm::api::upgrade::UpgradeView;
-use faasm::wire::PROTOCOL_MAX;
+use faasm::wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 use rustix::process::Signal;
 
 use crate::common::processes::{PATIENCE, Processes, wait_for};
@@ -53,7 +53,7 @@ fn the_previous_build_works_until_the_upgrade_is_finalized() {
 
     restart_as(&cluster, 2, NEW);
     assert_eq!(status(&cluster).nodes[1].negotiated, Some(PROTOCOL_MAX));
-    let lagging = format!("n1 supports only {PROTOCOL_MAX}");
+    let lagging = format!("n1 supports only {PROTOCOL_MIN} to {PROTOCOL_MAX}");
     assert_fails(&cluster.faasm(&["upgrade", "finalize"]), &lagging);
     restart_as(&cluster, 1, NEW);
     let upgraded = status(&cluster);
