@@ -13,7 +13,6 @@ import (
 	"io"
 	"log"
 	"net/http"
-	"net/http/cgi"
 	"os"
 	"strings"
 	"time"
@@ -31,7 +30,7 @@ func main() {
 	if secret == "" || service == "" {
 		log.Fatal("WEBHOOK_SECRET and SERVICE_URL must be set")
 	}
-	if err := cgi.Serve(http.HandlerFunc(handle)); err != nil {
+	if err := faasm.Serve(http.HandlerFunc(handle)); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -6,11 +6,15 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <wasi/api.h>
 
 #include "imports.h"
 #include "snapshot.h"
 
-extern char **environ;
+// The variable in which the node lists the names of the request's variables.
+static const char REQUEST_INDEX[] = "FAASM_REQUEST";
+// Precedes the name of a request's variable if the function has one of the same name.
+static const char SHADOWED_PREFIX[] = "FAASM_REQUEST_";
 
 // The initial capacity for a body. It doubles as needed.
 enum { FIRST_BODY_CAPACITY = 4096 };
@@ -31,23 +35,77 @@ const char *faasm_request_path(void)
     return variable_or("PATH_INFO", "/");
 }
 
-const char *faasm_request_header(const char *name)
+// Returns the value of a variable in a list. The name follows the prefix, and may be spelled as a header.
+static const char *find_variable(char **list, const char *prefix, const char *name)
 {
-    if (strcasecmp(name, "Content-Type") == 0)
-        return variable_or("CONTENT_TYPE", NULL);
-    // For a body that is still arriving in chunks, CONTENT_LENGTH is only an upper bound.
-    if (strcasecmp(name, "Content-Length") == 0)
-        return getenv("HTTP_TRANSFER_ENCODING") == NULL ? variable_or("CONTENT_LENGTH", NULL) : NULL;
-    for (char **entry = environ; entry != NULL && *entry != NULL; ++entry) {
-        if (strncmp(*entry, "HTTP_", 5) != 0)
+    const size_t prefix_len = strlen(prefix);
+    for (; *list != NULL; ++list) {
+        if (strncmp(*list, prefix, prefix_len) != 0)
             continue;
-        const char *variable = *entry + 5, *wanted = name;
+        const char *variable = *list + prefix_len, *wanted = name;
         while (*wanted != '\0' && *variable == (*wanted == '-' ? '_' : toupper((unsigned char)*wanted)))
             ++variable, ++wanted;
         if (*wanted == '\0' && *variable == '=')
             return variable + 1;
     }
     return NULL;
+}
+
+// Returns the request's variables in one allocation. They come from the host, because `environ` also has
+// what the program has set.
+static char **read_request_variables(void)
+{
+    __wasi_size_t count, size;
+    char **list = __wasi_environ_sizes_get(&count, &size) == 0 ? malloc((count + 1) * sizeof *list + size) : NULL;
+    if (list == NULL || __wasi_environ_get((uint8_t **)list, (uint8_t *)(list + count + 1)) != 0) {
+        // Returning NULL would tell the caller that a header is absent.
+        fputs("failed to read the request's headers\n", stderr);
+        abort();
+    }
+    list[count] = NULL;
+    const char *names = find_variable(list, "", REQUEST_INDEX);
+    // A node of version 0.3 provides no index.
+    if (names == NULL && find_variable(list, "", "REQUEST_METHOD") != NULL)
+        return list;
+    // The index is in the order of the environment.
+    char **kept = list;
+    for (char **entry = list; names != NULL && *entry != NULL; ++entry) {
+        const size_t len = strcspn(names, " "), prefix_len = sizeof SHADOWED_PREFIX - 1;
+        if (strncmp(*entry, names, len) == 0 && (*entry)[len] == '=') {
+            *kept++ = *entry + (strncmp(names, SHADOWED_PREFIX, prefix_len) == 0 ? prefix_len : 0);
+            names += len + (names[len] == ' ');
+        }
+    }
+    *kept = NULL;
+    return list;
+}
+
+static char **variables;
+
+// Threads may race to read the variables; the first result is kept.
+static char **request_variables(void)
+{
+    char **cached = __atomic_load_n(&variables, __ATOMIC_ACQUIRE);
+    if (cached != NULL)
+        return cached;
+    char **list = read_request_variables();
+    if (__atomic_compare_exchange_n(&variables, &cached, list, 0, __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
+        return list;
+    free(list);
+    return cached;
+}
+
+const char *faasm_request_header(const char *name)
+{
+    char **const list = request_variables();
+    const int is_length = strcasecmp(name, "Content-Length") == 0;
+    if (!is_length && strcasecmp(name, "Content-Type") != 0)
+        return find_variable(list, "HTTP_", name);
+    // For a body that is still arriving in chunks, CONTENT_LENGTH is only an upper bound.
+    if (is_length && find_variable(list, "HTTP_", "Transfer-Encoding") != NULL)
+        return NULL;
+    const char *value = find_variable(list, "", name);
+    return value != NULL && *value != '\0' ? value : NULL;
 }
 
 static int hex_value(char digit)
@@ -132,18 +190,17 @@ const char *faasm_find_parameter(const struct faasm_parameter *parameters, const
     return NULL;
 }
 
-// Parses a variable at its first use. Threads may race to do so; the first result is kept.
-static const struct faasm_parameter *parse_once(struct faasm_parameter **cache, const char *variable,
+// Parses a text, or NULL, at its first use. Threads may race to do so; the first result is kept.
+static const struct faasm_parameter *parse_once(struct faasm_parameter **cache, const char *text,
                                                 char separator, size_t (*convert)(char *, size_t))
 {
     struct faasm_parameter *cached = __atomic_load_n(cache, __ATOMIC_ACQUIRE);
     if (cached != NULL)
         return cached;
-    const char *text = variable_or(variable, "");
-    struct faasm_parameter *parsed = parse_pairs(text, strlen(text), separator, convert);
+    struct faasm_parameter *parsed = parse_pairs(text, text != NULL ? strlen(text) : 0, separator, convert);
     if (parsed == NULL) {
         // Returning NULL would tell the caller that a parameter is absent.
-        fprintf(stderr, "out of memory while parsing %s\n", variable);
+        fputs("out of memory while parsing the request\n", stderr);
         abort();
     }
     if (__atomic_compare_exchange_n(cache, &cached, parsed, 0, __ATOMIC_ACQ_REL, __ATOMIC_ACQUIRE))
@@ -155,11 +212,15 @@ static const struct faasm_parameter *parse_once(struct faasm_parameter **cache, 
 static struct faasm_parameter *parameters, *cookies;
 
 // The lists are not freed, because the program may still point to them.
-void faasm_prepare_request(void) { parameters = cookies = NULL; }
+void faasm_prepare_request(void)
+{
+    parameters = cookies = NULL;
+    variables = NULL;
+}
 
 const struct faasm_parameter *faasm_request_parameters(void)
 {
-    return parse_once(&parameters, "QUERY_STRING", '&', decode);
+    return parse_once(&parameters, getenv("QUERY_STRING"), '&', decode);
 }
 
 const char *faasm_request_query(const char *name)
@@ -169,7 +230,7 @@ const char *faasm_request_query(const char *name)
 
 const char *faasm_request_cookie(const char *name)
 {
-    return faasm_find_parameter(parse_once(&cookies, "HTTP_COOKIE", ';', trim), name);
+    return faasm_find_parameter(parse_once(&cookies, faasm_request_header("Cookie"), ';', trim), name);
 }
 
 uint8_t *faasm_request_body(size_t *len)

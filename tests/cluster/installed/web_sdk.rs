@@ -47,6 +47,32 @@ impl Site {
         self.home.write(&format!("{name}/src/main.rs"), program);
     }
 
+    fn go_project(&self, name: &str) {
+        // The package comes from the binary, as its README describes.
+        let sdk = self.home.ok("sdk");
+        let module = format!(
+            "module {name}\ngo 1.21\nrequire faasm v0.0.0\nreplace faasm => \"{}/../go\"\n",
+            sdk.trim_end()
+        );
+        self.home.write(&format!("{name}/go.mod"), module);
+        let program = source(&format!("tests/guests/web_sdk/{name}.go"));
+        self.home.write(&format!("{name}/main.go"), program);
+        let build = format!("[build]\ncommand = 'GOOS=wasip1 GOARCH=wasm go build -o {name}.wasm'");
+        self.home.write(&format!("{name}/faasm.toml"), build);
+    }
+
+    fn check_that_variables_are_not_headers(&self, function: &str, url: &str) {
+        succeeds(&mut self.faasm(&format!(
+            "config {function} --secret HTTP_PASSWORD=secret --env CONTENT_TYPE=own \
+             --env CONTENT_LENGTH=own --env HTTP_COOKIE=id=own --env FAASM_REQUEST=HTTP_PASSWORD"
+        )));
+        let url = format!("{url}variables");
+        assert_eq!(get(&url), (200, "none none none none secret".to_owned()));
+        let request = agent().get(&url).header("Password", "a").header("Assigned", "b");
+        let response = request.header("Content-Type", "c").header("Cookie", "id=d").call();
+        assert_eq!(response.unwrap().body_mut().read_to_string().unwrap(), "a b c id=d secret");
+    }
+
     fn rust_endpoint(&self) -> String {
         self.rust_project("endpoint");
         Self::deploy(&mut self.faasm("upload --public alice/rust endpoint"))
@@ -111,6 +137,7 @@ fn c_helpers_read_requests_and_write_responses() {
                   for n in range(201): print(hmac.new(b[:200 - n], b[:n], 'sha256').hexdigest())";
     let expected = succeeds(Command::new("python3").args(["-c", oracle]));
     assert_eq!(get(&format!("{url}macs")).1.to_lowercase(), expected);
+    site.check_that_variables_are_not_headers("alice/c", &url);
 }
 
 #[test]
@@ -119,6 +146,23 @@ fn rust_reads_requests_and_writes_responses() {
     let url = site.rust_endpoint();
     check_shared_routes(&url);
     assert!(get(&format!("{url}a%2Fb%20c")).1.starts_with("GET /a%2Fb%20c\n"));
+    site.check_that_variables_are_not_headers("alice/rust", &url);
+}
+
+#[test]
+fn go_package_reads_requests_and_writes_responses() {
+    if !has_go() {
+        return;
+    }
+    let site = Site::new();
+    site.go_project("endpoint");
+    let url = Site::deploy(&mut site.faasm("upload --http --public alice/go endpoint"));
+    assert_eq!(get(&format!("{url}a%2Fb")), (201, "/a%2Fb 0 0\n".to_owned()));
+    // The node does not buffer this much to determine the length.
+    let body = ureq::SendBody::from_owned_reader(std::io::Cursor::new(vec![0; 9_000_000]));
+    let mut response = agent().post(&url).send(body).unwrap();
+    assert_eq!(response.body_mut().read_to_string().unwrap(), "/ -1 9000000\n");
+    site.check_that_variables_are_not_headers("alice/go", &url);
 }
 
 #[test]
@@ -138,16 +182,7 @@ fn go_package_calls_out_and_uses_the_state() {
     }
     let site = Site::new();
     let url = site.c_endpoint();
-    // The package comes from the binary, as its README describes.
-    let sdk = site.home.ok("sdk");
-    let module = format!(
-        "module client\ngo 1.21\nrequire faasm v0.0.0\nreplace faasm => \"{}/../go\"\n",
-        sdk.trim_end()
-    );
-    site.home.write("client/go.mod", module);
-    site.home.write("client/main.go", source("tests/guests/web_sdk/client.go"));
-    let build = "[build]\ncommand = 'GOOS=wasip1 GOARCH=wasm go build -o client.wasm'\n";
-    site.home.write("client/faasm.toml", build);
+    site.go_project("client");
     let run = format!("run client --output stdout --net {} -- {url}", rule_for(&url));
     assert_eq!(succeeds(&mut site.faasm(&run)), "all is well");
 }

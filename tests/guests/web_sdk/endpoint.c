@@ -27,6 +27,17 @@ static int describe_request(void)
     return printf("%s", body) < 0;
 }
 
+static int compare_variables(void)
+{
+    setenv("HTTP_ASSIGNED", "variable", 1);
+    assert((faasm_request_cookie("id") != NULL) == (faasm_request_header("Cookie") != NULL));
+    faasm_response_begin(200, "text/plain");
+    const char *const names[] = {"Password", "Assigned", "Content-Type", "Cookie"};
+    for (size_t i = 0; i < sizeof names / sizeof *names; ++i)
+        printf("%s ", or_none(faasm_request_header(names[i])));
+    return fputs(getenv("HTTP_PASSWORD"), stdout) < 0;
+}
+
 static int log_in(void)
 {
     faasm_response_header("Set-Cookie", "id=a=1; HttpOnly");
@@ -131,7 +142,7 @@ int main(void)
         {"/events", send_events}, {"/echo", echo},
         {"/truncated", truncate_response}, {"/invalid", check_invalid_arguments},
         {"/macs", print_macs},  {"/store", store_body},
-        {"/hang", hang},
+        {"/hang", hang},        {"/variables", compare_variables},
     };
     for (size_t i = 0; i < sizeof routes / sizeof *routes; ++i) {
         if (strcmp(faasm_request_path(), routes[i].path) == 0)

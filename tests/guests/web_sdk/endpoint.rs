@@ -6,6 +6,7 @@ use std::time::Duration;
 use faasm::http::{self, Body, BoxError, Event, Request, RequestExt, Response};
 
 fn main() {
+    std::env::set_var("HTTP_ASSIGNED", "variable");
     http::serve(handle);
 }
 
@@ -14,6 +15,10 @@ fn handle(request: Request<Body>) -> Result<Response<Body>, BoxError> {
     let cookie = |name| request.cookie(name).unwrap_or("none");
     let response = Response::builder();
     Ok(match request.uri().path() {
+        "/variables" => {
+            let headers = ["password", "assigned", "content-type", "cookie"].map(header).join(" ");
+            response.body(format!("{headers} {}", std::env::var("HTTP_PASSWORD")?).into())?
+        }
         "/login" => response
             .status(303)
             .header("set-cookie", "id=a=1; HttpOnly")

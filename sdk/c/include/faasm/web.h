@@ -24,7 +24,7 @@ const char *faasm_request_method(void);
 const char *faasm_request_path(void);
 
 // The value of a header, or NULL if it is absent. The name is case-insensitive. The values of a
-// repeated header are joined with commas.
+// repeated header are joined with commas. The function's variables and secrets are never headers.
 const char *faasm_request_header(const char *name);
 
 // The decoded value of the first query parameter with this name, or NULL if there is none.

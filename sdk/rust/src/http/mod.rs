@@ -19,6 +19,7 @@ mod client;
 mod events;
 mod exchange;
 mod server;
+mod variables;
 
 pub use ::http::{header, request, response, uri};
 pub use ::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};

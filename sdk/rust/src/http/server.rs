@@ -1,16 +1,13 @@
 //! Serving a request over CGI (RFC 3875).
 
 use std::io::{self, BufWriter, Write};
-#[cfg(unix)]
-use std::os::unix::ffi::OsStrExt;
-#[cfg(target_os = "wasi")]
-use std::os::wasi::ffi::OsStrExt;
 use std::{env, process};
 
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, COOKIE};
 use http::{Request, Response, StatusCode, Version};
 
 use super::body::{Body, BoxError};
+use super::variables;
 
 /// Handles this call's HTTP request. The function must have been uploaded with `--http`.
 ///
@@ -63,23 +60,23 @@ fn read_request() -> Result<Request<Body>, BoxError> {
     };
     let uri = relative_uri(&env::var("REQUEST_URI")?, &env::var("SCRIPT_NAME")?);
     let mut request = Request::builder().method(method.as_str()).uri(uri).version(version);
+    let variables = variables::of_request()?;
     // For a body that is still arriving in chunks, CONTENT_LENGTH is only an upper bound.
-    let is_chunked = env::var_os("HTTP_TRANSFER_ENCODING").is_some();
+    let is_chunked = variables.iter().any(|(name, _)| name == "HTTP_TRANSFER_ENCODING");
     let mut len = None;
-    for (name, value) in env::vars_os() {
-        let name = name.to_string_lossy();
+    for (name, value) in variables {
         let name = match name.strip_prefix("HTTP_") {
             Some("CONTENT_TYPE" | "CONTENT_LENGTH") => continue,
             Some(name) => name.replace('_', "-"),
             None if value.is_empty() => continue,
             None if name == "CONTENT_TYPE" => CONTENT_TYPE.to_string(),
             None if name == "CONTENT_LENGTH" && !is_chunked => {
-                len = Some(value.to_string_lossy().parse()?);
+                len = Some(String::from_utf8_lossy(&value).parse()?);
                 CONTENT_LENGTH.to_string()
             }
             None => continue,
         };
-        request = request.header(name, value.as_bytes());
+        request = request.header(name, value);
     }
     Ok(request.body(Body::from_reader(io::stdin(), len))?)
 }

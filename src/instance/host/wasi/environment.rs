@@ -1,5 +1,7 @@
 //! WASI environment variables, for functions, HTTP endpoints and MPI ranks.
 
+use std::borrow::Cow;
+
 use wasmtime::{Linker, Result};
 
 use super::{MODULE, errno};
@@ -7,6 +9,12 @@ use crate::instance::files::synthetic::ZONE_DATABASE_PATH;
 use crate::instance::files::{InstanceFiles, PathMode};
 use crate::instance::host::{guest, imports};
 use crate::instance::{CallHost, Guest, InstanceState};
+
+/// Lists the names of the request's variables, separated by spaces. Without it, an SDK could not
+/// tell the header `Password` from the secret `HTTP_PASSWORD`.
+const REQUEST_INDEX: &[u8] = b"FAASM_REQUEST=";
+/// Precedes the name of a request's variable if the function has one of the same name.
+const SHADOWED_PREFIX: &[u8] = b"FAASM_REQUEST_";
 
 /// Returns additional variables for an instance, as `NAME=value` strings.
 pub type ExtraVariables = fn(&InstanceState) -> Vec<String>;
@@ -90,14 +98,27 @@ fn environment(state: &InstanceState, extra: ExtraVariables) -> Vec<String> {
 
 /// Adds the CGI variables if the call serves an HTTP request. They never replace the function's own
 /// variables, which a client could otherwise do with a header.
-fn with_request<'a>(own: &'a [String], host: &'a dyn CallHost) -> Vec<&'a [u8]> {
-    let mut all: Vec<&[u8]> = own.iter().map(String::as_bytes).collect();
+fn with_request<'a>(own: &'a [String], host: &'a dyn CallHost) -> Vec<Cow<'a, [u8]>> {
+    let mut all: Vec<_> = own.iter().map(|text| Cow::Borrowed(text.as_bytes())).collect();
     let Some(endpoint) = host.endpoint() else { return all };
-    let is_new = |variable: &&[u8]| {
-        let prefix = memchr::memchr(b'=', variable).map(|at| &variable[..=at]);
-        prefix.is_some_and(|prefix| !own.iter().any(|text| text.as_bytes().starts_with(prefix)))
-    };
-    all.extend(endpoint.request().variables.split(|byte| *byte == 0).filter(is_new));
+    all.retain(|variable| !variable.starts_with(REQUEST_INDEX));
+    let mut index = REQUEST_INDEX.to_vec();
+    for variable in endpoint.request().variables.split(|byte| *byte == 0) {
+        let Some(at) = memchr::memchr(b'=', variable) else { continue };
+        if index.len() > REQUEST_INDEX.len() {
+            index.push(b' ');
+        }
+        if own.iter().any(|text| text.as_bytes().starts_with(&variable[..=at])) {
+            let renamed = [SHADOWED_PREFIX, variable].concat();
+            all.retain(|other| !other.starts_with(&renamed[..=SHADOWED_PREFIX.len() + at]));
+            all.push(Cow::Owned(renamed));
+            index.extend_from_slice(SHADOWED_PREFIX);
+        } else {
+            all.push(Cow::Borrowed(variable));
+        }
+        index.extend_from_slice(&variable[..at]);
+    }
+    all.push(Cow::Owned(index));
     all
 }
 

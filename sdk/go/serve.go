@@ -1,0 +1,121 @@
+//go:build wasip1
+
+package faasm
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cgi"
+	"os"
+	"strings"
+)
+
+const (
+	// The variable in which the node lists the names of the request's variables.
+	requestIndex = "FAASM_REQUEST"
+	// Precedes the name of a request's variable if the function has one of the same name.
+	shadowedPrefix = "FAASM_REQUEST_"
+)
+
+// Serve handles this call's HTTP request with a handler, or with http.DefaultServeMux if that is nil. The function must
+// have been uploaded with --http.
+//
+// It differs from cgi.Serve in three ways. The function's variables and secrets are never headers. URL.Path is the path
+// below the endpoint's URL, as after http.StripPrefix. ContentLength is -1 for a body of unknown length.
+func Serve(handler http.Handler) error {
+	request, err := readRequest(requestVariables())
+	if err != nil {
+		return fmt.Errorf("faasm: cannot read the HTTP request; upload with --http and use the function's URL: %w", err)
+	}
+	if handler == nil {
+		handler = http.DefaultServeMux
+	}
+	response := &responseWriter{header: http.Header{}, out: bufio.NewWriter(os.Stdout)}
+	handler.ServeHTTP(response, request)
+	return response.FlushError()
+}
+
+// requestVariables asks the host, because os.Environ also has what the program has set.
+func requestVariables() map[string]string {
+	all := byName(readStrings(environSizesGet, environGet))
+	index, hasIndex := all[requestIndex]
+	// A node of version 0.3 provides no index.
+	if !hasIndex {
+		return all
+	}
+	variables := map[string]string{}
+	for _, name := range strings.Fields(index) {
+		variables[strings.TrimPrefix(name, shadowedPrefix)] = all[name]
+	}
+	return variables
+}
+
+func readRequest(variables map[string]string) (*http.Request, error) {
+	request, err := cgi.RequestFromMap(variables)
+	if err != nil {
+		return nil, err
+	}
+	request.RequestURI = variables["REQUEST_URI"]
+	request.URL.Path = "/" + strings.TrimPrefix(variables["PATH_INFO"], "/")
+	request.URL.RawPath = strings.TrimPrefix(request.URL.RawPath, variables["SCRIPT_NAME"])
+	if request.Header.Get("Transfer-Encoding") != "" {
+		// CONTENT_LENGTH is only an upper bound.
+		request.ContentLength, request.TransferEncoding = -1, []string{"chunked"}
+		request.Header.Del("Transfer-Encoding")
+	} else if length, hasLength := variables["CONTENT_LENGTH"]; hasLength {
+		request.Header.Set("Content-Length", length)
+	}
+	request.Body = http.NoBody
+	if request.ContentLength != 0 {
+		request.Body = io.NopCloser(os.Stdin)
+	}
+	return request, nil
+}
+
+// responseWriter writes a CGI response. It holds back the head until the body starts, to detect the content type.
+type responseWriter struct {
+	header    http.Header
+	status    int
+	isStarted bool
+	// It retains its first error, which every later Write and Flush returns.
+	out *bufio.Writer
+}
+
+func (w *responseWriter) Header() http.Header { return w.header }
+
+// WriteHeader ignores informational statuses, which CGI cannot express.
+func (w *responseWriter) WriteHeader(status int) {
+	if w.status == 0 && status/100 != 1 {
+		w.status = status
+	}
+}
+
+func (w *responseWriter) Write(data []byte) (int, error) {
+	w.start(data)
+	return w.out.Write(data)
+}
+
+// Flush implements http.Flusher.
+func (w *responseWriter) Flush() { _ = w.FlushError() }
+
+// FlushError is the Flush of an http.ResponseController.
+func (w *responseWriter) FlushError() error {
+	w.start(nil)
+	return w.out.Flush()
+}
+
+func (w *responseWriter) start(body []byte) {
+	if w.isStarted {
+		return
+	}
+	w.isStarted = true
+	w.WriteHeader(http.StatusOK)
+	if _, hasType := w.header["Content-Type"]; !hasType && len(body) > 0 {
+		w.header.Set("Content-Type", http.DetectContentType(body))
+	}
+	fmt.Fprintf(w.out, "Status: %d\r\n", w.status)
+	w.header.Write(w.out)
+	w.out.WriteString("\r\n")
+}

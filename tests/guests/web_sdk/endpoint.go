@@ -1,0 +1,33 @@
+// The route /variables of endpoint.c. Any other route responds with its path, the body's declared length and its size.
+package main
+
+import (
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"os"
+
+	"faasm"
+)
+
+func main() {
+	os.Setenv("HTTP_ASSIGNED", "variable")
+	http.HandleFunc("/variables", func(w http.ResponseWriter, r *http.Request) {
+		for _, name := range []string{"Password", "Assigned", "Content-Type", "Cookie"} {
+			fmt.Fprint(w, append(r.Header.Values(name), "none")[0], " ")
+		}
+		fmt.Fprint(w, os.Getenv("HTTP_PASSWORD"))
+	})
+	http.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		size, err := io.Copy(io.Discard, r.Body)
+		if err != nil {
+			log.Fatal(err)
+		}
+		w.WriteHeader(http.StatusCreated)
+		fmt.Fprintln(w, r.URL.EscapedPath(), r.ContentLength, size)
+	})
+	if err := faasm.Serve(nil); err != nil {
+		log.Fatal(err)
+	}
+}
