@@ -108,6 +108,43 @@ class Entry(ProjectTest):
 
 
 @needs_runtime
+class ExtremeInput(ProjectTest):
+    def test_toml_that_cannot_be_parsed_is_an_error_that_names_the_file(self) -> None:
+        for text in ("a = " + "[" * 5000, "a = " + "{a = " * 5000, "a." * 5000 + "a = 1", "a = " + "1" * 5000):
+            self.write({"main.py": "", "pyproject.toml": text})
+            self.assert_build_fails("pyproject.toml: invalid TOML")
+            self.write({"main.py": f"# /// script\n# {text}\n# ///"})
+            self.assert_build_fails("main.py: invalid TOML")
+
+    def test_an_invalid_value_is_an_error_that_names_the_key(self) -> None:
+        self.write({"main.py": "", "pyproject.toml": "project.dynamic = 1"})
+        self.assert_build_fails("`dynamic` must be a list")
+        self.write({"faasm.toml": 'build.include = ["\\u0000"]'})
+        self.assert_build_fails("`include` must not contain")
+
+    def test_a_file_that_cannot_fit_is_not_read(self) -> None:
+        for name in ("main.py", "helper.py", "requirements.txt", "pyproject.toml"):
+            self.write({"main.py": "import helper, flask", "helper.py": "", name: ""})
+            os.truncate(self.root / name, 3 << 30)
+            for path in (".", "main.py"):
+                self.assert_build_fails(name, "exceeds the limit", path=path)
+            (self.root / name).unlink()
+
+    def test_deeply_nested_code_is_an_error_that_names_the_file(self) -> None:
+        for source in ("(" * 100_000, "-" * 100_000 + "1", "a" + ".a" * 100_000):
+            self.write({"main.py": source})
+            self.assert_build_fails("main.py")
+
+    def test_deeply_nested_directories_are_an_error(self) -> None:
+        self.write({"main.py": ""})
+        for depth in range(1, 1100):
+            directory = f"{self.root}{'/d' * depth}"
+            os.mkdir(directory)
+            self.addCleanup(os.rmdir, directory)
+        self.assert_build_fails("nested too deeply")
+
+
+@needs_runtime
 class Interpreter(ProjectTest):
     def assert_interpreter(self, name: str, source: str, **environment: str) -> None:
         self.write({"main.py": source})

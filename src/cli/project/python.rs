@@ -13,6 +13,7 @@ use crate::cli::exit::{CliError, CliResult};
 use crate::cli::sdk;
 use crate::cli::sdk::cache::ScratchDirectory;
 use crate::cli::upload::request::read_module;
+use crate::wire::package::MAX_PACKAGE;
 
 /// The entry scripts that the builder tries if the manifest names none.
 const DEFAULT_ENTRIES: [&str; 2] = ["main.py", "app.py"];
@@ -66,7 +67,9 @@ impl PythonRecipe {
                 None => DEFAULT_ENTRIES.iter().map(|name| root.join(name)).find(|it| it.is_file()),
             },
         };
-        // The builder reports an entry that is missing or unreadable.
+        // The builder reports an entry that is missing, unreadable or too large.
+        let fits = |file: fs::Metadata| file.is_file() && file.len() <= MAX_PACKAGE as u64;
+        let entry = entry.filter(|entry| fs::metadata(entry).is_ok_and(fits));
         let text = entry.and_then(|entry| fs::read(entry).ok());
         text.is_some_and(|text| String::from_utf8_lossy(&text).lines().any(is_mpi_import))
     }

@@ -4,6 +4,8 @@
 |---|---|
 | `__main__` | The arguments, the report, and the order of the steps |
 | `settings` | The `[build]` table, and the choice of the entry |
+| `django_project` | Recognizing a Django project |
+| `inputs` | Reading files within the size limit |
 | `analysis` | What one source file imports and mentions |
 | `program` | Following imports from the entry |
 | `selection` | The files that are uploaded |

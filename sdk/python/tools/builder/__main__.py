@@ -44,12 +44,12 @@ def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path])
     wanted = requirements.find(project, program)
     installed = dependencies.resolve(wanted, project, runtime, cache, inputs) if wanted else Dependencies()
     with_numpy = installed.needs_numpy or _needs_numpy(program, code, runtime)
-    with_threads = (
-        any(sources.facts(name).starts_threads for name in code) if project.threads is None else project.threads
-    )
+    with_threads = _needs_threads(program, code) if project.threads is None else project.threads
     _warn_about_missing_modules(program, installed)
 
     description = {"entry": project.entry, "path": program.extra_path}
+    if project.web_entry:
+        description["web_entry"] = project.web_entry
     # Web frameworks derive the validators of static files from these times.
     modified = {name: int((project.root / name).stat().st_mtime) for name in files if not name.endswith(".py")}
     files[".faasm.json"] = json.dumps(description).encode()
@@ -69,6 +69,12 @@ def build(project: BuildSettings, output: Path, is_mpi: bool, inputs: set[Path])
             defaults["stdout_is_output"] = True
     layers.write_package(output, runtime.interpreter(with_numpy, with_threads), parts, defaults)
     cache.evict()
+
+
+def _needs_threads(program: Program, code: list[str]) -> bool:
+    """Whether the project's own code starts threads, or the entry uses Django's ASGI handler, which does."""
+    imported = {it.module for name in program.modules for it in program.sources.facts(name).imports}
+    return "django.core.asgi" in imported or any(program.sources.facts(name).starts_threads for name in code)
 
 
 def _needs_numpy(program: Program, code: list[str], runtime: Runtime) -> bool:
@@ -119,6 +125,10 @@ def main() -> None:
         message = str(error)
     except OSError as error:
         message = f"{error.filename}: {error.strerror}" if error.filename else f"failed to build the function: {error}"
+    except RecursionError:
+        message = f"{root} has directories that are nested too deeply; list them in `exclude` under [build]"
+    except MemoryError:
+        message = f"out of memory while building {root}; list its largest files in `exclude` under [build]"
     except KeyboardInterrupt:
         sys.exit(128 + signal.SIGINT)
     report = json.dumps({"inputs": sorted(map(str, inputs)), "error": message}, ensure_ascii=False)

@@ -1,6 +1,7 @@
 """Builds the `packages` layer from a project's requirements, and caches it, so that an edit needs no network."""
 
 import csv
+import hashlib
 import json
 import os
 import posixpath
@@ -11,7 +12,7 @@ from typing import Any, NamedTuple
 
 from . import layers, native
 from .cache import BuildCache, digest
-from .messages import BuildError, note
+from .messages import BuildError, format_size, note
 from .requirements import Requirements, decode, normalize
 from .runtime import NUMPY_PACKAGES, NUMPY_SETUP, Runtime
 from .selection import OMITTED_DIRECTORIES, OUTPUT_DIRECTORIES
@@ -26,6 +27,8 @@ INDEX_VARIABLES = (
 PROJECT_FILES = ("pyproject.toml", "setup.py", "setup.cfg")
 # These describe the installation on this machine.
 LOCAL_METADATA = ("RECORD", "INSTALLER", "REQUESTED", "direct_url.json")
+# A larger installation is rejected without being read. The margin allows for the files that the layer omits.
+MAX_INSTALLED_BYTES = 2 * layers.MAX_PACKAGE_BYTES
 
 
 class Dependencies(NamedTuple):
@@ -118,6 +121,12 @@ def _read_distributions(
     files: dict[str, bytes] = {}
     rejected: dict[str, str] = {}
     ignored = set(map(normalize, settings.ignore_native))
+    sizes = (path.stat().st_size for path in target.rglob("*") if path.is_file() and not native.is_native(path.name))
+    if (total := sum(sizes)) > MAX_INSTALLED_BYTES:
+        raise BuildError(
+            f"the requirements take {format_size(total)}, which exceeds the limit of "
+            f"{format_size(layers.MAX_PACKAGE_BYTES)} for a function"
+        )
     for metadata in sorted(target.glob("*.dist-info")):
         name = normalize(metadata.name.partition("-")[0])
         record = decode("RECORD", (metadata / "RECORD").read_bytes())
@@ -164,4 +173,9 @@ def _files_in(path: Path) -> list[Path]:
 
 def _fingerprint(path: Path) -> str:
     files = [file for file in _files_in(path) if file.is_file()]
-    return digest(*(part for file in files for part in (str(file.relative_to(path)), file.read_bytes())))
+    return digest(*(part for file in files for part in (str(file.relative_to(path)), _file_digest(file))))
+
+
+def _file_digest(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "blake2b").digest()

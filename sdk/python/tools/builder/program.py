@@ -11,8 +11,12 @@ from typing import NamedTuple
 from . import analysis, layers
 from .analysis import Import, SourceFacts
 from .cache import BuildCache
+from .inputs import read_file
 from .messages import BuildError
 from .settings import BuildSettings
+
+# A syntax error in a longer line, which is probably generated, is reported without the line.
+MAX_QUOTED_LINE_LENGTH = 500
 
 
 class ExternalImport(NamedTuple):
@@ -31,13 +35,15 @@ class SourceFiles:
     def __init__(self, root: Path, cache: BuildCache, inputs: set[Path]) -> None:
         self._root, self._cache, self._inputs = root, cache, inputs
         self._contents: dict[str, bytes] = {}
+        self._total_bytes = 0
         self._facts: dict[str, SourceFacts] = {}
 
     def read(self, name: str) -> bytes:
         """The content of a file of the project."""
         if name not in self._contents:
             self._inputs.add(self._root / name)
-            self._contents[name] = (self._root / name).read_bytes()
+            self._contents[name] = read_file(self._root / name, self._total_bytes)
+            self._total_bytes += len(self._contents[name])
         return self._contents[name]
 
     def facts(self, name: str) -> SourceFacts:
@@ -83,7 +89,7 @@ class SourceFiles:
 def _describe_syntax_error(name: str, error: SyntaxError) -> str:
     location = "".join(f":{number}" for number in (error.lineno, error.offset) if number and number > 0)
     message = f"{name}{location}: {type(error).__name__}: {error.msg}"
-    if error.text and error.offset and error.offset > 0:
+    if error.text and len(error.text) <= MAX_QUOTED_LINE_LENGTH and error.offset and error.offset > 0:
         line = error.text.rstrip().replace("\t", " ")
         message += f"\n    {line}\n    {'^':>{error.offset}}"
     return message
@@ -116,6 +122,9 @@ class Program:
             self._follow(module, "faasm.toml", Import(module, 0, False, False, False, False), True)
             if not attribute:
                 self._follow(f"{module}.__main__", "faasm.toml", Import(module, 0, True, False, False, False), True)
+        if settings.web_entry:
+            module = settings.web_entry.partition(":")[0]
+            self._follow(module, settings.entry, Import(module, 0, False, False, False, False), False)
         self._follow_pending()
         for name in [name for name, is_required in self.modules.items() if is_required]:
             sources.check_syntax(name)

@@ -45,7 +45,11 @@ def find(settings: BuildSettings, program: Program) -> Requirements | None:
         if any(line.strip() and not line.lstrip().startswith("#") for line in text.splitlines()):
             return Requirements("requirements.txt", text)
     if (settings.root / "pyproject.toml").is_file():
-        return _from_pyproject(decode("pyproject.toml", program.sources.read("pyproject.toml")))
+        declared = _from_pyproject(decode("pyproject.toml", program.sources.read("pyproject.toml")))
+        if declared:
+            return declared
+    if settings.django and "django" in program.external:
+        return _from_list("manage.py", [settings.django.requirement])
     return None
 
 
@@ -73,7 +77,10 @@ def _parse_toml(name: str, text: str) -> dict[str, Any]:
 
     try:
         return tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+    except RecursionError:
+        raise BuildError(f"{name}: invalid TOML: it is nested too deeply") from None
+    # Besides TOMLDecodeError, this covers an integer with too many digits.
+    except ValueError as error:
         raise BuildError(f"{name}: invalid TOML: {error}") from None
 
 
@@ -119,7 +126,10 @@ def _from_pyproject(text: str) -> Requirements | None:
     document = _parse_toml(name, text)
     project = _table(document, "project")
     has_poetry_dependencies = _table(document, "tool", "poetry", "dependencies").keys() - {"python"}
+    dynamic = project.get("dynamic", [])
+    if not isinstance(dynamic, list):
+        raise BuildError(f"{name}: `dynamic` must be a list of strings")
     # Only the build backend knows these dependencies, so the project itself is installed.
-    if "dependencies" not in project and ("dependencies" in project.get("dynamic", ()) or has_poetry_dependencies):
+    if "dependencies" not in project and ("dependencies" in dynamic or has_poetry_dependencies):
         return Requirements(name, ".\n")
     return _from_list(name, _dependencies(name, project, document))

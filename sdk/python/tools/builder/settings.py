@@ -5,6 +5,8 @@ import re
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from . import django_project
+from .django_project import DjangoProject
 from .messages import BuildError
 
 DEFAULT_ENTRIES = ("main.py", "app.py", "__main__.py")
@@ -48,6 +50,12 @@ class BuildSettings(NamedTuple):
     requirements: tuple[str, ...] | None = None
     ignore_native: tuple[str, ...] = ()
     threads: bool | None = None
+    django: DjangoProject | None = None
+
+    @property
+    def web_entry(self) -> str | None:
+        """The application that replaces the entry if the function is uploaded with --http."""
+        return self.django.application if self.django and self.entry == django_project.SCRIPT else None
 
     @property
     def is_script_entry(self) -> bool:
@@ -71,16 +79,20 @@ def for_directory(root: Path, table: dict[str, Any]) -> BuildSettings:
             isinstance(value, list) and not all(isinstance(it, str) for it in value)
         ):
             raise _invalid(root, f"`{key}` must be {TYPE_NAMES[expected]}")
+        if isinstance(value, str | list) and "\0" in "".join(value):
+            raise _invalid(root, f"`{key}` must not contain a NUL character")
+    django = None if is_shared_directory(root) else django_project.detect(root)
     threads = environment_switch("FAASM_PYTHON_THREADS")
     return BuildSettings(
         root=root,
-        entry=_check_entry(root, table["entry"]) if "entry" in table else _default_entry(root),
+        entry=_check_entry(root, table["entry"]) if "entry" in table else _default_entry(root, django is not None),
         is_single_script=is_shared_directory(root),
         include=tuple(table.get("include", ())),
         exclude=tuple(table.get("exclude", ())),
         requirements=tuple(table["requirements"]) if "requirements" in table else None,
         ignore_native=tuple(table.get("ignore-native", ())),
         threads=table.get("threads") if threads is None else threads,
+        django=django,
     )
 
 
@@ -116,10 +128,12 @@ def _check_entry(root: Path, entry: str) -> str:
     return path.relative_to(root).as_posix()
 
 
-def _default_entry(root: Path) -> str:
+def _default_entry(root: Path, is_django: bool) -> str:
     for name in DEFAULT_ENTRIES:
         if (root / name).is_file():
             return name
+    if is_django:
+        return django_project.SCRIPT
     scripts = [path.name for path in root.glob("[!.]*.py") if path.name not in TOOL_SCRIPTS]
     if len(scripts) == 1 and not is_shared_directory(root):
         return scripts[0]
