@@ -47,6 +47,9 @@ pub async fn take(
     if settings.http {
         // There is no request yet, but this tells the function that it will serve some.
         settings.environment.insert("GATEWAY_INTERFACE".into(), "CGI/1.1".into());
+        // Links that the initialization caches need the prefix.
+        let prefix = if settings.domains.is_empty() { format!("/{key}") } else { String::new() };
+        settings.environment.entry("SCRIPT_NAME".into()).or_insert(prefix);
     }
     let has_secrets = settings.has_secrets();
     let (finished, log) = gateway.handles.invoker.initialize(key.clone(), entry).await?;

@@ -2,7 +2,9 @@
 
 import unittest
 
+from functions.django_projects import *
 from functions.handlers import *
+from functions.oracles import *
 from functions.project import cluster
 from functions.scripts import *
 from functions.web import *

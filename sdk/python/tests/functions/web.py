@@ -51,6 +51,7 @@ def serve(environ, start_response):
             return []
     if path == "/digest":
         body = environ["wsgi.input"].read(int(environ["CONTENT_LENGTH"]))
+        assert len(body) == int(environ["CONTENT_LENGTH"])
         write(hashlib.sha256(body).hexdigest().encode())
         return []
     if path in ("/events", "/broken"):

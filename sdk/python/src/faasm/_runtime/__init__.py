@@ -5,7 +5,8 @@
 - `restore` and `randomness` give a call from a snapshot its own environment and random numbers.
 - `shutdown` replaces the interpreter's finalisation.
 - `patches` adapts libraries to this platform.
-- `wsgi` and `asgi` serve HTTP requests, and `chained` runs single functions of the program.
+- `wsgi` and `asgi` serve the HTTP requests that `cgi` reads, and `frameworks` prepares Django and Flask for them.
+- `chained` runs single functions of the program.
 
 Every page that a call writes to must be restored afterwards, so the path of a call does as little
 as it can. These modules import nothing that a bare interpreter has not loaded, except built-in

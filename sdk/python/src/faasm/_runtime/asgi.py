@@ -4,15 +4,25 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import os
+import select
+import sys
 from collections.abc import AsyncIterator
 from typing import Any
 
-from . import cgi
+from . import cgi, shutdown
 
 Message = dict[str, Any]
 
 _READ_BYTES = 256 << 10
+# How long a read may block the event loop. The loop polls stdin less often, which would limit a fast upload.
+_BLOCKING_READ_SECONDS = 0.005
+# Only the end of the call aborts a partial response, so its client waits for the remaining tasks.
+_ABORT_DELAY_SECONDS = 5
+
+# Tasks inherit this, which distinguishes the request's tasks from those of the lifespan.
+_is_in_request = contextvars.ContextVar("faasm_is_in_request", default=False)
 
 
 def _scope(variables: dict[str, str], state: dict[str, Any]) -> Message:
@@ -35,27 +45,44 @@ def _scope(variables: dict[str, str], state: dict[str, Any]) -> Message:
         "headers": [
             (name.lower().replace("_", "-").encode(), text.encode("latin-1")) for name, text in headers.items()
         ],
-        "client": (variables["REMOTE_ADDR"], int(variables["REMOTE_PORT"])),
+        "client": (variables["REMOTE_ADDR"], int(variables.get("REMOTE_PORT") or 0)),
         "server": (variables["SERVER_NAME"], int(variables["SERVER_PORT"])),
         "state": state,
     }
 
 
+async def _wait_for_input() -> None:
+    if select.select([0], [], [], _BLOCKING_READ_SECONDS)[0]:
+        return
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(0, readable.set)
+    try:
+        await readable.wait()
+    finally:
+        loop.remove_reader(0)
+
+
 class _Exchange:
     """The `receive` and `send` functions of a request."""
 
-    def __init__(self) -> None:
+    def __init__(self, variables: dict[str, str]) -> None:
+        # An upper bound if the body is chunked.
+        self.unread = int(variables.get("CONTENT_LENGTH") or 0)
         self.has_more_body = True
+        self.reading = asyncio.Lock()
         self.is_started = False
         self.completed = asyncio.Event()
 
     async def receive(self) -> Message:
-        if not self.has_more_body or self.completed.is_set():
-            await self.completed.wait()
-            return {"type": "http.disconnect"}
-        body = os.read(0, _READ_BYTES)
-        self.has_more_body = bool(body)
-        return {"type": "http.request", "body": body, "more_body": self.has_more_body}
+        async with self.reading:
+            if self.has_more_body and not self.completed.is_set():
+                await _wait_for_input()
+                body = os.read(0, min(self.unread, _READ_BYTES))
+                self.unread -= len(body)
+                self.has_more_body = bool(body and self.unread)
+                return {"type": "http.request", "body": body, "more_body": self.has_more_body}
+        await self.completed.wait()
+        return {"type": "http.disconnect"}
 
     async def send(self, message: Message) -> None:
         expected = "http.response.body" if self.is_started else "http.response.start"
@@ -69,8 +96,7 @@ class _Exchange:
         if body := message.get("body"):
             cgi.write(body)
         if not message.get("more_body"):
-            # Replacing the descriptor completes the response, so that the client does not wait for background tasks.
-            os.dup2(2, 1)
+            cgi.complete()
             self.completed.set()
 
 
@@ -103,14 +129,44 @@ async def _lifespan(application: Any) -> AsyncIterator[dict[str, Any]]:
         task.cancel()
 
 
-async def _serve(application: Any) -> None:
+async def _remaining_tasks() -> set[asyncio.Task[Any]]:
+    # A callback that is already scheduled may start another task.
+    await asyncio.sleep(0)
+    tasks = asyncio.all_tasks() - {asyncio.current_task()}
+    return {task for task in tasks if task.get_context().get(_is_in_request)}
+
+
+async def _finish_tasks(timeout: float | None) -> None:
+    """Waits for the tasks that the request has started. The call's run-time limit always applies."""
+    try:
+        async with asyncio.timeout(timeout):
+            while tasks := await _remaining_tasks():
+                await asyncio.wait(tasks)
+    except TimeoutError:
+        print("faasm: cancelling the request's remaining tasks to abort its partial response", file=sys.stderr)
+
+
+async def _serve(application: Any, variables: dict[str, str]) -> int:
     async with _lifespan(application) as state:
-        exchange = _Exchange()
-        await application(_scope(cgi.request_variables(), state), exchange.receive, exchange.send)
-        if not exchange.completed.is_set():
-            raise RuntimeError("the application returned without completing its response")
+        _is_in_request.set(True)
+        exchange, code, timeout = _Exchange(variables), 0, None
+        try:
+            await application(_scope(variables, state), exchange.receive, exchange.send)
+            if not exchange.completed.is_set():
+                raise RuntimeError("the application returned without completing its response")
+        except (Exception, asyncio.CancelledError) as error:
+            if not await _remaining_tasks():
+                raise
+            code = shutdown.report(error)
+            if not exchange.is_started:
+                cgi.send_error(500, "Internal Server Error")
+            elif not exchange.completed.is_set():
+                timeout = _ABORT_DELAY_SECONDS
+            exchange.completed.set()
+        await _finish_tasks(timeout)
+        return code
 
 
-def serve(application: Any) -> None:
-    """Serves the call's request. If this raises, the node sends a 500 or aborts the response."""
-    asyncio.run(_serve(application))
+def serve(application: Any, variables: dict[str, str]) -> int:
+    """Serves the call's request, and returns the exit code. If this raises, the node sends a 500 or aborts."""
+    return asyncio.run(_serve(application, variables))

@@ -8,6 +8,8 @@ from _frozen_importlib_external import PathFinder
 
 import _faasm
 
+from . import frameworks
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -42,6 +44,8 @@ class _PatchingFinder:
 def install() -> None:
     """Registers the patches, before any of their modules is imported."""
     _patches["ssl"] = _trust_net_ca
+    _patches["flask.testing"] = frameworks.patch_flask_testing
+    _patches["django.test.client"] = frameworks.patch_django_testing
     if not _faasm.HAS_THREADS:
         for name in ("start_new", "start_new_thread", "start_joinable_thread"):
             setattr(_thread, name, _reject_thread)

@@ -165,3 +165,14 @@ def _preload_once(source: str, seen: set[str]) -> bool:
         return True
     seen.add(source)
     return _preload_file(source, seen)
+
+
+def project_sources() -> bytes:
+    """Returns the text of all the project's modules."""
+    sources = []
+    for directory, _, names in os.walk(PROJECT):
+        for name in names:
+            if name.endswith(".py"):
+                with open(f"{directory}/{name}", "rb") as file:
+                    sources.append(file.read())
+    return b"\n".join(sources)

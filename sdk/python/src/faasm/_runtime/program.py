@@ -10,8 +10,8 @@ from _frozen_importlib_external import SourceFileLoader, spec_from_file_location
 import _faasm
 
 from .. import _session
-from . import preload, syntax
-from .preload import PROJECT
+from . import cgi, frameworks, preload, syntax
+from .preload import PROJECT, project_sources
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class Program:
         preload.preload_lazy_imports()
         # Every call would otherwise repeat what the API does on its first use.
         _session.backend()
-        sources = _project_sources()
+        sources = project_sources()
         if b"faasm" in sources:
             for module, words in _LAZY_API.items():
                 if any(word in sources for word in words):
@@ -60,7 +60,7 @@ class Program:
 
     def is_imported_once(self) -> bool:
         """Returns whether the snapshot may run the module's own code."""
-        return not (os.path.isdir(_NUMPY) and b"mpi4py" in _project_sources())
+        return not (os.path.isdir(_NUMPY) and b"mpi4py" in project_sources())
 
     def load(self) -> None:
         """Does what must precede `run`, unless the snapshot has."""
@@ -141,13 +141,18 @@ class Endpoint(Program):
 
     attribute: str | None = None
     application: Any = None
+    request: dict[str, str] | None = None
 
     def load(self) -> None:
+        # This precedes the import and the restore hooks, which may read the environment.
+        self.request = cgi.take_request()
         if self.application is not None:
             return
         # Descriptor 1 is the response, so `print` writes to the log.
         sys.stdout = sys.__stdout__ = sys.stderr  # type: ignore[assignment, misc]
+        frameworks.before_import()
         module = self.import_module()
+        frameworks.after_import()
         name = self.attribute or next((name for name in _APPLICATIONS if hasattr(module, name)), None)
         bottle = sys.modules.get("bottle")
         application = bottle.default_app() if bottle and not name else find(module, name or "app")
@@ -158,10 +163,10 @@ class Endpoint(Program):
         self.application, self.serve = application, serve
 
     def run(self) -> int:
-        if "REQUEST_METHOD" not in os.environ:
+        if self.request is None:
             raise SystemExit("faasm: this function is a web application; send it an HTTP request instead")
-        self.serve(self.application)
-        return 0
+        frameworks.before_request(self.request.get("SCRIPT_NAME", ""))
+        return self.serve(self.application, self.request)
 
 
 def find(module: ModuleType, attribute: str) -> Any:
@@ -200,10 +205,10 @@ def finish(result: Any) -> int:
 def select() -> Program:
     """Sets up `sys.path` and `sys.argv`, and returns the program that the function's entry names."""
     settings = _read_settings()
-    entry: str = settings["entry"]
+    is_http = "GATEWAY_INTERFACE" in os.environ
+    entry: str = settings["web_entry" if is_http and "web_entry" in settings else "entry"]
     path = f"{PROJECT}/{entry}"
     is_file = entry.endswith(".py") or os.path.isfile(path)
-    is_http = "GATEWAY_INTERFACE" in os.environ
     sys.argv[:] = [path if is_file else entry]
     sys.orig_argv[:] = [sys.executable, *sys.argv]
     _extend_path(os.path.dirname(path) if is_file else PROJECT, settings.get("path", ()))
@@ -258,13 +263,3 @@ def _importable_name(path: str) -> str:
     if directory != sys.path[0]:
         sys.path.insert(0, directory)
     return ".".join(parts)
-
-
-def _project_sources() -> bytes:
-    sources = []
-    for directory, _, names in os.walk(PROJECT):
-        for name in names:
-            if name.endswith(".py"):
-                with open(f"{directory}/{name}", "rb") as file:
-                    sources.append(file.read())
-    return b"\n".join(sources)

@@ -9,12 +9,15 @@ import time
 import _faasm
 
 _environment = b""
+# `os.environ` at the end of the initialisation.
+snapshot_variables: dict[bytes, bytes] = {}
 
 
 def prepare() -> None:
     """Notes the surroundings at the end of the initialisation."""
     global _environment
     _environment = _faasm.environment()
+    snapshot_variables.update(os.environb)
     if "logging" in sys.modules:
         _faasm.restore_hooks.append(_restart_logging_clock)
 

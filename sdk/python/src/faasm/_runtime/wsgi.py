@@ -2,30 +2,14 @@
 
 from __future__ import annotations
 
-import io
 import sys
 
-from . import cgi
+from . import cgi, wsgi_input
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
-
-_READ_BYTES = 1 << 20
-
-
-class _UnsizedBody(io.BufferedReader):
-    """A body whose `CONTENT_LENGTH` is only an upper bound, so that `read` must not allocate what it is asked for."""
-
-    def read(self, size: int | None = -1, /) -> bytes:
-        if size is None or size <= _READ_BYTES:
-            return super().read(size)
-        parts = []
-        while size > 0 and (part := super().read(min(size, _READ_BYTES))):
-            parts.append(part)
-            size -= len(part)
-        return b"".join(parts)
 
 
 class _Response:
@@ -57,14 +41,8 @@ class _Response:
             cgi.write(data)
 
 
-def _environ() -> dict[str, Any]:
-    environ: dict[str, Any] = cgi.request_variables()
-    body = sys.stdin.buffer
-    if "HTTP_TRANSFER_ENCODING" in environ:
-        body = _UnsizedBody(io.FileIO(0, closefd=False))
-        if "bottle" in sys.modules:
-            # Other frameworks take the header to mean an unknown length, but bottle would decode the chunks again.
-            del environ["HTTP_TRANSFER_ENCODING"]
+def _add_wsgi_variables(environ: dict[str, Any]) -> None:
+    body = wsgi_input.open_unsized(environ) if "HTTP_TRANSFER_ENCODING" in environ else sys.stdin.buffer
     environ["wsgi.version"] = (1, 0)
     environ["wsgi.url_scheme"] = environ.get("REQUEST_SCHEME", "http")
     environ["wsgi.input"] = body
@@ -73,13 +51,17 @@ def _environ() -> dict[str, Any]:
     environ["wsgi.multithread"] = False
     environ["wsgi.multiprocess"] = True
     environ["wsgi.run_once"] = True
-    return environ
 
 
-def serve(application: Any) -> None:
-    """Serves the call's request. If this raises, the node sends a 500 or aborts the response."""
+def serve(application: Any, environ: dict[str, Any]) -> int:
+    """Serves the call's request, and returns the exit code. If this raises, the node sends a 500 or aborts."""
+    try:
+        _add_wsgi_variables(environ)
+    except wsgi_input.BodyTooLarge as error:
+        cgi.send_error(413, str(error))
+        return 0
     response = _Response()
-    body = application(_environ(), response.start)
+    body = application(environ, response.start)
     try:
         for data in body:
             if data:
@@ -89,3 +71,4 @@ def serve(application: Any) -> None:
     finally:
         if hasattr(body, "close"):
             body.close()
+    return 0
