@@ -20,6 +20,8 @@ _READ_BYTES = 256 << 10
 _BLOCKING_READ_SECONDS = 0.005
 # Only the end of the call aborts a partial response, so its client waits for the remaining tasks.
 _ABORT_DELAY_SECONDS = 5
+# stdout is always writable, so the event loop cannot wait for its hang-up.
+_DISCONNECT_POLL_SECONDS = 0.25
 
 # Tasks inherit this, which distinguishes the request's tasks from those of the lifespan.
 _is_in_request = contextvars.ContextVar("faasm_is_in_request", default=False)
@@ -34,7 +36,8 @@ def _scope(variables: dict[str, str], state: dict[str, Any]) -> Message:
     root, path = (variables[name].encode("latin-1").decode(errors="replace") for name in ("SCRIPT_NAME", "PATH_INFO"))
     return {
         "type": "http",
-        "asgi": {"version": "3.0", "spec_version": "2.4"},
+        # As in uvicorn, `send` does not raise after a disconnect, which version 2.4 would require.
+        "asgi": {"version": "3.0", "spec_version": "2.3"},
         "http_version": variables["SERVER_PROTOCOL"].removeprefix("HTTP/").replace("2.0", "2"),
         "method": variables["REQUEST_METHOD"],
         "scheme": variables["REQUEST_SCHEME"],
@@ -81,7 +84,10 @@ class _Exchange:
                 self.unread -= len(body)
                 self.has_more_body = bool(body and self.unread)
                 return {"type": "http.request", "body": body, "more_body": self.has_more_body}
-        await self.completed.wait()
+        while not self.completed.is_set() and not cgi.is_disconnected():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_DISCONNECT_POLL_SECONDS):
+                    await self.completed.wait()
         return {"type": "http.disconnect"}
 
     async def send(self, message: Message) -> None:
@@ -98,6 +104,19 @@ class _Exchange:
         if not message.get("more_body"):
             cgi.complete()
             self.completed.set()
+        elif cgi.is_disconnected():
+            # A producer that never waits would otherwise starve the task that listens for the disconnect.
+            await asyncio.sleep(0)
+
+    def check_end(self) -> None:
+        """Raises if the application has returned while its client is still waiting."""
+        if self.completed.is_set():
+            return
+        if not cgi.is_disconnected():
+            raise RuntimeError("the application returned without completing its response")
+        if not self.is_started:
+            # The call's record needs a status. This one is nginx's.
+            cgi.send_error(499, "Client Closed Request")
 
 
 @contextlib.asynccontextmanager
@@ -152,15 +171,14 @@ async def _serve(application: Any, variables: dict[str, str]) -> int:
         exchange, code, timeout = _Exchange(variables), 0, None
         try:
             await application(_scope(variables, state), exchange.receive, exchange.send)
-            if not exchange.completed.is_set():
-                raise RuntimeError("the application returned without completing its response")
+            exchange.check_end()
         except (Exception, asyncio.CancelledError) as error:
             if not await _remaining_tasks():
                 raise
             code = shutdown.report(error)
             if not exchange.is_started:
                 cgi.send_error(500, "Internal Server Error")
-            elif not exchange.completed.is_set():
+            elif not exchange.completed.is_set() and not cgi.is_disconnected():
                 timeout = _ABORT_DELAY_SECONDS
             exchange.completed.set()
         await _finish_tasks(timeout)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import select
 
 from .restore import snapshot_variables
 
@@ -76,6 +77,13 @@ def write(data: bytes) -> None:
     written = os.write(1, data)
     while written < len(data):
         written += os.write(1, memoryview(data)[written:])
+
+
+def is_disconnected() -> bool:
+    """Returns whether the client has left, so that the node discards the rest of the response."""
+    poller = select.poll()
+    poller.register(1, select.POLLOUT)
+    return any(events & (select.POLLHUP | select.POLLERR) for _, events in poller.poll(0))
 
 
 def complete() -> None:

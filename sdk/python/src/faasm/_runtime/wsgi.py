@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import sys
 
 from . import cgi, wsgi_input
@@ -12,12 +13,17 @@ if TYPE_CHECKING:
     from typing import Any
 
 
+class _Disconnected(BrokenPipeError):
+    """The client has left."""
+
+
 class _Response:
     """Holds back the head until the body starts, so that an error can still replace it."""
 
     def __init__(self) -> None:
         self.head: bytes | None = None
         self.is_started = False
+        self.is_broken = False
 
     def start(self, status: str, headers: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], None]:
         if exc_info and self.is_started:
@@ -37,6 +43,11 @@ class _Response:
         if not self.is_started:
             self.is_started = True
             cgi.write(self.head)
+        elif self.is_broken:
+            raise _Disconnected(errno.EPIPE, "the client has disconnected")
+        else:
+            # As on a socket, the first write after a disconnect still succeeds.
+            self.is_broken = cgi.is_disconnected()
         if data:
             cgi.write(data)
 
@@ -61,13 +72,16 @@ def serve(application: Any, environ: dict[str, Any]) -> int:
         cgi.send_error(413, str(error))
         return 0
     response = _Response()
-    body = application(environ, response.start)
+    body: Any = None
     try:
+        body = application(environ, response.start)
         for data in body:
             if data:
                 response.write(data)
         if not response.is_started:
             response.write(b"")
+    except _Disconnected:
+        print("faasm: the client disconnected before the end of the response", file=sys.stderr)
     finally:
         if hasattr(body, "close"):
             body.close()

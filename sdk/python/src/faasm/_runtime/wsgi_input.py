@@ -63,5 +63,7 @@ def open_unsized(environ: dict[str, Any]) -> io.BufferedReader:
 def _needs_length() -> bool:
     if any(name in sys.modules for name in _NEED_A_LENGTH):
         return True
+    if "werkzeug" in sys.modules:
+        return False
     sources = project_sources().replace(b"'", b'"')
     return b'"CONTENT_LENGTH"' in sources and b'"wsgi.input_terminated"' not in sources
