@@ -40,8 +40,8 @@ impl RankWorld {
         let route = RankRoute { from: to, to: message.from };
         if transfer_len == 0 {
             let host = matches!(posted.target, ReceiveTarget::Host(_)).then(Bytes::new);
-            posted.request.complete(status, host);
-            return self.acknowledge_message(to, message);
+            self.acknowledge_message(to, message);
+            return posted.request.complete(status, host);
         }
         let pull = MpiPull { world: self.id, route, number: send_id, max_bytes: transfer_len };
         let world = Arc::clone(self);
@@ -91,12 +91,17 @@ impl RankWorld {
     ) {
         let Some(remote) = &self.remote else { return };
         let transfer_len = pull.max_bytes;
+        let in_flight = self.local_rank(pending.from).map(|it| it.payloads_in_flight.subscribe());
         remote.net.spawn(self.abort_on_panic(async move {
             match write_payload(&pending, transfer_len, &mut stream).await {
                 Ok(()) => {
                     // This fails only if the stream has failed, which the receiver sees.
                     let _ = stream.send.finish();
                     pending.request.complete(RequestStatus::EMPTY, None);
+                    drop(pending);
+                    // Wait until the payload has arrived. The receiver reports any failure.
+                    let _ = tokio::time::timeout(STALL_TIMEOUT, stream.send.stopped()).await;
+                    drop(in_flight);
                 }
                 Err(class) => {
                     let _ = stream.send.reset(1u32.into());

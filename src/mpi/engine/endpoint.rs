@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -71,6 +71,19 @@ impl RankEndpoint {
     /// Runs a task of this rank in the background. If the task panics, the job is aborted.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         self.world.runtime.spawn(self.world.abort_on_panic(task)).abort_handle()
+    }
+
+    /// Returns a timer that also works on a guest worker.
+    pub fn sleep(&self, duration: Duration) -> tokio::time::Sleep {
+        let _timers = self.world.runtime.enter();
+        tokio::time::sleep(duration)
+    }
+
+    /// Whether the node of a rank is known to support a protocol version.
+    pub fn supports_protocol(&self, rank: u32, version: u16) -> bool {
+        let node = self.world.node_of(rank);
+        let negotiated = || self.world.remote.as_ref()?.net.protocol_version(node);
+        node == self.world.me || negotiated() >= Some(version)
     }
 
     /// Returns the world rank.
@@ -363,6 +376,11 @@ impl RankEndpoint {
         remote.buffered_sends(self.rank)
     }
 
+    /// Waits until the payloads of this rank's completed sends have reached their receivers' nodes.
+    pub async fn wait_for_payloads(&self) {
+        self.local.payloads_in_flight.closed().await;
+    }
+
     /// Cancels a send or a receive that has not matched, and returns whether it has now completed
     /// as cancelled. A remote send is cancelled later, if the receiver's node confirms that it has
     /// not matched.
@@ -488,11 +506,7 @@ impl RankEndpoint {
     /// Revokes a communicator on all nodes, so that its operations and collectives fail with
     /// `MPIX_ERR_REVOKED`. Returns `false` if too many have been revoked.
     pub fn revoke(&self, context: u64) -> bool {
-        let revoked = self.world.revoke(context);
-        if revoked == Some(true) {
-            self.world.broadcast(&MpiMessageKind::Revoke(context));
-        }
-        revoked.is_some()
+        self.world.revoke(context)
     }
 
     /// Returns an error class if the communicator was revoked or the job was aborted.

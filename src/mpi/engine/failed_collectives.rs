@@ -83,29 +83,31 @@ impl RankWorld {
         tag: i32,
         class: i32,
     ) {
-        if self.on_collective_abandoned(rank, context, tag, class) {
+        if is_collective(context) && self.collective_error(rank, context, tag).is_none() {
+            // This comes first, because a local rank may exit as soon as it sees the error.
             let sequence = tag & SEQUENCE_MASK;
             self.broadcast(&MpiMessageKind::CollectiveFailed(rank, context, sequence, class));
+            self.on_collective_abandoned(rank, context, tag, class);
         }
     }
 
     /// Records that a rank on any node has abandoned a collective, and completes the local requests
-    /// that depend on it. Returns `false` if nothing has changed.
+    /// that depend on it.
     pub(super) fn on_collective_abandoned(
         self: &Arc<Self>,
         rank: u32,
         context: u64,
         tag: i32,
         class: i32,
-    ) -> bool {
+    ) {
         if !is_collective(context) {
-            return false;
+            return;
         }
         let class =
             if (1..=c::MPI_ERR_LASTCODE).contains(&class) { class } else { c::MPI_ERR_OTHER };
         let key = (context, tag & SEQUENCE_MASK, rank);
         if !self.failures.lock().abandoned_collectives.add(key, class) {
-            return false;
+            return;
         }
         self.has_failures.store(true, Ordering::Release);
         for (receiver, local) in self.local_ranks() {
@@ -125,11 +127,14 @@ impl RankWorld {
             let (posted, sent) =
                 (inbox.drain_posted(is_affected), inbox.drain_unexpected(is_to_rank));
             drop(inbox);
+            for message in sent {
+                self.acknowledge_message(receiver, &message);
+                if let Some(sender) = message.request {
+                    sender.complete(RequestStatus::EMPTY, None);
+                }
+            }
             fail_all(posted, Vec::new(), class);
-            sent.iter()
-                .for_each(|message| self.notify_sender(receiver, message, RequestStatus::EMPTY));
         }
-        true
     }
 }
 

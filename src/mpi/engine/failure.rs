@@ -10,6 +10,9 @@
 //! No request waits for a failure that has already been handled: an event is recorded before the
 //! inboxes are swept, and a new request checks for events with its inbox locked. Either the check
 //! sees the event, or the sweep sees the request.
+//!
+//! Aborts and revocations use eager reliable broadcast: every node forwards them before its ranks
+//! can see them. The exits that they cause therefore never reach a node before their cause.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
@@ -276,31 +279,17 @@ impl RankWorld {
     /// Aborts the job on all nodes. `initiator` is the rank that requested it, which exits by
     /// itself.
     pub(super) fn abort(self: &Arc<Self>, code: i32, reason: &str, initiator: Option<u32>) {
-        if self.mark_aborted(code, reason) {
-            // Send the abort before any local rank exits, or the other nodes would see that exit as
-            // the cause.
+        {
+            let mut failures = self.failures.lock();
+            if failures.aborted.is_some() {
+                return;
+            }
             let truncated = reason[..reason.floor_char_boundary(MAX_ABORT_REASON)].to_owned();
             self.broadcast(&MpiMessageKind::Abort(code, truncated));
-            self.terminate_local_ranks(reason, initiator);
+            failures.aborted = Some((code, reason.to_owned()));
+            self.has_failures.store(true, Ordering::Release);
         }
-    }
-
-    /// Handles an abort that another node has initiated.
-    pub(super) fn on_remote_abort(self: &Arc<Self>, code: i32, reason: &str) {
-        if self.mark_aborted(code, reason) {
-            self.terminate_local_ranks(reason, None);
-        }
-    }
-
-    /// Returns `false` if the job was already aborted.
-    fn mark_aborted(&self, code: i32, reason: &str) -> bool {
-        let mut failures = self.failures.lock();
-        if failures.aborted.is_some() {
-            return false;
-        }
-        failures.aborted = Some((code, reason.to_owned()));
-        self.has_failures.store(true, Ordering::Release);
-        true
+        self.terminate_local_ranks(reason, initiator);
     }
 
     /// Terminates the local ranks except `initiator`, and fails all pending requests.
@@ -320,23 +309,23 @@ impl RankWorld {
         }
     }
 
-    /// Revokes a communicator on this node. Returns `Some(false)` if it was already revoked, and
-    /// `None` at the limit.
-    pub(super) fn revoke(self: &Arc<Self>, context: u64) -> Option<bool> {
+    /// Revokes a communicator on all nodes. Returns `false` at the limit.
+    pub(super) fn revoke(self: &Arc<Self>, context: u64) -> bool {
         {
             let mut failures = self.failures.lock();
             if failures.revoked.contains(&(context & !1)) {
-                return Some(false);
+                return true;
             }
             if failures.revoked.len() >= MAX_CONTEXTS {
-                return None;
+                return false;
             }
+            self.broadcast(&MpiMessageKind::Revoke(context));
             failures.revoked.insert(context & !1);
             self.has_failures.store(true, Ordering::Release);
         }
         self.fail_requests_in(|other| other & !1 == context & !1, c::MPIX_ERR_REVOKED);
         self.collectives.fail_context(context | 1, c::MPIX_ERR_REVOKED);
-        Some(true)
+        true
     }
 
     /// Fails all pending sends and receives in the contexts that `is_affected` selects.

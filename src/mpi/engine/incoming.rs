@@ -87,7 +87,7 @@ impl RankWorld {
                 if reason.len() > MAX_ABORT_REASON {
                     return Err(malformed("the abort reason is too long"));
                 }
-                self.on_remote_abort(code, &reason);
+                self.abort(code, &reason, None);
                 Ok(())
             }
             MpiMessageKind::Rma(route, message) => {

@@ -40,6 +40,11 @@
 //! that breaks, the job treats the other node as lost. A payload that arrives later is attached to
 //! its envelope, which keeps its position.
 //!
+//! # Exits
+//! The exit of a rank fails whatever still waits for it, so it must follow everything that the rank
+//! owes. It travels on the ordered stream, and the rule for every other message is to queue it
+//! before completing the request that lets the rank continue. `MPI_Finalize` waits for the rest.
+//!
 //! # Bounded memory
 //! A rendezvous payload stays in the sender's memory, and every other payload counts against a
 //! limit. An inbox stops accepting local eager messages at 8 MiB. A remote sender has 32 to 256 KiB

@@ -82,6 +82,8 @@ struct RequestState {
     status: Option<RequestStatus>,
     bytes: Option<Bytes>,
     location: QueueLocation,
+    /// Set by [`RankRequest::cancel_if_receiver_exits`].
+    is_cancelling: bool,
     /// There is nearly always one waiter, which then needs no allocation.
     waker: Option<Waker>,
     extra_wakers: Vec<Waker>,
@@ -107,6 +109,7 @@ impl RankRequest {
             return;
         }
         state.status = Some(status);
+        state.apply_cancellation();
         state.bytes = bytes;
         state.location = QueueLocation::Unqueued;
         let (waker, extra_wakers) = (state.waker.take(), std::mem::take(&mut state.extra_wakers));
@@ -117,6 +120,13 @@ impl RankRequest {
 
     pub fn fail(&self, class: i32) {
         self.complete(RequestStatus::failed(class), None);
+    }
+
+    /// Makes a send count as cancelled if its receiver exits, or has exited, without receiving it.
+    pub fn cancel_if_receiver_exits(&self) {
+        let mut state = self.state.lock();
+        state.is_cancelling = true;
+        state.apply_cancellation();
     }
 
     /// Makes waits and tests report `MPIX_ERR_PROC_FAILED_PENDING`. The request stays pending.
@@ -221,6 +231,12 @@ impl RankRequest {
 }
 
 impl RequestState {
+    fn apply_cancellation(&mut self) {
+        if self.is_cancelling && self.status.is_some_and(|it| it.error == c::MPIX_ERR_PROC_FAILED) {
+            self.status = Some(RequestStatus { cancelled: true, ..RequestStatus::EMPTY });
+        }
+    }
+
     fn register(&mut self, waker: &Waker) {
         match &self.waker {
             None => self.waker = Some(waker.clone()),

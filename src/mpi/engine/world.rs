@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 use super::failure::FailureState;
 use super::inbox::{MessageBody, PostedReceive, UnexpectedMessage};
@@ -78,6 +79,8 @@ pub(super) struct LocalRank {
     pub has_started: AtomicBool,
     /// Whether the rank handles errors, so that another rank's failure need not abort the job.
     pub is_fault_tolerant: AtomicBool,
+    /// Has a receiver for each payload that the rank has sent and that may still be in flight.
+    pub payloads_in_flight: watch::Sender<()>,
     sent: SentCounters,
 }
 
@@ -331,22 +334,11 @@ impl RankWorld {
 
     /// Copies a payload that is on this node, completes the receive and notifies the sender.
     fn copy(self: &Arc<Self>, to: u32, posted: &PostedReceive, message: &UnexpectedMessage) {
-        let sender = complete_receive(posted, message);
-        self.notify_sender(to, message, sender);
-    }
-
-    /// Notifies the local or remote sender that its message has been received.
-    pub(super) fn notify_sender(
-        self: &Arc<Self>,
-        to: u32,
-        message: &UnexpectedMessage,
-        status: RequestStatus,
-    ) {
+        // The receiver may exit as soon as its receive is complete.
+        self.acknowledge_message(to, message);
+        let status = complete_receive(posted, message);
         if let Some(sender) = &message.request {
             sender.complete(status, None);
-        }
-        if message.credit > 0 || message.send_id > 0 {
-            self.acknowledge_message(to, message);
         }
     }
 }

@@ -64,6 +64,11 @@ impl DynamicApiState {
         self.parent.take_if(|parent| *parent == handle);
     }
 
+    /// Removes and returns the freed requests that are not complete.
+    pub fn take_freed(&mut self) -> Vec<Arc<RankRequest>> {
+        self.freed.drain(..).map(|(_, request)| request).filter(|it| !it.is_done()).collect()
+    }
+
     /// Tracks requests whose handle is freed, so that `MPI_Comm_disconnect` can wait for them.
     pub fn track_freed(&mut self, requests: impl Iterator<Item = (u64, Arc<RankRequest>)>) {
         if self.freed.len() == self.freed.capacity() {

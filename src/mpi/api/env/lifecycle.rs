@@ -115,8 +115,12 @@ fn initialized(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
 
 async fn finalize(cx: &mut CallContext<'_>, _args: &CallArguments) -> Result<()> {
     crate::mpi::api::comm::finalize(cx).await?;
-    crate::mpi::api::p2p::drain(cx).await;
     Box::pin(crate::mpi::api::rma::finalize(cx)).await?;
+    // This follows the steps above, because they may send messages too.
+    crate::mpi::api::p2p::drain(cx).await;
+    if !cx.rank().env.sessions.has_any() {
+        crate::mpi::api::p2p::wait_for_freed_receives(cx).await;
+    }
     let rank = cx.rank();
     if rank.phase != InitPhase::Active {
         return error(c::MPI_ERR_OTHER, "MPI is not initialised");

@@ -2,18 +2,19 @@
 
 use crate::mpi::abi::HandleKind;
 use crate::mpi::api::env::info;
-use crate::mpi::api::p2p::BufferOwner;
+use crate::mpi::api::p2p::{self, BufferOwner};
 use crate::mpi::comm::Errhandler;
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
-use crate::mpi::dispatch::{HandlerTable, MpiHandler};
+use crate::mpi::dispatch::{HandlerTable, MpiHandler, waits};
 use crate::mpi::error::{Result, error};
 use crate::mpi::group::ProcessGroup;
 use crate::mpi::handles::HandleTable;
+use crate::mpi::rank::InitPhase;
 
 pub const TABLE: HandlerTable = &[
     ("MPI_Session_init", MpiHandler::Now(init)),
-    ("MPI_Session_finalize", MpiHandler::Now(finalize)),
+    ("MPI_Session_finalize", waits!(finalize)),
     ("MPI_Session_get_info", MpiHandler::Now(get_info)),
     ("MPI_Session_get_num_psets", MpiHandler::Now(num_psets)),
     ("MPI_Session_get_nth_pset", MpiHandler::Now(nth_pset)),
@@ -79,11 +80,15 @@ fn init(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     }
 }
 
-fn finalize(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
+async fn finalize(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let handle = cx.memory().read_i32(args.ptr(0))?;
     cx.rank().env.sessions.get(handle)?;
     cx.rank().env.sessions.0.remove(handle);
     cx.rank().p2p.release_buffer(BufferOwner::Session(handle));
+    // The rank may now exit without another MPI call.
+    if cx.rank().phase != InitPhase::Active && !cx.rank().env.sessions.has_any() {
+        p2p::drain(cx).await;
+    }
     cx.memory().write_i32(args.ptr(0), c::MPI_SESSION_NULL)
 }
 

@@ -147,6 +147,9 @@ pub async fn drain(cx: &mut CallContext<'_>) {
         pending.extend(buffer.pending_requests());
     }
     wait_all(cx, pending).await;
+    // This node may stop as soon as the rank has exited.
+    let endpoint = cx.rank().endpoint.clone();
+    cx.wait(endpoint.wait_for_payloads()).await;
 }
 
 async fn wait_all(cx: &mut CallContext<'_>, pending: Vec<Arc<RankRequest>>) {

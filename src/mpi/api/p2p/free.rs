@@ -65,6 +65,12 @@ pub async fn cancel(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()
     }
     match registered.progress() {
         RequestProgress::Single(request) if registered.kind != RequestKind::Other => {
+            // A receiver that has finalized cannot confirm the cancellation, but it has
+            // acknowledged all that it received. One that has failed may not have.
+            if registered.kind == RequestKind::Send && cx.rank().endpoint.failed_ranks().is_empty()
+            {
+                request.cancel_if_receiver_exits();
+            }
             cx.rank().endpoint.cancel(&request);
             Ok(())
         }

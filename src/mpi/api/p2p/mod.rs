@@ -11,6 +11,7 @@
 //! | `send`, `receive`, `sendrecv`, `persistent` | Start requests |
 //! | `fast_path` | The fast path for small messages within a node |
 //! | `wait`, `test`, `completion`, `free`, `get_status` | Complete, free, cancel and query requests |
+//! | `freed_receives` | Waits for freed receives in `MPI_Finalize` |
 //! | `probe` | Probes and matched receives |
 //! | `tasks` | Background tasks that advance requests |
 //! | `buffer` | Buffered sends |
@@ -22,6 +23,7 @@ mod completion;
 pub mod entry;
 mod fast_path;
 mod free;
+mod freed_receives;
 mod generalized;
 mod get_status;
 mod partitioned;
@@ -42,6 +44,7 @@ pub use buffer::{BufferOwner, drain};
 pub use check::{check_buffer, describe_error};
 pub use entry::{PersistentOperation, RegisteredRequest, RequestEntry, RequestKind};
 pub use fast_path::{FastPath, find_fast_path};
+pub use freed_receives::wait_for_freed_receives;
 pub use table::TABLE;
 pub use tasks::RankTasks;
 
