@@ -198,6 +198,8 @@ const SLEEPERS: &[&str] = &[
     "src/cli/upgrade.rs",
     "src/instance/count.rs",
     "src/state/driver.rs",
+    // Simulates the preemption of a sender in tests.
+    "src/net/reordering.rs",
     "src/cli/stdin.rs",
     "src/cli/lazy_upload.rs",
     "src/cli/node/listen.rs",

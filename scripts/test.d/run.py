@@ -24,7 +24,13 @@ THOROUGH_SECONDS = 3600
 SHORT = {"FAASM_SIM_SEEDS": "40", "FAASM_SIM_REPLAYS": "3"}
 # The settings of --all, which also chooses new values for the seeds.
 THOROUGH = {"FAASM_DAMAGE": "3", "FAASM_MOVES": "2"}
-SEEDS = ("FAASM_CHAOS_SEED", "FAASM_HISTORIES_SEED", "FAASM_DAMAGE_SEED", "FAASM_KILLS_SEED")
+SEEDS = (
+    "FAASM_CHAOS_SEED",
+    "FAASM_HISTORIES_SEED",
+    "FAASM_DAMAGE_SEED",
+    "FAASM_KILLS_SEED",
+    "FAASM_REORDER_SEED",
+)
 
 
 def positive(text: str) -> int:

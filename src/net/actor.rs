@@ -144,7 +144,8 @@ impl PeerState {
         let queue_bytes = self.shared.options.queue_bytes;
         let executor = Arc::clone(&self.shared.executor);
         let protocol = self.shared.hello.negotiate(&hello).expect("the handshake found a version");
-        let link = PeerLink::new((peer, protocol), conns, cert, queue_bytes, executor.clone());
+        let mut link = PeerLink::new((peer, protocol), conns, cert, queue_bytes, executor.clone());
+        link.delays.clone_from(&self.shared.delays.lock());
         let link = Arc::new(link);
         if let Err(reason) = self.shared.mark_up(&self.slot, &link) {
             link.close(&ProtocolFault { code: CloseCode::Rejected, reason: reason.clone() });

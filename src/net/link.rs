@@ -22,6 +22,7 @@ use crate::net::metrics::LinkMetrics;
 use crate::net::outbox::{LentStream, OutboxError, OutgoingFrame, StreamOutbox};
 use crate::net::pending::{MAX_PENDING, PendingRequestError, PendingRequests, RequestOutcome};
 use crate::net::plane::Plane;
+use crate::net::reordering::MessageDelays;
 use crate::net::{Peer, Replier, RequestError, SendError, ServiceId};
 use crate::wire::{WireEncode, encode_into};
 
@@ -57,6 +58,8 @@ pub(super) struct PeerLink {
     /// Indexed by [`Plane`].
     conns: [Connection; 2],
     pub metrics: LinkMetrics,
+    /// Set only in tests that reorder messages.
+    pub delays: Option<Arc<MessageDelays>>,
     channels: [ServiceChannel; ServiceId::ALL.len()],
     /// The certificate that the peer presented most recently.
     peer_cert: Mutex<PresentedCert>,
@@ -94,6 +97,7 @@ impl PeerLink {
             protocol,
             conns,
             metrics: LinkMetrics::new(peer.node),
+            delays: None,
             channels: ServiceId::ALL.map(channel),
             peer_cert: Mutex::new(peer_cert),
             runtime: executor.control().id(),
@@ -236,6 +240,9 @@ impl PeerLink {
             let on_control_runtime =
                 Handle::try_current().is_ok_and(|handle| handle.id() == self.runtime);
             return self.append(service, frame, reserve, on_control_runtime);
+        }
+        if let Some(delays) = &self.delays {
+            delays.preempt(self.peer.node, service);
         }
         let guard = self.try_direct_send(service, &frame);
         let appended = self.append(service, frame, reserve, guard.is_some());

@@ -39,6 +39,7 @@ mod pending;
 mod plane;
 mod port;
 mod renew;
+mod reordering;
 mod reply_body;
 mod resolver;
 mod serving;
@@ -72,6 +73,7 @@ pub use executor::PacketReceiver;
 pub use identity::{CertificateAuthority, NodeIdentity, ca_cluster_id};
 pub use identity_error::IdentityError;
 pub use peers::{Peer, PeerStatus, PeerTable};
+pub use reordering::Reordering;
 pub use reply_body::ReplyBody;
 pub use resolver::ResolveError;
 pub use setup::NetSetup;
@@ -80,6 +82,7 @@ pub use slots::PeerSpec;
 
 use link::{PeerLink, with_encoded};
 use plane::Plane;
+use reordering::{DelayPoint, MessageDelays};
 use setup::RunningNet;
 use shared::NetShared;
 
@@ -263,7 +266,17 @@ impl Net {
     pub fn start(setup: NetSetup) -> Result<Self, NetError> {
         let shared = Arc::new(setup.prepare()?);
         let running = Arc::new(RunningNet::new(&shared));
-        Ok(Self { shared, running })
+        let net = Self { shared, running };
+        if let Some(settings) = Reordering::from_environment()? {
+            net.reorder_messages(settings);
+        }
+        Ok(net)
+    }
+
+    /// Delays and reorders messages, for tests. Call this before [`Net::open`].
+    pub fn reorder_messages(&self, settings: Reordering) {
+        tracing::info!(?settings, "delaying and reordering messages for a test");
+        *self.shared.delays.lock() = Some(Arc::new(MessageDelays::new(settings, self.shared.me())));
     }
 
     /// Registers the receiver of a service. All services must be registered before [`Net::open`].
@@ -420,6 +433,11 @@ impl Net {
         let open = async {
             let (mut send, recv) = link.conn(Plane::Data).open_bi().await.ok()?;
             send.write_all(&start).await.ok()?;
+            if let Some(delays) = link.delays.clone() {
+                // The caller's runtime may have no timers.
+                let pause = async move { delays.pause(to, service, DelayPoint::BulkOpen).await };
+                self.shared.runtime.spawn(pause).await.ok()?;
+            }
             Some(BulkStream { send, recv })
         };
         self.with_deadline(deadline, to, open).await?.ok_or(RequestError::Lost(to))

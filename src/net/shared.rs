@@ -24,6 +24,7 @@ use crate::net::pairing::PendingPairs;
 use crate::net::peer::PeerEvent;
 use crate::net::peer_message::PeerMsg;
 use crate::net::plane::Plane;
+use crate::net::reordering::MessageDelays;
 use crate::net::resolver::{Resolver, canonical};
 use crate::net::slots::{PeerSlot, PeerSpec};
 use crate::net::streams::ServiceReceivers;
@@ -63,6 +64,8 @@ pub(super) struct NetShared {
     pub table: watch::Sender<Arc<PeerTable>>,
     pub inbounds: Mutex<ServiceReceivers>,
     pub rejection_log: Mutex<LogThrottle>,
+    /// Set only in tests that reorder messages.
+    pub delays: Mutex<Option<Arc<MessageDelays>>>,
     last_link_id: AtomicU64,
 }
 
@@ -92,6 +95,7 @@ impl NetShared {
             table: watch::Sender::default(),
             inbounds: Mutex::default(),
             rejection_log: Mutex::default(),
+            delays: Mutex::default(),
             last_link_id: AtomicU64::new(0),
         }
     }

@@ -14,6 +14,7 @@ use crate::net::frame::{Frame, FrameDecoder, FrameKind};
 use crate::net::link::PeerLink;
 use crate::net::outbox::OutboxState;
 use crate::net::plane::Plane;
+use crate::net::reordering::DelayPoint;
 use crate::net::reply_body::{BodyFeed, ReplyBody};
 use crate::net::{BulkStream, Inbound, Reply, RequestError, ServiceId};
 use crate::wire::MalformedMessage;
@@ -130,6 +131,9 @@ pub(super) async fn read(
                 }
                 let Some(frame) = decoder.next(&mut chunk)? else { break };
                 link.metrics.frames_received.increment(1);
+                if let Some(delays) = &link.delays {
+                    delays.pause(link.peer.node, service, DelayPoint::Frame).await;
+                }
                 feed = deliver(link, service, inbound, frame)?;
             }
         }
@@ -176,7 +180,10 @@ pub(super) async fn read_datagrams(link: &PeerLink, inbounds: &ServiceReceivers)
         let Some((service, bytes)) = bytes.split_first() else {
             return Err(protocol_violation("the peer sent an empty datagram"));
         };
-        let (_, inbound) = find_receiver(inbounds, *service)?;
+        let (service, inbound) = find_receiver(inbounds, *service)?;
+        if let Some(delays) = &link.delays {
+            delays.pause(link.peer.node, service, DelayPoint::Datagram).await;
+        }
         inbound.datagram(link.peer, bytes)?;
         tokio::task::coop::consume_budget().await;
     }
@@ -194,7 +201,10 @@ pub(super) async fn accept_bulk(
     let Some((service, head)) = read.map_err(|_| protocol_violation(late))?? else {
         return Ok(StreamTaskOutcome::Finished);
     };
-    let (_, inbound) = find_receiver(inbounds, service)?;
+    let (service, inbound) = find_receiver(inbounds, service)?;
+    if let Some(delays) = &link.delays {
+        delays.pause(link.peer.node, service, DelayPoint::BulkAccept).await;
+    }
     inbound.bulk(link.peer, &head, BulkStream { send, recv })?;
     Ok(StreamTaskOutcome::Finished)
 }

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use crate::common::guests::guest;
 use crate::common::processes::{PATIENCE, Processes, wait_for};
+use crate::common::reordering;
 use faasm::api::calls::{CallsView, FunctionView, FunctionsView, JobView};
+use faasm::net::Reordering;
 
 mod failures;
 mod files;
@@ -26,6 +28,15 @@ const ENDS_WITHOUT_LEADER: Duration = Duration::from_secs(8);
 
 /// The exit code of a wrong command line.
 const USAGE: i32 = 120;
+
+impl Processes {
+    /// Starts nodes that delay and reorder some of their messages.
+    fn reordering(nodes: usize, options: &str) -> Self {
+        let Reordering { seed, percent } = reordering::settings(reordering::LIGHT);
+        let variable = ("FAASM_TEST_REORDER", format!("{seed}:{percent}").into());
+        Self::with_environment(nodes, options, vec![variable])
+    }
+}
 
 fn upload(cluster: &Processes, name: &str, options: &[&str]) {
     let module = guest(&format!("mpi/{name}"));
@@ -87,7 +98,7 @@ fn hosts(text: &str) -> BTreeMap<String, usize> {
 
 #[test]
 fn jobs_of_any_size_run_on_one_node_and_on_three() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     for ranks in [1, 2, 3, 4, 7, 16, 17] {
         let sum = (ranks * (ranks + 1) / 2).to_string();
@@ -113,7 +124,7 @@ fn jobs_of_any_size_run_on_one_node_and_on_three() {
 
 #[test]
 fn a_job_ends_as_its_ranks_do() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     let on_three = ["-n", "5", "--map-by", "node"];
     let ends = |code, args: &[&str]| {
@@ -140,7 +151,7 @@ fn a_job_ends_as_its_ranks_do() {
 
 #[test]
 fn output_comes_as_it_is_written_and_stdin_goes_to_rank_0() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     let text = prints(&cluster, 0, &["-n", "3", "--tag-output", "alice/job", "--", "lines", "50"]);
     for rank in 0..3 {
@@ -187,7 +198,7 @@ fn output_comes_as_it_is_written_and_stdin_goes_to_rank_0() {
 /// it writes kept. Run again it is not uploaded again.
 #[test]
 fn a_program_on_this_machine_runs_with_its_files() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     let folder = tempfile::tempdir().expect("a folder");
     let program = folder.path().join("port files.x");
     std::fs::copy(guest("mpi/port_files"), &program).expect("it is copied");
@@ -225,7 +236,7 @@ fn a_program_on_this_machine_runs_with_its_files() {
 
 #[test]
 fn a_record_has_the_traffic_of_each_pair_of_ranks() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     upload(&cluster, "chainer", &[]);
     let call = cluster.submit(1, "job", "mpi=4&map_by=node&arg=ring", b"");
@@ -248,7 +259,7 @@ fn a_record_has_the_traffic_of_each_pair_of_ranks() {
 
 #[test]
 fn a_job_that_is_cancelled_or_whose_time_is_up_leaves_nothing() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     let call = forever(&cluster, 6, "map_by=node");
     assert_eq!(cluster.ask(2, &format!("DELETE /v1/calls/{call}"), b"").status, 200);
@@ -262,7 +273,7 @@ fn a_job_that_is_cancelled_or_whose_time_is_up_leaves_nothing() {
 
 #[test]
 fn a_job_whose_ranks_wait_for_ever_ends_at_its_deadline_and_says_where_they_were() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     upload(&cluster, "stuck", &[]);
     let query = "mpi=4&hosts=n1:2,n2:2&timeout=2s";
     let said = |text: &str| {
@@ -291,7 +302,7 @@ fn a_job_whose_ranks_wait_for_ever_ends_at_its_deadline_and_says_where_they_were
 /// Variables of the environment, files of all ranks, and what is no option.
 #[test]
 fn mpirun_does_what_other_mpiruns_do() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let folder = tempfile::tempdir().expect("a folder");
     let run = |args: &[&str], set: &str| {
         let mut command = cluster.command(&["mpirun", "--timeout", "60s"]);
@@ -327,7 +338,7 @@ fn mpirun_does_what_other_mpiruns_do() {
 /// through a node that did not launch the job.
 #[test]
 fn rank_0_reads_what_comes_on_stdin_while_it_runs() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     upload(&cluster, "job", &[]);
     for host in ["n1", "n2"] {
         let mut command = cluster.command(&["mpirun", "-n", "2", "--hosts", host]);
@@ -380,7 +391,7 @@ fn rank_0_reads_what_comes_on_stdin_while_it_runs() {
 
 #[test]
 fn a_job_waits_in_line_for_room_and_says_so() {
-    let cluster = Processes::with_options(2, "[function]\ninstances = 16\n");
+    let cluster = Processes::reordering(2, "[function]\ninstances = 16\n");
     upload(&cluster, "job", &[]);
     let places = |node| cluster.metric(node, "faasm_scheduler_free_places", "");
     let before = (places(1), places(2));
@@ -415,7 +426,7 @@ fn all_have_room(cluster: &Processes) {
 
 #[test]
 fn the_end_of_a_node_ends_the_job_and_the_next_one_runs() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "job", &[]);
     for victim in [2, 3] {
         let leader = cluster.leader(1);

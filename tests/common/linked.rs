@@ -6,7 +6,7 @@ use std::time::Duration;
 use faasm::config::NetOptions;
 use faasm::id::{ClusterId, Incarnation, NodeId};
 use faasm::mpi::engine::Worlds;
-use faasm::net::{CertificateAuthority, Net, NetSetup, PeerSpec};
+use faasm::net::{CertificateAuthority, Net, NetSetup, PeerSpec, Reordering};
 
 /// One.
 pub struct Linked {
@@ -19,7 +19,7 @@ pub struct Linked {
 }
 
 /// So many, numbered from 1 on, once all are connected to each other.
-pub async fn linked(count: u64) -> Vec<Linked> {
+pub async fn linked(count: u64, reordering: Reordering) -> Vec<Linked> {
     let authority = CertificateAuthority::create(ClusterId::random()).expect("an authority");
     let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
     let node = |id: u64| {
@@ -33,6 +33,7 @@ pub async fn linked(count: u64) -> Vec<Linked> {
             options: NetOptions::default(),
         };
         let net = Net::start(setup).expect("it starts");
+        net.reorder_messages(reordering);
         let worlds = Worlds::start(NodeId(id), &net, 2);
         Linked { id: NodeId(id), net, worlds }
     };

@@ -9,3 +9,4 @@ pub mod members;
 pub mod netns;
 pub mod people;
 pub mod processes;
+pub mod reordering;

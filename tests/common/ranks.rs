@@ -21,6 +21,7 @@ use tokio::runtime::Runtime;
 use crate::alone::{Alone, Source};
 use crate::guests::guest;
 use crate::linked::{Linked, linked};
+use crate::reordering;
 
 const PATIENCE: Duration = Duration::from_secs(300);
 
@@ -60,11 +61,16 @@ impl Ranks {
         Self { placed: Placed::Apart, ..Self::new() }
     }
 
-    /// So many nodes that are connected.
+    /// Starts connected nodes that delay and reorder some of their messages.
     #[allow(dead_code, reason = "not every test needs it")]
     pub fn linked(nodes: u64) -> Self {
+        Self::with_delays(nodes, reordering::LIGHT)
+    }
+
+    /// The same, with delays for up to this share of the time.
+    pub fn with_delays(nodes: u64, percent: u32) -> Self {
         let node = Self::new();
-        let nodes = node.control.block_on(linked(nodes));
+        let nodes = node.control.block_on(linked(nodes, reordering::settings(percent)));
         Self { nodes, ..node }
     }
 

@@ -13,6 +13,8 @@ mod linked;
 mod memory;
 #[path = "../common/ranks.rs"]
 mod ranks;
+#[path = "../common/reordering.rs"]
+mod reordering;
 
 mod driver;
 mod files;

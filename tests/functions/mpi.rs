@@ -3,6 +3,7 @@
 mod coll;
 mod comm;
 mod env;
+mod exits;
 mod failure;
 mod hostile;
 mod kernels;

@@ -7,3 +7,4 @@ mod hostile;
 mod membership;
 mod planes;
 mod rejections;
+mod reordering;

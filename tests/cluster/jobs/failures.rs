@@ -78,7 +78,7 @@ fn nothing_is_left(cluster: &Processes, before: &[Option<f64>]) {
 
 #[test]
 fn a_node_that_dies_ends_the_job_whatever_its_ranks_do() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "survive", &[]);
     let before = places(&cluster, 2);
     for what in ["all", "later", "split", "init"] {
@@ -104,7 +104,7 @@ fn rounds() -> u32 {
 
 #[test]
 fn a_node_that_dies_while_a_job_starts_or_ends_ends_it_in_time() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "survive", &[]);
     upload(&cluster, "job", &[]);
     let before = places(&cluster, 2);
@@ -133,7 +133,7 @@ fn a_node_that_dies_while_a_job_starts_or_ends_ends_it_in_time() {
 
 #[test]
 fn a_job_that_is_cancelled_in_any_phase_leaves_nothing_and_takes_no_memory() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "survive", &[]);
     let before = places(&cluster, 3);
     let resident = |node: usize| {
@@ -182,7 +182,7 @@ fn a_job_that_is_cancelled_in_any_phase_leaves_nothing_and_takes_no_memory() {
 
 #[test]
 fn ranks_that_bear_failures_go_on_without_the_nodes_that_died() {
-    let cluster = Processes::up(5);
+    let cluster = Processes::reordering(5, "");
     upload(&cluster, "survive", &[]);
     // One node after the other, both at once, and while those that are left find out who that is.
     for (what, victims) in [("all", &[5, 4][..]), ("later", &[5]), ("p2p", &[4]), ("shrink", &[5])]
@@ -206,7 +206,7 @@ fn ranks_that_bear_failures_go_on_without_the_nodes_that_died() {
 
 #[test]
 fn a_node_that_falls_silent_is_lost_to_the_job_and_ends_its_ranks_when_it_wakes() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "survive", &[]);
     let before = places(&cluster, 3);
     for (what, left, code) in [("all", 0, None), ("all", 4, Some(7)), ("later", 4, Some(7))] {

@@ -48,7 +48,7 @@ fn text(path: impl AsRef<Path>) -> String {
 
 #[test]
 fn all_that_ranks_wrote_comes_back_or_is_named() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let folder = tempfile::tempdir().expect("a folder");
     let (at, long) = (folder.path(), 63 << 20);
     let output = run(&cluster, at, &[&format!("0:write:large:{long}"), "1:write:other:2000000"]);
@@ -76,7 +76,7 @@ fn all_that_ranks_wrote_comes_back_or_is_named() {
 
 #[test]
 fn files_come_back_however_a_job_ends() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let folder = tempfile::tempdir().expect("a folder");
     let at = folder.path();
     let writes = ["0:write:state.tmp:5", "0:rename:state.tmp:state.chk", "1:write:log:3"];
@@ -119,7 +119,7 @@ fn files_come_back_however_a_job_ends() {
 
 #[test]
 fn what_came_while_a_job_ran_goes_unless_the_ranks_left_it_or_their_user_changed_it() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let begins = ["0:mkdir:work", "0:write:work/part:1", "0:write:notes:1", "0:write:state.tmp:5"];
     let tidies = ["0:await:GO", "0:remove:GO", "0:remove:work/part", "0:remove:work"];
     // The second job leaves nothing at all.
@@ -144,7 +144,7 @@ fn what_came_while_a_job_ran_goes_unless_the_ranks_left_it_or_their_user_changed
 
 #[test]
 fn paths_lead_where_they_do_on_the_users_machine() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let project = project();
     let (above, at) = (project.path(), project.path().join("run"));
     let all = || [above, &at].map(|at| (text(at.join("params.txt")), text(at.join("result.txt"))));
@@ -194,7 +194,7 @@ fn paths_lead_where_they_do_on_the_users_machine() {
 
 #[test]
 fn what_a_program_removed_is_gone_and_what_others_made_stays() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let folder = tempfile::tempdir().expect("a folder");
     let at = folder.path();
     for name in ["STOP", "old", "changed", "sub/a", "sub/b"] {
@@ -218,7 +218,7 @@ fn what_a_program_removed_is_gone_and_what_others_made_stays() {
 
 #[test]
 fn short_files_of_a_large_folder_are_each_there_when_they_are_read() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let folder = tempfile::tempdir().expect("a folder");
     let at = folder.path();
     fs::create_dir(at.join("many")).expect("it is made");
@@ -238,7 +238,7 @@ fn short_files_of_a_large_folder_are_each_there_when_they_are_read() {
 /// As with `mpirun` of another MPI, but that nobody said where files belong.
 #[test]
 fn files_that_nobody_asked_for_are_told_and_can_be_fetched() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     upload(&cluster, "does", &[]);
     let folder = tempfile::tempdir().expect("a folder");
     let at = folder.path();

@@ -34,7 +34,7 @@ impl Workspace {
     fn new() -> Option<Self> {
         is_installed(&format!("{ROOT}/sdk/c/faasm-fc"), NO_FORTRAN).then(|| {
             let directory = tempfile::tempdir().expect("a directory should be created");
-            let workspace = Self { cluster: Processes::up(3), directory };
+            let workspace = Self { cluster: Processes::reordering(3, ""), directory };
             workspace.shell(r#"cp -r "$ROOT"/tests/guests/fortran_mpi/* ."#);
             workspace
         })

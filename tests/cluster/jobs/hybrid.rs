@@ -18,7 +18,7 @@ fn launch(cluster: &Processes, options: &str) -> Output {
 
 #[test]
 fn placement_options_and_openmp_variables_take_effect() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     for (options, ranks) in [
         ("-H n1,n2 -ppn 2 --threads 3", "n1/0/3/5 n1/1/3/5 n2/0/3/5 n2/1/3/5"),
         ("-H n2,n1 --map-by ppr:1:node:PE=2 -genvnone", "n2/0/2/2 n1/0/2/2"),

@@ -18,7 +18,7 @@ fn start(cluster: &Processes, host: &str, args: &[&str]) -> (Child, BufReader<Ch
 /// Wherever rank 0 is; and nothing is added to what it writes.
 #[test]
 fn a_question_is_seen_before_it_is_answered() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     upload(&cluster, "talk", &[]);
     for host in ["n1", "n2"] {
         let (mut running, mut out) = start(&cluster, host, &["ask"]);

@@ -36,7 +36,7 @@ fn text(path: impl AsRef<Path>) -> String {
 #[test]
 fn ranks_on_all_nodes_use_the_same_files() {
     for nodes in [1, 3] {
-        let cluster = Processes::up(nodes);
+        let cluster = Processes::reordering(nodes, "");
         let folder = tempfile::tempdir().expect("a folder");
         let at = folder.path();
         run(&cluster, at, &["folder", "append", "slices", "replace", "temporary"]);
@@ -59,7 +59,7 @@ fn ranks_on_all_nodes_use_the_same_files() {
 
 #[test]
 fn the_folder_is_left_as_a_program_would_leave_it() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let folder = tempfile::tempdir().expect("a folder");
     let at = folder.path();
     fs::write(at.join("step0"), "0").expect("it is written");
@@ -81,7 +81,7 @@ fn the_folder_is_left_as_a_program_would_leave_it() {
 
 #[test]
 fn ranks_and_their_user_see_what_the_other_does_while_the_job_runs() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let folder = tempfile::tempdir().expect("a folder");
     let at = folder.path();
     let mut running = command(&cluster, at, &["watch"]).spawn().expect("it starts");
@@ -98,7 +98,7 @@ fn ranks_and_their_user_see_what_the_other_does_while_the_job_runs() {
 /// A file that is too long to go with the job, and a folder with more files than anybody names.
 #[test]
 fn what_ranks_read_comes_when_they_read_it() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     let folder = tempfile::tempdir().expect("a folder");
     let at = folder.path();
     let long: Vec<u8> = (0..20 << 20).map(|at: u32| (at % 251) as u8).collect();
@@ -122,7 +122,7 @@ fn sent(cluster: &Processes) -> u64 {
 #[test]
 fn what_a_job_of_the_same_user_had_is_not_sent_again() {
     const PART: u64 = 8 << 20;
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     let folder = tempfile::tempdir().expect("a folder");
     let at = folder.path();
     let bytes = |len: u64| (0..len).map(|at| (at % 251) as u8).collect::<Vec<_>>();

@@ -22,7 +22,7 @@ fn assert_fails_with(cluster: &Processes, args: &[&str], expected: &str) {
 
 #[test]
 fn process_creation_works_on_one_node_and_on_three() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "spawn", &[]);
     prints(&cluster, 0, &["-n", "1", "--hosts", "n2", "alice/spawn"]);
     prints(&cluster, 0, &["-n", "3", "--map-by", "node", "alice/spawn"]);
@@ -31,7 +31,7 @@ fn process_creation_works_on_one_node_and_on_three() {
 
 #[test]
 fn children_determine_the_output_and_the_outcome_of_their_job() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     upload(&cluster, "spawn_job", &[]);
     let printed = prints(&cluster, 0, &spawn_job("./spawn_job.wasm", "n1:1,n2:1", "20", "nothing"));
     assert_eq!(hosts(&printed), [("n1".to_owned(), 20), ("n2".to_owned(), 20)].into());
@@ -47,7 +47,7 @@ fn children_determine_the_output_and_the_outcome_of_their_job() {
 
 #[test]
 fn a_command_is_a_module_in_the_files_of_the_job_or_a_function() {
-    let cluster = Processes::up(2);
+    let cluster = Processes::reordering(2, "");
     upload(&cluster, "spawn_job", &[]);
     let directory = tempfile::tempdir().expect("a directory");
     // A custom section makes it a module that the cluster does not have.
@@ -67,7 +67,7 @@ fn a_command_is_a_module_in_the_files_of_the_job_or_a_function() {
 
 #[test]
 fn the_loss_of_a_node_with_only_children_fails_the_job() {
-    let cluster = Processes::up(3);
+    let cluster = Processes::reordering(3, "");
     upload(&cluster, "spawn_job", &[]);
     let query = "mpi=1&hosts=n1&timeout=60s&arg=spawn_job&arg=n3&arg=1&arg=wait";
     let call = cluster.submit(1, "spawn_job", query, b"");

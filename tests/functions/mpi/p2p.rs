@@ -3,8 +3,21 @@
 
 use crate::ranks::Ranks;
 
+/// Runs a program on one node with each number of ranks, and then across two nodes. With
+/// three, a message could arrive after a later barrier, which the programs do not expect.
 #[track_caller]
 fn passes(program: &str, ranks: &[u32]) {
+    let mut nodes = Ranks::linked(2);
+    for ranks in ranks {
+        nodes.passes(program, *ranks);
+    }
+    nodes.place(&[1, 2, 1]);
+    nodes.passes(program, 3);
+}
+
+/// For programs whose thousands of round trips would take too long across nodes.
+#[track_caller]
+fn passes_on_one_node(program: &str, ranks: &[u32]) {
     let node = Ranks::new();
     for ranks in ranks {
         node.passes(program, *ranks);
@@ -48,7 +61,7 @@ fn a_probe_finds_what_a_receive_takes() {
 
 #[test]
 fn a_persistent_request_is_started_a_thousand_times() {
-    passes("mpi/p2p_persistent", &[1, 2, 3]);
+    passes_on_one_node("mpi/p2p_persistent", &[1, 2, 3]);
 }
 
 #[test]
@@ -93,12 +106,12 @@ fn messages_in_communicators_of_the_program() {
 
 #[test]
 fn requests_in_odd_uses() {
-    passes("mpi/p2p_odd", &[1, 2, 3, 8]);
+    passes_on_one_node("mpi/p2p_odd", &[1, 2, 3, 8]);
 }
 
 #[test]
 fn many_senders_and_one_who_takes_from_any() {
-    passes("mpi/p2p_senders", &[2, 3, 8]);
+    passes_on_one_node("mpi/p2p_senders", &[2, 3, 8]);
 }
 
 #[test]

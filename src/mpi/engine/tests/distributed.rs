@@ -71,7 +71,6 @@ async fn a_sender_blocks_while_its_credit_and_buffer_are_exhausted() {
     for number in 0..max + 50 {
         assert_eq!(wait_for_payload(&receive(to, Some(0), Some(1))).await, bytes(number, 10_000));
     }
-    assert!(from.buffered_sends().is_empty());
     for request in &sent {
         assert_eq!(wait_for_status(request).await.error, c::MPI_SUCCESS);
     }
@@ -79,6 +78,7 @@ async fn a_sender_blocks_while_its_credit_and_buffer_are_exhausted() {
     let last = send(from, 1, 2, Bytes::new(), SendCompletion::Synchronous);
     wait_for_payload(&receive(to, Some(0), Some(2))).await;
     wait_for_status(&last).await;
+    assert!(from.buffered_sends().is_empty());
     assert!(send(from, 1, 1, bytes(0, 1_000), SendCompletion::Standard).is_done());
 }
 

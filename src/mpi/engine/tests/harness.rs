@@ -14,7 +14,7 @@ use crate::mpi::engine::{
     Envelope, MatchPattern, RankEndpoint, RankRequest, ReceiveTarget, RequestStatus,
     SendCompletion, SendPayload, Worlds,
 };
-use crate::net::{CertificateAuthority, Net, NetSetup, PeerSpec};
+use crate::net::{CertificateAuthority, Net, NetSetup, PeerSpec, Reordering};
 use crate::wire::mpi::RankAssignment;
 
 pub const TIMEOUT: Duration = Duration::from_secs(20);
@@ -25,10 +25,11 @@ pub struct EngineNode {
     pub worlds: Worlds,
 }
 
-/// Starts this many nodes and connects them.
+/// Starts this many nodes and connects them. They delay and reorder some of their messages.
 pub async fn nodes(count: u64) -> Vec<EngineNode> {
     let ca = CertificateAuthority::create(ClusterId::random()).unwrap();
     let nowhere = SocketAddr::from(([127, 0, 0, 1], 0));
+    let reordering = Reordering { seed: crate::harness::seed("FAASM_REORDER_SEED"), percent: 5 };
     let node = |id: u64| {
         let net = Net::start(NetSetup {
             me: NodeId(id),
@@ -40,6 +41,7 @@ pub async fn nodes(count: u64) -> Vec<EngineNode> {
             options: NetOptions::default(),
         });
         let net = net.unwrap();
+        net.reorder_messages(reordering);
         let worlds = Worlds::start(NodeId(id), &net, 2);
         EngineNode { id: NodeId(id), net, worlds }
     };
