@@ -26,6 +26,8 @@ pub struct ArbiterState {
     rejected: HashMap<u32, u64>,
     /// Set when a rank exits with the exclusive lock, because its update may be incomplete.
     is_poisoned: bool,
+    /// Whether a task is waiting for the timeout of a stall.
+    has_stall_timer: bool,
 }
 
 #[derive(Debug)]
@@ -56,6 +58,7 @@ impl Exposure {
         }
         let request = RankRequest::pending();
         state.waiters.insert(origin, Waiter::Local(request.clone()));
+        self.watch_stall(&mut state);
         Ok(Some(request))
     }
 
@@ -148,6 +151,23 @@ impl Exposure {
         while let Some(origin) = state.queue.grant_next() {
             self.resume(state, origin, c::MPI_SUCCESS);
         }
+        self.watch_stall(state);
+    }
+
+    /// Starts a timer if readers wait only because a writer is queued before them.
+    fn watch_stall(&self, state: &mut ArbiterState) {
+        let Some(stall) = state.queue.stall().filter(|_| !state.has_stall_timer) else { return };
+        state.has_stall_timer = true;
+        let (endpoint, id) = (Arc::downgrade(&self.endpoint), self.window);
+        self.endpoint.spawn(async move {
+            tokio::time::sleep(stall.timeout()).await;
+            let window = endpoint.upgrade().and_then(|it| it.windows().find(id, it.rank()));
+            let Some(window) = window else { return };
+            let mut state = window.exposure.lock.0.lock();
+            state.has_stall_timer = false;
+            state.queue.end_stall(stall);
+            window.exposure.grant_waiters(&mut state);
+        });
     }
 
     fn fail_waiters(&self, state: &mut ArbiterState, class: i32) {

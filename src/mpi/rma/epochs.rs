@@ -35,8 +35,10 @@ enum AccessEpoch {
     Started(Vec<u32>),
     /// At least one target has been locked with `MPI_Win_lock`.
     Locked,
-    /// After `MPI_Win_lock_all`, with the state of the targets that have no entry of their own.
+    /// After `MPI_Win_lock_all`, with the state of all targets.
     AllLocked(LockState),
+    /// During `MPI_Win_unlock_all`. Only other threads can see this.
+    UnlockingAll,
 }
 
 /// Ranks are those of the window's group.
@@ -64,6 +66,7 @@ impl Epochs {
             AccessEpoch::Started(_) => {
                 sync_error(format!("rank {target} is not in the group given to MPI_Win_start"))
             }
+            AccessEpoch::UnlockingAll => sync_error("another thread is in MPI_Win_unlock_all"),
             AccessEpoch::Locked | AccessEpoch::AllLocked(_) => match self.lock_state(target)? {
                 LockState::Deferred(kind) => {
                     self.locks.insert(target, LockState::Requested);
@@ -142,22 +145,24 @@ impl Epochs {
         Ok(state)
     }
 
-    /// Unless `is_unchecked`, each target is locked when it is first accessed.
     pub fn lock_all(&mut self, is_unchecked: bool) -> Result<()> {
         self.check_can_open()?;
-        let state =
-            if is_unchecked { LockState::Unchecked } else { LockState::Deferred(LockKind::Shared) };
+        let state = if is_unchecked { LockState::Unchecked } else { LockState::Requested };
         self.access = AccessEpoch::AllLocked(state);
         Ok(())
     }
 
-    /// Returns the targets whose locks have been requested.
-    pub fn unlock_all(&mut self) -> Result<Vec<u32>> {
-        if !matches!(self.access, AccessEpoch::AllLocked(_)) {
+    /// No other epoch can start until [`Self::end_unlock_all`], because the locks are still held.
+    pub fn begin_unlock_all(&mut self) -> Result<LockState> {
+        let AccessEpoch::AllLocked(state) = self.access else {
             return sync_error("there is no matching MPI_Win_lock_all");
-        }
+        };
+        self.access = AccessEpoch::UnlockingAll;
+        Ok(state)
+    }
+
+    pub fn end_unlock_all(&mut self) {
         self.access = AccessEpoch::Closed;
-        Ok(std::mem::take(&mut self.locks).into_keys().collect())
     }
 
     /// Fails unless a passive target epoch is open.
@@ -193,7 +198,7 @@ impl Epochs {
             AccessEpoch::Closed => return Ok(()),
             AccessEpoch::Started(_) => "MPI_Win_complete",
             AccessEpoch::Locked => "MPI_Win_unlock",
-            AccessEpoch::AllLocked(_) => "MPI_Win_unlock_all",
+            AccessEpoch::AllLocked(_) | AccessEpoch::UnlockingAll => "MPI_Win_unlock_all",
         };
         sync_error(format!("an access epoch is still open; call {missing} first"))
     }

@@ -1,23 +1,57 @@
-//! The lock of one target: a reader-writer lock that is granted in the order of the requests. Ranks
-//! that poll under a shared lock therefore cannot starve a writer.
+//! The lock of one target: a reader-writer lock that starves neither side.
+//!
+//! Granting strictly in order would make a reader wait for other readers whenever a writer is
+//! queued between them. That deadlocks readers that hold several locks or wait for each other.
+//! Readers may therefore overtake, but only while the writer has to wait anyway, for a holder that
+//! did not overtake it. If the remaining holders then take long, they may be waiting for a queued
+//! reader, and [`LockQueue::end_stall`] allows overtaking again. The timeout doubles each time, so
+//! it eventually exceeds the readers' epochs, and the writer gets its turn.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use crate::wire::rma::LockKind;
+
+/// Much longer than a typical epoch, but a small price for resolving a deadlock.
+const FIRST_STALL_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Holders and waiters are world ranks, and each appears at most once.
 #[derive(Debug, Default)]
 pub struct LockQueue {
-    holders: Vec<(u32, LockKind)>,
+    holders: Vec<QueueHolder>,
     waiting: VecDeque<(u32, LockKind)>,
+    stall: ReaderStall,
+}
+
+#[derive(Debug)]
+struct QueueHolder {
+    rank: u32,
+    kind: LockKind,
+    has_overtaken: bool,
+}
+
+/// Identifies a period in which readers wait although only readers hold the lock.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub struct ReaderStall {
+    /// The number of requests that were granted from the front of the queue.
+    turn: u64,
+    /// The number of stalls that have timed out since then.
+    timeouts: u32,
+}
+
+impl ReaderStall {
+    pub fn timeout(self) -> Duration {
+        FIRST_STALL_TIMEOUT * 2_u32.saturating_pow(self.timeouts)
+    }
 }
 
 impl LockQueue {
     /// Takes the lock if that needs no wait.
     pub fn try_acquire(&mut self, rank: u32, kind: LockKind) -> bool {
-        let is_free = self.waiting.is_empty() && self.is_compatible(kind);
+        let has_overtaken = !self.waiting.is_empty();
+        let is_free = self.is_compatible(kind) && (!has_overtaken || self.may_overtake());
         if is_free {
-            self.holders.push((rank, kind));
+            self.holders.push(QueueHolder { rank, kind, has_overtaken });
         }
         is_free
     }
@@ -32,25 +66,40 @@ impl LockQueue {
     }
 
     pub fn is_held_by(&self, rank: u32) -> bool {
-        self.holders.iter().any(|(holder, _)| *holder == rank)
+        self.holders.iter().any(|holder| holder.rank == rank)
     }
 
     /// Releases a rank's lock and returns its kind, or else withdraws the rank's request.
     pub fn remove(&mut self, rank: u32) -> Option<LockKind> {
-        let Some(index) = self.holders.iter().position(|(holder, _)| *holder == rank) else {
+        let Some(index) = self.holders.iter().position(|holder| holder.rank == rank) else {
             self.waiting.retain(|(waiter, _)| *waiter != rank);
             return None;
         };
-        Some(self.holders.swap_remove(index).1)
+        Some(self.holders.swap_remove(index).kind)
     }
 
-    /// Grants the oldest request, if possible, and returns its rank.
+    /// Grants a request, if possible, and returns its rank.
     pub fn grant_next(&mut self) -> Option<u32> {
-        let (rank, kind) =
-            self.waiting.front().copied().filter(|next| self.is_compatible(next.1))?;
-        self.waiting.pop_front();
-        self.holders.push((rank, kind));
+        let index = self.first_compatible().filter(|index| *index == 0 || self.may_overtake())?;
+        let (rank, kind) = self.waiting.remove(index)?;
+        if index == 0 {
+            self.stall = ReaderStall { turn: self.stall.turn + 1, timeouts: 0 };
+        }
+        self.holders.push(QueueHolder { rank, kind, has_overtaken: index > 0 });
         Some(rank)
+    }
+
+    /// Returns the current stall. All possible requests must have been granted.
+    pub fn stall(&self) -> Option<ReaderStall> {
+        self.first_compatible().map(|_| self.stall)
+    }
+
+    /// Lets readers overtake again, unless the stall has ended before its timeout.
+    pub fn end_stall(&mut self, stall: ReaderStall) {
+        if self.stall() == Some(stall) {
+            self.holders.iter_mut().for_each(|holder| holder.has_overtaken = false);
+            self.stall.timeouts += 1;
+        }
     }
 
     /// Withdraws all requests, and returns their ranks.
@@ -58,7 +107,18 @@ impl LockQueue {
         self.waiting.drain(..).map(|(rank, _)| rank).collect()
     }
 
+    fn first_compatible(&self) -> Option<usize> {
+        if !self.is_compatible(LockKind::Shared) {
+            return None;
+        }
+        self.waiting.iter().position(|(_, kind)| self.is_compatible(*kind))
+    }
+
+    fn may_overtake(&self) -> bool {
+        self.holders.iter().any(|holder| !holder.has_overtaken)
+    }
+
     fn is_compatible(&self, kind: LockKind) -> bool {
-        self.holders.first().is_none_or(|(_, held)| [*held, kind] == [LockKind::Shared; 2])
+        self.holders.first().is_none_or(|holder| [holder.kind, kind] == [LockKind::Shared; 2])
     }
 }

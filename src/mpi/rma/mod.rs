@@ -23,6 +23,7 @@
 //! | `channel`, `outgoing`, `batching` | the origin's side between nodes: flow control and batches |
 //! | `exposure`, `arbiter`, `received` | the target's side: its memory, its lock and batches |
 //! | `locks`, `regions` | the lock queue; the address ranges of a window |
+//! | `lock_all` | taking the locks of all targets without deadlock |
 //! | `counter` | a counter and a lock for the runtime's own use |
 //! | `error` | errors, and violations of the protocol |
 
@@ -36,6 +37,7 @@ mod epochs;
 mod error;
 mod exposure;
 mod local;
+mod lock_all;
 mod locks;
 mod operation;
 mod outgoing;

@@ -17,16 +17,35 @@ fn segment(address: u32, len: u32, stride: i32, count: u32) -> RmaSegment {
     RmaSegment { address, len, stride, count }
 }
 
-#[test]
-fn a_shared_request_does_not_overtake_an_exclusive_one() {
+/// Rank 2 has overtaken the writer 1, and the reader 0 waits behind that writer.
+fn stalled_lock() -> LockQueue {
     let mut lock = LockQueue::default();
-    assert!(lock.acquire(0, Shared) && lock.acquire(1, Shared));
-    assert!(!lock.acquire(2, Exclusive) && !lock.acquire(3, Shared) && !lock.acquire(4, Shared));
-    assert_eq!((lock.remove(0), lock.grant_next()), (Some(Shared), None));
-    assert_eq!((lock.remove(1), lock.grant_next()), (Some(Shared), Some(2)));
-    assert_eq!((lock.grant_next(), lock.remove(3)), (None, None));
-    assert_eq!((lock.remove(2), lock.grant_next()), (Some(Exclusive), Some(4)));
+    assert!(lock.acquire(0, Shared) && !lock.acquire(1, Exclusive) && lock.acquire(2, Shared));
+    assert_eq!((lock.remove(0), lock.grant_next(), lock.stall()), (Some(Shared), None, None));
+    assert!(!lock.acquire(0, Shared));
+    lock
+}
+
+#[test]
+fn readers_overtake_a_writer_only_while_it_waits_for_an_earlier_reader() {
+    let mut lock = stalled_lock();
+    assert_eq!((lock.remove(2), lock.grant_next()), (Some(Shared), Some(1)));
+    assert_eq!((lock.grant_next(), lock.stall()), (None, None));
+    assert!(!lock.acquire(3, Shared) && lock.remove(3).is_none());
+    assert_eq!((lock.remove(1), lock.grant_next()), (Some(Exclusive), Some(0)));
     assert_eq!(lock.grant_next(), None);
+}
+
+#[test]
+fn stalled_readers_are_admitted_after_a_timeout_that_doubles() {
+    let mut lock = stalled_lock();
+    let first = lock.stall().unwrap();
+    lock.end_stall(first);
+    assert_eq!((lock.grant_next(), lock.grant_next()), (Some(0), None));
+    assert!(lock.remove(2).is_some() && !lock.acquire(2, Shared));
+    assert_eq!(lock.stall().unwrap().timeout(), first.timeout() * 2);
+    lock.end_stall(first);
+    assert_eq!(lock.grant_next(), None, "an earlier timeout should have no effect");
 }
 
 #[test]

@@ -71,6 +71,11 @@ impl Window {
         }
     }
 
+    /// Returns the number of targets.
+    pub(super) fn size(&self) -> u32 {
+        self.group.size()
+    }
+
     /// Whether a target is on this node.
     pub fn is_local(&self, target: u32) -> bool {
         let endpoint = &self.exposure.endpoint;

@@ -17,6 +17,18 @@ fn every_synchronisation_mode_works_on_every_flavour_of_window() {
 }
 
 #[test]
+fn shared_and_exclusive_locks_neither_deadlock_nor_starve() {
+    let mut nodes = Ranks::linked(3);
+    for placement in [[1, 1, 1, 1], [1, 2, 3, 1]] {
+        nodes.place(&placement);
+        nodes.passes("mpi/rma_locks", 4);
+    }
+    // More targets than `MPI_Win_lock_all` requests at once.
+    nodes.place(&[&[1][..], &[2; 35]].concat());
+    nodes.passes_with("mpi/rma_locks", 36, &["2"]);
+}
+
+#[test]
 fn datatypes_and_operations_give_the_same_results_as_local_ones() {
     passes_everywhere("mpi/rma_data");
 }

@@ -20,6 +20,7 @@ int main(int argc, char **argv)
     MPI_Comm_set_errhandler(MPI_COMM_WORLD, MPI_ERRORS_RETURN);
     struct window w = open_window(ALLOCATED, sizeof(int));
     MPI_Win_set_errhandler(w.win, MPI_ERRORS_RETURN);
+    struct window unlocked = open_window(ALLOCATED, sizeof(int));
     MPI_Comm survivors;
     MPI_Comm_split(MPI_COMM_WORLD, rank == last, 0, &survivors);
     if (rank == last) {
@@ -38,6 +39,10 @@ int main(int argc, char **argv)
     FAILS(MPIX_ERR_PROC_FAILED, MPI_Win_wait(w.win));
     FAILS(MPIX_ERR_PROC_FAILED, locked_put(w.win, last));
     FAILS(MPI_SUCCESS, locked_put(w.win, 1));
+    /* MPI_Win_lock_all skips the rank that has failed. */
+    FAILS(MPI_SUCCESS, MPI_Win_lock_all(0, unlocked.win));
+    FAILS(MPI_SUCCESS, MPI_Accumulate(&rank, 1, MPI_INT, 1, 0, 1, MPI_INT, MPI_SUM, unlocked.win));
+    FAILS(MPI_SUCCESS, MPI_Win_unlock_all(unlocked.win));
     FAILS(MPIX_ERR_PROC_FAILED, MPI_Win_fence(MPI_MODE_NOSUCCEED, w.win));
     MPI_Barrier(survivors);
     FAILS(MPIX_ERR_PROC_FAILED, MPI_Win_free(&w.win));

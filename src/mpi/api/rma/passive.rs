@@ -1,7 +1,8 @@
 //! Passive target synchronisation: locks and flushes.
 //!
 //! The lock of a target on this node is taken before the call returns, because the program may then
-//! load from its memory. The lock of a remote target is requested with the first operation.
+//! load from its memory. `MPI_Win_lock` requests the lock of a remote target with the first
+//! operation, whereas `MPI_Win_lock_all` waits for all locks.
 
 use std::sync::Arc;
 use std::sync::atomic::{self, Ordering};
@@ -96,37 +97,28 @@ pub async fn lock_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<
     window.epochs.check_can_open()?;
     // This fails if the window has been revoked.
     window.core.link(window.comm.rank)?;
-    let (core, size) = (window.core.clone(), window.comm.group.size());
+    let core = window.core.clone();
     acquire_pending_lock(cx).await?;
     cx.rank().rma.window(handle)?.epochs.lock_all(false)?;
-    for target in 0..size {
-        if !core.is_local(target) || core.link(target).is_err() {
-            continue;
-        }
-        cx.rank().rma.window(handle)?.epochs.on_operation(target)?;
-        if let Err(error) = acquire(cx, handle, target, LockKind::Shared).await {
-            release_all(cx.rank().rma.window(handle)?)?;
-            return Err(error);
-        }
+    let locked = cx.wait(core.lock_all()).await;
+    if locked.is_err() {
+        cx.rank().rma.window(handle)?.epochs.end_unlock_all();
     }
-    Ok(())
+    locked
 }
 
 /// `MPI_Win_unlock_all`
 pub async fn unlock_all(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
-    let unlocks = release_all(cx.rank().rma.window(args.i32(0))?)?;
-    let flushed = flush_window(cx, args.i32(0), Completion::Remote).await;
-    let unlocked = cx.wait(wait_for_all(&unlocks)).await;
+    let handle = args.i32(0);
+    let window = cx.rank().rma.window(handle)?;
+    let (state, core) = (window.epochs.begin_unlock_all()?, window.core.clone());
+    let flushed = flush_window(cx, handle, Completion::Remote).await;
+    if state == LockState::Requested {
+        cx.wait(core.unlock_all()).await;
+    }
+    cx.rank().rma.window(handle)?.epochs.end_unlock_all();
     spin::on_poll(cx).await;
-    unlocked.and(flushed)
-}
-
-/// Ends an epoch of `MPI_Win_lock_all`, and returns the requests of the remote unlocks. The lock of
-/// a failed target needs no release, and a flush reports any operations that were lost with it.
-fn release_all(window: &mut RankWindow) -> Result<Vec<Arc<RankRequest>>> {
-    let targets = window.epochs.unlock_all()?;
-    atomic::fence(Ordering::SeqCst);
-    Ok(targets.into_iter().filter_map(|target| window.core.unlock(target).ok()?).collect())
+    flushed
 }
 
 /// `MPI_Win_flush` and `MPI_Win_flush_local`
