@@ -1,17 +1,18 @@
 // The file accesses that scripts/bench mpi measures, with faasm and with another MPI.
 //
 // usage: mpi_io write_all|read_all|write|read BLOCK_BYTES [MEBIBYTES]
-//        mpi_io open
+//        mpi_io open|series
 //
 // The ranks access blocks in turn, 48 MiB in all by default, in a file in the working directory. The time
 // includes MPI_File_set_view and, for a write, MPI_File_sync. Rank 0 prints the median of three runs in
-// seconds. For `open`, it prints the microseconds to open and close an existing file.
+// seconds. For `open`, it prints the microseconds to open and close an existing file. For `series`, it prints
+// the microseconds for each of many small collective writes, by default and with implicit_sync=false.
 #include <mpi.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { RUNS = 3, OPENS = 100 };
+enum { RUNS = 3, OPENS = 100, SERIES_WRITES = 2000, SERIES_BYTES = 64 };
 static const char FILE_NAME[] = "mpi_io.dat";
 
 static int rank, size;
@@ -88,16 +89,51 @@ static int compare_times(const void *a, const void *b)
     return (*(const double *)a > *(const double *)b) - (*(const double *)a < *(const double *)b);
 }
 
+static double time_series(const char *implicit_sync)
+{
+    static const char block[SERIES_BYTES] = { 1 };
+    MPI_File file = open_file(MPI_MODE_DELETE_ON_CLOSE);
+    MPI_Info info;
+    MPI_Info_create(&info);
+    MPI_Info_set(info, "implicit_sync", implicit_sync);
+    MPI_File_set_info(file, info);
+    MPI_Info_free(&info);
+    const double start = MPI_Wtime();
+    for (MPI_Offset i = 0; i < SERIES_WRITES; i++)
+        MPI_File_write_at_all(file, (i * size + rank) * SERIES_BYTES, block, SERIES_BYTES, MPI_BYTE, MPI_STATUS_IGNORE);
+    MPI_File_sync(file);
+    const double elapsed = MPI_Wtime() - start;
+    MPI_File_close(&file);
+    return elapsed * 1e6 / SERIES_WRITES;
+}
+
+static void compare_series(void)
+{
+    double with_sync[RUNS], without_sync[RUNS];
+    for (int run = 0; run < RUNS; run++) {
+        with_sync[run] = time_series("true");
+        without_sync[run] = time_series("false");
+    }
+    qsort(with_sync, RUNS, sizeof(double), compare_times);
+    qsort(without_sync, RUNS, sizeof(double), compare_times);
+    if (rank == 0)
+        printf("%.3f %.3f\n", with_sync[RUNS / 2], without_sync[RUNS / 2]);
+}
+
 int main(int argc, char **argv)
 {
     MPI_Init(&argc, &argv);
     MPI_Comm_rank(MPI_COMM_WORLD, &rank);
     MPI_Comm_size(MPI_COMM_WORLD, &size);
     MPI_File_set_errhandler(MPI_FILE_NULL, MPI_ERRORS_ARE_FATAL);
+    if (argc == 2 && strcmp(argv[1], "series") == 0) {
+        compare_series();
+        return MPI_Finalize();
+    }
     const int is_open = argc == 2 && strcmp(argv[1], "open") == 0, block = argc > 2 ? atoi(argv[2]) : 0;
     const long long total = (argc > 3 ? atoll(argv[3]) : 48) << 20;
     if (!is_open && (block <= 0 || total / size < block)) {
-        fprintf(stderr, "usage: mpi_io write_all|read_all|write|read BLOCK_BYTES [MEBIBYTES], or mpi_io open\n");
+        fprintf(stderr, "usage: mpi_io write_all|read_all|write|read BLOCK_BYTES [MEBIBYTES], or mpi_io open|series\n");
         MPI_Abort(MPI_COMM_WORLD, 2);
     }
     double times[RUNS];

@@ -68,8 +68,8 @@ pub fn link(linker: &mut Linker<InstanceState>) -> wasmtime::Result<()> {
     let handlers: HashMap<_, _> = tables.flat_map(|table| table.iter()).copied().collect();
     for function in abi::functions() {
         let handler = handlers.get(function.base_name).copied();
-        let is_release_point = api::io::is_release_point(function.base_name);
-        let import = MpiImport { function, handler, is_release_point };
+        let consistency = api::io::ConsistencyPoint::of(function.base_name);
+        let import = MpiImport { function, handler, consistency };
         for name in [function.name.to_owned(), format!("P{}", function.name)] {
             match import.handler {
                 Some(MpiHandler::Time(time)) => {
@@ -102,8 +102,8 @@ impl Future for Succeeded {
 struct MpiImport {
     function: &'static AbiFunction,
     handler: Option<MpiHandler>,
-    /// Whether the rank's file writes must be flushed before the call.
-    is_release_point: bool,
+    /// Which file writes must be flushed before the call.
+    consistency: Option<api::io::ConsistencyPoint>,
 }
 
 /// The outcome of trying to complete a call synchronously.
@@ -257,7 +257,7 @@ impl MpiImport {
     }
 
     fn must_publish(&self, cx: &mut CallContext<'_>) -> bool {
-        self.is_release_point && cx.rank().io.has_unpublished_writes()
+        self.consistency.is_some_and(|point| cx.rank().io.must_publish(point))
     }
 
     fn check_allowed(&self, cx: &mut CallContext<'_>) -> Result<()> {
@@ -293,8 +293,11 @@ impl MpiImport {
         if pending.is_none() && cx.rank().coll.queue.is_used() {
             Box::pin(api::coll::apply_queued_ops(&mut cx)).await;
         }
-        if pending.is_none() && self.must_publish(&mut cx) {
-            Box::pin(api::io::publish(&mut cx)).await;
+        if pending.is_none()
+            && self.must_publish(&mut cx)
+            && let Some(point) = self.consistency
+        {
+            Box::pin(api::io::publish(&mut cx, point)).await;
         }
         let result = match (self.handler, pending) {
             (_, Some(PendingCall::Work(work))) => cx.wait(work).await.map(|()| 0),

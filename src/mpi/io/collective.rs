@@ -1,15 +1,19 @@
 //! Collective data access. The ranks first tell the first rank what they access, and it chooses
 //! between direct access and collective buffering.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 
 use super::agreement::{agree, decode_words, encode_words};
+use super::conflicts::WriteNotice;
 use super::file::{FileAccess, MpiFile};
 use super::mode::AccessDirection;
 use super::plan::{AccessSummary, BufferingPlan};
 use super::runs::AccessPacer;
 use super::two_phase::TwoPhaseExchange;
 use crate::coop::yield_now;
+use crate::id::NodeId;
 use crate::mpi::error::Result;
 use crate::mpi::exchange::{self, ExchangeGroup};
 
@@ -18,41 +22,131 @@ use crate::mpi::exchange::{self, ExchangeGroup};
 pub struct CollectiveAccess {
     group: ExchangeGroup,
     tags: [i32; 2],
+    /// [`WriteNotice::has_deferred`], or `None` on all ranks if the access has no write notices.
+    has_deferred: Option<bool>,
+}
+
+/// The first rank's reply.
+struct AccessDecision {
+    /// `None` for direct access.
+    plan: Option<BufferingPlan>,
+    /// Whether any rank has entered the call with unflushed writes.
+    has_deferred: bool,
+    /// Whether all nodes must flush before a direct write.
+    needs_flush: bool,
 }
 
 impl CollectiveAccess {
-    pub fn new(file: &MpiFile) -> Self {
+    pub fn new(file: &MpiFile, has_deferred: Option<bool>) -> Self {
         let group = file.exchange();
-        Self { group, tags: [file.comm.next_collective_tag(), file.comm.next_collective_tag()] }
+        let tags = [file.comm.next_collective_tag(), file.comm.next_collective_tag()];
+        Self { group, tags, has_deferred }
     }
 
     /// Returns the number of buffer bytes transferred. If `access` is an error on any rank, the
     /// call fails on all.
     pub async fn run(&self, file: &MpiFile, access: Result<FileAccess>) -> Result<u64> {
         let permit = file.activity.buffering_permits.try_acquire().ok();
+        let mut notices = Vec::new();
+        let decided = self.decide(file, access, permit.is_none(), &mut notices).await;
+        if self.has_deferred.is_some() && !matches!(&decided, Ok((_, it)) if !it.has_deferred) {
+            file.activity.deferrals.fetch_add(1, Ordering::Release);
+        }
+        let (access, decision) = decided?;
+        if let Some(plan) = decision.plan {
+            return self.run_buffered(file, &access, plan).await;
+        }
+        drop(permit);
+        if self.has_deferred.is_none() {
+            return file.access(&access).await;
+        }
+        if decision.needs_flush {
+            agree(&self.group, file.storage.flush().await).await?;
+            file.state.lock().unflushed.clear();
+        }
+        file.state.lock().unflushed.record(&notices);
+        let transferred = file.transfer(&access).await;
+        if file.syncs_implicitly() {
+            file.activity.deferrable_writes.fetch_add(1, Ordering::Release);
+        }
+        transferred.and_then(|bytes| file.storage.check_writeback().map(|()| bytes))
+    }
+
+    /// Describes the access to the first rank, and returns its decision. That rank collects the
+    /// notices of all in `notices`.
+    async fn decide(
+        &self,
+        file: &MpiFile,
+        access: Result<FileAccess>,
+        must_be_direct: bool,
+        notices: &mut Vec<(NodeId, WriteNotice)>,
+    ) -> Result<(FileAccess, AccessDecision)> {
         let prepared = match access {
-            Ok(access) => summarize(&access, permit.is_none()).await.map(|it| (access, it)),
+            Ok(access) => self.describe(file, &access, must_be_direct).await.map(|it| (access, it)),
             Err(error) => Err(error),
         };
-        let contribution = match &prepared {
-            Ok((_, summary)) => Ok(encode_words(&summary.to_words())),
-            Err(error) => Err(exchange::class_of(error)),
-        };
+        let contribution = prepared.as_ref().map(|it| it.1.clone()).map_err(exchange::class_of);
         let is_write = matches!(&prepared, Ok((it, _)) if it.direction == AccessDirection::Write);
         let hints = file.state.lock().hints.buffering(is_write);
+        let has_notices = self.has_deferred.is_some();
         let decide = move |all: Vec<Bytes>| -> Result<Vec<Bytes>> {
-            let summaries = all.iter().map(|it| decode_words(it).map(AccessSummary::from_words));
-            let plan = BufferingPlan::choose(&summaries.collect::<Result<Vec<_>>>()?, hints);
-            Ok(vec![plan.map_or_else(Bytes::new, |plan| encode_words(&plan.to_words())); all.len()])
+            let mut summaries = Vec::with_capacity(all.len());
+            for (rank, description) in (0..).zip(&all) {
+                let (summary, notice) = split_words(description)?;
+                summaries.push(AccessSummary::from_words(summary));
+                if has_notices {
+                    let node = file.node_of(rank).ok_or_else(exchange::mismatched_calls)?;
+                    notices.push((node, WriteNotice::decode(notice)?));
+                }
+            }
+            let mut words = Vec::new();
+            if has_notices {
+                words.push(notices.iter().any(|(_, notice)| notice.has_deferred).into());
+                words.push(file.state.lock().unflushed.needs_flush(notices).into());
+            }
+            if let Some(plan) = BufferingPlan::choose(&summaries, hints) {
+                words.extend(plan.to_words());
+            }
+            Ok(vec![encode_words(&words); all.len()])
         };
         let reply = self.group.gather_scatter(contribution, decide).await;
         let ((access, _), reply) = (prepared?, reply?);
-        if reply.is_empty() {
-            drop(permit);
-            return file.access(&access).await;
+        let (flags, plan) = if has_notices { split_words(&reply)? } else { ([0; 2], &reply[..]) };
+        let [has_deferred, needs_flush] = flags.map(|flag| flag != 0);
+        let plan = (!plan.is_empty()).then(|| {
+            BufferingPlan::from_words(decode_words(plan)?, file.node_leaders.len())
+                .ok_or_else(exchange::mismatched_calls)
+        });
+        Ok((access, AccessDecision { plan: plan.transpose()?, has_deferred, needs_flush }))
+    }
+
+    /// Returns the summary of an access, followed by its write notice if it has one.
+    async fn describe(
+        &self,
+        file: &MpiFile,
+        access: &FileAccess,
+        must_be_direct: bool,
+    ) -> Result<Bytes> {
+        let mut summary = AccessSummary { must_be_direct, ..AccessSummary::default() };
+        let mut notice = self.has_deferred.map(|has_deferred| WriteNotice {
+            has_deferred,
+            is_dirty: file.storage.is_dirty(),
+            ranges: Vec::new(),
+        });
+        let lists_ranges = file.spans_nodes() && file.syncs_implicitly();
+        let (mut runs, mut pacer) = (access.runs(), AccessPacer::default());
+        while let Some(group) = runs.next_group()? {
+            summary.add(&group);
+            if let Some(notice) = notice.as_mut().filter(|_| lists_ranges) {
+                notice.add(&group);
+            }
+            // Merged runs took time to compute too.
+            if pacer.is_due(group.bytes() / 16) {
+                yield_now().await;
+            }
         }
-        let plan = BufferingPlan::from_words(decode_words(&reply)?, file.node_leaders.len());
-        self.run_buffered(file, &access, plan.ok_or_else(exchange::mismatched_calls)?).await
+        let notice = notice.map_or_else(Bytes::new, |notice| notice.encode());
+        Ok([encode_words(&summary.to_words()), notice].concat().into())
     }
 
     /// A rank's data passes through the cache of another node here. The flushes and refreshes keep
@@ -114,15 +208,8 @@ async fn assign_positions(file: &MpiFile, all: Vec<Bytes>) -> Result<Vec<Bytes>>
     Ok(before.into_iter().map(|before| encode_words(&[first.wrapping_add(before)])).collect())
 }
 
-async fn summarize(access: &FileAccess, must_be_direct: bool) -> Result<AccessSummary> {
-    let mut summary = AccessSummary { must_be_direct, ..AccessSummary::default() };
-    let (mut runs, mut pacer) = (access.runs(), AccessPacer::default());
-    while let Some(group) = runs.next_group()? {
-        summary.add(&group);
-        // Merged runs took time to compute too.
-        if pacer.is_due(group.bytes() / 16) {
-            yield_now().await;
-        }
-    }
-    Ok(summary)
+/// Returns the first words of a message, and the rest.
+fn split_words<const N: usize>(bytes: &[u8]) -> Result<([u64; N], &[u8])> {
+    let (words, rest) = bytes.split_at(bytes.len().min(size_of::<[u64; N]>()));
+    Ok((decode_words(words)?, rest))
 }

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::buffer::BufferStream;
+use super::conflicts::UnflushedRanges;
 use super::hints::FileHints;
 use super::mode::{AccessDirection, AccessMode};
 use super::representation::DataRepresentation;
@@ -14,6 +15,7 @@ use super::runs::{AccessPacer, RunCursor};
 use super::storage::FileStorage;
 use super::view::FileView;
 use crate::coop::yield_now;
+use crate::id::NodeId;
 use crate::mpi::comm::Communicator;
 use crate::mpi::engine::{MemorySpan, RankEndpoint, RankRequest};
 use crate::mpi::error::Result;
@@ -28,12 +30,21 @@ const MAX_BUFFERED_ACCESSES: usize = 4;
 pub struct RankFileActivity {
     /// Counts the writes that ranks on other nodes may read without `MPI_File_sync`.
     pub writes: AtomicU64,
+    /// Counts instead those of them that the next collective write need not flush.
+    pub deferrable_writes: AtomicU64,
+    /// Counts the collective calls that a rank may have entered without flushing such writes.
+    pub deferrals: AtomicU64,
     pub buffering_permits: Semaphore,
 }
 
 impl Default for RankFileActivity {
     fn default() -> Self {
-        Self { writes: AtomicU64::new(0), buffering_permits: Semaphore::new(MAX_BUFFERED_ACCESSES) }
+        Self {
+            writes: AtomicU64::new(0),
+            deferrable_writes: AtomicU64::new(0),
+            deferrals: AtomicU64::new(0),
+            buffering_permits: Semaphore::new(MAX_BUFFERED_ACCESSES),
+        }
     }
 }
 
@@ -51,6 +62,8 @@ pub struct MpiFile {
     pub node_leaders: Vec<u32>,
     /// Whether ranks on other nodes may use the file, through this handle or another.
     pub has_remote_users: bool,
+    /// Whether collective writes may leave earlier ones unflushed. The same on all ranks.
+    pub defers_flushes: bool,
     pub activity: Arc<RankFileActivity>,
     pub state: Mutex<MpiFileState>,
 }
@@ -61,6 +74,12 @@ pub struct MpiFileState {
     pub position: u64,
     pub is_atomic: bool,
     pub hints: FileHints,
+    /// Whether there has been a collective write whose flush may be deferred.
+    pub has_deferrable_writes: bool,
+    /// Whether there has been one since the view was set.
+    pub is_view_written: bool,
+    /// Used only on the first rank.
+    pub unflushed: UnflushedRanges,
     /// The latest non-blocking independent access. Each waits for its predecessor.
     pub last_independent: Option<Arc<RankRequest>>,
     /// The same for collective accesses. They have their own queue, because they depend on other
@@ -104,6 +123,17 @@ impl MpiFile {
 
     pub fn spans_nodes(&self) -> bool {
         self.node_leaders.len() > 1
+    }
+
+    /// Returns the node of a rank of the file's group.
+    pub fn node_of(&self, rank: u32) -> Option<NodeId> {
+        self.endpoint.node_of(self.comm.group.world_rank(rank)?)
+    }
+
+    /// Flushes on behalf of a call that has nothing to do with this node's writes. After a failure
+    /// the data stays dirty, and the next write, sync or close of the file reports the error.
+    pub async fn publish(&self) {
+        drop(self.storage.flush().await);
     }
 
     /// Whether writes are flushed before the rank signals others, and reads refresh the cache.

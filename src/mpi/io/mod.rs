@@ -16,14 +16,17 @@
 //! | `agreement` | Collective calls in which one rank acts for all |
 //! | `plan`, `window` | Whether and how to use collective buffering, and its messages. Pure |
 //! | `collective`, `two_phase` | Collective data access |
+//! | `conflicts`, `recall` | When collective writes must be flushed, and asking nodes to do so |
 
 pub mod agreement;
 pub mod buffer;
 pub mod collective;
+pub mod conflicts;
 pub mod file;
 pub mod hints;
 pub mod mode;
 mod plan;
+pub mod recall;
 pub mod representation;
 mod runs;
 pub mod storage;

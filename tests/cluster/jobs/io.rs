@@ -4,6 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Output, Stdio};
 
+use faasm::net::metrics::FRAMES_RECEIVED;
+
 use crate::common::guests::guest;
 use crate::common::processes::Processes;
 
@@ -26,7 +28,23 @@ const THREE_NODES: &[&str] = &["-n", "4", "--map-by", "node"];
 
 #[test]
 fn files_behave_as_the_standard_says_on_three_nodes() {
-    assert_pass(&Processes::up(3), THREE_NODES);
+    assert_pass(&Processes::reordering(3, ""), THREE_NODES);
+}
+
+#[test]
+fn a_series_of_collective_writes_is_consistent_without_a_flush_for_each() {
+    let cluster = Processes::reordering(3, "");
+    let directory = tempfile::tempdir().unwrap();
+    let frames = || (1..=3).map(|n| cluster.metric(n, FRAMES_RECEIVED, "").unwrap()).sum::<f64>();
+    let frames_of = |program: &[&str]| {
+        let before = frames();
+        let output = run_in(&cluster, directory.path(), THREE_NODES, program);
+        assert!(output.status.success(), "{program:?}: {output:?}");
+        frames() - before
+    };
+    frames_of(&["io_series"]);
+    let [implicit, explicit] = ["true", "false"].map(|hint| frames_of(&["io_series", hint]));
+    assert!(implicit < 2.0 * explicit, "{implicit} frames, but {explicit} without implicit_sync");
 }
 
 #[test]
@@ -38,7 +56,7 @@ fn one_node_gives_the_same_results() {
 
 #[test]
 fn unusual_endings_never_lose_data_silently() {
-    let cluster = Processes::with_options(3, "[state]\nuser_bytes = 16777216\n");
+    let cluster = Processes::reordering(3, "[state]\nuser_bytes = 16777216\n");
     let directory = tempfile::tempdir().unwrap();
     let run = |case| run_in(&cluster, directory.path(), THREE_NODES, &["io_endings", case]);
 

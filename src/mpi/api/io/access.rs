@@ -7,7 +7,7 @@ use std::task::{Context, Waker};
 use futures_util::future::BoxFuture;
 
 use super::datarep::{self, UserConversion};
-use super::{file_arg, non_negative};
+use super::{file_arg, non_negative, publish};
 use crate::files::tree::MAX_FILE_SIZE;
 use crate::mpi::api::comm::non_null;
 use crate::mpi::api::p2p::status::write_status;
@@ -70,7 +70,12 @@ pub async fn start(cx: &mut CallContext<'_>, args: &CallArguments, form: AccessF
     // In these cases each rank accesses the file by itself, so the ranks need not coordinate.
     let is_direct = is_user_defined || is_atomic || file.comm.group.size() == 1;
     let coordinates = form.is_ordered() || (form.is_collective && !is_direct);
-    let collective = coordinates.then(|| CollectiveAccess::new(&file));
+    let is_write = form.direction == AccessDirection::Write;
+    let has_deferred = match is_write && form.is_collective && !form.is_ordered() {
+        true => publish::before_collective_write(cx, &file, coordinates).await,
+        false => None,
+    };
+    let collective = coordinates.then(|| CollectiveAccess::new(&file, has_deferred));
     let access = match prepare(cx, args, &file, form).await {
         Ok(access) => access,
         Err(error @ MpiError::Terminate(_)) => return Err(error),

@@ -20,9 +20,10 @@ mod publish;
 mod table;
 mod views;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-pub use publish::{is_release_point, publish};
+pub use publish::{ConsistencyPoint, publish};
 pub use table::TABLE;
 
 use crate::mpi::comm::{Communicator, Errhandler};
@@ -31,6 +32,7 @@ use crate::mpi::context::CallContext;
 use crate::mpi::error::{MpiError, Result};
 use crate::mpi::handles::HandleTable;
 use crate::mpi::io::file::{MpiFile, RankFileActivity};
+use crate::mpi::io::recall::RecallServer;
 use crate::mpi::io::representation::UserDatarep;
 use crate::mpi::types::TypeBudget;
 
@@ -41,8 +43,10 @@ pub struct FileApiState {
     /// Limits the datatypes that describe the layouts of files.
     layout_budget: TypeBudget,
     activity: Arc<RankFileActivity>,
-    /// The number of the activity's writes that have been flushed.
-    published_writes: u64,
+    /// The part of the activity that has been flushed or recalled.
+    published: publish::FileActivityCounts,
+    /// By file handle.
+    recall_servers: HashMap<i32, RecallServer>,
 }
 
 impl Default for FileApiState {
@@ -52,7 +56,8 @@ impl Default for FileApiState {
             datareps: Vec::new(),
             layout_budget: TypeBudget::default(),
             activity: Arc::default(),
-            published_writes: 0,
+            published: Default::default(),
+            recall_servers: HashMap::new(),
         }
     }
 }

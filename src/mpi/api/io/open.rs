@@ -21,8 +21,10 @@ use crate::mpi::io::agreement::{agree_then, decode_words, encode_words};
 use crate::mpi::io::file::{MpiFile, MpiFileState};
 use crate::mpi::io::hints::FileHints;
 use crate::mpi::io::mode::AccessMode;
+use crate::mpi::io::recall::RecallServer;
 use crate::mpi::io::storage::FileStorage;
 use crate::mpi::rma::SharedCounter;
+use crate::wire::protocol::PROTOCOL_0_4;
 
 /// The same as the limit on file descriptors.
 const MAX_OPEN_FILES: usize = 1024;
@@ -63,7 +65,8 @@ pub async fn open(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
     comm.state.lock().errhandler = cx.rank().env.handlers.file;
     register_members(&endpoint, &comm, first.context);
     let opened = cx.wait(open_everywhere(&endpoint, &comm, &request, first, storage)).await;
-    let (storage, shared) = opened.inspect_err(|_| endpoint.unregister_members(first.context))?;
+    let (storage, shared, defers_flushes) =
+        opened.inspect_err(|_| endpoint.unregister_members(first.context))?;
 
     let FileOpenRequest { file, mode, hints } = request;
     if let Some(regular) = storage.regular() {
@@ -76,11 +79,15 @@ pub async fn open(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
         position: first.position,
         is_atomic: false,
         hints,
+        has_deferrable_writes: false,
+        is_view_written: false,
+        unflushed: Default::default(),
         last_independent: None,
         last_collective: None,
         split: None,
     };
-    let file = MpiFile {
+    let file = Arc::new(MpiFile {
+        defers_flushes,
         has_remote_users: !is_private && (node_leaders.len() > 1 || may_be_opened_elsewhere),
         endpoint,
         comm: Arc::new(comm),
@@ -91,8 +98,10 @@ pub async fn open(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> 
         node_leaders,
         activity: cx.rank().io.activity.clone(),
         state: Mutex::new(state),
-    };
-    let handle = cx.rank().io.files.insert(Arc::new(file)).ok_or_else(too_many_files)?;
+    });
+    let io = &mut cx.rank().io;
+    let handle = io.files.insert(file.clone()).ok_or_else(too_many_files)?;
+    io.recall_servers.extend(RecallServer::start(&file).map(|server| (handle, server)));
     cx.memory().write_i32(args.ptr(4), handle)
 }
 
@@ -178,14 +187,15 @@ async fn open_first(
     Ok((request, FirstOpen { context, inode, position }, opened))
 }
 
-/// Opens the file on the remaining ranks, and creates the shared file pointer.
+/// Opens the file on the remaining ranks, and creates the shared file pointer. Also returns
+/// [`MpiFile::defers_flushes`], which the first rank decides.
 async fn open_everywhere(
     endpoint: &Arc<RankEndpoint>,
     comm: &Communicator,
     request: &FileOpenRequest,
     first: FirstOpen,
     storage: Option<FileStorage>,
-) -> Result<(FileStorage, SharedCounter)> {
+) -> Result<(FileStorage, SharedCounter, bool)> {
     let NamedFile { namespace, absolute_path: path, .. } = &request.file;
     let storage = match storage {
         Some(storage) => Ok(storage),
@@ -200,11 +210,18 @@ async fn open_everywhere(
         Ok(_) => Ok(Bytes::new()),
         Err(error) => Err(MpiError::Code(class_of(error))),
     };
-    let set_pointer =
-        async { shared.swap(first.position.cast_signed()).await.map(|_| Bytes::new()) };
+    let set_pointer = async {
+        shared.swap(first.position.cast_signed()).await?;
+        let is_supported = |rank: &u32| endpoint.supports_protocol(*rank, PROTOCOL_0_4);
+        let defers_flushes = endpoint.is_distributed()
+            && !request.mode.has(c::MPI_MODE_RDONLY)
+            && comm.group.members().iter().all(is_supported);
+        // Earlier versions always send an empty reply.
+        Ok(if defers_flushes { encode_words(&[1]) } else { Bytes::new() })
+    };
     let agreed = agree_then(&ExchangeGroup::for_comm(endpoint, comm), outcome, set_pointer).await;
     let storage = storage?;
-    agreed.map(|_| (storage, shared))
+    agreed.map(|reply| (storage, shared, !reply.is_empty()))
 }
 
 /// `MPI_File_close`. The handle is freed even if the call fails. Data that could not be stored is
@@ -235,6 +252,7 @@ pub async fn close(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()>
         cx.state().wasi.cancel_flush_at_exit(regular);
     }
     cx.rank().io.files.remove(handle);
+    cx.rank().io.recall_servers.remove(&handle);
     file.endpoint.unregister_members(file.comm.context);
     cx.memory().write_i32(address, c::MPI_FILE_NULL)?;
     if closed.is_err() {

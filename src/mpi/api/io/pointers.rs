@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{file_arg, non_negative};
+use super::{ConsistencyPoint, file_arg, non_negative, publish};
 use crate::mpi::constants as c;
 use crate::mpi::context::{CallArguments, CallContext};
 use crate::mpi::error::{MpiError, Result, error};
@@ -28,6 +28,9 @@ async fn seek_target(file: &MpiFile, current: u64, offset: i64, whence: i32) -> 
 pub async fn seek(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let file = file_arg(cx, args.i32(0))?;
     file.mode.check_random_access()?;
+    if args.i32(2) == c::MPI_SEEK_END {
+        publish(cx, ConsistencyPoint::Acquire).await;
+    }
     let current = file.state.lock().position;
     let target = cx.wait(seek_target(&file, current, args.int(1), args.i32(2))).await?;
     file.state.lock().position = target;

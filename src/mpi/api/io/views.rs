@@ -1,10 +1,11 @@
 //! Sets and queries file views.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::{datarep, file_arg, non_negative};
+use super::{datarep, file_arg, non_negative, publish};
 use crate::mpi::api::comm::non_null;
 use crate::mpi::api::env::info;
 use crate::mpi::api::types;
@@ -20,8 +21,19 @@ use crate::mpi::types::Datatype;
 /// `MPI_File_set_view`. It resets both file pointers.
 pub async fn set_view(cx: &mut CallContext<'_>, args: &CallArguments) -> Result<()> {
     let file = file_arg(cx, args.i32(0))?;
+    let may_defer = publish::before_set_view(cx, &file).await;
+    let outcome = replace_view(cx, args, &file).await;
+    file.activity.deferrals.fetch_add(may_defer.into(), Ordering::Release);
+    outcome
+}
+
+async fn replace_view(
+    cx: &mut CallContext<'_>,
+    args: &CallArguments,
+    file: &MpiFile,
+) -> Result<()> {
     let group = file.exchange();
-    let (mut view, hints) = match parse_view(cx, args, &file).await {
+    let (mut view, hints) = match parse_view(cx, args, file).await {
         Ok(parsed) => parsed,
         Err(error @ MpiError::Terminate(_)) => return Err(error),
         Err(error) => return cx.wait(agree(&group, Err(error))).await,
