@@ -113,7 +113,7 @@ pub fn parse_output(output: Vec<u8>) -> CliResult<Vec<BundleMember>> {
 /// Returns one message for each file that the job omitted from its output bundle.
 pub fn describe_omitted(content: &[u8]) -> Vec<String> {
     let names = String::from_utf8_lossy(content);
-    let reason = "exceeds the function's output limit (`faasm upload --output`, at most 1 GiB)";
+    let reason = "exceeds the function's output limit (`faasm config --output`, at most 1 GiB)";
     let describe = |name: &str| match name.starts_with("all of rank ") {
         true => name.to_owned(),
         false => format!("{name} {reason}"),

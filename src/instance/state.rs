@@ -114,7 +114,11 @@ impl InstanceState {
             mpi,
             wasi: WasiState::new(files, call.entry.settings.clone(), environment),
             rank_files: None,
-            network: GuestNetwork::new(runner.network.clone(), call.entry.clone(), user.clone()),
+            network: GuestNetwork::new(
+                runner.network.clone(),
+                call.entry.clone(),
+                call.key.clone(),
+            ),
             child_output: None,
             logged_failures: BTreeSet::new(),
         };

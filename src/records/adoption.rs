@@ -77,7 +77,7 @@ async fn adopt(invoker: &Invoker, row: &CallRow) -> Result<(), CallError> {
     let may_retry = prior_attempts <= stored_spec.retries && stored_spec.is_retryable();
     let admitted = if was_lost && !may_retry {
         let detail = format!(
-            "the call's coordinator {} was lost; upload the function with --retries to retry \
+            "the call's coordinator {} was lost; set --retries with `faasm config` to retry \
              such calls",
             row.coordinator
         );

@@ -206,7 +206,7 @@ fn network_rules_apply_to_every_hop_and_to_pooled_connections() {
     upload_to(&NODE, "alice/narrow", &["--net", &allowed.address.to_string()]);
     assert!(fetch(&[&other_port.url("/")]).starts_with("200\n"));
     for denied in [&other_port, &other_host] {
-        let remedy = format!("faasm upload --net {}", denied.address);
+        let remedy = format!("faasm config alice/narrow --net {}", denied.address);
         assert_fails(&run("alice/narrow", &[&denied.url("/")]), -12, &remedy);
         let url = allowed.url(&format!("/302/{}", denied.url("/")));
         assert_fails(&run("alice/narrow", &[&url]), -12, &remedy);

@@ -163,7 +163,7 @@ fn what_was_not_allowed_is_refused_and_the_log_says_what_would_allow_it() {
     let elsewhere = format!("127.0.0.1:{}", port ^ 1);
     for rules in [&[][..], &["localhost:*"], &[&elsewhere]] {
         let log = WORLD.succeeds(rules, &["refused", &port.to_string(), "127.0.0.1"]);
-        assert!(log.contains(&format!("`faasm upload --net 127.0.0.1:{port}`")), "{log}");
+        assert!(log.contains(&format!(" --net 127.0.0.1:{port}`")), "{log}");
         assert!(log.contains("--net secret.invalid:PORT"), "{log}");
     }
     // The function names it, and its user may not.
@@ -188,7 +188,8 @@ fn only_own_addresses_are_local_with_ip_nonlocal_bind() {
         for (address, is_local) in cases {
             // The function's wildcard matches only remote addresses, which the user's rule denies.
             let log = WORLD.succeeds(&["*:*"], &["refused", "9", address]);
-            let is_protected = log.contains(&format!("`faasm upload --net {address}:9`"));
+            let is_protected =
+                log.contains(&format!(" --net {address}:9`")) && log.contains("`faasm config ");
             assert_eq!(is_protected, is_local, "{log}");
         }
     }

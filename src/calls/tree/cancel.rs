@@ -94,8 +94,8 @@ impl CallTree {
             let originated = &self.originated[&call];
             let node = originated.route.expect("only routed calls were selected").node;
             let detail = format!(
-                "node {node} was lost while running the call; upload the function with \
-                 --retries to retry such calls"
+                "node {node} was lost while running the call; set --retries with \
+                 `faasm config` to retry such calls"
             );
             let lost = CallError::new(Errno::HostLost, detail);
             let error = originated.cancelled.map_or(lost, TerminationReason::error);

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use super::rules::{self, NetworkProtocol, NetworkRule, NetworkTarget};
-use crate::id::Name;
+use crate::id::{FunctionKey, Name};
 
 /// The maximum number of remembered lookup results. The oldest are evicted first.
 const MAX_RESOLVED: usize = 1024;
@@ -15,7 +15,7 @@ const MAX_RESOLVED: usize = 1024;
 /// The access rules of one call. A destination must be allowed for both its function and its user.
 #[derive(Clone)]
 pub struct NetworkAccess {
-    user: Name,
+    key: FunctionKey,
     function_rules: Vec<NetworkRule>,
     /// `None` if the user is unrestricted.
     user_rules: Option<Vec<NetworkRule>>,
@@ -25,7 +25,7 @@ pub struct NetworkAccess {
 
 impl NetworkAccess {
     pub fn new(
-        user: Name,
+        key: FunctionKey,
         function: &[String],
         user_rules: Option<Vec<NetworkRule>>,
         nodes: Vec<IpAddr>,
@@ -33,11 +33,11 @@ impl NetworkAccess {
         // The rules were validated at upload. One that no longer parses allows nothing.
         let function_rules = function.iter().filter_map(|text| text.parse().ok()).collect();
         let nodes = nodes.into_iter().map(rules::canonical_ip).collect();
-        Self { user, function_rules, user_rules, nodes, resolved: VecDeque::new() }
+        Self { key, function_rules, user_rules, nodes, resolved: VecDeque::new() }
     }
 
     pub fn user(&self) -> &Name {
-        &self.user
+        &self.key.user
     }
 
     /// Checks whether a name may be resolved. The error explains the denial.
@@ -121,7 +121,8 @@ impl NetworkAccess {
         if !allows(&self.function_rules) {
             return Err(format!(
                 "{denial}: the function has no network rule that allows it; add one \
-                 with `faasm upload --net {rule}`"
+                 with `faasm config {key} --net {rule}`",
+                key = self.key
             ));
         }
         if self.user_rules.as_ref().is_some_and(|rules| !allows(rules)) {
@@ -129,7 +130,7 @@ impl NetworkAccess {
                 "{denial}: user {user} has no network rule that allows it; an admin can \
                  add one with `faasm user set {user} --net {rule}`, or for all users with the \
                  setting function.network",
-                user = self.user
+                user = self.key.user
             ));
         }
         Ok(())
@@ -144,7 +145,7 @@ mod tests {
         let function: Vec<String> = function.iter().map(|rule| (*rule).to_owned()).collect();
         let user = NetworkRule::parse_all(user.unwrap_or(&["*:*"])).unwrap();
         let nodes = vec!["10.0.0.2".parse().unwrap()];
-        NetworkAccess::new(Name::new("alice").unwrap(), &function, Some(user), nodes)
+        NetworkAccess::new("alice/f".parse().unwrap(), &function, Some(user), nodes)
     }
 
     fn tcp(access: &NetworkAccess, address: &str) -> Result<(), String> {
@@ -154,7 +155,7 @@ mod tests {
     #[test]
     fn both_the_function_and_its_user_must_be_allowed() {
         let message = tcp(&access(&[], None), "192.0.2.1:443").unwrap_err();
-        assert!(message.contains("faasm upload --net 192.0.2.1:443`"), "{message}");
+        assert!(message.contains("faasm config alice/f --net 192.0.2.1:443`"), "{message}");
         assert_eq!(tcp(&access(&["*:443"], None), "192.0.2.1:443"), Ok(()));
         let message = tcp(&access(&["*:443"], Some(&["*:80"])), "[2001:db8::1]:443").unwrap_err();
         assert!(message.contains("faasm user set alice --net [2001:db8::1]:443`"), "{message}");

@@ -16,7 +16,7 @@ use super::socket::{GuestSocket, PAIR_MEMORY, SocketAccounting};
 use super::usage::ByteRateLimiter;
 use super::{NetworkPolicy, NodeNetwork, resolve};
 use crate::budget::ByteBudget;
-use crate::id::Name;
+use crate::id::FunctionKey;
 use crate::instance::memory::budget::MemoryAccount;
 use crate::quota::MappingPermit;
 use crate::wire::function::FunctionEntry;
@@ -51,7 +51,7 @@ pub enum NameLookup {
 pub struct GuestNetwork {
     node: Arc<NodeNetwork>,
     entry: Arc<FunctionEntry>,
-    user: Name,
+    key: FunctionKey,
     active: Option<Box<ActiveNetwork>>,
 }
 
@@ -67,8 +67,8 @@ struct ActiveNetwork {
 }
 
 impl GuestNetwork {
-    pub fn new(node: Arc<NodeNetwork>, entry: Arc<FunctionEntry>, user: Name) -> Self {
-        Self { node, entry, user, active: None }
+    pub fn new(node: Arc<NodeNetwork>, entry: Arc<FunctionEntry>, key: FunctionKey) -> Self {
+        Self { node, entry, key, active: None }
     }
 
     pub fn is_initialized(&self) -> bool {
@@ -79,10 +79,10 @@ impl GuestNetwork {
     pub fn initialize(&mut self, policy: NetworkPolicy) {
         let function = &self.entry.settings.network;
         let user_rules = self.node.user_rules(&policy);
-        let access = NetworkAccess::new(self.user.clone(), function, user_rules, policy.nodes);
+        let access = NetworkAccess::new(self.key.clone(), function, user_rules, policy.nodes);
         self.active = Some(Box::new(ActiveNetwork {
             access,
-            limiter: self.node.users.for_user(self.user.as_str()),
+            limiter: self.node.users.for_user(self.key.user.as_str()),
             allowed: HashSet::new(),
             denials: 0,
             pair_charges: Vec::new(),
@@ -145,7 +145,7 @@ impl GuestNetwork {
 
     fn admit_socket(&self, pair_charge: Option<Arc<()>>) -> Result<SocketAccounting, Errno> {
         let active = self.active.as_ref().ok_or(Errno::IO)?;
-        let permit = self.node.http.admit_socket(&self.user).ok_or(Errno::MFILE)?;
+        let permit = self.node.http.admit_socket(&self.key.user).ok_or(Errno::MFILE)?;
         let (limiter, metrics) = (active.limiter.clone(), self.node.metrics.clone());
         Ok(SocketAccounting { permit, limiter, metrics, pair_charge })
     }
@@ -188,7 +188,7 @@ impl GuestNetwork {
         if let Err(reason) = active.access.check_name(name) {
             return Err(self.deny(reason));
         }
-        let permit = self.node.lookups.try_acquire(self.user.as_str());
+        let permit = self.node.lookups.try_acquire(self.key.user.as_str());
         Ok(NameLookup::Query(permit.ok_or(Errno::AGAIN)?))
     }
 

@@ -130,8 +130,8 @@ impl HttpError {
                     "renew the certificate, or check the node's clock"
                 }
                 _ => {
-                    "to trust a private CA or a self-signed certificate, upload the function with \
-                     --net-ca FILE"
+                    "to trust a private CA or a self-signed certificate, run \
+                     `faasm config USER/NAME --net-ca FILE`"
                 }
             },
             Some(rustls::Error::InvalidMessage(_)) | None => NOT_TLS,
