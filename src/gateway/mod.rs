@@ -30,6 +30,7 @@ mod functions;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gc;
+mod http1_stream;
 mod http2;
 mod invoke;
 mod io;

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -27,6 +26,7 @@ use tokio::time::Instant;
 
 use super::body_drain::UnreadBody;
 use super::error::ApiError;
+use super::http1_stream::{CloseDelimited, Http1Stream};
 use super::http2;
 use super::io::WriteDeadline;
 use super::listening;
@@ -350,10 +350,17 @@ impl<S: HttpService> ServerShared<S> {
         }
         let request_seen = Arc::new(AtomicBool::new(false));
         let (had_request, shared) = (request_seen.clone(), self.clone());
+        let close_delimited = CloseDelimited::default();
+        let stream = Http1Stream::new(stream, close_delimited.clone());
         let service = service_fn(move |request: Request<Incoming>| {
             request_seen.store(true, Ordering::Relaxed);
             let (shared, client) = (shared.clone(), client.clone());
-            Box::pin(async move { Ok::<_, Infallible>(shared.respond(&client, request).await) })
+            let (version, close_delimited) = (request.version(), close_delimited.clone());
+            Box::pin(async move {
+                let response = shared.respond(&client, request).await;
+                close_delimited.observe(version, &response);
+                Ok::<_, Infallible>(response)
+            })
         });
         let io = TokioIo::new(WriteDeadline::new(stream, self.timeouts.write));
         let mut connection = http1::Builder::new()
@@ -364,13 +371,11 @@ impl<S: HttpService> ServerShared<S> {
             .serve_connection(io, service);
         let mut is_shutting_down = false;
         let result = loop {
-            let mut until_done =
-                pin!(std::future::poll_fn(|cx| connection.poll_without_shutdown(cx)));
             tokio::select! {
                 // Checked first, so that a request that has arrived is read before the connection
                 // counts as idle.
                 biased;
-                result = &mut until_done => break result,
+                result = &mut connection => break result,
                 () = wait_for_idle_close(&mut self.phases, &had_request), if !is_shutting_down => {
                     is_shutting_down = true;
                 }
@@ -380,7 +385,9 @@ impl<S: HttpService> ServerShared<S> {
         let parts = connection.into_parts();
         // Releases the user's connection permit.
         drop(parts.service);
-        let stream = parts.io.into_inner().into_inner();
+        let Some(stream) = parts.io.into_inner().into_inner().finish(result.is_ok()) else {
+            return;
+        };
         match result {
             // The client timed out in the middle of a request head.
             Err(error) if error.is_timeout() && !parts.read_buf.is_empty() => {

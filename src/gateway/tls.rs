@@ -101,7 +101,7 @@ impl ClientTls {
             .map_err(unusable)?
             .with_no_client_auth()
             .with_cert_resolver(certificate.clone());
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(config));
         let handshakes = Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES));
         Ok(Self { acceptor, certificate, handshakes })
@@ -177,6 +177,13 @@ pub enum ClientStream {
 }
 
 impl ClientStream {
+    pub fn socket(&self) -> &TcpStream {
+        match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(stream) => stream.get_ref().0,
+        }
+    }
+
     /// Whether the client has chosen HTTP/2 in the TLS handshake.
     pub fn is_http2(&self) -> bool {
         matches!(self, Self::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(ALPN_HTTP2))
